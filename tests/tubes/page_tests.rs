@@ -66,7 +66,7 @@ fn tubes_come_by_name_or_with_the_largest_first() {
         let (mut names, mut after) = (Vec::new(), None);
         loop {
             let Reply::Tubes(page) = tubes("mail.*", sort, after) else { panic!("no tubes") };
-            assert_eq!(page.matching, 250);
+            assert_eq!(page.matching, if names.is_empty() { 250 } else { 0 });
             names.extend(page.tubes.into_iter().map(|tube| tube.name));
             after = page.next;
             if after.is_none() {

@@ -41,11 +41,14 @@ impl Queue {
         pattern: &TubePattern,
         behind: Option<&TubeName>,
     ) -> impl Iterator<Item = (&TubeName, TubeId)> {
-        let prefix = pattern.prefix().to_owned();
+        let prefix = pattern.prefix();
+        let is_name = prefix == pattern.as_str();
         let first = TubeName::new(prefix.as_bytes()).map_or(Unbounded, Included);
         let from = behind.map_or(first, |behind| Excluded(behind.clone()));
         let tubes = self.tube_ids.range((from, Unbounded)).map(|(name, id)| (name, *id));
-        tubes.take_while(move |(name, _)| name.as_str().starts_with(&prefix))
+        tubes.take_while(move |(name, _)| {
+            name.as_str().strip_prefix(prefix).is_some_and(|rest| rest.is_empty() || !is_name)
+        })
     }
 
     /// The statistics of a tube that is there.

@@ -6,7 +6,6 @@
 //! A job has *failed* when its time to run is over, or when its client has ended the connection. Its `timeouts` count
 //! that. Ends that servers cause are no failures, and neither are releases, by which workers wait.
 
-use std::ops::Bound::{Included, Unbounded};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -79,10 +78,8 @@ impl Queue {
     }
 
     fn tubes_like(&self, pattern: &TubePattern) -> Vec<TubeId> {
-        let prefix = pattern.prefix();
-        let from = self.tube_ids.range::<str, _>((Included(prefix), Unbounded));
-        let near = from.take_while(|(name, _)| name.as_str().starts_with(prefix));
-        near.filter(|(name, _)| pattern.matches(name.as_str())).map(|(_, id)| *id).collect()
+        let near = self.tubes_named(pattern, None);
+        near.filter(|(name, _)| pattern.matches(name.as_str())).map(|(_, id)| id).collect()
     }
 
     /// Gives a tube the rules that are in force for it.

@@ -1,13 +1,15 @@
 //! Requests about tubes and jobs. `beanpole tube` and the console send them.
 //!
 //! Lists come page by page: `after` is `next` of the page before. A page may be short, or empty, while `next` says
-//! that there is more, because a request looks at a bounded number of jobs.
+//! that there is more, because a request looks at jobs for a bounded time.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde::{Deserialize, Serialize};
+
+use crate::tube_pattern::TubePattern;
 
 /// The most tubes, jobs or workers in one reply.
 pub const PAGE_MAX: usize = 100;
@@ -50,7 +52,7 @@ pub enum TubeSort {
 pub struct TubesPage {
     /// The tubes.
     pub tubes: Vec<TubeStatus>,
-    /// How many tubes match in all.
+    /// How many tubes match in all. Only the first page counts them, the others say 0.
     pub matching: u64,
     /// For the next page, if there is one.
     pub next: Option<String>,
@@ -79,6 +81,19 @@ pub struct TubeStatus {
     pub wait: u64,
     /// The pattern whose rules are in force, if there are any.
     pub rules: Option<String>,
+}
+
+impl TubeStatus {
+    /// How many jobs it has in these states.
+    pub fn jobs(&self, states: &[JobState]) -> u64 {
+        let count = |state: &JobState| match state {
+            JobState::Ready => self.ready,
+            JobState::Reserved => self.reserved,
+            JobState::Delayed => self.delayed,
+            JobState::Buried => self.buried,
+        };
+        states.iter().map(count).sum()
+    }
 }
 
 /// The state of a job.
@@ -231,6 +246,18 @@ pub enum JobChange {
     CopyTo(String),
 }
 
+impl JobChange {
+    /// The states of the jobs that it changes.
+    pub fn states(&self) -> &'static [JobState] {
+        use JobState::{Buried, Delayed, Ready};
+        match self {
+            Self::Kick => &[Delayed, Buried],
+            Self::Bury => &[Ready, Delayed],
+            Self::Delete | Self::MoveTo(_) | Self::CopyTo(_) => &[Ready, Delayed, Buried],
+        }
+    }
+}
+
 /// A change of jobs. Reserved ones are left alone.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 pub struct JobChangeRequest {
@@ -288,6 +315,13 @@ pub struct PatternRules {
     pub pattern: String,
     /// The values by their keys, as people type them.
     pub values: BTreeMap<String, String>,
+}
+
+impl PatternRules {
+    /// Whether a tube matches. Of the patterns in a reply, the first that matches is in force.
+    pub fn matches(&self, tube: &str) -> bool {
+        TubePattern::new(&self.pattern).is_ok_and(|pattern| pattern.matches(tube))
+    }
 }
 
 /// A change of the rules for one pattern.

@@ -6,8 +6,8 @@ use std::time::Duration;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use beanpole_protocol::admin::{
-    JobChange, JobChangeRequest, JobSelection, JobSort, JobState, JobsChanged, PAGE_MAX, Reply,
-    Request, TubeStatus, TubesRequest,
+    JobChange, JobChangeRequest, JobSelection, JobSort, JobsChanged, PAGE_MAX, Reply, Request,
+    TubesRequest,
 };
 
 use super::arguments::ChosenJobs;
@@ -95,14 +95,7 @@ async fn stopped(interrupt: &mut Option<Signal>, is_stopped: &mut bool) {
 
 /// The selection without jobs that the change leaves alone.
 fn changeable(selection: JobSelection, change: &JobChange) -> Result<JobSelection, End> {
-    use JobState::{Buried, Delayed, Ready};
-    let possible: &[JobState] = match change {
-        JobChange::Kick => &[Delayed, Buried],
-        JobChange::Bury => &[Ready, Delayed],
-        JobChange::Delete | JobChange::MoveTo(_) | JobChange::CopyTo(_) => {
-            &[Ready, Delayed, Buried]
-        }
-    };
+    let possible = change.states();
     if selection.ids.len() > PAGE_MAX {
         return Err(End::Refused(format!("at most {PAGE_MAX} ids are possible at once")));
     }
@@ -121,7 +114,7 @@ async fn count(member: &Member, selection: &JobSelection) -> Result<String, End>
     if ids.is_empty() && older_than.is_none() && contains.is_none() {
         let request = TubesRequest { pattern: tubes.clone(), ..TubesRequest::default() };
         let found = member.tubes(request, usize::MAX).await?.tubes;
-        count = found.iter().map(|tube| states.iter().map(|of| jobs(tube, *of)).sum::<u64>()).sum();
+        count = found.iter().map(|tube| tube.jobs(states)).sum();
     } else {
         let found = member.jobs(selection.clone(), JobSort::default(), COUNTED_MAX).await?;
         count += found.jobs.len() as u64;
@@ -130,15 +123,6 @@ async fn count(member: &Member, selection: &JobSelection) -> Result<String, End>
     let noun = if count == 1 { "job" } else { "jobs" };
     let place = if tubes.is_empty() { String::new() } else { format!(" of {tubes}") };
     Ok(format!("{at_least}{count} {noun}{place}"))
-}
-
-fn jobs(tube: &TubeStatus, state: JobState) -> u64 {
-    match state {
-        JobState::Ready => tube.ready,
-        JobState::Reserved => tube.reserved,
-        JobState::Delayed => tube.delayed,
-        JobState::Buried => tube.buried,
-    }
 }
 
 /// What happens to the jobs.
@@ -160,6 +144,8 @@ fn is_yes(input: &mut impl BufRead) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use beanpole_protocol::admin::JobState;
+
     use super::*;
 
     #[test]

@@ -66,7 +66,7 @@ impl Member {
                 _ => None,
             };
             let page = self.ask(&Request::Tubes(request.clone()), read).await?;
-            all.matching = page.matching;
+            all.matching = all.matching.max(page.matching);
             all.tubes.extend(page.tubes);
             request.after.clone_from(&page.next);
             all.next = page.next;

@@ -5,11 +5,11 @@ use beanpole_protocol::admin::PatternRules;
 
 /// The rules in force for a tube, or those of a pattern. `rules` are in the order in which patterns win.
 pub(super) fn chosen(rules: Vec<PatternRules>, of: &TubePattern) -> Vec<PatternRules> {
-    let matches = |pattern: &str| match of.name() {
-        Some(tube) => TubePattern::new(pattern).is_ok_and(|it| it.matches(tube.as_str())),
-        None => pattern == of.as_str(),
+    let matches = |rules: &PatternRules| match of.name() {
+        Some(tube) => rules.matches(tube.as_str()),
+        None => rules.pattern == of.as_str(),
     };
-    rules.into_iter().find(|rules| matches(&rules.pattern)).into_iter().collect()
+    rules.into_iter().find(matches).into_iter().collect()
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 use super::Cluster;
-use super::jobs::LOOKED_AT_MAX;
+use super::jobs::WALK_LIMIT;
 use super::membership::{CHANGE_LIMIT, PROPOSED_AGAIN_AFTER};
 use super::refusal::{LEADER_LIMIT, Refusal, until};
 use beanpole_protocol::admin::{
@@ -52,7 +52,7 @@ impl Cluster {
         let mut walk = self.begin_walk(&selection, after.as_deref())?;
         let (mut jobs, mut bodies) = (Vec::new(), Vec::new());
         let (is_copied, mut copied_bytes) = (matches!(change, JobChange::CopyTo(_)), 0);
-        self.walk_on(&mut walk, LOOKED_AT_MAX, |queue, id, job| {
+        self.walk_on(&mut walk, WALK_LIMIT, |queue, id, job| {
             if matches!(change, JobChange::MoveTo(to) if to == queue.tube_of(job).as_str()) {
                 return Take::Taken;
             }
@@ -98,7 +98,7 @@ impl Cluster {
         let pattern =
             TubePattern::new(tubes).map_err(|error| Refusal::Request(error.to_string()))?;
         let (mut names, mut changed) = (Vec::new(), 0);
-        self.each_tube_named(&pattern, |_, _, name| names.push(name.clone())).await;
+        self.each_tube_named(&pattern, None, usize::MAX, |tube| names.push(tube.name)).await;
         for tubes in names.chunks(STEP_MAX) {
             let (tubes, seconds) = (tubes.to_vec(), *seconds);
             changed += self.operate(OperatorAction::Pause { tubes, seconds }).await?.changed;
@@ -177,13 +177,8 @@ fn tube_named(name: &str) -> Result<TubeName, Refusal> {
 
 /// The states of jobs that a change can change, among those that are selected.
 fn changed_states(change: &JobChange, selected: &[JobState]) -> Vec<JobState> {
-    let changed: &[JobState] = match change {
-        JobChange::Kick => &[JobState::Delayed, JobState::Buried],
-        JobChange::Bury => &[JobState::Ready, JobState::Delayed],
-        _ => &[JobState::Ready, JobState::Delayed, JobState::Buried],
-    };
     let is_selected = |state: &&JobState| selected.is_empty() || selected.contains(state);
-    changed.iter().filter(is_selected).copied().collect()
+    change.states().iter().filter(is_selected).copied().collect()
 }
 
 fn action_of(change: &JobChange, jobs: Vec<JobId>) -> Result<OperatorAction, Refusal> {

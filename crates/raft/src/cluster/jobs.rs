@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use super::Cluster;
 use super::refusal::Refusal;
@@ -14,13 +14,14 @@ use beanpole_protocol::admin::{
 };
 use beanpole_queue::{Job, JobId, JobStats, JobWalk, LogicalTime, Place, Queue, Take};
 
-/// How many jobs are looked at for one request. The next one goes on from there.
-pub(super) const LOOKED_AT_MAX: u64 = 200_000;
+/// How long one request looks at jobs. The next one goes on from there.
+pub(super) const WALK_LIMIT: Duration = Duration::from_millis(500);
 
-/// The most jobs that are sorted for one page. Each page looks at all of them.
-const SORTED_JOBS_MAX: u64 = 1_000_000;
+/// How long clients wait for a walk, and one step more. It is a time, because a step may be one job of a small tube,
+/// or many reads from the disk.
+const SLICE_LIMIT: Duration = Duration::from_millis(1);
 
-/// How long that may take.
+/// How long the sorting of a page may take. Each page looks at all selected jobs.
 const SORT_LIMIT: Duration = Duration::from_secs(30);
 
 /// So many bytes of bodies are read in one go, and one body more: they may be on the disk.
@@ -44,7 +45,7 @@ impl Cluster {
                     ids.push(id);
                     Take::Taken
                 };
-                self.walk_on(&mut walk, LOOKED_AT_MAX, take).await;
+                self.walk_on(&mut walk, WALK_LIMIT, take).await;
                 (ids, walk.looked_at(), walk.next())
             }
             sort => self.sorted_page(selection, *sort, after.as_deref()).await?,
@@ -62,21 +63,24 @@ impl Cluster {
         walk.map_err(|error| Refusal::Request(error.to_string()))
     }
 
-    /// Walks on until the walk is over, `take` stops it, or it has looked at `looked_at_max` jobs.
+    /// Walks on until the walk is over, `take` stops it, or its time is over.
     pub(super) async fn walk_on(
         &self,
         walk: &mut JobWalk,
-        looked_at_max: u64,
+        limit: Duration,
         mut take: impl FnMut(&Queue, JobId, &Job) -> Take + Send,
     ) {
-        let mut step = || {
-            self.replica.with_state(|state| {
-                let (queue, now) = (&state.queue, self.clock.now().max(state.queue.now()));
-                walk.step(queue, now, |id, job| take(queue, id, job))
-                    && walk.looked_at() < looked_at_max
-            })
+        let end = self.clock.now().after(limit);
+        let mut slice = |queue: &Queue| {
+            let began = self.clock.now();
+            while walk.step(queue, began.max(queue.now()), |id, job| take(queue, id, job)) {
+                if self.clock.now().since(began) >= SLICE_LIMIT {
+                    return true;
+                }
+            }
+            false
         };
-        while step() {
+        while self.replica.with_state(|state| slice(&state.queue)) && self.clock.now() < end {
             sleep(SLICE_PAUSE).await;
         }
     }
@@ -102,9 +106,8 @@ impl Cluster {
             }
             Take::Taken
         };
-        let walked = self.walk_on(&mut walk, SORTED_JOBS_MAX, take);
-        let is_in_time = timeout(SORT_LIMIT, walked).await.is_ok();
-        if !is_in_time || walk.next().is_some() {
+        self.walk_on(&mut walk, SORT_LIMIT, take).await;
+        if walk.next().is_some() {
             return Err(Refusal::Request(format!(
                 "there are too many jobs to sort, {} were looked at: select fewer, or take them in the order of the \
                  queue",

@@ -32,51 +32,55 @@ impl Cluster {
     pub(super) async fn tubes(&self, request: &TubesRequest) -> Result<Reply, Refusal> {
         let pattern = pattern_of(&request.pattern)?;
         let after = request.after.as_deref().map(rank_of).transpose()?;
-        let (mut matching, mut left_out) = (0, false);
-        let mut page: BTreeMap<Rank, TubeStatus> = BTreeMap::new();
-        self.each_tube_named(&pattern, |queue, now, name| {
-            matching += 1;
-            let status = status_of(queue.tube_stats(name, now).expect("it was just listed"));
-            let rank = (Reverse(value_of(&status, request.sort)), name.clone());
-            if after.as_ref().is_none_or(|after| rank > *after) {
-                page.insert(rank, status);
+        // Later pages by name look at their own tubes only, or a list of all would take quadratic time.
+        let (behind, most) = match (&after, request.sort) {
+            (Some((_, name)), TubeSort::Name) => (Some(name.clone()), PAGE_MAX + 1),
+            _ => (None, usize::MAX),
+        };
+        let mut matching = 0;
+        // One more than a page tells whether there is another.
+        let mut page: BTreeMap<Rank, TubeStats> = BTreeMap::new();
+        self.each_tube_named(&pattern, behind, most, |tube| {
+            matching += u64::from(after.is_none());
+            let rank = (Reverse(value_of(&tube, request.sort)), tube.name.clone());
+            let end = page.last_key_value().filter(|_| page.len() > PAGE_MAX);
+            if after.as_ref() < Some(&rank) && end.is_none_or(|(end, _)| rank < *end) {
+                page.insert(rank, tube);
             }
-            if page.len() > PAGE_MAX {
+            if page.len() > PAGE_MAX + 1 {
                 page.pop_last();
-                left_out = true;
             }
         })
         .await;
-        let last = page.last_key_value().filter(|_| left_out);
-        let next = last.map(|((Reverse(value), name), _)| format!("{value}:{name}"));
-        self.replica.with_state(|state| {
-            for ((_, name), status) in &mut page {
-                status.rules = state.queue.pattern_of(name).map(ToString::to_string);
-            }
+        let last = page.keys().nth(PAGE_MAX - 1).filter(|_| page.len() > PAGE_MAX);
+        let next = last.map(|(Reverse(value), name)| format!("{value}:{name}"));
+        let tubes = self.replica.with_state(|state| {
+            page.into_values().take(PAGE_MAX).map(|tube| status_of(&state.queue, tube)).collect()
         });
-        Ok(Reply::Tubes(TubesPage { tubes: page.into_values().collect(), matching, next }))
+        Ok(Reply::Tubes(TubesPage { tubes, matching, next }))
     }
 
-    /// Calls `each` for every tube that matches, in slices, so that clients are served meanwhile.
+    /// Calls `each` for at most `most` tubes that match, by name, behind one of them. Clients are served between
+    /// slices.
     pub(super) async fn each_tube_named(
         &self,
         pattern: &TubePattern,
-        mut each: impl FnMut(&Queue, LogicalTime, &TubeName) + Send,
+        mut behind: Option<TubeName>,
+        mut most: usize,
+        mut each: impl FnMut(TubeStats) + Send,
     ) {
-        let mut last: Option<TubeName> = None;
-        loop {
-            let is_over = self.replica.with_state(|state| {
-                let now = self.clock.now().max(state.queue.now());
-                let tubes: Vec<_> =
-                    state.queue.tubes_named(pattern, last.as_ref()).take(SLICE).collect();
-                let matching = tubes.iter().filter(|(name, _)| pattern.matches(name.as_str()));
-                matching.for_each(|(name, _)| each(&state.queue, now, name));
-                last = tubes.last().map(|(name, _)| (*name).clone());
-                tubes.len() < SLICE
-            });
-            if is_over {
-                return;
+        let mut slice = |queue: &Queue| {
+            let now = self.clock.now().max(queue.now());
+            let tubes: Vec<_> = queue.tubes_named(pattern, behind.as_ref()).take(SLICE).collect();
+            let matching = tubes.iter().filter(|(name, _)| pattern.matches(name.as_str()));
+            for (_, id) in matching.take(most) {
+                each(queue.stats_of_tube(*id, now));
+                most -= 1;
             }
+            behind = tubes.last().map(|(name, _)| (*name).clone());
+            tubes.len() == SLICE && most > 0
+        };
+        while self.replica.with_state(|state| slice(&state.queue)) {
             sleep(SLICE_PAUSE).await;
         }
     }
@@ -171,17 +175,19 @@ fn rank_of(text: &str) -> Result<Rank, Refusal> {
     rank.ok_or_else(|| Refusal::Request(format!("`{text}` is not `next` of a page of tubes")))
 }
 
-fn value_of(status: &TubeStatus, sort: TubeSort) -> u64 {
+fn value_of(tube: &TubeStats, sort: TubeSort) -> u64 {
     match sort {
         TubeSort::Name => 0,
-        TubeSort::Wait => status.wait,
-        TubeSort::Ready => status.ready,
-        TubeSort::Buried => status.buried,
+        TubeSort::Wait => tube.head_wait.map_or(0, |wait| wait.as_secs()),
+        TubeSort::Ready => tube.current_jobs_ready,
+        TubeSort::Buried => tube.current_jobs_buried,
     }
 }
 
-fn status_of(stats: TubeStats) -> TubeStatus {
+fn status_of(queue: &Queue, stats: TubeStats) -> TubeStatus {
     TubeStatus {
+        rules: queue.pattern_of(&stats.name).map(ToString::to_string),
+        wait: value_of(&stats, TubeSort::Wait),
         name: stats.name.into(),
         ready: stats.current_jobs_ready,
         reserved: stats.current_jobs_reserved,
@@ -193,7 +199,5 @@ fn status_of(stats: TubeStats) -> TubeStatus {
         watching: stats.current_watching,
         waiting: stats.current_waiting,
         pause: stats.pause_time_left,
-        wait: stats.head_wait.map_or(0, |wait| wait.as_secs()),
-        rules: None,
     }
 }
