@@ -134,6 +134,19 @@ impl Server {
     ///
     /// As above.
     pub(crate) fn start_with(kind: ServerKind, flags: &[&str]) -> Result<Self, ServerError> {
+        Self::start_program(kind.into(), kind, flags)
+    }
+
+    /// Like [`start_with`](Self::start_with), with another build for a single server.
+    ///
+    /// # Errors
+    ///
+    /// As above.
+    pub(crate) fn start_program(
+        program: Program,
+        kind: ServerKind,
+        flags: &[&str],
+    ) -> Result<Self, ServerError> {
         let not_started = |why| ServerError::NotStarted { kind, why };
         let processes = if kind == ServerKind::BeanpoleThree {
             let place = Some(bench_dir()?);
@@ -145,14 +158,13 @@ impl Server {
             options.flags.extend(flags.iter().map(|flag| (*flag).to_owned()));
             let mut tls = None;
             if kind == ServerKind::BeanpoleTls {
-                let program = Path::new(kind.program());
                 let dir = data.path().join("tls");
-                let certificates = Certificates::make(program, &dir, &["queue=127.0.0.1"]);
+                let certificates = Certificates::make(program.path(), &dir, &["queue=127.0.0.1"]);
                 options.flags.extend(certificates.map_err(not_started)?.flags("queue"));
                 options.flags.extend(["--tls-listen", "127.0.0.1:0"].map(str::to_owned));
                 tls = Some(socket::tls(&dir.join("authority.pem")));
             }
-            let server = testbed::Server::try_start(kind, options).map_err(not_started)?;
+            let server = testbed::Server::try_start(program, options).map_err(not_started)?;
             let address = tls_address(&server.log());
             let tls = address.zip(tls);
             return Ok(Self { kind, processes: Processes::One(Box::new(server), data), tls });

@@ -1,13 +1,15 @@
-//! Tests one server with 10,000 idle connections, with 100,000 tubes, with both while metrics are read, and with
-//! 1,000,000 delayed jobs.
+//! Tests one server with 10,000 idle connections, with 100,000 tubes, with both while metrics are read, with the
+//! console open, and with 1,000,000 delayed jobs.
 //!
-//! `cargo bench --bench size [-- --only idle,tubes,scrapes,delays]`. Each part has new servers, and prints a Markdown
-//! section with its figures and aims. The bench `side_by_side` measures the speed under load.
+//! `cargo bench --bench size [-- --only idle,tubes,scrapes,console,delays]`. Each part has new servers, and prints a
+//! Markdown section with its figures and aims. The bench `side_by_side` measures the speed under load.
 
 #[path = "../common/mod.rs"]
 #[expect(dead_code, reason = "other benches need more of it")]
 mod common;
 
+mod busy;
+mod console;
 mod consumers;
 mod delays;
 mod idle;
@@ -19,6 +21,7 @@ use std::{
     env,
     error::Error,
     io::{self, Write},
+    path::PathBuf,
     process::ExitCode,
 };
 
@@ -39,8 +42,11 @@ struct Options {
     #[arg(long, default_value = "beanpole-b")]
     server: ServerKind,
     /// Only these parts.
-    #[arg(long, value_delimiter = ',', default_value = "idle,tubes,scrapes,delays")]
+    #[arg(long, value_delimiter = ',', default_value = "idle,tubes,scrapes,console,delays")]
     only: Vec<Part>,
+    /// Another build of beanpole, for the part `console`.
+    #[arg(long)]
+    before: Option<PathBuf>,
     /// Idle connections.
     #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..=25_000))]
     connections: u32,
@@ -63,6 +69,7 @@ enum Part {
     Idle,
     Tubes,
     Scrapes,
+    Console,
     Delays,
 }
 
@@ -96,6 +103,7 @@ fn run(options: &Options, arguments: &[String]) -> Result<(), Box<dyn Error>> {
             Part::Idle => idle::run(options.server, options.connections)?,
             Part::Tubes => tubes::run(options.server, options.tubes)?,
             Part::Scrapes => scrapes::run(options.connections, options.tubes)?,
+            Part::Console => console::run(options.tubes, options.before.as_deref())?,
             Part::Delays => {
                 let spread = delays::Spread {
                     jobs: options.jobs,
