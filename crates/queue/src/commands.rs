@@ -232,7 +232,7 @@ impl Queue {
     pub fn poll(&self, session: SessionId, now: LogicalTime) -> Option<Reply> {
         let id = self.session_of(session);
         let is_worker = self.sessions.get(&id)?.facts.worker;
-        let is_due = self.deadlines.first().is_some_and(|(at, _)| at <= now);
+        let is_due = self.deadlines.due(now).is_some();
         if !is_worker || is_due || self.has_room() && self.best_ready(id).is_some() {
             return None;
         }

@@ -18,7 +18,7 @@ impl Queue {
     pub(super) fn fire_due(&mut self, moves_kept: u32, work: &mut Work) {
         loop {
             self.watch_heads();
-            let due = self.deadlines.first().filter(|(at, _)| *at <= self.clock);
+            let due = self.deadlines.due(self.clock);
             let Some((at, timer)) = due.filter(|_| work.moves_left > moves_kept) else { return };
             match timer {
                 Timer::Delay(job) => {

@@ -102,18 +102,18 @@ impl Queue {
         true
     }
 
-    /// Puts a job with the arguments and the body of another one. If that is buried, so is the copy.
+    /// Puts a job with the arguments, the body and the state of another one.
     fn put_copy(&mut self, job: Job, tube: TubeId, work: &mut Work) {
-        let body = self.body(&job.body);
-        if !matches!(job.state, JobState::Buried { .. }) {
-            let Job { priority, delay, ttr, .. } = job;
-            self.put_into(tube, &NewJob { priority, delay, ttr, body: &body }, work);
-            return;
-        }
-        let state = JobState::Buried { sequence: self.next_burial() };
-        let (created, tallies, body) = (self.clock, Tallies::default(), Body::Here(body));
-        let id = self.new_job(tube);
+        let state = match job.state {
+            JobState::Buried { .. } => JobState::Buried { sequence: self.next_burial() },
+            other => other,
+        };
+        let body = Body::Here(self.body(&job.body));
+        let (id, created, tallies) = (self.new_job(tube), self.clock, Tallies::default());
         self.insert_job(id, Job { tube, created, state, tallies, body, ..job });
+        if matches!(state, JobState::Ready { .. }) {
+            self.make_ready(id, work);
+        }
     }
 
     /// Puts a job, and deletes the one that it replaces.

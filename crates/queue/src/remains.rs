@@ -9,9 +9,10 @@ use std::collections::BTreeMap;
 use beanpole_protocol::TubeName;
 
 use crate::backup::SKIPPED_JOBS;
+use crate::commands::NewJob;
 use crate::digest;
 use crate::ids::{JobId, LogicalTime, SessionId, TubeId};
-use crate::log::{Action, Batch, Part, TokenHash};
+use crate::log::{Action, Batch, Op, OperatorAction, Part, TokenHash};
 use crate::state::{
     Body, ColdShelves, Header, Job, JobState, Queue, Record, RuleBook, SessionFacts, Tallies,
     TubeFacts,
@@ -122,15 +123,19 @@ impl Remains {
     /// batch deletes.
     pub fn expect(&mut self, batch: &Batch) {
         self.puts_since = self.puts_since.min(batch.now);
-        let ops = batch.parts.iter().flat_map(|part| match part {
-            Part::Ops { ops, .. } => &ops[..],
-            _ => &[],
-        });
-        ops.for_each(|op| {
-            if let Action::Delete { job } = op.action {
-                self.deleted.insert(job);
-            }
-        });
+        let deleted =
+            |op: &Op| if let Action::Delete { job } = op.action { Some(job) } else { None };
+        for part in &batch.parts {
+            let jobs = match part {
+                Part::Ops { ops, .. } => ops.iter().filter_map(deleted).collect(),
+                Part::Operator { action: OperatorAction::Delete { jobs }, .. } => jobs.clone(),
+                Part::Operator {
+                    action: OperatorAction::Put { replaces: Some(job), .. }, ..
+                } => vec![*job],
+                _ => continue,
+            };
+            jobs.into_iter().for_each(|job| _ = self.deleted.insert(job));
+        }
     }
 
     /// Whether the job was found or deleted.
@@ -145,6 +150,13 @@ impl Remains {
         for part in &batch.parts {
             if let Part::Rules { pattern, rules, minute } = part {
                 self.rule_book.change(pattern, rules, *minute);
+            }
+            if let Part::Operator { action, .. } = part
+                && let OperatorAction::Put { tube, priority, delay, ttr, body, .. } = action
+            {
+                let new = NewJob { priority: *priority, delay: *delay, ttr: *ttr, body };
+                let tube = self.tube_named(tube);
+                jobs.extend(self.put(tube, &new, batch.now));
             }
             let Part::Ops { member, incarnation, ops, .. } = part else { continue };
             for op in ops.iter() {
@@ -172,23 +184,9 @@ impl Remains {
         let client = self.client(id);
         match action {
             Action::Put { priority, delay, ttr, body, .. } => {
-                let (priority, delay, ttr) = (*priority, *delay, (*ttr).max(1));
-                if let Some(count) = self.twins.get_mut(&twin(now, ttr, body))
-                    && *count > 0
-                {
-                    *count -= 1;
-                    return None;
-                }
-                let state = match delay {
-                    0 => JobState::Ready { since: None },
-                    seconds => JobState::Delayed {
-                        until: now.after(std::time::Duration::from_secs(seconds.into())),
-                    },
-                };
+                let new = NewJob { priority: *priority, delay: *delay, ttr: *ttr, body };
                 let tube = self.used.get(&client).copied().unwrap_or(TubeId::DEFAULT);
-                let (tallies, body) = (Tallies::default(), Body::Here(body.clone()));
-                let job = Job { tube, priority, delay, ttr, created: now, state, tallies, body };
-                return Some(Record::Job(self.new_job(), job));
+                return self.put(tube, &new, now);
             }
             Action::Use { tube } => {
                 let tube = self.tube_named(tube);
@@ -200,6 +198,26 @@ impl Remains {
             _ => {}
         }
         None
+    }
+
+    /// The job of a put, unless it was found.
+    fn put(&mut self, tube: TubeId, new: &NewJob<'_>, now: LogicalTime) -> Option<Record> {
+        let (priority, delay, ttr, body) = (new.priority, new.delay, new.ttr.max(1), new.body);
+        if let Some(count) = self.twins.get_mut(&twin(now, ttr, body))
+            && *count > 0
+        {
+            *count -= 1;
+            return None;
+        }
+        let state = match delay {
+            0 => JobState::Ready { since: None },
+            seconds => JobState::Delayed {
+                until: now.after(std::time::Duration::from_secs(seconds.into())),
+            },
+        };
+        let (tallies, body) = (Tallies::default(), Body::Here(body.clone()));
+        let job = Job { tube, priority, delay, ttr, created: now, state, tallies, body };
+        Some(Record::Job(self.new_job(), job))
     }
 
     fn client(&self, id: SessionId) -> Client {

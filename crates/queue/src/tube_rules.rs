@@ -14,7 +14,7 @@ use bytes::Bytes;
 
 use crate::commands::NewJob;
 use crate::digest;
-use crate::ids::{JobId, LogicalTime, TubeId};
+use crate::ids::{JobId, LogicalTime, SessionId, TubeId};
 use crate::state::{JobState, Order, PatternFacts, Queue, Timer, tally};
 use crate::work::Work;
 
@@ -95,8 +95,12 @@ impl Queue {
 
     /// The time to run of a reserved job is over.
     pub(super) fn time_out(&mut self, id: JobId, work: &mut Work) {
+        let rules = self.tube(self.job(id).tube).rules.clone().filter(|it| counts_failures(it));
+        if rules.is_some() && !self.could_be_finished(id) {
+            return self.make_ready(id, work);
+        }
         tally(&mut self.job_mut(id).tallies.timeouts);
-        let Some(rules) = self.tube(self.job(id).tube).rules.clone() else {
+        let Some(rules) = rules else {
             return self.make_ready(id, work);
         };
         if self.has_failed_for_good(id, &rules) {
@@ -108,6 +112,17 @@ impl Queue {
             Some(delay) => self.delay(id, *delay, work),
             None => self.make_ready(id, work),
         }
+    }
+
+    /// Whether a server would have heard the worker of a reserved job at the end of its time to run.
+    fn could_be_finished(&self, id: JobId) -> bool {
+        let JobState::Reserved { by, deadline, .. } = self.job(id).state else { return false };
+        let is_heard = |connection: SessionId| {
+            self.is_of_present_incarnation(connection)
+                && self.member(connection.member).is_some_and(|member| member.is_heard)
+        };
+        let facts = &self.session(by).facts;
+        deadline > self.returned && !facts.closing && facts.connection_of(by).is_some_and(is_heard)
     }
 
     /// The session ends that has reserved the job.
@@ -150,7 +165,7 @@ impl Queue {
         let Some(rules) = self.tube(self.job(id).tube).rules.clone() else { return };
         let clock = self.clock;
         let job = self.job_mut(id);
-        if rules.max_failures().is_some() {
+        if counts_failures(&rules) {
             job.tallies.timeouts = 0;
         }
         if rules.expire().is_some() {
@@ -216,4 +231,9 @@ impl Queue {
         let new = NewJob { priority: SCHEDULED_PRIORITY, delay: 0, ttr, body: &body };
         self.put_into(tube, &new, work);
     }
+}
+
+/// Whether the rules go by the number of a job's failures.
+fn counts_failures(rules: &TubeRules) -> bool {
+    rules.max_failures().is_some() || rules.retry_delays().is_some()
 }

@@ -64,8 +64,12 @@ impl Queue {
             .tubes
             .get(&tube)
             .is_some_and(|tube| tube.max_reserved().is_some_and(|max| tube.reserved + 1 == max));
-        if (had_none || was_full) && self.has_room() {
-            self.serve_one(work);
+        // Twice at most: a failed job makes room in its tube, and is ready in another.
+        while (had_none || was_full)
+            && self.has_room()
+            && let Some(waiter) = self.longest_contender()
+        {
+            self.serve(waiter, work);
         }
     }
 
@@ -87,12 +91,6 @@ impl Queue {
     pub(super) fn begin_serving(&mut self) {
         self.serving = true;
         self.add_continuation(Continuation::Serve);
-    }
-
-    fn serve_one(&mut self, work: &mut Work) {
-        if let Some(waiter) = self.longest_contender() {
-            self.serve(waiter, work);
-        }
     }
 
     fn serve(&mut self, waiter: SessionId, work: &mut Work) {

@@ -1,4 +1,4 @@
-//! The timers of the queue in one ordered index.
+//! The timers of the queue in order of time.
 
 use std::collections::BTreeSet;
 
@@ -28,20 +28,37 @@ pub(crate) enum Timer {
 
 /// The index of deadlines.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Deadlines(BTreeSet<(LogicalTime, Timer)>);
+pub(crate) struct Deadlines {
+    others: BTreeSet<(LogicalTime, Timer)>,
+    /// [`Timer::Age`]. Those of a backlog lie in the past, and would come before all others until it is gone.
+    ages: BTreeSet<(LogicalTime, Timer)>,
+}
 
 impl Deadlines {
     pub(crate) fn add(&mut self, at: LogicalTime, timer: Timer) {
-        let added = self.0.insert((at, timer));
+        let added = self.index(timer).insert((at, timer));
         assert!(added, "{timer:?} is set twice at {at:?}");
     }
 
     pub(crate) fn remove(&mut self, at: LogicalTime, timer: Timer) {
-        let removed = self.0.remove(&(at, timer));
+        let removed = self.index(timer).remove(&(at, timer));
         assert!(removed, "{timer:?} is not set at {at:?}");
     }
 
     pub(crate) fn first(&self) -> Option<(LogicalTime, Timer)> {
-        self.0.first().copied()
+        self.firsts().min()
+    }
+
+    /// The timer that fires next at this time.
+    pub(crate) fn due(&self, now: LogicalTime) -> Option<(LogicalTime, Timer)> {
+        self.firsts().find(|(at, _)| *at <= now)
+    }
+
+    fn firsts(&self) -> impl Iterator<Item = (LogicalTime, Timer)> {
+        self.others.first().into_iter().chain(self.ages.first()).copied()
+    }
+
+    fn index(&mut self, timer: Timer) -> &mut BTreeSet<(LogicalTime, Timer)> {
+        if matches!(timer, Timer::Age(_)) { &mut self.ages } else { &mut self.others }
     }
 }

@@ -77,6 +77,18 @@ fn copies_are_new_jobs() {
 }
 
 #[test]
+fn copies_do_not_wait_a_second_time() {
+    play(
+        "1 put 5 10 60 a = 1 INSERTED 1
+         1 put 5 30 60 b = 1 INSERTED 2
+         +10000
+         ! operator copy 1,2 mail = 2 of 2
+         ? stats-job 3 state delay = ready 10
+         ? stats-job 4 state time-left = delayed 20",
+    );
+}
+
+#[test]
 fn job_is_replaced_unless_somebody_works_on_it() {
     play(
         "1 use mail = 1 USING mail

@@ -3,7 +3,7 @@
 use beanpole_protocol::TubeName;
 
 use crate::ids::{ConnectionNumber, Incarnation, JobId, LogicalTime, MemberId, OpNumber, TubeId};
-use crate::log::{Action, Batch, Op, Part, Turn};
+use crate::log::{Action, Batch, Op, OperatorAction, Part, Turn};
 use crate::remains::Remains;
 use crate::state::{Body, Job, JobState, Record, Tallies};
 
@@ -54,4 +54,20 @@ fn jobs_are_found_once_and_uncertain_puts_get_new_ids() {
         })
         .collect();
     assert_eq!(names, ["default", "recovered-7", "work"]);
+}
+
+#[test]
+fn what_operators_have_deleted_and_mended_stays_so() {
+    let (tube, body, replaces) = (TubeName::default_tube(), "mended".into(), Some(JobId(3)));
+    let mend = OperatorAction::Put { tube, priority: 1, delay: 0, ttr: 60, body, replaces };
+    let actions = [mend, OperatorAction::Delete { jobs: vec![JobId(5)] }];
+    let parts = actions.map(|action| Part::Operator { number: 1, action }).into();
+    let batch = Batch { now: LATER, parts };
+    let mut remains = Remains::default();
+    remains.expect(&batch);
+    assert!(remains.job(JobId(3), job(BEFORE, b"broken")).is_none());
+    assert!(remains.job(JobId(5), job(BEFORE, b"cleared")).is_none());
+    let puts = remains.puts(&batch);
+    let [Record::Job(_, put)] = &puts[..] else { panic!("{puts:?}") };
+    assert_eq!(put.body().clone().here(), b"mended"[..]);
 }

@@ -4,7 +4,7 @@ use beanpole_protocol::TubeRules;
 
 use super::play;
 use super::script::{Player, name, rules_of};
-use crate::{Part, RULE_PATTERNS_MAX};
+use crate::{Part, RULE_PATTERNS_MAX, WORK_QUOTA_JOBS};
 
 #[test]
 fn a_job_is_buried_when_it_has_failed_too_often() {
@@ -43,6 +43,47 @@ fn only_what_the_worker_does_is_a_failure() {
          ! end
          ? stats-job 1 state timeouts = ready 0",
     );
+}
+
+#[test]
+fn a_time_to_run_that_ends_without_a_server_is_no_failure() {
+    for outage in ["! away 5000", "! silent", "! open 9000"] {
+        play(&format!(
+            "! rules default max_failures=1
+             1 put 0 0 3 a = 1 INSERTED 1
+             2 reserve = 2 RESERVED 1 a
+             {outage}
+             +3000
+             ? stats-job 1 state timeouts = ready 0"
+        ));
+    }
+}
+
+#[test]
+fn a_failed_job_serves_a_waiter_in_each_of_its_tubes() {
+    play(
+        "! rules * max_reserved=1 max_failures=1 failed_to=failed
+         1 put 0 0 60 a = 1 INSERTED 1
+         1 put 0 0 60 b = 1 INSERTED 2
+         1 reserve = 1 RESERVED 1 a
+         2 reserve = 2 waits
+         3 watch failed = 3 WATCHING 2
+         3 reserve = 3 waits
+         1 leave = 2 RESERVED 2 b, 3 RESERVED 1 a",
+    );
+}
+
+#[test]
+fn a_backlog_of_old_jobs_delays_no_other_timer() {
+    let mut player = Player::new();
+    (0..=WORK_QUOTA_JOBS).for_each(|_| drop(player.line("1 put 0 0 60 a")));
+    for line in ["2 watch other", "2 ignore default", "2 reserve-with-timeout 9"] {
+        player.line(line);
+    }
+    player.apply(vec![rules_of("default", &["expire=1"])]);
+    player.now.0 += 9_000_000_000;
+    assert_eq!(player.apply(vec![]), "2 TIMED_OUT");
+    assert!(player.queue.job_counts.ready > 0, "one entry has buried them all");
 }
 
 #[test]

@@ -244,7 +244,7 @@ impl Model {
         for (_, at) in &places {
             let job = &mut self.jobs[*at];
             job.state = State::Ready;
-            if rules.max_failures().is_some() {
+            if rules.max_failures().is_some() || rules.retry_delays().is_some() {
                 job.failures = 0;
             }
             if rules.expire().is_some() {
