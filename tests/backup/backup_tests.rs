@@ -42,6 +42,20 @@ fn a_restored_server_has_the_jobs_of_the_backup() {
 }
 
 #[test]
+fn a_restored_server_has_its_rules_and_takes_others_at_once() {
+    let scratch = tempfile::tempdir().expect("a temporary directory can be made");
+    let [data, backup, restored] =
+        ["data", "backup", "restored"].map(|name| scratch.path().join(name));
+    let _original = server(Target::Beanpole, &data, &[]);
+    run_well(&["tube", "set", "mail", "max_jobs=7"], &[("--data-dir", &data)]);
+    run_well(&["backup"], &[("--data-dir", &data), ("--to", &backup)]);
+    run_well(&["restore"], &[("--from", &backup), ("--data-dir", &restored)]);
+    let _restored = server(Target::Beanpole, &restored, &[]);
+    let said = run(&["tube", "set", "mail", "expire=1h"], &[("--data-dir", &restored)]);
+    assert!(said.stdout.contains("max_jobs") && said.stdout.contains("expire"), "{said:?}");
+}
+
+#[test]
 fn a_damaged_or_unfinished_backup_is_refused() {
     let scratch = tempfile::tempdir().expect("a temporary directory can be made");
     let [data, backup, restored] =

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use crate::Owner;
 use crate::error::{Context, Fault, Part, StorageError};
 use crate::identity::{
-    FORMAT_FIRST, Identity, PARTS, UNFINISHED, is_there, lock, refuse_foreign_data, write,
+    FORMAT_NEWEST, Identity, PARTS, UNFINISHED, is_there, lock, refuse_foreign_data, write,
 };
 use beanpole_system::disk::{Disk, DiskLock, remove_if_there, replace_file};
 
@@ -58,7 +58,8 @@ impl Founding {
     /// # Errors
     /// An error of the disk.
     pub fn finish(mut self, owner: Owner) -> Result<(), StorageError> {
-        let identity = Identity { owner, incarnation: 1, is_complete: true, format: FORMAT_FIRST };
+        // Its records may be of the newest kinds, and no older version has been here.
+        let identity = Identity { owner, incarnation: 1, is_complete: true, format: FORMAT_NEWEST };
         write(&*self.disk, &self.path, &identity)?;
         self.is_finished = true;
         // The identity counts more than the mark, so it does not matter when this becomes durable.

@@ -21,7 +21,7 @@ const LOCK_NAME: &str = "lock";
 const MAGIC: u64 = u64::from_le_bytes(*b"beanpole");
 
 /// The format that all versions can open.
-pub(crate) const FORMAT_FIRST: u32 = 1;
+const FORMAT_FIRST: u32 = 1;
 
 /// The newest format that this version knows. Older versions refuse a directory of this format,
 /// because they cannot read all records in it.
