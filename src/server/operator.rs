@@ -22,6 +22,12 @@ impl Administrator for Operator {
                 self.hub.local().backed_up_at_ms.fetch_max(at_ms, Ordering::Relaxed);
                 Reply::Done { text: "noted".to_owned() }
             }
+            Request::Put(put) if put.body.0.len() as u64 > u64::from(self.hub.job_size_max()) => {
+                Reply::refused(format!(
+                    "the body is longer than {} bytes (-z)",
+                    self.hub.job_size_max()
+                ))
+            }
             other => return self.member.execute(other),
         };
         Box::pin(std::future::ready(reply))

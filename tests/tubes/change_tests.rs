@@ -92,7 +92,7 @@ fn job_is_read_mended_and_put_back() {
         let (tube, body) = ("mail".to_owned(), JobBody(body.to_vec()));
         ask(dir, &Request::Put(PutRequest { tube, priority: 5, delay: 0, ttr: 60, body, replaces }))
     };
-    found.truncate(60_000);
+    assert_eq!(reason(put(&[0; 65_536], Some(1))), "the body is longer than 65535 bytes (-z)");
     assert_eq!(put(&found, Some(1)), Reply::Inserted { id: 2 });
     assert_eq!(client.ask("peek 1").expect("answered"), "NOT_FOUND");
     let why = "job 1 is reserved or gone, so nothing was put in its place";

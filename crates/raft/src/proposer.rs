@@ -160,6 +160,8 @@ struct Proposal {
     at: LogicalTime,
     /// It is an empty batch that only moves time forward.
     is_advance: bool,
+    /// It changes rules of tubes, which act on later entries before the applied queue has them.
+    has_rules: bool,
 }
 
 /// One term of this member as the leader.
@@ -273,6 +275,7 @@ impl<'a> Term<'a> {
 
     async fn propose(&mut self, batch: Batch) -> Result<(), Stopped> {
         let (is_advance, at) = (batch.parts.is_empty(), batch.now);
+        let has_rules = batch.parts.iter().any(|part| matches!(part, Part::Rules { .. }));
         let (responder, result) = ProgressResponder::complete_only();
         let command = match self.is_passing(&batch) {
             true => Command::passing(batch),
@@ -280,7 +283,7 @@ impl<'a> Term<'a> {
         };
         let request = self.proposer.raft.write(command).with_leader(self.leader);
         request.responder(responder).await.map_err(|fatal| Stopped(fatal.to_string()))?;
-        self.in_flight.push_back(Proposal { result, at, is_advance });
+        self.in_flight.push_back(Proposal { result, at, is_advance, has_rules });
         Ok(())
     }
 
@@ -290,7 +293,8 @@ impl<'a> Term<'a> {
         let oldest = self.in_flight.front().map(|proposal| proposal.at);
         let may_be_lost =
             || self.proposer.replica.with_state(|state| is_passing(batch, &state.queue, oldest));
-        has_only_passing_ops(batch) && is_alone() && may_be_lost()
+        let knows_rules = || !self.in_flight.iter().any(|proposal| proposal.has_rules);
+        has_only_passing_ops(batch) && is_alone() && knows_rules() && may_be_lost()
     }
 
     async fn next_event(&mut self, now: LogicalTime) -> Event {

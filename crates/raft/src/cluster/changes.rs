@@ -80,7 +80,13 @@ impl Cluster {
     async fn change_all(&self, change: &JobChange, mut jobs: &[JobId]) -> Result<u64, Refusal> {
         let mut changed = 0;
         while !jobs.is_empty() {
-            let outcome = self.operate(action_of(change, jobs.to_vec())?).await?;
+            let outcome = match self.operate(action_of(change, jobs.to_vec())?).await {
+                // The next leader would be asked for the whole step, and copy its first jobs again.
+                Err(Refusal::Moved) if changed > 0 && matches!(change, JobChange::CopyTo(_)) => {
+                    return Err(Refusal::Uncertain);
+                }
+                outcome => outcome?,
+            };
             if let (true, JobChange::MoveTo(to) | JobChange::CopyTo(to)) =
                 (outcome.lacks_room, change)
             {

@@ -42,7 +42,8 @@ impl Cluster {
             return until_next;
         }
         if self.leads_a_majority() {
-            for turn in due {
+            // A restored queue has its rules a moment before its level.
+            for turn in due.into_iter().filter(|turn| turn.level() <= self.level()) {
                 // What the inbox does not take comes again at the next look.
                 self.inbox.push_own(turn);
             }
