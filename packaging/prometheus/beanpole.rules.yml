@@ -150,7 +150,7 @@ groups:
       # It needs the scrape job for /metrics/tubes. If workers come only now and then, let it wait longer than they do.
       - alert: BeanpoleTubeUnwatched
         expr: >-
-          max by (job, tube) (beanpole_tube_jobs{state="ready"}) > 0
+          max by (job, tube) (beanpole_tube_jobs{state="ready", tube!~"trash[.].*"}) > 0
           unless max by (job, tube) (beanpole_tube_watching) > 0
         for: 30s
         labels: { severity: warning }
@@ -160,7 +160,7 @@ groups:
 
       # It needs the scrape job for /metrics/tubes. Set the 600 seconds to what your jobs may wait.
       - alert: BeanpoleLongWait
-        expr: max by (job, tube) (beanpole_tube_head_wait_seconds) > 600
+        expr: max by (job, tube) (beanpole_tube_head_wait_seconds{tube!~"trash[.].*"}) > 600
         for: 30s
         labels: { severity: warning }
         annotations:

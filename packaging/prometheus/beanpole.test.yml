@@ -29,6 +29,9 @@ tests:
       - { series: 'beanpole_tube_watching{job="q-tubes",instance="a",tube="mail"}', values: '1x20' }
       - { series: 'beanpole_tube_jobs{job="q-tubes",instance="a",tube="empty",state="ready"}', values: '0x20' }
       - { series: 'beanpole_tube_watching{job="q-tubes",instance="a",tube="empty"}', values: '0x20' }
+      # Jobs that were deleted in the console wait for nobody.
+      - { series: 'beanpole_tube_jobs{job="q-tubes",instance="a",tube="trash.mail",state="ready"}', values: '5x20' }
+      - { series: 'beanpole_tube_head_wait_seconds{job="q-tubes",instance="a",tube="trash.mail"}', values: '3600x20' }
     alert_rule_test:
       - { eval_time: 5m, alertname: BeanpoleDown, exp_alerts: [] }
       - { eval_time: 5m, alertname: BeanpoleNotServing, exp_alerts: [] }

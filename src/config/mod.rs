@@ -329,15 +329,12 @@ fn metrics_address(settings: &Settings) -> Result<Option<String>, ConfigError> {
     read_listened(typed).map(Some).map_err(refused)
 }
 
-/// Reads the password of the console, and refuses what is of no use.
+/// Reads the password of the console, and refuses a console without a port.
 fn console_password(settings: &Settings) -> Result<Option<Password>, ConfigError> {
     if settings.console && settings.metrics.is_none() {
         return Err(ConfigError::Needs { key: "console", other: "metrics" });
     }
     let Some(path) = &settings.console_password else { return Ok(None) };
-    if !settings.console {
-        return Err(ConfigError::Needs { key: "console_password", other: "console" });
-    }
     Ok(Some(Password::read(path)?))
 }
 

@@ -5,12 +5,9 @@ use std::sync::Arc;
 
 use super::journal::Progress;
 use super::state::Console;
+use super::trash::{is_trash, trash_of};
 use super::words;
-use beanpole_protocol::TUBE_NAME_LENGTH_MAX;
 use beanpole_protocol::admin::{JobChange, JobChangeRequest, JobSelection, JobState, JobStatus};
-
-/// The names of tubes for deleted jobs begin with this.
-const TRASH: &str = "trash.";
 
 /// What can be done with jobs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,6 +17,8 @@ pub(super) enum Verb {
     Move,
     Copy,
     Delete,
+    /// Deletes without the trash, which needs room that a full server lacks.
+    Purge,
 }
 
 /// Jobs of one tube.
@@ -32,32 +31,10 @@ pub(super) struct Group {
     pub(super) count: u64,
 }
 
-/// The tube for the jobs that are deleted from this one.
-fn trash_of(tube: &str) -> String {
-    format!("{TRASH}{}", &tube[..tube.len().min(TUBE_NAME_LENGTH_MAX - TRASH.len())])
-}
-
-/// Whether jobs are deleted from this tube for good.
-pub(super) fn is_trash(tube: &str) -> bool {
-    tube.starts_with(TRASH)
-}
-
-/// The tube from which the jobs of a trash tube came, unless its name was cut.
-pub(super) fn untrashed(tube: &str) -> Option<String> {
-    let is_whole = tube.len() < TUBE_NAME_LENGTH_MAX;
-    tube.strip_prefix(TRASH).filter(|name| is_whole && !name.is_empty()).map(str::to_owned)
-}
-
 impl Verb {
     /// The states of jobs with which it can be done.
     pub(super) fn states(self) -> &'static [JobState] {
-        match self {
-            Self::Kick => &[JobState::Delayed, JobState::Buried],
-            Self::Bury => &[JobState::Ready, JobState::Delayed],
-            Self::Move | Self::Copy | Self::Delete => {
-                &[JobState::Ready, JobState::Delayed, JobState::Buried]
-            }
-        }
+        self.change("", "").states()
     }
 
     /// Whether it needs another tube.
@@ -71,6 +48,7 @@ impl Verb {
             Self::Bury => JobChange::Bury,
             Self::Move => JobChange::MoveTo(to.to_owned()),
             Self::Copy => JobChange::CopyTo(to.to_owned()),
+            Self::Purge => JobChange::Delete,
             Self::Delete if is_trash(tube) => JobChange::Delete,
             Self::Delete => JobChange::MoveTo(trash_of(tube)),
         }
@@ -104,22 +82,23 @@ impl Group {
         JobChangeRequest { selection, change: verb.change(&self.tube, to), after: None }
     }
 
-    /// The question by which the change is taken back, if it can be.
-    pub(super) fn undo(&self, verb: Verb, to: &str) -> Option<(String, String)> {
-        let there = match verb.change(&self.tube, to) {
-            JobChange::MoveTo(tube) => tube,
-            _ => return None,
-        };
-        // Of all jobs of another tube, nobody knows which came from here.
-        if self.ids.is_empty() && !is_trash(&there) {
-            return None;
+    /// The tube to which the change moves the jobs, if it does.
+    pub(super) fn destination(&self, verb: Verb, to: &str) -> Option<String> {
+        match verb.change(&self.tube, to) {
+            JobChange::MoveTo(tube) => Some(tube),
+            _ => None,
         }
+    }
+
+    /// The question by which the jobs are moved back from there: its name and its address.
+    pub(super) fn undo(&self, there: &str) -> (String, String) {
         let ids: Vec<String> = self.ids.iter().map(u64::to_string).collect();
-        let fields = [("do", "move"), ("to", &self.tube)].into_iter();
-        let of_tube = ("tube", if ids.is_empty() { there.as_str() } else { "" });
+        let tube = if ids.is_empty() { there } else { "" };
+        let state = if let [state] = self.states[..] { words::state(state) } else { "" };
+        let fields = [("do", "move"), ("to", &self.tube), ("tube", tube), ("state", state)];
         let jobs = ids.iter().map(|id| ("job", id.as_str()));
-        let link = words::link("/act", fields.chain([of_tube]).chain(jobs));
-        Some((format!("Undo: move back to {}", self.tube), link))
+        let link = words::link("/act", fields.into_iter().chain(jobs));
+        (format!("Undo: move back to {}", self.tube), link)
     }
 }
 
@@ -151,26 +130,15 @@ mod tests {
 
     #[test]
     fn deleted_jobs_go_to_the_trash_and_from_there_for_good() {
-        let long = "x".repeat(TUBE_NAME_LENGTH_MAX);
-        assert_eq!(trash_of("mail"), "trash.mail");
-        assert_eq!(trash_of(&long).len(), TUBE_NAME_LENGTH_MAX);
-        assert_eq!(untrashed("trash.mail").as_deref(), Some("mail"));
-        assert_eq!(
-            [untrashed("mail"), untrashed("trash."), untrashed(&trash_of(&long))],
-            [None, None, None]
-        );
         let group =
             Group { tube: "mail".to_owned(), ids: vec![5, 6], states: Vec::new(), count: 2 };
         let step = group.step(Verb::Delete, "");
         assert_eq!(step.change, JobChange::MoveTo("trash.mail".to_owned()));
-        let (_, link) = group.undo(Verb::Delete, "").expect("it can be taken back");
-        assert_eq!(link, "/act?do=move&to=mail&job=5&job=6");
-        let all = Group { ids: Vec::new(), ..group.clone() };
-        let (_, link) = all.undo(Verb::Delete, "").expect("it can be taken back");
-        assert_eq!(link, "/act?do=move&to=mail&tube=trash.mail");
-        assert_eq!(all.undo(Verb::Move, "other"), None);
+        assert_eq!(group.undo("trash.mail").1, "/act?do=move&to=mail&job=5&job=6");
+        let all = Group { ids: Vec::new(), states: vec![JobState::Buried], ..group.clone() };
+        assert_eq!(all.undo("trash.mail").1, "/act?do=move&to=mail&tube=trash.mail&state=buried");
         let trash = Group { tube: "trash.mail".to_owned(), ..group };
         assert_eq!(trash.step(Verb::Delete, "").change, JobChange::Delete);
-        assert_eq!(trash.undo(Verb::Delete, ""), None);
+        assert_eq!(trash.destination(Verb::Delete, ""), None);
     }
 }

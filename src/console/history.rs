@@ -33,6 +33,8 @@ pub(super) struct Figures {
 struct Point {
     /// How many such parts there were before, since the boot of the machine.
     number: u64,
+    /// When the last figures were added, since the boot of the machine.
+    at: Duration,
     /// The last counts, and the largest values of others.
     figures: Figures,
 }
@@ -82,8 +84,8 @@ impl History {
         for (points, span) in self.points.iter_mut().zip(SPANS) {
             let number = now.as_secs() / span.part().as_secs();
             match points.back_mut().filter(|last| last.number == number) {
-                Some(last) => last.figures = last.figures.followed_by(figures),
-                None => points.push_back(Point { number, figures }),
+                Some(last) => (last.at, last.figures) = (now, last.figures.followed_by(figures)),
+                None => points.push_back(Point { number, at: now, figures }),
             }
             while points.front().is_some_and(|first| first.number + POINTS_MAX as u64 <= number) {
                 points.pop_front();
@@ -93,14 +95,13 @@ impl History {
 
     /// The parts of a span that are known, the oldest first.
     pub(super) fn samples(&self, span: Span, now: Duration) -> Vec<Sample> {
-        let part = span.part().as_secs_f64();
         let points = &self.points[span as usize];
         let pairs = points.iter().zip(points.iter().skip(1));
         let sample = |(before, point): (&Point, &Point)| {
-            let seconds = (point.number - before.number) as f64 * part;
+            let seconds = point.at.saturating_sub(before.at).as_secs_f64();
             let rate = |now: u64, before: u64| now.saturating_sub(before) as f64 / seconds;
             let (figures, earlier) = (point.figures, before.figures);
-            let age = now.as_secs_f64() - (point.number + 1) as f64 * part;
+            let age = now.saturating_sub(point.at).as_secs_f64();
             Sample {
                 age: (age / span.length().as_secs_f64()).clamp(0.0, 1.0),
                 puts_per_second: rate(figures.puts, earlier.puts),
@@ -146,9 +147,11 @@ mod tests {
             let samples = history.samples(span, now);
             assert_eq!(samples.len(), POINTS_MAX - 1, "{span:?}");
             assert!(samples[0].age > 0.99 && samples.last().expect("there are some").age < 0.01);
-            let middle = samples[100];
-            assert!((middle.puts_per_second - 3.0).abs() < 0.01, "{middle:?}");
-            assert!((middle.deletes_per_second - 1.0).abs() < 0.01, "{middle:?}");
+            // Also in the last part, which has only begun.
+            for sample in samples {
+                assert!((sample.puts_per_second - 3.0).abs() < 0.01, "{sample:?}");
+                assert!((sample.deletes_per_second - 1.0).abs() < 0.01, "{sample:?}");
+            }
         }
         let peak = |span| history.samples(span, now).iter().any(|sample| sample.ready > 8.0);
         assert!(peak(Span::Day) && peak(Span::Week) && !peak(Span::Hour));

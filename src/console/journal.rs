@@ -64,9 +64,8 @@ impl Journal {
             oldest.and_then(|at| actions.remove(at));
         }
         let number = actions.back().map_or(1, |last| last.number + 1);
-        if !is_running(&action) {
-            action.log();
-        }
+        // Also one that goes on: a crash would leave no word of who began it.
+        action.log();
         actions.push_back(Action { number, ..action });
         Ok(number)
     }
@@ -111,7 +110,8 @@ impl Action {
     fn log(&self) {
         let Self { name, from, what, jobs, .. } = self;
         let end = match &self.progress {
-            Progress::Running | Progress::Done => "",
+            Progress::Running => ", which begins",
+            Progress::Done => "",
             Progress::Stopped => ", and stopped it",
             Progress::Failed(_) => ", which failed",
         };

@@ -1,6 +1,5 @@
 //! Asks the server, which runs in another thread and may be busy, stopped or without a majority.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,8 +10,8 @@ use tokio::time::timeout;
 
 use beanpole_protocol::admin::{
     Administrator, ClusterStatus, JobChangeRequest, JobDetails, JobRequest, JobsChanged, JobsPage,
-    JobsRequest, PauseRequest, PutRequest, REQUEST_LIMIT, Reply, Request, RulesChange, TubesPage,
-    TubesRequest, WorkersPage,
+    JobsRequest, PatternRules, PauseRequest, PutRequest, REQUEST_LIMIT, Reply, Request,
+    RulesChange, TubeStatus, TubesPage, TubesRequest, WorkersPage,
 };
 
 /// How long a page waits for an answer.
@@ -92,6 +91,13 @@ impl Member {
         job(Job: JobRequest) -> Job(Box<JobDetails>);
     }
 
+    /// One tube. It is empty if it does not exist, as when its last job has left it.
+    pub(super) async fn tube(&self, name: &str) -> Result<TubeStatus, Trouble> {
+        let request = TubesRequest { pattern: name.to_owned(), ..TubesRequest::default() };
+        let found = self.tubes(request).await?.tubes.pop();
+        Ok(found.unwrap_or_else(|| TubeStatus { name: name.to_owned(), ..TubeStatus::default() }))
+    }
+
     pub(super) async fn status(&self) -> Result<ClusterStatus, Trouble> {
         match self.ask(Request::Status, ANSWER_LIMIT).await? {
             Reply::Status(status) => Ok(status),
@@ -106,10 +112,10 @@ impl Member {
         }
     }
 
-    /// The longest time that a ready job has waited, seconds.
-    pub(super) async fn longest_wait(&self) -> Result<u64, Trouble> {
+    /// The tubes whose next jobs have waited longest, with these times, seconds.
+    pub(super) async fn waits(&self) -> Result<Vec<(String, u64)>, Trouble> {
         match self.ask(Request::Waits, ANSWER_LIMIT).await? {
-            Reply::Waits { tubes } => Ok(tubes.into_values().max().unwrap_or(0)),
+            Reply::Waits { tubes } => Ok(tubes.into_iter().collect()),
             other => Err(unexpected(&other)),
         }
     }
@@ -134,13 +140,10 @@ impl Member {
         self.ask(Request::Pause(request), ANSWER_LIMIT).await.map(drop)
     }
 
-    /// The values for a pattern of tubes, by their keys.
-    pub(super) async fn rules(&self, pattern: &str) -> Result<BTreeMap<String, String>, Trouble> {
+    /// The rules in force for a tube, which need not exist.
+    pub(super) async fn rules(&self, tube: &str) -> Result<Option<PatternRules>, Trouble> {
         match self.ask(Request::Rules, ANSWER_LIMIT).await? {
-            Reply::Rules { rules } => {
-                let own = rules.into_iter().find(|rules| rules.pattern == pattern);
-                Ok(own.map(|own| own.values).unwrap_or_default())
-            }
+            Reply::Rules { rules } => Ok(rules.into_iter().find(|rules| rules.matches(tube))),
             other => Err(unexpected(&other)),
         }
     }

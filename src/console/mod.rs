@@ -23,6 +23,7 @@ mod site;
 mod state;
 #[cfg(test)]
 mod tests;
+mod trash;
 mod words;
 
 pub use password::{Password, PasswordError};

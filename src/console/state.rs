@@ -16,6 +16,7 @@ use super::journal::{Action, Journal, Progress};
 use super::member::Member;
 use super::password::Password;
 use super::sessions::{Session, Sessions};
+use super::trash::is_trash;
 use crate::metrics::Board;
 use beanpole_protocol::admin::Administrator;
 use beanpole_system::clock::Clock;
@@ -85,7 +86,12 @@ impl Console {
             looks.tick().await;
             let Some(jobs) = self.board.number("jobs", "ready") else { continue };
             if look.is_multiple_of(LOOKS_PER_WAIT) {
-                wait = self.member.longest_wait().await.unwrap_or(0);
+                let waits = self.member.waits().await.unwrap_or_default().into_iter();
+                wait = waits
+                    .filter(|(tube, _)| !is_trash(tube))
+                    .map(|(_, wait)| wait)
+                    .max()
+                    .unwrap_or(0);
             }
             let number = |name, label| self.board.number(name, label).unwrap_or(0);
             let figures = Figures {
@@ -122,10 +128,9 @@ impl Visit {
         self.address.split('?').next().unwrap_or_default()
     }
 
-    /// Notes what this visitor has just done.
-    pub(super) fn note(&self, what: String) {
-        let noted = self.console.journal.begin(self.action(what));
-        noted.expect("only what is under way needs room");
+    /// Notes what this visitor has just done. Returns the number of the action.
+    pub(super) fn note(&self, action: Action) -> u64 {
+        self.console.journal.begin(action).expect("only what is under way needs room")
     }
 
     /// An action of this visitor, which is done.

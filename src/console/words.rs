@@ -116,6 +116,11 @@ pub(super) fn tube_link(name: &str) -> String {
     link("/tube", [("name", name)])
 }
 
+/// The page of an action in the journal.
+pub(super) fn change_link(number: u64) -> String {
+    format!("/change?id={number}")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -30,7 +30,7 @@ pub const REQUESTS_MAX: usize = 16;
 /// The largest request, bytes.
 const REQUEST_BYTES_MAX: usize = 8 << 10;
 
-/// The time for a request, from its connection to the end of the reply.
+/// The time for a request, from its first byte to the end of the reply, and the time until that byte.
 const REQUEST_LIMIT: Duration = Duration::from_secs(5);
 
 /// The pause after a connection could not be accepted.
@@ -114,8 +114,12 @@ async fn accept(listener: &tokio::net::TcpListener, shown: &Shown) {
         }
         match listener.accept().await {
             Ok((stream, peer)) => {
-                let serving = serve(stream.into(), peer, shown.clone());
-                requests.spawn(timeout(REQUEST_LIMIT, serving));
+                let shown = shown.clone();
+                requests.spawn(async move {
+                    // Browsers connect before they have a request, whose reply must not be cut short for that.
+                    drop(timeout(REQUEST_LIMIT, stream.peek(&mut [0])).await?);
+                    timeout(REQUEST_LIMIT, serve(stream.into(), peer, shown)).await
+                });
             }
             Err(error) => {
                 tracing::debug!(%error, "cannot accept on the metrics port for now");

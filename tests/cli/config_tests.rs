@@ -33,6 +33,7 @@ fn the_packaged_configuration_shows_every_setting_with_its_default() {
     fs::write(&tokens, "").expect("the directory is writable");
     let text = text.replace("/etc/beanpole/tokens", &tokens.display().to_string());
     let text = text.replace("/etc/beanpole/secret.old", &secret.display().to_string());
+    let text = text.replace("/etc/beanpole/console-password", &secret.display().to_string());
     let shown: Vec<_> = text.lines().map(without_mark).collect();
     let full = scratch.path().join("full.toml");
     fs::write(&full, shown.join("\n")).expect("the directory is writable");

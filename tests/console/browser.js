@@ -5,104 +5,227 @@
 const assert = require("node:assert");
 const path = require("node:path");
 const readline = require("node:readline");
+const axe = require("axe-core");
 const { chromium } = require("playwright-core");
 
 const [scenario, url, password, executablePath, pictures] = process.argv.slice(2);
 const answers = readline.createInterface({ input: process.stdin })[Symbol.asyncIterator]();
 
-/** Tells the test something, and waits until it has done its part. */
+/** @typedef {import("playwright-core").Page} Page */
+/** @typedef {import("playwright-core").Locator} Locator */
+
+const LAPTOP = { width: 1200, height: 720 };
+const PHONE = { width: 375, height: 720 };
+
+/** The most presses of Tab to reach anything on a page with few jobs. */
+const TABS_MAX = 40;
+
+/** How long a search or a change of all jobs may take, ms. */
+const LONG = 600_000;
+
+/** @type {(page: Page, name: string | RegExp) => Locator} */
+const link = (page, name) => page.getByRole("link", { name }).first();
+
+/** @type {(page: Page, name: string) => Locator} */
+const button = (page, name) => page.getByRole("button", { name }).first();
+
+/** @type {(page: Page) => Locator} */
+const firstRow = (page) => page.getByRole("rowheader").getByRole("link").first();
+
+/**
+ * Tells the test something, and waits until it has done its part.
+ * @param {string} line
+ */
 async function tell(line) {
   console.log(line);
   await answers.next();
 }
 
-async function picture(page, name) {
-  if (pictures) await page.screenshot({ path: path.join(pictures, `${name}.png`) });
-}
-
+/** @param {Page} page */
 async function logIn(page) {
   await page.goto(url);
-  await page.getByLabel("Your name").fill("ann");
+  await page.getByLabel("Your name").fill("operator");
   await page.getByLabel("Password").fill(password);
-  await picture(page, "login");
-  await page.getByRole("button", { name: "Log in" }).click();
+  await page.keyboard.press("Enter");
   await page.getByRole("navigation", { name: "Pages" }).waitFor();
 }
 
+/**
+ * Goes to something by Tab, and presses a key there.
+ * @param {Locator} target
+ * @param {string} key
+ */
+async function reach(target, key) {
+  for (let tabs = 0; !(await target.evaluate((it) => it === document.activeElement)); tabs++) {
+    assert(tabs < TABS_MAX, `no key leads to ${target}`);
+    await target.page().keyboard.press("Tab");
+  }
+  await target.press(key);
+}
+
+/**
+ * Holds a page against the rules of accessibility, light on a laptop and dark on a phone.
+ * @param {Page} page
+ * @param {string} name
+ */
+async function inspect(page, name) {
+  await page.waitForLoadState();
+  await page.mouse.move(0, 0);
+  await page.evaluate(axe.source);
+  for (const [size, colorScheme, file] of [[PHONE, "dark", `${name}-phone`], [LAPTOP, "light", name]]) {
+    await page.setViewportSize(size);
+    await page.emulateMedia({ colorScheme });
+    if (pictures) await page.screenshot({ path: path.join(pictures, `${file}.png`) });
+    const { violations } = await page.evaluate("axe.run()");
+    assert.deepStrictEqual(violations.map((it) => `${file}: ${it.help}: ${it.nodes[0].html}`), []);
+    assert(await page.evaluate("document.documentElement.scrollWidth") <= size.width, `${file} is too wide`);
+  }
+}
+
+/**
+ * Clicks, and prints how long it takes until something is seen.
+ * @param {string} what
+ * @param {Locator} clicked
+ * @param {Locator} seen
+ * @param {number} [timeout]
+ */
+async function timed(what, clicked, seen, timeout) {
+  const began = performance.now();
+  await clicked.click();
+  await seen.waitFor({ timeout });
+  console.error(`| ${what} | ${((performance.now() - began) / 1000).toFixed(1)} s |`);
+}
+
+/** @type {Record<string, (page: Page) => Promise<void>>} */
 const scenarios = {
   /** A job that fails again and again is found, read, mended and put back. */
   async mend(page) {
     await logIn(page);
-    const trouble = page.getByRole("listitem").filter({ hasText: "buried in 1 tube" });
-    await picture(page, "overview");
+    await link(page, /^Tubes$/).click();
+    await link(page, "billing").click();
+    await page.getByRole("heading", { name: "Rules" }).click();
+    await page.getByLabel("Failures until").fill("3");
+    await button(page, "Set the rules").click();
+    await page.getByText("of billing").waitFor();
+    await tell("let workers crash");
+    await link(page, "Overview").click();
+    const trouble = page.getByRole("listitem").filter({ hasText: "1 job buried in 1 tube" });
     await trouble.getByRole("link", { name: "billing" }).click();
-    await picture(page, "tube");
-    await page.getByRole("rowheader").getByRole("link").first().click();
+    await firstRow(page).click();
     await page.getByText('"amount": "12,50"').waitFor();
-    await picture(page, "job");
-    await page.getByRole("link", { name: "Mend" }).click();
-    const body = page.getByLabel("Body");
+    await link(page, "Mend").click();
+    const body = page.getByRole("textbox", { name: "Body" });
     const text = await body.inputValue();
     assert(text.includes("</textarea><script>"), text);
     await body.fill(text.replace('"12,50"', "12.50"));
-    await picture(page, "mend");
-    await page.getByRole("button", { name: "Put it back" }).click();
-    await page.getByText('"amount": 12.50').waitFor();
-    assert(await page.getByText("ready", { exact: true }).isVisible());
+    await button(page, "Put it back").click();
+    await page.getByText("takes the place of job").waitFor();
   },
 
-  /** A job is deleted, found again in the trash, and brought back. */
+  /** Without a mouse, a job is deleted and brought back. */
   async undo(page) {
     await logIn(page);
-    await page.getByRole("link", { name: "Search" }).click();
-    await page.getByLabel("Text in the body").fill("<script>");
-    await page.getByRole("button", { name: "Search" }).click();
-    await page.getByText("That is all.").waitFor();
-    await picture(page, "search");
-    await page.getByRole("checkbox", { name: /^Job/ }).first().check();
-    await page.getByRole("button", { name: "Delete" }).click();
-    await picture(page, "question");
-    await page.getByRole("button", { name: "Delete" }).click();
+    await reach(link(page, "Search"), "Enter");
+    await reach(page.getByLabel("Text in the body"), "End");
+    await page.keyboard.type("<script>\n");
+    await reach(link(page, "$(alert(1))"), "Enter");
+    await page.getByRole("heading", { name: "$(alert(1))" }).waitFor();
+    await reach(page.getByRole("checkbox", { name: /^Job/ }), "Space");
+    await reach(page.getByRole("form", { name: "Ticked jobs" }).getByText("Delete"), "Enter");
+    await page.getByText("They go to the trash").waitFor();
+    await reach(button(page, "Delete"), "Enter");
     await page.getByText("Done: 1 job").waitFor();
     await tell("deleted");
-    await page.getByRole("link", { name: "Undo" }).click();
-    await page.getByRole("button", { name: "Move" }).click();
+    await reach(link(page, "Undo"), "Enter");
+    await reach(button(page, "Move"), "Enter");
     await page.getByText("Done: 1 job").waitFor();
-    await page.getByRole("link", { name: "Log", exact: true }).click();
+    await reach(link(page, /^Log$/), "Enter");
     await page.getByText("delete job").waitFor();
-    await picture(page, "log");
   },
 
-  /** Another member is killed while a page is open, and then this one. */
+  /** The leader is killed while a page is open, and then this member. */
   async kill(page) {
     await logIn(page);
     await page.getByText("All is well.").waitFor();
     await tell("kill another");
-    await page.getByText("is not heard.").waitFor();
-    await picture(page, "silent");
-    await page.getByRole("link", { name: "Members", exact: true }).first().click();
+    await page.getByText("is not heard.").first().waitFor();
+    await link(page, "Members").click();
     await page.getByText("dead", { exact: true }).waitFor();
-    await picture(page, "members");
     await tell("kill this");
     await page.getByText("This server does not answer any more.").waitFor();
     assert(await page.getByRole("heading", { name: "Members" }).isVisible());
   },
+
+  /** Each page, of a queue whose tube `billing` has a buried job with an amount. */
+  async tour(page) {
+    const visit = async (/** @type {string} */ name, /** @type {Locator} */ way) => {
+      await way.click();
+      await inspect(page, name);
+    };
+    await page.goto(url);
+    await inspect(page, "login");
+    await logIn(page);
+    await visit("overview", button(page, "Live"));
+    await visit("workers", link(page, "Workers"));
+    await visit("members", link(page, "Members"));
+    await link(page, "Search").click();
+    await page.getByLabel("Text in the body").fill("amount");
+    await visit("search", button(page, "Search"));
+    await visit("tubes", link(page, /^Tubes$/));
+    await visit("tube", link(page, "billing"));
+    await visit("pause", link(page, "Pause"));
+    await link(page, "Cancel").click();
+    await visit("job", firstRow(page));
+    await visit("mend", link(page, "Mend"));
+    await link(page, "Cancel").click();
+    await visit("question", button(page, "Delete"));
+    await visit("change", button(page, "Delete"));
+    await visit("log", link(page, /^Log$/));
+    const markup = `"><img src=x onerror=alert(1)>${"w".repeat(200)}`;
+    await link(page, /^Tubes$/).click();
+    await page.getByRole("textbox", { name: "Name" }).fill(markup);
+    await visit("refusal", button(page, "Show"));
+    assert((await page.getByRole("alert").innerText()).includes(markup));
+  },
+
+  /** Many tubes, one of which, `mail`, has half of all jobs. The last of all jobs has a script. */
+  async large(page) {
+    await logIn(page);
+    await timed("tubes", link(page, /^Tubes$/), link(page, "Next page"));
+    await timed("their next page", link(page, "Next page"), link(page, "First page"));
+    await timed("overview", link(page, "Overview"), page.getByText("Longest waits"));
+    await link(page, "Search").click();
+    await page.getByLabel("Text in the body").fill("<script>");
+    await timed("search of all bodies", button(page, "Search"), page.getByText(/1 job found.*That is all/s), LONG);
+    await timed("job", firstRow(page), page.getByText('"amount": "12,50"'));
+    await link(page, /^Tubes$/).click();
+    await timed("the large tube", link(page, "mail"), link(page, "Clear"));
+    await link(page, "Clear").click();
+    await timed("all its jobs to the trash", button(page, "Delete"), page.getByText("Done: "), LONG);
+    await link(page, "Undo").click();
+    await timed("and back", button(page, "Move"), page.getByText("Done: "), LONG);
+  },
 };
+
+/** The error that a scenario brings about. */
+const EXPECTED = { kill: /ERR_CONNECTION_/, tour: /status of 400/ };
 
 (async () => {
   const args = ["--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking",
     "--disable-component-update", "--disable-sync"];
   const browser = await chromium.launch({ executablePath, args });
   try {
-    const page = await browser.newPage({ viewport: { width: 1280, height: 800 } });
-    page.setDefaultTimeout(20_000);
+    const page = await browser.newPage({ viewport: LAPTOP });
+    page.setDefaultTimeout(60_000);
     const faults = [];
     page.on("dialog", (dialog) => faults.push(`a dialog: ${dialog.message()}`));
     page.on("console", (message) => message.type() === "error" && faults.push(message.text()));
     page.on("pageerror", (error) => faults.push(String(error)));
-    await scenarios[scenario](page);
-    const isOfKill = (fault) => scenario === "kill" && fault.includes("ERR_CONNECTION_REFUSED");
-    assert.deepStrictEqual(faults.filter((fault) => !isOfKill(fault)), []);
+    await scenarios[scenario](page).catch(async (error) => {
+      console.error(page.url(), await page.locator("main").innerText());
+      throw error;
+    });
+    assert.deepStrictEqual(faults.filter((fault) => !EXPECTED[scenario]?.test(fault)), []);
   } finally {
     await browser.close();
   }

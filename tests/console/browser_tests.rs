@@ -5,13 +5,23 @@ use std::io::{BufRead, BufReader, Write};
 use std::path::PathBuf;
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 
-use super::{PASSWORD, guarded, put};
+use super::{PASSWORD, flags, guarded, put, start};
+use crate::memory::peak_bytes;
 use crate::metrics::port;
-use crate::support::{Cluster, ClusterOptions, cluster_options, left_out};
+use crate::support::{
+    Client, Cluster, ClusterOptions, Server, ServerOptions, cluster_options, left_out,
+    number_from_environment,
+};
 
 /// A body that has made a worker fail: the amount is a text. It would also harm a careless page.
 const FAILING: &[u8] =
     br#"{"to":"kim@example.com","amount":"12,50","note":"</textarea><script>alert(1)</script>"}"#;
+
+/// A name with all the markup that names can have.
+const ODD_TUBE: &str = "$(alert(1));lt;/../+x_";
+
+/// The jobs of a large queue, unless `BEANPOLE_JOBS` says it. There are a hundredth as many tubes.
+const JOBS: u64 = 50_000;
 
 /// Chromium, driven by a scenario of the script.
 struct Person {
@@ -23,20 +33,23 @@ struct Person {
 impl Person {
     /// `None` if there is no browser here, or nothing to drive it with.
     fn start(scenario: &str, port: u16) -> Option<Self> {
-        let probe = Command::new("node").args(["-e", "require('playwright-core')"]).output();
+        let probe = Command::new("node")
+            .args(["-e", "require('playwright-core'); require('axe-core')"])
+            .output();
         let has_driver = probe.is_ok_and(|output| output.status.success());
         let path = env::var_os("PATH").unwrap_or_default();
         let chromium =
             env::split_paths(&path).map(|dir| dir.join("chromium")).find(|it| it.is_file());
         let Some(chromium) = chromium.filter(|_| has_driver) else {
-            left_out("the console in a browser: chromium or playwright-core is not installed");
+            left_out(
+                "the console in a browser: chromium, playwright-core or axe-core is not installed",
+            );
             return None;
         };
         let script = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/console/browser.js");
         let url = format!("http://localhost:{port}/");
         let mut command = Command::new("node");
         command.arg(script).args([scenario, &url, PASSWORD]).arg(chromium);
-        // The pictures in the docs are made so.
         command.args(env::var_os("BEANPOLE_PICTURES"));
         let mut process = command
             .stdin(Stdio::piped())
@@ -78,13 +91,20 @@ impl Drop for Person {
 fn a_failing_job_is_found_read_mended_and_put_back_by_mouse() {
     let dir = tempfile::tempdir().expect("a temporary directory can be made");
     let (mut server, port) = guarded(dir.path());
-    let id = put(&mut server, "billing", FAILING).expect("it is served");
-    let mut worker = server.connect();
-    let mut ask = |command: &str| worker.ask(command).expect("it is served");
-    ask("watch billing");
-    assert!(ask("reserve").starts_with("RESERVED"));
-    assert_eq!(worker.ask(&format!("bury {id} 5")).expect("it is served"), "BURIED");
-    let Some(person) = Person::start("mend", port) else { return };
+    mend(&mut server, port);
+}
+
+/// A job crashes its workers, until a person has given its tube a rule, and mended the job.
+fn mend(server: &mut Server, port: u16) {
+    let id = put(server, "billing", FAILING).expect("it is served");
+    let Some(mut person) = Person::start("mend", port) else { return };
+    person.wait_for("let workers crash");
+    for _ in 0..3 {
+        let mut worker = server.connect();
+        worker.ask("watch billing").expect("it is served");
+        assert!(worker.ask("reserve").expect("it is served").starts_with("RESERVED"));
+    }
+    person.go_on();
     person.finish();
     assert_eq!(server.connect().ask(&format!("peek {id}")).expect("it is served"), "NOT_FOUND");
     let mut worker = server.connect();
@@ -96,10 +116,10 @@ fn a_failing_job_is_found_read_mended_and_put_back_by_mouse() {
 
 #[test]
 #[ignore = "long: .ci/run long"]
-fn a_deleted_job_is_brought_back() {
+fn a_deleted_job_is_brought_back_by_keyboard() {
     let dir = tempfile::tempdir().expect("a temporary directory can be made");
     let (mut server, port) = guarded(dir.path());
-    let id = put(&mut server, "billing", FAILING).expect("it is served");
+    let id = put(&mut server, ODD_TUBE, FAILING).expect("it is served");
     let Some(mut person) = Person::start("undo", port) else { return };
     let mut client = server.connect();
     let mut is_in = |tube: &str| {
@@ -107,29 +127,76 @@ fn a_deleted_job_is_brought_back() {
         stats.replace('"', "").contains(&format!("tube: {tube}\n"))
     };
     person.wait_for("deleted");
-    assert!(is_in("trash.billing"));
+    assert!(is_in(&format!("trash.{ODD_TUBE}")));
     person.go_on();
     person.finish();
-    assert!(is_in("billing"));
+    assert!(is_in(ODD_TUBE));
 }
 
 #[test]
 #[ignore = "long: .ci/run long"]
 fn a_page_tells_that_a_member_has_died() {
     let dir = tempfile::tempdir().expect("a temporary directory can be made");
-    let file = dir.path().join("password");
-    std::fs::write(&file, PASSWORD).expect("the directory is writable");
-    let file = file.to_str().expect("it is ASCII");
-    let flags = ["--metrics", "0", "--console", "--console-password", file].map(str::to_owned);
-    let options = ClusterOptions { flags: flags.to_vec(), ..cluster_options() };
+    let options = ClusterOptions { flags: flags(dir.path()), ..cluster_options() };
     let mut cluster = Cluster::start_with(options).expect("nothing special is asked for");
-    let port = port(&cluster.log(0)).expect("the log names the port");
+    // A follower, whose page has to outlast an election.
+    let leader = cluster.leader();
+    let shown = (leader + 1) % 3;
+    let port = port(&cluster.log(shown)).expect("the log names the port");
     let Some(mut person) = Person::start("kill", port) else { return };
     person.wait_for("kill another");
-    cluster.kill(1);
+    cluster.kill(leader);
     person.go_on();
     person.wait_for("kill this");
-    cluster.kill(0);
+    cluster.kill(shown);
     person.go_on();
     person.finish();
+}
+
+#[test]
+#[ignore = "long: .ci/run long"]
+fn each_page_is_accessible_on_a_laptop_and_a_phone() {
+    let dir = tempfile::tempdir().expect("a temporary directory can be made");
+    let (mut server, port) = guarded(dir.path());
+    for tube in ["billing", "billing", ODD_TUBE, &"w".repeat(200)] {
+        put(&mut server, tube, FAILING).expect("it is served");
+    }
+    let mut worker = server.connect();
+    for command in ["reserve-job 1", "bury 1 0", "reserve-job 4"] {
+        assert_ne!(worker.ask(command).expect("it is served"), "NOT_FOUND");
+    }
+    Person::start("tour", port).into_iter().for_each(Person::finish);
+}
+
+#[test]
+#[ignore = "long: .ci/run long"]
+fn a_large_queue_is_searched_and_changed() {
+    let jobs = number_from_environment("BEANPOLE_JOBS").unwrap_or(JOBS);
+    let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("cargo makes it");
+    let flags = [flags(dir.path()), vec!["--memory=512M".to_owned()]].concat();
+    let data = Some(dir.path().join("data"));
+    let (mut server, port) = start(ServerOptions { flags, data, ..Default::default() });
+    // A server has at most 100,000 tubes, and the scenarios need some.
+    let tubes = jobs / 100 - 5;
+    let mut client = server.connect();
+    (0..tubes).for_each(|tube| fill(&mut client, &format!("user.{tube}"), 50));
+    (tubes..jobs / 50).for_each(|_| fill(&mut client, "mail", 50));
+    put(&mut server, "video", FAILING).expect("it is served");
+    Person::start("large", port).into_iter().for_each(Person::finish);
+    mend(&mut server, port);
+    let stats = client.ask("stats-tube mail").expect("it is served");
+    assert!(stats.contains(&format!("current-jobs-ready: {}\n", jobs - tubes * 50)), "{stats}");
+    let peak = peak_bytes(&server) >> 20;
+    println!("| memory | {peak} MiB |");
+    assert!(peak <= 512, "{peak} MiB");
+}
+
+fn fill(client: &mut Client, tube: &str, jobs: usize) {
+    let puts = format!("put 1024 0 60 100\r\n{:100}\r\n", "a job").repeat(jobs);
+    client.send(format!("use {tube}\r\n{puts}").as_bytes()).expect("it is served");
+    assert_eq!(client.reply_line().expect("it is served").trim_end(), format!("USING {tube}"));
+    for _ in 0..jobs {
+        let reply = client.reply_line().expect("it is served");
+        assert!(reply.starts_with("INSERTED"), "{reply}");
+    }
 }

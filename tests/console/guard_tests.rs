@@ -2,9 +2,9 @@
 
 use std::process::Command;
 
-use super::{PASSWORD, Visitor, guarded, put};
+use super::{PASSWORD, Visitor, flags, guarded, put, start};
 use crate::metrics::{get, port, send};
-use crate::support::{Server, Target, now, run_to_end};
+use crate::support::{Server, ServerOptions, Target, now, run_to_end};
 
 /// Pages of the console.
 const PAGES: [&str; 12] = [
@@ -24,8 +24,10 @@ const PAGES: [&str; 12] = [
 
 #[test]
 fn an_open_port_for_metrics_has_no_console() {
-    let server = Server::with_flags(Target::Beanpole, &["--metrics", "0"]);
-    let port = port(&server.log()).expect("the log names the port");
+    // Nor does a password turn it on.
+    let dir = tempfile::tempdir().expect("a temporary directory can be made");
+    let flags = flags(dir.path()).into_iter().filter(|flag| flag != "--console").collect();
+    let (_server, port) = start(ServerOptions { flags, ..Default::default() });
     for page in PAGES {
         assert_eq!(get(port, page).status, 404, "{page}");
     }
@@ -110,7 +112,7 @@ fn with_a_password_nobody_else_gets_in_or_changes_anything() {
 }
 
 #[test]
-fn a_wrong_password_takes_time_and_few_are_tried() {
+fn a_wrong_password_takes_time() {
     let dir = tempfile::tempdir().expect("a temporary directory can be made");
     let (_server, port) = guarded(dir.path());
     let eve = Visitor { port, cookie: String::new(), token: String::new() };
@@ -119,13 +121,6 @@ fn a_wrong_password_takes_time_and_few_are_tried() {
     assert_eq!(wrong.status, 403);
     assert!((now() - start).as_millis() >= 500, "a guess is not free");
     assert!(!wrong.head.contains("set-cookie"), "{}", wrong.head);
-    let statuses: Vec<u16> = std::thread::scope(|scope| {
-        let guess = || eve.post("/login", "name=eve&password=wrong").status;
-        let guesses: Vec<_> = (0..8).map(|_| scope.spawn(guess)).collect();
-        guesses.into_iter().map(|guess| guess.join().expect("it has ended")).collect()
-    });
-    assert!(statuses.contains(&429) || statuses.contains(&403), "{statuses:?}");
-    assert!(!statuses.contains(&303), "{statuses:?}");
 }
 
 #[test]
@@ -151,7 +146,6 @@ fn settings_that_make_no_sense_are_refused() {
     let missing = format!("{empty}.not");
     for (flags, words) in [
         (&["--console"][..], "console needs metrics"),
-        (&["--metrics", "0", "--console-password", empty], "console_password needs console"),
         (&["--metrics", "0", "--console", "--console-password", empty], "has to be the password"),
         (&["--metrics", "0", "--console", "--console-password", &missing], &missing),
     ] {

@@ -1,24 +1,33 @@
 //! The web console over HTTP, and in a browser.
 
 mod browser_tests;
+mod change_tests;
 mod guard_tests;
 
 use std::path::Path;
 use std::{fs, io};
 
 use crate::metrics::{Answer, port, send};
-use crate::support::{Server, Target};
+use crate::support::{Server, ServerOptions, Target};
 
 /// What the file with the password has.
 const PASSWORD: &str = "a bean is 7 pods";
 
-/// A server with a console that asks for [`PASSWORD`], and the port of it.
-fn guarded(dir: &Path) -> (Server, u16) {
+/// Flags for a console that asks for [`PASSWORD`], which is put into `dir`.
+fn flags(dir: &Path) -> Vec<String> {
     let file = dir.join("password");
     fs::write(&file, format!("{PASSWORD}\n")).expect("the directory is writable");
     let file = file.to_str().expect("it is ASCII");
-    let flags = ["--metrics", "0", "--console", "--console-password", file];
-    let server = Server::with_flags(Target::Beanpole, &flags);
+    ["--metrics", "0", "--console", "--console-password", file].map(str::to_owned).into()
+}
+
+/// A server with such a console, and the port of it.
+fn guarded(dir: &Path) -> (Server, u16) {
+    start(ServerOptions { flags: flags(dir), ..Default::default() })
+}
+
+fn start(options: ServerOptions) -> (Server, u16) {
+    let server = Server::start(Target::Beanpole, options);
     let port = port(&server.log()).expect("the log names the port");
     (server, port)
 }

@@ -18,7 +18,8 @@ pub(super) struct Source {
 
 impl Source {
     pub(super) fn new(path: &str, text: &str) -> Self {
-        let code = without_comments_and_strings(text);
+        // A visibility names a module, and imports nothing from it.
+        let code = without_comments_and_strings(text).replace("pub(in crate::", "pub(in ");
         let is_test =
             path.ends_with("tests.rs") || path.contains("/tests/") || path.ends_with("golden.rs");
         // Tests are at the end of a file, so everything after the attribute belongs to them.

@@ -49,7 +49,7 @@ fn count(replies: &[String], front: &str) -> usize {
 }
 
 /// The most memory that the process has used, without its code, bytes.
-fn peak_bytes(server: &Server) -> u64 {
+pub(crate) fn peak_bytes(server: &Server) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{}/status", server.pid()))
         .expect("the process runs");
     let bytes = |name: &str| {

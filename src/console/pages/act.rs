@@ -9,24 +9,24 @@ use tokio::time::timeout;
 
 use super::failure::Failure;
 use super::frame::Frame;
-use super::tube::{STATES, chosen_state};
+use super::tube::chosen_state;
 use crate::console::body;
-use crate::console::change::{Group, Verb, carry_out, is_trash};
+use crate::console::change::{Group, Verb, carry_out};
 use crate::console::fields::BadField;
 use crate::console::journal::{Action, Progress};
 use crate::console::reply::{Answer, page, see_other};
 use crate::console::state::Visit;
+use crate::console::trash::is_trash;
 use crate::console::words;
-use beanpole_protocol::admin::{
-    JobSelection, JobSort, JobStatus, JobsRequest, PAGE_MAX, TubesRequest,
-};
+use beanpole_protocol::admin::{JobSelection, JobSort, JobStatus, JobsRequest, PAGE_MAX};
 
-const VERBS: [(&str, Verb); 5] = [
+const VERBS: [(&str, Verb); 6] = [
     ("kick", Verb::Kick),
     ("bury", Verb::Bury),
     ("move", Verb::Move),
     ("copy", Verb::Copy),
     ("delete", Verb::Delete),
+    ("purge", Verb::Purge),
 ];
 
 /// A change that is made within this time has no page of its own progress.
@@ -71,6 +71,12 @@ struct Choice {
 impl Question {
     fn title(&self) -> String {
         capital(&self.what)
+    }
+
+    /// The question for the same jobs without the trash.
+    fn purge(&self) -> String {
+        let jobs = self.fields.iter().filter(|(name, _)| *name != "do");
+        words::link("/act", jobs.map(|(name, value)| (*name, &**value)).chain([("do", "purge")]))
     }
 
     /// What is on the button.
@@ -138,8 +144,9 @@ impl Choice {
             Verb::Bury => "No worker gets them until somebody kicks them.",
             Verb::Move => "They keep their priority, delay and TTR.",
             Verb::Copy => "The copies have the same body, priority, delay and TTR.",
+            Verb::Purge => "They are deleted for good, without the trash.",
             Verb::Delete if is_for_good => {
-                "They are in the trash already, and are deleted for good."
+                "Those that are in the trash already are deleted for good."
             }
             Verb::Delete => "They go to the trash, a tube from which they can be moved back.",
         };
@@ -169,16 +176,15 @@ async fn chosen(visit: &Visit, ids: Vec<u64>) -> Result<Vec<JobStatus>, Failure>
 /// All jobs of a tube in a state, or in all with which it can be done.
 async fn all_of(visit: &Visit, verb: Verb) -> Result<Group, Failure> {
     let tube = visit.fields.tube("tube")?;
-    let mut states = verb.states().to_vec();
-    if let Some(state) = chosen_state(&visit.fields)? {
-        states.retain(|own| *own == state);
-    }
-    let request = TubesRequest { pattern: tube.clone(), ..TubesRequest::default() };
-    let found = visit.console.member.tubes(request).await?.tubes.into_iter().next();
-    let found = found.ok_or_else(|| Failure::Missing(format!("There is no tube {tube}.")))?;
-    let counts = [found.ready, found.reserved, found.delayed, found.buried];
-    let of_states = STATES.iter().zip(counts).filter(|(state, _)| states.contains(state));
-    let count = of_states.map(|(_, count)| count).sum();
+    let states = match chosen_state(&visit.fields)? {
+        None => verb.states().to_vec(),
+        Some(state) if verb.states().contains(&state) => vec![state],
+        Some(state) => {
+            let state = words::state(state);
+            return Err(Failure::Bad(format!("This cannot be done with {state} jobs.")));
+        }
+    };
+    let count = visit.console.member.tube(&tube).await?.jobs(&states);
     Ok(Group { tube, ids: Vec::new(), states, count })
 }
 
@@ -215,7 +221,7 @@ pub(in crate::console) async fn begin(visit: &Visit) -> Result<Answer, Failure> 
     let action = Action {
         expected: choice.count(),
         progress: Progress::Running,
-        undo: choice.groups.iter().filter_map(|group| group.undo(verb, &to)).collect(),
+        undo: undo(visit, &choice, &to).await?,
         back: choice.back.clone(),
         ..visit.action(format!("{}{target}", choice.what()))
     };
@@ -226,7 +232,21 @@ pub(in crate::console) async fn begin(visit: &Visit) -> Result<Answer, Failure> 
     let work = tokio::spawn(carry_out(Arc::clone(&visit.console), number, steps));
     // It goes on without this page.
     drop(timeout(SHORT, work).await);
-    Ok(see_other(&words::link("/change", [("id", &*number.to_string())])))
+    Ok(see_other(&words::change_link(number)))
+}
+
+/// The ways to take a change back. Jobs that were not chosen one by one cannot be told from those that are in the
+/// other tube already, so there is no way then: it would bring back what was deleted before.
+async fn undo(visit: &Visit, choice: &Choice, to: &str) -> Result<Vec<(String, String)>, Failure> {
+    let mut ways = Vec::new();
+    for group in &choice.groups {
+        let Some(there) = group.destination(choice.verb, to) else { continue };
+        let member = &visit.console.member;
+        if !group.ids.is_empty() || member.tube(&there).await?.jobs(&group.states) == 0 {
+            ways.push(group.undo(&there));
+        }
+    }
+    Ok(ways)
 }
 
 fn action(visit: &Visit) -> Result<Action, Failure> {
@@ -238,12 +258,12 @@ fn action(visit: &Visit) -> Result<Action, Failure> {
 pub(in crate::console) fn show(visit: &Visit) -> Result<Answer, Failure> {
     let action = action(visit)?;
     let next = (action.progress == Progress::Running).then(|| visit.address.clone());
-    let frame = Frame::new(visit, "Change", "/log").followed_by(next);
+    let frame = Frame::new(visit, "Change", "/log").followed_by(next, 1);
     Ok(page(StatusCode::OK, &Change { frame, action }))
 }
 
 pub(in crate::console) fn stop(visit: &Visit) -> Result<Answer, Failure> {
     let action = action(visit)?;
     visit.console.journal.stop(action.number);
-    Ok(see_other(&words::link("/change", [("id", &*action.number.to_string())])))
+    Ok(see_other(&words::change_link(action.number)))
 }

@@ -23,8 +23,8 @@ pub(super) struct Frame {
     pub(super) is_ready: bool,
     /// What the server says of itself.
     pub(super) phase: String,
-    /// The page that follows by itself.
-    pub(super) next: Option<String>,
+    /// The page that follows by itself, and after how many seconds.
+    pub(super) next: Option<(String, u32)>,
     /// The page is loaded again and again, as long as nobody uses it.
     pub(super) is_live: bool,
 }
@@ -49,8 +49,8 @@ impl Frame {
         Self { is_live: true, ..self }
     }
 
-    pub(super) fn followed_by(self, next: Option<String>) -> Self {
-        Self { next, ..self }
+    pub(super) fn followed_by(self, next: Option<String>, seconds: u32) -> Self {
+        Self { next: next.map(|next| (next, seconds)), ..self }
     }
 
     /// The phase of the server in a word.

@@ -82,7 +82,7 @@ impl Page {
             ("Priority", count(job.priority)),
             ("TTR", words::time(job.ttr)),
             ("Delay", words::time(job.delay)),
-            ("Reserved", format!("{} times", count(job.reserves))),
+            ("Reserves", count(job.reserves)),
             ("Timeouts", count(job.timeouts)),
             ("Releases", count(job.releases)),
             ("Buries", count(job.buries)),

@@ -5,12 +5,12 @@ use hyper::StatusCode;
 
 use super::failure::Failure;
 use super::frame::Frame;
-use crate::console::change::is_trash;
 use crate::console::history::SPANS;
 use crate::console::member::Trouble;
 use crate::console::plot::{Plot, plots};
 use crate::console::reply::{Answer, page};
 use crate::console::state::Visit;
+use crate::console::trash::is_trash;
 use crate::console::words;
 use beanpole_protocol::admin::{
     ClusterStatus, Contact, TubeSort, TubeStatus, TubesPage, TubesRequest,
@@ -69,7 +69,7 @@ pub(in crate::console) async fn show(visit: &Visit) -> Result<Answer, Failure> {
             ("tubes", number("tubes", "")),
             ("connections", number("connections", "")),
             ("workers", number("connections_workers", "")),
-            ("of them waiting for a job", number("connections_waiting", "")),
+            ("waiting for a job", number("connections_waiting", "")),
         ],
         spans: SPANS.map(|one| (one.name(), one == span)),
         plots: plots(&samples, span),

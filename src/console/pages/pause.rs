@@ -63,6 +63,6 @@ pub(in crate::console) async fn set(visit: &Visit) -> Result<Answer, Failure> {
     };
     let back = back(&tubes);
     visit.console.member.pause(PauseRequest { tubes, seconds }).await?;
-    visit.note(what);
+    visit.note(visit.action(what));
     Ok(see_other(&back))
 }

@@ -8,6 +8,7 @@ use super::frame::Frame;
 use super::job;
 use crate::console::body::is_text;
 use crate::console::fields::BadField;
+use crate::console::journal::Action;
 use crate::console::reply::{Answer, page, see_other};
 use crate::console::state::Visit;
 use crate::console::words;
@@ -143,11 +144,12 @@ pub(in crate::console) async fn set(visit: &Visit) -> Result<Answer, Failure> {
     let error = match visit.console.member.put(request.clone()).await {
         Ok(id) => {
             let tube = &request.tube;
-            visit.note(match request.replaces {
-                Some(old) => format!("put job {id} into {tube} in the place of job {old}"),
-                None => format!("put job {id} into {tube}"),
-            });
-            return Ok(see_other(&words::link("/job", [("id", &*id.to_string())])));
+            let place = request.replaces.map(|old| format!(", which takes the place of job {old}"));
+            let what = format!("put job {id} into {tube}{}", place.unwrap_or_default());
+            let number =
+                visit.note(Action { jobs: 1, back: words::tube_link(tube), ..visit.action(what) });
+            // Not the page of the job, which a worker may have done by then.
+            return Ok(see_other(&words::change_link(number)));
         }
         Err(trouble) => trouble.to_string(),
     };

@@ -6,7 +6,7 @@ use super::failure::Failure;
 use crate::console::reply::{Answer, see_other};
 use crate::console::state::Visit;
 use crate::console::words;
-use beanpole_protocol::admin::{RulesChange, TubeStatus};
+use beanpole_protocol::admin::RulesChange;
 
 /// Keys, with what they are called and an example.
 const RULES: [(&str, &str, &str); 9] = [
@@ -30,11 +30,7 @@ pub(super) struct Rule {
 }
 
 /// All rules that a tube can have, with the values in force.
-pub(super) async fn rules_of(visit: &Visit, tube: &TubeStatus) -> Vec<Rule> {
-    let mut values = match &tube.rules {
-        Some(pattern) => visit.console.member.rules(pattern).await.unwrap_or_default(),
-        None => BTreeMap::new(),
-    };
+pub(super) fn rules_of(mut values: BTreeMap<String, String>) -> Vec<Rule> {
     let rule = |(key, label, example)| {
         let value = values.remove(key).unwrap_or_default();
         Rule { key, label, example, value }
@@ -49,9 +45,9 @@ pub(in crate::console) async fn set(visit: &Visit) -> Result<Answer, Failure> {
     let values: BTreeMap<String, String> =
         keys.map(|key| (key.to_owned(), fields.text(key).to_owned())).collect();
     let told: Vec<_> = values.iter().filter(|(_, value)| !value.is_empty()).collect();
-    let told: Vec<_> = told.into_iter().map(|(key, value)| format!("{key}={value}")).collect();
+    let told: Vec<_> = told.into_iter().map(|(key, value)| format!("{key}={value:?}")).collect();
     let told = if told.is_empty() { "none".to_owned() } else { told.join(" ") };
     visit.console.member.change_rules(RulesChange { pattern: pattern.clone(), values }).await?;
-    visit.note(format!("set the rules of {pattern}: {told}"));
+    visit.note(visit.action(format!("set the rules of {pattern}: {told}")));
     Ok(see_other(&words::tube_link(&tube)))
 }

@@ -53,7 +53,7 @@ pub(in crate::console) async fn show(visit: &Visit) -> Result<Answer, Failure> {
     let next = found.as_ref().and_then(|found| found.next.clone());
     let goes_on = found.as_ref().is_some_and(|found| found.stop.is_some());
     let shown = Page {
-        frame: Frame::new(visit, "Search", "/search").followed_by(next.filter(|_| goes_on)),
+        frame: Frame::new(visit, "Search", "/search").followed_by(next.filter(|_| goes_on), 0),
         contains: fields.raw("contains").to_owned(),
         tubes: fields.text("tubes").to_owned(),
         states: STATES.map(|own| (words::state(own), Some(own) == state)).into(),

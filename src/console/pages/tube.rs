@@ -7,13 +7,13 @@ use super::failure::Failure;
 use super::frame::Frame;
 use super::rules::{Rule, rules_of};
 use crate::console::body;
-use crate::console::change::{is_trash, untrashed};
 use crate::console::fields::{BadField, Fields};
 use crate::console::reply::{Answer, page};
 use crate::console::state::Visit;
+use crate::console::trash::{is_trash, untrashed};
 use crate::console::words;
 use beanpole_protocol::admin::{
-    JobSelection, JobSort, JobState, JobStatus, JobsRequest, TubeStatus, TubesRequest,
+    JobSelection, JobSort, JobState, JobStatus, JobsRequest, TubeStatus,
 };
 
 pub(super) const STATES: [JobState; 4] =
@@ -26,6 +26,10 @@ const SORTS: [(&str, JobSort); 4] = [
     ("priority", JobSort::Priority),
 ];
 
+/// The most jobs for which other orders than that of the queue are offered: the server looks at all of them within
+/// the time for a page.
+const SORTED_JOBS_MAX: u64 = 200_000;
+
 #[derive(Template)]
 #[template(path = "tube.html")]
 struct Page {
@@ -34,10 +38,14 @@ struct Page {
     /// For a trash tube, where its jobs came from.
     origin: Option<String>,
     is_trash: bool,
+    /// The pattern whose rules are in force.
+    pattern: Option<String>,
     rules: Vec<Rule>,
     /// The states with their numbers of jobs, and whether they are chosen.
     states: Vec<(&'static str, u64, bool)>,
+    /// The chosen state, and its number of jobs.
     state: &'static str,
+    count: u64,
     sorts: [(&'static str, bool); SORTS.len()],
     jobs: Vec<JobStatus>,
     first: Option<String>,
@@ -53,11 +61,8 @@ pub(super) fn chosen_state(fields: &Fields) -> Result<Option<JobState>, BadField
 pub(in crate::console) async fn show(visit: &Visit) -> Result<Answer, Failure> {
     let (fields, member) = (&visit.fields, &visit.console.member);
     let name = fields.tube("name")?;
-    let request = TubesRequest { pattern: name.clone(), ..TubesRequest::default() };
-    let found = member.tubes(request).await?.tubes.into_iter().next();
-    // A tube is gone when it has no jobs and nobody uses it. Its rules stay.
-    let tube = found.unwrap_or_else(|| TubeStatus { name: name.clone(), ..TubeStatus::default() });
-    let counts = [tube.ready, tube.reserved, tube.delayed, tube.buried];
+    let tube = member.tube(&name).await?;
+    let counts = STATES.map(|state| tube.jobs(&[state]));
     let (sort, after) = (fields.choice("sort", &SORTS)?, fields.filled("after"));
     // Without a choice, the state in which something is wrong, or else the first with jobs in it.
     let filled = [3, 0, 1, 2].into_iter().find(|at| counts[*at] > 0).unwrap_or(0);
@@ -65,11 +70,11 @@ pub(in crate::console) async fn show(visit: &Visit) -> Result<Answer, Failure> {
     let word = words::state(state);
     let selection =
         JobSelection { tubes: name.clone(), states: vec![state], ..JobSelection::default() };
-    let (jobs, rules) = tokio::join!(
+    let (jobs, rules) = tokio::try_join!(
         member.jobs(JobsRequest { selection, sort, after: after.clone() }),
-        rules_of(visit, &tube)
-    );
-    let jobs = jobs?;
+        member.rules(&name)
+    )?;
+    let (pattern, values) = rules.map(|rules| (rules.pattern, rules.values)).unzip();
     let at = |after: &str| {
         let sort = fields.text("sort");
         words::link("/tube", [("name", &*name), ("state", word), ("sort", sort), ("after", after)])
@@ -81,7 +86,9 @@ pub(in crate::console) async fn show(visit: &Visit) -> Result<Answer, Failure> {
         frame: Frame::new(visit, name.as_str(), "/tubes"),
         origin: untrashed(&name),
         is_trash: is_trash(&name),
-        rules,
+        pattern,
+        rules: rules_of(values.unwrap_or_default()),
+        count: tube.jobs(&[state]),
         states: states.collect(),
         state: word,
         sorts: SORTS.map(|(name, own)| (name, own == sort)),

@@ -44,6 +44,7 @@ impl Administrator for Fake {
                     Reply::Job(Box::new(JobDetails { job: job(request.id), holder: None, body }))
                 }
                 Request::ChangeJobs(step) => Reply::JobsChanged(self.change(step)),
+                Request::Rules => Reply::Rules { rules: Vec::new() },
                 Request::Workers => Reply::Workers(WorkersPage::default()),
                 Request::Status => Reply::Status(ClusterStatus::default()),
                 Request::Waits => Reply::Waits { tubes: Default::default() },

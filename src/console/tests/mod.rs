@@ -110,7 +110,7 @@ impl Site {
             if !answer.body.contains("http-equiv=\"refresh\"") || is_enough(&answer) {
                 return answer;
             }
-            let next = answer.between("content=\"1;url=", "\"").replace("&#38;", "&");
+            let next = answer.between(";url=", "\"").replace("&#38;", "&");
             answer = self.get(&next);
         }
         panic!("it never ends: {}", answer.body);
