@@ -10,11 +10,8 @@ use crate::ids::{JobId, LogicalTime, SessionId, TubeId};
 use crate::reads::TubeStats;
 use crate::state::{BlockedBy, Job, JobState, Order, Place, Queue, Session, Shelf, Tube};
 
-/// The most hot jobs that one call returns.
-const HOT_JOBS_MAX: usize = 1024;
-
-/// The same for cold jobs, which may have to be read from the disk.
-const COLD_JOBS_MAX: usize = 64;
+/// The most jobs that one call returns. They may have to be read from the disk.
+pub(super) const LISTED_JOBS_MAX: usize = 256;
 
 /// The most jobs and tubes that are told of a worker.
 const WORKER_LIST_MAX: usize = 10;
@@ -69,7 +66,8 @@ impl Queue {
         }
     }
 
-    /// The next jobs of an order behind a place, hot or cold. There are no more if none come.
+    /// The next jobs of an order behind a place, hot or cold. There are no more if fewer than
+    /// [`LISTED_JOBS_MAX`] come.
     pub(super) fn jobs_behind(&self, shelf: Shelf, behind: Place) -> Vec<(Place, Job)> {
         let tube = self.tube(shelf.tube);
         let hot = tube.hot_behind(shelf.order, behind);
@@ -78,17 +76,12 @@ impl Queue {
         if tube.cold[shelf.order].count == 0 {
             return jobs;
         }
-        let cold = self.cold.behind(shelf, behind, COLD_JOBS_MAX);
-        // Behind the end of a full list there may be more, which come before the rest of the other one.
+        let cold = self.cold.behind(shelf, behind, LISTED_JOBS_MAX);
         let place =
             |(id, job): &(JobId, Job)| job.shelf(*id).expect("a reserved job is never cold").1;
-        let end_of_hot =
-            jobs.last().map(|(place, _)| *place).filter(|_| jobs.len() == HOT_JOBS_MAX);
-        let end_of_cold = cold.last().map(place).filter(|_| cold.len() == COLD_JOBS_MAX);
-        let end = end_of_hot.into_iter().chain(end_of_cold).min();
         jobs.extend(cold.into_iter().map(|it| (place(&it), it.1)));
-        jobs.retain(|(place, _)| end.is_none_or(|end| *place <= end));
         jobs.sort_unstable_by_key(|(place, _)| *place);
+        jobs.truncate(LISTED_JOBS_MAX);
         jobs
     }
 
@@ -130,16 +123,16 @@ impl Tube {
         match order {
             Order::Ready => {
                 let behind = (u32::try_from(key).unwrap_or(u32::MAX), id);
-                let jobs = self.ready.range((Excluded(behind), Unbounded)).take(HOT_JOBS_MAX);
+                let jobs = self.ready.range((Excluded(behind), Unbounded)).take(LISTED_JOBS_MAX);
                 jobs.map(|(priority, id)| (u64::from(*priority), *id)).collect()
             }
             Order::Delayed => {
                 let behind = (LogicalTime(key), id);
-                let jobs = self.delayed.range((Excluded(behind), Unbounded)).take(HOT_JOBS_MAX);
+                let jobs = self.delayed.range((Excluded(behind), Unbounded)).take(LISTED_JOBS_MAX);
                 jobs.map(|(until, id)| (until.0, *id)).collect()
             }
             Order::Buried => {
-                let jobs = self.buried.range((Excluded(key), Unbounded)).take(HOT_JOBS_MAX);
+                let jobs = self.buried.range((Excluded(key), Unbounded)).take(LISTED_JOBS_MAX);
                 jobs.map(|(sequence, id)| (*sequence, *id)).collect()
             }
         }

@@ -12,10 +12,8 @@ use beanpole_protocol::{InvalidTubePattern, TubeName, TubePattern};
 use memchr::memmem::Finder;
 
 use crate::ids::{ConnectionNumber, Incarnation, JobId, LogicalTime, MemberId, SessionId};
+use crate::listing::LISTED_JOBS_MAX;
 use crate::state::{Job, JobState, Order, Place, Queue, Shelf};
-
-/// The most tubes or sessions that one step passes.
-const PASSED_MAX: usize = 1024;
 
 /// The most bytes of bodies that one step searches, and one body more.
 const SEARCHED_BYTES_MAX: u64 = 256 << 10;
@@ -124,30 +122,24 @@ impl JobWalk {
         mut take: impl FnMut(JobId, &Job) -> Take,
     ) -> bool {
         let mut searched_bytes = 0;
-        for _ in 0..PASSED_MAX {
-            let jobs = self.next_jobs(queue);
-            if jobs.is_empty() {
-                self.pass(queue);
-                if self.at == Position::Over {
-                    return false;
-                }
-                continue;
+        let jobs = self.next_jobs(queue);
+        let are_last = jobs.len() < LISTED_JOBS_MAX;
+        for (at, id, job) in jobs {
+            if self.selects(queue, now, id, &job, &mut searched_bytes)
+                && take(id, &job) == Take::Full
+            {
+                return false;
             }
-            for (at, id, job) in jobs {
-                if self.selects(queue, now, id, &job, &mut searched_bytes)
-                    && take(id, &job) == Take::Full
-                {
-                    return false;
-                }
-                self.looked_at += 1;
-                self.at = at;
-                if searched_bytes >= SEARCHED_BYTES_MAX {
-                    break;
-                }
+            self.looked_at += 1;
+            self.at = at;
+            if searched_bytes >= SEARCHED_BYTES_MAX {
+                return true;
             }
-            break;
         }
-        true
+        if are_last {
+            self.pass(queue);
+        }
+        self.at != Position::Over
     }
 
     /// How many jobs it has looked at.
@@ -191,7 +183,8 @@ impl JobWalk {
             }
             Position::Reserved { session: id, behind } => {
                 let Some(session) = queue.sessions.get(id) else { return Vec::new() };
-                let held = session.reserved.range((Excluded(*behind), Unbounded)).take(PASSED_MAX);
+                let held =
+                    session.reserved.range((Excluded(*behind), Unbounded)).take(LISTED_JOBS_MAX);
                 let at = |behind| Position::Reserved { session: *id, behind };
                 held.map(|place| (at(*place), place.1, queue.job(place.1).clone())).collect()
             }

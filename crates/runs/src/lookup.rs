@@ -12,8 +12,9 @@ use super::set::RunSet;
 use super::{BodyPointer, Group, Place, RunUid};
 use beanpole_storage::error::{Fault, Part, StorageError};
 
-/// The next record of a run in a merge: its place, the serial of the run, and its ordinal.
-type Head = Reverse<(Place, u64, u32)>;
+/// The next record of a run in a merge: its place, the serial of the run, and its ordinal. Without an
+/// ordinal the run has not been read, and the place is a lower bound.
+type Head = Reverse<(Place, u64, Option<u32>)>;
 
 impl RunSet {
     /// The number of untaken records.
@@ -79,19 +80,23 @@ impl RunSet {
             Some(place) => *other <= place,
             None => *other < group.start(),
         };
-        let mut heads = BinaryHeap::new();
-        for (&serial, active) in &self.runs {
-            if active.may_have(group) {
-                let ordinal = active.run.partition(is_before)?;
-                heads.extend(active.head(serial, ordinal, group)?);
-            }
-        }
+        // A run is read when its turn comes: a long first-in, first-out queue has thousands.
+        let runs =
+            self.runs.iter().filter(|(_, it)| it.may_have(group) && !is_before(&it.run.last));
+        let mut heads: BinaryHeap<Head> =
+            runs.map(|(serial, it)| Reverse((it.run.first, *serial, None))).collect();
         let mut found = Vec::new();
         while found.len() < limit {
             let Some(Reverse((_, serial, ordinal))) = heads.pop() else { break };
-            found.push(self.found(Handle { serial, ordinal })?);
             let active = &self.runs[&serial];
-            heads.extend(active.head(serial, ordinal + 1, group)?);
+            let next = match ordinal {
+                None => active.run.partition(is_before)?,
+                Some(ordinal) => {
+                    found.push(self.found(Handle { serial, ordinal })?);
+                    ordinal + 1
+                }
+            };
+            heads.extend(active.head(serial, next, group)?);
         }
         Ok(found)
     }
@@ -172,6 +177,6 @@ impl ActiveRun {
     fn head(&self, serial: u64, ordinal: u32, group: Group) -> Result<Option<Head>, StorageError> {
         let Some(ordinal) = self.tombstones.next_untaken(ordinal) else { return Ok(None) };
         let place = self.run.place(ordinal)?;
-        Ok((place.group == group).then_some(Reverse((place, serial, ordinal))))
+        Ok((place.group == group).then_some(Reverse((place, serial, Some(ordinal)))))
     }
 }
