@@ -7,6 +7,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
 
+use rustix::process::Signal;
+
 use super::{buried, set};
 use crate::support::{Client, Cluster, PATIENCE, agent_before, cluster_of};
 
@@ -89,4 +91,22 @@ fn an_outage_longer_than_the_time_to_run_buries_nothing() {
     cluster.restart(0);
     let stats = cluster.client(0).ask("stats-job 1").expect("a reply");
     assert!(stats.contains("state: ready\n"), "{stats}");
+}
+
+#[test]
+#[ignore = "long: .ci/run long"]
+fn a_leader_without_a_majority_for_longer_than_the_time_to_run_buries_nothing() {
+    let mut cluster = cluster_of(3);
+    set(&cluster, "*", &["max_failures=1"]);
+    let leader = cluster.leader();
+    let others = [1, 2].map(|next| (leader + next) % 3);
+    let mut worker = cluster.client(leader);
+    assert_eq!(worker.put("0 0 3", b"job").expect("a reply"), "INSERTED 1");
+    assert!(worker.ask("reserve-job 1").expect("a reply").starts_with("RESERVED"));
+    others.iter().for_each(|member| cluster.signal(*member, Signal::STOP));
+    thread::sleep(Duration::from_secs(5));
+    others.iter().for_each(|member| cluster.signal(*member, Signal::CONT));
+    cluster.wait_for("the job to be ready", PATIENCE, |it| {
+        it.client(leader).ask("stats-job 1").is_ok_and(|stats| stats.contains("state: ready\n"))
+    });
 }

@@ -88,9 +88,9 @@ pub enum Part {
         /// The limits that change.
         change: LimitsChange,
     },
-    /// The cluster was away: there was no leader between the last entry and this one, for a time that
-    /// is only estimated. No client could attach to a session meanwhile, so all running leases begin
-    /// anew with this entry.
+    /// The cluster was away: there was no leader with a majority between the last entry and this one.
+    /// No client was served meanwhile, so all running leases begin anew with this entry, and a time to
+    /// run that has ended is no failure.
     Returned,
     /// A level is in force from here on, since all members know it.
     Level {

@@ -251,6 +251,7 @@ impl Node {
         let reading = reads.run(cluster.read_index(), outbox, replica);
         let log = ReplicatedLog { raft: cluster.raft.clone(), log: cluster.log.clone() };
         let dead_after = cluster.timing.dead_after.as_millis();
+        let member = Arc::clone(&cluster);
         let proposer = Proposer {
             raft: cluster.raft.clone(),
             replica: Arc::clone(&cluster.replica),
@@ -258,6 +259,7 @@ impl Node {
             inbox: Arc::clone(&cluster.inbox),
             clock: Arc::clone(&cluster.clock),
             estimates: cluster.estimates(),
+            has_majority: Box::new(move || member.leads_a_majority()),
             grace_millis: u32::try_from(dead_after).unwrap_or(u32::MAX),
         };
         let mut tasks = cluster.run(port);

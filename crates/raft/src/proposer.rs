@@ -71,6 +71,8 @@ pub(super) struct Proposer {
     pub(super) inbox: Arc<Inbox>,
     pub(super) clock: Arc<LogicalClock>,
     pub(super) estimates: Estimates,
+    /// Whether a majority has answered this leader lately.
+    pub(super) has_majority: Box<dyn Fn() -> bool + Send + Sync>,
     /// How long the reserved jobs of a member's last incarnation stay reserved when the next one
     /// opens, milliseconds. Not used in a cluster of one.
     pub(super) grace_millis: u32,
@@ -113,6 +115,11 @@ impl Proposer {
         }
     }
 
+    /// True if an entry is needed to move time forward.
+    fn is_due(&self, now: LogicalTime) -> bool {
+        self.replica.deadline(ADVANCE_GAP).is_some_and(|deadline| deadline <= now)
+    }
+
     fn leads(&self, leader: LeaderId) -> bool {
         leading(&self.raft) == Some(leader)
     }
@@ -151,7 +158,7 @@ enum Time {
     /// From the last leader.
     Known,
     /// From an estimate: since its start, this process has heard no leader, and all members may
-    /// have been down. The log does not say so yet.
+    /// have been down.
     Estimated,
 }
 
@@ -168,7 +175,8 @@ struct Proposal {
 struct Term<'a> {
     proposer: &'a Proposer,
     leader: LeaderId,
-    time: Time,
+    /// The last time at which the cluster was found away, until the log says that it has returned.
+    away_at: Option<LogicalTime>,
     in_flight: VecDeque<Proposal>,
     proposed_at: LogicalTime,
     /// An empty batch that only moves time forward is in flight.
@@ -186,11 +194,13 @@ enum Event {
 
 impl<'a> Term<'a> {
     fn new(proposer: &'a Proposer, leader: LeaderId, time: Time) -> Self {
-        let metrics = proposer.raft.server_metrics();
+        let (metrics, now) = (proposer.raft.server_metrics(), proposer.clock.now());
+        // If a timer is due already, the last leader has told a time at which it could commit nothing.
+        let was_away = time == Time::Estimated || proposer.is_due(now);
         Self {
             proposer,
             leader,
-            time,
+            away_at: was_away.then_some(now),
             in_flight: VecDeque::new(),
             proposed_at: LogicalTime(0),
             is_advancing: false,
@@ -205,6 +215,10 @@ impl<'a> Term<'a> {
         while self.proposer.leads(self.leader) {
             // One reading of the clock for both: a deadline between two readings would be missed.
             let now = self.proposer.clock.now();
+            // A leader's time runs on without a majority, and no client is to blame for what ends meanwhile.
+            if self.proposer.is_due(now) && !(self.proposer.has_majority)() {
+                self.away_at = Some(now);
+            }
             while self.has_room(now) {
                 let Some(batch) = self.next_batch(now) else { break };
                 self.proposed_at = now;
@@ -239,8 +253,7 @@ impl<'a> Term<'a> {
         if !parts.is_empty() {
             return Some(Batch { now, parts });
         }
-        let due = self.deadline().is_some_and(|deadline| deadline <= now);
-        if !due || self.is_advancing {
+        if !self.proposer.is_due(now) || self.is_advancing {
             return None;
         }
         self.is_advancing = true;
@@ -250,7 +263,7 @@ impl<'a> Term<'a> {
     /// The parts of the next entry, this member's own first.
     fn parts(&self) -> Vec<Part> {
         let (mut parts, mut weight) = (Vec::new(), Weight::default());
-        if self.time == Time::Estimated {
+        if self.away_at.is_some() {
             parts.push(Part::Returned);
         }
         while !weight.fills_entry()
@@ -315,16 +328,11 @@ impl<'a> Term<'a> {
         }
     }
 
-    /// When the next entry is needed to move time forward.
-    fn deadline(&self) -> Option<LogicalTime> {
-        self.proposer.replica.deadline(ADVANCE_GAP)
-    }
-
     /// How long to sleep until another entry may or must be proposed.
     fn sleep(&self, now: LogicalTime) -> Duration {
         let must_wait = (PROPOSALS_ALWAYS..PROPOSALS_MAX).contains(&self.in_flight.len());
         let next_at = must_wait.then(|| self.next_at());
-        let deadline = self.deadline().filter(|_| !self.is_advancing);
+        let deadline = self.proposer.replica.deadline(ADVANCE_GAP).filter(|_| !self.is_advancing);
         let coming = [next_at, deadline].into_iter().flatten().filter(|time| *time > now);
         coming.map(|time| time.since(now)).min().unwrap_or(SLEEP_MAX).min(SLEEP_MAX)
     }
@@ -334,7 +342,7 @@ impl<'a> Term<'a> {
         self.is_advancing &= !proposal.is_advance;
         match answer {
             Ok(Ok(_)) => {
-                self.time = Time::Known;
+                self.away_at.take_if(|at| *at <= proposal.at);
                 self.refusals = 0;
                 return Ok(());
             }
