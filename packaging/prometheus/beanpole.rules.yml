@@ -12,6 +12,13 @@ groups:
     rules:
       - record: job_state:beanpole_jobs:max
         expr: max by (job, state) (beanpole_jobs)
+      # Without the trash of the console, as far as the scrape job for /metrics/tubes tells of it.
+      - record: job_state:beanpole_jobs_wanted:max
+        expr: >-
+          job_state:beanpole_jobs:max - label_replace(
+          sum by (job, state) (max by (job, state, tube) (beanpole_tube_jobs{tube=~"trash[.].*"})),
+          "job", "$1", "job", "(.*)-tubes")
+          or job_state:beanpole_jobs:max
       - record: job_command:beanpole_commands:rate1m
         expr: max by (job, command) (rate(beanpole_commands_total[1m]))
       - record: job:beanpole_job_timeouts:rate1m
@@ -109,7 +116,7 @@ groups:
           action: "Look why `beanpole backup` fails or is not run. Its exit code and message say what is wrong."
 
       - alert: BeanpoleNoWorkers
-        expr: max by (job) (beanpole_jobs{state="ready"}) > 0 unless max by (job) (beanpole_connections_workers) > 0
+        expr: max by (job) (job_state:beanpole_jobs_wanted:max{state="ready"}) > 0 unless max by (job) (beanpole_connections_workers) > 0
         for: 30s
         labels: { severity: critical }
         annotations:
@@ -119,7 +126,7 @@ groups:
       # Workers that hold jobs for long may be at work. Those that hang let their jobs time out.
       - alert: BeanpoleStandsStill
         expr: >-
-          max by (job) (beanpole_jobs{state="ready"}) > 0
+          max by (job) (job_state:beanpole_jobs_wanted:max{state="ready"}) > 0
           and max by (job) (beanpole_jobs{state="reserved"}) == 0
           and max by (job) (beanpole_connections_workers) > 0
           unless job:beanpole_jobs_finished:max != job:beanpole_jobs_finished:max offset 15s
@@ -140,7 +147,7 @@ groups:
           action: "Workers hang or crash, or the TTR is too short for the work. Each of these jobs runs again."
 
       - alert: BeanpoleBuriedJobs
-        expr: job_state:beanpole_jobs:max{state="buried"} > 0
+        expr: job_state:beanpole_jobs_wanted:max{state="buried"} > 0
         for: 30s
         labels: { severity: info }
         annotations:

@@ -29,9 +29,6 @@ tests:
       - { series: 'beanpole_tube_watching{job="q-tubes",instance="a",tube="mail"}', values: '1x20' }
       - { series: 'beanpole_tube_jobs{job="q-tubes",instance="a",tube="empty",state="ready"}', values: '0x20' }
       - { series: 'beanpole_tube_watching{job="q-tubes",instance="a",tube="empty"}', values: '0x20' }
-      # Jobs that were deleted in the console wait for nobody.
-      - { series: 'beanpole_tube_jobs{job="q-tubes",instance="a",tube="trash.mail",state="ready"}', values: '5x20' }
-      - { series: 'beanpole_tube_head_wait_seconds{job="q-tubes",instance="a",tube="trash.mail"}', values: '3600x20' }
     alert_rule_test:
       - { eval_time: 5m, alertname: BeanpoleDown, exp_alerts: [] }
       - { eval_time: 5m, alertname: BeanpoleNotServing, exp_alerts: [] }
@@ -303,3 +300,14 @@ tests:
             exp_annotations:
               summary: "the certificate of a expires in 2d 0h 0m 0s"
               action: "Replace its file: it is read without a restart. Others refuse an expired one."
+
+  - name: jobs in the trash of the console wait for nobody
+    interval: 15s
+    input_series:
+      - { series: 'beanpole_jobs{job="q",instance="a",state="ready"}', values: '5x20' }
+      - { series: 'beanpole_tube_jobs{job="q-tubes",instance="a",tube="trash.mail",state="ready"}', values: '5x20' }
+      - { series: 'beanpole_tube_head_wait_seconds{job="q-tubes",instance="a",tube="trash.mail"}', values: '3600x20' }
+    alert_rule_test:
+      - { eval_time: 2m, alertname: BeanpoleNoWorkers, exp_alerts: [] }
+      - { eval_time: 2m, alertname: BeanpoleTubeUnwatched, exp_alerts: [] }
+      - { eval_time: 2m, alertname: BeanpoleLongWait, exp_alerts: [] }
