@@ -94,8 +94,7 @@ impl Group {
     pub(super) fn undo(&self, there: &str) -> (String, String) {
         let ids: Vec<String> = self.ids.iter().map(u64::to_string).collect();
         let tube = if ids.is_empty() { there } else { "" };
-        let state = if let [state] = self.states[..] { words::state(state) } else { "" };
-        let fields = [("do", "move"), ("to", &self.tube), ("tube", tube), ("state", state)];
+        let fields = [("do", "move"), ("to", &self.tube), ("tube", tube)];
         let jobs = ids.iter().map(|id| ("job", id.as_str()));
         let link = words::link("/act", fields.into_iter().chain(jobs));
         (format!("Undo: move back to {}", self.tube), link)
@@ -136,7 +135,7 @@ mod tests {
         assert_eq!(step.change, JobChange::MoveTo("trash.mail".to_owned()));
         assert_eq!(group.undo("trash.mail").1, "/act?do=move&to=mail&job=5&job=6");
         let all = Group { ids: Vec::new(), states: vec![JobState::Buried], ..group.clone() };
-        assert_eq!(all.undo("trash.mail").1, "/act?do=move&to=mail&tube=trash.mail&state=buried");
+        assert_eq!(all.undo("trash.mail").1, "/act?do=move&to=mail&tube=trash.mail");
         let trash = Group { tube: "trash.mail".to_owned(), ..group };
         assert_eq!(trash.step(Verb::Delete, "").change, JobChange::Delete);
         assert_eq!(trash.destination(Verb::Delete, ""), None);

@@ -179,7 +179,8 @@ const scenarios = {
     await visit("mend", link(page, "Mend"));
     await link(page, "Cancel").click();
     await visit("question", button(page, "Delete"));
-    await visit("change", button(page, "Delete"));
+    await button(page, "Delete").click();
+    await visit("change", page.getByText("Done: "));
     await visit("log", link(page, /^Log$/));
     const markup = `"><img src=x onerror=alert(1)>${"w".repeat(200)}`;
     await link(page, /^Tubes$/).click();

@@ -9,7 +9,7 @@ use tokio::time::timeout;
 
 use super::failure::Failure;
 use super::frame::Frame;
-use super::tube::chosen_state;
+use super::tube::{STATES, chosen_state};
 use crate::console::body;
 use crate::console::change::{Group, Verb, carry_out};
 use crate::console::fields::BadField;
@@ -242,7 +242,7 @@ async fn undo(visit: &Visit, choice: &Choice, to: &str) -> Result<Vec<(String, S
     for group in &choice.groups {
         let Some(there) = group.destination(choice.verb, to) else { continue };
         let member = &visit.console.member;
-        if !group.ids.is_empty() || member.tube(&there).await?.jobs(&group.states) == 0 {
+        if !group.ids.is_empty() || member.tube(&there).await?.jobs(&STATES) == 0 {
             ways.push(group.undo(&there));
         }
     }

@@ -48,8 +48,8 @@ fn role(role: Role) -> &'static str {
 /// How a member is heard, and the class of that word.
 fn contact(contact: Contact) -> (&'static str, &'static str) {
     match contact {
-        Contact::Here => ("this member", "good"),
-        Contact::Heard => ("heard", "good"),
+        // The status is that of the leader, so `Here` need not be the member of this console.
+        Contact::Here | Contact::Heard => ("heard", "good"),
         Contact::Silent => ("not heard", "bad"),
         Contact::Dead => ("dead", "bad"),
         Contact::Unknown => ("unknown", "plain"),
