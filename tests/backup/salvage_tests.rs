@@ -187,6 +187,7 @@ fn jobs_are_recovered_from_each_kind_of_damage() {
 }
 
 #[test]
+#[ignore = "long: .ci/run long"]
 fn a_damaged_run_file_costs_only_the_jobs_in_it_and_the_report_counts_them() {
     use Damage::{MissingRun, Run, Text};
     let scratch = tempfile::tempdir().expect("a temporary directory can be made");

@@ -11,6 +11,7 @@ const TTR_SECONDS: u64 = 4;
 const PASSED_OVER_AFTER: Duration = Duration::from_millis(700);
 
 #[test]
+#[ignore = "long: .ci/run long"]
 fn jobs_of_a_frozen_members_clients_are_ready_after_their_time_to_run() {
     let _alone = alone();
     let mut cluster = cluster_of(3);

@@ -94,6 +94,7 @@ fn pass(mut from: TcpStream, mut to: TcpStream, left: &AtomicUsize) {
 }
 
 #[test]
+#[ignore = "long: .ci/run long"]
 fn a_newcomer_that_loses_its_disk_while_it_joins_harms_nobody() {
     let _alone = alone();
     let mut cluster = cluster_of(1);

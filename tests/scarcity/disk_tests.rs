@@ -102,6 +102,7 @@ fn expect_jobs(client: &mut Client, jobs: &BTreeSet<u64>) {
 }
 
 #[test]
+#[ignore = "long: .ci/run long"]
 fn a_full_disk_refuses_puts_until_there_is_room_and_nothing_else() {
     with_small_disk(DISK_BYTES, "the full disk", |disk| {
         let mut server = start(disk);

@@ -92,24 +92,7 @@ fn replies_are_those_that_releases_send() {
             Reply::Limits(LimitsStatus { tubes, watches, held, sessions, memory })
         },
         "refused": Reply::Refused { .. } => Reply::refused("no member leads"),
-        "history": Reply::History(_) => {
-            let start = |incarnation, stopped_at_ms| StartStatus {
-                incarnation,
-                at_ms: 1_790_000_000_000,
-                checkpoint: Some(900),
-                torn_bytes: 17,
-                stopped_at_ms,
-            };
-            let checkpoint = CheckpointStatus {
-                index: 1000,
-                at_ms: 1_790_000_000_001,
-                jobs: 12,
-                bytes: 4096,
-                millis: Some(250),
-            };
-            let starts = vec![start(1, Some(1_790_000_000_002)), start(2, None)];
-            Reply::History(HistoryStatus { starts, checkpoints: vec![checkpoint] })
-        },
+        "history": Reply::History(_) => history(),
         "waits": Reply::Waits { .. } => {
             Reply::Waits { tubes: [("mail".to_owned(), 90)].into() }
         },
@@ -149,6 +132,25 @@ fn replies_are_those_that_releases_send() {
         },
     });
     check(include_str!("golden/replies.txt"), replies);
+}
+
+fn history() -> Reply {
+    let start = |incarnation, stopped_at_ms| StartStatus {
+        incarnation,
+        at_ms: 1_790_000_000_000,
+        checkpoint: Some(900),
+        torn_bytes: 17,
+        stopped_at_ms,
+    };
+    let checkpoint = CheckpointStatus {
+        index: 1000,
+        at_ms: 1_790_000_000_001,
+        jobs: 12,
+        bytes: 4096,
+        millis: Some(250),
+    };
+    let starts = vec![start(1, Some(1_790_000_000_002)), start(2, None)];
+    Reply::History(HistoryStatus { starts, checkpoints: vec![checkpoint] })
 }
 
 fn selection() -> JobSelection {

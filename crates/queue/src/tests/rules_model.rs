@@ -284,17 +284,7 @@ fn command(model: &mut Model, random: &mut Random, by: u64) -> Option<String> {
                 ("reserve-with-timeout 7".into(), "waits".into())
             }
         },
-        10 => {
-            let bound = random.pick(&[1, 9]);
-            // The reply comes first.
-            let kicked = model.kick(&used, bound);
-            let others = std::mem::take(&mut model.said);
-            model.say(by, &format!("KICKED {kicked}"));
-            if !others.is_empty() {
-                write!(model.said, ", {others}").expect("a string takes everything");
-            }
-            return Some(format!("kick {bound}"));
-        }
+        10 => return Some(kick(model, random, by, &used)),
         kind => {
             let at = held?;
             let id = model.jobs[at].id;
@@ -337,6 +327,18 @@ fn command(model: &mut Model, random: &mut Random, by: u64) -> Option<String> {
     model.say(by, &reply);
     model.serve();
     Some(text)
+}
+
+fn kick(model: &mut Model, random: &mut Random, by: u64, used: &str) -> String {
+    let bound = random.pick(&[1, 9]);
+    // The reply comes first.
+    let kicked = model.kick(used, bound);
+    let others = std::mem::take(&mut model.said);
+    model.say(by, &format!("KICKED {kicked}"));
+    if !others.is_empty() {
+        write!(model.said, ", {others}").expect("a string takes everything");
+    }
+    format!("kick {bound}")
 }
 
 /// Lets a connection that is not there yet use a tube, and watch all.
