@@ -74,7 +74,7 @@ spec:
             matchLabels: {app: beanpole}
       containers:
         - name: beanpole
-          image: beanpole:0.2.0
+          image: beanpole:0.3.0
           env:
             - name: NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}

@@ -25,7 +25,7 @@ impl Level {
     pub const FIRST: Self = Self(1);
 
     /// The greatest that this version knows.
-    pub const NEWEST: Self = Self(2);
+    pub const NEWEST: Self = Self(3);
 
     /// The one after this, if this version knows it.
     pub fn next(self) -> Option<Self> {
