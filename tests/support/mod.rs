@@ -7,6 +7,7 @@ mod agent;
 mod alone;
 mod cluster;
 mod host;
+mod log;
 mod missing;
 mod server;
 mod time;
@@ -21,6 +22,7 @@ pub(crate) use beanpole_chaos::testbed::{
 pub(crate) use beanpole_chaos::workload::{Load, Traffic, Work};
 pub(crate) use cluster::{cluster_command, cluster_of, cluster_options, tube_command};
 pub(crate) use host::{Contender, Host};
+pub(crate) use log::wait_for_log;
 pub(crate) use missing::{left_out, number_from_environment};
 pub(crate) use server::{Ended, Target, run_to_end};
 pub(crate) use time::now;

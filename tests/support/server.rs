@@ -27,7 +27,11 @@ impl Target {
     /// The program. `None` if it is not installed.
     pub(crate) fn program(self) -> Option<PathBuf> {
         match self {
-            Self::Beanpole => Some(env!("CARGO_BIN_EXE_beanpole").into()),
+            Self::Beanpole => {
+                // Another build, to see a regression test fail or to run a test with an optimised server.
+                let other = std::env::var_os("BEANPOLE_PROGRAM");
+                Some(other.map_or_else(|| env!("CARGO_BIN_EXE_beanpole").into(), PathBuf::from))
+            }
             Self::Beanstalkd => {
                 let path = std::env::var_os("PATH")?;
                 std::env::split_paths(&path)
