@@ -10,8 +10,11 @@ use serde_json::Value;
 use super::Left;
 use crate::support::{
     Cluster, ClusterOptions, PATIENCE, Server, ServerOptions, Target, cluster_command,
-    cluster_options, run_to_end,
+    cluster_options, run_to_end, wait_for_log,
 };
+
+/// The level and data format of this build.
+const NEWEST: u32 = 3;
 
 /// The format that a version must know to start with this directory.
 fn format_of(directory: &Path) -> u32 {
@@ -46,8 +49,8 @@ fn new_server_is_at_the_newest_level_from_its_beginning() {
     let data = tempfile::tempdir().expect("a temporary directory can be made");
     let options = ServerOptions { data: Some(data.path().to_owned()), ..Default::default() };
     let _server = Server::start(Target::Beanpole, options);
-    assert_eq!(status(data.path())["level"], 2);
-    assert_eq!(format_of(data.path()), 2);
+    assert_eq!(status(data.path())["level"], NEWEST);
+    assert_eq!(format_of(data.path()), NEWEST);
 }
 
 #[test]
@@ -62,12 +65,12 @@ fn level_rises_when_all_members_know_it_and_no_older_version_can_start_then() {
     assert_eq!(format_of(&cluster.data(0)), 1);
     cluster.add(0, 1).unwrap_or_else(|why| panic!("{why}\n{}", cluster.logs()));
     for member in [0, 1] {
-        cluster
-            .wait_for("the level to rise", PATIENCE, |it| status(&it.data(member))["level"] == 2);
-        assert_eq!(format_of(&cluster.data(member)), 2, "member {member}");
+        cluster.wait_for("the level to rise", PATIENCE, |it| {
+            status(&it.data(member))["level"] == NEWEST
+        });
+        assert_eq!(format_of(&cluster.data(member)), NEWEST, "member {member}");
     }
-    let told = cluster.log(0);
-    assert!(told.contains("no older beanpole can use this data directory"), "{told}");
+    wait_for_log(|| cluster.log(0), "no older beanpole can use this data directory");
     let tubes = cluster.client(1).ask("list-tubes").expect("the member serves");
     assert!(tubes.contains("tube-1"), "{tubes}");
 }
