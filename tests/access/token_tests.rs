@@ -1,7 +1,6 @@
 //! Tokens: who is let in, from where, and until when.
 
 use std::fs;
-use std::thread;
 use std::time::Duration;
 
 use rustix::process::Signal;
@@ -9,7 +8,7 @@ use rustix::process::Signal;
 use super::Tokens;
 use crate::support::{
     Agent, Cluster, ClusterOptions, PATIENCE, Server, ServerOptions, Target, Transport,
-    cluster_options, now,
+    cluster_options, now, wait_for_log,
 };
 
 #[test]
@@ -34,11 +33,7 @@ fn a_wrong_token_is_answered_slowly_and_a_stranger_has_the_rights_of_anonymous()
     file.push_str("anonymous: look=*\n");
     fs::write(tokens.path(), file).expect("it can be written");
     server.signal(Signal::HUP).expect("it runs");
-    let deadline = now() + PATIENCE;
-    while !server.log().contains("the new tokens and rights are in use") {
-        assert!(now() < deadline, "{}", server.log());
-        thread::sleep(Duration::from_millis(20));
-    }
+    wait_for_log(|| server.log(), "the new tokens and rights are in use");
     assert!(
         late.ask("stats").expect("a reply").starts_with("OK "),
         "it holds for open connections"

@@ -53,6 +53,7 @@ fn a_rolling_restart_ends_each_member_once() {
     let _alone = alone();
     suffer_plainly(Kind::Terminate, Target::All, |cluster, _| {
         for member in 0..3 {
+            cluster.wait_for("the log of the restart", PATIENCE, |it| starts(it, member) >= 2);
             assert_eq!(starts(cluster, member), 2, "{}", cluster.log(member));
         }
     });

@@ -1,7 +1,7 @@
 //! Flags and exit statuses.
 
 use super::{for_both, run};
-use crate::support::{Server, ServerOptions, Target, Transport};
+use crate::support::{Server, ServerOptions, Target, Transport, wait_for_log};
 
 /// Flags, the exit status, and a part of the message on stderr.
 const BAD_FLAGS: [(&[&str], i32, &str); 21] = [
@@ -113,7 +113,7 @@ fn removed_flags_are_accepted_with_a_warning() {
         for flag in ["-c", "-n"] {
             let mut server = Server::with_flags(target, &[flag]);
             server.connect().ask("stats").expect("the server answers");
-            assert!(server.log().contains(flag), "{}: {}", target.name(), server.log());
+            wait_for_log(|| server.log(), flag);
         }
     });
 }
@@ -133,7 +133,7 @@ fn beanpole_starts_with_its_largest_body_when_more_is_asked_for() {
     let stats = server.connect().ask("stats").expect("the server answers");
     assert!(stats.contains("\nmax-job-size: 3145728\n"), "{stats}");
     let warning = "the largest job is 3145728 bytes and not 536870912";
-    assert!(server.log().contains(warning), "{}", server.log());
+    wait_for_log(|| server.log(), warning);
 }
 
 #[test]

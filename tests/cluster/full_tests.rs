@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::scene::{Keepers, expect, lead, next, under_load};
 use crate::support::{
     Client, Cluster, ClusterOptions, Load, LoopDisk, PATIENCE, alone, cluster_options, left_out,
-    longest_gap,
+    longest_gap, wait_for_log,
 };
 
 const DISK_BYTES: u64 = 160 << 20;
@@ -153,7 +153,7 @@ fn clients_do_not_notice_a_follower_with_a_full_disk_and_it_recovers() {
         disk.drain().expect("the disk is ours");
         expect_recovery(cluster);
         for line in [STALLED, GOES_ON] {
-            assert!(cluster.log(FULL).contains(line), "{line}");
+            wait_for_log(|| cluster.log(FULL), line);
         }
     });
     keepers.check(&cluster, FULL);

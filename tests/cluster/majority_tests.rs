@@ -5,7 +5,7 @@ use std::time::Duration;
 use rustix::process::Signal;
 
 use super::scene::{expect, lead};
-use crate::support::{Cluster, PATIENCE, alone, cluster_of, cluster_options};
+use crate::support::{Cluster, PATIENCE, alone, cluster_of, cluster_options, wait_for_log};
 
 const CLOSED_WITHIN: Duration = Duration::from_secs(6);
 
@@ -95,8 +95,8 @@ fn each_member_says_who_leads_and_the_last_one_that_nobody_does() {
         cluster.wait_for("a word on the first leader", PATIENCE, is_told);
     }
     for newcomer in 1..3 {
-        let log = cluster.log(newcomer);
-        assert!(!log.contains("not let in") && log.contains("joins cluster"), "{log}");
+        let log = wait_for_log(|| cluster.log(newcomer), "joins cluster");
+        assert!(!log.contains("not let in"), "{log}");
     }
     lead(&mut cluster, next);
     for member in 0..3 {

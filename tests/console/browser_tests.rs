@@ -7,7 +7,7 @@ use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 
 use super::{PASSWORD, flags, guarded, put, start};
 use crate::memory::peak_bytes;
-use crate::metrics::port;
+use crate::metrics::member_port;
 use crate::support::{
     Client, Cluster, ClusterOptions, Server, ServerOptions, cluster_options, left_out,
     number_from_environment,
@@ -142,7 +142,7 @@ fn a_page_tells_that_a_member_has_died() {
     // A follower, whose page has to outlast an election.
     let leader = cluster.leader();
     let shown = (leader + 1) % 3;
-    let port = port(&cluster.log(shown)).expect("the log names the port");
+    let port = member_port(&cluster, shown);
     let Some(mut person) = Person::start("kill", port) else { return };
     person.wait_for("kill another");
     cluster.kill(leader);

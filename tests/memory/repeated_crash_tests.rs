@@ -1,7 +1,7 @@
 //! A server that was killed several times soon after its start.
 
 use super::*;
-use crate::support::alone;
+use crate::support::{alone, wait_for_log};
 
 const SIZE: usize = 4096;
 const JOBS: usize = 20_000;
@@ -17,7 +17,7 @@ fn after_three_early_crashes_a_server_frees_memory_before_it_accepts_jobs() {
     for _ in 0..3 {
         server.restart();
     }
-    assert!(server.log().contains("were all shorter than a minute"), "{}", server.log());
+    wait_for_log(|| server.log(), "were all shorter than a minute");
     let mut client = server.connect();
     assert!(client.ask("reserve").expect("answered").starts_with("RESERVED 1 "));
     for _ in 0..1000 {
@@ -25,7 +25,7 @@ fn after_three_early_crashes_a_server_frees_memory_before_it_accepts_jobs() {
             "DRAINING" => std::thread::sleep(std::time::Duration::from_millis(10)),
             reply => {
                 assert!(reply.starts_with("INSERTED "), "{reply}");
-                assert!(server.log().contains("jobs are taken again"), "{}", server.log());
+                wait_for_log(|| server.log(), "jobs are taken again");
                 return;
             }
         }
@@ -55,11 +55,7 @@ fn a_queue_with_many_tubes_accepts_jobs_again_after_crashes() {
     for _ in 0..3 {
         server.restart();
     }
-    assert!(
-        server.log().contains("percent of each"),
-        "limits that fit are told:\n{}",
-        server.log()
-    );
+    wait_for_log(|| server.log(), "percent of each");
     let mut client = server.connect();
     for _ in 0..1000 {
         match client.put("0 0 60", b"a").expect("answered").as_str() {

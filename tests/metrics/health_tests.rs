@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use super::{get, get_until, port};
+use super::{get, get_until, member_port, port};
 use crate::support::{
     Cluster, ClusterOptions, Ended, Server, Target, cluster_options, free_port, run_to_end,
 };
@@ -38,7 +38,7 @@ fn a_process_that_waits_and_a_member_without_a_majority_are_alive_but_not_ready(
     let flags = ["--metrics", "0"].map(str::to_owned).to_vec();
     let options = ClusterOptions { members: 2, flags, ..cluster_options() };
     let mut cluster = Cluster::waiting(options).expect("nothing special is asked for");
-    let port = port(&cluster.log(0)).expect("the log names the port");
+    let port = member_port(&cluster, 0);
     let waiting = get_until(port, "/readyz", |answer| answer.body.starts_with("waiting"));
     assert_eq!((waiting.status, get(port, "/livez").status), (503, 200));
     let ended = health(&["--ready", "--metrics", &port.to_string()]);

@@ -16,7 +16,7 @@ use std::net::{Ipv4Addr, TcpStream};
 use std::thread;
 use std::time::Duration;
 
-use crate::support::{PATIENCE, now};
+use crate::support::{Cluster, PATIENCE, now, wait_for_log};
 
 /// An answer of the port.
 #[derive(Debug)]
@@ -39,6 +39,11 @@ pub(crate) fn port(log: &str) -> Option<u16> {
     let (_, rest) = log.split_once("metrics are at http")?;
     let (_, rest) = rest.split_once("://127.0.0.1:")?;
     rest.split_once('/')?.0.parse().ok()
+}
+
+/// The metrics port of a cluster member. Unlike a single server's start, a member's does not wait for its log.
+pub(crate) fn member_port(cluster: &Cluster, member: usize) -> u16 {
+    port(&wait_for_log(|| cluster.log(member), "metrics are at http")).expect("the line has a port")
 }
 
 /// Sends these bytes, and reads the answer to its end.

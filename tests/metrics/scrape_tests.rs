@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 
 use serde_json::json;
 
-use super::{Answer, get, get_until, port, send};
+use super::{Answer, get, get_until, member_port, port, send};
 use crate::support::{
     Cluster, ClusterOptions, Process, Server, ServerOptions, Target, cluster_options, left_out,
     run_to_end,
@@ -85,7 +85,7 @@ fn totals_go_on_when_another_member_leads() {
     let flags = ["--metrics", "0"].map(str::to_owned).to_vec();
     let cluster = Cluster::start_with(ClusterOptions { flags, ..cluster_options() });
     let mut cluster = cluster.expect("nothing special is asked for");
-    let ports = [0, 1, 2].map(|member| port(&cluster.log(member)).expect("the log names the port"));
+    let ports = [0, 1, 2].map(|member| member_port(&cluster, member));
     let leader = cluster.leader();
     let follower = cluster.follower_beside(leader);
     let mut client = cluster.client(follower);
@@ -212,7 +212,7 @@ fn a_disk_that_hangs_shows_while_it_does() {
     let flags = ["--metrics", "0"].map(str::to_owned).to_vec();
     let options = ClusterOptions { members: 1, flags, ..cluster_options() };
     let mut cluster = Cluster::start_with(options).expect("nothing special is asked for");
-    let port = port(&cluster.log(0)).expect("the log names the port");
+    let port = member_port(&cluster, 0);
     let keeps_up = |metrics: &Answer| metrics.value("beanpole_keeps_up");
     get_until(port, "/metrics", |metrics| keeps_up(metrics) == Some(1.0));
     if let Err(why) = cluster.hang(0) {

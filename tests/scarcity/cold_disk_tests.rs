@@ -6,7 +6,7 @@ use std::thread;
 use std::time::Duration;
 
 use super::disk::{SmallDisk, with_small_disk};
-use crate::support::{Client, Server, ServerOptions, Target, now};
+use crate::support::{Client, Server, ServerOptions, Target, now, wait_for_log};
 
 const DISK_BYTES: u64 = 160 << 20;
 static BODY: [u8; 60_000] = [b'y'; 60_000];
@@ -131,7 +131,7 @@ fn jobs_that_fit_neither_memory_nor_disk_are_not_lost() {
         let mut client = server.connect();
         let mut last = 0;
         empty(&mut client, &mut last, HOT_JOBS / 3);
-        assert!(server.log().contains("no room for run files"), "they were written");
+        wait_for_log(|| server.log(), "no room for run files");
         server.kill();
         disk.fill();
         server.restart();

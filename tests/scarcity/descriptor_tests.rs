@@ -6,7 +6,7 @@ use std::time::Duration;
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
 
 use super::process::processor_time;
-use crate::support::{Client, PATIENCE, Server, ServerOptions, Target, alone};
+use crate::support::{Client, PATIENCE, Server, ServerOptions, Target, alone, wait_for_log};
 
 /// The limit of open files. It leaves 26 for clients.
 const DESCRIPTORS: u64 = 50;
@@ -56,7 +56,7 @@ fn clients_beyond_the_descriptors_wait_and_are_served_when_others_leave() {
     for client in &mut late {
         assert!(is_served(client, PATIENCE), "a late client is not served");
     }
-    assert!(server.log().contains("cannot accept"), "the log says nothing of it");
+    wait_for_log(|| server.log(), "cannot accept");
 }
 
 /// The limit of open files for a server with a disk. It leaves some 50 for clients.

@@ -6,7 +6,7 @@ use std::thread;
 use std::time::Duration;
 
 use super::disk::{SmallDisk, with_small_disk};
-use crate::support::{Client, Server, ServerOptions, Target, now};
+use crate::support::{Client, Server, ServerOptions, Target, now, wait_for_log};
 
 const DISK_BYTES: u64 = 64 << 20;
 const BODY: [u8; 10_000] = [b'x'; 10_000];
@@ -194,7 +194,7 @@ fn a_disk_below_the_minimum_of_free_space_refuses_only_puts() {
     for awaited in ["RESERVED 1 3\r\none", "BURIED", "KICKED 1", "DELETED"] {
         assert_eq!(client.reply_line().expect("it answers"), awaited);
     }
-    let log = server.log();
+    let log = wait_for_log(|| server.log(), "puts are refused");
     let told: Vec<_> = log.lines().filter(|line| line.contains("puts are refused")).collect();
     let [line] = told[..] else { panic!("one line says so: {log}") };
     assert!(line.contains("WARN") && line.contains("free=") && line.contains("kept="), "{line}");

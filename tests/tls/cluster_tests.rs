@@ -1,14 +1,12 @@
 //! A cluster whose members and agents speak TLS only, and one that moves there.
 
 use std::fs;
-use std::thread;
-use std::time::Duration;
 
 use rustix::process::Signal;
 
 use super::certificates;
 use crate::support::{
-    Agent, Cluster, ClusterOptions, PATIENCE, Target, cluster_of, cluster_options, now,
+    Agent, Cluster, ClusterOptions, Target, cluster_of, cluster_options, wait_for_log,
 };
 
 #[test]
@@ -64,8 +62,5 @@ fn a_cluster_moves_to_tls_one_member_at_a_time() {
     let leader = cluster.leader();
     let why = cluster.add(leader, stranger).expect_err("it has no certificate");
     assert!(why.contains("it does not use TLS"), "{why}");
-    let deadline = now() + PATIENCE;
-    while !cluster.log(leader).contains("it does not use TLS") && now() < deadline {
-        thread::sleep(Duration::from_millis(50));
-    }
+    wait_for_log(|| cluster.log(leader), "it does not use TLS");
 }

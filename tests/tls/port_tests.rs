@@ -7,7 +7,9 @@ use std::time::Duration;
 use rustix::process::Signal;
 
 use super::{certificates, has, openssl};
-use crate::support::{Certificates, Client, PATIENCE, Server, ServerOptions, Target, now};
+use crate::support::{
+    Certificates, Client, PATIENCE, Server, ServerOptions, Target, now, wait_for_log,
+};
 
 /// A server with TLS. Returns its address for that.
 fn server(certificates: &Certificates, name: &str, more: &[&str]) -> (Server, String) {
@@ -15,7 +17,7 @@ fn server(certificates: &Certificates, name: &str, more: &[&str]) -> (Server, St
     flags.extend(["--tls-listen", "127.0.0.1:0"].map(str::to_owned));
     flags.extend(more.iter().map(|flag| (*flag).to_owned()));
     let server = Server::start(Target::Beanpole, ServerOptions { flags, ..Default::default() });
-    let log = server.log();
+    let log = wait_for_log(|| server.log(), "ready, listening");
     let (_, rest) = log.split_once("and 127.0.0.1:").expect("it names the second port");
     let port = rest.split_once(" with TLS").expect("it says what is special about it").0;
     (server, format!("127.0.0.1:{port}"))
@@ -57,20 +59,16 @@ fn clients_without_a_good_certificate_are_refused_with_the_reason_in_the_log() {
     let ask = |holder| openssl(&address, &certificates, holder, "list-tubes\r\n").0;
     assert_eq!(ask(Some("app")), "OK 14\r\n---\n- default\n\r\n");
     assert_eq!(ask(None), "");
-    assert!(server.log().contains("it has no certificate, and needs one"), "{}", server.log());
+    wait_for_log(|| server.log(), "it has no certificate, and needs one");
 
     assert_ne!(ask(Some("stolen")), "");
     certificates.revoke("stolen").expect("it is there");
     server.signal(Signal::HUP).expect("it runs");
-    let deadline = now() + PATIENCE;
-    while !server.log().contains("the new certificates are in use") {
-        assert!(now() < deadline, "{}", server.log());
-        thread::sleep(Duration::from_millis(20));
-    }
+    wait_for_log(|| server.log(), "the new certificates are in use");
     // The log has a line a second about refused clients.
     thread::sleep(Duration::from_secs(1));
     assert_eq!(ask(Some("stolen")), "");
-    assert!(server.log().contains("its certificate was revoked"), "{}", server.log());
+    wait_for_log(|| server.log(), "its certificate was revoked");
     assert_ne!(ask(Some("app")), "");
 }
 

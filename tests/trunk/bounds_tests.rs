@@ -8,7 +8,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use super::Trunk;
 use super::figures::{figure, wait_for};
 use super::frames::token;
-use crate::support::{Agent, Client, Server, ServerOptions, Target, Transport, now};
+use crate::support::{Agent, Client, PATIENCE, Server, ServerOptions, Target, Transport, now};
 
 /// The longest silence of a trunk, and one tick more.
 const SILENCE_MAX: Duration = Duration::from_millis(5_500);
@@ -130,6 +130,10 @@ fn bodies_that_a_client_does_not_take_are_not_handed_out() {
     open_all(&mut trunk);
     let reserve = |channel| format!("do {channel} 1 0 9\r\nreserve\r\n");
     trunk.send(&(1..=JOBS).map(reserve).collect::<String>());
+    let deadline = now() + PATIENCE;
+    while reserved(&mut producer) == 0 {
+        assert!(now() < deadline, "no job was reserved");
+    }
     // The client does not read for a while.
     thread::sleep(Duration::from_secs(1));
     let taken = reserved(&mut producer);

@@ -9,6 +9,7 @@ use super::figures::figure;
 use super::frames::token;
 use crate::support::{
     Client, Cluster, ClusterOptions, PATIENCE, alone, cluster_of, cluster_options, now,
+    wait_for_log,
 };
 
 /// The session with a reserved job, other tubes, and a waiting reserve.
@@ -310,8 +311,7 @@ fn sessions_and_keys_go_on_at_a_member_that_was_given_a_snapshot() {
     }
     cluster.restart(away);
     cluster.wait_in_step();
-    let log = cluster.log(away);
-    assert!(log.contains("a snapshot is offered"), "there was none\n{log}");
+    wait_for_log(|| cluster.log(away), "a snapshot is offered");
     // The member with the snapshot must now answer alone for the old log.
     cluster.kill(leader);
     before.check(&mut trunk_to(&cluster, away), &mut cluster.client(away));
