@@ -22,7 +22,7 @@ fn flags(dir: &Path) -> Vec<String> {
 }
 
 /// A server with such a console, and the port of it.
-fn guarded(dir: &Path) -> (Server, u16) {
+pub(crate) fn guarded(dir: &Path) -> (Server, u16) {
     start(ServerOptions { flags: flags(dir), ..Default::default() })
 }
 
@@ -33,7 +33,7 @@ fn start(options: ServerOptions) -> (Server, u16) {
 }
 
 /// Somebody who asks the console as a browser does.
-struct Visitor {
+pub(crate) struct Visitor {
     port: u16,
     cookie: String,
     token: String,
@@ -41,7 +41,7 @@ struct Visitor {
 
 impl Visitor {
     /// Somebody who has logged in.
-    fn new(port: u16) -> Self {
+    pub(crate) fn new(port: u16) -> Self {
         let mut visitor = Self { port, cookie: String::new(), token: String::new() };
         let form = format!("name=ann&password={}", PASSWORD.replace(' ', "+"));
         let answer = visitor.post("/login", &form);
@@ -58,7 +58,7 @@ impl Visitor {
         visitor
     }
 
-    fn get(&self, address: &str) -> Answer {
+    pub(crate) fn get(&self, address: &str) -> Answer {
         let Self { port, cookie, .. } = self;
         let text =
             format!("GET {address} HTTP/1.1\r\nHost: localhost:{port}\r\nCookie: {cookie}\r\n\r\n");
@@ -66,7 +66,7 @@ impl Visitor {
     }
 
     /// Sends a form of the console.
-    fn post(&self, path: &str, form: &str) -> Answer {
+    pub(crate) fn post(&self, path: &str, form: &str) -> Answer {
         let origin = format!("Origin: http://localhost:{}", self.port);
         self.post_with(
             path,

@@ -66,7 +66,11 @@ pub(crate) fn get(port: u16, path: &str) -> Answer {
 }
 
 /// Asks until an answer is as wanted.
-fn get_until(port: u16, path: &str, mut is_wanted: impl FnMut(&Answer) -> bool) -> Answer {
+pub(crate) fn get_until(
+    port: u16,
+    path: &str,
+    mut is_wanted: impl FnMut(&Answer) -> bool,
+) -> Answer {
     let deadline = now() + PATIENCE;
     loop {
         let answer = get(port, path);
