@@ -6,6 +6,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::duration::{DurationError, format_seconds, parse_seconds};
 use crate::tube_name::{InvalidTubeName, TubeName};
 
 /// The most delays in `retry_delays`.
@@ -53,14 +54,25 @@ const KEYS: [&str; 9] = [
     "schedule_ttr",
 ];
 
-/// A text is no rule.
+/// The shorthands of cron. They are expanded when parsed, because 0.2.0 can only run five fields.
+const SCHEDULE_SHORTHANDS: [(&str, &str); 7] = [
+    ("@hourly", "0 * * * *"),
+    ("@daily", "0 0 * * *"),
+    ("@midnight", "0 0 * * *"),
+    ("@weekly", "0 0 * * 0"),
+    ("@monthly", "0 0 1 * *"),
+    ("@yearly", "0 0 1 1 *"),
+    ("@annually", "0 0 1 1 *"),
+];
+
+/// Why a rule is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RuleError {
     /// There is no such key.
-    #[error("there is no rule `{0}`: use {keys}", keys = KEYS.join(", "))]
+    #[error("unknown rule `{0}`: expected {keys}", keys = KEYS.join(", ").replace("failed_to", "dead_letter"))]
     Key(String),
     /// The value is not a number in range.
-    #[error("{key}: a whole number from {least} to {most} is wanted, not `{value}`")]
+    #[error("invalid {key} `{value}`: expected a whole number from {least} to {most}")]
     Count {
         /// The key.
         key: &'static str,
@@ -71,25 +83,33 @@ pub enum RuleError {
         /// What was typed.
         value: String,
     },
-    /// The value is not a time.
-    #[error("{key}: a time from 1s to 49710d is wanted, as in 90s, 10m, 2h or 7d, not `{value}`")]
-    Time {
+    /// The value is not a duration.
+    #[error("invalid {key} `{value}`: {cause}")]
+    Duration {
         /// The key.
         key: &'static str,
         /// What was typed.
         value: String,
+        /// What is wrong with it.
+        cause: DurationError,
     },
+    /// The duration for this key is zero.
+    #[error("invalid {0}: the minimum duration is 1s; `{0}=` removes the rule")]
+    Zero(&'static str),
     /// There are too many delays.
-    #[error("retry_delays: at most {RETRY_DELAYS_MAX} times are possible")]
+    #[error("invalid retry_delays: expected at most {RETRY_DELAYS_MAX} durations")]
     Delays,
     /// The value is not a tube.
-    #[error("failed_to: {0}")]
+    #[error("invalid dead-letter tube: {0}")]
     Tube(#[from] InvalidTubeName),
     /// The value is not a schedule.
-    #[error("schedule: {0}")]
+    #[error(
+        "invalid cron expression `{0}`: expected five fields (minute, hour, day, month, weekday) such as \
+         `30 3 * * 1`, or @hourly, @daily, @weekly, @monthly or @yearly"
+    )]
     Schedule(String),
     /// The body is too long.
-    #[error("schedule_body: at most {SCHEDULE_BODY_BYTES_MAX} bytes are possible")]
+    #[error("invalid schedule_body: expected at most {SCHEDULE_BODY_BYTES_MAX} bytes")]
     Body,
 }
 
@@ -118,17 +138,7 @@ impl TubeRule {
             "expire" => Self::Expire(seconds(key, typed)?),
             "max_jobs" => Self::MaxJobs(count(key, typed, 0, COUNT_MAX)?),
             "max_reserved" => Self::MaxReserved(count(key, typed, 1, COUNT_MAX)?),
-            "schedule" => {
-                let fields: Vec<&str> = typed.split_whitespace().collect();
-                if fields.len() != 5 {
-                    let text = format!(
-                        "five fields are wanted (minute, hour, day, month, weekday), as in `30 3 * * 1`, \
-                         not `{typed}`"
-                    );
-                    return Err(RuleError::Schedule(text));
-                }
-                Self::Schedule(fields.join(" "))
-            }
+            "schedule" => Self::Schedule(schedule(typed)?),
             "schedule_body" if value.len() > SCHEDULE_BODY_BYTES_MAX => {
                 return Err(RuleError::Body);
             }
@@ -148,9 +158,9 @@ impl TubeRule {
             Self::MaxFailures(count) => count.to_string(),
             Self::FailedTo(tube) => tube.to_string(),
             Self::RetryDelays(delays) => {
-                delays.iter().map(|delay| time(*delay)).collect::<Vec<_>>().join(",")
+                delays.iter().map(|delay| format_seconds(*delay)).collect::<Vec<_>>().join(",")
             }
-            Self::Expire(seconds) | Self::ScheduleTtr(seconds) => time(*seconds),
+            Self::Expire(seconds) | Self::ScheduleTtr(seconds) => format_seconds(*seconds),
             Self::MaxJobs(count) | Self::MaxReserved(count) => count.to_string(),
             Self::Schedule(text) | Self::ScheduleBody(text) => text.clone(),
         }
@@ -251,13 +261,27 @@ impl TubeRules {
     }
 }
 
-/// The key of a rule as it was typed, also with dashes and in capitals.
+/// Validates a change of one rule, and returns its key and value in the form that every release accepts.
+/// Requests must use this form: the leader parses them, and it may run an older release.
+///
+/// # Errors
+///
+/// [`RuleError`].
+pub fn canonical_rule(key: &str, value: &str) -> Result<(&'static str, String), RuleError> {
+    if value.trim().is_empty() {
+        return Ok((known_key(key)?, String::new()));
+    }
+    TubeRule::read(key, value).map(|rule| (rule.key(), rule.value()))
+}
+
+/// The key of a rule as JSON has it. Accepts dashes, upper case, and `dead_letter` for `failed_to`.
 ///
 /// # Errors
 ///
 /// [`RuleError::Key`].
 pub fn known_key(typed: &str) -> Result<&'static str, RuleError> {
     let key = typed.trim().to_ascii_lowercase().replace('-', "_");
+    let key = if key == "dead_letter" { "failed_to" } else { &key };
     KEYS.into_iter().find(|known| *known == key).ok_or_else(|| RuleError::Key(typed.to_owned()))
 }
 
@@ -267,32 +291,21 @@ fn count(key: &'static str, typed: &str, least: u64, most: u64) -> Result<u64, R
     number.ok_or_else(|| RuleError::Count { key, least, most, value: typed.to_owned() })
 }
 
-/// The units of a time, and their seconds.
-const UNITS: [(&str, u64); 4] = [("d", 86_400), ("h", 3600), ("m", 60), ("s", 1)];
-
 fn seconds(key: &'static str, typed: &str) -> Result<u32, RuleError> {
-    let seconds = read_seconds(typed).filter(|seconds| *seconds > 0);
-    seconds.ok_or_else(|| RuleError::Time { key, value: typed.trim().to_owned() })
+    match parse_seconds(typed) {
+        Ok(0) => Err(RuleError::Zero(key)),
+        Ok(seconds) => Ok(seconds),
+        Err(cause) => Err(RuleError::Duration { key, value: typed.trim().to_owned(), cause }),
+    }
 }
 
-/// Reads a time as people type it, as in 90, 90s, 10m, 2h or 7d. `None` if it is none, or too long for the protocol.
-pub fn read_seconds(typed: &str) -> Option<u32> {
-    let text = typed.trim().to_ascii_lowercase();
-    let digits = text.bytes().take_while(u8::is_ascii_digit).count();
-    let (number, unit) = text.split_at(digits);
-    let unit = match unit.trim() {
-        "" => 1,
-        unit => UNITS.into_iter().find(|(known, _)| *known == unit)?.1,
-    };
-    u32::try_from(number.parse::<u64>().ok()?.checked_mul(unit)?).ok()
-}
-
-/// Writes a time with the largest unit that fits.
-fn time(seconds: u32) -> String {
-    let seconds = u64::from(seconds);
-    let fits = |(_, unit): &(&str, u64)| seconds > 0 && seconds.is_multiple_of(*unit);
-    let (name, unit) = UNITS.into_iter().find(fits).unwrap_or(("s", 1));
-    format!("{}{name}", seconds / unit)
+fn schedule(typed: &str) -> Result<String, RuleError> {
+    let shorthand = SCHEDULE_SHORTHANDS.iter().find(|(name, _)| name.eq_ignore_ascii_case(typed));
+    let fields: Vec<_> = shorthand.map_or(typed, |(_, fields)| fields).split_whitespace().collect();
+    match fields.len() {
+        5 => Ok(fields.join(" ")),
+        _ => Err(RuleError::Schedule(typed.to_owned())),
+    }
 }
 
 #[cfg(test)]
@@ -310,7 +323,10 @@ mod tests {
             ("max_failures=3", "max_failures=3"),
             ("Max-Failures= 3 ", "max_failures=3"),
             ("failed_to=mail.failed", "failed_to=mail.failed"),
-            ("retry_delays=10s, 60,10M", "retry_delays=10s,1m,10m"),
+            ("retry_delays=10s, 60,10 min", "retry_delays=10s,1m,10m"),
+            ("Dead-Letter=old", "failed_to=old"),
+            ("schedule=@Weekly", "schedule=0 0 * * 0"),
+            ("expire=1w", "expire=7d"),
             ("expire=7d", "expire=7d"),
             ("expire=86401", "expire=86401s"),
             ("max_jobs=0", "max_jobs=0"),
@@ -328,15 +344,16 @@ mod tests {
     #[test]
     fn a_wrong_rule_is_refused_with_what_is_wanted() {
         for (typed, words) in [
-            ("max=3", "use max_failures, failed_to"),
+            ("max=3", "expected max_failures, dead_letter"),
             ("max_failures=0", "from 1 to 1000000"),
-            ("max_failures=+3", "not `+3`"),
+            ("max_failures=+3", "invalid max_failures `+3`"),
             ("failed_to=a b", "not a tube name"),
-            ("retry_delays=10s,,1m", "as in 90s"),
+            ("retry_delays=10s,,1m", "such as 90s"),
             ("retry_delays=1,1,1,1,1,1,1,1,1,1,1,1,1,1,1,1,1", "at most 16"),
-            ("expire=0", "from 1s"),
-            ("expire=1w", "not `1w`"),
-            ("expire=99999999d", "from 1s"),
+            ("expire=0", "minimum duration is 1s"),
+            ("expire=1M", "M is ambiguous"),
+            ("schedule=@reboot", "five fields"),
+            ("expire=99999999d", "maximum duration is 49710d"),
             ("schedule=* * *", "five fields"),
         ] {
             let error = read(typed).expect_err(typed).to_string();

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use clap::Parser;
 
+use super::seconds::seconds_up_to;
 use crate::config::{path_parser, read_dialled, read_listened};
 use beanpole_tls::Files;
 
@@ -26,9 +27,8 @@ pub struct AgentArguments {
           value_parser = read_listened)]
     pub listen: String,
 
-    /// How many seconds a session lasts that no member hears of
-    #[arg(long, value_name = "SECONDS", default_value_t = 10,
-          value_parser = clap::value_parser!(u64).range(1..=60))]
+    /// Session timeout, from 1s to 60s
+    #[arg(long, value_name = "SECONDS", default_value_t = 10, value_parser = seconds_up_to::<60>)]
     pub lease: u64,
 
     /// Serve metrics and health checks by HTTP at ADDR: HOST:PORT, or a port of 127.0.0.1 (default:

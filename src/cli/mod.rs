@@ -13,6 +13,7 @@ pub mod health;
 mod import;
 mod mover;
 pub mod pages;
+mod seconds;
 mod server;
 mod top;
 pub mod tube;
@@ -198,10 +199,14 @@ mod tests {
         };
         assert_eq!(agent.members, ["a:1", "b:2"]);
         assert_eq!((agent.listen.as_str(), agent.lease), ("127.0.0.1:11300", 10));
+        for lease in ["60", "+60", "60s", "1m"] {
+            let read = read(&format!("beanpole agent --members a:1 --lease {lease}"));
+            assert!(matches!(read, Ok(Invocation::Agent(agent)) if agent.lease == 60), "{lease}");
+        }
         for (wrong, words) in [
             ("agent", "--members"),
-            ("agent --members a:1 --lease 0", "1..=60"),
-            ("agent --members a:1 --lease 61", "1..=60"),
+            ("agent --members a:1 --lease 0", "from 1s to 60s"),
+            ("agent --members a:1 --lease 61", "from 1s to 60s"),
             ("agent --members a:1,127.0.0.1:99999", "a number from 0 to 65535"),
             ("agent --members a:1,", "HOST:PORT is wanted"),
             ("agent --members a", "HOST:PORT is wanted"),

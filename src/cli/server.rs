@@ -6,6 +6,8 @@ use std::path::PathBuf;
 use clap::Parser;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 
+use beanpole_protocol::DurationError;
+
 use super::error::UsageError;
 use crate::config::{NumberError, PathError, Settings, path_parser};
 
@@ -117,6 +119,12 @@ fn invalid_value(error: &clap::Error, flag: &str, value: String) -> UsageError {
     let source = std::error::Error::source(error);
     if let Some(NumberError::TooLarge { most }) = source.and_then(|it| it.downcast_ref()) {
         return UsageError::TooLarge { value, most: *most };
+    }
+    // Text that is no duration at all gets the message of beanstalkd.
+    if let Some(cause) = source.and_then(|it| it.downcast_ref::<DurationError>())
+        && *cause != DurationError::Syntax
+    {
+        return UsageError::OfCommand(format!("invalid value for {flag}: {value}: {cause}"));
     }
     match source.and_then(|it| it.downcast_ref::<PathError>()) {
         Some(why) => UsageError::Path { flag: flag.to_owned(), value, why: why.clone() },

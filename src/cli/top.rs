@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::Parser;
 
+use super::seconds::seconds_up_to;
 use crate::config::path_parser;
 
 /// `beanpole top ..`
@@ -29,12 +30,11 @@ pub struct TopArguments {
     #[arg(long, short = 'b', value_name = "DIR", value_parser = path_parser())]
     pub data_dir: Option<PathBuf>,
 
-    /// Seconds between two looks
-    #[arg(long, value_name = "SECONDS", default_value = "2",
-          value_parser = clap::value_parser!(u64).range(1..=3600))]
+    /// Refresh interval, from 1s to 1h
+    #[arg(long, value_name = "SECONDS", default_value = "2", value_parser = seconds_up_to::<3600>)]
     pub every: u64,
 
-    /// Print one screen after two looks, and exit
+    /// Print one snapshot and exit
     #[arg(long)]
     pub once: bool,
 }

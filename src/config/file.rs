@@ -127,7 +127,7 @@ fn corrected(line: &str) -> Option<String> {
     let typed = typed.split(" #").next().unwrap_or_default().trim();
     let typed = typed.trim_matches(['"', '\'', '“', '”', '„', '‘', '’']);
     let value = read_value(kind, typed).ok()?;
-    let is_plain = !matches!(kind, Kind::Size) || typed.parse::<u64>().is_ok();
+    let is_plain = !matches!(kind, Kind::Size | Kind::Millis) || typed.parse::<u64>().is_ok();
     let value = if is_plain { value } else { Value::String(typed.to_owned()) };
     Some(format!("{name} = {value}"))
 }
@@ -184,7 +184,7 @@ mod tests {
     #[test]
     fn values_are_read_as_people_write_them() {
         let text = "memory = \"256M\"\njob_size_max = '64k'\nport = \"7\"\nmust_exist = \"yes\"\n\
-                    log_format = 'JSON'\nsegment_size_max = 0x100_000\n[cluster]\nlease_ms = '3000'\n";
+                    log_format = 'JSON'\nsegment_size_max = 0x100_000\n[cluster]\nlease_ms = '3s'\n";
         let read = read(text.as_bytes()).expect("all of them have a meaning");
         assert_eq!((read.memory, read.job_size_max), (Some(256 << 20), Some(64 << 10)));
         assert_eq!((read.port, read.must_exist), (Some(7), true));
@@ -207,7 +207,7 @@ mod tests {
             (b"\xFF\xFEp", 1, "damaged UTF-16"),
             (b"port = 70000", 1, "port cannot be \"70000\": 65535 is the largest"),
             (b"memory = 99999999999999999999", 1, "9223372036854775807 is the largest"),
-            (b"memory = 2.5", 1, "memory cannot be \"2.5\": use a whole number"),
+            (b"memory = 2.5", 1, "memory cannot be \"2.5\": expected a whole number"),
             (b"user = 1000", 1, "user cannot be \"1000\": a text in quotes"),
             (b"log_format = 'prose'", 1, "log_format cannot be \"prose\": unknown variant"),
             (b"listen = ['::1']", 1, "listen cannot be of the type array"),

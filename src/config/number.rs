@@ -1,16 +1,23 @@
-//! Numbers and sizes as people type them.
+//! Parses the numbers, sizes and durations of settings and flags.
+
+use std::error::Error;
+
+use beanpole_protocol::parse_millis;
 
 /// The largest number that a setting can be: settings are TOML, whose integers are signed.
 pub(super) const NUMBER_MAX: u64 = i64::MAX as u64;
+
+/// The most significant digits of a size. With more, parse-size can overflow.
+const SIZE_DIGITS_MAX: usize = 19;
 
 /// Not a number, or one that is too large.
 #[derive(Clone, Copy, Debug, thiserror::Error, PartialEq, Eq)]
 pub enum NumberError {
     /// Not a number.
-    #[error("use a whole number")]
+    #[error("expected a whole number")]
     NotANumber,
     /// Not a size.
-    #[error("use a whole number of bytes, or one with K, M, G or T behind it, as in 256M")]
+    #[error("expected a whole number of bytes, or a size such as 64K, 512Mi or 1.5G")]
     NotASize,
     /// Too large.
     #[error("{most} is the largest")]
@@ -34,29 +41,42 @@ pub(super) fn read_number(text: &str, most: u64) -> Result<u64, NumberError> {
     number.ok_or(NumberError::TooLarge { most })
 }
 
-/// Reads a number of bytes from 0 to [`NUMBER_MAX`], also with a unit: K, KB and KiB are 1024 bytes, and so
-/// on up to T, in capitals or not.
+/// Reads a size from 0 to [`NUMBER_MAX`] bytes. All units are binary and ignore case: K, KB, Ki and KiB are
+/// 1024 bytes. A fraction such as 1.1G is rounded to whole bytes.
 ///
 /// # Errors
 ///
 /// [`NumberError::NotASize`] or [`NumberError::TooLarge`].
 pub(super) fn read_size(text: &str) -> Result<u64, NumberError> {
     let text = text.trim();
-    let digits = text.bytes().take_while(u8::is_ascii_digit).count();
-    let (number, unit) = text.split_at(digits);
-    let shift = match unit.trim_start().to_ascii_lowercase().as_str() {
-        "" | "b" => 0,
-        "k" | "kb" | "kib" => 10,
-        "m" | "mb" | "mib" => 20,
-        "g" | "gb" | "gib" => 30,
-        "t" | "tb" | "tib" => 40,
-        _ => return Err(NumberError::NotASize),
-    };
+    let unit = text.trim_start_matches(|char: char| char.is_ascii_digit() || char == '.');
+    let (number, unit) = (&text[..text.len() - unit.len()], unit.trim_start());
+    let parse =
+        |number| parse_size::Config::new().with_binary().parse_size(format!("{number}{unit}"));
+    // The library would read `1 5G` as 15G, and round `1.5`, where the unit was forgotten.
+    if !unit.chars().all(char::is_alphabetic) || (number.contains('.') && parse("1") == Ok(1)) {
+        return Err(NumberError::NotASize);
+    }
     let too_large = NumberError::TooLarge { most: NUMBER_MAX };
-    match read_number(number, NUMBER_MAX) {
-        Ok(number) if number <= NUMBER_MAX >> shift => Ok(number << shift),
-        Ok(_) | Err(NumberError::TooLarge { .. }) => Err(too_large),
+    if number.trim_start_matches('0').len() > SIZE_DIGITS_MAX {
+        return Err(if number.contains('.') { NumberError::NotASize } else { too_large });
+    }
+    match parse(number) {
+        Ok(bytes) if bytes <= NUMBER_MAX => Ok(bytes),
+        Ok(_) | Err(parse_size::Error::PosOverflow) => Err(too_large),
         Err(_) => Err(NumberError::NotASize),
+    }
+}
+
+/// Reads a number of milliseconds from 0 to [`NUMBER_MAX`], or a duration with a unit.
+///
+/// # Errors
+///
+/// [`NumberError::TooLarge`], or a [`beanpole_protocol::DurationError`].
+pub(super) fn read_millis(text: &str) -> Result<u64, Box<dyn Error + Send + Sync>> {
+    match read_number(text, NUMBER_MAX) {
+        Err(NumberError::NotANumber) => Ok(parse_millis(text)?),
+        number => Ok(number?),
     }
 }
 
@@ -72,6 +92,10 @@ mod tests {
             ("192M", 192 << 20),
             (" 192 mb ", 192 << 20),
             ("192MiB", 192 << 20),
+            ("512Mi", 512 << 20),
+            ("1.5G", 3 << 29),
+            ("1.5 KiB", 1536),
+            ("7\tB", 7),
             ("2g", 2 << 30),
             ("64k", 64 << 10),
             ("1T", 1 << 40),
@@ -79,11 +103,13 @@ mod tests {
         ] {
             assert_eq!(read_size(text), Ok(bytes), "{text}");
         }
-        for text in ["", "M", "1.5G", "+1", "-1", "1,000", "5 x", "1MM", "one"] {
+        for text in
+            ["", "M", "1.5", "1.5B", "1 5G", "1.2.3G", "+1", "-1", "1,000", "5 x", "1MM", "one"]
+        {
             assert_eq!(read_size(text), Err(NumberError::NotASize), "{text}");
         }
         let too_large = NumberError::TooLarge { most: NUMBER_MAX };
-        for text in ["9223372036854775808", "99999999999999999999999", "8388608T", "9999999999G"] {
+        for text in ["9223372036854775808", "184467440737095516159", "8388608T", "9999999999G"] {
             assert_eq!(read_size(text), Err(too_large), "{text}");
         }
         assert_eq!(read_size("8388607T"), Ok(8_388_607 << 40));

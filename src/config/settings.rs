@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use clap::{ArgAction, Args, ValueEnum};
 use serde::{Deserialize, Serialize, Serializer};
 
-use super::number::{NUMBER_MAX, NumberError, read_number, read_size};
+use super::number::{NUMBER_MAX, NumberError, read_millis, read_number, read_size};
 use super::path::path_parser;
 use super::value::Kind;
 
@@ -23,11 +23,11 @@ const NUMBER: Kind = Kind::Number { most: NUMBER_MAX };
 pub(super) const KEYS: &[(&str, Kind, Option<&str>)] = &[
     ("data_dir", Kind::Path, None),
     ("must_exist", Kind::Switch, Some("false")),
-    ("sync_every", NUMBER, Some("0")),
+    ("sync_every", Kind::Millis, Some("0")),
     ("never_sync", Kind::Switch, Some("false")),
     ("listen", Kind::Text, Some("0.0.0.0")),
     ("port", Kind::Number { most: u16::MAX as u64 }, Some("11300")),
-    ("metrics", Kind::Text, None),
+    ("metrics", Kind::Address, None),
     ("console", Kind::Switch, Some("false")),
     ("console_password", Kind::Path, None),
     ("tls_certificate", Kind::Path, None),
@@ -52,12 +52,12 @@ pub(super) const KEYS: &[(&str, Kind, Option<&str>)] = &[
     ("cluster.client_address", Kind::Text, None),
     ("cluster.secret_file", Kind::Path, None),
     ("cluster.old_secret_file", Kind::Path, None),
-    ("cluster.heartbeat_ms", NUMBER, Some("60")),
-    ("cluster.election_min_ms", NUMBER, Some("200")),
-    ("cluster.election_max_ms", NUMBER, Some("400")),
-    ("cluster.dead_after_ms", NUMBER, Some("2000")),
-    ("cluster.lease_ms", NUMBER, Some("2000")),
-    ("cluster.silent_after_ms", NUMBER, Some("300")),
+    ("cluster.heartbeat_ms", Kind::Millis, Some("60")),
+    ("cluster.election_min_ms", Kind::Millis, Some("200")),
+    ("cluster.election_max_ms", Kind::Millis, Some("400")),
+    ("cluster.dead_after_ms", Kind::Millis, Some("2000")),
+    ("cluster.lease_ms", Kind::Millis, Some("2000")),
+    ("cluster.silent_after_ms", Kind::Millis, Some("300")),
     ("cluster.silent_release", Kind::Switch, Some("false")),
     ("cluster.close_without_majority", Kind::Switch, Some("true")),
 ];
@@ -71,8 +71,8 @@ pub struct Settings {
     #[serde(serialize_with = "lossy")]
     pub data_dir: Option<PathBuf>,
 
-    /// Sync at most once in MS milliseconds: WEAKER, acknowledged changes of that time can be lost
-    #[arg(short = 'f', long, value_name = "MS", overrides_with = "never_sync", value_parser = count)]
+    /// Fsync at most once per interval (50, 50ms, 1s): WEAKER, acknowledged writes of that interval can be lost
+    #[arg(short = 'f', long, value_name = "MS", overrides_with = "never_sync", value_parser = read_millis)]
     pub sync_every: Option<u64>,
 
     /// Never sync: WEAKER, acknowledged changes are lost with the machine

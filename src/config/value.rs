@@ -2,7 +2,7 @@
 
 use toml::Value;
 
-use super::number::{read_number, read_size};
+use super::number::{read_millis, read_number, read_size};
 use super::path::read_path;
 
 /// The kind of a value.
@@ -10,6 +10,8 @@ use super::path::read_path;
 pub(super) enum Kind {
     /// Any text. White space and quotes around it are removed.
     Text,
+    /// HOST:PORT or only a port, which needs no quotes in TOML.
+    Address,
     /// One of these words, in upper or lower case.
     Word(&'static [&'static str]),
     /// A path, exactly as it was typed.
@@ -21,14 +23,16 @@ pub(super) enum Kind {
     },
     /// A number of bytes, also with a unit.
     Size,
+    /// A number of milliseconds, or a duration with a unit.
+    Millis,
     /// True or false.
     Switch,
 }
 
 impl Kind {
-    /// Whether TOML has it in quotes.
+    /// Whether TOML must have it in quotes.
     pub(super) fn is_text(self) -> bool {
-        matches!(self, Self::Text | Self::Word(_) | Self::Path)
+        matches!(self, Self::Text | Self::Path)
     }
 }
 
@@ -50,10 +54,11 @@ pub(super) fn read_value(kind: Kind, typed: &str) -> Result<Value, String> {
         Value::Integer(number.try_into().expect("readers refuse numbers above i64::MAX"))
     };
     match kind {
-        Kind::Text | Kind::Path => Ok(Value::String(text.to_owned())),
+        Kind::Text | Kind::Address | Kind::Path => Ok(Value::String(text.to_owned())),
         Kind::Word(words) => word(&text.to_lowercase(), words),
         Kind::Number { most } => read_number(text, most).map(number).map_err(|it| it.to_string()),
         Kind::Size => read_size(text).map(number).map_err(|error| error.to_string()),
+        Kind::Millis => read_millis(text).map(number).map_err(|error| error.to_string()),
         Kind::Switch => match text.to_lowercase().as_str() {
             "true" | "yes" | "on" | "1" => Ok(Value::Boolean(true)),
             "false" | "no" | "off" | "0" => Ok(Value::Boolean(false)),

@@ -11,6 +11,7 @@ mod process_tests;
 mod socket_tests;
 mod top_tests;
 mod tube_tests;
+mod value_tests;
 
 use std::process::Command;
 

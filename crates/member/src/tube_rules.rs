@@ -144,7 +144,7 @@ mod tests {
     fn rules_that_do_not_fit_each_other_are_refused() {
         for (pattern, rules, words) in [
             ("a b", &[("expire", "1h")][..], "no pattern"),
-            ("mail", &[("sing", "1")], "there is no rule"),
+            ("mail", &[("sing", "1")], "unknown rule"),
             ("mail", &[("schedule_body", "x")], "schedule_body has no effect"),
             ("mail", &[("schedule_ttr", "9")], "schedule_ttr has no effect"),
             ("mail.*", &[("schedule", "* * * * *")], "name the tube"),

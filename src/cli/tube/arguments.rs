@@ -8,7 +8,7 @@ use clap::{Args, Parser, Subcommand};
 use serde::de::DeserializeOwned;
 
 use beanpole_protocol::admin::{JobSelection, JobSort, JobState, TubeSort};
-use beanpole_protocol::{RuleError, TubeName, TubePattern, TubeRules, known_key, read_seconds};
+use beanpole_protocol::{TubeName, TubePattern, canonical_rule, parse_seconds};
 
 use crate::config::path_parser;
 
@@ -21,7 +21,7 @@ use crate::config::path_parser;
     long_about = None,
     disable_help_subcommand = true,
     after_help = "A PATTERN is the name of a tube, in which * stands for any characters: quote it. A TIME is like 90s, \
-                  10m, 2h or 7d.\n\
+                  10m, 1h30m or 7d.\n\
                   Exit status: 0 done; 1 refused or stopped; 5 bad usage; 69 no member answers."
 )]
 pub struct TubeArguments {
@@ -52,7 +52,8 @@ pub enum TubeCommand {
         #[arg(value_name = "PATTERN", value_parser = TubePattern::new)]
         tubes: Option<TubePattern>,
         /// All orders but `name` begin with the largest
-        #[arg(long, default_value = "name", value_parser = word::<TubeSort>(&["name", "wait", "ready", "buried"]))]
+        #[arg(long, default_value = "name", ignore_case = true,
+              value_parser = word::<TubeSort>(&["name", "wait", "ready", "buried"]))]
         sort: TubeSort,
         /// The most tubes
         #[arg(long, value_name = "N", default_value = "1000")]
@@ -132,10 +133,10 @@ pub enum TubeCommand {
         #[arg(long, value_name = "N", default_value = "1024")]
         priority: u32,
         /// How long it is delayed
-        #[arg(long, value_name = "TIME", default_value = "0", value_parser = read_time)]
+        #[arg(long, value_name = "TIME", default_value = "0", value_parser = parse_seconds)]
         delay: u32,
         /// How long a worker may take for it
-        #[arg(long, value_name = "TIME", default_value = "60", value_parser = read_time)]
+        #[arg(long, value_name = "TIME", default_value = "60", value_parser = parse_seconds)]
         ttr: u32,
     },
     /// Give workers no more jobs of tubes
@@ -144,7 +145,7 @@ pub enum TubeCommand {
         #[arg(value_name = "PATTERN", value_parser = TubePattern::new)]
         tubes: TubePattern,
         /// For how long (default: until `resume`)
-        #[arg(long = "for", value_name = "TIME", value_parser = read_time)]
+        #[arg(long = "for", value_name = "TIME", value_parser = parse_seconds)]
         seconds: Option<u32>,
     },
     /// End the pause of tubes
@@ -175,11 +176,11 @@ pub enum TubeCommand {
 pub struct Filter {
     /// Only jobs in these states: ready, reserved, delayed, buried
     #[arg(long = "state", value_name = "STATE,..", value_delimiter = ',', hide_possible_values = true,
-          value_parser = word::<JobState>(&["ready", "reserved", "delayed", "buried"]))]
+          ignore_case = true, value_parser = word::<JobState>(&["ready", "reserved", "delayed", "buried"]))]
     pub states: Vec<JobState>,
 
     /// Only jobs that were put at least so long ago
-    #[arg(long, value_name = "TIME", value_parser = read_time)]
+    #[arg(long, value_name = "TIME", value_parser = parse_seconds)]
     pub older_than: Option<u32>,
 }
 
@@ -199,7 +200,8 @@ impl Filter {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Args)]
 pub struct JobList {
     /// `queue` is the order in which workers get them
-    #[arg(long, default_value = "queue", value_parser = word::<JobSort>(&["queue", "id", "age", "priority"]))]
+    #[arg(long, default_value = "queue", ignore_case = true,
+          value_parser = word::<JobSort>(&["queue", "id", "age", "priority"]))]
     pub sort: JobSort,
 
     /// The most jobs
@@ -247,7 +249,9 @@ pub(super) fn pattern(tubes: Option<&TubePattern>) -> String {
 fn word<T: DeserializeOwned + Clone + Send + Sync + 'static>(
     words: &'static [&'static str],
 ) -> impl TypedValueParser<Value = T> {
-    let read = |word: String| serde_json::from_value(word.into()).expect("JSON has the same words");
+    let read = |word: String| {
+        serde_json::from_value(word.to_lowercase().into()).expect("JSON has the same words")
+    };
     PossibleValuesParser::new(words).map(read)
 }
 
@@ -255,12 +259,7 @@ fn read_tube(typed: &str) -> Result<TubeName, beanpole_protocol::InvalidTubeName
     TubeName::new(typed.as_bytes())
 }
 
-fn read_time(typed: &str) -> Result<u32, &'static str> {
-    read_seconds(typed).ok_or("a time up to 49710d is wanted, as in 90s, 10m, 2h or 7d")
-}
-
 fn read_rule(typed: &str) -> Result<(&'static str, String), String> {
-    let (key, value) = typed.split_once('=').ok_or("KEY=VALUE is wanted, as in max_failures=3")?;
-    let checked = TubeRules::default().change(key, value).and_then(|()| known_key(key));
-    checked.map(|key| (key, value.to_owned())).map_err(|error: RuleError| error.to_string())
+    let (key, value) = typed.split_once('=').ok_or("expected KEY=VALUE, such as max_failures=3")?;
+    canonical_rule(key, value).map_err(|error| error.to_string())
 }

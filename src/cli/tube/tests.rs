@@ -263,6 +263,11 @@ fn what_is_typed_is_what_is_asked() {
         (&["pause", "m*", "--for", "1h"], r#"{"do":"pause","tubes":"m*","seconds":3600}"#),
         (&["pause", "m*"], r#"{"do":"pause","tubes":"m*","seconds":4294967295}"#),
         (&["resume", "m*"], r#"{"do":"pause","tubes":"m*","seconds":0}"#),
+        // The leader may run 0.2.0, which only knows these spellings.
+        (
+            &["set", "m", "dead_letter=d", "expire=1.5h", "schedule=@daily"],
+            r#"{"do":"change-rules","pattern":"m","values":{"expire":"90m","failed_to":"d","schedule":"0 0 * * *"}}"#,
+        ),
         (
             &["set", "m*", "Max-Failures=3", "expire="],
             r#"{"do":"change-rules","pattern":"m*","values":{"expire":"","max_failures":"3"}}"#,
@@ -295,13 +300,13 @@ fn bad_arguments_say_what_is_wanted() {
         ("move a", "--to"),
         ("move a --to b*", "not a tube name"),
         ("jobs a --state new", "ready, reserved, delayed, buried"),
-        ("jobs a --older-than 3w", "as in 90s"),
+        ("jobs a --older-than 3x", "such as 90s"),
         ("jobs a --sort size", "queue, id, age, priority"),
         ("job 1 --raw --json", "cannot be used with"),
         ("set a", "KEY=VALUE"),
-        ("set a expire", "KEY=VALUE is wanted"),
-        ("set a sing=1", "there is no rule `sing`"),
-        ("set a expire=never", "as in 90s"),
+        ("set a expire", "expected KEY=VALUE"),
+        ("set a sing=1", "unknown rule `sing`"),
+        ("set a expire=never", "such as 90s"),
     ] {
         let line = format!("beanpole tube {words}");
         let error = Invocation::read(line.split(' ').map(Into::into)).expect_err(words).to_string();
