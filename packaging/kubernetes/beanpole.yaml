@@ -1,10 +1,21 @@
-# Three members in Kubernetes. The image is made by packaging/image. Once, before and after `kubectl apply`:
+# A cluster of three members, on three nodes. packaging/image builds the image. To create it in the namespace NS:
 #
 #   kubectl create secret generic beanpole --from-literal=secret="$(openssl rand -hex 32)"
-#   kubectl exec beanpole-0 -- beanpole cluster init beanpole-1.beanpole-members:11390 \
-#       beanpole-2.beanpole-members:11390
+#   kubectl apply -f beanpole.yaml
+#   kubectl exec beanpole-0 -- beanpole cluster init beanpole-1.beanpole-members.NS.svc:11390 \
+#       beanpole-2.beanpole-members.NS.svc:11390
 #
-# Clients connect to beanpole:11300. They need no password, so a NetworkPolicy should name them.
+# Clients connect to beanpole:11300 without authentication, so restrict them with a NetworkPolicy. For TLS, one
+# certificate for *.beanpole-members.NS.svc covers all members. restore.yaml restores a backup.
+#
+# `kubectl apply` restarts no pod. This rolling upgrade restarts each one only when the others have a quorum:
+#
+#   for pod in beanpole-2 beanpole-1 beanpole-0; do
+#       until kubectl exec $pod -- beanpole cluster check; do sleep 2; done
+#       kubectl delete pod $pod
+#   done
+#
+# The cluster stores the addresses of its members. In an existing cluster, keep your BEANPOLE_CLUSTER_ADDRESS.
 
 apiVersion: v1
 kind: Service
@@ -12,6 +23,7 @@ metadata:
   name: beanpole
   labels: {app: beanpole}
 spec:
+  ipFamilyPolicy: PreferDualStack
   selector: {app: beanpole}
   ports:
     - {name: clients, port: 11300}
@@ -50,6 +62,8 @@ spec:
   serviceName: beanpole-members
   # One member alone is never ready, so the others must not wait for it.
   podManagementPolicy: Parallel
+  # RollingUpdate ignores the PodDisruptionBudget, and with Parallel it deletes a pod while another is down.
+  updateStrategy: {type: OnDelete}
   selector:
     matchLabels: {app: beanpole}
   template:
@@ -65,11 +79,17 @@ spec:
         fsGroup: 10001
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile: {type: RuntimeDefault}
-      # Two members on one machine would be lost together, and with them the majority.
+      # The failure of a node with two members would lose the quorum.
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels: {app: beanpole}
       topologySpreadConstraints:
-        - topologyKey: kubernetes.io/hostname
+        - topologyKey: topology.kubernetes.io/zone
           maxSkew: 1
-          whenUnsatisfiable: DoNotSchedule
+          whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels: {app: beanpole}
       containers:
@@ -78,16 +98,20 @@ spec:
           env:
             - name: NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
-            - {name: BEANPOLE_METRICS, value: "0.0.0.0:11380"}
-            - {name: BEANPOLE_CLUSTER_LISTEN, value: "0.0.0.0:11390"}
-            - {name: BEANPOLE_CLUSTER_ADDRESS, value: "$(NAME).beanpole-members:11390"}
-            - {name: BEANPOLE_CLUSTER_CLIENT_ADDRESS, value: "$(NAME).beanpole-members:11300"}
+            - name: NAMESPACE
+              valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+            # [::] accepts IPv4 and IPv6. Use 0.0.0.0 on nodes whose kernel has no IPv6.
+            - {name: BEANPOLE_LISTEN, value: "[::]"}
+            - {name: BEANPOLE_METRICS, value: "[::]:11380"}
+            - {name: BEANPOLE_CLUSTER_LISTEN, value: "[::]:11390"}
+            - {name: BEANPOLE_CLUSTER_ADDRESS, value: "$(NAME).beanpole-members.$(NAMESPACE).svc:11390"}
+            - {name: BEANPOLE_CLUSTER_CLIENT_ADDRESS, value: "$(NAME).beanpole-members.$(NAMESPACE).svc:11300"}
             - {name: BEANPOLE_CLUSTER_SECRET_FILE, value: /etc/beanpole/secret}
           ports:
             - {name: clients, containerPort: 11300}
             - {name: members, containerPort: 11390}
             - {name: metrics, containerPort: 11380}
-          # A member without a majority is not ready, but well: a restart would not help it.
+          # A member without a quorum is alive but not ready: a restart would not help it.
           livenessProbe:
             httpGet: {path: /livez, port: metrics}
             periodSeconds: 10

@@ -5,6 +5,7 @@ mod cluster_tests;
 mod config_tests;
 mod flag_tests;
 mod log_tests;
+mod manifest_tests;
 mod move_tests;
 mod planted_tests;
 mod process_tests;
