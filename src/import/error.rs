@@ -19,12 +19,12 @@ pub enum ImportError {
     Log(#[from] LogError),
     /// Records are lost.
     #[error(
-        "nothing was imported, because records are damaged, {0} times: with --skip-damaged, the rest is \
-         imported, and the damaged bytes are kept in a file"
+        "nothing was imported: the binlog is damaged in {0} places. Pass --skip-damaged to import the \
+         rest and save the damaged bytes to a file"
     )]
     Damaged(usize),
     /// A body is longer than beanpole takes.
-    #[error("job {id} has {bytes} bytes, and {most} are the most: delete it in beanstalkd first")]
+    #[error("job {id} has {bytes} bytes, but the maximum is {most}: delete it in beanstalkd first")]
     TooLarge {
         /// The job.
         id: u64,
@@ -37,7 +37,7 @@ pub enum ImportError {
     #[error(transparent)]
     Store(#[from] OpenError),
     /// The damaged bytes cannot be kept.
-    #[error("cannot keep what is damaged in {}", path.display())]
+    #[error("cannot save the damaged records to {}", path.display())]
     Keep {
         /// The file for them.
         path: PathBuf,
@@ -47,28 +47,28 @@ pub enum ImportError {
     /// The running server cannot be used.
     #[error(transparent)]
     Client(#[from] ClientError),
-    /// The running server takes no more jobs.
-    #[error("the server answered {0:?}: repeat the command when it takes jobs again")]
+    /// The running server refused a command: its reply, which may be followed by the tube.
+    #[error("the server answered {0}. {advice}, then repeat the command within ten minutes", advice = advice(.0))]
     Refused(String),
     /// A job is longer than the running server accepts.
     #[error(
-        "a job is longer than the server accepts: restart it with a larger -z, and repeat the command"
+        "a job exceeds the server's size limit: restart it with a larger -z, and repeat the command"
     )]
     TooBig,
     /// The runtime cannot be started.
     #[error("cannot start the runtime")]
     Runtime(#[source] io::Error),
     /// The journal cannot be read or written.
-    #[error("cannot keep the file {JOURNAL} in the working directory")]
+    #[error("cannot read or write the progress file {JOURNAL} in the working directory")]
     Journal(#[source] io::Error),
     /// The journal is that of another import.
     #[error(
-        "the file {JOURNAL} in the working directory is about an import to another server or from another log: \
+        "the file {JOURNAL} in the working directory belongs to an import with another server or binlog: \
          remove it, or use another directory"
     )]
     OtherJournal,
     /// The output cannot be printed.
-    #[error("cannot print")]
+    #[error("cannot write the output")]
     Print(#[source] io::Error),
 }
 
@@ -88,5 +88,18 @@ impl From<OptionsError> for ImportError {
 impl From<StorageError> for ImportError {
     fn from(error: StorageError) -> Self {
         Self::Store(error.into())
+    }
+}
+
+/// What the operator can do about a refusal.
+fn advice(reply: &str) -> &'static str {
+    match reply.split(' ').next() {
+        Some("UNKNOWN_COMMAND" | "NOT_FOUND") => {
+            "Grant the permission `put` and, for buried jobs, `work`"
+        }
+        Some("OUT_OF_MEMORY") => {
+            "Raise the tube's max_jobs or max_reserved, or free memory or disk space"
+        }
+        _ => "Check its log",
     }
 }

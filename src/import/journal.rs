@@ -52,7 +52,7 @@ impl Journal {
         let age = Duration::from_nanos(journal.clock.wall_nanos().saturating_sub(at));
         if age > KEY_WINDOW && done < survey.jobs() {
             stderr::print(
-                "the last attempt was cut short too long ago: the jobs that it was putting may come twice\n",
+                "warning: the idempotency keys of the last attempt have expired, so its last batch may be duplicated\n",
             );
         }
         Ok(journal)

@@ -43,7 +43,7 @@ pub fn run(arguments: &ImportArguments, out: &mut dyn Write) -> Result<(), Impor
     let log = Log::open(from, progress.report())?;
     let target = data_dir.as_deref().filter(|_| !dry_run);
     let target = target.map(|dir| Founding::begin(Arc::clone(&disk), dir)).transpose()?;
-    progress.begin("looking for damage");
+    progress.begin("checking the binlog");
     let survey = log.survey()?;
     progress.begin("counting jobs");
     let summary = Summary::of(&log, &survey)?;
@@ -68,7 +68,7 @@ pub fn run(arguments: &ImportArguments, out: &mut dyn Write) -> Result<(), Impor
             format!("imported into {dir}. Start a server there: beanpole -b {dir}")
         }
         (None, Some(address)) => {
-            let count = server::put(address, &log, &survey, &clock)?;
+            let count = server::put(address, &log, &survey, &summary, &clock)?;
             format!("put {count} jobs, and {} were there before", survey.jobs() - count)
         }
         (None, None) => unreachable!("the command line has one of them"),

@@ -11,6 +11,8 @@ use beanpole_system::clock::Clock;
 
 use super::ImportError;
 use super::journal::Journal;
+use super::summary::Summary;
+use crate::mover::probe;
 
 /// The most jobs in a batch, and the length of their bodies at which it ends, bytes.
 pub(super) const BATCH_JOBS_MAX: usize = 256;
@@ -26,6 +28,7 @@ pub(super) fn put(
     address: &str,
     log: &Log,
     survey: &Survey,
+    summary: &Summary,
     clock: &Arc<dyn Clock>,
 ) -> Result<u64, ImportError> {
     let journal = Journal::open(address, log, survey, Arc::clone(clock))?;
@@ -36,6 +39,12 @@ pub(super) fn put(
         let jobs = log.jobs(survey, true);
         let mut target =
             Target { session: client.session().await?, used: None, clock: clock.as_ref() };
+        for (tube, tally) in &summary.tubes {
+            target.use_tube(tube).await?;
+            if tally.buried > 0 {
+                target.require_work(tube).await?;
+            }
+        }
         let (mut journal, mut batch, mut bytes, mut count) = (journal, Vec::new(), 0, 0);
         for job in jobs.skip(usize::try_from(journal.done()).expect("jobs can be counted")) {
             let job = job?;
@@ -70,36 +79,75 @@ impl Target<'_> {
         let mut replies = Vec::with_capacity(batch.len());
         for job in batch.drain(..) {
             let buried = (job.facts.state == State::Buried).then_some(job.facts.priority);
-            if self.used.as_ref() != Some(&job.tube) {
-                // Waits for the reply: if the tube is refused, nothing may be put into the one before.
-                self.session.use_tube(&job.tube).await?;
-                self.used = Some(job.tube.clone());
-            }
+            let tube = job.tube.clone();
+            self.use_tube(&tube).await?;
             self.request(Command::Key(key(&job))).await?;
             let put = self.put_command(job);
-            replies.push((buried, self.request(put).await?));
+            replies.push((tube, buried, self.request(put).await?));
         }
-        for (buried, reply) in replies {
-            let id = inserted(&reply.await?)?;
-            let Some(priority) = buried else { continue };
-            // Together, so that the job is not ready if this is cut short in between.
-            let reserved = self.request(Command::ReserveJob(id)).await?;
-            let buried = self.request(Command::Bury { id, priority }).await?;
-            let reserved = reserved.await?;
-            // An earlier attempt has buried it, and somebody has taken it since.
-            if reserved.starts_with(b"NOT_FOUND") {
-                continue;
-            }
-            if !buried.await?.starts_with(b"BURIED") {
-                return Err(refused(&reserved));
-            }
+        // Jobs behind a refused one may have been accepted, and must still be buried.
+        let mut outcome = Ok(());
+        for (tube, buried, reply) in replies {
+            outcome = outcome.and(match (inserted(&reply.await?), buried) {
+                (Ok(id), Some(priority)) => self.bury(&tube, id, priority).await,
+                (id, _) => id.map(drop),
+            });
         }
+        outcome?;
         journal.add(count)?;
         Ok(count)
     }
-}
 
-impl Target<'_> {
+    async fn bury(&mut self, tube: &TubeName, id: u64, priority: u32) -> Result<(), ImportError> {
+        // Sent together, so that an interruption does not leave the job ready.
+        let reserved = self.request(Command::ReserveJob(id)).await?;
+        let buried = self.request(Command::Bury { id, priority }).await?;
+        let (reserved, buried) = (reserved.await?, buried.await?);
+        if buried.starts_with(b"BURIED") {
+            return Ok(());
+        }
+        // Unless the permission was revoked, an earlier attempt buried it and a client has taken it.
+        if reserved.starts_with(b"NOT_FOUND") {
+            return self.require_work(tube).await;
+        }
+        let reply = line(if reserved.starts_with(b"RESERVED") { &buried } else { &reserved });
+        Err(ImportError::Refused(format!("{reply} (job {id} in tube {tube} is not buried yet)")))
+    }
+
+    /// Waits for the reply: if the tube is refused, nothing may be put into the previous one.
+    async fn use_tube(&mut self, tube: &TubeName) -> Result<(), ImportError> {
+        if self.used.as_ref() != Some(tube) {
+            let reply = self.request(Command::Use(tube.clone())).await?.await?;
+            if !reply.starts_with(b"USING") {
+                return Err(ImportError::Refused(format!("{} (tube {tube})", line(&reply))));
+            }
+            self.used = Some(tube.clone());
+        }
+        Ok(())
+    }
+
+    /// Fails without the permission `work`. `reserve-job` would only answer `NOT_FOUND`.
+    async fn require_work(&mut self, tube: &TubeName) -> Result<(), ImportError> {
+        if !self.may_watch(tube).await? {
+            return Err(ImportError::Refused(format!("UNKNOWN_COMMAND (tube {tube})")));
+        }
+        if !probe::is_always_watchable(tube) || self.may_watch(&probe::tube()).await? {
+            return Ok(());
+        }
+        self.use_tube(tube).await?;
+        let id = inserted(&self.request(probe::job()).await?.await?)?;
+        match line(&self.request(Command::Delete(id)).await?.await?).as_str() {
+            "DELETED" => Ok(()),
+            reply => Err(ImportError::Refused(format!("{reply} ({})", probe::leftover(id)))),
+        }
+    }
+
+    async fn may_watch(&self, tube: &TubeName) -> Result<bool, ImportError> {
+        let reply = self.request(Command::Watch(tube.clone())).await?.await?;
+        self.request(Command::Ignore(tube.clone())).await?.await?;
+        Ok(!reply.starts_with(b"UNKNOWN_COMMAND"))
+    }
+
     async fn request(&self, command: Command) -> Result<Pending, ImportError> {
         Ok(self.session.request(Request::Command(command)).await?)
     }
@@ -133,6 +181,10 @@ fn refused(reply: &[u8]) -> ImportError {
     if reply.starts_with(b"JOB_TOO_BIG") {
         return ImportError::TooBig;
     }
+    ImportError::Refused(line(reply))
+}
+
+fn line(reply: &[u8]) -> String {
     let line = reply.split(|byte| *byte == b'\r').next().unwrap_or_default();
-    ImportError::Refused(String::from_utf8_lossy(line).into_owned())
+    String::from_utf8_lossy(line).into_owned()
 }

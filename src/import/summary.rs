@@ -24,7 +24,7 @@ pub(super) struct Summary {
 pub(super) struct Tally {
     ready: u64,
     delayed: u64,
-    buried: u64,
+    pub(super) buried: u64,
     /// When the oldest was put, since 1970, nanoseconds.
     oldest: Option<u64>,
 }
@@ -71,7 +71,7 @@ impl Summary {
             self.tubes.len(),
             survey.greatest_id + 1
         );
-        add_places(&mut text, "cut off, which is normal after a crash", &survey.torn);
+        add_places(&mut text, "truncated, which is normal after a crash", &survey.torn);
         add_places(&mut text, "DAMAGED", &survey.damage);
         text
     }

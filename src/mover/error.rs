@@ -16,28 +16,51 @@ pub enum MoveError {
         source: io::Error,
     },
     /// A server refuses a command.
-    #[error("{address} answers {reply} to `{command}`: the remaining jobs were not moved")]
+    #[error(
+        "{address} answers {reply} to `{command}`, so the remaining jobs were not moved. {}, then repeat \
+         the command", advice(*command, reply)
+    )]
     Refused {
         /// Which one.
         address: String,
         /// The command.
         command: CommandName,
-        /// Its reply.
+        /// Its reply, which may be followed by the tube.
         reply: String,
     },
     /// A worker may have got a job that was moved.
     #[error(
-        "job {id} is at both servers, because its TTR was over before it was moved. Delete one of them, \
+        "job {id} exists on both servers, because its TTR expired during the move. Delete one copy, \
          and repeat the command"
     )]
     Twice {
-        /// Its id at the first server.
+        /// Its id at the source.
         id: u64,
     },
     /// Both addresses lead to one queue.
     #[error("--from and --to are the same server, or members of one cluster")]
     Same,
     /// The output cannot be printed.
-    #[error("cannot print: {0}")]
+    #[error("cannot write the output: {0}")]
     Print(#[from] io::Error),
+}
+
+/// What the operator can do about a refusal.
+fn advice(command: CommandName, reply: &str) -> &'static str {
+    match (command, reply.split(' ').next().unwrap_or_default()) {
+        (_, "JOB_TOO_BIG") => "Raise the job size limit (-z) of the target",
+        (_, "KEY_IN_USE") => "An earlier attempt put this job into another tube: wait ten minutes",
+        (CommandName::Put, "OUT_OF_MEMORY") => {
+            "Raise the tube's max_jobs, or free memory or disk space"
+        }
+        (CommandName::ReserveJob, "OUT_OF_MEMORY") => {
+            "Raise the tube's max_reserved, or stop its workers"
+        }
+        (CommandName::ReserveJob, "UNKNOWN_COMMAND") => "Upgrade beanstalkd to 1.12 or newer",
+        (_, "UNKNOWN_COMMAND" | "NOT_FOUND") => {
+            "Check the permissions: the source must allow `look` and `work`, and the target `put` \
+             and, for buried jobs, `work`"
+        }
+        _ => "Check the log of that server",
+    }
 }

@@ -1,23 +1,29 @@
 //! `beanpole move`: moves the jobs of one server to another while clients work.
 //!
-//! To it both are plain servers (`server`), so that either may be a beanstalkd. Each job is reserved at the first
-//! server, put at the second, and then deleted at the first: a move that is cut short loses nothing.
+//! It uses only the client protocol (`server`), so either end may be a beanstalkd. Each job is reserved at the
+//! source, put at the target, and then deleted at the source: an interrupted move loses nothing.
+//!
+//! Servers answer `NOT_FOUND` when a permission is missing, so that reply never proves that a job is gone.
 
 mod error;
+mod job;
+pub(crate) mod probe;
+mod same_queue;
 mod server;
 
 use std::io::Write;
 use std::time::Duration;
 
-use bytes::Bytes;
-
 pub use self::error::MoveError;
+use self::job::Taken;
+use self::same_queue::is_same_queue;
 use self::server::Server;
 use crate::cli::MoveArguments;
 use beanpole_protocol::{Command, PutKey, Reply, TubeName};
 use beanpole_system::clock::{Clock, SystemClock};
+use beanpole_system::stderr;
 
-/// The most jobs that are under way at once. The second server syncs them together.
+/// The most jobs that are under way at once. The target syncs them together.
 const JOBS_MAX: usize = 256;
 
 /// No more jobs are taken when those under way have so many bytes.
@@ -26,9 +32,15 @@ const JOB_BYTES_MAX: usize = 1 << 20;
 /// Jobs are taken for at most this part of the shortest TTR among them.
 const TTR_PART: u32 = 4;
 
-/// How long a buried job is delayed at the second server, so that no worker gets it before it is buried there,
-/// seconds.
-const UNTIL_BURIED: u32 = 600;
+/// How often a command must miss a job that exists, to rule out a race with workers.
+const ATTEMPTS_MAX: usize = 16;
+
+/// The command that finds the next job of each state, and the key that counts such jobs.
+const STATES: [(Command, &str); 3] = [
+    (Command::PeekReady, "current-jobs-ready"),
+    (Command::PeekBuried, "current-jobs-buried"),
+    (Command::PeekDelayed, "current-jobs-delayed"),
+];
 
 /// Moves the jobs, and prints how many to `out`.
 ///
@@ -42,7 +54,7 @@ pub fn run(arguments: &MoveArguments, out: &mut impl Write) -> Result<(), MoveEr
     if is_same_queue(&mut from, &mut to)? {
         return Err(MoveError::Same);
     }
-    writeln!(out, "Jobs get new ids, and their ages and counters begin anew.")?;
+    writeln!(out, "Jobs get new ids, and their ages and counters are reset.")?;
     let mut mover = Mover { from, to, origin };
     let mut moved = 0;
     // Clients may put jobs meanwhile.
@@ -57,34 +69,20 @@ pub fn run(arguments: &MoveArguments, out: &mut impl Write) -> Result<(), MoveEr
     }
     let reserved = mover.reserved(&arguments.tube)?;
     writeln!(out, "Moved: {moved}. Not moved, because workers have reserved them: {reserved}.")?;
+    if arguments.tube.is_empty() && mover.may_have_hidden_jobs()? {
+        stderr::print(
+            "warning: the source still has jobs, and tubes that this client has no permission for. \
+             Repeat the command with look=* and work=* before you stop the source\n",
+        );
+    }
     Ok(())
-}
-
-/// Whether the first server sees a tube that is used at the second one: both are then one server, or members of one
-/// cluster.
-fn is_same_queue(from: &mut Server, to: &mut Server) -> Result<bool, MoveError> {
-    let probe = format!("beanpole-move-{}", std::process::id());
-    let probe = TubeName::new(probe.as_bytes()).expect("it has letters, digits and dashes");
-    to.use_tube(&probe)?;
-    Ok(from.tubes()?.contains(&probe))
 }
 
 struct Mover {
     from: Server,
     to: Server,
-    /// The id of the first server.
+    /// The id of the source.
     origin: String,
-}
-
-/// A job that is reserved at the first server.
-struct Taken {
-    id: u64,
-    priority: u32,
-    ttr: u32,
-    /// Seconds until it is ready; 0 unless it was delayed.
-    delay: u32,
-    is_buried: bool,
-    body: Bytes,
 }
 
 impl Mover {
@@ -98,14 +96,13 @@ impl Mover {
 
     /// Moves the jobs of a tube, those of each state in their order. Returns how many.
     fn move_tube(&mut self, tube: &TubeName) -> Result<usize, MoveError> {
-        for server in [&mut self.from, &mut self.to] {
-            server.use_tube(tube)?;
-        }
+        let stats = self.from.fields(&Command::StatsTube(tube.clone()))?;
         let mut moved = 0;
-        for peek in [Command::PeekReady, Command::PeekBuried, Command::PeekDelayed] {
+        for (peek, count) in STATES.into_iter().filter(|(_, count)| stats.number(count) > 0) {
+            self.prepare(tube, &peek, count)?;
             loop {
                 let mut jobs = Vec::new();
-                let moving = self.take(&peek, &mut jobs).and_then(|()| self.hand_over(&jobs));
+                let moving = self.take(tube, &peek, &mut jobs).and_then(|()| self.hand_over(&jobs));
                 if let Err(error) = moving {
                     // Else they would all be ready when the connection ends. Those that were moved are gone.
                     let _ =
@@ -121,82 +118,129 @@ impl Mover {
         Ok(moved)
     }
 
+    /// Selects the tube at both ends, and checks the permissions for jobs of one state.
+    fn prepare(&mut self, tube: &TubeName, peek: &Command, count: &str) -> Result<(), MoveError> {
+        self.from.use_tube(tube)?;
+        self.to.use_tube(tube)?;
+        if *peek == Command::PeekBuried {
+            self.to.require_work(tube)?;
+        }
+        for _ in 0..ATTEMPTS_MAX {
+            if matches!(self.from.ask(peek)?, Reply::Found { .. })
+                || self.from.fields(&Command::StatsTube(tube.clone()))?.number(count) == 0
+            {
+                return Ok(());
+            }
+        }
+        Err(self.from.refused_in(tube, peek, &Reply::NotFound))
+    }
+
     /// Reserves the next jobs that a peek finds, and adds them to `jobs`.
-    fn take(&mut self, peek: &Command, jobs: &mut Vec<Taken>) -> Result<(), MoveError> {
+    fn take(
+        &mut self,
+        tube: &TubeName,
+        peek: &Command,
+        jobs: &mut Vec<Taken>,
+    ) -> Result<(), MoveError> {
         let clock = SystemClock::new(None);
         let began = clock.boot_nanos();
         let (mut bytes, mut time_left) = (0, Duration::MAX);
+        // The last job that could not be reserved, and how often.
+        let mut missed = (0, 0);
         while jobs.len() < JOBS_MAX
             && bytes < JOB_BYTES_MAX
             && Duration::from_nanos(clock.boot_nanos() - began) < time_left
             && let Reply::Found { id, .. } = self.from.ask(peek)?
         {
-            // A worker may be faster.
-            if let Some(job) = self.reserve(id)? {
-                bytes += job.body.len();
-                time_left = time_left.min(Duration::from_secs(job.ttr.into()) / TTR_PART);
-                jobs.push(job);
+            let (before, reply, after) = self.from.reserve_with_stats(id)?;
+            let job = match reply {
+                Reply::Reserved { body, .. } => Taken::new(id, body, &before, &after),
+                // A worker was faster. If the job stays at the head, the permission is missing.
+                Reply::NotFound if missed != (id, ATTEMPTS_MAX) => {
+                    missed = (id, if missed.0 == id { missed.1 + 1 } else { 1 });
+                    continue;
+                }
+                // The rule `max_reserved` limits the size of a batch.
+                Reply::OutOfMemory if !jobs.is_empty() => break,
+                reply => return Err(self.from.refused_in(tube, &Command::ReserveJob(id), &reply)),
+            };
+            // A rule or an operator has moved it since the peek.
+            if after.text("tube") != tube.as_str() {
+                self.from.ask(&job.put_back())?;
+                continue;
             }
+            bytes += job.body.len();
+            time_left = time_left.min(Duration::from_secs(job.ttr.into()) / TTR_PART);
+            jobs.push(job);
         }
         Ok(())
     }
 
-    fn reserve(&mut self, id: u64) -> Result<Option<Taken>, MoveError> {
-        let fields = self.from.fields(&Command::StatsJob(id))?;
-        let number = |key| u32::try_from(fields.number(key)).unwrap_or(u32::MAX);
-        let state = fields.text("state");
-        let reserve = Command::ReserveJob(id);
-        match self.from.ask(&reserve)? {
-            Reply::Reserved { body, .. } => Ok(Some(Taken {
-                id,
-                priority: number("pri"),
-                ttr: number("ttr"),
-                delay: if state == "delayed" { number("time-left") } else { 0 },
-                is_buried: state == "buried",
-                body,
-            })),
-            Reply::NotFound => Ok(None),
-            reply => Err(self.from.refused(&reserve, &reply)),
-        }
-    }
-
-    /// Puts jobs at the second server and deletes them at the first. What is refused goes back to its state.
+    /// Puts jobs at the target, and deletes those at the source that have arrived in the right state.
     fn hand_over(&mut self, jobs: &[Taken]) -> Result<(), MoveError> {
         let puts: Vec<_> = jobs.iter().flat_map(|job| [self.key(job), job.put()]).collect();
         let replies = self.to.ask_all(&puts)?;
-        let (mut buried, mut ends, mut refusal) = (Vec::new(), Vec::new(), None);
+        let (mut buried, mut arrived, mut refusal) = (Vec::new(), Vec::new(), None);
         for (job, replies) in jobs.iter().zip(replies.chunks(2)) {
             match &replies[1] {
-                Reply::Inserted(id) if job.is_buried => buried.push((job, *id)),
-                Reply::Inserted(_) => ends.push(Command::Delete(job.id)),
-                reply => {
-                    refusal = Some(self.to.refused(&job.put(), reply));
-                    ends.push(job.put_back());
-                }
+                Reply::Inserted(copy) if job.is_buried => buried.push((job, *copy)),
+                Reply::Inserted(_) => arrived.push(job.id),
+                reply => refusal = Some(self.to.refused(&job.put(), reply)),
             }
         }
-        let bury = |(job, id): &(&Taken, u64)| {
-            [Command::ReserveJob(*id), Command::Bury { id: *id, priority: job.priority }]
-        };
-        let replies = self.to.ask_all(&buried.iter().flat_map(bury).collect::<Vec<_>>())?;
-        for ((job, id), replies) in buried.iter().zip(replies.chunks(2)) {
-            ends.push(match replies {
-                // An earlier attempt has buried it, and somebody has taken it since.
-                [Reply::NotFound, _] | [Reply::Reserved { .. }, Reply::Buried] => {
-                    Command::Delete(job.id)
-                }
-                replies => {
-                    refusal = Some(self.to.refused(&Command::ReserveJob(*id), &replies[0]));
-                    job.put_back()
-                }
-            });
+        let buries: Vec<_> = buried.iter().flat_map(|(job, copy)| job.bury(*copy)).collect();
+        let replies = self.to.ask_all(&buries)?;
+        for ((job, copy), replies) in buried.into_iter().zip(replies.chunks(2)) {
+            let outcome = match replies[0] {
+                // The key belongs to a copy that is gone: an earlier attempt may have withdrawn it.
+                Reply::NotFound => self.put_buried_without_key(job),
+                _ => self.withdraw_unless_buried(copy, replies),
+            };
+            match outcome {
+                Ok(()) => arrived.push(job.id),
+                Err(error @ MoveError::Refused { .. }) => refusal = Some(error),
+                Err(error) => return Err(error),
+            }
         }
-        for (end, reply) in ends.iter().zip(self.from.ask_all(&ends)?) {
-            if let (Command::Delete(id), Reply::NotFound) = (end, reply) {
-                return Err(MoveError::Twice { id: *id });
+        let deletes: Vec<_> = arrived.iter().copied().map(Command::Delete).collect();
+        for (id, reply) in arrived.into_iter().zip(self.from.ask_all(&deletes)?) {
+            match reply {
+                Reply::Deleted => {}
+                Reply::NotFound => return Err(MoveError::Twice { id }),
+                reply => return Err(self.from.refused(&Command::Delete(id), &reply)),
             }
         }
         refusal.map_or(Ok(()), Err)
+    }
+
+    fn put_buried_without_key(&mut self, job: &Taken) -> Result<(), MoveError> {
+        match self.to.ask(&job.put())? {
+            Reply::Inserted(copy) => {
+                let replies = self.to.ask_all(&job.bury(copy))?;
+                self.withdraw_unless_buried(copy, &replies)
+            }
+            reply => Err(self.to.refused(&job.put(), &reply)),
+        }
+    }
+
+    /// Checks the replies to [`Taken::bury`]. A copy that stayed delayed would later go to a worker.
+    fn withdraw_unless_buried(&mut self, copy: u64, replies: &[Reply]) -> Result<(), MoveError> {
+        let error = match replies {
+            [_, Reply::Buried] => return Ok(()),
+            [Reply::Reserved { .. }, reply] => {
+                self.to.refused(&Command::Bury { id: copy, priority: 0 }, reply)
+            }
+            _ => self.to.refused(&Command::ReserveJob(copy), &replies[0]),
+        };
+        self.to.ask(&Command::Delete(copy))?;
+        Err(error)
+    }
+
+    /// Whether the source has jobs left, and tubes that `list-tubes` hides from this client.
+    fn may_have_hidden_jobs(&mut self) -> Result<bool, MoveError> {
+        let stats = self.from.fields(&Command::Stats)?;
+        let has_jobs = STATES.iter().any(|(_, count)| stats.number(count) > 0);
+        Ok(has_jobs && stats.number("current-tubes") > self.from.tubes()?.len() as u64)
     }
 
     /// The key of a put, so that it comes once if the command is repeated. A beanstalkd does not know keys.
@@ -206,7 +250,7 @@ impl Mover {
         Command::Key(PutKey::new(&key).expect("it has letters, digits and a slash"))
     }
 
-    /// How many jobs workers have reserved at the first server.
+    /// How many jobs workers have reserved at the source.
     fn reserved(&mut self, chosen: &[TubeName]) -> Result<u64, MoveError> {
         let mut reserved = 0;
         for tube in self.tubes(chosen)? {
@@ -214,25 +258,5 @@ impl Mover {
             reserved += fields.number("current-jobs-reserved");
         }
         Ok(reserved)
-    }
-}
-
-impl Taken {
-    fn put(&self) -> Command {
-        Command::Put {
-            priority: self.priority,
-            delay: if self.is_buried { UNTIL_BURIED } else { self.delay },
-            ttr: self.ttr,
-            body: self.body.clone(),
-        }
-    }
-
-    /// Gives it back at the first server.
-    fn put_back(&self) -> Command {
-        let Self { id, priority, delay, .. } = *self;
-        match self.is_buried {
-            true => Command::Bury { id, priority },
-            false => Command::Release { id, priority, delay },
-        }
     }
 }

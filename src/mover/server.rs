@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::BytesMut;
 
 use super::error::MoveError;
+use super::probe;
 use crate::plain::{Fields, Stream, dial};
 use beanpole_protocol::{Command, Reply, ReplyDecoder, TubeName};
 
@@ -52,8 +53,47 @@ impl Server {
         let command = Command::Use(tube.clone());
         match self.ask(&command)? {
             Reply::Using(_) => Ok(()),
-            reply => Err(self.refused(&command, &reply)),
+            reply => Err(self.refused_in(tube, &command, &reply)),
         }
+    }
+
+    /// Fails without the permission `work` for the tube in use, which `watch` reveals.
+    pub(super) fn require_work(&mut self, tube: &TubeName) -> Result<(), MoveError> {
+        if !self.may_watch(tube)? {
+            return Err(self.refused_in(
+                tube,
+                &Command::Watch(tube.clone()),
+                &Reply::UnknownCommand,
+            ));
+        }
+        if !probe::is_always_watchable(tube) || self.may_watch(&probe::tube())? {
+            return Ok(());
+        }
+        match self.ask(&probe::job())? {
+            Reply::Inserted(id) => match self.ask(&Command::Delete(id))? {
+                Reply::Deleted => Ok(()),
+                reply => Err(self.refused_with(&probe::leftover(id), &Command::Delete(id), &reply)),
+            },
+            reply => Err(self.refused(&probe::job(), &reply)),
+        }
+    }
+
+    fn may_watch(&mut self, tube: &TubeName) -> Result<bool, MoveError> {
+        let replies =
+            self.ask_all(&[Command::Watch(tube.clone()), Command::Ignore(tube.clone())])?;
+        Ok(replies[0] != Reply::UnknownCommand)
+    }
+
+    /// Sends `reserve-job`. Returns its reply between the job's statistics from before and after it.
+    pub(super) fn reserve_with_stats(
+        &mut self,
+        id: u64,
+    ) -> Result<(Fields, Reply, Fields), MoveError> {
+        let stats = Command::StatsJob(id);
+        let replies = self.ask_all(&[stats.clone(), Command::ReserveJob(id), stats.clone()])?;
+        let [before, reply, after] = replies.try_into().expect("each command has one reply");
+        let fields = |reply| self.yaml(&stats, reply).map(|yaml| Fields::read(&yaml));
+        Ok((fields(before)?, reply, fields(after)?))
     }
 
     /// Asks for a mapping, which is empty if its job or tube is gone.
@@ -79,8 +119,31 @@ impl Server {
         }
     }
 
+    /// Like [`Self::refused`], and names the tube.
+    pub(super) fn refused_in(
+        &self,
+        tube: &TubeName,
+        command: &Command,
+        reply: &Reply,
+    ) -> MoveError {
+        self.refused_with(&format!("tube {tube}"), command, reply)
+    }
+
+    fn refused_with(&self, detail: &str, command: &Command, reply: &Reply) -> MoveError {
+        let mut error = self.refused(command, reply);
+        if let MoveError::Refused { reply, .. } = &mut error {
+            *reply = format!("{reply} ({detail})");
+        }
+        error
+    }
+
     fn text(&mut self, command: &Command) -> Result<String, MoveError> {
-        match self.ask(command)? {
+        let reply = self.ask(command)?;
+        self.yaml(command, reply)
+    }
+
+    fn yaml(&self, command: &Command, reply: Reply) -> Result<String, MoveError> {
+        match reply {
             Reply::Ok(yaml) => Ok(String::from_utf8_lossy(&yaml).into_owned()),
             Reply::NotFound => Ok(String::new()),
             reply => Err(self.refused(command, &reply)),

@@ -1,4 +1,5 @@
 //! `beanpole import` with logs that Debian's beanstalkd has written.
 
 mod import_tests;
+mod restricted_tests;
 pub(crate) mod scene;

@@ -1,0 +1,29 @@
+//! Probes for the permission `work`, which `move` and `import` need to bury a job at the target.
+//!
+//! `watch` reveals it, except for `default`. For that tube, a client that may not watch [`tube`]
+//! puts a [`job`] and tries to delete it.
+
+use bytes::Bytes;
+
+use beanpole_protocol::{Command, TubeName};
+
+/// Whether every worker may watch this tube, even without permission for its jobs.
+pub(crate) fn is_always_watchable(tube: &TubeName) -> bool {
+    tube.as_str() == "default"
+}
+
+/// A tube that no other client uses.
+pub(crate) fn tube() -> TubeName {
+    let name = format!("beanpole-move-{}", std::process::id());
+    TubeName::new(name.as_bytes()).expect("it has letters, digits and dashes")
+}
+
+/// An empty job that never becomes ready.
+pub(crate) fn job() -> Command {
+    Command::Put { priority: u32::MAX, delay: u32::MAX, ttr: 1, body: Bytes::new() }
+}
+
+/// Tells the operator of a [`job`] that could not be deleted.
+pub(crate) fn leftover(id: u64) -> String {
+    format!("tube default; delete the empty probe job {id}")
+}

@@ -1,0 +1,188 @@
+//! `move` and `import --to` under permissions and tube rules: jobs arrive in the right state, or
+//! the command fails with the cause.
+
+use std::fs;
+use std::process::Command;
+
+use serde_json::Value;
+use tempfile::TempDir;
+
+use super::scene::{import_command, server};
+use crate::support::{
+    Client, Ended, Server, ServerOptions, Target, Transport, left_out, run_to_end, tube_command,
+};
+
+const ALL: &str = "put=* work=* look=*";
+const TUBE: &str = "mail.out";
+
+/// A server whose anonymous clients have limited permissions.
+struct Restricted {
+    server: Server,
+    dir: TempDir,
+}
+
+impl Restricted {
+    fn new(permissions: &str) -> Self {
+        let dir = tempfile::tempdir().expect("a temporary directory can be made");
+        let tokens = dir.path().join("tokens");
+        fs::write(&tokens, format!("anonymous: {permissions}\n")).expect("it is writable");
+        let flags = vec![format!("--tokens={}", tokens.display()), "-F".to_owned()];
+        let data = Some(dir.path().join("data"));
+        let options =
+            ServerOptions { flags, data, transport: Transport::Tcp, ..Default::default() };
+        let mut server = Server::start(Target::Beanpole, options);
+        server.connect().ask("list-tubes").expect("it serves");
+        Self { server, dir }
+    }
+
+    /// One with two buried jobs in [`TUBE`].
+    fn with_buried(permissions: &str) -> Self {
+        let new = Self::new(permissions);
+        for line in ["put mail.out a", "put mail.out b", "bury mail.out --yes"] {
+            new.tube(line);
+        }
+        new
+    }
+
+    fn tube(&self, line: &str) -> String {
+        let words: Vec<_> = line.split(' ').collect();
+        let ended = run_to_end(&mut tube_command(&self.dir.path().join("data"), &words));
+        let ended = ended.expect("it ends");
+        assert_eq!(ended.code, Some(0), "{line}: {ended:?}");
+        ended.stdout
+    }
+
+    /// The states of all jobs, by id.
+    fn states(&self) -> String {
+        let page: Value =
+            serde_json::from_str(&self.tube("jobs * --sort id --json")).expect("JSON");
+        let jobs = page["jobs"].as_array().expect("a list of jobs").iter();
+        jobs.map(|job| job["state"].as_str().expect("a state")).collect::<Vec<_>>().join(" ")
+    }
+
+    /// Returns a worker that holds the only reservation that [`TUBE`] allows.
+    fn saturate(&mut self) -> Client {
+        self.tube("set mail.out max_reserved=1");
+        self.tube("put mail.out held --ttr 1h");
+        let mut worker = self.server.connect();
+        assert!(worker.ask("reserve-job 1").expect("it serves").starts_with("RESERVED"));
+        worker
+    }
+
+    fn move_to(&self, to: &Self) -> Ended {
+        let mut command = Command::new(Target::Beanpole.program().expect("it was built"));
+        command.args(["move", "--from", &self.server.address(), "--to", &to.server.address()]);
+        run_to_end(&mut command).expect("the move ends")
+    }
+}
+
+#[track_caller]
+fn expect(ended: &Ended, code: i32, message: &str) {
+    assert!(ended.code == Some(code) && ended.stderr.contains(message), "{message}: {ended:?}");
+}
+
+fn expect_permission_error(source: &str, target: &str) {
+    let (from, to) = (Restricted::with_buried(source), Restricted::new(target));
+    expect(&from.move_to(&to), 1, "Check the permissions");
+    assert_eq!([from.states(), to.states()], ["buried buried", ""]);
+}
+
+#[test]
+fn move_keeps_buried_jobs_that_the_target_cannot_bury() {
+    expect_permission_error(ALL, "put=*");
+}
+
+#[test]
+fn move_fails_without_permission_to_reserve() {
+    expect_permission_error("look=*", ALL);
+}
+
+#[test]
+fn move_fails_without_permission_to_peek() {
+    expect_permission_error("put=* work=* look=default", ALL);
+}
+
+#[test]
+fn move_needs_target_permissions_only_for_tubes_with_jobs() {
+    let (from, to) = (Restricted::with_buried(ALL), Restricted::new("put=mail.* work=mail.*"));
+    expect(&from.move_to(&to), 0, "");
+    assert_eq!([from.states(), to.states()], ["", "buried buried"]);
+}
+
+#[test]
+fn move_checks_the_permission_for_the_default_tube() {
+    let from = Restricted::with_buried(ALL);
+    from.tube("move mail.out --to default --yes");
+    expect(&from.move_to(&Restricted::new("put=* work=mail.*")), 1, "(tube default");
+    assert_eq!(from.states(), "buried buried");
+    let to = Restricted::new("put=default work=default");
+    expect(&from.move_to(&to), 0, "");
+    assert_eq!([from.states(), to.states()], ["", "buried buried"]);
+}
+
+#[test]
+fn move_warns_of_jobs_that_it_cannot_see() {
+    let (from, to) = (Restricted::with_buried("look=mail.* work=mail.*"), Restricted::new(ALL));
+    from.tube("put hidden x");
+    expect(&from.move_to(&to), 0, "the source still has jobs");
+    assert_eq!([from.states(), to.states()], ["ready", "buried buried"]);
+}
+
+#[test]
+fn move_detects_the_same_server_with_permissions_for_one_tube() {
+    let only = Restricted::with_buried("put=mail.out work=mail.out look=mail.out");
+    expect(&only.move_to(&only), 1, "the same server");
+}
+
+#[test]
+fn move_respects_max_reserved_at_the_source() {
+    let (from, to) = (Restricted::with_buried(ALL), Restricted::new(ALL));
+    from.tube("set mail.out max_reserved=1 max_failures=1");
+    expect(&from.move_to(&to), 0, "");
+    assert_eq!([from.states(), to.states()], ["", "buried buried"]);
+}
+
+#[test]
+fn move_leaves_no_copy_when_target_rules_refuse_and_can_be_repeated() {
+    let (from, mut to) = (Restricted::with_buried(ALL), Restricted::new(ALL));
+    let _worker = to.saturate();
+    let ended = from.move_to(&to);
+    assert_eq!([from.states(), to.states()], ["buried buried", "reserved"]);
+    expect(&ended, 1, "max_reserved");
+    to.tube("set mail.out max_reserved= max_jobs=2");
+    expect(&from.move_to(&to), 1, "max_jobs");
+    assert_eq!([from.states(), to.states()], ["buried", "reserved buried"]);
+    to.tube("set mail.out max_jobs=");
+    expect(&from.move_to(&to), 0, "");
+    assert_eq!([from.states(), to.states()], ["", "reserved buried buried"]);
+}
+
+#[test]
+fn import_buries_jobs_or_fails_with_the_cause() {
+    if Target::Beanstalkd.program().is_none() {
+        return left_out("an import with limited permissions: beanstalkd is not installed");
+    }
+    let binlog = tempfile::tempdir().expect("a temporary directory can be made");
+    let mut beanstalkd = server(Target::Beanstalkd, binlog.path(), &["-s", "65536"]);
+    let mut client = beanstalkd.connect();
+    for command in [&format!("use {TUBE}"), "put 0 0 60 1\r\na", "reserve-job 1", "bury 1 0"] {
+        client.ask(command).expect("it serves");
+    }
+    drop(beanstalkd);
+    let import = |to: &Restricted| {
+        let mut command = import_command(binlog.path());
+        command.args(["--to", &to.server.address()]).current_dir(to.dir.path());
+        run_to_end(&mut command).expect("the import ends")
+    };
+    for permissions in ["put=*", "put=other"] {
+        let to = Restricted::new(permissions);
+        expect(&import(&to), 1, "(tube mail.out). Grant the permission");
+        assert_eq!(to.states(), "");
+    }
+    let mut to = Restricted::new("put=mail.* work=mail.*");
+    let _worker = to.saturate();
+    expect(&import(&to), 1, "job 2 in tube mail.out is not buried yet");
+    to.tube("set mail.out max_reserved=");
+    expect(&import(&to), 0, "");
+    assert_eq!(to.states(), "reserved buried");
+}
