@@ -14,6 +14,7 @@ mod client_tests;
 mod cut_tests;
 mod dead_tests;
 mod distance_tests;
+mod dns_tests;
 mod entry_tests;
 mod fault_tests;
 mod forgery;

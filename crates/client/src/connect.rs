@@ -85,6 +85,12 @@ impl Client {
         self.0.members.sessions()
     }
 
+    /// How many attempts to connect to a member have failed.
+    #[must_use]
+    pub fn dial_failures(&self) -> u64 {
+        self.0.members.dial_failures.load(Ordering::Relaxed)
+    }
+
     /// How often a connection to a member has ended.
     #[must_use]
     pub fn losses(&self) -> u64 {

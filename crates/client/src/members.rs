@@ -19,6 +19,7 @@ use super::security::Security;
 use super::shared::AttachOutcome;
 use super::state::{Detached, Members, Roster, SharedSession, Trunk};
 use super::trunk::dial;
+use beanpole_system::endpoint::Endpoint;
 use beanpole_system::random;
 
 /// The most sessions that one member is asked to carry at a time.
@@ -66,6 +67,7 @@ impl Members {
             roster: Mutex::default(),
             job_size_max: AtomicU32::new(0),
             losses: AtomicU64::new(0),
+            dial_failures: AtomicU64::new(0),
         })
     }
 
@@ -122,11 +124,14 @@ impl Members {
     /// Keeps a connection to a member. Never completes.
     pub(super) async fn keep(self: Arc<Self>, member: usize) {
         let address = &self.addresses[member];
+        let endpoint = Endpoint::new(address);
         let mut backoff = Backoff::new();
         // So that one line is logged for each reason, and not one for each attempt.
         let mut said = String::new();
         loop {
-            match dial(address, self.options.dial_timeout, &self.security).await {
+            let dialled = dial(&endpoint, self.options.dial_timeout, &self.security).await;
+            self.dial_failures.fetch_add(u64::from(dialled.is_err()), Ordering::Relaxed);
+            match dialled {
                 Ok(dialled) => {
                     tracing::info!(%address, member = dialled.member, "a member is reached");
                     said.clear();
@@ -138,6 +143,8 @@ impl Members {
                     let sessions = trunk.sessions();
                     tracing::warn!(%address, sessions, "a member is left, its sessions move: {end}");
                     self.remove(&trunk);
+                    // The cached address is as old as the connection. DNS can answer during the backoff.
+                    endpoint.refresh();
                 }
                 Err(error) if error.to_string() == said => {
                     tracing::debug!(%address, %error, "a member is still not reached");

@@ -29,6 +29,8 @@ pub(super) struct Members {
     pub(super) job_size_max: AtomicU32,
     /// How many connections have ended.
     pub(super) losses: AtomicU64,
+    /// How many connection attempts have failed.
+    pub(super) dial_failures: AtomicU64,
 }
 
 /// The connections, and the sessions that have none.

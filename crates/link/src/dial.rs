@@ -6,37 +6,39 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use parking_lot::Mutex;
 use tokio::net::TcpStream;
-use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 
 use super::error::{DialError, RejectReason};
 use super::handshake::introduce;
 use super::identity::{Purpose, Us};
 use super::stream::{Link, prepare};
+use beanpole_system::endpoint::{Endpoint, Unreached};
 use beanpole_tls::Stream;
 
-/// The most names that are resolved at the same time. The system's resolver cannot be interrupted,
-/// and takes many seconds when its servers are down: repeated attempts must not pile up threads.
-const RESOLUTIONS_MAX: usize = 4;
+/// The most names whose addresses are cached. The least recently dialled is dropped first.
+const ENDPOINTS_MAX: usize = 256;
 
-/// The most addresses of a name that are tried.
-const ADDRESSES_MAX: usize = 8;
+/// The head start of each address of a name. Short, because a failover may be waiting.
+const STAGGER: Duration = Duration::from_millis(20);
 
 /// The attempts per address within the time limit. The kernel repeats the first packet of a
 /// connection only after a second, and then after two more: a new attempt gets through sooner where
 /// packets are lost, or the network has just recovered.
-const ROUNDS: usize = 5;
+const ROUNDS: u32 = 5;
 
 /// The wait after TLS was refused: callers dial again at once, and each handshake costs processor time.
 const REFUSED_PAUSE: Duration = Duration::from_millis(200);
 
-static RESOLUTIONS: Semaphore = Semaphore::const_new(RESOLUTIONS_MAX);
+/// The most recently dialled is last.
+static ENDPOINTS: Mutex<Vec<Endpoint>> = Mutex::new(Vec::new());
 
 /// Connects to `address` (host and port), authenticates both sides, and checks that the other is
 /// `target` of our cluster; 0 stands for a process that is to join it.
 ///
-/// Takes at most `limit`. Dropping the future closes the connection.
+/// Takes at most `limit`; [`Purpose::Join`] may first wait as long for DNS.
+/// Dropping the future closes the connection.
 ///
 /// # Errors
 ///
@@ -48,8 +50,49 @@ pub async fn dial(
     purpose: Purpose,
     limit: Duration,
 ) -> Result<Link, DialError> {
+    let endpoint = endpoint(address);
+    let mut stagger = STAGGER;
+    if purpose == Purpose::Join {
+        // An operator may just have changed the name, and a waiting process takes only one link.
+        timeout(limit, endpoint.refreshed()).await.ok();
+        stagger = limit / 4;
+    }
+    let attempt = |socket| dial_socket(us, target, (address, socket), purpose, limit);
+    let (errors, otherwise) = match endpoint.dial(stagger, limit, attempt).await {
+        Ok(link) => return Ok(link),
+        Err(Unreached::Unresolved(cause)) => return Err(DialError::Unresolved(cause)),
+        Err(Unreached::TimedOut(errors)) => (errors, DialError::TimedOut),
+        Err(Unreached::Failed(errors)) if endpoint.is_current() => (errors, DialError::Refused),
+        Err(Unreached::Failed(errors)) => (errors, DialError::RefusedAtCachedAddress),
+    };
+    // Any other error outranks a refusal, because the process may be running at that address. An
+    // answer from a process says more than an error of the network.
+    let others = errors.into_iter().filter(|error| !error.is_refusal());
+    Err(others.min_by_key(|error| matches!(error, DialError::Io(_))).unwrap_or(otherwise))
+}
+
+/// The cached addresses of `address`.
+pub(super) fn endpoint(address: &str) -> Endpoint {
+    let mut endpoints = ENDPOINTS.lock();
+    let known = endpoints.iter().rposition(|endpoint| endpoint.name() == address);
+    let endpoint = known.map_or_else(|| Endpoint::new(address), |index| endpoints.remove(index));
+    if endpoints.len() == ENDPOINTS_MAX {
+        endpoints.remove(0);
+    }
+    endpoints.push(endpoint.clone());
+    endpoint
+}
+
+/// Like [`dial`], at one `socket`. The certificate must be valid for `address`.
+pub(super) async fn dial_socket(
+    us: &Us,
+    target: u64,
+    (address, socket): (&str, SocketAddr),
+    purpose: Purpose,
+    limit: Duration,
+) -> Result<Link, DialError> {
     let introduced = async |us: &Us, tls| {
-        let mut stream = Stream::from(connect(address, limit).await?);
+        let mut stream = Stream::from(connect(socket, limit).await?);
         introduce(&mut stream, us, target, purpose, tls).await?;
         Ok(Link::new(stream))
     };
@@ -68,13 +111,12 @@ pub async fn dial(
                     true => None,
                     false => attempt(None).await.ok(),
                 };
-                let what = match plain {
-                    Some(_) => "a member is reached only without TLS",
-                    None => "a member is not reached",
-                };
-                tls.inspect(|tls| tls.tell(what, address, &error));
                 match plain {
-                    Some(link) => Ok(link),
+                    Some(link) => {
+                        let what = "a member is reached only without TLS";
+                        tls.inspect(|tls| tls.tell(what, address, &error));
+                        Ok(link)
+                    }
                     None => {
                         sleep(REFUSED_PAUSE).await;
                         Err(DialError::Tls(error))
@@ -87,61 +129,19 @@ pub async fn dial(
     timeout(limit, dialled).await.unwrap_or(Err(DialError::TimedOut))
 }
 
-/// Connects to the first address that answers. Attempts start in turn and all go on until the end:
-/// so a dead address or a lost packet does not delay the others, and a slow network has the whole
-/// `limit`.
-async fn connect(address: &str, limit: Duration) -> Result<TcpStream, DialError> {
-    let addresses = resolve(address).await?;
-    let attempts_max = addresses.len() * ROUNDS;
-    let pause = limit / u32::try_from(attempts_max.max(1)).unwrap_or(u32::MAX);
+/// Connects to `socket`. Attempts start in turn and all continue until the end: so a lost packet
+/// does not delay the others, and a slow network has the whole `limit`.
+async fn connect(socket: SocketAddr, limit: Duration) -> Result<TcpStream, DialError> {
     let mut attempts = FuturesUnordered::new();
-    let mut failed = None;
-    for (number, address) in addresses.iter().cycle().take(attempts_max).enumerate() {
-        if number >= addresses.len() && attempts.is_empty() {
-            break;
-        }
-        attempts.push(TcpStream::connect(*address));
-        if let Ok(Some(stream)) = timeout(pause, first(&mut attempts, &mut failed)).await {
-            prepare(&stream)?;
-            return Ok(stream);
-        }
+    for _ in 0..ROUNDS {
+        attempts.push(TcpStream::connect(socket));
+        let Ok(Some(connected)) = timeout(limit / ROUNDS, attempts.next()).await else { continue };
+        let stream = connected.map_err(|error| match error.kind() {
+            io::ErrorKind::ConnectionRefused => DialError::Refused,
+            _ => error.into(),
+        })?;
+        prepare(&stream)?;
+        return Ok(stream);
     }
-    Err(match failed {
-        _ if !attempts.is_empty() => DialError::TimedOut,
-        Some(error) => error,
-        None => DialError::Io(io::ErrorKind::AddrNotAvailable.into()),
-    })
-}
-
-/// The first successful connection; `None` when all attempts have failed.
-async fn first<A: Future<Output = io::Result<TcpStream>>>(
-    attempts: &mut FuturesUnordered<A>,
-    failed: &mut Option<DialError>,
-) -> Option<TcpStream> {
-    while let Some(attempted) = attempts.next().await {
-        match attempted {
-            Ok(stream) => return Some(stream),
-            // Other errors replace this one: the process may run at such an address.
-            Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
-                failed.get_or_insert(DialError::Refused);
-            }
-            Err(error) => *failed = Some(error.into()),
-        }
-    }
-    None
-}
-
-async fn resolve(address: &str) -> Result<Vec<SocketAddr>, DialError> {
-    if let Ok(address) = address.parse() {
-        return Ok(vec![address]);
-    }
-    let permit = RESOLUTIONS.acquire().await.expect("this semaphore is never closed");
-    let name = address.to_owned();
-    // The task keeps the permit until the resolver returns, even if the caller has given up.
-    let resolved = tokio::spawn(async move {
-        let found = tokio::net::lookup_host(name).await.map(|all| all.take(ADDRESSES_MAX));
-        drop(permit);
-        found.map(Iterator::collect)
-    });
-    Ok(resolved.await.unwrap_or_else(|error| Err(io::Error::other(error)))?)
+    Err(DialError::TimedOut)
 }

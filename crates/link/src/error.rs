@@ -51,13 +51,19 @@ pub enum DialError {
     /// All addresses answered with ECONNREFUSED: the machine runs, but not the process.
     #[error("connection refused")]
     Refused,
+    /// Like [`Self::Refused`], but DNS has not confirmed the addresses: the process may have moved.
+    #[error("connection refused at its last known address")]
+    RefusedAtCachedAddress,
+    /// The name has never been resolved.
+    #[error("cannot resolve the name: {0}")]
+    Unresolved(String),
     /// The time limit is over.
     #[error("timed out")]
     TimedOut,
     /// The other side closed the connection in the middle of the handshake.
     #[error("closed in the middle of the handshake")]
     Closed,
-    /// The name could not be resolved, or the connection failed.
+    /// The connection failed.
     #[error("{0}")]
     Io(io::Error),
     /// TLS does not let the connection through.
@@ -99,6 +105,13 @@ pub enum DialError {
         /// The member that answered.
         found: u64,
     },
+}
+
+impl DialError {
+    /// True if no process listens at any known address of the member.
+    pub fn is_refusal(&self) -> bool {
+        matches!(self, Self::Refused | Self::RefusedAtCachedAddress)
+    }
 }
 
 /// Why the other side rejects us.

@@ -45,6 +45,7 @@ mod call;
 mod dial;
 mod encryption;
 mod error;
+mod failures;
 mod frame;
 mod handshake;
 mod identity;

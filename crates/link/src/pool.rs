@@ -5,6 +5,7 @@
 //! for an answer.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,8 +14,9 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::sleep;
 
-use super::dial::dial;
+use super::dial::{dial, dial_socket, endpoint};
 use super::error::{DialError, LinkError};
+use super::failures::Failures;
 use super::frame::Frame;
 use super::identity::{Purpose, Us};
 use super::stream::Link;
@@ -36,6 +38,7 @@ struct Dialer {
     us: Arc<Us>,
     limits: PoolLimits,
     observer: Observer,
+    failures: Failures,
 }
 
 /// Is told of each attempt to dial a member, and whether its port refused.
@@ -72,7 +75,8 @@ impl LinkPool {
         limits: PoolLimits,
         observer: impl Fn(u64, bool) + Send + Sync + 'static,
     ) -> Self {
-        let dialer = Arc::new(Dialer { us: Arc::clone(us), limits, observer: Box::new(observer) });
+        let (observer, failures) = (Box::new(observer), Failures::default());
+        let dialer = Arc::new(Dialer { us: Arc::clone(us), limits, observer, failures });
         Self(Arc::new(Inner { dialer, links: Mutex::default() }))
     }
 
@@ -111,6 +115,26 @@ impl LinkPool {
         self.requests(member, address, purpose).try_send(None).ok();
     }
 
+    /// Tries `socket` in the background if the name `address` does not lead to `member`. If the member
+    /// authenticates there, later dials fall back to it.
+    pub fn suggest(&self, member: u64, address: &str, socket: SocketAddr) {
+        let (endpoint, dialer) = (endpoint(address), Arc::clone(&self.0.dialer));
+        if !endpoint.needs_address() {
+            return;
+        }
+        drop(tokio::spawn(async move {
+            let (at, limit) = ((endpoint.name(), socket), dialer.limits.dial);
+            if dial_socket(&dialer.us, member, at, Purpose::Heartbeat, limit).await.is_ok() {
+                endpoint.remember(socket);
+            }
+        }));
+    }
+
+    /// How often a member could not be dialled or left a pooled link unanswered, by cause.
+    pub fn failures(&self) -> Vec<(&'static str, u64)> {
+        self.0.dialer.failures.by_cause()
+    }
+
     /// The channel of the link to `member`, whose task is started if there is none.
     fn requests(&self, member: u64, address: &str, purpose: Purpose) -> Requests {
         let mut links = self.0.links.lock();
@@ -131,7 +155,7 @@ impl Dialer {
     async fn dial(&self, member: u64, address: &str, purpose: Purpose) -> Result<Link, DialError> {
         let dialled = dial(&self.us, member, address, purpose, self.limits.dial).await;
         (self.observer)(member, matches!(dialled, Err(DialError::Refused)));
-        dialled
+        dialled.inspect_err(|error| self.failures.record(member, address, error))
     }
 
     /// Carries `requests` to `member`. Dials when there is a request and no link.
@@ -147,6 +171,9 @@ impl Dialer {
                 Ok(link) => {
                     let ended = carry(link, first, &mut requests, self.limits.silence).await;
                     tracing::debug!(member, ?purpose, ?ended, "a pooled link has ended");
+                    if matches!(ended, Err(LinkError::TimedOut)) {
+                        self.failures.record(member, address, &DialError::TimedOut);
+                    }
                 }
                 Err(error) => {
                     tracing::debug!(member, ?purpose, %error, "a pooled link cannot be opened");

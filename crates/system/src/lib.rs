@@ -1,4 +1,4 @@
-//! Access to the machine: disk, memory, clocks, random numbers and output.
+//! Access to the machine: disk, memory, clocks, DNS, random numbers and output.
 //!
 //! Only this crate calls the system for them, so that tests can replace the disk and the clock.
 //! Begin with [`disk`] and [`memory`].
@@ -9,6 +9,7 @@ pub mod clock;
 pub mod damaged_dir;
 pub mod disk;
 pub mod draft;
+pub mod endpoint;
 pub mod histogram;
 pub mod lines;
 pub mod memory;

@@ -1,6 +1,7 @@
 //! The way to a member.
 
 use std::io;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use beanpole_protocol::trunk::{
@@ -12,18 +13,18 @@ use beanpole_protocol::{
 use bytes::BytesMut;
 use rustix::net::sockopt::set_socket_send_buffer_size;
 use tokio::io::AsyncWriteExt;
-use tokio::net::{TcpStream, lookup_host};
-use tokio::time::timeout;
+use tokio::net::TcpStream;
 
 use super::super::security::Security;
+use beanpole_system::endpoint::{Endpoint, Unreached};
 use beanpole_tls::Stream;
 
 /// What the kernel may hold that is not through, bytes; it takes twice that. Pings wait behind it,
 /// and what it takes says that the member is there: with megabytes, it would say so too rarely.
 const UNSENT_BYTES_MAX: usize = 128 << 10;
 
-/// How many addresses of one name are tried.
-const ADDRESSES_MAX: usize = 8;
+/// The head start of each address of a name, as RFC 8305 recommends.
+const STAGGER: Duration = Duration::from_millis(250);
 
 /// A member that carries sessions.
 #[derive(Debug)]
@@ -40,7 +41,10 @@ pub(crate) struct Dialled {
 /// Why there is no connection.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum DialError {
-    /// The name has no address, or nobody answers there.
+    /// The name has never been resolved.
+    #[error("cannot resolve the name: {0}")]
+    Unresolved(String),
+    /// The connection failed.
     #[error("{0}")]
     Io(#[from] io::Error),
     /// Not done within the limit.
@@ -63,18 +67,34 @@ pub(crate) enum DialError {
     NoServer(#[from] ReplyDecodeError),
 }
 
-/// Makes a connection to the member at `address`, a host and a port.
-///
-/// The name is looked up without a limit of time, since the system's resolver cannot be
-/// interrupted: so there is never more than one lookup for each member.
+/// Connects to the member at `endpoint`, within `limit`.
 pub(crate) async fn dial(
-    address: &str,
+    endpoint: &Endpoint,
     limit: Duration,
     security: &Security,
 ) -> Result<Dialled, DialError> {
-    let addresses: Vec<_> = lookup_host(address).await?.take(ADDRESSES_MAX).collect();
+    let attempt = |socket| dial_socket(endpoint.name(), socket, security);
+    let dialled = endpoint.dial(STAGGER.min(limit / 4), limit, attempt).await;
+    dialled.map_err(|unreached| match unreached {
+        Unreached::Unresolved(cause) => DialError::Unresolved(cause),
+        Unreached::Failed(errors) | Unreached::TimedOut(errors) => {
+            // A refusal says least: a name often has addresses at which no server listens.
+            let is_refusal = |error: &DialError| {
+                matches!(error, DialError::Io(it) if it.kind() == io::ErrorKind::ConnectionRefused)
+            };
+            errors.into_iter().min_by_key(is_refusal).unwrap_or(DialError::TimedOut)
+        }
+    })
+}
+
+/// Connects to one `socket`. The certificate must be valid for `address`.
+async fn dial_socket(
+    address: &str,
+    socket: SocketAddr,
+    security: &Security,
+) -> Result<Dialled, DialError> {
     let connect = async || {
-        let stream = TcpStream::connect(addresses.as_slice()).await?;
+        let stream = TcpStream::connect(socket).await?;
         stream.set_nodelay(true)?;
         set_socket_send_buffer_size(&stream, UNSENT_BYTES_MAX).map_err(io::Error::from)?;
         let mut stream = Stream::from(stream);
@@ -83,16 +103,13 @@ pub(crate) async fn dial(
         }
         io::Result::Ok(stream)
     };
-    let introduced = async {
-        let mut stream = connect().await?;
-        if let Some(credentials) = &security.credentials
-            && !prove(&mut stream, credentials).await?
-        {
-            stream = connect().await?;
-        }
-        introduce(stream).await
-    };
-    timeout(limit, introduced).await.unwrap_or(Err(DialError::TimedOut))
+    let mut stream = connect().await?;
+    if let Some(credentials) = &security.credentials
+        && !prove(&mut stream, credentials).await?
+    {
+        stream = connect().await?;
+    }
+    introduce(stream).await
 }
 
 /// Says who we are. Returns false if the member does not ask for it, and so takes no trunk on this connection.

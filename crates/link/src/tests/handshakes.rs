@@ -300,7 +300,7 @@ async fn names_are_looked_up() {
     dial(&member(1), 2, &address, Purpose::Ops, LONG).await.expect("localhost is this machine");
     assert_eq!(accepting.next().await.0.member, 1);
     let nowhere = dial(&member(1), 2, "no port here", Purpose::Ops, LONG).await;
-    assert!(matches!(nowhere, Err(DialError::Io(_))), "{nowhere:?}");
+    assert!(matches!(nowhere, Err(DialError::Unresolved(_))), "{nowhere:?}");
 }
 
 #[test]

@@ -48,7 +48,7 @@ pub(super) async fn serve(cluster: Arc<Cluster>, peer: Peer, link: Link) {
     let ended = match purpose {
         Purpose::Append => serve_appends(&cluster, link).await,
         Purpose::Heartbeat => {
-            link::serve(link, |frame| answer_vote(Arc::clone(&cluster), frame)).await
+            link::serve(link, |frame| answer_vote(Arc::clone(&cluster), peer, frame)).await
         }
         Purpose::Control => serve_control(&cluster, member, link).await,
         Purpose::Ops => serve_ops(&cluster, MemberId(member), link).await,
@@ -132,11 +132,11 @@ async fn read_appends(
     Ok(())
 }
 
-async fn answer_vote(cluster: Arc<Cluster>, frame: Frame) -> (u8, Vec<u8>) {
-    answered(frame.kind, vote(&cluster, &frame).await)
+async fn answer_vote(cluster: Arc<Cluster>, peer: Peer, frame: Frame) -> (u8, Vec<u8>) {
+    answered(frame.kind, vote(&cluster, peer, &frame).await)
 }
 
-async fn vote(cluster: &Cluster, frame: &Frame) -> Result<Vec<u8>, String> {
+async fn vote(cluster: &Cluster, peer: Peer, frame: &Frame) -> Result<Vec<u8>, String> {
     let raft = &cluster.raft;
     match frame.kind {
         kind::APPEND => heartbeat(cluster, frame).await,
@@ -149,6 +149,14 @@ async fn vote(cluster: &Cluster, frame: &Frame) -> Result<Vec<u8>, String> {
                 None => raft.pre_vote(request).await,
             };
             Ok(messages::voted(&answer.map_err(text)?))
+        }
+        kind::PROBE => {
+            cluster.learn_address(peer, &messages::read(&frame.body).map_err(text)?);
+            Ok(Vec::new())
+        }
+        kind::LINK_CHECK => {
+            let request = messages::read(&frame.body).map_err(text)?;
+            Ok(messages::bytes(&cluster.check_own_links(&request).await))
         }
         kind::TRANSFER => {
             let request = messages::read_transfer(&frame.body).map_err(text)?;

@@ -2,6 +2,8 @@
 //!
 //! `beanpole_link` frames them (length, checksum, kind). A changed message gets a new kind.
 
+use std::net::SocketAddr;
+
 use bytes::Bytes;
 use openraft::raft::{
     AppendEntriesRequest, StreamAppendError, StreamAppendResult, TransferLeaderError,
@@ -11,6 +13,7 @@ use serde::{Deserialize, Serialize, Serializer};
 
 use super::super::encoding::{self, DecodeError, entry_id, log_id, plain_vote, raft_vote};
 use super::super::types::TypeConfig;
+use beanpole_member::roster::Members;
 use beanpole_queue::{Incarnation, Level, LogicalTime};
 use beanpole_storage::wal::EntryId;
 use beanpole_store::codec::{self, Vote};
@@ -33,6 +36,10 @@ pub(super) mod kind {
     pub(crate) const REMOVED: u8 = 15;
     /// Sent only to members that have said that they know the level.
     pub(crate) const LEVEL: u8 = 16;
+    /// Refused by members before 0.3.0.
+    pub(crate) const PROBE: u8 = 17;
+    /// Refused by members before 0.3.0.
+    pub(crate) const LINK_CHECK: u8 = 18;
     /// The answer to a request that cannot be carried out; its body is a reason.
     pub(crate) const REFUSED: u8 = 255;
 }
@@ -154,6 +161,28 @@ pub(super) struct LevelMessage {
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct WelcomeMessage {
     pub(super) member: u64,
+}
+
+/// From each member to every other one, twice a second.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Probe {
+    /// The sender's configured member address.
+    pub(super) address: String,
+    /// The local address of its member port.
+    pub(super) bound: Option<SocketAddr>,
+}
+
+/// Asks a member to open a new link to each of these members.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct LinkCheck {
+    pub(super) members: Members,
+}
+
+/// The answer to a [`LinkCheck`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct LinkCheckResult {
+    /// The first link that failed and its cause, for the operator.
+    pub(super) failure: Option<String>,
 }
 
 pub(super) fn bytes<T: Serialize>(message: &T) -> Vec<u8> {

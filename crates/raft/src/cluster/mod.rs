@@ -6,6 +6,7 @@
 //! | openraft's calls to other members, and their bytes | `network`, `inbound`, `messages`, `throttle` |
 //! | short requests to other members | `queries` |
 //! | ops of this member's clients, to the leader | `forwarder` |
+//! | whether a failover would find working links | `probes`, `link_check` |
 //! | what happens at every tick | `ticker` |
 //! | whether this member may answer clients | `pinger`, `incarnations` |
 //! | requests of an operator | `administration`, `report`, `limits`, `backup`, `refusal` |
@@ -30,11 +31,13 @@ mod jobs;
 pub(super) mod join;
 mod level;
 mod limits;
+mod link_check;
 mod membership;
 mod messages;
 pub(super) mod network;
 mod newcomer;
 mod pinger;
+mod probes;
 mod queries;
 mod refusal;
 mod report;
@@ -69,6 +72,8 @@ impl Cluster {
             tokio::spawn(schedules::run(Arc::clone(self))),
         ];
         if let Some(port) = port {
+            self.bound.get_or_init(|| port.local_addr());
+            tasks.push(tokio::spawn(probes::run(Arc::clone(self))));
             let cluster = Arc::clone(self);
             let welcome = move |peer, link| {
                 drop(tokio::spawn(inbound::serve(Arc::clone(&cluster), peer, link)));

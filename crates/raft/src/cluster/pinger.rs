@@ -47,8 +47,8 @@ pub(super) async fn run(cluster: Arc<Cluster>) {
             if error.is_end_of_process() {
                 cluster.elections.lost(leader);
             }
-            let is_refused = matches!(error, ContactError::Dial(DialError::Refused));
-            if is_refused && vote.leader_id.node_id == leader {
+            // A cached address will do: unlike the release of jobs, an early election is safe.
+            if error.is_refusal() && vote.leader_id.node_id == leader {
                 cluster.give_up(vote).await;
             }
         }
@@ -109,7 +109,11 @@ enum ContactError {
 impl ContactError {
     /// True if the kernel at the other end says that the process is gone.
     fn is_end_of_process(&self) -> bool {
-        matches!(self, Self::Dial(DialError::Refused) | Self::Link(LinkError::Closed))
+        self.is_refusal() || matches!(self, Self::Link(LinkError::Closed))
+    }
+
+    fn is_refusal(&self) -> bool {
+        matches!(self, Self::Dial(error) if error.is_refusal())
     }
 }
 

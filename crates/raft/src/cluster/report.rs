@@ -48,6 +48,8 @@ pub struct MemberFigures {
     pub status: ClusterStatus,
     /// How often a member has begun to lead since this one started.
     pub leader_changes: u64,
+    /// Failures to reach another member, by cause.
+    pub peer_failures: Vec<(&'static str, u64)>,
     /// How long jobs were ready before they were reserved.
     pub jobs_waited: HistogramFigures,
     /// How long jobs were reserved before they were deleted.
@@ -64,6 +66,7 @@ impl Cluster {
             limits: self.limits_status(),
             status: self.own_status(),
             leader_changes: self.leadership.changes(),
+            peer_failures: self.links.failures(),
         }
     }
 
@@ -266,14 +269,34 @@ impl Cluster {
     pub(super) async fn check(&self) -> Reply {
         let mut asked = 0;
         loop {
-            let (can_stop, reason) = can_spare(&self.status().await, self.member());
+            let status = self.status().await;
+            let (can_stop, reason) = can_spare(&status, self.member());
+            if can_stop {
+                return self.check_remaining_links(&status, reason).await;
+            }
             asked += 1;
-            if can_stop || asked == CHECKS_MAX {
+            if asked == CHECKS_MAX {
                 return Reply::Check { can_stop, reason };
             }
             // On a busy machine a member may fall out of step for a moment.
             tokio::time::sleep(CHECK_PAUSE).await;
         }
+    }
+
+    /// Completes a check that has found enough voters, as `reason` says: they must also reach each other.
+    async fn check_remaining_links(&self, status: &ClusterStatus, mut reason: String) -> Reply {
+        let remains = |it: &&MemberStatus| {
+            it.id != self.member() && it.role != Role::Learner && could_carry_on(it)
+        };
+        let remaining = status.members.iter().filter(remains).map(|it| it.id).collect();
+        let untested = match self.check_links_among(&remaining).await {
+            Ok(untested) => untested,
+            Err(reason) => return Reply::Check { can_stop: false, reason },
+        };
+        for member in untested {
+            reason += &format!("; member {member} is older than 0.3.0 and cannot test its links");
+        }
+        Reply::Check { can_stop: true, reason }
     }
 }
 

@@ -1,7 +1,8 @@
 //! [`Cluster`]: what the tasks of a member share, and who leads and who belongs to the cluster.
 
+use std::net::SocketAddr;
 use std::ops::Deref;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::{Instant as _, Raft};
@@ -42,6 +43,8 @@ pub(crate) struct Cluster {
     pub(super) failure_detector: FailureDetector,
     pub(super) applied_indexes: AppliedIndexes,
     pub(super) metrics: Mutex<Metrics>,
+    /// The local address of the member port.
+    pub(super) bound: OnceLock<SocketAddr>,
     /// At the last tick.
     pub(super) disk_health: Mutex<DiskHealth>,
     pub(crate) want_catch_up: Notify,
@@ -93,6 +96,7 @@ impl Cluster {
             applied_indexes: AppliedIndexes::default(),
             metrics: Mutex::new(parts.raft.metrics()),
             parts,
+            bound: OnceLock::new(),
             disk_health: Mutex::default(),
             want_catch_up: Notify::new(),
             failure: Mutex::new(None),
@@ -149,6 +153,11 @@ impl Cluster {
             let others = nodes.filter(|(member, _)| **member != self.member());
             others.map(|(member, node)| (*member, node.addr.clone())).collect()
         })
+    }
+
+    /// The address of `member` in the membership.
+    pub(super) fn address_of(&self, member: u64) -> Option<String> {
+        self.with_metrics(|metrics| Some(metrics.membership_config.get_node(&member)?.addr.clone()))
     }
 
     /// True if `member` was removed, which is for good, in the part of the log that is applied

@@ -1,0 +1,265 @@
+//! Name resolution for members, agents and the Rust client, kept off the failover path.
+//!
+//! A dial uses the addresses that are already known while the name resolves in the background. A
+//! failed lookup discards nothing, a late answer is kept, and the address that last worked remains
+//! a fallback in case DNS gives a wrong answer.
+//!
+//! Lookups go through the system's resolver, so that `/etc/hosts` and NSS apply. It cannot be
+//! interrupted, so each name has at most one lookup, on a detached thread: a hanging lookup delays
+//! neither other names nor the shutdown of the runtime.
+
+use std::future::poll_fn;
+use std::io;
+use std::net::{SocketAddr, ToSocketAddrs};
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::task::Poll;
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::time::sleep;
+
+use super::clock::{Clock, SystemClock};
+
+/// The most addresses of one name that are kept.
+const ADDRESSES_MAX: usize = 8;
+
+/// The minimum time between lookups of a name. A dead peer is dialled many times a second.
+const LOOKUP_PAUSE: Duration = Duration::from_millis(250);
+
+/// How long an answer counts as the current address of a name.
+const CURRENT_FOR: Duration = Duration::from_secs(1);
+
+/// The minimum time between warnings about one name.
+const WARNING_PAUSE: Duration = Duration::from_secs(60);
+
+static FAILED_LOOKUPS: AtomicU64 = AtomicU64::new(0);
+
+/// A `HOST:PORT` and its known socket addresses. Clones share them.
+#[derive(Clone)]
+pub struct Endpoint(Arc<Inner>);
+
+/// Why [`Endpoint::dial`] has failed.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Unreached<E> {
+    /// No address is known. Holds the resolver's error.
+    Unresolved(String),
+    /// Every address has failed. Holds at least one error, in the order in which they occurred.
+    Failed(Vec<E>),
+    /// An attempt was still running at the time limit. Holds the errors of the others.
+    TimedOut(Vec<E>),
+}
+
+type Resolver = Box<dyn Fn(&str) -> io::Result<Vec<SocketAddr>> + Send + Sync>;
+
+struct Inner {
+    name: String,
+    /// `None` for an IP address.
+    resolver: Option<Resolver>,
+    state: watch::Sender<State>,
+}
+
+/// Times are boot times.
+#[derive(Default)]
+struct State {
+    /// The last successful answer.
+    resolved: Vec<SocketAddr>,
+    last_good: Option<SocketAddr>,
+    has_dial_failed: bool,
+    is_resolving: bool,
+    lookup_ended_at: Option<Duration>,
+    lookup_error: Option<String>,
+    warned_at: Option<Duration>,
+}
+
+/// How many lookups have failed in this process.
+pub fn failed_lookups() -> u64 {
+    FAILED_LOOKUPS.load(Ordering::Relaxed)
+}
+
+impl Endpoint {
+    /// An endpoint for `HOST:PORT`. Nothing is resolved yet.
+    pub fn new(name: &str) -> Self {
+        Self::with_resolver(name, Box::new(|name| Ok(name.to_socket_addrs()?.collect())))
+    }
+
+    fn with_resolver(name: &str, resolver: Resolver) -> Self {
+        let literal = name.parse::<SocketAddr>().ok();
+        let state = State { resolved: literal.into_iter().collect(), ..State::default() };
+        let resolver = literal.is_none().then_some(resolver);
+        Self(Arc::new(Inner { name: name.to_owned(), resolver, state: watch::Sender::new(state) }))
+    }
+
+    /// The `HOST:PORT` as it was given.
+    pub fn name(&self) -> &str {
+        &self.0.name
+    }
+
+    /// Runs `attempt` on the known addresses, and on those that arrive meanwhile, until one succeeds
+    /// or `limit` is over. The next attempt starts when one fails, or after `stagger`.
+    ///
+    /// An attempt should include the handshake: its success makes the address the fallback.
+    /// Dropping the future cancels the attempts, but not the lookup.
+    ///
+    /// # Errors
+    ///
+    /// [`Unreached`].
+    pub async fn dial<T, E, A: Future<Output = Result<T, E>>>(
+        &self,
+        stagger: Duration,
+        limit: Duration,
+        attempt: impl Fn(SocketAddr) -> A,
+    ) -> Result<T, Unreached<E>> {
+        self.refresh();
+        let mut changes = self.0.state.subscribe();
+        let mut deadline = pin!(sleep(limit));
+        let (mut tried, mut running, mut errors) = (Vec::new(), Vec::new(), Vec::new());
+        loop {
+            let (next, is_resolving) = {
+                let state = changes.borrow_and_update();
+                (state.candidates().find(|it| !tried.contains(it)), state.is_resolving)
+            };
+            if let Some(address) = next {
+                tried.push(address);
+                running.push((address, Box::pin(attempt(address))));
+            }
+            if running.is_empty() && !(tried.is_empty() && is_resolving) {
+                break;
+            }
+            tokio::select! {
+                biased;
+                (address, result) = first_finished(&mut running) => match result {
+                    Ok(connection) => {
+                        self.remember(address);
+                        return Ok(connection);
+                    }
+                    Err(error) => errors.push(error),
+                },
+                () = &mut deadline => break,
+                () = sleep(stagger), if next.is_some() => {}
+                _ = changes.changed(), if next.is_none() => {}
+            }
+        }
+        self.0.state.send_modify(|state| state.has_dial_failed = true);
+        if tried.is_empty() {
+            let error = changes.borrow().lookup_error.clone();
+            return Err(Unreached::Unresolved(error.unwrap_or_else(|| "timed out".to_owned())));
+        }
+        Err(match running.is_empty() {
+            true => Unreached::Failed(errors),
+            false => Unreached::TimedOut(errors),
+        })
+    }
+
+    /// Starts a lookup in the background, unless one is running or has just ended.
+    pub fn refresh(&self) {
+        let claim = |state: &mut State| {
+            let is_due = !state.is_resolving && !is_within(state.lookup_ended_at, LOOKUP_PAUSE);
+            state.is_resolving |= is_due;
+            is_due
+        };
+        if self.0.resolver.is_none() || !self.0.state.send_if_modified(claim) {
+            return;
+        }
+        let inner = Arc::clone(&self.0);
+        let thread = std::thread::Builder::new().name("resolver".to_owned());
+        let spawned = thread.spawn(move || {
+            let resolver = inner.resolver.as_ref().expect("only names are resolved");
+            inner.finish_lookup(resolver(&inner.name));
+        });
+        if let Err(error) = spawned {
+            self.0.finish_lookup(Err(error));
+        }
+    }
+
+    /// Like [`Self::refresh`], and waits until the lookup has ended. Cancel-safe.
+    pub async fn refreshed(&self) {
+        self.refresh();
+        drop(self.0.state.subscribe().wait_for(|state| !state.is_resolving).await);
+    }
+
+    /// True for an IP address, or a name that was resolved within the last second. Otherwise the peer
+    /// may be running at an address that is not known here.
+    pub fn is_current(&self) -> bool {
+        let state = self.0.state.borrow();
+        self.0.resolver.is_none()
+            || state.lookup_error.is_none() && is_within(state.lookup_ended_at, CURRENT_FOR)
+    }
+
+    /// True for a name that has no address, or none that worked in the last dial.
+    pub fn needs_address(&self) -> bool {
+        let state = self.0.state.borrow();
+        self.0.resolver.is_some() && (state.has_dial_failed || state.candidates().next().is_none())
+    }
+
+    /// Makes `address` the fallback. The peer must have completed a handshake there.
+    pub fn remember(&self, address: SocketAddr) {
+        self.0.state.send_modify(|state| {
+            (state.last_good, state.has_dial_failed) = (Some(address), false);
+        });
+    }
+}
+
+impl Inner {
+    fn finish_lookup(&self, answer: io::Result<Vec<SocketAddr>>) {
+        let answer = match answer {
+            Ok(addresses) if addresses.is_empty() => Err("the name has no address".to_owned()),
+            Ok(addresses) => Ok(addresses.into_iter().take(ADDRESSES_MAX).collect()),
+            Err(error) => Err(error.to_string()),
+        };
+        self.state.send_modify(|state| {
+            (state.is_resolving, state.lookup_ended_at) = (false, Some(now()));
+            match answer {
+                Ok(addresses) => (state.resolved, state.lookup_error) = (addresses, None),
+                Err(error) => state.lookup_failed(&self.name, error),
+            }
+        });
+    }
+}
+
+impl State {
+    /// The addresses in the order in which they are tried, with repeats. DNS outranks the fallback,
+    /// so that a name can be moved away from a server that is still running.
+    fn candidates(&self) -> impl Iterator<Item = SocketAddr> {
+        let confirmed = self.last_good.filter(|address| self.resolved.contains(address));
+        confirmed.into_iter().chain(self.resolved.iter().copied()).chain(self.last_good)
+    }
+
+    fn lookup_failed(&mut self, name: &str, error: String) {
+        FAILED_LOOKUPS.fetch_add(1, Ordering::Relaxed);
+        // Without any address the dial fails, and its caller reports that.
+        let cached = self.candidates().next();
+        if let Some(cached) = cached.filter(|_| !is_within(self.warned_at, WARNING_PAUSE)) {
+            self.warned_at = Some(now());
+            tracing::warn!("cannot resolve {name}: {error}; using the cached address {cached}");
+        }
+        self.lookup_error = Some(error);
+    }
+}
+
+/// Removes the first attempt that finishes. Never completes if there is none.
+async fn first_finished<A: Future>(
+    running: &mut Vec<(SocketAddr, Pin<Box<A>>)>,
+) -> (SocketAddr, A::Output) {
+    poll_fn(|context| {
+        for index in 0..running.len() {
+            if let Poll::Ready(result) = running[index].1.as_mut().poll(context) {
+                return Poll::Ready((running.remove(index).0, result));
+            }
+        }
+        Poll::Pending
+    })
+    .await
+}
+
+fn is_within(time: Option<Duration>, age_max: Duration) -> bool {
+    time.is_some_and(|time| now().saturating_sub(time) < age_max)
+}
+
+fn now() -> Duration {
+    Duration::from_nanos(SystemClock::new(None).boot_nanos())
+}
+
+#[cfg(test)]
+mod tests;
