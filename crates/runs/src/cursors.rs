@@ -12,18 +12,9 @@ use beanpole_storage::error::StorageError;
 /// The approximate overhead of an entry in a `BTreeMap`.
 const TREE_ENTRY_BYTES: usize = 16;
 
-/// The number of slots for recent results. A power of two.
-const RECENT_MAX: usize = 1024;
-
-/// The id and the handle of a record that was the first of its group.
-type Recent = Option<(u64, Handle)>;
-
 /// The cursors of recently used groups.
 pub(super) struct Cursors {
     groups: Mutex<Lru<Group, GroupCursors>>,
-    /// Recent results, by the low bits of their ids. Such a record is usually taken next, and this
-    /// saves the lookup of its id, which reads a page.
-    recent: Mutex<Box<[Recent; RECENT_MAX]>>,
 }
 
 /// The cursors of one group. Each is a lower bound for the untaken places of the group in a run,
@@ -39,10 +30,7 @@ struct GroupCursors {
 
 impl Cursors {
     pub(super) fn new(bytes_max: usize) -> Self {
-        Self {
-            groups: Mutex::new(Lru::new(bytes_max)),
-            recent: Mutex::new(Box::new([None; RECENT_MAX])),
-        }
+        Self { groups: Mutex::new(Lru::new(bytes_max)) }
     }
 
     /// The first untaken place of a group in all the runs.
@@ -50,7 +38,7 @@ impl Cursors {
         &self,
         runs: &BTreeMap<u64, ActiveRun>,
         group: Group,
-    ) -> Result<Option<Place>, StorageError> {
+    ) -> Result<Option<(Place, Handle)>, StorageError> {
         // The lock is not held while runs are read. Two threads may build the same cursors, which
         // does no harm.
         let mut cursors = self.groups.lock().remove(&group).unwrap_or_default();
@@ -61,15 +49,7 @@ impl Cursors {
             + cursors.cursors.len() * entry_bytes
             + Lru::<Group, GroupCursors>::entry_bytes();
         self.groups.lock().insert(group, cursors, bytes);
-        let Some((place, handle)) = first else { return Ok(None) };
-        self.recent.lock()[slot(place.id)] = Some((place.id, handle));
-        Ok(Some(place))
-    }
-
-    /// The handle of this id, if it is a recent result. The record may have been taken or moved.
-    pub(super) fn recent(&self, id: u64) -> Option<Handle> {
-        let recent = self.recent.lock()[slot(id)];
-        recent.filter(|(of, _)| *of == id).map(|(_, handle)| handle)
+        Ok(first)
     }
 
     /// Removes all cursors, because runs were replaced.
@@ -79,12 +59,8 @@ impl Cursors {
 
     /// Their memory, bytes.
     pub(super) fn resident_bytes(&self) -> usize {
-        self.groups.lock().cost() + size_of::<[Recent; RECENT_MAX]>()
+        self.groups.lock().cost()
     }
-}
-
-fn slot(id: u64) -> usize {
-    (id % RECENT_MAX as u64) as usize
 }
 
 impl GroupCursors {

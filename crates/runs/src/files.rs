@@ -57,6 +57,8 @@ pub(super) struct Files {
     /// Received files that do not have their final names yet.
     pub(super) arriving: Mutex<BTreeSet<RunUid>>,
     pub(super) removals: Removals,
+    /// The number of pages and blocks that were read into the cache.
+    pub(super) page_reads: AtomicU64,
     open: Mutex<Lru<RunUid, Arc<OpenFile>>>,
     pages: Mutex<Lru<PageKey, Page>>,
 }
@@ -117,6 +119,7 @@ impl Files {
             cluster: options.cluster,
             arriving: Mutex::default(),
             removals: Removals::default(),
+            page_reads: AtomicU64::new(0),
             open: Mutex::new(Lru::new(OPEN_FILES_MAX)),
             pages: Mutex::new(Lru::new(options.cache_bytes_max)),
         }
@@ -195,6 +198,7 @@ impl Files {
     }
 
     pub(super) fn cache(&self, key: PageKey, page: Page) {
+        self.page_reads.fetch_add(1, Ordering::Relaxed);
         let bytes = page.resident_bytes() + Lru::<PageKey, Page>::entry_bytes();
         self.pages.lock().insert(key, page, bytes);
     }

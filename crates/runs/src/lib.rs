@@ -21,6 +21,7 @@ mod exchange;
 mod files;
 mod format;
 mod full_disk;
+mod hints;
 mod id_sorter;
 mod lookup;
 mod lru;

@@ -2,15 +2,19 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
-
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 
 use super::active::{ActiveRun, Found, Handle};
+use super::run::Run;
 use super::set::RunSet;
 use super::{BodyPointer, Group, Place, RunUid};
 use beanpole_storage::error::{Fault, Part, StorageError};
+
+/// The number of ids whose pages are read in parallel. More would use the disk better, but would
+/// search for ids that the successors of earlier ones reveal for free.
+const PREFETCH_IDS: usize = 32;
 
 /// The next record of a run in a merge: its place, the serial of the run, and its ordinal. Without an
 /// ordinal the run has not been read, and the place is a lower bound.
@@ -22,39 +26,54 @@ impl RunSet {
         self.runs.values().map(|active| u64::from(active.tombstones.untaken())).sum()
     }
 
-    /// The untaken record with this id. Usually reads a page of ids and a block; only the block if
-    /// [`first`](Self::first) has just returned the record.
+    /// The number of pages and blocks that lookups have read because they were not cached.
+    pub fn page_reads(&self) -> u64 {
+        self.files.page_reads.load(Ordering::Relaxed)
+    }
+
+    /// The untaken record with this id. Reads a page of ids in each run that may have it, and a
+    /// block; only the block if the record was recently listed or [expected](Self::expect).
     ///
     /// # Errors
     /// `Fault::Damaged`, or an error of the disk.
     pub fn find(&self, id: u64) -> Result<Option<Found>, StorageError> {
-        if let Some(found) = self.find_recent(id)? {
-            return Ok(Some(found));
-        }
-        for serial in self.spans.of(id) {
-            let active = &self.runs[&serial];
-            let ordinal = active.run.find(id)?;
-            if let Some(ordinal) = ordinal.filter(|ordinal| !active.tombstones.is_taken(*ordinal)) {
-                return self.found(Handle { serial, ordinal }).map(Some);
-            }
-        }
-        Ok(None)
+        let handle = match self.hinted(id) {
+            Some(handle) => Some(handle),
+            None => self.search(id)?,
+        };
+        handle.map(|handle| self.found(handle)).transpose()
     }
 
-    /// Announces that these ids will be looked up, so that the disk reads the pages for all of them
-    /// at the same time. Ignores errors: the lookups will report them.
+    /// Locates records that will be looked up, with parallel reads. Ignores errors: the lookups
+    /// will report them.
+    ///
+    /// Bulk commands name jobs in sort order, so the successor of one record is usually among the
+    /// next ids. This keeps them cheap on followers and in a replay, where nothing was listed.
     pub fn expect(&self, ids: &[u64]) {
-        let runs = |id| self.spans.of(id).map(|serial| &self.runs[&serial]);
+        let mut unknown = Vec::with_capacity(PREFETCH_IDS);
         for &id in ids {
-            runs(id).for_each(|active| active.run.expect_id(id));
-        }
-        for &id in ids {
-            for active in runs(id) {
-                if let Ok(Some(ordinal)) = active.run.find(id) {
-                    active.run.expect_record(ordinal);
-                }
+            match self.hinted(id) {
+                Some(handle) => self.hint_with_successor(id, handle),
+                None => unknown.push(id),
+            }
+            if unknown.len() == PREFETCH_IDS {
+                self.prefetch(&unknown);
+                unknown.clear();
             }
         }
+        self.prefetch(&unknown);
+    }
+
+    /// All records that are untaken now, run by run, so that each block is read once.
+    pub fn scan(&self) -> impl Iterator<Item = Result<Found, StorageError>> + use<> {
+        let runs = self.runs.iter();
+        let runs: Vec<_> =
+            runs.map(|(serial, it)| (*serial, it.run.clone(), it.tombstones.clone())).collect();
+        runs.into_iter().flat_map(|(serial, run, tombstones)| {
+            let first = tombstones.next_untaken(0);
+            let ordinals = std::iter::successors(first, move |it| tombstones.next_untaken(it + 1));
+            ordinals.map(move |ordinal| read(&run, Handle { serial, ordinal }))
+        })
     }
 
     /// The place of the first untaken record of a group.
@@ -62,7 +81,9 @@ impl RunSet {
     /// # Errors
     /// As [`find`](Self::find).
     pub fn first(&self, group: Group) -> Result<Option<Place>, StorageError> {
-        self.cursors.first(&self.runs, group)
+        let Some((place, handle)) = self.cursors.first(&self.runs, group)? else { return Ok(None) };
+        self.hints.lock().insert(place.id, handle);
+        Ok(Some(place))
     }
 
     /// The untaken records of a group after `place`, or from the start, in sort order; at most
@@ -98,6 +119,8 @@ impl RunSet {
             };
             heads.extend(active.head(serial, next, group)?);
         }
+        let mut hints = self.hints.lock();
+        found.iter().for_each(|found| hints.insert(found.place.id, found.handle));
         Ok(found)
     }
 
@@ -156,20 +179,57 @@ impl RunSet {
         }
     }
 
-    /// The untaken record with this id, if [`first`](Self::first) has recently returned it.
-    fn find_recent(&self, id: u64) -> Result<Option<Found>, StorageError> {
-        let is_there = |handle: &Handle| {
-            let active = self.runs.get(&handle.serial);
-            active.is_some_and(|active| !active.tombstones.is_taken(handle.ordinal))
-        };
-        let Some(handle) = self.cursors.recent(id).filter(is_there) else { return Ok(None) };
-        self.found(handle).map(|found| Some(found).filter(|found| found.place.id == id))
+    /// The location of an untaken record, if a valid hint has it.
+    fn hinted(&self, id: u64) -> Option<Handle> {
+        let handle = self.hints.lock().get(id)?;
+        let active = self.runs.get(&handle.serial)?;
+        (!active.tombstones.is_taken(handle.ordinal)).then_some(handle)
+    }
+
+    /// The location of an untaken record according to the id indexes.
+    fn search(&self, id: u64) -> Result<Option<Handle>, StorageError> {
+        for serial in self.spans.of(id) {
+            let active = &self.runs[&serial];
+            let ordinal = active.run.find(id)?;
+            if let Some(ordinal) = ordinal.filter(|ordinal| !active.tombstones.is_taken(*ordinal)) {
+                return Ok(Some(Handle { serial, ordinal }));
+            }
+        }
+        Ok(None)
+    }
+
+    fn prefetch(&self, ids: &[u64]) {
+        for &id in ids {
+            self.spans.of(id).for_each(|serial| self.runs[&serial].run.expect_id(id));
+        }
+        let found: Vec<(u64, Handle)> =
+            ids.iter().filter_map(|&id| Some((id, self.search(id).ok()??))).collect();
+        for (_, handle) in &found {
+            self.runs[&handle.serial].run.expect_record(handle.ordinal);
+        }
+        for (id, handle) in found {
+            self.hint_with_successor(id, handle);
+        }
+    }
+
+    fn hint_with_successor(&self, id: u64, handle: Handle) {
+        self.hints.lock().insert(id, handle);
+        let active = &self.runs[&handle.serial];
+        if let Some(ordinal) = active.tombstones.next_untaken(handle.ordinal + 1)
+            && let Ok(place) = active.run.place(ordinal)
+        {
+            self.hints.lock().insert(place.id, Handle { ordinal, ..handle });
+        }
     }
 
     fn found(&self, handle: Handle) -> Result<Found, StorageError> {
-        let stored = self.runs[&handle.serial].run.record(handle.ordinal)?;
-        Ok(Found { place: stored.place, facts: stored.facts, body: stored.body, handle })
+        read(&self.runs[&handle.serial].run, handle)
     }
+}
+
+fn read(run: &Run, handle: Handle) -> Result<Found, StorageError> {
+    let stored = run.record(handle.ordinal)?;
+    Ok(Found { place: stored.place, facts: stored.facts, body: stored.body, handle })
 }
 
 impl ActiveRun {

@@ -3,14 +3,18 @@
 //! The number of overlapping runs is limited, not the number of runs: the runs of a first-in,
 //! first-out queue do not overlap, and compacting them would be useless. Eight runs of similar size
 //! are compacted at once, so a record is copied only once while its run grows by a factor of eight.
+//!
+//! Runs can overlap in two ways: by place, which slows down reading a tube in order, and by id,
+//! which slows down every lookup. Jobs that are evicted in priority order overlap only by id.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::RunUid;
 use super::active::ActiveRun;
+use super::run::Run;
 use super::set::RunSet;
-use super::{Place, RunUid};
 
-/// The most runs that may overlap at one place.
+/// The most runs that may overlap at one place, or at one id.
 pub const OVERLAP_MAX: usize = 16;
 
 /// The number of runs that are compacted at once.
@@ -24,9 +28,12 @@ pub const COMPACTION_RECORDS_MAX: u64 = 8_000_000;
 /// copies, if that is more.
 pub const MOVED_BYTES_MAX: u64 = 256 << 20;
 
-/// Runs with fewer records are in the first tier, and are not rewritten only because records were
-/// taken.
-const TIER_RECORDS: u64 = 1 << 16;
+/// The first tier has the runs with up to eight times this many records. Those that an eviction
+/// writes are in it, and eight of them together are not.
+const TIER_RECORDS: u64 = 1 << 11;
+
+/// Runs with fewer records are not rewritten only because records were taken.
+const REWRITTEN_RECORDS_MIN: u64 = 1 << 16;
 
 /// Bodies are moved when this part of all bytes of bodies is dead, in files that are mostly dead.
 const DEAD_PART: u64 = 8;
@@ -42,6 +49,13 @@ pub struct CompactionPlan {
     pub(super) inputs: Vec<u64>,
     /// The files whose bodies are moved.
     pub(super) rewrites: BTreeSet<RunUid>,
+}
+
+impl CompactionPlan {
+    /// Whether the compaction reads bodies, and not only records.
+    pub fn moves_bodies(&self) -> bool {
+        !self.rewrites.is_empty()
+    }
 }
 
 impl RunSet {
@@ -71,7 +85,9 @@ impl RunSet {
         let durable: BTreeMap<u64, &ActiveRun> =
             durable.map(|(serial, it)| (*serial, it)).collect();
         let records_only = |inputs| CompactionPlan { inputs, rewrites: BTreeSet::new() };
-        let overlap = plan_overlap(&durable).map(records_only);
+        let overlap = plan_overlap(&durable, |run| (run.first, run.last))
+            .or_else(|| plan_overlap(&durable, Run::ids))
+            .map(records_only);
         overlap.or_else(|| self.plan_moving(&durable)).or_else(|| {
             let mostly_taken = plan_mostly_taken(&durable);
             (!mostly_taken.is_empty()).then(|| records_only(mostly_taken))
@@ -113,9 +129,12 @@ impl RunSet {
     }
 }
 
-/// Chooses runs that overlap at one place, if there are too many.
-fn plan_overlap(durable: &BTreeMap<u64, &ActiveRun>) -> Option<Vec<u64>> {
-    let deepest = deepest_overlap(durable);
+/// Chooses runs whose ranges overlap at one key, if there are too many.
+fn plan_overlap<K: Copy + Ord>(
+    durable: &BTreeMap<u64, &ActiveRun>,
+    range: fn(&Run) -> (K, K),
+) -> Option<Vec<u64>> {
+    let deepest = deepest_overlap(durable, range);
     if deepest.len() <= OVERLAP_MAX {
         return None;
     }
@@ -138,13 +157,16 @@ fn plan_overlap(durable: &BTreeMap<u64, &ActiveRun>) -> Option<Vec<u64>> {
     (inputs.len() > 1).then_some(inputs)
 }
 
-/// The runs at the place where the most overlap.
-fn deepest_overlap(durable: &BTreeMap<u64, &ActiveRun>) -> BTreeSet<u64> {
-    // At the same place, starts sort before ends, since runs that share a place overlap.
-    let mut ends: Vec<(Place, bool, u64)> = Vec::with_capacity(durable.len() * 2);
+/// The runs at the key where the most overlap.
+fn deepest_overlap<K: Copy + Ord>(
+    durable: &BTreeMap<u64, &ActiveRun>,
+    range: fn(&Run) -> (K, K),
+) -> BTreeSet<u64> {
+    // At the same key, starts sort before ends, since runs that share a key overlap.
+    let mut ends: Vec<(K, bool, u64)> = Vec::with_capacity(durable.len() * 2);
     for (&serial, active) in durable {
-        ends.push((active.run.first, false, serial));
-        ends.push((active.run.last, true, serial));
+        let (first, last) = range(&active.run);
+        ends.extend([(first, false, serial), (last, true, serial)]);
     }
     ends.sort_unstable();
     let (mut open, mut deepest) = (BTreeSet::new(), BTreeSet::new());
@@ -167,7 +189,7 @@ fn deepest_overlap(durable: &BTreeMap<u64, &ActiveRun>) -> BTreeSet<u64> {
 fn plan_mostly_taken(durable: &BTreeMap<u64, &ActiveRun>) -> Vec<u64> {
     let mostly_taken = durable.iter().filter(|(_, active)| {
         let records = u64::from(active.tombstones.records());
-        records >= TIER_RECORDS && active.untaken() < records / 4
+        records >= REWRITTEN_RECORDS_MIN && active.untaken() < records / 4
     });
     mostly_taken.map(|(serial, _)| *serial).take(COMPACTION_RUNS).collect()
 }

@@ -25,7 +25,7 @@ pub struct Resident {
     pub sealed: usize,
     /// Cached pages.
     pub cache: usize,
-    /// Cursors, which know the first record of a group.
+    /// Cursors, which know the first record of a group, and hints for lookups.
     pub cursors: usize,
     /// The current compaction.
     pub compaction: usize,
@@ -131,7 +131,7 @@ impl RunSet {
     pub fn resident(&self) -> Resident {
         let mut resident = Resident {
             cache: self.files.cached_bytes(),
-            cursors: self.cursors.resident_bytes(),
+            cursors: self.cursors.resident_bytes() + self.hints.lock().heap_bytes(),
             indexes: self.spans.heap_bytes(),
             compaction: self.compaction.as_ref().map_or(0, Compaction::resident_bytes),
             ..Resident::default()

@@ -10,6 +10,7 @@ use super::active::{ActiveRun, Found, Handle, NeededFile};
 use super::compaction::Compaction;
 use super::cursors::Cursors;
 use super::files::{Files, RunOptions};
+use super::hints::Hints;
 use super::record::{BodyPointer, Group, Place, Record, RecordBody, RunUid};
 use super::run::{self, Run};
 use super::sealed::Sealed;
@@ -57,6 +58,7 @@ pub struct RunSet {
     /// process has made it, because it may still be written.
     pub(super) dropped: BTreeMap<RunUid, Option<Arc<Run>>>,
     pub(super) cursors: Cursors,
+    pub(super) hints: Mutex<Hints>,
     /// Files that frozen sets and transfers hold.
     pub(super) held: Mutex<Vec<Weak<BTreeSet<RunUid>>>>,
     pub(super) compaction: Option<Compaction>,
@@ -95,6 +97,7 @@ impl RunSet {
             needed: BTreeMap::new(),
             dropped: BTreeMap::new(),
             cursors: Cursors::new(options.cursor_bytes_max),
+            hints: Mutex::default(),
             held: Mutex::default(),
             compaction: None,
             aborted: Vec::new(),

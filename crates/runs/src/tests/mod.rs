@@ -12,6 +12,7 @@ use beanpole_storage::error::StorageError;
 use beanpole_testing::sim::SimDisk;
 use beanpole_testing::test_now;
 
+mod cost;
 mod file;
 mod full_disk;
 mod golden;

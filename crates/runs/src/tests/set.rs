@@ -382,8 +382,7 @@ fn the_first_of_a_group_is_found_without_a_look_at_the_ids() {
     bench.settle();
     assert_eq!(bench.set.first(place(0, 0, 0).group).unwrap(), Some(place(0, 0, 0)));
     let found = bench.set.find(0).unwrap().expect("it is there");
-    bench.set.expect(&[0]);
-    assert_eq!(disk.announced_reads(), 1, "the page of ids is not cached yet");
+    assert_eq!(bench.set.page_reads(), 2, "an index page and a block");
     bench.set.take(&found).unwrap();
     assert_eq!(bench.set.find(0).unwrap(), None, "what is remembered of it is not believed");
 }
