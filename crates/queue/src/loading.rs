@@ -2,11 +2,13 @@
 //!
 //! A member may have less memory than when the checkpoint was made, or than the member that made it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BinaryHeap};
+
+use roaring::RoaringTreemap;
 
 use crate::ids::{JobId, TubeId};
 use crate::rules::{Item, RestoreError, check_job, contradiction, require};
-use crate::state::{Body, ColdShelves, Job, Queue, Record};
+use crate::state::{Body, ColdShelves, Job, Order, Place, Queue, Record};
 
 /// How many jobs may be hot during a restore.
 pub struct HotLimit<'a> {
@@ -25,23 +27,37 @@ pub(super) struct Loading<'a> {
     hot_bytes: u64,
     /// Jobs are evicted above this, bytes.
     evict_above: u64,
-    /// The greatest id among the evicted jobs, and what their tubes have to count.
-    greatest: Option<JobId>,
+    /// The hot jobs that can be evicted, with the one that is needed last on top: the queue has no
+    /// indexes yet. `None` before the first eviction.
+    candidates: Option<BinaryHeap<(Order, Place)>>,
+    /// The evicted jobs, to detect duplicates. A lookup in the store would search every file that
+    /// was written so far, unless jobs come in the order of their ids.
+    evicted_ids: RoaringTreemap,
+    /// What their tubes have to count.
     evicted: BTreeMap<TubeId, ColdShelves>,
 }
 
 impl<'a> Loading<'a> {
     pub(super) fn new(limit: HotLimit<'a>) -> Self {
         let evict_above = limit.bytes_max;
-        Self { limit, hot_bytes: 0, evict_above, greatest: None, evicted: BTreeMap::new() }
+        Self {
+            limit,
+            hot_bytes: 0,
+            evict_above,
+            candidates: None,
+            evicted_ids: RoaringTreemap::new(),
+            evicted: BTreeMap::new(),
+        }
     }
 
     /// Counts a record that is about to be added. A job must not have been evicted before.
     pub(super) fn look_at(&mut self, queue: &Queue, record: &Record) -> Result<(), RestoreError> {
         let Record::Job(id, job) = record else { return Ok(()) };
         self.hot_bytes += job.hot_bytes();
-        // Jobs come roughly in order of their ids, so that the store is asked for few.
-        let is_twice = Some(*id) <= self.greatest && queue.cold.find(*id).is_some();
+        if let Some(candidates) = &mut self.candidates {
+            candidates.extend(rank(*id, job));
+        }
+        let is_twice = self.evicted_ids.contains(id.0) || queue.jobs.contains(id);
         require(!is_twice, Item::Job(*id), "is recorded twice")
     }
 
@@ -66,11 +82,10 @@ impl<'a> Loading<'a> {
     /// Evicts jobs that are not reserved. Returns how many bytes became free.
     fn evict_loose(&mut self, queue: &mut Queue) -> Result<u64, RestoreError> {
         let (mut jobs, mut freed) = (Vec::new(), 0);
-        for id in needed_last_first(queue) {
-            if freed >= self.limit.evicted_bytes {
-                break;
-            }
-            let job = queue.jobs.remove(&id).expect("it was just seen");
+        while freed < self.limit.evicted_bytes {
+            let all = || queue.jobs.iter().filter_map(|(id, job)| rank(*id, job)).collect();
+            let Some((_, (_, id))) = self.candidates.get_or_insert_with(all).pop() else { break };
+            let job = queue.jobs.remove(&id).expect("a candidate is hot");
             freed += job.hot_bytes();
             self.note(queue, id, &job)?;
             jobs.push((id, job));
@@ -85,7 +100,7 @@ impl<'a> Loading<'a> {
         check_job(&queue.next, id, job)?;
         let at = job.shelf(id).expect("a reserved job is not chosen");
         self.evicted.entry(job.tube).or_default().add(job, at);
-        self.greatest = self.greatest.max(Some(id));
+        self.evicted_ids.insert(id.0);
         Ok(())
     }
 
@@ -108,11 +123,13 @@ impl<'a> Loading<'a> {
 /// free.
 fn evict_reserved_bodies(queue: &mut Queue, bytes: u64) -> u64 {
     let (mut bodies, mut freed) = (Vec::new(), 0);
-    for (id, job) in queue.jobs.iter().filter(|(_, job)| job.spare_bytes() > 0) {
+    for (id, job) in queue.jobs.iter() {
         if freed >= bytes {
             break;
         }
-        if let Body::Here(body) = job.body() {
+        if let Body::Here(body) = job.body()
+            && job.spare_bytes() > 0
+        {
             freed += job.spare_bytes();
             bodies.push((*id, body.clone()));
         }
@@ -121,14 +138,7 @@ fn evict_reserved_bodies(queue: &mut Queue, bytes: u64) -> u64 {
     freed
 }
 
-/// The jobs that can be evicted, those that are needed last first. There are no indexes yet during a
-/// restore, so this looks at all jobs.
-fn needed_last_first(queue: &Queue) -> impl Iterator<Item = JobId> + use<> {
-    let mut places: Vec<_> = queue
-        .jobs
-        .iter()
-        .filter_map(|(id, job)| job.shelf(*id).map(|(shelf, place)| (shelf.order, place)))
-        .collect();
-    places.sort_unstable();
-    places.into_iter().rev().map(|(_, (_, id))| id)
+/// The later a job is needed, the greater its rank. `None` for a reserved job, which stays hot.
+fn rank(id: JobId, job: &Job) -> Option<(Order, Place)> {
+    job.shelf(id).map(|(shelf, place)| (shelf.order, place))
 }

@@ -25,7 +25,10 @@ use beanpole_storage::error::{Fault, StorageError};
 use beanpole_system::chain::Chain;
 
 /// Time between two checks whether the background writer has written a run.
-const WRITER_INTERVAL: Duration = Duration::from_millis(2);
+pub(crate) const WRITER_INTERVAL: Duration = Duration::from_millis(2);
+
+/// Progress is logged each time this many records of a checkpoint have been loaded.
+const PROGRESS_RECORDS: u64 = 500_000;
 
 #[derive(Serialize, Deserialize)]
 pub(crate) enum CheckpointRecord {
@@ -207,6 +210,7 @@ pub(crate) fn restore_queue(
     loaded: &AtomicU64,
 ) -> Result<Queue, OpenError> {
     let index = records.reader.info().head.applied_index;
+    let total = records.reader.info().records;
     let failed = RefCell::new(None);
     let mut records = records;
     let records = std::iter::from_fn(|| match records.next()? {
@@ -217,7 +221,12 @@ pub(crate) fn restore_queue(
             None
         }
     });
+    let mut count = 0_u64;
     let records = records.inspect(|_| {
+        count += 1;
+        if count.is_multiple_of(PROGRESS_RECORDS) {
+            tracing::info!("loading checkpoint {index}: {count} of {total} records");
+        }
         loaded.fetch_add(1, Ordering::Relaxed);
     });
     let mut wait = || match wait_for_writer(cold) {
@@ -244,7 +253,7 @@ pub(crate) fn restore_queue(
 }
 
 /// Waits until another run may wait to be written.
-fn wait_for_writer(cold: &ColdRuns) -> Result<(), StorageError> {
+pub(crate) fn wait_for_writer(cold: &ColdRuns) -> Result<(), StorageError> {
     while cold.with(RunSet::press_writer)? >= ColdRuns::RESTORED_RUNS_MAX {
         std::thread::sleep(WRITER_INTERVAL);
     }

@@ -232,8 +232,7 @@ impl Salvaged<'_> {
         let (records, certain): (Records<'_>, usize) = match &self.replayed {
             Some(Replayed { state, cold, remnants }) => {
                 let is_kept = |record: &Record| matches!(record, Record::Job(..) | Record::Key(..));
-                let groups = cold.with(|set| set.groups())?.into_keys();
-                let cold = groups.flat_map(|group| successor::jobs(cold, group));
+                let cold = successor::cold_records(cold);
                 (Box::new(queue_records(state).filter(is_kept).map(Ok).chain(cold)), *remnants)
             }
             None => (self.salvage.scattered_jobs(&self.runs)?, 0),

@@ -7,7 +7,7 @@ use std::thread;
 
 use beanpole_queue::{Nobody, Queue};
 use beanpole_runs::RunSet;
-use beanpole_storage::error::{Context, Part};
+use beanpole_storage::error::{Context, Part, StorageError};
 use beanpole_storage::wal::EntryId;
 use beanpole_storage::wal::remains::{Content, Remnant};
 use beanpole_system::memory::Memory;
@@ -16,9 +16,12 @@ use super::survey::{Base, Salvage};
 use crate::codec::{self, SnapshotMeta};
 use crate::cold::{ColdRuns, Evictor};
 use crate::error::OpenError;
-use crate::restore::{HotShare, read_runs, restore_queue};
+use crate::restore::{HotShare, WRITER_INTERVAL, read_runs, restore_queue, wait_for_writer};
 use crate::state::{SharedState, State};
-use crate::wait_budget::WaitBudget;
+
+/// Run files are compacted each time lookups have read this many pages. A log that only adds jobs
+/// therefore causes no compaction.
+const COMPACTION_PAGE_READS: u64 = 4096;
 
 /// A state that was replayed.
 pub(super) struct Replayed {
@@ -38,10 +41,8 @@ impl Salvage {
     ) -> Result<Option<Replayed>, OpenError> {
         let hot_bytes_max = memory.hot.limit / 8 * 7;
         let Some((mut state, cold)) = self.base(changes, hot_bytes_max)? else { return Ok(None) };
-        state.evictor = Some(Evictor::new(cold.clone(), hot_bytes_max, Arc::clone(memory)));
         let mut applied = state.applied;
-        let state = SharedState::new(state, Arc::clone(memory));
-        let mut budget = WaitBudget::default();
+        let mut compacted_at = 0;
         let mut remnants = 0;
         for remnant in self.log.remnants() {
             let Remnant { is_behind_gap, content } = remnant?;
@@ -51,17 +52,17 @@ impl Salvage {
                 if !follows(applied, id, is_behind_gap) {
                     break;
                 }
-                while let Some(pause) = budget.pause(&state) {
-                    thread::sleep(pause);
-                }
                 let batch = (self.decode)(id, &bytes).context(Part::Log, "read", &self.dir)?;
                 if let Some(batch) = batch {
-                    state.lock().queue.apply(&batch, &mut Nobody);
+                    state.queue.apply(&batch, &mut Nobody);
                 }
+                evict(&mut state.queue, &cold, hot_bytes_max)?;
+                cold.with(|set| compact(set, &mut compacted_at))?;
                 applied = Some(id);
             }
             remnants += 1;
         }
+        let state = SharedState::new(state, Arc::clone(memory));
         Ok(Some(Replayed { state, cold, remnants }))
     }
 
@@ -72,6 +73,7 @@ impl Salvage {
         hot_bytes_max: u64,
     ) -> Result<Option<(State, ColdRuns)>, OpenError> {
         let runs = self.run_options(Some(changes));
+        runs.disk.create_dir(&runs.dir).context(Part::Run, "create", &changes.join("runs"))?;
         let mut state = State::empty();
         let cold = match self.base {
             Base::Remains => return Ok(None),
@@ -94,6 +96,36 @@ impl Salvage {
         };
         Ok(Some((state, cold)))
     }
+}
+
+/// Moves jobs to run files until the rest fits in memory. Unlike a server, it can wait for the disk.
+fn evict(queue: &mut Queue, cold: &ColdRuns, hot_bytes_max: u64) -> Result<(), StorageError> {
+    let bytes = Evictor::share(hot_bytes_max);
+    while queue.hot_bytes() > hot_bytes_max && queue.evictable_bytes() >= bytes {
+        wait_for_writer(cold)?;
+        if queue.evict(bytes, bytes / 2) == 0 {
+            break;
+        }
+    }
+    Ok(())
+}
+
+/// Compacts run files if lookups have read many pages since `compacted_at`. Bodies may be damaged,
+/// so they stay where they are.
+fn compact(set: &mut RunSet, compacted_at: &mut u64) -> Result<(), StorageError> {
+    if set.page_reads() < *compacted_at + COMPACTION_PAGE_READS {
+        return Ok(());
+    }
+    while let Some(plan) = set.plan_compaction().filter(|plan| !plan.moves_bodies()) {
+        assert!(set.compact(plan), "the background writer has no other compaction");
+        while !set.finish_compaction()? && set.is_compacting() {
+            thread::sleep(WRITER_INTERVAL);
+        }
+    }
+    // This removes only temporary files: the damaged directory is read-only.
+    set.release([]);
+    *compacted_at = set.page_reads();
+    Ok(())
 }
 
 /// Whether no entry is missing between the last one that was applied and this one. Behind a gap, only entries of the

@@ -75,7 +75,10 @@ impl Salvage {
         let mut damage = Vec::new();
         let owner = owner(&disk, dir, &mut damage)?;
         let log = LogRemains::open(&disk, &dir.join("wal"), owner)?;
-        let background = Background::start(BackgroundOptions::new(Arc::new(|| Duration::ZERO)));
+        // No client shares the disk, so the writer is not paced and needs no clock.
+        let now = Arc::new(|| Duration::ZERO);
+        let background =
+            Background::start(BackgroundOptions { rate_bytes_per_second: u64::MAX, now });
         let background = background.map_err(OpenError::Thread)?;
         let (dir, checkpoints, base) = (dir.to_owned(), Vec::new(), Base::Remains);
         let mut salvage = Self {

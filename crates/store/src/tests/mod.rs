@@ -20,6 +20,7 @@ use crate::checkpointing::Checkpointer;
 use crate::snapshot::ReceiverContext;
 use crate::{CheckpointLimits, Durability, FIRST_MEMBER, Host, OpenOptions, Store, Upkeep};
 
+mod cost;
 mod eviction;
 mod founding;
 mod golden;
