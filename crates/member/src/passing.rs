@@ -46,6 +46,7 @@ pub fn has_only_passing_ops(batch: &Batch) -> bool {
 fn ends_with_session(op: &Op) -> bool {
     match op.action {
         Action::Reserve { .. }
+        | Action::ReserveIgnoringDefault { .. }
         | Action::Touch { .. }
         | Action::Use { .. }
         | Action::Watch { .. }
@@ -60,6 +61,7 @@ fn ends_with_session(op: &Op) -> bool {
         | Action::Bury { .. }
         | Action::Kick { .. }
         | Action::KickJob { .. }
+        | Action::Scoped { .. }
         | Action::PauseTube { .. }
         | Action::Attach { .. }
         | Action::Detach => false,

@@ -249,6 +249,7 @@ impl Action {
             | Self::Attach { .. }
             | Self::Detach => Level::FIRST,
             Self::Leave => Level(2),
+            Self::Scoped { .. } | Self::ReserveIgnoringDefault { .. } => Level(3),
         }
     }
 
@@ -256,7 +257,10 @@ impl Action {
     /// is hot.
     pub fn job_maybe_cold(&self) -> Option<JobId> {
         match self {
-            Self::ReserveJob { job } | Self::Delete { job } | Self::KickJob { job } => Some(*job),
+            Self::ReserveJob { job }
+            | Self::Delete { job }
+            | Self::KickJob { job }
+            | Self::Scoped { job, .. } => Some(*job),
             Self::Release { .. } | Self::Bury { .. } | Self::Touch { .. } => None,
             Self::Put { .. }
             | Self::Use { .. }
@@ -269,7 +273,8 @@ impl Action {
             | Self::Close
             | Self::Attach { .. }
             | Self::Detach
-            | Self::Leave => None,
+            | Self::Leave
+            | Self::ReserveIgnoringDefault { .. } => None,
         }
     }
 }
@@ -411,6 +416,28 @@ pub enum Action {
     /// As `Close`, because the client has ended the connection, and no server: the jobs that it held have
     /// failed.
     Leave,
+    /// Runs `command` if the job is in one of `tubes`. Otherwise the outcome is `NOT_FOUND`.
+    Scoped {
+        command: JobCommand,
+        job: JobId,
+        tubes: Box<[TubePattern]>,
+    },
+    /// `ignore default`, then `Reserve`, for a client without permission for that tube.
+    ReserveIgnoringDefault {
+        wait: Wait,
+        half_closed: bool,
+    },
+}
+
+/// A command that can change a job which the session has not reserved.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum JobCommand {
+    /// `delete`.
+    Delete,
+    /// `reserve-job`.
+    Reserve,
+    /// `kick-job`.
+    Kick,
 }
 
 /// The default limit of tubes.

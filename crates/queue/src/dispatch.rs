@@ -252,6 +252,12 @@ impl Queue {
         Outcome::Reply(match action {
             Action::Reserve { wait, half_closed } => return self.reserve(id, *wait, *half_closed),
             Action::ReserveJob { job } => return self.reserve_job(id, *job),
+            Action::ReserveIgnoringDefault { wait, half_closed } => {
+                return self.reserve_ignoring_default(id, *wait, *half_closed);
+            }
+            Action::Scoped { command, job, tubes } => {
+                return self.run_scoped(id, *command, *job, tubes, work);
+            }
             Action::Kick { bound } => return self.kick(id, *bound, work),
             Action::Put { priority, delay, ttr, body, key } => {
                 let new = NewJob { priority: *priority, delay: *delay, ttr: *ttr, body };

@@ -9,6 +9,7 @@
 //! | `state` | the data, with a file for each kind |
 //! | `dispatch` | from a batch to one op |
 //! | `commands`, `keys` | what ops do to one job; puts that come again |
+//! | `scope` | ops of clients that are restricted to some tubes |
 //! | `waiting`, `deadline`, `continuation`, `work` | who gets a job; timers; work that is too long for one entry |
 //! | `member`, `hearing`, `session`, `leased`, `release_order`, `tube` | how these come and go |
 //! | `listing`, `walk` | tubes, workers and selected jobs, page by page |
@@ -47,6 +48,7 @@ mod release_order;
 mod remains;
 mod restore;
 mod rules;
+mod scope;
 mod session;
 mod state;
 mod tables;
@@ -71,8 +73,8 @@ pub use level::Level;
 pub use listing::Worker;
 pub use loading::HotLimit;
 pub use log::{
-    Action, Batch, LIMIT_MAX, Limits, LimitsChange, Numbered, Op, OperatorAction, Part, PutKey,
-    RESERVED_JOBS_MAX_DEFAULT, SESSIONS_MAX_DEFAULT, TUBES_MAX_DEFAULT, TokenHash, Turn,
+    Action, Batch, JobCommand, LIMIT_MAX, Limits, LimitsChange, Numbered, Op, OperatorAction, Part,
+    PutKey, RESERVED_JOBS_MAX_DEFAULT, SESSIONS_MAX_DEFAULT, TUBES_MAX_DEFAULT, TokenHash, Turn,
     WATCHES_MAX_DEFAULT, Wait,
 };
 pub use member::MemberStatus;
@@ -80,6 +82,7 @@ pub use outcome::{Attachment, KeptOutcome, OperatorOutcome, Outcome};
 pub use reads::{Counters, JobStateName, JobStats, TubeStats};
 pub use remains::Remains;
 pub use rules::{Item, RestoreError};
+pub use scope::SessionScope;
 pub use state::{
     Body, ColdBody, ColdInMemory, ColdJobs, Job, JobTime, KEPT_OUTCOMES_MAX, Order, Place, Queue,
     RULE_PATTERNS_MAX, Record, Shelf,

@@ -142,6 +142,11 @@ impl Opened {
         Arc::clone(&self.reads)
     }
 
+    /// The applied state. It can lag behind the leader's, so it must not answer reads.
+    pub fn state(&self) -> std::sync::Weak<beanpole_store::SharedState> {
+        Arc::downgrade(&self.store.state)
+    }
+
     /// Says whether clients may be answered.
     pub fn lease(&self) -> Arc<Lease> {
         Arc::clone(&self.lease)

@@ -118,6 +118,11 @@ impl SharedState {
         self.state.lock()
     }
 
+    /// Locks the state, unless it is locked already, for example because an entry is being applied.
+    pub fn try_lock(&self) -> Option<MutexGuard<'_, State>> {
+        self.state.try_lock()
+    }
+
     /// The memory budget and its use.
     pub fn memory(&self) -> &Arc<Memory> {
         &self.memory

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::job::Job;
 use super::tube::{Tube, Waiter};
-use crate::log::{Action, Wait};
+use crate::log::{Action, JobCommand, Wait};
 
 /// The next number of each kind. No number is used twice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -96,9 +96,15 @@ impl Totals {
             Action::Use { .. } => &mut self.uses,
             Action::Watch { .. } => &mut self.watches,
             Action::Ignore { .. } => &mut self.ignores,
-            Action::Reserve { wait: Wait::Forever, .. } => &mut self.reserves,
-            Action::Reserve { wait: Wait::Seconds(_), .. } => &mut self.reserves_with_timeout,
-            Action::Delete { .. } => &mut self.deletes,
+            Action::Reserve { wait, .. } | Action::ReserveIgnoringDefault { wait, .. } => {
+                match wait {
+                    Wait::Forever => &mut self.reserves,
+                    Wait::Seconds(_) => &mut self.reserves_with_timeout,
+                }
+            }
+            Action::Delete { .. } | Action::Scoped { command: JobCommand::Delete, .. } => {
+                &mut self.deletes
+            }
             Action::Release { .. } => &mut self.releases,
             Action::Bury { .. } => &mut self.buries,
             Action::Touch { .. } => &mut self.touches,
@@ -106,6 +112,7 @@ impl Totals {
             Action::PauseTube { .. } => &mut self.pauses,
             Action::ReserveJob { .. }
             | Action::KickJob { .. }
+            | Action::Scoped { .. }
             | Action::StopWaiting
             | Action::Close
             | Action::Leave

@@ -9,8 +9,9 @@ use super::super::encoding;
 use super::super::types::{Command, Entry, Payload};
 use beanpole_member::clock::Anchor;
 use beanpole_queue::{
-    Action, Batch, ConnectionNumber, Incarnation, JobId, Level, LimitsChange, LogicalTime,
-    MemberId, Numbered, Op, OpNumber, OperatorAction, Part, PutKey, TokenHash, Turn, Wait,
+    Action, Batch, ConnectionNumber, Incarnation, JobCommand, JobId, Level, LimitsChange,
+    LogicalTime, MemberId, Numbered, Op, OpNumber, OperatorAction, Part, PutKey, TokenHash, Turn,
+    Wait,
 };
 use beanpole_storage::wal::EntryId;
 use beanpole_store::codec;
@@ -102,6 +103,11 @@ fn rules() -> Part {
 fn actions() -> Vec<(&'static str, Payload)> {
     let job = JobId(5_000_000_000);
     let reserve = |wait, half_closed| does(Action::Reserve { wait, half_closed });
+    let scoped = |command| {
+        let tubes = [TubePattern::new("mail.*").expect("a pattern")].into();
+        does(Action::Scoped { command, job, tubes })
+    };
+    let ignoring = Action::ReserveIgnoringDefault { wait: Wait::Forever, half_closed: false };
     let token = TokenHash(std::array::from_fn(|at| at as u8));
     let key = PutKey { key: [0xAB; 32], body: [0xCD; 16] };
     let numbered = Some(Numbered { number: 17, answered: 15 });
@@ -133,6 +139,10 @@ fn actions() -> Vec<(&'static str, Payload)> {
         ("attach", does(Action::Attach { token, lease_millis: 60_000, answered: 16, opens: true })),
         ("detach", does(Action::Detach)),
         ("leave", does(Action::Leave)),
+        ("scoped delete", scoped(JobCommand::Delete)),
+        ("scoped reserve-job", scoped(JobCommand::Reserve)),
+        ("scoped kick-job", scoped(JobCommand::Kick)),
+        ("reserve, ignoring default", does(ignoring)),
         ("several ops, one of a leased session", ops(vec![touch.clone(), touch])),
     ]
 }
