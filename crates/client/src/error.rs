@@ -9,7 +9,7 @@ use super::options::OptionsError;
 #[derive(Clone, Copy, Debug, thiserror::Error, PartialEq, Eq)]
 pub enum End {
     /// No member heard of it for as long as its lease. What it held is ready again.
-    #[error("the lease of the session has run out")]
+    #[error("the session's lease has expired, or a permission was revoked")]
     Lapsed,
     /// It could not begin, or no member had room to carry it on: a limit of the cluster is reached.
     #[error("no member takes the session: a limit is reached")]

@@ -20,6 +20,9 @@ enum Kind {
     Reserve,
     Use(TubeName),
     Read,
+    Kick,
+    /// Changes the job that it names.
+    Job,
     Other,
     /// The next put has this key, and takes it with it.
     Key(PutKey),
@@ -80,6 +83,12 @@ impl Ask {
                 Kind::Reserve
             }
             Command::Use(tube) => Kind::Use(tube.clone()),
+            Command::Kick(_) => Kind::Kick,
+            Command::Delete(_)
+            | Command::Release { .. }
+            | Command::Bury { .. }
+            | Command::Touch(_)
+            | Command::KickJob(_) => Kind::Job,
             other if other.is_read() => Kind::Read,
             _ => Kind::Other,
         };
@@ -149,16 +158,26 @@ impl Entry {
         self.ask.kind == Kind::Read || self.fetch.is_some()
     }
 
-    /// The tube of a `use`.
-    pub(super) fn tube_to_use(&self) -> Option<TubeName> {
-        match &self.ask.kind {
-            Kind::Use(tube) => Some(tube.clone()),
+    /// The tube of a `use` that has succeeded.
+    pub(super) fn used_tube(&self) -> Option<&TubeName> {
+        match (&self.ask.kind, &self.progress) {
+            (Kind::Use(tube), Progress::Answered(reply)) if reply.starts_with(b"USING ") => {
+                Some(tube)
+            }
             _ => None,
         }
     }
 
-    pub(super) fn is_put(&self) -> bool {
-        matches!(self.ask.kind, Kind::Put { .. })
+    /// The lost reply to a command that a member answered without the log, while the session used the tube
+    /// `used`. `None` if the command has to be sent again.
+    pub(super) fn unlogged_reply(&self, used: Option<&TubeName>) -> Option<Reply> {
+        match &self.ask.kind {
+            Kind::Put { .. } => Some(Reply::OutOfMemory),
+            Kind::Use(tube) if used == Some(tube) => Some(Reply::Using(tube.clone())),
+            Kind::Use(_) | Kind::Kick => Some(Reply::UnknownCommand),
+            Kind::Job => Some(Reply::NotFound),
+            Kind::Reserve | Kind::Read | Kind::Other | Kind::Key(_) | Kind::Known => None,
+        }
     }
 
     pub(super) fn is_sent_as(&self, number: u64) -> bool {

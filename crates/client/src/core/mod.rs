@@ -17,8 +17,8 @@ mod tests;
 
 use std::collections::VecDeque;
 
-use beanpole_protocol::PutKey;
 use beanpole_protocol::trunk::{ChannelNumber, ClientFrame, MemberFrame, Token};
+use beanpole_protocol::{PutKey, TubeName};
 use bytes::Bytes;
 
 pub(super) use self::entry::Ask;
@@ -42,6 +42,8 @@ pub(super) struct SessionCore {
     entries: VecDeque<Entry>,
     /// The key for the next `put`.
     key: Option<PutKey>,
+    /// The tube of the last successful `use` whose reply was taken.
+    used: Option<TubeName>,
     /// No number is used twice, but for a command that was put off.
     next_number: u64,
     /// How many commands were sent, with those that were sent again.
@@ -142,6 +144,7 @@ impl SessionCore {
             is_begun: false,
             entries: VecDeque::new(),
             key: None,
+            used: None,
             next_number: 1,
             sent: 0,
             job_size_max: 0,
@@ -290,6 +293,9 @@ impl SessionCore {
     pub(super) fn take_reply(&mut self) -> Option<Bytes> {
         let Progress::Answered(_) = self.entries.front()?.progress else { return None };
         let entry = self.entries.pop_front()?;
+        if let Some(tube) = entry.used_tube() {
+            self.used = Some(tube.clone());
+        }
         if self.entries.is_empty() {
             // Most sessions do nothing most of the time.
             self.entries.shrink_to(1);

@@ -1,6 +1,6 @@
 //! What a member says of a session's commands after a move.
 
-use beanpole_protocol::Reply;
+use beanpole_protocol::{Reply, TubeName};
 use bytes::Bytes;
 
 use super::entry::{Entry, Progress};
@@ -29,7 +29,9 @@ impl SessionCore {
             }
         }
         let ignores = self.entries.iter().any(|entry| entry.payload().starts_with(b"ignore "));
-        for entry in &mut self.entries {
+        for at in 0..self.entries.len() {
+            let (before, rest) = self.entries.make_contiguous().split_at_mut(at);
+            let entry = &mut rest[0];
             let Some(number) = entry.unanswered_number() else { continue };
             let told = kept.iter().find(|(told, _)| *told == number);
             if waiting == Some(number) {
@@ -41,7 +43,8 @@ impl SessionCore {
             } else if number > last {
                 entry.ask_anew();
             } else {
-                settle_untold(entry, number, ignores)?;
+                let used = before.iter().rev().find_map(Entry::used_tube).or(self.used.as_ref());
+                settle_untold(entry, number, used, ignores)?;
             }
         }
         self.wait_in_order();
@@ -70,12 +73,16 @@ impl SessionCore {
 }
 
 /// A command that others behind it have overtaken, and of which nothing is kept: it never came into the
-/// log, because it was refused or changed nothing. So it can be sent again, unless that would undo a later one.
-fn settle_untold(entry: &mut Entry, number: u64, ignores: bool) -> Result<(), Breach> {
-    if entry.is_put() {
-        entry.answer_with(&Reply::OutOfMemory);
-    } else if let Some(tube) = entry.tube_to_use() {
-        entry.answer_with(&Reply::Using(tube));
+/// log, because it was refused or changed nothing. It is not sent again if the later commands have changed its
+/// meaning: a `kick` would act on the tube of a later `use`.
+fn settle_untold(
+    entry: &mut Entry,
+    number: u64,
+    used: Option<&TubeName>,
+    ignores: bool,
+) -> Result<(), Breach> {
+    if let Some(reply) = entry.unlogged_reply(used) {
+        entry.answer_with(&reply);
     } else if ignores && entry.payload().starts_with(b"watch ") {
         return Err(Breach::Untold { number });
     } else {

@@ -429,9 +429,8 @@ fn a_command_that_was_refused_before_the_log_does_not_end_the_session() {
     core.detach();
     core.attach(CHANNEL, SIZE_MAX);
     core.receive(resumed(3, None, &[(3, "DELETED")])).expect("the first two were not in the log");
-    let again = sent(&mut core);
-    assert!(format!("{again:?}").contains("kick 1"), "{again:?}");
-    assert!(!format!("{again:?}").contains("use a"), "a later `use` would be undone: {again:?}");
+    assert_eq!(sent(&mut core), [""; 0]);
+    assert_eq!(replies(&mut core), ["UNKNOWN_COMMAND", "UNKNOWN_COMMAND", "DELETED"]);
 
     let mut core = attached();
     for command in [Command::Watch(tube("a")), Command::Ignore(tube("a"))] {
@@ -442,6 +441,27 @@ fn a_command_that_was_refused_before_the_log_does_not_end_the_session() {
     core.attach(CHANNEL, SIZE_MAX);
     let told = core.receive(resumed(2, None, &[(2, "WATCHING 1")]));
     assert_eq!(told, Err(Breach::Untold { number: 1 }));
+}
+
+#[test]
+fn a_use_that_is_not_in_the_log_was_refused_unless_it_repeats_the_used_tube() {
+    let uses = |name: &str| ask(Command::Use(TubeName::new(name.as_bytes()).expect("a name")));
+    let mut core = attached();
+    core.push(uses("a"));
+    sent(&mut core);
+    reply(&mut core, 1, "USING a");
+    assert_eq!(replies(&mut core), ["USING a"]);
+    for name in ["secret", "a", "b", "b"] {
+        core.push(uses(name));
+    }
+    core.push(ask(Command::Delete(7)));
+    core.push(ask(put(1)));
+    sent(&mut core);
+    move_to(&mut core, 1, 7, None, &[(4, "USING"), (7, "INSERTED 7")]);
+    assert_eq!(
+        replies(&mut core),
+        ["UNKNOWN_COMMAND", "USING a", "USING b", "USING b", "NOT_FOUND", "INSERTED 7"]
+    );
 }
 
 fn token() -> Token {
