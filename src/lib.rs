@@ -13,6 +13,7 @@ pub mod access;
 pub mod admin;
 pub mod agent;
 pub mod backup;
+mod causes;
 pub mod cli;
 pub mod config;
 pub mod console;

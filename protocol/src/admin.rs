@@ -171,6 +171,9 @@ pub enum Reply {
     Refusals {
         /// Empty if it accepts them.
         puts: Vec<RefusedPuts>,
+        /// The other causes of refusals in the last hour, also of other commands and of connections.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        recent: Vec<RecentRefusals>,
     },
     /// The newest checkpoint.
     Checkpoint(NewestCheckpoint),
@@ -222,6 +225,29 @@ pub struct RefusedPuts {
     pub count: u64,
     /// The time since the first of them, seconds.
     pub seconds: u64,
+}
+
+/// Commands or connections that a member has refused for one cause.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
+pub struct RecentRefusals {
+    /// The label of the cause in metrics.
+    pub reason: String,
+    /// The cause, for people.
+    pub text: String,
+    /// The tube of the last refusal, if known.
+    pub tube: Option<String>,
+    /// The number of refusals since the process started.
+    pub total: u64,
+    /// Seconds since the last refusal.
+    pub seconds_ago: u64,
+}
+
+impl std::fmt::Display for RecentRefusals {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let Self { text, tube, total, seconds_ago, .. } = self;
+        let tube = tube.as_ref().map(|tube| format!(" (tube {tube})")).unwrap_or_default();
+        write!(f, "{text}{tube}: {total} in total, last {seconds_ago} s ago")
+    }
 }
 
 /// The newest checkpoint of a member, for a backup. Ask again with `needed` until `newest` reaches it.

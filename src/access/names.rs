@@ -12,7 +12,7 @@ use subtle::ConstantTimeEq;
 use tokio::sync::watch;
 
 use super::rights::{Right, Rights};
-use beanpole_protocol::{Credentials, TubeName};
+use beanpole_protocol::{Credentials, TubeName, TubePattern};
 use beanpole_system::disk::read_small_file;
 use beanpole_system::text::decode;
 use beanpole_system::throttle::Throttle;
@@ -178,6 +178,21 @@ impl Access {
         self.rights.read().allow(rights, tube)
     }
 
+    /// Whether any of `rights` applies to every tube.
+    pub(crate) fn allows_everywhere(&self, rights: &[Right]) -> bool {
+        self.rights.read().cover(rights, "*")
+    }
+
+    /// Up to `bytes_max` of the patterns of `rights`, including one that matches `tube`; `None` if none does.
+    pub(crate) fn scope(
+        &self,
+        rights: &[Right],
+        tube: &TubeName,
+        bytes_max: usize,
+    ) -> Option<Box<[TubePattern]>> {
+        self.rights.read().scope(rights, tube, bytes_max)
+    }
+
     /// Whether any of `rights` is there for some tube.
     pub fn has(&self, rights: &[Right]) -> bool {
         self.rights.read().have(rights)
@@ -186,12 +201,8 @@ impl Access {
     /// Counts a command that was refused, and logs it, at most one a second.
     pub fn refuse(&self, what: &dyn fmt::Display) {
         self.refused.fetch_add(1, Ordering::Relaxed);
-        if let Some(untold) = self.log.due() {
-            tracing::info!(
-                name = self.name,
-                untold,
-                "refused, because the right is missing: {what}"
-            );
+        if let Some(suppressed) = self.log.due() {
+            tracing::info!(name = self.name, suppressed, "permission denied: {what}");
         }
     }
 }
@@ -246,7 +257,8 @@ fn entry(line: &str) -> Result<(String, (Proof, Rights)), String> {
         Some(_) if name == ANONYMOUS => return Err(format!("{ANONYMOUS} has no token")),
         Some(UNIX) => Proof::Socket,
         Some(word) => Proof::Token(hash_of(word).ok_or_else(|| {
-            format!("`{word}` is no hash of a token: `beanpole token new {name}` makes one")
+            // The word is not shown: it may be the token itself.
+            format!("invalid token hash: create one with `beanpole token new {name}`")
         })?),
         None => return Err(format!("{name} has no hash: `beanpole token new {name}` makes one")),
     };
@@ -303,7 +315,7 @@ mod tests {
         for (text, words) in [
             ("a".to_owned(), "line 1: `NAME: HASH"),
             ("\na: put=*".to_owned(), "line 2: a has no hash"),
-            ("a: sha256:00 put=*".to_owned(), "is no hash of a token"),
+            ("a: sha256:00 put=*".to_owned(), "line 1: invalid token hash"),
             (format!("a: {hash} read=*"), "`read=*` is no right"),
             (format!("a: {hash} put"), "`put` is no right"),
             (format!("a: {hash} put=a b"), "`b` is no right"),

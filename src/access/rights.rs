@@ -56,16 +56,40 @@ impl Rights {
         Ok(Self(rights))
     }
 
-    /// Whether all of `others` are among them.
+    /// Whether these permit everything that `others` do.
     pub(super) fn include(&self, others: &Self) -> bool {
-        others.0.iter().all(|right| self.0.contains(right))
+        others.0.iter().all(|(right, pattern)| self.cover(&[*right], pattern.as_str()))
+    }
+
+    /// Whether any of `rights` applies to all tubes that match `pattern`. Only a `*` can match a `*`, so
+    /// matching the pattern's text is sufficient.
+    pub(super) fn cover(&self, rights: &[Right], pattern: &str) -> bool {
+        self.patterns(rights).any(|own| own.matches(pattern))
+    }
+
+    /// The pattern that permits `tube`, and as many others of `rights` as fit into `bytes_max`.
+    pub(super) fn scope(
+        &self,
+        rights: &[Right],
+        tube: &TubeName,
+        bytes_max: usize,
+    ) -> Option<Box<[TubePattern]>> {
+        let first = self.patterns(rights).find(|pattern| pattern.matches(tube.as_str()))?;
+        let mut bytes = first.as_str().len();
+        let others = self.patterns(rights).filter(|other| *other != first).take_while(|other| {
+            bytes += 1 + other.as_str().len();
+            bytes <= bytes_max
+        });
+        Some(std::iter::once(first).chain(others).cloned().collect())
+    }
+
+    fn patterns(&self, rights: &[Right]) -> impl Iterator<Item = &TubePattern> {
+        self.0.iter().filter(move |(right, _)| rights.contains(right)).map(|(_, pattern)| pattern)
     }
 
     /// Whether any of `rights` is there for this tube.
     pub fn allow(&self, rights: &[Right], tube: &TubeName) -> bool {
-        self.0
-            .iter()
-            .any(|(right, pattern)| rights.contains(right) && pattern.matches(tube.as_str()))
+        self.cover(rights, tube.as_str())
     }
 
     /// Whether any of `rights` is there for some tube.

@@ -18,6 +18,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::ends::Ends;
+use crate::causes::RefusalCounters;
 use beanpole_client::{Client, ClientError, Pending, Session};
 
 /// The most that one read takes from the socket, bytes.
@@ -64,6 +65,7 @@ pub(super) async fn serve(
     client: Client,
     ends: Arc<Ends>,
     mut stops: watch::Receiver<bool>,
+    refusals: &RefusalCounters,
 ) -> End {
     let (mut reader, writer) = stream.into_split();
     let mut input = BytesMut::new();
@@ -93,7 +95,8 @@ pub(super) async fn serve(
     let decoder = CommandDecoder::new(size_max);
     let pending = VecDeque::new();
     let input = Input { bytes: input, reader, is_over: false, is_ending: false, has_ended: false };
-    let mut connection = Connection { session, ends, decoder, input, writer, stops, pending };
+    let mut connection =
+        Connection { session, ends, decoder, input, writer, stops, pending, refusals };
     let end = match connection.serve().await {
         Ok(end) | Err(end) => end,
     };
@@ -104,7 +107,8 @@ pub(super) async fn serve(
     end
 }
 
-struct Connection {
+struct Connection<'a> {
+    refusals: &'a RefusalCounters,
     session: Session,
     /// The sessions of this agent that are being closed.
     ends: Arc<Ends>,
@@ -148,7 +152,7 @@ enum Accepted {
     Quit,
 }
 
-impl Connection {
+impl Connection<'_> {
     async fn serve(&mut self) -> Result<End, End> {
         loop {
             if *self.stops.borrow() {
@@ -191,6 +195,9 @@ impl Connection {
             };
             if matches!(request, Request::Command(Command::Quit)) {
                 return Ok(Accepted::Quit);
+            }
+            if let Request::Refused(refusal) = &request {
+                self.refusals.report_input(*refusal);
             }
             let pending = self.ask(request).await?;
             self.pending.push_back(pending);

@@ -7,11 +7,13 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
+use crate::causes::RefusalCounters;
 use crate::config::TlsConfig;
 use crate::metrics::{Board, Family, MetricsPort, PHASE_NO_MEMBER};
 use beanpole_client::Client;
 use beanpole_protocol::admin::PHASE_SERVING;
 use beanpole_system::clock::SystemClock;
+use beanpole_system::throttle::Throttle;
 
 /// The time between two copies.
 const COPY_INTERVAL: Duration = Duration::from_secs(1);
@@ -21,6 +23,10 @@ const COPY_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) struct Libraries {
     pub(super) accepted: AtomicU64,
     pub(super) gone: AtomicU64,
+    /// Commands that the agent refuses itself, so that no member sees them.
+    pub(super) refusals: RefusalCounters,
+    /// Limits the log lines about lost sessions.
+    pub(super) lost_log: Throttle,
 }
 
 /// What the figures are read from.
@@ -63,6 +69,12 @@ impl Figures {
         let families = vec![
             Family::gauge("connections", "Connections of libraries.", accepted - gone),
             Family::counter("connections_accepted", "Connections accepted.", accepted),
+            Family::counters(
+                "refusals",
+                "Commands refused by the agent, by reason.",
+                "reason",
+                self.libraries.refusals.totals(),
+            ),
             Family::gauges("member_reached", "1 if a member is reached.", "member", reached),
             Family::gauges("member_sessions", "Sessions at a member.", "member", sessions),
             Family::counter(

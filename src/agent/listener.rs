@@ -14,6 +14,7 @@ use tokio::sync::{Semaphore, watch};
 use super::connection;
 use super::ends::Ends;
 use super::figures::{Figures, Libraries};
+use crate::causes::RefusalCounters;
 use crate::cli::AgentArguments;
 use crate::config::{ConfigError, TlsConfig, metrics_of_server};
 use crate::reload;
@@ -162,7 +163,12 @@ async fn accept(
                 libraries.accepted.fetch_add(1, Ordering::Relaxed);
                 let (client, ends, stops) = (client.clone(), Arc::clone(ends), stops.clone());
                 tokio::spawn(async move {
-                    let end = serve_one(stream, client, ends, stops).await;
+                    let end = serve_one(stream, client, ends, stops, &libraries.refusals).await;
+                    if matches!(end, connection::End::Session(_))
+                        && let Some(suppressed) = libraries.lost_log.due()
+                    {
+                        tracing::warn!(%peer, suppressed, "closed a client connection: {end}");
+                    }
                     tracing::debug!(%peer, %end, "gone");
                     libraries.gone.fetch_add(1, Ordering::Relaxed);
                     drop(slot);
@@ -181,10 +187,11 @@ async fn serve_one(
     client: Client,
     ends: Arc<Ends>,
     stops: watch::Receiver<bool>,
+    refusals: &RefusalCounters,
 ) -> connection::End {
     // Replies are small, and the library waits for them.
     if let Err(error) = stream.set_nodelay(true) {
         return error.into();
     }
-    connection::serve(stream, client, ends, stops).await
+    connection::serve(stream, client, ends, stops, refusals).await
 }

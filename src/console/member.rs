@@ -112,6 +112,19 @@ impl Member {
         }
     }
 
+    /// One line for each cause of recent refusals at this member.
+    pub(super) async fn refusals(&self) -> Result<Vec<String>, Trouble> {
+        match self.ask(Request::Refusals, ANSWER_LIMIT).await? {
+            Reply::Refusals { puts, recent } => {
+                let puts = puts.iter().map(|it| {
+                    format!("the {} is full: {} in {} s", it.reason, it.count, it.seconds)
+                });
+                Ok(puts.chain(recent.iter().map(ToString::to_string)).collect())
+            }
+            other => Err(unexpected(&other)),
+        }
+    }
+
     /// The tubes whose next jobs have waited longest, with these times, seconds.
     pub(super) async fn waits(&self) -> Result<Vec<(String, u64)>, Trouble> {
         match self.ask(Request::Waits, ANSWER_LIMIT).await? {

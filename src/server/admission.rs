@@ -54,8 +54,6 @@ pub(super) struct Admission {
     without_connection_memory: Refusals,
     /// Puts that were refused because the disk is full.
     without_disk: Refusals,
-    /// Puts that were refused because the server drains.
-    draining: AtomicU64,
 }
 
 /// How long a put has waited.
@@ -93,7 +91,6 @@ impl Admission {
             without_memory: Refusals::default(),
             without_connection_memory: Refusals::default(),
             without_disk: Refusals::default(),
-            draining: AtomicU64::new(0),
         }
     }
 
@@ -203,22 +200,16 @@ impl Admission {
         }
     }
 
-    /// Notes that a put is refused because the server drains.
-    pub(super) fn refuse_for_draining(&self) {
-        self.draining.fetch_add(1, Ordering::Relaxed);
-    }
-
     /// How many puts were refused since the start, by reason.
-    pub(super) fn refused(&self) -> [(&'static str, u64); 4] {
+    pub(super) fn refused(&self) -> [(&'static str, u64); 3] {
         [
             ("memory", self.without_memory.total()),
             ("connection memory", self.without_connection_memory.total()),
             ("disk", self.without_disk.total()),
-            ("draining", self.draining.load(Ordering::Relaxed)),
         ]
     }
 
-    /// The reasons for which puts are refused, without draining.
+    /// The reasons for which puts are refused.
     pub(super) fn spells(&self) -> impl Iterator<Item = (&'static str, Spell)> {
         let all = [
             ("memory", &self.without_memory),

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use beanpole_protocol::CommandName;
 
+use crate::causes::RefusalCounters;
 use beanpole_queue::Counters;
 use beanpole_system::histogram::{Histogram, HistogramFigures, REPLY_TIMES};
 
@@ -25,6 +26,8 @@ pub(super) struct LocalCounters {
     pub never_opened: AtomicU64,
     /// When the last backup was complete, milliseconds since 1970; 0: none was made since the start.
     pub backed_up_at_ms: AtomicU64,
+    /// Refused commands and connections.
+    pub refusals: RefusalCounters,
     refused_producers: AtomicU64,
     command_times: [Histogram; COMMANDS],
     /// What the queue had counted when this process began to serve.
@@ -40,6 +43,7 @@ impl LocalCounters {
             unopened: AtomicU64::new(0),
             never_opened: AtomicU64::new(0),
             backed_up_at_ms: AtomicU64::new(0),
+            refusals: RefusalCounters::default(),
             refused_producers: AtomicU64::new(0),
             command_times: [const { Histogram::new(REPLY_TIMES) }; COMMANDS],
             start: OnceLock::new(),

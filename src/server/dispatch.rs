@@ -7,7 +7,7 @@ use beanpole_protocol::{Command, CommandName, Refusal, Reply, Request};
 use sha2::{Digest, Sha256};
 
 use super::admission::PutVerdict;
-use super::clearance::{Judgement, Need};
+use super::clearance::{Clearance, Judgement, Need};
 use super::hub::Hub;
 use super::pipeline::Pipeline;
 use beanpole_queue::{Action, PutKey};
@@ -37,7 +37,7 @@ pub(super) fn dispatch(
     if let Request::Command(command) = &request
         && !command.is_read()
     {
-        match pipeline.judge(command) {
+        match pipeline.judge(command, hub.local()) {
             Judgement::Allowed => {}
             Judgement::Refused(reply) => {
                 pipeline.take_key();
@@ -122,8 +122,13 @@ impl Dispatcher<'_> {
     fn op(&mut self, name: CommandName, mut action: Action) {
         if let Action::Put { body, key, .. } = &mut action {
             let own = self.pipeline.take_key();
-            let client = self.pipeline.client_name();
+            let client = self.pipeline.clearance().map(Clearance::name);
             *key = own.map(|key| Box::new(hashes_of(&key, client, body)));
+        }
+        if let (Some(need), Some(clearance)) = (&self.need, self.pipeline.clearance())
+            && let Some(scoped) = self.hub.glance(|queue| clearance.scoped(need, &action, queue))
+        {
+            (action, self.need) = (scoped, None);
         }
         if let Some(op) = self.pipeline.op(name, action, self.need.take()) {
             self.hub.submit(op);
@@ -133,6 +138,7 @@ impl Dispatcher<'_> {
     fn refuse(&mut self, refusal: Refusal) {
         // This may have been the put that the key was for: the next put must not get it.
         self.pipeline.take_key();
+        self.hub.local().refusals.report_input(refusal);
         match refusal {
             Refusal::OutOfMemory => {
                 self.hub.admission().refuse_for_connections(self.hub.uptime());

@@ -105,7 +105,6 @@ fn of_member(hub: &Hub, figures: &MemberFigures) -> Vec<Family> {
     let heard = others()
         .filter(|member| member.contact != Contact::Unknown)
         .map(|member| (member.id.to_string(), member.contact == Contact::Heard));
-    let refused = hub.admission().refused();
     let mut families = vec![
         Family::gauge("leader", "1 if this member leads.", leads),
         Family::counter("leader_changes", "How often a member began to lead.", *leader_changes),
@@ -113,14 +112,24 @@ fn of_member(hub: &Hub, figures: &MemberFigures) -> Vec<Family> {
         Family::gauges("member_lag_entries", "Entries that a member lacks.", "member", lag),
         Family::gauges("member_in_step", "1 if a member is in step.", "member", in_step),
         Family::gauges("member_heard", "1 if a member is heard.", "member", heard),
-        Family::counters("puts_refused", "Refused puts, by reason.", "reason", refused),
         Family::histogram("job_wait_seconds", "From ready to reserved.", jobs_waited.clone()),
         Family::histogram("job_run_seconds", "From reserved to deleted.", jobs_held.clone()),
     ];
+    families.extend(of_refusals(hub));
     families.extend(of_memory(&hub.memory));
     families.extend(of_limits(limits));
     families.extend(of_disk(hub));
     families
+}
+
+fn of_refusals(hub: &Hub) -> [Family; 2] {
+    let (admission, others) = (hub.admission().refused(), &hub.local().refusals);
+    let puts = admission.into_iter().chain(others.puts());
+    let all = admission.into_iter().chain(others.totals());
+    [
+        Family::counters("puts_refused", "Refused puts, by reason.", "reason", puts),
+        Family::counters("refusals", "Refused commands and connections, by reason.", "reason", all),
+    ]
 }
 
 fn of_memory(memory: &Memory) -> [Family; 3] {

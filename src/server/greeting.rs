@@ -10,6 +10,7 @@ use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
 use crate::access::{Access, Names};
+use crate::causes::{Cause, RefusalCounters};
 use beanpole_system::throttle::Throttle;
 use beanpole_tls::Stream;
 
@@ -42,7 +43,11 @@ impl Greeter {
 
     /// Waits for the first bytes of a client. Returns what it may do, and those of its bytes that belong to
     /// commands. `None`: its token was refused, or it has left.
-    pub(super) async fn greet(&self, stream: &Stream) -> Option<(Arc<Access>, BytesMut)> {
+    pub(super) async fn greet(
+        &self,
+        stream: &Stream,
+        refusals: &RefusalCounters,
+    ) -> Option<(Arc<Access>, BytesMut)> {
         let mut input = BytesMut::new();
         let line = match first_line(stream, &mut input).await {
             Ok(Some(line)) => line,
@@ -57,6 +62,7 @@ impl Greeter {
             let _ = stream.try_write(AUTHORIZED);
             return Some((access, input));
         }
+        refusals.count(Cause::Authentication, None);
         self.tell(stream);
         let _permit = self.denials.try_acquire().ok()?;
         sleep(DENIAL_PAUSE).await;

@@ -1,10 +1,10 @@
 //! Connects clients with the replicated queue: sends their ops, and passes outcomes to their connections.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use beanpole_protocol::Reply;
+use beanpole_protocol::{CommandName, Reply};
 
 use super::admission::{Admission, PutVerdict};
 use super::clients::Clients;
@@ -15,6 +15,7 @@ use super::lists::Lists;
 use super::reads::ReadContext;
 use super::slots::Slots;
 use crate::access::Names;
+use crate::causes::Cause;
 use beanpole_planted::{self as planted, Bug};
 use beanpole_queue::{
     Action, ConnectionNumber, Counters, LogicalTime, Op, Outcome, Queue, SessionId,
@@ -22,6 +23,7 @@ use beanpole_queue::{
 use beanpole_raft::{
     Ask, Lease, LeaseState, Opened, Outbox, OwnIncarnation, ReadRequests, SessionHost, Signature,
 };
+use beanpole_store::SharedState;
 use beanpole_system::memory::Memory;
 
 /// After this many crashes in a row, each within a minute of the start, the server is careful with memory.
@@ -39,6 +41,7 @@ pub(super) struct Hub {
     admission: Admission,
     outbox: Arc<Outbox>,
     reads: Arc<ReadRequests>,
+    state: Weak<SharedState>,
     local: LocalCounters,
     /// The permits for lists of tubes.
     pub(super) lists: Arc<Lists>,
@@ -77,6 +80,7 @@ impl Hub {
             facts,
             outbox: opened.outbox(),
             reads: opened.reads(),
+            state: opened.state(),
             local: LocalCounters::new(),
             draining: AtomicBool::new(false),
             recovering: AtomicBool::new(false),
@@ -116,6 +120,12 @@ impl Hub {
         self.outbox.admits(action)
     }
 
+    /// Reads the local queue without asking the leader. It may be stale, so the result is only a hint.
+    /// Returns `None` while an entry is being applied.
+    pub(super) fn glance<R>(&self, read: impl FnOnce(&Queue) -> Option<R>) -> Option<R> {
+        read(&self.state.upgrade()?.try_lock()?.queue)
+    }
+
     /// Sends an op into the log.
     pub(super) fn submit(&self, op: Op) {
         self.outbox.push(op);
@@ -151,7 +161,7 @@ impl Hub {
     /// on the disk is reserved.
     pub(super) fn judge_put(&self, body_bytes: usize, waited: Duration) -> PutVerdict {
         if self.is_draining() {
-            self.admission.refuse_for_draining();
+            self.local.refusals.report(Cause::Draining, Some(CommandName::Put), None);
             return PutVerdict::Refused(Reply::Draining);
         }
         match self.admission.judge(body_bytes, waited) {

@@ -43,6 +43,6 @@ impl Operator {
             count: spell.count,
             seconds: now.saturating_sub(spell.began).as_secs(),
         });
-        Reply::Refusals { puts: puts.collect() }
+        Reply::Refusals { puts: puts.collect(), recent: self.hub.local().refusals.recent() }
     }
 }

@@ -6,6 +6,7 @@
 //! [`Turn`]).
 
 mod known_tubes;
+mod limits;
 mod pending;
 mod reading;
 #[cfg(test)]
@@ -18,6 +19,7 @@ use beanpole_protocol::{Command, CommandName, PutKey, Reply, Rules};
 use bytes::{Buf, BytesMut};
 
 use self::known_tubes::KnownTubes;
+use self::limits::Limit;
 use self::pending::{Counts, Pending, PendingOp, Stage};
 use super::buffer::give_up_empty;
 use super::clearance::{Clearance, Judgement, Need};
@@ -89,6 +91,7 @@ pub(super) struct Pipeline {
     /// The key for the next put.
     key: Option<PutKey>,
     tubes: KnownTubes,
+    limit: Limit,
     /// The last reserve found nothing, so that the next may find nothing either.
     is_out_of_work: bool,
     /// A put was accepted, so that the queue counts this connection as a producer.
@@ -120,6 +123,7 @@ impl Pipeline {
             has_ended: false,
             key: None,
             tubes: KnownTubes::of_new_session(),
+            limit: Limit::default(),
             is_out_of_work: false,
             has_put: false,
             refused_producer: false,
@@ -132,20 +136,15 @@ impl Pipeline {
         Self { clearance: clearance.map(Box::new), ..self }
     }
 
-    /// The same rights for another session of the client.
-    pub(super) fn clearance_for_another(&self) -> Option<Clearance> {
-        self.clearance.as_ref().map(|clearance| clearance.for_another())
-    }
-
-    /// The name of the client, if it has one.
-    pub(super) fn client_name(&self) -> Option<&str> {
-        self.clearance.as_ref().map(|clearance| clearance.name())
+    /// What the client may do; `None`: everything.
+    pub(super) fn clearance(&self) -> Option<&Clearance> {
+        self.clearance.as_deref()
     }
 
     /// Judges a command that is no read.
-    pub(super) fn judge(&mut self, command: &Command) -> Judgement {
+    pub(super) fn judge(&mut self, command: &Command, local: &LocalCounters) -> Judgement {
         match &mut self.clearance {
-            Some(clearance) => clearance.judge(command, self.tubes.used()),
+            Some(clearance) => clearance.judge(command, self.tubes.used(), local),
             None => Judgement::Allowed,
         }
     }
@@ -284,7 +283,14 @@ impl Pipeline {
         need: Option<Need>,
     ) -> Option<Op> {
         self.is_numbered = true;
+        if let Some(clearance) = &mut self.clearance {
+            clearance.follow(&action);
+        }
         self.tubes.accepted(&action, self.pending.is_empty());
+        if need.is_some() && matches!(action, Action::Reserve { .. }) {
+            // It may drop a forbidden `default`.
+            self.tubes.forget_watched();
+        }
         let number = self.wire.number();
         if self.flow != Flow::Free {
             let mut op = PendingOp::new(Stage::Deferred, name, number, action.body_bytes());
@@ -413,9 +419,6 @@ impl Pipeline {
             }
             Outcome::Reply(reply) => self.answered(&reply, local),
             Outcome::Reserved { job, body } => {
-                if let Some(clearance) = &mut self.clearance {
-                    clearance.hold(job.0);
-                }
                 self.answered(&Reply::Reserved { id: job.0, body: body.here() }, local);
             }
             Outcome::Attached(_) | Outcome::Detached | Outcome::Closed => {
@@ -425,11 +428,12 @@ impl Pipeline {
         self.send_deferred()
     }
 
-    fn sign(&self, number: u64, action: Action) -> Op {
-        let action = match action {
-            Action::Reserve { wait, .. } => Action::Reserve { wait, half_closed: self.half_closed },
-            other => other,
-        };
+    fn sign(&self, number: u64, mut action: Action) -> Op {
+        if let Action::Reserve { half_closed, .. }
+        | Action::ReserveIgnoringDefault { half_closed, .. } = &mut action
+        {
+            *half_closed = self.half_closed;
+        }
         Op { numbered: self.wire.place_of(number), ..self.sign_plain(action) }
     }
 
@@ -477,6 +481,7 @@ impl Pipeline {
             self.flow = Flow::Draining;
         }
         self.tubes.answered(reply);
+        std::mem::take(&mut self.limit).report(op.name, reply, &local.refusals);
         match reply {
             Reply::TimedOut | Reply::DeadlineSoon => self.is_out_of_work = true,
             Reply::Reserved { .. } => self.is_out_of_work = false,

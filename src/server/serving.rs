@@ -12,36 +12,40 @@ use super::clients::Client as _;
 use super::connection::{Connection, End, Served};
 use super::hub::Hub;
 use super::trunk::Trunk;
+use crate::causes::{Cause, RefusalCounters};
 use crate::config::TlsConfig;
-use beanpole_tls::Stream;
+use beanpole_tls::{Failure, Stream};
 
 /// The time for the handshake of TLS.
 const TLS_LIMIT: Duration = Duration::from_secs(10);
 
 /// Serves a client until it leaves, in the clear or with TLS.
 pub(super) async fn serve(hub: Arc<Hub>, mut stream: Stream, tls: Option<&TlsConfig>) {
+    let refusals = &hub.local().refusals;
     if hub.turns_away() {
-        tracing::debug!("turned away");
+        refusals.report(Cause::Unavailable, None, None);
         return;
     }
     if let Some(config) = tls
-        && !encrypt(&mut stream, config).await
+        && !encrypt(&mut stream, config, refusals).await
     {
         return;
     }
     let (access, input) = match &hub.greeter {
         None => (None, BytesMut::new()),
-        Some(greeter) => match greeter.greet(&stream).await {
+        Some(greeter) => match greeter.greet(&stream, refusals).await {
             Some((access, input)) => (Some(access), input),
             None => return,
         },
     };
     // The client may have taken its time.
     if hub.turns_away() {
+        refusals.report(Cause::Unavailable, None, None);
         return;
     }
     let clients = &hub.clients;
     if clients.is_crowded() {
+        refusals.count(Cause::Connections, None);
         return;
     }
     let number = clients.next_number();
@@ -82,10 +86,14 @@ async fn serve_to_the_end(hub: &Hub, connection: &Arc<Connection>, input: BytesM
 }
 
 /// Returns false if TLS does not let the client in, or it is too slow.
-async fn encrypt(stream: &mut Stream, config: &TlsConfig) -> bool {
+async fn encrypt(stream: &mut Stream, config: &TlsConfig, refusals: &RefusalCounters) -> bool {
     let address = stream.peer();
     let encrypted = tokio::time::timeout(TLS_LIMIT, config.accept(stream)).await;
     if let Ok(Err(error)) = &encrypted {
+        // A TCP health check that connects and leaves is not refused.
+        if Failure::is_cause_of(error) {
+            refusals.count(Cause::Tls, None);
+        }
         config.tls.tell("a client is refused at the port with TLS", address, error);
     }
     matches!(encrypted, Ok(Ok(())))

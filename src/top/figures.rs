@@ -5,7 +5,6 @@ use std::io::{self, BufRead, BufReader, Read, Write};
 use std::time::Duration;
 
 use crate::plain::{Fields, Stream, dial};
-use beanpole_protocol::admin::RefusedPuts;
 
 /// How long a connection or a reply may take.
 const ANSWER_LIMIT: Duration = Duration::from_secs(3);
@@ -27,8 +26,8 @@ pub(super) struct Figures {
     pub(super) tubes: BTreeMap<String, Fields>,
     /// Tubes beyond [`TUBES_MAX`].
     pub(super) left_out: usize,
-    /// Why puts are refused, if the server tells it.
-    pub(super) refused: Vec<RefusedPuts>,
+    /// One line for each cause of current refusals, if the server reports them.
+    pub(super) refused: Vec<String>,
 }
 
 /// The key of a tube for how long its next ready job has waited, seconds. `stats-tube` does not have it.

@@ -136,12 +136,16 @@ fn waits(dir: &Path) -> BTreeMap<String, u64> {
     }
 }
 
-/// Why the member with this data directory refuses puts.
-fn refused(dir: &Path) -> Vec<RefusedPuts> {
-    match administrator(dir, &Request::Refusals) {
-        Ok(Reply::Refusals { puts }) => puts,
-        Ok(_) | Err(_) => Vec::new(),
-    }
+/// Why the member with this data directory has refused clients in the last minute.
+fn refused(dir: &Path) -> Vec<String> {
+    let Ok(Reply::Refusals { puts, recent }) = administrator(dir, &Request::Refusals) else {
+        return Vec::new();
+    };
+    let puts = puts.iter().map(|RefusedPuts { reason, count, seconds }| {
+        format!("puts are refused, because the {reason} is full: {count} in {seconds} s")
+    });
+    let recent = recent.iter().filter(|refusals| refusals.seconds_ago < 60);
+    puts.chain(recent.map(|refusals| format!("refused: {refusals}"))).collect()
 }
 
 fn administrator(dir: &Path, request: &Request) -> Result<Reply, AskError> {

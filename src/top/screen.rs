@@ -6,7 +6,6 @@ use std::time::Duration;
 use super::figures::{Figures, HEAD_WAIT};
 use crate::cli::cluster::span;
 use crate::plain::Fields;
-use beanpole_protocol::admin::RefusedPuts;
 
 /// The columns of the tubes: heading and key.
 const COLUMNS: [(&str, &str); 6] = [
@@ -141,11 +140,7 @@ impl View<'_> {
         if server.text("draining") == "true" {
             troubles.push("puts are refused: the server is draining".to_owned());
         }
-        for RefusedPuts { reason, count, seconds } in &last.refused {
-            troubles.push(format!(
-                "puts are refused, because the {reason} is full: {count} in {seconds} s"
-            ));
-        }
+        troubles.extend(last.refused.iter().cloned());
         let ready = server.number("current-jobs-ready");
         if ready > 0 && server.number("current-workers") == 0 {
             troubles.push(format!("no worker is connected, and jobs are ready: {ready}"));

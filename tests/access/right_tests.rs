@@ -15,17 +15,19 @@ const UNKNOWN: &str = "UNKNOWN_COMMAND";
 const NOT_FOUND: &str = "NOT_FOUND";
 
 const ROWS: &[Row] = &[
-    ("", "use a", "plm", "USING a", UNKNOWN),
+    ("", "use a", "plwm", "USING a", UNKNOWN),
+    ("use a", "use default", "plwm", "USING default", UNKNOWN),
     ("", "use b", "", "", UNKNOWN),
     ("use a", "put 0 0 60 1\r\nx", "p", "INSERTED 5", UNKNOWN),
     ("", "put 0 0 60 1\r\nx", "", "", UNKNOWN),
     ("", "watch a", "w", "WATCHING 2", UNKNOWN),
+    ("", "watch default", "w", "WATCHING 1", UNKNOWN),
     ("", "watch b", "", "", UNKNOWN),
     ("", "ignore default", "plwm", "NOT_IGNORED", UNKNOWN),
     ("watch a\r\nignore default", "reserve", "w", "RESERVED 1 1", UNKNOWN),
     ("watch a\r\nignore default", "reserve-with-timeout 0", "w", "RESERVED 1 1", UNKNOWN),
-    // `default` is still watched.
-    ("watch a", "reserve", "", "", UNKNOWN),
+    // `default` is still watched, and skipped.
+    ("watch a", "reserve", "w", "RESERVED 1 1", UNKNOWN),
     ("", "reserve-job 1", "w", "RESERVED 1 1", NOT_FOUND),
     ("", "reserve-job 2", "", "", NOT_FOUND),
     ("", "delete 1", "w", "DELETED", NOT_FOUND),
@@ -44,7 +46,7 @@ const ROWS: &[Row] = &[
     ("", "delete 5\r\ndelete 5", "", "", NOT_FOUND),
     ("", "trunk 2", "", "", UNKNOWN),
     ("", "stats-job 2", "", "", NOT_FOUND),
-    ("", "stats-tube a", "l", "OK ", UNKNOWN),
+    ("", "stats-tube a", "plw", "OK ", UNKNOWN),
     ("", "stats-tube b", "", "", UNKNOWN),
     ("", "stats", "l", "OK ", UNKNOWN),
     ("use a", "kick 9", "m", "KICKED 1", UNKNOWN),

@@ -4,6 +4,8 @@
 //! nothing more of its kind begins. What is there stays, even if the limit is lowered below it, and
 //! whatever ends things still works.
 
+use beanpole_protocol::TubeName;
+
 use crate::ids::{SessionId, TubeId};
 use crate::log::{Limits, LimitsChange};
 use crate::state::Queue;
@@ -29,6 +31,13 @@ impl Queue {
     /// there is room for one.
     pub fn admits(&self, connection: SessionId) -> bool {
         self.sessions.contains(&self.session_of(connection)) || self.has_room_for_session()
+    }
+
+    /// The tube that the connection uses, if it has reached its `max_jobs`.
+    pub fn used_tube_if_full(&self, connection: SessionId) -> Option<&TubeName> {
+        let session = self.sessions.get(&self.session_of(connection));
+        let tube = self.tube(session.map_or(TubeId::DEFAULT, |session| session.facts.used));
+        tube.has_max_jobs().then_some(&tube.facts.name)
     }
 
     fn has_room_for_session(&self) -> bool {

@@ -108,7 +108,7 @@ fn replies_are_those_that_releases_send() {
         },
         "refusals": Reply::Refusals { .. } => {
             let puts = RefusedPuts { reason: "disk".into(), count: 7, seconds: 60 };
-            Reply::Refusals { puts: vec![puts] }
+            Reply::Refusals { puts: vec![puts], recent: Vec::new() }
         },
         "tubes": Reply::Tubes(_) => Reply::Tubes(tubes_page()),
         "jobs": Reply::Jobs(_) => {

@@ -47,8 +47,12 @@ pub(in crate::console) async fn show(visit: &Visit) -> Result<Answer, Failure> {
     let console = &visit.console;
     let span = visit.fields.choice("span", &SPANS.map(|span| (span.name(), span)))?;
     let sorted = |sort| console.member.tubes(TubesRequest { sort, ..TubesRequest::default() });
-    let (status, by_wait, by_buried) =
-        tokio::join!(console.member.status(), sorted(TubeSort::Wait), sorted(TubeSort::Buried));
+    let (status, by_wait, by_buried, causes) = tokio::join!(
+        console.member.status(),
+        sorted(TubeSort::Wait),
+        sorted(TubeSort::Buried),
+        console.member.refusals()
+    );
     let number = |name: &str, label: &str| words::known(console.board.number(name, label));
     let samples = console.history.lock().samples(span, console.now());
     let refused = console.history.lock().refused();
@@ -57,7 +61,14 @@ pub(in crate::console) async fn show(visit: &Visit) -> Result<Answer, Failure> {
     tubes.truncate(SHOWN_MAX);
     let frame = Frame::new(visit, "Overview", "/").live();
     let shown = Page {
-        troubles: troubles(&frame, status, &by_wait, &by_buried, refused),
+        troubles: troubles(
+            &frame,
+            status,
+            &by_wait,
+            &by_buried,
+            refused,
+            &causes.unwrap_or_default(),
+        ),
         frame,
         jobs: vec![
             ("Ready", number("jobs", "ready"), "/tubes?sort=ready"),
@@ -84,6 +95,7 @@ fn troubles(
     by_wait: &Result<TubesPage, Trouble>,
     by_buried: &Result<TubesPage, Trouble>,
     refused: u64,
+    causes: &[String],
 ) -> Vec<Problem> {
     let mut troubles = Vec::new();
     let mut add = |is_bad, text: String, links| troubles.push(Problem { is_bad, text, links });
@@ -103,6 +115,9 @@ fn troubles(
     }
     if refused > 0 {
         add(true, format!("{} refused in the last hour.", words::many(refused, "put")), Vec::new());
+    }
+    for cause in causes {
+        add(false, format!("Refused: {cause}."), Vec::new());
     }
     let waiting = by_wait.as_ref().map(|page| page.tubes.as_slice()).unwrap_or_default();
     let of = |is_meant: fn(&TubeStatus) -> bool| waiting.iter().filter(move |it| is_meant(it));

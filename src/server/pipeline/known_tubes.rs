@@ -49,6 +49,12 @@ impl KnownTubes {
         self.asked = is_alone.then(|| action.clone());
     }
 
+    /// An op other than `watch` or `ignore` may change the watched tubes.
+    pub(super) fn forget_watched(&mut self) {
+        self.watched = None;
+        self.asked.take_if(|asked| matches!(asked, Action::Watch { .. }));
+    }
+
     /// The oldest op was answered.
     pub(super) fn answered(&mut self, reply: &Reply) {
         match (self.asked.take(), reply) {

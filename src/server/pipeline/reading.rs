@@ -4,6 +4,7 @@ use bytes::Buf;
 
 use super::super::reads::{self, ReadContext};
 use super::Pipeline;
+use super::limits::Limit;
 use super::pending::{Pending, Stage};
 use beanpole_protocol::{Command, TubeName};
 use beanpole_queue::{Op, Queue};
@@ -73,6 +74,9 @@ impl Pipeline {
     /// answered: no command is accepted after it, so this op can only be one that was sent to end a wait.
     pub(in crate::server) fn settle(&mut self, queue: &Queue, context: &ReadContext<'_>) {
         while !self.begins_with_list() && self.settle_first(queue, context) {}
+        if let Some(Pending::Op(op)) = self.pending.front() {
+            self.limit = Limit::before(op.name, queue, context.session);
+        }
     }
 
     fn begins_with_list(&self) -> bool {
@@ -118,7 +122,10 @@ impl Pipeline {
         }
         self.reads_asked = 0;
         let reply = match (op.need.take(), &mut self.clearance) {
-            (Some(need), Some(clearance)) => clearance.judge_in(&need, queue, context),
+            (Some(need), Some(clearance)) => {
+                let action = op.action.as_mut().expect("the action of an unsent op is kept");
+                clearance.judge_op(&need, action, queue, context)
+            }
             _ => {
                 let reply = queue.poll(context.session, context.now);
                 reply.inspect(|_| context.local.count(op.name))
@@ -128,7 +135,20 @@ impl Pipeline {
             Some(reply) => self.answered(&reply, context.local),
             None => self.counts.set_stage(op, Stage::Deferred),
         }
+        self.clear_needs();
         self.send_deferred()
+    }
+
+    /// Applies the result of a look to the ops behind it, so that they can share one log entry.
+    fn clear_needs(&mut self) {
+        let Some(clearance) = &mut self.clearance else { return };
+        for pending in &mut self.pending {
+            if let Pending::Op(op) = pending
+                && clearance.follow(op.action.as_ref().expect("the action of an unsent op is kept"))
+            {
+                op.need = None;
+            }
+        }
     }
 
     /// Returns false if the first command is a list for which there is no room.
@@ -147,7 +167,7 @@ impl Pipeline {
     /// the first is no read.
     fn settle_first(&mut self, queue: &Queue, context: &ReadContext<'_>) -> bool {
         let Some(Pending::Read { number, command }) = self.pending.front() else { return false };
-        let clearance = self.clearance.as_deref_mut();
+        let clearance = self.clearance();
         let refused = clearance.and_then(|it| it.judge_read(command, queue, context));
         let sees = |tube: &TubeName| self.clearance.as_ref().is_none_or(|it| it.sees(tube));
         let reply = refused.unwrap_or_else(|| reads::answer(command, queue, context, &sees));

@@ -12,7 +12,7 @@ use super::super::dispatch::{self, Dispatched};
 use super::super::hub::Hub;
 use super::super::pipeline::Pipeline;
 use super::sequence::{PutOff, Sequence};
-use beanpole_queue::{ConnectionNumber, Numbered};
+use beanpole_queue::{ConnectionNumber, Numbered, TokenHash};
 
 /// The most commands that a client may send before it knows whether there is a session.
 const EARLY_MAX: usize = 32;
@@ -66,6 +66,10 @@ pub(super) enum Stage {
 /// What the client has sent before it is known whether there is a session.
 #[derive(Debug)]
 pub(super) struct Early {
+    /// Identifies the session.
+    pub(super) token: TokenHash,
+    /// The session exists, and works on a tube for which the client has no permission.
+    pub(super) is_forbidden: bool,
     /// The client wants a new session.
     pub(super) opens: bool,
     /// Its commands. `None` if there was no memory for one of them: then a new session is refused.
@@ -84,9 +88,21 @@ pub(super) struct Attached {
 }
 
 impl Channel {
-    pub(super) fn new(number: ConnectionNumber, channel: ChannelNumber, opens: bool) -> Self {
+    pub(super) fn new(
+        number: ConnectionNumber,
+        channel: ChannelNumber,
+        token: TokenHash,
+        opens: bool,
+    ) -> Self {
         let commands = Some(VecDeque::new());
-        let early = Early { opens, commands, has_stopped: false, closes: false };
+        let early = Early {
+            token,
+            is_forbidden: false,
+            opens,
+            commands,
+            has_stopped: false,
+            closes: false,
+        };
         Self { number, channel, stage: Stage::Attaching(early), counted_bytes: 0, bodies: 0 }
     }
 

@@ -24,6 +24,7 @@ use super::channel::{
     Attached, Channel, Early, ROOM_PAUSE, RawCommand, Stage, asks_for_body, request_of,
 };
 use super::sequence::{PutOff, Sequence};
+use crate::causes::Cause;
 use beanpole_queue::{
     Action, Attachment, ConnectionNumber, KeptOutcome, Numbered, Op, Outcome, Queue, TokenHash,
     Turn,
@@ -98,7 +99,8 @@ impl TrunkState {
             has_sent: false,
             counted_bytes: 0,
             input_bytes: 0,
-            clearance: transport.with_state(|state| state.pipeline.clearance_for_another()),
+            clearance: transport
+                .with_state(|state| state.pipeline.clearance().map(Clearance::for_another)),
         }
     }
 
@@ -173,17 +175,35 @@ impl TrunkState {
             return Err(Breach::InUse(channel.0));
         }
         if self.channels.len() >= CHANNELS_MAX || !self.hub.clients.has_room_for_channel() {
+            self.hub.local().refusals.report(Cause::Connections, None, None);
             self.push(&MemberFrame::Refused { channel });
+            return Ok(());
+        }
+        let Action::Attach { token, opens, .. } = attach else {
+            unreachable!("a channel begins by attaching a session")
+        };
+        if self.waits_on_forbidden_tube(&token) {
+            self.push(&MemberFrame::Lapsed { channel });
             return Ok(());
         }
         let number = self.hub.clients.add_channel(trunk);
         self.numbers.insert(channel, number);
-        let opens = matches!(attach, Action::Attach { opens: true, .. });
-        let mut begun = Channel::new(number, channel, opens);
+        let mut begun = Channel::new(number, channel, token, opens);
         self.hub.clients.count(&mut begun.counted_bytes, CHANNEL_BYTES);
         self.channels.insert(number, begun);
         self.hub.submit(Op::plain(number, Turn(0), attach));
         Ok(())
+    }
+
+    /// Attaching such a session would reserve a job for it. [`Self::settle`] keeps that job from the client,
+    /// but Laravel would count the reservation as a failed attempt.
+    fn waits_on_forbidden_tube(&self, token: &TokenHash) -> bool {
+        let Some(clearance) = &self.clearance else { return false };
+        let may_resume = self.hub.glance(|queue| {
+            let scope = queue.session_scope(token).filter(|scope| scope.is_waiting)?;
+            Some(clearance.may_resume(&scope, self.hub.local()))
+        });
+        may_resume == Some(false)
     }
 
     fn find(&mut self, channel: ChannelNumber) -> Option<&mut Channel> {
@@ -255,6 +275,7 @@ impl TrunkState {
                     self.put_off(number, place, ROOM_PAUSE);
                 } else {
                     attached.begin(Numbered { number: place, answered });
+                    hub.admission().refuse_for_connections(hub.uptime());
                     dispatch::refuse_put(&hub, &mut attached.pipeline, Reply::OutOfMemory);
                 }
             }
@@ -305,10 +326,15 @@ impl TrunkState {
         let Some(found) = self.channels.get_mut(&number) else { return Ok(()) };
         let channel = found.channel;
         let last_word = match (&mut found.stage, outcome) {
+            (Stage::Attaching(early), Outcome::Attached(_)) if early.is_forbidden => {
+                self.hub.submit(Op::plain(number, Turn(0), Action::Close));
+                MemberFrame::Lapsed { channel }
+            }
             (Stage::Attaching(_), Outcome::Attached(attachment)) => {
                 return self.attached(number, *attachment);
             }
             (Stage::Attaching(_), Outcome::Reply(Reply::OutOfMemory)) => {
+                self.hub.local().refusals.report(Cause::SessionsLimit, None, None);
                 MemberFrame::Refused { channel }
             }
             (Stage::Attaching(_), _) => MemberFrame::Lapsed { channel },
@@ -340,7 +366,7 @@ impl TrunkState {
             Pipeline::of_channel(number, channel, turn, waiting).with_clearance(clearance);
         let attached = Box::new(Attached { pipeline, sequence: Sequence::after(last) });
         let before = std::mem::replace(&mut found.stage, Stage::Attached(attached));
-        let Stage::Attaching(Early { opens, commands, has_stopped, closes }) = before else {
+        let Stage::Attaching(Early { opens, commands, has_stopped, closes, .. }) = before else {
             unreachable!("a channel is attached once")
         };
         if has_stopped {
@@ -360,6 +386,7 @@ impl TrunkState {
             return Ok(());
         }
         let Some(commands) = commands else {
+            self.hub.local().refusals.report(Cause::Connections, None, None);
             self.hub.submit(Op::plain(number, Turn(0), Action::Close));
             self.forget(number);
             self.push(&MemberFrame::Refused { channel });
@@ -369,12 +396,21 @@ impl TrunkState {
         commands.into_iter().try_for_each(|raw| self.command(number, raw))
     }
 
-    /// Answers the reads of a channel that come before its op, which is about to be applied.
+    /// An op of a channel is about to be applied: authorizes the session that it attaches, or answers the reads
+    /// before it.
     pub(super) fn settle(&mut self, queue: &Queue, context: &ReadContext<'_>) {
         let number = context.session.connection;
-        if let Some(attached) = self.channels.get_mut(&number).and_then(Channel::attached) {
-            attached.pipeline.settle(queue, context);
-            self.collect(number);
+        match (self.channels.get_mut(&number).map(|it| &mut it.stage), &self.clearance) {
+            (Some(Stage::Attaching(early)), Some(clearance)) => {
+                let scope = queue.session_scope(&early.token);
+                early.is_forbidden =
+                    scope.is_some_and(|scope| !clearance.may_resume(&scope, context.local));
+            }
+            (Some(Stage::Attached(attached)), _) => {
+                attached.pipeline.settle(queue, context);
+                self.collect(number);
+            }
+            _ => {}
         }
     }
 
