@@ -4,3 +4,4 @@
 pub mod ids;
 pub mod level;
 pub mod log;
+pub mod precondition;

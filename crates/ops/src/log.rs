@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::{ConnectionNumber, Incarnation, JobId, LogicalTime, MemberId, OpNumber};
 use crate::level::Level;
+use crate::precondition::Precondition;
 
 /// How often a session has been blocked, as the server of its connection knows it.
 ///
@@ -121,6 +122,15 @@ pub enum Part {
         /// The change.
         action: OperatorAction,
     },
+    /// As `Operator`, but jobs that do not meet the precondition are skipped.
+    OperatorIf {
+        /// Chosen by the leader, to find the outcome.
+        number: u64,
+        /// The change.
+        action: OperatorAction,
+        /// Checked for each job that the action names.
+        precondition: Box<Precondition>,
+    },
 }
 
 /// What an operator does with jobs or tubes. Jobs that are reserved or gone by then are left alone.
@@ -163,6 +173,19 @@ impl OperatorAction {
             Self::Pause { .. } => &[],
         }
     }
+
+    /// As [`Self::jobs`], for modification.
+    pub fn jobs_mut(&mut self) -> &mut [JobId] {
+        match self {
+            Self::Delete { jobs }
+            | Self::Kick { jobs }
+            | Self::Bury { jobs }
+            | Self::Move { jobs, .. }
+            | Self::Copy { jobs, .. } => jobs,
+            Self::Put { replaces, .. } => replaces.as_mut_slice(),
+            Self::Pause { .. } => &mut [],
+        }
+    }
 }
 
 impl Part {
@@ -170,6 +193,7 @@ impl Part {
     pub fn level(&self) -> Level {
         match self {
             Self::Rules { .. } | Self::Scheduled { .. } | Self::Operator { .. } => Level(2),
+            Self::OperatorIf { .. } => Level(3),
             _ => Level::FIRST,
         }
     }

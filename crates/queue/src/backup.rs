@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use crate::ids::{LogicalTime, TubeId};
 use crate::rules::{Item, RestoreError, contradiction};
-use crate::state::{ColdShelves, Header, Job, JobState, Lengths, Record, TubeFacts};
+use crate::state::{ColdShelves, Header, Job, Lengths, Record, TubeFacts};
 
 /// How many numbers are left out for jobs that were put after the backup. Clients that remember one of those
 /// must not meet another job under it.
@@ -46,6 +46,7 @@ impl Backup {
             Record::Member(..)
             | Record::Session(..)
             | Record::Continuation(..)
+            | Record::Rollout(_)
             | Record::Level(_) => {}
         }
     }
@@ -81,7 +82,7 @@ impl Backup {
         header.next.job =
             next_job.ok_or(contradiction(Item::Header, "has a number that is too large"))?;
         let stays = |(id, tube): &(&TubeId, &BackupTube)| {
-            **id == TubeId::DEFAULT || self.has_jobs(**id, tube)
+            **id == TubeId::DEFAULT || self.has_jobs(**id, tube) || tube.facts.has_operator_pause()
         };
         let mut tubes: Vec<_> = self.tubes.iter().filter(stays).collect();
         tubes.sort_by_key(|(_, tube)| tube.facts.place);
@@ -120,8 +121,8 @@ impl Record {
 
 impl Job {
     fn let_go(mut self) -> Self {
-        if matches!(self.state, JobState::Reserved { .. }) {
-            self.state = JobState::Ready { since: None };
+        if let Some(touched) = self.touched() {
+            self.set_ready(touched);
         }
         self
     }

@@ -141,7 +141,8 @@ impl Queue {
 
     fn rule_records(&self) -> impl Iterator<Item = Record> {
         let facts = self.rule_book.iter().cloned();
-        facts.map(|(pattern, facts)| Record::Rules(pattern, facts))
+        let rules = facts.map(|(pattern, facts)| Record::Rules(pattern, facts));
+        rules.chain(self.rollout.clone().map(Record::Rollout))
     }
 
     pub(super) fn header(&self) -> Header {

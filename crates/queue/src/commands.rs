@@ -11,7 +11,7 @@ use crate::deadline::SAFETY_MARGIN;
 use crate::ids::{JobId, LogicalTime, SessionId, TubeId};
 use crate::log::Wait;
 use crate::outcome::Outcome;
-use crate::state::{Body, Job, JobState, JobTime, Queue, Tallies, tally};
+use crate::state::{Body, Job, JobState, JobTime, Queue, ReadySince, Tallies, tally};
 use crate::work::Work;
 
 /// The arguments of a put.
@@ -61,9 +61,11 @@ impl Queue {
                     work.outcomes.push((second, Outcome::Reserved { job, body }));
                 }
                 self.times.push(JobTime::Waited(Duration::ZERO));
-                JobState::Reserved { by, deadline: self.end_of_reservation(ttr), held_millis: 0 }
+                self.new_reservation(by, ttr)
             }
-            None if new.delay == 0 => JobState::Ready { since: Some(self.clock) },
+            None if new.delay == 0 => {
+                JobState::Ready { since: Some(ReadySince::Observed(self.clock)) }
+            }
             None => JobState::Delayed { until: self.end_of_delay(new.delay) },
         };
         let body = Body::Here(new.body.clone());
@@ -204,8 +206,10 @@ impl Queue {
         let held = job.held(self.clock).unwrap_or_default();
         let held_millis = u32::try_from(held.as_millis()).unwrap_or(u32::MAX);
         let deadline = self.end_of_reservation(job.ttr);
-        if !planted::is(Bug::TouchIgnored) {
-            self.move_job(id, JobState::Reserved { by: session, deadline, held_millis });
+        if let JobState::Reserved { by, sequence, .. } = job.state
+            && !planted::is(Bug::TouchIgnored)
+        {
+            self.move_job(id, JobState::Reserved { by, deadline, held_millis, sequence });
         }
         Reply::Touched
     }

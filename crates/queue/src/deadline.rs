@@ -6,6 +6,7 @@ use beanpole_planted::{self as planted, Bug};
 use beanpole_protocol::Reply;
 
 use crate::ids::{JobId, LogicalTime, SessionId};
+use crate::level::Level;
 use crate::state::{JobState, Queue, Timer};
 use crate::work::Work;
 
@@ -25,7 +26,11 @@ impl Queue {
                     work.spend(1);
                     self.make_ready(job, work);
                 }
-                Timer::Pause(tube) => self.end_pause(tube, moves_kept, work),
+                Timer::Pause(tube) => {
+                    self.end_pause(tube, moves_kept, work);
+                    // The pauses of all tubes can end at the same time.
+                    work.spend(u32::from(self.level >= Level(3)));
+                }
                 Timer::DeadlineSoon(session) => {
                     self.fire_wait_end(session, Reply::DeadlineSoon, work);
                 }
@@ -62,8 +67,8 @@ impl Queue {
         held: impl IntoIterator<Item = JobId>,
     ) {
         for id in held {
-            if let JobState::Reserved { by, held_millis, .. } = self.job(id).state {
-                self.move_job(id, JobState::Reserved { by, deadline, held_millis });
+            if let JobState::Reserved { by, held_millis, sequence, .. } = self.job(id).state {
+                self.move_job(id, JobState::Reserved { by, deadline, held_millis, sequence });
             }
         }
     }

@@ -37,12 +37,18 @@ impl Queue {
         if batch.parts.iter().any(|part| matches!(part, Part::Returned)) {
             self.returned = self.clock;
         }
+        // Without a share of its own, a bulk command would change one job per entry while a backlog expires.
+        let has_bulk = batch.parts.iter().any(|part| matches!(part, Part::OperatorIf { .. }));
+        let bulk_share = if has_bulk { quota / 2 } else { 0 };
+        let quota = quota - bulk_share;
         let mut work = Work { moves_left: quota, outcomes: Vec::new() };
         // Timers may use the first half of the quota and continuations the rest, so that neither
         // starves.
         self.fire_due(quota / 2, &mut work);
         self.go_on(&mut work);
         self.fire_due(0, &mut work);
+        self.continue_rollout(quota, &mut work);
+        work.moves_left += bulk_share;
         self.tell(&mut work, observer);
         self.expect_cold(batch);
         for part in &batch.parts {
@@ -65,7 +71,9 @@ impl Queue {
                 Part::Ops { ops, .. } => {
                     ops.iter().filter_map(|op| op.action.job_maybe_cold()).for_each(add);
                 }
-                Part::Operator { action, .. } => action.jobs().iter().copied().for_each(&mut add),
+                Part::Operator { action, .. } | Part::OperatorIf { action, .. } => {
+                    action.jobs().iter().copied().for_each(&mut add)
+                }
                 _ => {}
             }
         }
@@ -97,6 +105,10 @@ impl Queue {
             Part::Operator { number, action } => {
                 let outcome = self.operate(action, work);
                 observer.operated(*number, outcome);
+            }
+            Part::OperatorIf { number, action, precondition } => {
+                let action = self.restrict(action, precondition, self.clock);
+                observer.operated(*number, self.operate(&action, work));
             }
             Part::Ops { member, incarnation, first, ops } => {
                 let run = Run { member: *member, incarnation: *incarnation, first: *first, ops };
@@ -184,6 +196,9 @@ impl Queue {
     pub(super) fn raise_level(&mut self, level: Level) {
         assert!(level <= Level::NEWEST, "{level:?} is in force, known is {:?}", Level::NEWEST);
         if level > self.level {
+            if self.level < Level(3) && level >= Level(3) {
+                self.adopt_operator_pauses();
+            }
             self.level = level;
             self.running_digest.add_level(level);
         }

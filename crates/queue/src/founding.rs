@@ -96,6 +96,10 @@ impl Queue {
         let tube = *self.tube_ids.get(&tube).expect("the tubes of all jobs were given");
         let tallies = Tallies { reserves, timeouts, releases, buries, kicks };
         let body = Body::Here(body);
-        Record::Job(id, Job { tube, priority, delay, ttr, created, state, tallies, body })
+        let mut job = Job { tube, priority, delay, ttr, created, state, tallies, body };
+        if matches!(state, JobState::Ready { .. }) {
+            job.set_ready(self.clock);
+        }
+        Record::Job(id, job)
     }
 }

@@ -14,6 +14,7 @@
 //! | `member`, `hearing`, `session`, `leased`, `release_order`, `tube` | how these come and go |
 //! | `listing`, `walk` | tubes, workers and selected jobs, page by page |
 //! | `tube_rules`, `operator` | what tubes do by themselves, and what operators do with them |
+//! | `rollout`, `precondition` | how new rules reach many tubes; which jobs a bulk command may still change |
 //! | `limits`, `tables` | limits of the above, and the memory that they take up |
 //! | `jobs`, `cold`, `recall` | the indexes over jobs, and those that are not in memory |
 //! | `checkpoint`, `restore`, `loading`, `rules` | the whole state as records, and back |
@@ -42,11 +43,13 @@ mod loading;
 mod member;
 mod operator;
 mod outcome;
+mod precondition;
 mod reads;
 mod recall;
 mod release_order;
 mod remains;
 mod restore;
+mod rollout;
 mod rules;
 mod scope;
 mod session;
@@ -61,6 +64,7 @@ mod walk;
 mod work;
 
 pub use backup::Backup;
+pub use beanpole_ops::precondition::{CommandStart, Precondition};
 use beanpole_ops::{ids, level, log};
 pub use dispatch::{Nobody, Observer};
 pub use founding::{FoundingJob, FoundingNumbers, FoundingPlace, founding_records};

@@ -4,6 +4,7 @@ use beanpole_protocol::{Reply, TubeName};
 
 use crate::commands::NewJob;
 use crate::ids::{JobId, TubeId};
+use crate::level::Level;
 use crate::log::OperatorAction;
 use crate::outcome::OperatorOutcome;
 use crate::state::{Body, Job, JobState, Queue, Tallies, tally};
@@ -157,11 +158,15 @@ impl Queue {
         let mut outcome = OperatorOutcome::default();
         for name in names {
             outcome.looked_at += 1;
-            let tube = self.tube_ids.get(name).copied();
+            // An empty tube does not exist while its workers restart, and must be paused all the same.
+            let creates = seconds > 0 && self.level >= Level(3);
+            let tube =
+                if creates { self.tube_named(name) } else { self.tube_ids.get(name).copied() };
+            outcome.lacks_room |= creates && tube.is_none();
             let changed = tube.filter(|id| seconds > 0 || self.tube(*id).is_paused());
             if let Some(id) = changed {
                 outcome.changed += 1;
-                self.begin_pause(id, seconds, work);
+                self.pause_for_operator(id, seconds, work);
             }
         }
         outcome

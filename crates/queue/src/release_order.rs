@@ -1,13 +1,23 @@
 //! The order in which the jobs of an ended session become ready again.
 
 use std::collections::VecDeque;
-use std::time::Duration;
 
 use crate::ids::{JobId, LogicalTime, SessionId};
 use crate::level::Level;
-use crate::state::{Queue, ReleaseOrder};
+use crate::state::{JobState, Queue, ReleaseOrder};
 
 impl Queue {
+    /// The state of a job that is reserved now.
+    pub(super) fn new_reservation(&mut self, by: SessionId, ttr: u32) -> JobState {
+        let mut sequence = 0;
+        if self.level >= Level(3) {
+            // The header of a checkpoint cannot gain a counter, and waits tolerate gaps in theirs.
+            sequence = self.next.wait;
+            self.next.wait += 1;
+        }
+        JobState::Reserved { by, deadline: self.end_of_reservation(ttr), held_millis: 0, sequence }
+    }
+
     /// The next job of an ending session that becomes ready again.
     ///
     /// # Panics
@@ -40,11 +50,15 @@ impl Queue {
         }
     }
 
-    /// The jobs in the order of beanstalkd: as they were reserved or touched, and by their numbers if
-    /// one entry reserved several.
+    /// The jobs in the order of beanstalkd: as they were reserved. Those reserved before level 3 have no sequence
+    /// number, and come first, by the time of their last `touch`.
     fn in_order_of_reservation(&self, session: SessionId) -> VecDeque<JobId> {
-        let reserved_at = |(deadline, id): &(LogicalTime, JobId)| {
-            (deadline.before(Duration::from_secs(u64::from(self.job(*id).ttr))), *id)
+        let reserved_at = |(_, id): &(LogicalTime, JobId)| {
+            let job = self.job(*id);
+            let JobState::Reserved { sequence, .. } = job.state else {
+                unreachable!("a session holds only reserved jobs")
+            };
+            ((sequence, job.touched()), *id)
         };
         let mut jobs: Vec<_> = self.session(session).reserved.iter().map(reserved_at).collect();
         jobs.sort_unstable();

@@ -108,6 +108,7 @@ impl Queue {
                 require(level > Level::FIRST, Item::Level, "goes without saying")?;
                 (Item::Level, std::mem::replace(&mut self.level, level) == Level::FIRST)
             }
+            Record::Rollout(rollout) => (Item::Rules, self.rollout.replace(rollout).is_none()),
             Record::Rules(pattern, facts) => {
                 let item = Item::Rules;
                 require(!facts.rules.is_empty(), item, "are none")?;

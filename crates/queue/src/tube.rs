@@ -3,6 +3,7 @@
 use beanpole_protocol::{Reply, TubeName};
 
 use crate::ids::TubeId;
+use crate::level::Level;
 use crate::state::{Pause, Queue, Timer, Tube, TubeFacts};
 use crate::work::Work;
 
@@ -30,13 +31,13 @@ impl Queue {
         assert!(self.tubes.insert(id, tube), "{id:?} is not new");
         self.tube_ids.insert(name.clone(), id);
         self.tube_order.push(id);
-        if !self.rule_book.is_empty() {
+        if !self.rule_book.is_empty() || self.rollout.is_some() {
             self.take_rules(id);
         }
         Some(id)
     }
 
-    /// Ends the tube if nothing is left of it. Its counters and its pause end with it.
+    /// Ends the tube if nothing is left of it. Its counters and a client's pause end with it.
     pub(super) fn drop_if_unused(&mut self, id: TubeId) {
         if id == TubeId::DEFAULT || !self.tube(id).is_unused() {
             return;
@@ -62,19 +63,41 @@ impl Queue {
             return Reply::NotFound;
         };
         self.tube_mut(id).facts.pauses += 1;
-        self.begin_pause(id, delay, work);
+        let earlier = self.tube(id).facts.pause;
+        let operator_until = earlier.and_then(|pause| pause.operator_until);
+        let until = self.after_seconds(delay);
+        let pause = match earlier.zip(operator_until) {
+            Some((earlier, end)) if end > until => Pause { until: end, ..earlier },
+            _ => Pause { until, length: delay, operator_until },
+        };
+        self.replace_pause(id, pause, work);
         Reply::Paused
     }
 
-    /// Pauses a tube for some seconds, whatever pause it has; with 0 its pause ends.
-    pub(super) fn begin_pause(&mut self, id: TubeId, seconds: u32, work: &mut Work) {
-        let pause = Pause { until: self.after_seconds(seconds), length: seconds };
+    /// Pauses a tube for an operator, whatever pause it has. With 0 seconds its pause ends.
+    pub(super) fn pause_for_operator(&mut self, id: TubeId, seconds: u32, work: &mut Work) {
+        let until = self.after_seconds(seconds);
+        let operator_until = (self.level >= Level(3)).then_some(until);
+        self.replace_pause(id, Pause { until, length: seconds, operator_until }, work);
+    }
+
+    /// Protects the pauses that operators set before level 3: those of tubes that no client has ever paused.
+    pub(super) fn adopt_operator_pauses(&mut self) {
+        let paused = self.tubes.iter().filter(|(_, it)| it.is_paused() && it.facts.pauses == 0);
+        for id in paused.map(|(id, _)| *id).collect::<Vec<_>>() {
+            if let Some(pause) = &mut self.tube_mut(id).facts.pause {
+                pause.operator_until = Some(pause.until);
+            }
+        }
+    }
+
+    fn replace_pause(&mut self, id: TubeId, pause: Pause, work: &mut Work) {
         if let Some(earlier) = self.tube_mut(id).facts.pause.replace(pause) {
             self.deadlines.remove(earlier.until, Timer::Pause(id));
         }
         self.deadlines.add(pause.until, Timer::Pause(id));
         self.look_at_tube(id);
-        if seconds == 0 {
+        if pause.length == 0 {
             self.end_pause(id, 0, work);
         }
     }
@@ -97,5 +120,6 @@ impl Queue {
         let ended = self.tube_mut(id).facts.pause.take().expect("a pause that ends was there");
         self.deadlines.remove(ended.until, Timer::Pause(id));
         self.look_at_tube(id);
+        self.drop_if_unused(id);
     }
 }

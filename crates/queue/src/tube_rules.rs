@@ -13,8 +13,8 @@ use beanpole_protocol::{TubeName, TubePattern, TubeRules};
 use bytes::Bytes;
 
 use crate::commands::NewJob;
-use crate::digest;
 use crate::ids::{JobId, LogicalTime, SessionId, TubeId};
+use crate::level::Level;
 use crate::state::{JobState, Order, PatternFacts, Queue, Timer, tally};
 use crate::work::Work;
 
@@ -55,42 +55,14 @@ impl Queue {
         self.rules().any(|(_, rules)| has(rules))
     }
 
-    /// Gives the tubes that match a pattern other rules.
-    pub(super) fn set_rules(
-        &mut self,
-        pattern: &TubePattern,
-        rules: &TubeRules,
-        minute: u64,
-        work: &mut Work,
-    ) {
-        if !self.rule_book.change(pattern, rules, minute) {
-            return;
-        }
-        let text: String = rules.iter().map(|rule| format!("{rule}\n")).collect();
-        self.running_digest.add_rules(digest::of_text(pattern.as_str()), digest::of_text(&text));
-        for tube in self.tubes_like(pattern) {
-            self.take_rules(tube);
-        }
-        // Some may wait for room in a tube that has more now.
-        if !self.serving && !self.serve_on(work) {
-            self.begin_serving();
-        }
-    }
-
-    fn tubes_like(&self, pattern: &TubePattern) -> Vec<TubeId> {
-        let near = self.tubes_named(pattern, None);
-        near.filter(|(name, _)| pattern.matches(name.as_str())).map(|(_, id)| id).collect()
-    }
-
-    /// Gives a tube the rules that are in force for it.
-    pub(super) fn take_rules(&mut self, id: TubeId) {
-        let tube = self.tubes.change(&id).expect("a tube that is referred to exists");
-        let winner = self.rule_book.winner(&tube.facts.name);
-        tube.rules = winner.map(|(_, facts)| Arc::clone(&facts.rules));
-        if tube.expires_at.is_some() {
-            self.heads_changed.insert(id);
-        }
-        self.look_at_tube(id);
+    /// The tubes of a `failed_to` cycle that these rules would create, in order. A cycle that exists already is not
+    /// reported, so that several can be repaired one by one.
+    pub fn new_cycle(&self, pattern: &TubePattern, rules: &TubeRules) -> Option<Vec<TubeName>> {
+        let mut book = self.rule_book.clone();
+        book.change(pattern, rules, 0);
+        let first = book.cyclic.difference(&self.rule_book.cyclic).next()?;
+        let next = |tube: &&TubeName| book.dead_letter_tube(tube).filter(|next| *next != first);
+        Some(std::iter::successors(Some(first), next).cloned().collect())
     }
 
     /// The time to run of a reserved job is over.
@@ -147,7 +119,9 @@ impl Queue {
     fn give_up(&mut self, id: JobId, work: &mut Work) {
         self.load(id);
         let tube = self.job(id).tube;
-        let rules = self.tube(tube).rules.clone();
+        let would_cycle =
+            self.level >= Level(3) && self.rule_book.cyclic.contains(&self.tube(tube).facts.name);
+        let rules = self.tube(tube).rules.clone().filter(|_| !would_cycle);
         let to = rules.and_then(|rules| self.tube_named(rules.failed_to()?));
         if let Some(to) = to.filter(|to| *to != tube && !self.tube(*to).has_max_jobs()) {
             self.change_tube(id, to);
@@ -202,8 +176,7 @@ impl Queue {
         let expire = *tube.rules.as_ref()?.expire()?;
         let (_, head) = tube.first(Order::Ready)?;
         let job = self.find_job(head)?;
-        let seconds = u64::from(job.delay) + u64::from(expire);
-        Some(job.created.after(Duration::from_secs(seconds)))
+        Some(job.ages_from().after(Duration::from_secs(u64::from(expire))))
     }
 
     /// The next ready job of the tube is too old.

@@ -14,9 +14,10 @@ use std::time::Duration;
 
 use crate::deadline::warning_time;
 use crate::ids::{ConnectionNumber, JobId, LogicalTime, SessionId, TubeId};
+use crate::level::Level;
 use crate::outcome::Outcome;
 use crate::state::{
-    BlockedBy, Continuation, Job, JobState, JobTime, Order, Queue, Timer, Waiter,
+    BlockedBy, Continuation, Job, JobState, JobTime, Order, Queue, ReadySince, Timer, Waiter,
     firsts_of_incarnations, tally,
 };
 use crate::work::Work;
@@ -37,7 +38,11 @@ impl Queue {
         match self.next_waiter(tube).filter(|_| self.has_room()) {
             Some(waiter) => self.hand_over(id, waiter, work),
             None => {
-                self.move_job(id, JobState::Ready { since: Some(self.clock) });
+                let since = match self.level >= Level(3) {
+                    true => ReadySince::Recorded(self.clock),
+                    false => ReadySince::Observed(self.clock),
+                };
+                self.move_job(id, JobState::Ready { since: Some(since) });
                 self.serve_after(tube, state, work);
             }
         }
@@ -156,9 +161,9 @@ impl Queue {
         let job = self.job(id);
         // A job that was not ready before becomes so and is handed out in one step.
         let waited = job.ready_since().map_or(Duration::ZERO, |since| self.clock.since(since));
-        let deadline = self.end_of_reservation(job.ttr);
+        let reserved = self.new_reservation(session, job.ttr);
         self.times.push(JobTime::Waited(waited));
-        let job = self.move_job(id, JobState::Reserved { by: session, deadline, held_millis: 0 });
+        let job = self.move_job(id, reserved);
         tally(&mut job.tallies.reserves);
         Outcome::Reserved { job: id, body: job.body.clone() }
     }

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::ops::Bound::{Excluded, Unbounded};
 use std::time::Duration;
 
+use beanpole_ops::precondition::{CommandStart, Precondition};
 use beanpole_protocol::admin::{JobSelection, JobSort, JobState as Selected, PAGE_MAX};
 use beanpole_protocol::{InvalidTubePattern, TubeName, TubePattern};
 use memchr::memmem::Finder;
@@ -140,6 +141,12 @@ impl JobWalk {
             self.pass(queue);
         }
         self.at != Position::Over
+    }
+
+    /// The part of the selection that can become false for a job. The selection must name its states.
+    pub fn precondition(&self, start: CommandStart) -> Precondition {
+        let (tubes, states) = (self.pattern.clone(), self.states.clone());
+        Precondition { tubes, states, age_min: self.older_than.as_secs(), start }
     }
 
     /// How many jobs it has looked at.

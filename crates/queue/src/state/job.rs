@@ -67,24 +67,82 @@ const KEPT_BODY_BYTES_MIN: u64 = 64;
 
 /// The state of a job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "StoredState", into = "StoredState")]
 pub(crate) enum JobState {
     Ready {
-        /// Since when, if this member saw it. Records are without it.
-        #[serde(skip)]
-        since: Option<LogicalTime>,
+        /// Since when, if that is known.
+        since: Option<ReadySince>,
     },
     /// A session has reserved it, until a deadline.
     Reserved {
         by: SessionId,
         deadline: LogicalTime,
         /// How long the session had held it at its last `touch`, milliseconds. Records are without it.
-        #[serde(skip)]
         held_millis: u32,
+        /// The order of reservation in the whole state; 0 if it was reserved before level 3.
+        sequence: u64,
     },
     /// It becomes ready at a time.
     Delayed { until: LogicalTime },
     /// It was buried; the sequence is the order of burying in the whole state.
     Buried { sequence: u64 },
+}
+
+/// When a job became ready.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ReadySince {
+    /// Only this member knows it, and forgets it when the job is stored. No outcome may depend on it.
+    Observed(LogicalTime),
+    /// Part of the replicated state, from level 3 on.
+    Recorded(LogicalTime),
+}
+
+/// A [`JobState`] in a record. Released variants cannot gain fields, so level 3 appends two.
+#[derive(Serialize, Deserialize)]
+enum StoredState {
+    Ready,
+    Reserved { by: SessionId, deadline: LogicalTime },
+    Delayed { until: LogicalTime },
+    Buried { sequence: u64 },
+    ReadySince { since: LogicalTime },
+    ReservedInOrder { by: SessionId, deadline: LogicalTime, sequence: u64 },
+}
+
+impl From<JobState> for StoredState {
+    fn from(state: JobState) -> Self {
+        match state {
+            JobState::Ready { since: Some(ReadySince::Recorded(since)) } => {
+                Self::ReadySince { since }
+            }
+            JobState::Ready { .. } => Self::Ready,
+            JobState::Reserved { by, deadline, sequence: 0, .. } => Self::Reserved { by, deadline },
+            JobState::Reserved { by, deadline, sequence, .. } => {
+                Self::ReservedInOrder { by, deadline, sequence }
+            }
+            JobState::Delayed { until } => Self::Delayed { until },
+            JobState::Buried { sequence } => Self::Buried { sequence },
+        }
+    }
+}
+
+impl From<StoredState> for JobState {
+    fn from(state: StoredState) -> Self {
+        let held_millis = 0;
+        match state {
+            StoredState::Ready => Self::Ready { since: None },
+            StoredState::ReadySince { since } => {
+                Self::Ready { since: Some(ReadySince::Recorded(since)) }
+            }
+            StoredState::Reserved { by, deadline } => {
+                Self::Reserved { by, deadline, held_millis, sequence: 0 }
+            }
+            StoredState::ReservedInOrder { by, deadline, sequence } => {
+                Self::Reserved { by, deadline, held_millis, sequence }
+            }
+            StoredState::Delayed { until } => Self::Delayed { until },
+            StoredState::Buried { sequence } => Self::Buried { sequence },
+        }
+    }
 }
 
 /// How often things have happened to a job. The counts stop at their greatest value.
@@ -129,16 +187,41 @@ impl Job {
     /// Since when a ready job has been ready. If this member did not see it, since the end of its delay.
     pub(crate) fn ready_since(&self) -> Option<LogicalTime> {
         let JobState::Ready { since } = self.state else { return None };
-        let delay = Duration::from_secs(u64::from(self.delay));
-        Some(since.unwrap_or_else(|| self.created.after(delay)))
+        Some(match since {
+            Some(ReadySince::Observed(since) | ReadySince::Recorded(since)) => since,
+            None => self.due(),
+        })
+    }
+
+    /// The time from which `expire` counts. A delay postpones it only as far as the job really waited.
+    pub(crate) fn ages_from(&self) -> LogicalTime {
+        match self.state {
+            JobState::Ready { since: Some(ReadySince::Recorded(since)) } => self.due().min(since),
+            _ => self.due(),
+        }
+    }
+
+    /// Makes the job ready for a new queue. `since` is recorded only if it is before the end of the delay.
+    pub(crate) fn set_ready(&mut self, since: LogicalTime) {
+        let since = (since < self.due()).then_some(ReadySince::Recorded(since));
+        self.state = JobState::Ready { since };
+    }
+
+    fn due(&self) -> LogicalTime {
+        self.created.after(Duration::from_secs(u64::from(self.delay)))
+    }
+
+    /// When a reserved job was reserved or last touched.
+    pub(crate) fn touched(&self) -> Option<LogicalTime> {
+        let JobState::Reserved { deadline, .. } = self.state else { return None };
+        Some(deadline.before(Duration::from_secs(u64::from(self.ttr))))
     }
 
     /// For how long a reserved job has been held at the time `now`. If this member has not seen all of that,
     /// since the last `touch`.
     pub(crate) fn held(&self, now: LogicalTime) -> Option<Duration> {
-        let JobState::Reserved { deadline, held_millis, .. } = self.state else { return None };
-        let touched = deadline.before(Duration::from_secs(u64::from(self.ttr)));
-        Some(Duration::from_millis(u64::from(held_millis)) + now.since(touched))
+        let JobState::Reserved { held_millis, .. } = self.state else { return None };
+        Some(Duration::from_millis(u64::from(held_millis)) + now.since(self.touched()?))
     }
 
     /// The memory that the job takes up, bytes, or 0 if it is reserved.

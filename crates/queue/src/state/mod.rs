@@ -10,6 +10,7 @@ mod deadline;
 mod job;
 mod key;
 mod member;
+mod pause;
 mod record;
 mod rules;
 mod running_digest;
@@ -32,18 +33,19 @@ pub(crate) use self::continuation::{Continuation, ContinuationId, Kick, KickFrom
 pub(crate) use self::counters::{JobCounts, NextNumbers, PIECE_BYTES, TableCounts, Totals};
 pub(crate) use self::deadline::{Deadlines, Timer};
 pub use self::job::{Body, ColdBody, Job, JobTime};
-pub(crate) use self::job::{JOB_BYTES, JobState, Tallies, URGENT_BELOW, tally};
+pub(crate) use self::job::{JOB_BYTES, JobState, ReadySince, Tallies, URGENT_BELOW, tally};
 pub(crate) use self::key::{KeyFacts, KeyHash, KeyOrder};
 pub(crate) use self::member::{Hearing, Member, MemberFacts, MemberState};
+pub(crate) use self::pause::Pause;
 pub use self::record::Record;
 pub(crate) use self::record::{Header, Kept, Lengths};
 pub use self::rules::RULE_PATTERNS_MAX;
-pub(crate) use self::rules::{PatternFacts, RuleBook};
+pub(crate) use self::rules::{PatternFacts, Rollout, RuleBook};
 pub(crate) use self::running_digest::RunningDigest;
 pub use self::session::KEPT_OUTCOMES_MAX;
 pub(crate) use self::session::{BlockedBy, Lease, Leases, Session, SessionFacts, SessionState};
 pub(crate) use self::table::Table;
-pub(crate) use self::tube::{Contended, Pause, Tube, TubeFacts, Waiter, firsts_of_incarnations};
+pub(crate) use self::tube::{Contended, Tube, TubeFacts, Waiter, firsts_of_incarnations};
 
 /// The state of all tubes, jobs and sessions.
 #[derive(Debug)]
@@ -65,6 +67,7 @@ pub struct Queue {
     pub(crate) continuations: Table<ContinuationId, Continuation>,
     pub(crate) keys: Table<KeyHash, KeyFacts>,
     pub(crate) rule_book: RuleBook,
+    pub(crate) rollout: Option<Rollout>,
     // All fields below are derived from those above.
     pub(crate) tube_ids: BTreeMap<TubeName, TubeId>,
     pub(crate) tube_order: Vec<TubeId>,
@@ -144,6 +147,7 @@ impl Queue {
             continuations: Table::new(),
             keys: Table::new(),
             rule_book: RuleBook::default(),
+            rollout: None,
             tube_ids: BTreeMap::new(),
             tube_order: Vec::new(),
             leases: Leases::default(),
@@ -184,7 +188,9 @@ impl Queue {
     /// Whether another batch should be applied at once, even an empty one: work is left over, or a
     /// timer is due.
     pub fn work_pending(&self) -> bool {
-        !self.continuations.is_empty() || self.next_deadline().is_some_and(|at| at <= self.clock)
+        !self.continuations.is_empty()
+            || self.rollout.is_some()
+            || self.next_deadline().is_some_and(|at| at <= self.clock)
     }
 
     pub(crate) fn after_seconds(&self, seconds: u32) -> LogicalTime {

@@ -9,7 +9,7 @@ use super::counters::{NextNumbers, Totals};
 use super::job::Job;
 use super::key::{KeyFacts, KeyHash};
 use super::member::MemberFacts;
-use super::rules::PatternFacts;
+use super::rules::{PatternFacts, Rollout};
 use super::running_digest::RunningDigest;
 use super::session::SessionFacts;
 use super::tube::TubeFacts;
@@ -39,6 +39,8 @@ pub enum Record {
     Level(Level),
     /// The rules for the tubes that match a pattern.
     Rules(TubePattern, PatternFacts),
+    /// The change of rules that is in progress.
+    Rollout(Rollout),
 }
 
 /// The continuation in a record.

@@ -1,5 +1,6 @@
 //! The rules of tubes, by patterns.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use beanpole_protocol::{TubeName, TubePattern, TubeRules};
@@ -17,22 +18,56 @@ pub struct PatternFacts {
     pub(crate) last_turn: u64,
 }
 
+/// A change of rules that has not reached all matching tubes yet.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rollout {
+    pub(crate) pattern: TubePattern,
+    /// The rules of the pattern before the change.
+    pub(crate) previous: Option<Arc<TubeRules>>,
+    /// Tubes up to this name have the new rules.
+    pub(crate) reached: Option<TubeName>,
+}
+
 /// The patterns that have rules, in the order in which they win.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct RuleBook(Vec<(TubePattern, PatternFacts)>);
+pub(crate) struct RuleBook {
+    patterns: Vec<(TubePattern, PatternFacts)>,
+    /// The tubes to which a job can return through `failed_to`. Derived from the patterns.
+    pub(crate) cyclic: BTreeSet<TubeName>,
+}
 
 impl RuleBook {
     /// Sets what is known for a pattern, or forgets it. Returns false if there is no room for another one.
     pub(crate) fn set(&mut self, pattern: &TubePattern, facts: Option<PatternFacts>) -> bool {
-        let place = self.0.binary_search_by(|(it, _)| it.precedence().cmp(&pattern.precedence()));
+        let place =
+            self.patterns.binary_search_by(|(it, _)| it.precedence().cmp(&pattern.precedence()));
         match (place, facts) {
-            (Ok(at), Some(facts)) => self.0[at].1 = facts,
-            (Ok(at), None) => drop(self.0.remove(at)),
+            (Ok(at), Some(facts)) => self.patterns[at].1 = facts,
+            (Ok(at), None) => drop(self.patterns.remove(at)),
             (Err(_), None) => {}
-            (Err(_), Some(_)) if self.0.len() >= RULE_PATTERNS_MAX => return false,
-            (Err(at), Some(facts)) => self.0.insert(at, (pattern.clone(), facts)),
+            (Err(_), Some(_)) if self.patterns.len() >= RULE_PATTERNS_MAX => return false,
+            (Err(at), Some(facts)) => self.patterns.insert(at, (pattern.clone(), facts)),
         }
+        self.cyclic = self.find_cyclic();
         true
+    }
+
+    fn find_cyclic(&self) -> BTreeSet<TubeName> {
+        let targets = self.iter().filter_map(|(_, facts)| facts.rules.failed_to());
+        let next: BTreeMap<_, _> =
+            targets.filter_map(|tube| Some((tube, self.dead_letter_tube(tube)?))).collect();
+        let returns = |tube: &&TubeName| {
+            let path = std::iter::successors(next.get(*tube), |at| next.get(**at));
+            path.take(next.len()).any(|at| at == tube)
+        };
+        next.keys().copied().filter(returns).cloned().collect()
+    }
+
+    /// The other tube to which the rules can move jobs of `tube`.
+    pub(crate) fn dead_letter_tube(&self, tube: &TubeName) -> Option<&TubeName> {
+        let rules = &self.winner(tube)?.1.rules;
+        let gives_up = rules.expire().is_some() || rules.max_failures().is_some();
+        rules.failed_to().filter(|to| gives_up && *to != tube)
     }
 
     /// Gives a pattern other rules, or forgets it if there are none. Returns false if there is no room for another
@@ -48,19 +83,19 @@ impl RuleBook {
 
     /// What is known for exactly this pattern.
     pub(crate) fn get(&self, pattern: &TubePattern) -> Option<&PatternFacts> {
-        self.0.iter().find(|(known, _)| known == pattern).map(|(_, facts)| facts)
+        self.patterns.iter().find(|(known, _)| known == pattern).map(|(_, facts)| facts)
     }
 
     /// The pattern whose rules are in force for a tube.
     pub(crate) fn winner(&self, tube: &TubeName) -> Option<&(TubePattern, PatternFacts)> {
-        self.0.iter().find(|(pattern, _)| pattern.matches(tube.as_str()))
+        self.patterns.iter().find(|(pattern, _)| pattern.matches(tube.as_str()))
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &(TubePattern, PatternFacts)> {
-        self.0.iter()
+        self.patterns.iter()
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.patterns.is_empty()
     }
 }

@@ -9,6 +9,7 @@ use beanpole_protocol::{TubeName, TubeRules};
 use serde::{Deserialize, Serialize};
 
 use super::cold::{ColdShelves, Order, Place};
+use super::pause::Pause;
 use super::table::Recorded;
 use crate::ids::{ConnectionNumber, Incarnation, JobId, LogicalTime, MemberId, SessionId, TubeId};
 
@@ -18,6 +19,7 @@ pub struct TubeFacts {
     pub(crate) name: TubeName,
     /// Its place in the list of tubes.
     pub(crate) place: u64,
+    #[serde(with = "super::pause")]
     pub(crate) pause: Option<Pause>,
     /// Jobs put into it since it was made.
     pub(crate) total_jobs: u64,
@@ -25,14 +27,6 @@ pub struct TubeFacts {
     pub(crate) deletes: u64,
     /// Pauses that it was given.
     pub(crate) pauses: u64,
-}
-
-/// A pause of a tube.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Pause {
-    pub(crate) until: LogicalTime,
-    /// Its whole length in seconds.
-    pub(crate) length: u32,
 }
 
 /// A tube with the indexes over its jobs and its sessions.
@@ -73,6 +67,11 @@ impl Recorded for Tube {
 impl TubeFacts {
     pub(crate) fn new(name: TubeName, place: u64) -> Self {
         Self { name, place, pause: None, total_jobs: 0, deletes: 0, pauses: 0 }
+    }
+
+    /// Whether an operator has paused the tube. It exists then even if it is empty.
+    pub(crate) fn has_operator_pause(&self) -> bool {
+        self.pause.is_some_and(|pause| pause.operator_until.is_some())
     }
 }
 
@@ -150,13 +149,14 @@ impl Tube {
         !(self.ready.is_empty() && self.delayed.is_empty() && self.buried.is_empty())
     }
 
-    /// Whether nobody uses or watches it and no job is in it.
+    /// Whether nobody uses or watches it, no job is in it, and no operator has paused it.
     pub(crate) fn is_unused(&self) -> bool {
         self.using == 0
             && self.watching == 0
             && self.reserved == 0
             && !self.has_hot()
             && self.cold.jobs() == 0
+            && !self.facts.has_operator_pause()
     }
 }
 

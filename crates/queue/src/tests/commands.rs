@@ -246,5 +246,7 @@ fn times_of_jobs_count_from_ready_to_reserved_and_on_to_deleted() {
 
 #[test]
 fn times_of_jobs_take_no_memory() {
-    assert_eq!(size_of::<JobState>(), size_of::<(u64, SessionId, LogicalTime)>());
+    // The tag, and the holder, deadline and sequence number of a reservation.
+    assert_eq!(size_of::<JobState>(), size_of::<(u64, SessionId, LogicalTime, u64)>());
+    assert!(size_of::<crate::Job>() <= 144, "a job has grown: measure `JOB_BYTES` again");
 }

@@ -93,10 +93,12 @@ fn tubes() -> Vec<(&'static str, Record)> {
     (cold[Order::Ready].count, cold[Order::Ready].first) = (22, Some((1024, JobId(23))));
     (cold[Order::Delayed].count, cold[Order::Delayed].first) = (24, Some((1 << 50, JobId(25))));
     (cold[Order::Buried].count, cold[Order::Buried].first) = (26, Some((27, JobId(28))));
-    let pause = Pause { until: LogicalTime(5_000_000_000), length: 3600 };
+    let pause = Pause { until: LogicalTime(5_000_000_000), length: 3600, operator_until: None };
+    let by_operator = Pause { operator_until: Some(LogicalTime(4_000_000_000)), ..pause };
     vec![
         ("tube", tube(None, ColdShelves::default())),
         ("tube with a pause and cold jobs", tube(Some(pause), cold)),
+        ("tube paused by an operator", tube(Some(by_operator), ColdShelves::default())),
     ]
 }
 
@@ -187,11 +189,19 @@ fn jobs() -> Vec<(&'static str, Record)> {
     };
     let here = Body::Here(Bytes::from_static(b"what is to be done"));
     let cold = ColdBody { file: 1 << 100, offset: 1 << 33, length: 70_000, crc: 0xDEAD_BEEF };
-    let reserved = JobState::Reserved { by: SESSION, deadline: LogicalTime(2_000), held_millis: 0 };
+    let reserved = |sequence| JobState::Reserved {
+        by: SESSION,
+        deadline: LogicalTime(2_000),
+        held_millis: 0,
+        sequence,
+    };
+    let since = Some(ReadySince::Recorded(LogicalTime(1_500)));
     vec![
         ("ready job", job(JobState::Ready { since: None }, here.clone())),
-        ("reserved job", job(reserved, here.clone())),
-        ("reserved job with a cold body", job(reserved, Body::Cold(cold))),
+        ("reserved job", job(reserved(0), here.clone())),
+        ("reserved job with a cold body", job(reserved(0), Body::Cold(cold))),
+        ("ready job with its time", job(JobState::Ready { since }, here.clone())),
+        ("reserved job with its sequence", job(reserved(300), here.clone())),
         ("delayed job", job(JobState::Delayed { until: LogicalTime(3_000) }, here.clone())),
         ("buried job", job(JobState::Buried { sequence: 33 }, here)),
     ]
@@ -242,6 +252,12 @@ fn rules() -> Record {
     Record::Rules(TubePattern::new("mail.*").unwrap(), facts)
 }
 
+fn rollout() -> Record {
+    let Record::Rules(pattern, facts) = rules() else { unreachable!("these are rules") };
+    let reached = TubeName::new(b"mail.eu").ok();
+    Record::Rollout(Rollout { pattern, previous: Some(facts.rules), reached })
+}
+
 #[test]
 fn records_are_those_that_releases_wrote() {
     let mut records = vec![("header", header())];
@@ -249,6 +265,7 @@ fn records_are_those_that_releases_wrote() {
     records.push(("key", key()));
     records.push(("level", Record::Level(Level(2))));
     records.push(("rules", rules()));
+    records.push(("rollout", rollout()));
     golden::check(
         RECORDS,
         &records,

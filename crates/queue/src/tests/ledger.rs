@@ -44,8 +44,8 @@ pub(super) struct Ledger {
     keys: BTreeMap<[u8; 32], (JobId, [u8; 16])>,
     /// How many puts came again.
     pub(super) repeated: u64,
-    /// What operators want, until it is done.
-    operators: BTreeMap<u64, OperatorAction>,
+    /// What operators want, and whether with a precondition, until it is done.
+    operators: BTreeMap<u64, (OperatorAction, bool)>,
     /// How many jobs and tubes they have changed.
     pub(super) operated: u64,
     jobs: BTreeMap<JobId, Known>,
@@ -156,8 +156,9 @@ impl Ledger {
             | Part::Level { .. }
             | Part::Rules { .. }
             | Part::Scheduled { .. } => {}
-            Part::Operator { number, ref action } => {
-                self.operators.insert(number, action.clone());
+            Part::Operator { number, ref action } | Part::OperatorIf { number, ref action, .. } => {
+                let is_conditional = matches!(part, Part::OperatorIf { .. });
+                self.operators.insert(number, (action.clone(), is_conditional));
             }
         }
     }
@@ -533,8 +534,9 @@ impl Observer for Ledger {
     fn operated(&mut self, number: u64, outcome: OperatorOutcome) {
         self.finish_op();
         self.operated += outcome.changed;
-        let action = self.operators.remove(&number).expect("an operator wanted it");
-        self.learn_of_operator(&action, outcome);
+        let (action, is_conditional) =
+            self.operators.remove(&number).expect("an operator wanted it");
+        self.learn_of_operator(&action, is_conditional, outcome);
     }
 
     fn outcome(&mut self, session: SessionId, outcome: Outcome) {

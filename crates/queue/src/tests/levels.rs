@@ -180,3 +180,24 @@ fn level_of_a_newer_version_is_refused_in_a_checkpoint() {
         assert_eq!(refused.expect_err("it cannot be"), expected);
     }
 }
+
+#[test]
+fn from_level_3_on_neither_touch_nor_ids_change_the_order_of_reservation() {
+    for (level, first) in [(2, "1 a"), (3, "3 c")] {
+        let mut player = play(&format!(
+            "! level {level}
+             1 put 3 0 60 a = 1 INSERTED 1
+             1 put 2 0 60 b = 1 INSERTED 2
+             1 put 1 0 60 c = 1 INSERTED 3
+             1 reserve = 1 RESERVED 3 c
+             1 reserve = 1 RESERVED 2 b
+             1 reserve = 1 RESERVED 1 a
+             +1000
+             1 touch 3 = 1 TOUCHED
+             2 reserve = 2 waits
+             3 reserve = 3 waits"
+        ));
+        player.restore();
+        player.play(&format!("1 close = 2 RESERVED {first}, 3 RESERVED 2 b"));
+    }
+}

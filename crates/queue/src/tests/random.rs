@@ -9,6 +9,8 @@
 
 use std::hash::{BuildHasher, RandomState};
 
+use beanpole_protocol::TubePattern;
+use beanpole_protocol::admin::JobState::{Buried, Delayed, Ready};
 use bytes::Bytes;
 
 use super::chance::Random;
@@ -121,8 +123,8 @@ impl World {
         if self.random.one_in(60) {
             parts.push(self.rules());
         }
-        if self.random.one_in(2_000) {
-            parts.push(Part::Level { level: Level::NEWEST });
+        if self.random.one_in(300) {
+            parts.push(Part::Level { level: queue.level().next().unwrap_or(Level::NEWEST) });
         }
         Batch { now, parts }
     }
@@ -225,7 +227,17 @@ impl World {
                 OperatorAction::Pause { tubes, seconds: self.random.pick(&[0, 0, 1, 2]) }
             }
         };
-        Part::Operator { number: self.random.next(), action }
+        let number = self.random.next();
+        if queue.level() < Level(3) || self.random.one_in(2) {
+            return Part::Operator { number, action };
+        }
+        let mut start = queue.command_start();
+        start.time.0 = start.time.0.saturating_sub(self.random.pick(&[0, 5_000_000_000]));
+        let tubes = TubePattern::new(self.random.pick(&["*", "*", "a"])).expect("a pattern");
+        let states = vec![Ready, self.random.pick(&[Delayed, Buried])];
+        let age_min = self.random.pick(&[0, 0, 3]);
+        let precondition = Box::new(Precondition { tubes, states, age_min, start });
+        Part::OperatorIf { number, action, precondition }
     }
 
     fn open(&mut self, sender: usize) -> Part {

@@ -54,6 +54,8 @@ struct Job {
     ttr: u64,
     created: Time,
     failures: u32,
+    /// When it last became ready.
+    ready_at: Time,
     state: State,
 }
 
@@ -66,6 +68,7 @@ struct Session {
 
 #[derive(Default)]
 struct Model {
+    level: u64,
     now: Time,
     jobs: Vec<Job>,
     rules: BTreeMap<&'static str, TubeRules>,
@@ -131,15 +134,29 @@ impl Model {
         }
     }
 
+    fn make_ready(&mut self, at: usize) {
+        (self.jobs[at].state, self.jobs[at].ready_at) = (State::Ready, self.now);
+    }
+
+    fn is_on_cycle(&self, tube: &str) -> bool {
+        let next = |tube: &String| {
+            let rules = self.rules(tube);
+            let gives_up = rules.expire().is_some() || rules.max_failures().is_some();
+            rules.failed_to().filter(|_| gives_up).map(ToString::to_string)
+        };
+        let path = std::iter::successors(Some(tube.to_owned()), next);
+        self.level >= 3 && path.skip(1).take(TUBES.len()).any(|other| other == tube)
+    }
+
     /// A job goes to the tube for failed ones, or is buried.
     fn give_up(&mut self, at: usize) {
         let tube = self.jobs[at].tube.clone();
         let to = self.rules(&tube).failed_to().map(ToString::to_string);
-        match to.filter(|to| *to != tube && !self.is_full(to)) {
+        match to.filter(|to| *to != tube && !self.is_full(to) && !self.is_on_cycle(&tube)) {
             Some(to) => {
                 let job = &mut self.jobs[at];
                 (job.tube, job.created, job.failures) = (to, self.now, 0);
-                job.state = State::Ready;
+                (job.state, job.ready_at) = (State::Ready, self.now);
             }
             None => {
                 let order = self.next_order();
@@ -152,7 +169,7 @@ impl Model {
         let rules = self.rules(&self.jobs[at].tube);
         let now = self.now;
         let job = &mut self.jobs[at];
-        job.state = State::Ready;
+        (job.state, job.ready_at) = (State::Ready, self.now);
         if !has_timed_out && rules.max_failures().is_none() {
             return;
         }
@@ -181,7 +198,9 @@ impl Model {
                         .filter(|other| other.tube == job.tube && other.state == State::Ready);
                     let first = first.min_by_key(|job| (job.priority, job.id))?;
                     let expire = u64::from(*self.rules(&job.tube).expire()?);
-                    (first.id == job.id).then_some(job.created + (job.delay + expire) * 1000)?
+                    let due = job.created + job.delay * 1000;
+                    let from = if self.level >= 3 { due.min(job.ready_at) } else { due };
+                    (first.id == job.id).then_some(from + expire * 1000)?
                 }
             };
             Some((time, Ok(at)))
@@ -199,7 +218,7 @@ impl Model {
             }
             Ok(at) => match self.jobs[at].state {
                 State::Reserved { .. } => self.fail(at, true),
-                State::Delayed { .. } => self.jobs[at].state = State::Ready,
+                State::Delayed { .. } => self.make_ready(at),
                 _ => self.give_up(at),
             },
         }
@@ -216,7 +235,17 @@ impl Model {
             _ => State::Delayed { until: self.now + delay * 1000 },
         };
         let (id, tube, created) = (self.last_job, tube.to_owned(), self.now);
-        self.jobs.push(Job { id, tube, priority, delay, ttr, created, failures: 0, state });
+        self.jobs.push(Job {
+            id,
+            tube,
+            priority,
+            delay,
+            ttr,
+            created,
+            failures: 0,
+            ready_at: created,
+            state,
+        });
         Some(id)
     }
 
@@ -243,7 +272,7 @@ impl Model {
         let rules = self.rules(tube);
         for (_, at) in &places {
             let job = &mut self.jobs[*at];
-            job.state = State::Ready;
+            (job.state, job.ready_at) = (State::Ready, self.now);
             if rules.max_failures().is_some() || rules.retry_delays().is_some() {
                 job.failures = 0;
             }
@@ -315,7 +344,7 @@ fn command(model: &mut Model, random: &mut Random, by: u64) -> Option<String> {
                     let by_client = random.one_in(2);
                     match by_client {
                         true => model.fail(at, false),
-                        false => model.jobs[at].state = State::Ready,
+                        false => model.make_ready(at),
                     }
                     model.sessions.remove(&by);
                     model.serve();
@@ -396,6 +425,8 @@ fn compare(model: &Model, player: &Player) {
 fn run(seed: u64) {
     let (mut random, mut model, mut player) = (Random(seed), Model::default(), Player::new());
     model.now = player.now.0 / 1_000_000;
+    model.level = 2 + seed % 2;
+    player.line(&format!("! level {}", model.level));
     for step in 1..=COMMANDS {
         // Each command has a millisecond of its own within the second, so that nothing happens together by chance.
         let second = model.now / 1000 + random.pick(&[1, 1, 1, 2, 5]);

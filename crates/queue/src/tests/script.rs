@@ -124,7 +124,11 @@ impl Player {
     /// Replaces the queue by what a checkpoint of it restores.
     pub(super) fn restore(&mut self) {
         let cold = Box::new(ColdInMemory::default());
-        self.queue = Queue::restore(self.queue.records(), cold).expect("the state is sound");
+        let stored = self.queue.records().map(|record| {
+            let bytes = postcard::to_stdvec(&record).expect("a record has an encoding");
+            postcard::from_bytes(&bytes).expect("a record can be decoded")
+        });
+        self.queue = Queue::restore(stored, cold).expect("the state is sound");
     }
 
     pub(super) fn open(&mut self) -> String {
@@ -331,7 +335,7 @@ pub(super) fn rules_of(pattern: &str, typed: &[&str]) -> Part {
 }
 
 /// Jobs are numbers with commas between.
-fn operator_action(words: &[&str]) -> OperatorAction {
+pub(super) fn operator_action(words: &[&str]) -> OperatorAction {
     let ids = |jobs: &str| jobs.split(',').map(|job| JobId(number(job))).collect();
     let n = |word: &str| u32::try_from(number(word)).expect("32 bits");
     match words {

@@ -9,9 +9,9 @@ use super::super::encoding;
 use super::super::types::{Command, Entry, Payload};
 use beanpole_member::clock::Anchor;
 use beanpole_queue::{
-    Action, Batch, ConnectionNumber, Incarnation, JobCommand, JobId, Level, LimitsChange,
-    LogicalTime, MemberId, Numbered, Op, OpNumber, OperatorAction, Part, PutKey, TokenHash, Turn,
-    Wait,
+    Action, Batch, CommandStart, ConnectionNumber, Incarnation, JobCommand, JobId, Level,
+    LimitsChange, LogicalTime, MemberId, Numbered, Op, OpNumber, OperatorAction, Part,
+    Precondition, PutKey, TokenHash, Turn, Wait,
 };
 use beanpole_storage::wal::EntryId;
 use beanpole_store::codec;
@@ -172,6 +172,18 @@ fn operator_actions() -> Vec<(&'static str, Payload)> {
     .into()
 }
 
+fn conditional_delete() -> Payload {
+    use beanpole_protocol::admin::JobState::{Buried, Delayed, Ready, Reserved};
+    let precondition = Box::new(Precondition {
+        tubes: TubePattern::new("mail.*").expect("a pattern"),
+        states: vec![Ready, Reserved, Delayed, Buried],
+        age_min: 3600,
+        start: CommandStart { time: LogicalTime(5_000_000_000), next_burial: 300 },
+    });
+    let action = OperatorAction::Delete { jobs: vec![JobId(7)] };
+    batch(vec![Part::OperatorIf { number: 1 << 40, action, precondition }])
+}
+
 #[test]
 fn entries_are_those_that_releases_wrote() {
     let mut entries = vec![
@@ -182,6 +194,7 @@ fn entries_are_those_that_releases_wrote() {
     entries.extend(parts());
     entries.extend(actions());
     entries.extend(operator_actions());
+    entries.push(("operator deletes with a precondition", conditional_delete()));
     let entries: Vec<_> =
         entries.into_iter().map(|(name, payload)| (name, entry(payload))).collect();
     golden::check(

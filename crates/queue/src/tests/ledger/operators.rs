@@ -8,15 +8,20 @@ use crate::*;
 
 impl Ledger {
     /// Checks what an operator has done with jobs: all that nobody can hold have changed, and none that is held.
-    pub(super) fn learn_of_operator(&mut self, action: &OperatorAction, outcome: OperatorOutcome) {
+    pub(super) fn learn_of_operator(
+        &mut self,
+        action: &OperatorAction,
+        is_conditional: bool,
+        outcome: OperatorOutcome,
+    ) {
         let looked_at = usize::try_from(outcome.looked_at).expect("there are few");
         let (mut free, mut held, mut late) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
         for id in action.jobs().iter().take(looked_at) {
             let known = self.jobs.get(id).filter(|known| !known.may_be_gone);
             match known.map(|known| known.holder.as_ref()) {
-                Some(None) => drop(free.insert(*id)),
+                Some(None) if !is_conditional => drop(free.insert(*id)),
                 Some(Some(holder)) if holder.holds_at(self.now) => drop(held.insert(*id)),
-                Some(Some(_)) | None => drop(late.insert(*id)),
+                Some(_) | None => drop(late.insert(*id)),
             }
         }
         match action {

@@ -1,0 +1,52 @@
+//! New rules for more tubes than one entry may change.
+
+use super::play;
+use super::script::Player;
+
+/// 600 tubes: `default`, and `t001` to `t599`.
+fn many_tubes(level: u32) -> Player {
+    let mut player = play(&format!("! level {level}"));
+    for number in 1..600 {
+        player.line(&format!("! operator put t{number:03} 0 0 60 a"));
+    }
+    player
+}
+
+fn tubes_with(player: &Player, max_reserved: u64) -> usize {
+    player.queue.tubes.iter().filter(|(_, tube)| tube.max_reserved() == Some(max_reserved)).count()
+}
+
+#[test]
+fn rules_reach_many_tubes_in_slices_also_across_restarts_and_repeats() {
+    for (level, counts) in [(2, [600, 600, 600]), (3, [256, 512, 600])] {
+        let mut player = many_tubes(level);
+        for count in counts {
+            player.play("! rules * max_reserved=1 expire=1h");
+            player.restore();
+            assert_eq!(tubes_with(&player, 1), count);
+            assert_eq!(player.queue.work_pending(), count < 600);
+        }
+    }
+}
+
+#[test]
+fn a_tube_keeps_its_previous_rules_until_it_is_reached() {
+    many_tubes(2).play(
+        "! rules * max_reserved=1
+         ! level 3
+         ! operator put t599 0 0 60 b = inserted 600
+         1 watch t599 = 1 WATCHING 2
+         1 reserve = 1 RESERVED 599 a
+         1 reserve = 1 waits
+         ! rules *
+         2 use z = 2 USING z
+         +0 = 1 RESERVED 600 b",
+    );
+}
+
+#[test]
+fn a_second_change_completes_the_first() {
+    let mut player = many_tubes(3);
+    player.play("! rules * max_reserved=1\n! rules t001 max_reserved=2");
+    assert_eq!([1, 2].map(|max| tubes_with(&player, max)), [599, 1]);
+}
