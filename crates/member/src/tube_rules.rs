@@ -27,6 +27,12 @@ pub enum RulesError {
     /// Failed jobs would stay.
     #[error("failed_to: jobs of {0} cannot go to {0} itself: name another tube")]
     FailedToItself(TubePattern),
+    /// Jobs would move between these tubes for ever.
+    #[error(
+        "failed_to would form a cycle ({0}), in which jobs move for ever: give one of these tubes rules of its own \
+         without failed_to first"
+    )]
+    Cycle(String),
     /// There is no room for another pattern.
     #[error("at most {RULE_PATTERNS_MAX} patterns can have rules")]
     TooMany,
@@ -71,6 +77,10 @@ pub fn changed(
         rules.change(key, value)?;
     }
     check(&pattern, &rules)?;
+    if let Some(tubes) = queue.new_cycle(&pattern, &rules) {
+        let names: Vec<_> = tubes.iter().chain(tubes.first()).map(ToString::to_string).collect();
+        return Err(RulesError::Cycle(names.join(" -> ")));
+    }
     let others = || queue.rules().filter(|(known, _)| **known != pattern);
     if !rules.is_empty() && others().count() >= RULE_PATTERNS_MAX {
         return Err(RulesError::TooMany);
