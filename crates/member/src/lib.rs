@@ -24,6 +24,7 @@ pub mod leadership;
 pub mod lease;
 pub mod outbox;
 pub mod passing;
+pub mod prechecked;
 pub mod reachability;
 pub mod roster;
 pub mod schedule;

@@ -23,6 +23,7 @@ use beanpole_member::clock::LogicalClock;
 use beanpole_member::inbox::Inbox;
 use beanpole_member::outbox::{Outbox, Weight};
 use beanpole_member::passing::{has_only_passing_ops, is_passing};
+use beanpole_member::prechecked::Prechecked;
 use beanpole_queue::{Batch, LogicalTime, Part};
 
 /// The number of proposals in flight that may be of any size. With more, entries would be smaller,
@@ -178,6 +179,7 @@ struct Term<'a> {
     /// The last time at which the cluster was found away, until the log says that it has returned.
     away_at: Option<LogicalTime>,
     in_flight: VecDeque<Proposal>,
+    prechecked: Prechecked,
     proposed_at: LogicalTime,
     /// An empty batch that only moves time forward is in flight.
     is_advancing: bool,
@@ -202,6 +204,7 @@ impl<'a> Term<'a> {
             leader,
             away_at: was_away.then_some(now),
             in_flight: VecDeque::new(),
+            prechecked: Prechecked::default(),
             proposed_at: LogicalTime(0),
             is_advancing: false,
             refusals: 0,
@@ -249,7 +252,19 @@ impl<'a> Term<'a> {
     }
 
     fn next_batch(&mut self, now: LogicalTime) -> Option<Batch> {
-        let parts = self.parts();
+        let Proposer { replica, outbox, .. } = self.proposer;
+        if self.away_at.is_none()
+            && replica.with_state(|state| self.prechecked.is_next(&state.queue))
+        {
+            if !self.in_flight.is_empty() {
+                return None;
+            }
+            return replica.with_state(|state| self.prechecked.next_batch(&state.queue, now));
+        }
+        let mut parts = self.parts();
+        if replica.with_state(|state| self.prechecked.take_from(&mut parts, &state.queue)) {
+            outbox.wake();
+        }
         if !parts.is_empty() {
             return Some(Batch { now, parts });
         }

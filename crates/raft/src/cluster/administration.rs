@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 use super::Cluster;
-use super::changes::is_repeatable;
+use super::changes::{is_repeatable, start_request};
 use super::messages::kind;
 use super::refusal::{LEADER_LIMIT, POLL, Refusal, until};
 use super::report::MemberFigures;
@@ -67,7 +67,7 @@ impl Cluster {
             | Request::Put(_)
             | Request::Pause(_)
             | Request::ChangeRules(_) => match self.require_members(Level(2)).await {
-                Ok(()) => self.ask_leader_patiently(&request).await,
+                Ok(()) => self.ask_for_change(request).await,
                 Err(refusal) => Err(refusal),
             },
             // The server answers these itself.
@@ -92,6 +92,21 @@ impl Cluster {
             },
         };
         reply.unwrap_or_else(Reply::from)
+    }
+
+    /// Sends a change of jobs or tubes to the leader. A bulk command gets its start first: if its first step is
+    /// repeated after a failover, the new leader must not choose a later one.
+    async fn ask_for_change(self: &Arc<Self>, mut request: Request) -> Result<Reply, Refusal> {
+        if let Request::ChangeJobs(step) = &mut request
+            && step.after.is_none()
+            && self.level() >= Level(3)
+        {
+            match self.ask_leader_patiently(&start_request(step)).await? {
+                Reply::JobsChanged(start) if start.next.is_some() => step.after = start.next,
+                other => return Ok(other),
+            }
+        }
+        self.ask_leader_patiently(&request).await
     }
 
     fn init_refusal(&self) -> &'static str {

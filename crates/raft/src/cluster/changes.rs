@@ -13,7 +13,10 @@ use beanpole_protocol::admin::{
     Reply, Request,
 };
 use beanpole_protocol::{TubeName, TubePattern};
-use beanpole_queue::{JobId, OperatorAction, OperatorOutcome, Part, Take};
+use beanpole_queue::{
+    CommandStart, JobId, JobWalk, Level, LogicalTime, OperatorAction, OperatorOutcome, Part,
+    Precondition, Take,
+};
 
 /// How long new jobs wait for memory.
 const MEMORY_LIMIT: Duration = Duration::from_secs(5);
@@ -21,12 +24,20 @@ const MEMORY_LIMIT: Duration = Duration::from_secs(5);
 /// What a job needs beside its body, bytes, until the queue counts it.
 const JOB_BYTES: u64 = 512;
 
+/// As `after`: the step changes nothing, and returns the cursor at which the command starts.
+const START: &str = "start";
+
+/// The request for the first cursor of a bulk command.
+pub(super) fn start_request(step: &JobChangeRequest) -> Request {
+    Request::ChangeJobs(JobChangeRequest { after: Some(START.to_owned()), ..step.clone() })
+}
+
 /// Whether a request may be carried out twice. Copies and new jobs would be there twice.
 pub(super) fn is_repeatable(request: &Request) -> bool {
     match request {
         Request::Put(_) => false,
-        Request::ChangeJobs(JobChangeRequest { change, .. }) => {
-            !matches!(change, JobChange::CopyTo(_))
+        Request::ChangeJobs(JobChangeRequest { change, after, .. }) => {
+            after.as_deref() == Some(START) || !matches!(change, JobChange::CopyTo(_))
         }
         _ => true,
     }
@@ -49,10 +60,34 @@ impl Cluster {
             return Ok(Reply::JobsChanged(JobsChanged::default()));
         }
         let selection = JobSelection { states, ..selection.clone() };
-        let mut walk = self.begin_walk(&selection, after.as_deref())?;
+        self.require_applied().await?;
+        let cursor = after.as_deref().filter(|after| *after != START).map(split_cursor);
+        let mut walk = self.begin_walk(&selection, cursor.map(|(position, _)| position))?;
+        let now = || self.replica.with_state(|state| state.queue.command_start());
+        let start = cursor.and_then(|(_, start)| start).unwrap_or_else(now);
+        let mut changed = 0;
+        if after.as_deref() != Some(START) {
+            let jobs = self.select(&mut walk, change).await?;
+            let precondition = walk.precondition(start);
+            changed = change_all(change, &jobs, |action| self.operate(action, Some(&precondition)))
+                .await?;
+        }
+        let next = walk
+            .next()
+            .map(|position| format!("{position}@{}:{}", start.time.0, start.next_burial));
+        Ok(Reply::JobsChanged(JobsChanged { jobs: changed, looked_at: walk.looked_at(), next }))
+    }
+
+    /// Waits until this leader has applied the entries of earlier ones. Before that, it would miss jobs and tubes.
+    pub(super) async fn require_applied(&self) -> Result<(), Refusal> {
+        until(LEADER_LIMIT, || self.inbox.is_open()).await.then_some(()).ok_or(Refusal::Moved)
+    }
+
+    /// Selects the jobs of one step, and waits for the memory that they need.
+    async fn select(&self, walk: &mut JobWalk, change: &JobChange) -> Result<Vec<JobId>, Refusal> {
         let (mut jobs, mut bodies) = (Vec::new(), Vec::new());
         let (is_copied, mut copied_bytes) = (matches!(change, JobChange::CopyTo(_)), 0);
-        self.walk_on(&mut walk, WALK_LIMIT, |queue, id, job| {
+        self.walk_on(walk, WALK_LIMIT, |queue, id, job| {
             if matches!(change, JobChange::MoveTo(to) if to == queue.tube_of(job).as_str()) {
                 return Take::Taken;
             }
@@ -71,31 +106,7 @@ impl Cluster {
         if matches!(change, JobChange::MoveTo(_) | JobChange::CopyTo(_)) {
             self.require_room(&bodies).await?;
         }
-        let changed = self.change_all(change, &jobs).await?;
-        let (looked_at, next) = (walk.looked_at(), walk.next());
-        Ok(Reply::JobsChanged(JobsChanged { jobs: changed, looked_at, next }))
-    }
-
-    /// Changes jobs. An entry may do less than all of it.
-    async fn change_all(&self, change: &JobChange, mut jobs: &[JobId]) -> Result<u64, Refusal> {
-        let mut changed = 0;
-        while !jobs.is_empty() {
-            let outcome = match self.operate(action_of(change, jobs.to_vec())?).await {
-                // The next leader would be asked for the whole step, and copy its first jobs again.
-                Err(Refusal::Moved) if changed > 0 && matches!(change, JobChange::CopyTo(_)) => {
-                    return Err(Refusal::Uncertain);
-                }
-                outcome => outcome?,
-            };
-            if let (true, JobChange::MoveTo(to) | JobChange::CopyTo(to)) =
-                (outcome.lacks_room, change)
-            {
-                return Err(Refusal::NoRoomForTube(to.clone()));
-            }
-            changed += outcome.changed;
-            jobs = &jobs[usize::try_from(outcome.looked_at).unwrap_or(jobs.len())..];
-        }
-        Ok(changed)
+        Ok(jobs)
     }
 
     /// Pauses tubes, or ends their pauses.
@@ -104,10 +115,18 @@ impl Cluster {
         let pattern =
             TubePattern::new(tubes).map_err(|error| Refusal::Request(error.to_string()))?;
         let (mut names, mut changed) = (Vec::new(), 0);
+        self.require_applied().await?;
         self.each_tube_named(&pattern, None, usize::MAX, |tube| names.push(tube.name)).await;
+        if names.is_empty() && self.level() >= Level(3) {
+            names.extend(pattern.name());
+        }
         for tubes in names.chunks(STEP_MAX) {
             let (tubes, seconds) = (tubes.to_vec(), *seconds);
-            changed += self.operate(OperatorAction::Pause { tubes, seconds }).await?.changed;
+            let outcome = self.operate(OperatorAction::Pause { tubes, seconds }, None).await?;
+            if outcome.lacks_room && pattern.name().is_some() {
+                return Err(Refusal::NoRoomForTube(pattern.to_string()));
+            }
+            changed += outcome.changed;
         }
         Ok(Reply::Done {
             text: match seconds {
@@ -130,7 +149,7 @@ impl Cluster {
             body: body.0.into(),
             replaces: replaces.map(JobId),
         };
-        match (self.operate(action).await?, replaces) {
+        match (self.operate(action, None).await?, replaces) {
             (OperatorOutcome { lacks_room: true, .. }, _) => Err(Refusal::NoRoomForTube(tube)),
             (OperatorOutcome { inserted: Some(job), .. }, _) => Ok(Reply::Inserted { id: job.0 }),
             (_, replaced) => Err(Refusal::Request(format!(
@@ -141,11 +160,20 @@ impl Cluster {
     }
 
     /// Has all members apply a change, and returns its outcome.
-    async fn operate(&self, action: OperatorAction) -> Result<OperatorOutcome, Refusal> {
+    async fn operate(
+        &self,
+        action: OperatorAction,
+        precondition: Option<&Precondition>,
+    ) -> Result<OperatorOutcome, Refusal> {
         let is_once = matches!(action, OperatorAction::Copy { .. } | OperatorAction::Put { .. });
         let (number, mut outcome) = self.replica.operated().expect();
-        let part = Part::Operator { number, action };
+        let mut part = Part::Operator { number, action: action.clone() };
+        // Level 2 is enough for a precondition too: the proposer checks it then.
         self.require_level(&part)?;
+        if let Some(precondition) = precondition {
+            part =
+                Part::OperatorIf { number, action, precondition: Box::new(precondition.clone()) };
+        }
         let changed = async {
             // A new leader may not have taken over yet.
             while until(LEADER_LIMIT, || self.inbox.push_own(part.clone())).await {
@@ -178,6 +206,43 @@ impl Cluster {
     }
 }
 
+/// Changes the jobs of one step through `operate`, which may handle only the first ones at a time.
+async fn change_all<F: Future<Output = Result<OperatorOutcome, Refusal>>>(
+    change: &JobChange,
+    mut jobs: &[JobId],
+    mut operate: impl FnMut(OperatorAction) -> F,
+) -> Result<u64, Refusal> {
+    let mut changed = 0;
+    while !jobs.is_empty() {
+        let outcome = match operate(action_of(change, jobs.to_vec())?).await {
+            // The next leader would be asked for the whole step, and copy its first jobs again.
+            Err(Refusal::Moved) if changed > 0 && matches!(change, JobChange::CopyTo(_)) => {
+                return Err(Refusal::Uncertain);
+            }
+            outcome => outcome?,
+        };
+        if let (true, JobChange::MoveTo(to) | JobChange::CopyTo(to)) = (outcome.lacks_room, change)
+        {
+            return Err(Refusal::NoRoomForTube(to.clone()));
+        }
+        changed += outcome.changed;
+        jobs = &jobs[usize::try_from(outcome.looked_at).unwrap_or(jobs.len())..];
+    }
+    Ok(changed)
+}
+
+/// Splits a cursor into the position of the walk and the start of the command, which cursors of 0.2.0 lack. A
+/// malformed cursor is returned whole, for the walk to reject.
+fn split_cursor(cursor: &str) -> (&str, Option<CommandStart>) {
+    let split = || {
+        let (position, start) = cursor.split_once('@')?;
+        let (time, next_burial) = start.split_once(':')?;
+        let (time, next_burial) = (LogicalTime(time.parse().ok()?), next_burial.parse().ok()?);
+        Some((position, Some(CommandStart { time, next_burial })))
+    };
+    split().unwrap_or((cursor, None))
+}
+
 fn tube_named(name: &str) -> Result<TubeName, Refusal> {
     TubeName::new(name.as_bytes()).map_err(|error| Refusal::Request(format!("`{name}`: {error}")))
 }
@@ -196,4 +261,38 @@ fn action_of(change: &JobChange, jobs: Vec<JobId>) -> Result<OperatorAction, Ref
         JobChange::MoveTo(to) => OperatorAction::Move { jobs, to: tube_named(to)? },
         JobChange::CopyTo(to) => OperatorAction::Copy { jobs, to: tube_named(to)? },
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The result of a step of three jobs whose leader is deposed after `entries` entries of one job each.
+    async fn deposed_after(entries: usize, change: &JobChange) -> Refusal {
+        let one = OperatorOutcome { looked_at: 1, changed: 1, ..OperatorOutcome::default() };
+        let mut outcomes = std::iter::repeat_n(one, entries);
+        let operate = |_| std::future::ready(outcomes.next().ok_or(Refusal::Moved));
+        change_all(change, &[1, 2, 3].map(JobId), operate).await.expect_err("the step is cut short")
+    }
+
+    #[tokio::test]
+    async fn a_copy_step_is_repeated_after_a_failover_only_if_nothing_was_copied() {
+        let copy = JobChange::CopyTo("copies".into());
+        assert!(matches!(deposed_after(0, &copy).await, Refusal::Moved));
+        assert!(matches!(deposed_after(1, &copy).await, Refusal::Uncertain));
+        assert!(matches!(deposed_after(1, &JobChange::Kick).await, Refusal::Moved));
+        let step =
+            JobChangeRequest { selection: JobSelection::default(), change: copy, after: None };
+        assert!(is_repeatable(&start_request(&step)));
+        assert!(!is_repeatable(&Request::ChangeJobs(step)));
+    }
+
+    #[test]
+    fn cursors_with_and_without_a_start_are_read() {
+        let start = CommandStart { time: LogicalTime(5), next_burial: 6 };
+        assert_eq!(split_cursor("id:1:2@5:6"), ("id:1:2", Some(start)));
+        for whole in ["id:1:2", "id:1:2@5", "id:1:2@x:6"] {
+            assert_eq!(split_cursor(whole), (whole, None));
+        }
+    }
 }
