@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use futures_util::stream;
+use futures_util::{FutureExt, stream};
 use openraft::storage::RaftStateMachine;
 
 use super::super::encoding;
@@ -13,9 +13,12 @@ use super::super::types::{Command, Entry, Payload};
 use super::*;
 use beanpole_member::clock::LogicalClock;
 use beanpole_member::incarnation::OwnIncarnation;
-use beanpole_queue::{Batch, Incarnation, MemberId, OpNumber, Part, Wait};
+use beanpole_protocol::TubePattern;
+use beanpole_queue::{
+    Batch, Incarnation, MemberId, OpNumber, OperatorAction, Part, Precondition, Wait,
+};
 use beanpole_storage::wal::EntryId;
-use beanpole_store::Store;
+use beanpole_store::{Store, WaitBudget};
 
 /// Applies entries with ops of one incarnation.
 struct Asking {
@@ -103,6 +106,37 @@ async fn entries_wait_a_short_while_in_all_when_nothing_can_be_written() {
     tokio::time::timeout(Duration::from_secs(9), all).await.expect("they wait in vain");
     let left = replica.with_state(|state| state.queue.counters().current_jobs_ready);
     assert_eq!(left, JOBS as u64 - 5);
+}
+
+#[tokio::test]
+async fn kick_and_bury_wait_for_memory_and_delete_does_not() {
+    let disk = SimDisk::new();
+    let options = options(&disk, TestClock::ticking(), NO_CHECKPOINTS);
+    let options = OpenOptions { hot_bytes_max: Some(1 << 20), ..options };
+    let replica = replica(options, Arc::new(RecordingHost::default()));
+    disk.set_capacity(Some(0));
+    let mut asking = Asking::new(StateMachine::new(Arc::clone(&replica)), STRANGER).await;
+    for _ in 0..40 {
+        replica.apply_entry(&asking.ops([(1, put(0, vec![b'j'; 1 << 20]))]));
+    }
+    assert!(replica.memory().is_overfull(), "there is room");
+    let tubes = TubePattern::new("*").unwrap();
+    let start = Queue::new().command_start();
+    let precondition = Box::new(Precondition { tubes, states: Vec::new(), age_min: 0, start });
+    for (action, waits) in [
+        (OperatorAction::Kick { jobs: vec![JobId(1)] }, true),
+        (OperatorAction::Bury { jobs: vec![JobId(1)] }, true),
+        (OperatorAction::Delete { jobs: vec![JobId(1)] }, false),
+    ] {
+        let plain = Part::Operator { number: 1, action: action.clone() };
+        for part in
+            [plain, Part::OperatorIf { number: 1, action, precondition: precondition.clone() }]
+        {
+            let entry = asking.entry(part);
+            let done = replica.wait_for_memory(&entry, &mut WaitBudget::default()).now_or_never();
+            assert_eq!(done.is_none(), waits, "{entry:?}");
+        }
+    }
 }
 
 /// Counts the bodies in replies that are not sent.

@@ -33,6 +33,7 @@ mod log_store;
 mod released;
 mod restart;
 mod suite;
+mod syncing;
 
 /// How long something that must happen may take: the machine may be busy.
 const PATIENCE: Duration = Duration::from_secs(20);
