@@ -134,9 +134,7 @@ fn serve(
     };
     loaded.warnings.extend(arguments.warning().map(str::to_owned));
     if arguments.check_config {
-        print(&loaded.description);
-        loaded.warnings.iter().for_each(|warning| stderr::print(&format!("{warning}\n")));
-        return ExitCode::SUCCESS;
+        return check_config(&loaded, end);
     }
     if let Some(parent) = arguments.end_with_parent
         && let Err(error) = demo::end_with_parent(parent)
@@ -153,6 +151,20 @@ fn serve(
             ExitCode::from(exit_status(&error))
         }
     }
+}
+
+/// Fails for a certificate that would keep a member out of its cluster. A start only warns of that.
+fn check_config(loaded: &Loaded, end: impl Fn(u8, &dyn std::fmt::Display) -> ExitCode) -> ExitCode {
+    print(&loaded.description);
+    loaded.warnings.iter().for_each(|warning| say(warning));
+    let tls = loaded.config.tls.as_ref().filter(|_| loaded.config.cluster.is_some());
+    if tls.is_some_and(|config| config.is_required && config.tls.verify_chain().is_err()) {
+        return end(
+            EXIT_USAGE,
+            &"tls_only is set, and other members would reject this certificate",
+        );
+    }
+    ExitCode::SUCCESS
 }
 
 fn keep_sessions(

@@ -1,9 +1,11 @@
 //! Reads files again while the process runs: at SIGHUP, and when they have changed.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::signal::unix::SignalKind;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
@@ -15,12 +17,17 @@ use beanpole_tls::Tls;
 /// How often it is checked whether they have changed.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
+/// Whether the last reload failed, by kind of file. It belongs to the process, like the signal handler.
+static FAILED: Mutex<BTreeMap<&str, bool>> = Mutex::new(BTreeMap::new());
+
 /// Reads something again. Returns whether it has changed, or why it stays as it was.
 type Reload = Arc<dyn Fn() -> Result<bool, String> + Send + Sync>;
 
 /// Files that can be read again.
 struct Watched {
-    /// What is in them.
+    /// Their label in metrics.
+    label: &'static str,
+    /// Their name in the log.
     what: &'static str,
     reload: Reload,
     /// So that an error is logged once, and not at each check.
@@ -32,21 +39,29 @@ pub(crate) fn start(tls: Option<&Arc<Tls>>, names: Option<&Arc<Names>>) -> io::R
     let hangups = Signals::new(&[SignalKind::hangup()])?;
     let mut all = Vec::new();
     if let Some(tls) = tls.cloned() {
+        let logged = Mutex::new(tls.warnings());
         let reload = move || {
-            let has_changed = tls.reload().map_err(|error| error.to_string())?;
-            if has_changed {
-                tls.warnings().iter().for_each(|text| tracing::warn!("{text}"));
-            }
-            Ok(has_changed)
+            let reloaded = tls.reload().map_err(|error| error.to_string());
+            // Certificates and CRLs also expire while their files stay the same.
+            let warnings = tls.warnings();
+            let old = std::mem::replace(&mut *logged.lock(), warnings.clone());
+            let due = warnings.iter().filter(|text| reloaded == Ok(true) || !old.contains(text));
+            due.for_each(|text| tracing::warn!("{text}"));
+            reloaded
         };
-        all.push(Watched::new("certificates", Arc::new(reload)));
+        all.push(Watched::new("certificates", "certificates", Arc::new(reload)));
     }
     if let Some(names) = names.cloned() {
         let reload = move || names.reload().map_err(|error| error.to_string());
-        all.push(Watched::new("tokens and rights", Arc::new(reload)));
+        all.push(Watched::new("tokens", "tokens and rights", Arc::new(reload)));
     }
     drop(tokio::spawn(watch(all, hangups)));
     Ok(())
+}
+
+/// Whether the last reload failed, for each kind of file that this process has.
+pub(crate) fn failures() -> BTreeMap<&'static str, bool> {
+    FAILED.lock().clone()
 }
 
 async fn watch(mut all: Vec<Watched>, mut hangups: Signals) {
@@ -63,14 +78,16 @@ async fn watch(mut all: Vec<Watched>, mut hangups: Signals) {
 }
 
 impl Watched {
-    fn new(what: &'static str, reload: Reload) -> Self {
-        Self { what, reload, last_error: String::new() }
+    fn new(label: &'static str, what: &'static str, reload: Reload) -> Self {
+        FAILED.lock().insert(label, false);
+        Self { label, what, reload, last_error: String::new() }
     }
 
     async fn check(&mut self, is_asked: bool) {
         let (what, reload) = (self.what, Arc::clone(&self.reload));
         // The disk may hang.
         let Ok(read) = spawn_blocking(move || reload()).await else { return };
+        FAILED.lock().insert(self.label, read.is_err());
         match &read {
             Ok(true) => tracing::info!(target: "beanpole", "the new {what} are in use"),
             Ok(false) if is_asked => tracing::info!("the {what} have not changed"),

@@ -1,12 +1,13 @@
 //! Checks the settings of TLS, and reads their files.
 
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use super::address::read_listened;
 use super::error::ConfigError;
 use super::settings::Settings;
-use beanpole_tls::{Clients, Encryption, Files, Stream, Tls};
+use beanpole_tls::{Clients, Encryption, Files, Role, Stream, Tls};
 
 /// How the ports of this process use TLS.
 #[derive(Clone, Debug)]
@@ -52,7 +53,7 @@ impl TlsConfig {
             revoked: tls_revoked.clone(),
         };
         Ok(Some(Self {
-            tls: Arc::new(Tls::open(files)?),
+            tls: Arc::new(Tls::open_as(files, role(settings))?),
             listen,
             clients: if settings.tls_verify_clients { Clients::Certified } else { Clients::All },
             is_required: settings.tls_only,
@@ -89,6 +90,16 @@ impl TlsConfig {
     pub async fn accept(&self, stream: &mut Stream) -> io::Result<()> {
         self.tls.accept(stream, self.clients).await
     }
+}
+
+/// Links between members use TLS only if there is a CA.
+fn role(settings: &Settings) -> Role {
+    let (Some(cluster), Some(_)) = (&settings.cluster, &settings.tls_authority) else {
+        return Role::Server;
+    };
+    // A member that listens on a name advertises the IP address that it binds, which is not known yet.
+    let listen = cluster.listen.clone().filter(|listen| listen.parse::<SocketAddr>().is_ok());
+    Role::Member { address: cluster.address.clone().or(listen) }
 }
 
 /// Without a certificate, the other settings would do nothing.

@@ -6,12 +6,15 @@
 //! made when somebody asks. `family` writes metrics as text, and `port` answers requests.
 
 mod board;
+mod connections;
 mod family;
 mod port;
 mod tube_copy;
 mod tubes;
 
 pub use board::{Board, PHASE_ENDING, PHASE_NO_MEMBER};
+pub(crate) use connections::CONNECTIONS_MAX;
+pub use connections::REQUESTS_MAX;
 pub use family::{Family, Value};
-pub use port::{MetricsPort, REQUESTS_MAX};
+pub use port::MetricsPort;
 pub use tube_copy::{TubeCopy, TubeFigures};

@@ -14,18 +14,17 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
-use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::board::Board;
+use super::connections::{Connections, Slot};
 use super::family::{Family, Format};
 use super::tubes::Selection;
 use crate::config::TlsConfig;
 use crate::console::{self, Console};
-use beanpole_tls::{FIRST_BYTE, Stream};
-
-/// The most requests at a time. Others wait to be accepted.
-pub const REQUESTS_MAX: usize = 16;
+use crate::reload;
+use beanpole_system::throttle::Throttle;
+use beanpole_tls::{Clients, FIRST_BYTE, Stream};
 
 /// The largest request, bytes.
 const REQUEST_BYTES_MAX: usize = 8 << 10;
@@ -36,15 +35,19 @@ const REQUEST_LIMIT: Duration = Duration::from_secs(5);
 /// The pause after a connection could not be accepted.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// The paths that are not of the console.
-const PATHS: [&str; 4] = ["/metrics", "/metrics/tubes", "/livez", "/readyz"];
+/// Health checks. They reveal only the phase, and a kubelet has no client certificate, so they are
+/// exempt from `tls_only` and `tls_verify_clients`.
+const PROBE_PATHS: [&str; 2] = ["/livez", "/readyz"];
+
+/// The other paths that do not belong to the console.
+const METRICS_PATHS: [&str; 2] = ["/metrics", "/metrics/tubes"];
 
 /// What the port shows.
-#[derive(Clone)]
 struct Shown {
     board: Arc<Board>,
     tls: Option<TlsConfig>,
     console: Option<Arc<Console>>,
+    denials: Throttle,
 }
 
 /// The port for metrics and health checks, which does not answer yet.
@@ -92,7 +95,8 @@ impl MetricsPort {
         };
         let scheme = if tls.is_some() { "https" } else { "http" };
         let has_console = console.is_some();
-        let work = move || runtime.block_on(accept(&listener, &Shown { board, tls, console }));
+        let shown = Arc::new(Shown { board, tls, console, denials: Throttle::default() });
+        let work = move || runtime.block_on(accept(&listener, &shown));
         thread::Builder::new().name("metrics".to_owned()).spawn(work)?;
         tracing::info!(target: "beanpole", "metrics are at {scheme}://{address}/metrics");
         if has_console {
@@ -102,24 +106,21 @@ impl MetricsPort {
     }
 }
 
-async fn accept(listener: &tokio::net::TcpListener, shown: &Shown) {
+async fn accept(listener: &tokio::net::TcpListener, shown: &Arc<Shown>) {
     if let Some(console) = &shown.console {
         drop(tokio::spawn(Arc::clone(console).watch()));
     }
-    let mut requests = JoinSet::new();
+    let mut connections = Connections::new();
     loop {
-        while requests.try_join_next().is_some() {}
-        if requests.len() == REQUESTS_MAX {
-            requests.join_next().await;
-        }
         match listener.accept().await {
             Ok((stream, peer)) => {
-                let shown = shown.clone();
-                requests.spawn(async move {
+                let shown = Arc::clone(shown);
+                let connection = |slot| async move {
                     // Browsers connect before they have a request, whose reply must not be cut short for that.
                     drop(timeout(REQUEST_LIMIT, stream.peek(&mut [0])).await?);
-                    timeout(REQUEST_LIMIT, serve(stream.into(), peer, shown)).await
-                });
+                    timeout(REQUEST_LIMIT, serve(stream.into(), peer, &shown, &slot)).await
+                };
+                connections.spawn(connection).await;
             }
             Err(error) => {
                 tracing::debug!(%error, "cannot accept on the metrics port for now");
@@ -130,27 +131,31 @@ async fn accept(listener: &tokio::net::TcpListener, shown: &Shown) {
 }
 
 /// Answers one request. hyper itself refuses those that are too long or no HTTP.
-async fn serve(mut stream: Stream, peer: SocketAddr, Shown { board, tls, console }: Shown) {
-    let is_allowed = match &tls {
-        None => true,
-        Some(config) => match encrypt_if_asked(&mut stream, config).await {
-            // Health checks of this machine need no certificate.
-            Ok(is_encrypted) => is_encrypted || !config.insists() || stream.is_from_here(),
-            Err(error) => {
-                return config.tls.tell("a reader of metrics is refused", peer, &error);
-            }
-        },
-    };
+async fn serve(mut stream: Stream, peer: SocketAddr, shown: &Shown, slot: &Slot) {
+    let Shown { board, tls, console, denials } = shown;
+    if let Some(config) = tls
+        && let Err(error) = encrypt_if_asked(&mut stream, config).await
+    {
+        return config.tls.tell("TLS handshake failed on the HTTP port", peer, &error);
+    }
+    let denial = tls.as_ref().and_then(|config| denial(&stream, config));
     let is_encrypted = stream.is_encrypted();
     let answering = service_fn(async |request: Request<Incoming>| {
-        Ok::<_, Infallible>(match &console {
-            _ if !is_allowed => {
-                plain(StatusCode::FORBIDDEN, "only https is possible here (tls_only)")
+        let is_probe = PROBE_PATHS.contains(&request.uri().path());
+        if !is_probe {
+            if let Some(why) = denial {
+                if let Some(suppressed) = denials.due() {
+                    tracing::warn!(address = %peer, suppressed, "HTTP request denied: {why}");
+                }
+                return Ok(plain(StatusCode::FORBIDDEN, why));
             }
-            Some(console) if !PATHS.contains(&request.uri().path()) => {
+            slot.acquire().await;
+        }
+        Ok::<_, Infallible>(match console {
+            Some(console) if !is_probe && !METRICS_PATHS.contains(&request.uri().path()) => {
                 console::answer(console, request, peer.ip(), is_encrypted).await
             }
-            _ => answer(&request, &board, tls.as_ref()).await,
+            _ => answer(&request, board, tls.as_ref()).await,
         })
     });
     let served = http1::Builder::new()
@@ -162,13 +167,28 @@ async fn serve(mut stream: Stream, peer: SocketAddr, Shown { board, tls, console
     }
 }
 
-/// Goes on with TLS if the other side begins with it. Returns whether it did.
-async fn encrypt_if_asked(stream: &mut Stream, config: &TlsConfig) -> io::Result<bool> {
-    let is_asked = stream.first_byte().await? == Some(FIRST_BYTE);
-    if is_asked {
-        config.accept(stream).await?;
+/// Runs the TLS handshake if the client begins one.
+async fn encrypt_if_asked(stream: &mut Stream, config: &TlsConfig) -> io::Result<()> {
+    if stream.first_byte().await? != Some(FIRST_BYTE) {
+        return Ok(());
     }
-    Ok(is_asked)
+    match config.clients {
+        Clients::All => config.accept(stream).await,
+        Clients::Certified => config.tls.accept_optional(stream).await,
+    }
+}
+
+/// Why this connection gets nothing but health checks, if that is so.
+fn denial(stream: &Stream, config: &TlsConfig) -> Option<&'static str> {
+    if stream.is_encrypted() {
+        let lacks_certificate =
+            config.clients == Clients::Certified && !stream.has_peer_certificate();
+        return lacks_certificate
+            .then_some("a client certificate is required (tls_verify_clients)");
+    }
+    // Local traffic, such as that of a reverse proxy, does not cross the network.
+    (config.insists() && !stream.is_from_here())
+        .then_some("HTTPS is required (tls_only or tls_verify_clients)")
 }
 
 async fn answer(
@@ -177,13 +197,13 @@ async fn answer(
     tls: Option<&TlsConfig>,
 ) -> Response<Full<Bytes>> {
     if !matches!(*request.method(), Method::GET | Method::HEAD) {
-        let mut reply = plain(StatusCode::METHOD_NOT_ALLOWED, "only GET is possible here");
+        let mut reply = plain(StatusCode::METHOD_NOT_ALLOWED, "only GET and HEAD are allowed");
         reply.headers_mut().insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
         return reply;
     }
     match request.uri().path() {
         "/metrics" => {
-            metrics(request, board.families().into_iter().chain(certificate(tls)).collect())
+            metrics(request, board.families().into_iter().chain(file_metrics(tls)).collect())
         }
         "/metrics/tubes" if board.has_tubes() => tubes(request, board).await,
         "/livez" => plain(StatusCode::OK, &board.health().text),
@@ -197,17 +217,30 @@ async fn answer(
         }
         _ => plain(
             StatusCode::NOT_FOUND,
-            "there are /metrics, /livez and /readyz, and at a server /metrics/tubes",
+            "not found: try /metrics, /metrics/tubes (servers only), /livez or /readyz",
         ),
     }
 }
 
-/// The figure of the certificate, if there is one. It is read here, because no other thread needs it.
-fn certificate(tls: Option<&TlsConfig>) -> Option<Family> {
-    let left = tls?.tls.seconds_left()?;
-    let help = "How long the certificate of this process is valid; 0 if it has expired.";
-    let left = u64::try_from(left).unwrap_or(0);
-    Some(Family::gauge("certificate_remaining_seconds", help, left))
+/// The metrics of certificates and tokens. They are not on the board, because they are also needed while
+/// a member cannot join its cluster.
+fn file_metrics(config: Option<&TlsConfig>) -> Vec<Family> {
+    let mut families = Vec::new();
+    if let Some(TlsConfig { tls, .. }) = config
+        && let Some(left) = tls.seconds_left()
+    {
+        let help = "Time until this process's certificate chain expires; 0 if it has expired.";
+        let left = u64::try_from(left).unwrap_or(0);
+        families.push(Family::gauge("certificate_remaining_seconds", help, left));
+        let help = "0 if peers would reject the certificate in use.";
+        families.push(Family::gauge("certificate_valid", help, tls.is_valid()));
+    }
+    let failures = reload::failures();
+    if !failures.is_empty() {
+        let help = "1 if the files on disk were rejected and the previous ones are still in use.";
+        families.push(Family::gauges("reload_failed", help, "files", failures));
+    }
+    families
 }
 
 async fn tubes(request: &Request<Incoming>, board: &Board) -> Response<Full<Bytes>> {

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tokio::sync::Notify;
 
 use crate::config::Config;
-use crate::metrics::REQUESTS_MAX;
+use crate::metrics::CONNECTIONS_MAX;
 use beanpole_link::HANDSHAKES_MAX;
 use beanpole_runs::OPEN_FILES_MAX;
 use beanpole_system::open_files;
@@ -24,8 +24,8 @@ const DISK_FILES: u64 = 64;
 /// Descriptors for links with seven other members: five each way with each, and as many that replace them.
 const LINK_FILES: u64 = 128;
 
-/// Descriptors for the runtime of the metrics port, its listener and its requests.
-const METRICS_FILES: u64 = 8 + REQUESTS_MAX as u64;
+/// Descriptors for the runtime of the metrics port, its listener and its connections.
+const METRICS_FILES: u64 = 8 + CONNECTIONS_MAX as u64;
 
 /// This many clients are always accepted, however few descriptors there are.
 const SLOTS_MIN: u64 = 8;

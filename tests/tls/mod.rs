@@ -1,16 +1,19 @@
 //! TLS on all ports: with OpenSSL as the client, with agents, and while a cluster moves to it.
 
 mod cluster_tests;
+mod file_tests;
 mod port_tests;
+mod probe_tests;
+mod renewal_tests;
 
 use std::io::Write;
 use std::process::{Command, Stdio};
 
-use crate::support::{Certificates, Target, left_out};
+use crate::support::{Certificates, Target, left_out, run_to_end};
 
 /// Whether a program is installed. If not, the test is left out.
 fn has(program: &str) -> bool {
-    let is_there = Command::new(program).arg("version").output().is_ok();
+    let is_there = Command::new(program).arg("--version").output().is_ok();
     if !is_there {
         left_out(&format!("a test of TLS: {program} is not installed"));
     }
@@ -21,6 +24,14 @@ fn has(program: &str) -> bool {
 fn certificates(dir: &tempfile::TempDir, holders: &[&str]) -> Certificates {
     let program = Target::Beanpole.program().expect("the tests have built it");
     Certificates::make(&program, &dir.path().join("tls"), holders).expect("they are new")
+}
+
+/// Runs `openssl` in the CA's directory, and requires it to succeed.
+fn run_openssl(certificates: &Certificates, arguments: &str) {
+    let mut command = Command::new("openssl");
+    command.current_dir(&certificates.dir).args(arguments.split(' '));
+    let ended = run_to_end(&mut command).expect("openssl ends");
+    assert_eq!(ended.code, Some(0), "openssl {arguments}: {ended:?}");
 }
 
 /// Sends commands with `openssl s_client`, and `quit`. Returns the replies, and what OpenSSL says. `holder` is

@@ -12,7 +12,7 @@ use crate::support::{
 };
 
 /// A server with TLS. Returns its address for that.
-fn server(certificates: &Certificates, name: &str, more: &[&str]) -> (Server, String) {
+pub(super) fn server(certificates: &Certificates, name: &str, more: &[&str]) -> (Server, String) {
     let mut flags = certificates.flags(name);
     flags.extend(["--tls-listen", "127.0.0.1:0"].map(str::to_owned));
     flags.extend(more.iter().map(|flag| (*flag).to_owned()));
@@ -59,16 +59,18 @@ fn clients_without_a_good_certificate_are_refused_with_the_reason_in_the_log() {
     let ask = |holder| openssl(&address, &certificates, holder, "list-tubes\r\n").0;
     assert_eq!(ask(Some("app")), "OK 14\r\n---\n- default\n\r\n");
     assert_eq!(ask(None), "");
-    wait_for_log(|| server.log(), "it has no certificate, and needs one");
+    wait_for_log(|| server.log(), "the peer sent no client certificate");
 
     assert_ne!(ask(Some("stolen")), "");
     certificates.revoke("stolen").expect("it is there");
     server.signal(Signal::HUP).expect("it runs");
     wait_for_log(|| server.log(), "the new certificates are in use");
-    // The log has a line a second about refused clients.
-    thread::sleep(Duration::from_secs(1));
-    assert_eq!(ask(Some("stolen")), "");
-    wait_for_log(|| server.log(), "its certificate was revoked");
+    // The log line is rate-limited, so the client retries until it appears.
+    let retry = || {
+        assert_eq!(ask(Some("stolen")), "");
+        server.log()
+    };
+    wait_for_log(retry, "the peer's certificate is revoked");
     assert_ne!(ask(Some("app")), "");
 }
 

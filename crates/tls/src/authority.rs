@@ -1,5 +1,6 @@
-//! A small authority in a directory, for people who have none.
+//! A minimal CA in a directory, for deployments that have none.
 
+use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -11,10 +12,10 @@ use rcgen::{
     ExtendedKeyUsagePurpose, IsCa, Issuer, KeyIdMethod, KeyPair, KeyUsagePurpose,
     PKCS_ECDSA_P256_SHA256, RevokedCertParams, SerialNumber, date_time_ymd,
 };
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::CertificateRevocationListDer;
-use x509_parser::prelude::{CertificateRevocationList, FromDer, X509Certificate};
+use rustls::pki_types::DnsName;
 
+use super::crl::Crls;
+use super::files::Certificate;
 use super::pem::{FileError, PemFile};
 
 /// The files of an authority.
@@ -69,7 +70,7 @@ impl Authority {
         write_new(&dir.join(KEY), &key.serialize_pem())?;
         write_new(&dir.join(CERTIFICATE), &certificate.pem())?;
         let authority = Self { dir: dir.to_owned(), issuer: Issuer::new(params, key), now };
-        authority.write_revoked(Vec::new())?;
+        authority.write_crl(Vec::new(), 0)?;
         Ok(authority)
     }
 
@@ -95,6 +96,10 @@ impl Authority {
             CertificateParams::new(hosts).map_err(of(&certificate))?.subject_alt_names;
         params.extended_key_usages =
             vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
+        // Strict verifiers, such as Python's since 3.13, require the key identifiers of RFC 5280.
+        params.use_authority_key_identifier_extension = true;
+        params.is_ca = IsCa::ExplicitNoCa;
+        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         change(&mut params);
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(of(&certificate))?;
         let signed = params.signed_by(&key, &self.issuer).map_err(of(&certificate))?;
@@ -109,46 +114,52 @@ impl Authority {
     /// [`FileError`].
     pub fn revoke(&self, name: &str) -> Result<(), FileError> {
         let path = self.dir.join(format!("{name}.pem"));
-        let certificates: Vec<CertificateDer<'_>> = PemFile::read(&path)?.all("certificate")?;
-        let parsed = X509Certificate::from_der(&certificates[0]);
-        let (_, certificate) = parsed.map_err(|error| FileError::new(&path, error))?;
-        let mut revoked = self.revoked()?;
-        let serial = SerialNumber::from_slice(certificate.raw_serial());
-        if revoked.iter().all(|one| one.serial_number != serial) {
-            revoked.push(self.revoked_now(serial));
+        let certificate = Certificate::read(&path)?;
+        let subject = Certificate::read(&self.dir.join(CERTIFICATE))?.subject;
+        if certificate.issuer != subject || certificate.subject == subject {
+            return Err(FileError::new(
+                &path,
+                "cannot revoke it: not a certificate issued by this CA",
+            ));
         }
-        self.write_revoked(revoked)
-    }
-
-    fn revoked_now(&self, serial_number: SerialNumber) -> RevokedCertParams {
-        let revocation_time = date_time_ymd(1970, 1, 1) + self.now;
-        RevokedCertParams {
-            serial_number,
-            revocation_time,
+        let crls = Crls::parse(&PemFile::read(&self.dir.join(REVOKED))?)?;
+        let crl = match &crls.newest[..] {
+            [crl] if crl.issuer == subject => crl,
+            _ => {
+                let why = "cannot update it without losing the CRL of another CA: keep only this \
+                           CA's CRL here, and combine CRLs in a separate file";
+                return Err(FileError::new(&crls.path, why));
+            }
+        };
+        let mut entries = crl.entries();
+        if entries.iter().all(|(serial, _)| *serial != certificate.serial) {
+            entries.push((certificate.serial, self.now.as_secs().cast_signed()));
+        }
+        let revoked = entries.into_iter().map(|(serial, time)| RevokedCertParams {
+            serial_number: SerialNumber::from_slice(&serial),
+            revocation_time: date_time_ymd(1970, 1, 1)
+                + Duration::from_secs(time.try_into().unwrap_or(0)),
             reason_code: None,
             invalidity_date: None,
-        }
+        });
+        let number = crl.number.as_ref().and_then(|number| u64::try_from(number).ok());
+        self.write_crl(revoked.collect(), number.unwrap_or(0))
     }
 
-    /// Those on the list so far.
-    fn revoked(&self) -> Result<Vec<RevokedCertParams>, FileError> {
-        let path = self.dir.join(REVOKED);
-        let lists: Vec<CertificateRevocationListDer<'_>> = PemFile::read(&path)?.all("list")?;
-        let parsed = CertificateRevocationList::from_der(&lists[0]);
-        let (_, list) = parsed.map_err(|error| FileError::new(&path, error))?;
-        let serials =
-            list.iter_revoked_certificates().map(|it| SerialNumber::from_slice(it.raw_serial()));
-        Ok(serials.map(|serial| self.revoked_now(serial)).collect())
-    }
-
-    fn write_revoked(&self, revoked_certs: Vec<RevokedCertParams>) -> Result<(), FileError> {
+    fn write_crl(
+        &self,
+        revoked_certs: Vec<RevokedCertParams>,
+        previous_number: u64,
+    ) -> Result<(), FileError> {
         let path = self.dir.join(REVOKED);
         let this_update = date_time_ymd(1970, 1, 1) + self.now;
         let params = CertificateRevocationListParams {
             this_update,
-            // Nobody checks it: a list that has to be renewed would stop a cluster one day.
+            // This CA is offline, so nothing would renew the CRL.
             next_update: this_update + DAY * 36_500,
-            crl_number: SerialNumber::from(self.now.as_secs()),
+            crl_number: SerialNumber::from(
+                self.now.as_secs().max(previous_number.saturating_add(1)),
+            ),
             issuing_distribution_point: None,
             revoked_certs,
             key_identifier_method: KeyIdMethod::Sha256,
@@ -157,6 +168,23 @@ impl Authority {
         replace_file(&RealDisk, &self.dir, REVOKED, list.as_bytes())
             .map_err(|error| FileError::new(&path, error))
     }
+}
+
+/// The subjectAltName for HOST or HOST:PORT; `None` unless the host is an IP address, a DNS name or a
+/// wildcard name.
+pub fn certificate_host(address: &str) -> Option<String> {
+    let bare = address.strip_prefix('[').and_then(|it| it.strip_suffix(']')).unwrap_or(address);
+    let ip = bare.parse::<IpAddr>().or_else(|_| address.parse::<SocketAddr>().map(|it| it.ip()));
+    if let Ok(ip) = ip {
+        return Some(ip.to_string());
+    }
+    let host = match address.split_once(':') {
+        Some((host, port)) => port.parse::<u16>().ok().map(|_| host)?,
+        None => address,
+    };
+    DnsName::try_from(host.strip_prefix("*.").unwrap_or(host)).ok()?;
+    // A name in a certificate has no trailing dot.
+    Some(host.trim_end_matches('.').to_owned())
 }
 
 /// For a certificate that is valid for so many days.

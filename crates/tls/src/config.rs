@@ -1,123 +1,92 @@
-//! Makes the settings of rustls from the contents of the files.
+//! Builds the rustls configurations from the contents of the files.
 
-use std::fmt::Display;
-use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
-use rustls::client::WebPkiServerVerifier;
+use rustls::client::{VerifierBuilderError, WebPkiServerVerifier};
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
-use rustls::pki_types::{CertificateRevocationListDer, UnixTime};
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::version::TLS13;
-use rustls::{CertificateError, ClientConfig, RootCertStore, ServerConfig};
+use rustls::{ClientConfig, RootCertStore, ServerConfig};
 
-use super::files::{Contents, FileError, Files, Own};
+use super::files::{FileError, Own, Trust};
 
-/// For connections of each kind; `None` if a file for it is not set.
+/// A configuration for each kind of connection; `None` if a file that it needs is not set.
 pub(super) struct Configs {
-    /// Accepts everybody.
+    /// Does not ask for a client certificate.
     pub(super) accept: Option<Arc<ServerConfig>>,
-    /// Accepts those with a certificate.
+    /// Requires a client certificate.
     pub(super) accept_certified: Option<Arc<ServerConfig>>,
+    /// Verifies a client certificate if there is one.
+    pub(super) accept_optional: Option<Arc<ServerConfig>>,
     pub(super) dial: Option<Arc<ClientConfig>>,
-    /// Those who trust the same authorities trust our certificate.
-    pub(super) is_trusted: bool,
+    pub(super) verifiers: Option<Verifiers>,
 }
 
-/// Whom this process trusts.
-struct Trust<'a> {
-    authorities: Arc<RootCertStore>,
-    revoked: Vec<CertificateRevocationListDer<'static>>,
-    revoked_path: &'a Path,
+/// Verify the certificates of peers.
+pub(super) struct Verifiers {
+    pub(super) servers: Arc<WebPkiServerVerifier>,
+    pub(super) clients: Arc<dyn ClientCertVerifier>,
+    optional_clients: Arc<dyn ClientCertVerifier>,
 }
 
 impl Configs {
-    pub(super) fn new(files: &Files, contents: &Contents) -> Result<Self, FileError> {
+    pub(super) fn new(own: Option<&Own>, trust: Option<&Trust>) -> Result<Self, FileError> {
         let provider = Arc::new(aws_lc_rs::default_provider());
-        let own = contents.own.as_ref().zip(files.own.as_ref().map(|(_, key)| key.as_path()));
-        let trust = Trust::new(files, contents)?;
-        let server = |trust| own.map(|own| server(&provider, own, trust)).transpose();
-        let is_trusted = match (&trust, own) {
-            (Some(trust), Some((own, _))) => trust.includes(&provider, own)?,
-            _ => true,
+        let verifiers = trust.map(|trust| Verifiers::new(&provider, trust)).transpose()?;
+        let server = |clients: Option<&Arc<dyn ClientCertVerifier>>| {
+            own.zip(clients).map(|(own, clients)| server(&provider, own, clients)).transpose()
         };
         Ok(Self {
-            is_trusted,
-            accept: server(None)?,
-            accept_certified: match &trust {
-                Some(trust) => server(Some(trust))?,
-                None => None,
-            },
-            dial: trust.map(|trust| client(&provider, own, &trust)).transpose()?,
+            accept: server(Some(&WebPkiClientVerifier::no_client_auth()))?,
+            accept_certified: server(verifiers.as_ref().map(|it| &it.clients))?,
+            accept_optional: server(verifiers.as_ref().map(|it| &it.optional_clients))?,
+            dial: verifiers.as_ref().map(|it| client(&provider, own, &it.servers)).transpose()?,
+            verifiers,
         })
     }
 }
 
-impl<'a> Trust<'a> {
-    fn new(files: &'a Files, contents: &Contents) -> Result<Option<Self>, FileError> {
-        let Some(path) = &files.authority else { return Ok(None) };
-        let mut authorities = RootCertStore::empty();
-        for authority in &contents.authorities {
-            let added = authorities.add(authority.clone());
-            added.map_err(|error| FileError::new(path, format!("it is no authority: {error}")))?;
+impl Verifiers {
+    fn new(provider: &Arc<CryptoProvider>, trust: &Trust) -> Result<Self, FileError> {
+        let mut roots = RootCertStore::empty();
+        for authority in &trust.authorities {
+            roots.add(authority.der.clone()).map_err(|error| {
+                FileError::new(&trust.path, format!("invalid CA certificate: {error}"))
+            })?;
         }
-        Ok(Some(Self {
-            authorities: Arc::new(authorities),
-            revoked: contents.revoked.clone(),
-            revoked_path: files.revoked.as_deref().unwrap_or(path),
-        }))
-    }
-
-    /// Whether a certificate is from one of the authorities.
-    fn includes(&self, provider: &Arc<CryptoProvider>, own: &Own) -> Result<bool, FileError> {
-        let verifier = self.of_clients(provider)?;
-        let middle = Duration::from_secs(u64::try_from(*own.valid.start()).unwrap_or_default());
-        let [first, others @ ..] = &own.chain[..] else { return Ok(false) };
-        // Its dates are judged elsewhere.
-        let at = UnixTime::since_unix_epoch(middle);
-        let verified = verifier.verify_client_cert(first, others, at);
-        Ok(!matches!(
-            verified,
-            Err(rustls::Error::InvalidCertificate(
-                CertificateError::UnknownIssuer | CertificateError::BadSignature
-            ))
-        ))
-    }
-
-    fn of_clients(
-        &self,
-        provider: &Arc<CryptoProvider>,
-    ) -> Result<Arc<dyn ClientCertVerifier>, FileError> {
-        let authorities = Arc::clone(&self.authorities);
-        WebPkiClientVerifier::builder_with_provider(authorities, Arc::clone(provider))
-            .with_crls(self.revoked.clone())
-            .allow_unknown_revocation_status()
-            .build()
-            .map_err(|error| self.refused(&error))
-    }
-
-    fn refused(&self, error: &dyn Display) -> FileError {
-        FileError::new(self.revoked_path, error)
+        let roots = Arc::new(roots);
+        let crls = || trust.crls.iter().flat_map(|crls| &crls.newest).map(|crl| crl.der.clone());
+        let crl_path = trust.crls.as_ref().map_or(&trust.path, |crls| &crls.path);
+        let invalid = |error: VerifierBuilderError| FileError::new(crl_path, error);
+        let clients =
+            WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(provider))
+                .with_crls(crls())
+                .allow_unknown_revocation_status();
+        let servers = WebPkiServerVerifier::builder_with_provider(roots, Arc::clone(provider))
+            .with_crls(crls())
+            .allow_unknown_revocation_status();
+        Ok(Self {
+            servers: servers.build().map_err(invalid)?,
+            optional_clients: clients.clone().allow_unauthenticated().build().map_err(invalid)?,
+            clients: clients.build().map_err(invalid)?,
+        })
     }
 }
 
 fn server(
     provider: &Arc<CryptoProvider>,
-    (own, key_path): (&Own, &Path),
-    clients: Option<&Trust<'_>>,
+    own: &Own,
+    clients: &Arc<dyn ClientCertVerifier>,
 ) -> Result<Arc<ServerConfig>, FileError> {
-    let builder = ServerConfig::builder_with_provider(Arc::clone(provider))
+    let mut config = ServerConfig::builder_with_provider(Arc::clone(provider))
         .with_protocol_versions(&[&TLS13])
-        .expect("aws-lc has TLS 1.3");
-    let builder = match clients {
-        None => builder.with_no_client_auth(),
-        Some(trust) => builder.with_client_cert_verifier(trust.of_clients(provider)?),
-    };
-    let config = builder.with_single_cert(own.chain.clone(), own.key.clone_key());
-    let mut config = config.map_err(|error| refused_key(key_path, &error))?;
-    // Clients that connect for each job come back with a ticket.
+        .expect("aws-lc has TLS 1.3")
+        .with_client_cert_verifier(Arc::clone(clients))
+        .with_single_cert(own.der_chain(), own.key.clone_key())
+        .map_err(|error| unusable(own, &error))?;
+    // Clients that connect for each job resume with a ticket. Each configuration has its own ticket key,
+    // so a ticket neither outlives a new CRL nor opens a port with stricter rules.
     config.ticketer = aws_lc_rs::Ticketer::new().expect("the system has random numbers");
     config.send_tls13_tickets = 1;
     Ok(Arc::new(config))
@@ -125,32 +94,34 @@ fn server(
 
 fn client(
     provider: &Arc<CryptoProvider>,
-    own: Option<(&Own, &Path)>,
-    servers: &Trust<'_>,
+    own: Option<&Own>,
+    servers: &Arc<WebPkiServerVerifier>,
 ) -> Result<Arc<ClientConfig>, FileError> {
-    let authorities = Arc::clone(&servers.authorities);
-    let verifier = WebPkiServerVerifier::builder_with_provider(authorities, Arc::clone(provider))
-        .with_crls(servers.revoked.clone())
-        .allow_unknown_revocation_status()
-        .build();
     let builder = ClientConfig::builder_with_provider(Arc::clone(provider))
         .with_protocol_versions(&[&TLS13])
         .expect("aws-lc has TLS 1.3")
-        .with_webpki_verifier(verifier.map_err(|error| servers.refused(&error))?);
+        .with_webpki_verifier(Arc::clone(servers));
     let config = match own {
         None => builder.with_no_client_auth(),
-        Some((own, key_path)) => builder
-            .with_client_auth_cert(own.chain.clone(), own.key.clone_key())
-            .map_err(|error| refused_key(key_path, &error))?,
+        Some(own) => builder
+            .with_client_auth_cert(own.der_chain(), own.key.clone_key())
+            .map_err(|error| unusable(own, &error))?,
     };
     Ok(Arc::new(config))
 }
 
-fn refused_key(path: &Path, error: &rustls::Error) -> FileError {
-    match error {
-        rustls::Error::InconsistentKeys(_) => {
-            FileError::new(path, "this private key is not that of the certificate")
+fn unusable(own: &Own, error: &rustls::Error) -> FileError {
+    let why = match error {
+        rustls::Error::InvalidCertificate(error) => {
+            return FileError::new(&own.path, format!("unsupported certificate: {error}"));
         }
-        other => FileError::new(path, format!("this private key cannot be used: {other}")),
-    }
+        rustls::Error::InconsistentKeys(_) => format!(
+            "the private key does not match the first certificate in {}",
+            own.path.display()
+        ),
+        other => format!(
+            "unsupported private key: expected RSA with at least 2048 bits, ECDSA or Ed25519 ({other})"
+        ),
+    };
+    FileError::new(&own.key_path, why)
 }

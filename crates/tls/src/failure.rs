@@ -1,13 +1,13 @@
-//! Why a connection could not be encrypted, in words of an operator.
+//! Explains TLS errors to operators.
 
 use std::fmt;
 use std::io;
 
 use rustls::pki_types::UnixTime;
-use rustls::{AlertDescription, CertificateError, Error};
+use rustls::{AlertDescription, CertificateError, Error, ExtendedKeyPurpose};
 use x509_parser::time::ASN1Time;
 
-/// What TLS did not let through. The cause of the [`io::Error`] of a [`Stream`](crate::Stream).
+/// A TLS error. The cause of the [`io::Error`] of a [`Stream`](crate::Stream).
 #[derive(Debug)]
 pub struct Failure(pub(super) Error);
 
@@ -30,73 +30,84 @@ impl std::error::Error for Failure {}
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.0 {
-            Error::InvalidCertificate(error) => certificate(error, f),
-            Error::NoCertificatesPresented => f.write_str("it has no certificate, and needs one"),
+            Error::InvalidCertificate(error) => {
+                write!(f, "the peer's certificate {}", describe_certificate_error(error))?;
+                match error {
+                    CertificateError::ExpiredContext { time, .. }
+                    | CertificateError::NotValidYetContext { time, .. } => {
+                        write!(f, " (local clock: {})", date(*time))
+                    }
+                    _ => Ok(()),
+                }
+            }
+            Error::NoCertificatesPresented => f.write_str("the peer sent no client certificate"),
             Error::AlertReceived(alert) => alerted(*alert, f),
-            Error::InvalidMessage(_) => f.write_str("it does not speak TLS"),
-            Error::PeerIncompatible(_) => write!(f, "it does not speak TLS 1.3: {}", self.0),
+            Error::InvalidMessage(_) => f.write_str("the peer does not use TLS on this connection"),
+            Error::PeerIncompatible(why) => {
+                write!(f, "the peer does not support TLS 1.3 with our algorithms ({why:?})")
+            }
             other => write!(f, "{other}"),
         }
     }
 }
 
-fn certificate(error: &CertificateError, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+/// Completes a sentence that begins with "the certificate".
+pub(super) fn describe_certificate_error(error: &CertificateError) -> String {
     match error {
-        CertificateError::ExpiredContext { time, not_after } => {
-            write!(
-                f,
-                "its certificate has expired: valid until {}, {}",
-                date(*not_after),
-                now(*time)
-            )
+        CertificateError::ExpiredContext { not_after, .. } => {
+            format!("expired on {}", date(*not_after))
         }
-        CertificateError::NotValidYetContext { time, not_before } => {
-            write!(
-                f,
-                "its certificate is not valid yet: from {}, {}",
-                date(*not_before),
-                now(*time)
-            )
+        CertificateError::NotValidYetContext { not_before, .. } => {
+            format!("is not valid before {}", date(*not_before))
         }
         CertificateError::NotValidForNameContext { expected, presented } => {
-            let names = presented.join(", ");
-            write!(f, "its certificate is for {names}, and not for {}", expected.to_str())
+            let host = expected.to_str();
+            match presented.is_empty() {
+                true => format!("is not valid for {host} (it has no subjectAltName)"),
+                false => format!("is not valid for {host}, only for {}", presented.join(", ")),
+            }
         }
-        // The signature is wrong if another authority has the same name.
+        // The signature is wrong if another CA has the same name.
         CertificateError::UnknownIssuer | CertificateError::BadSignature => {
-            f.write_str("its certificate is from an authority that is not trusted here")
+            "is not signed by a trusted CA".to_owned()
         }
-        CertificateError::Revoked => f.write_str("its certificate was revoked"),
-        CertificateError::InvalidPurposeContext { .. } => f.write_str(
-            "its certificate is not meant for this side of a connection (extended key usage)",
-        ),
-        other => write!(f, "its certificate cannot be used: {other}"),
+        CertificateError::Revoked => "is revoked".to_owned(),
+        CertificateError::InvalidPurposeContext { required, .. } => {
+            let is_client = matches!(required, ExtendedKeyPurpose::ClientAuth);
+            let usage = if is_client { "clientAuth" } else { "serverAuth" };
+            format!("lacks the extended key usage {usage}")
+        }
+        CertificateError::Other(cause) => format!("is not supported ({cause})"),
+        other => format!("is invalid ({other})"),
     }
 }
 
-/// What the other side says of our certificate.
+/// Explains an alert from the peer.
 fn alerted(alert: AlertDescription, f: &mut fmt::Formatter<'_>) -> fmt::Result {
     let why = match alert {
-        AlertDescription::CertificateExpired => "it has expired, or is not valid yet",
-        AlertDescription::CertificateRevoked => "it was revoked",
-        AlertDescription::UnknownCA | AlertDescription::DecryptError => {
-            "it does not trust its authority"
+        AlertDescription::CertificateExpired => "expired or not yet valid",
+        AlertDescription::CertificateRevoked => "revoked",
+        AlertDescription::UnknownCA | AlertDescription::DecryptError => "untrusted CA",
+        AlertDescription::UnsupportedCertificate => "wrong extended key usage",
+        AlertDescription::BadCertificate => "wrong host name, or malformed",
+        AlertDescription::CertificateUnknown => "see the peer's log",
+        AlertDescription::CertificateRequired => {
+            return f.write_str(
+                "the peer requires a client certificate: set --tls-certificate and --tls-key",
+            );
         }
-        AlertDescription::CertificateRequired => "there is none, and it wants one",
-        AlertDescription::UnsupportedCertificate => "it is not meant for this side of a connection",
-        AlertDescription::BadCertificate => "it is for other names, or damaged",
-        other => return write!(f, "it ended the connection: {other:?}"),
+        other => return write!(f, "the peer closed the connection with the TLS alert {other:?}"),
     };
-    write!(f, "it refuses our certificate: {why}")
-}
-
-fn now(time: UnixTime) -> String {
-    format!("and the clock here says {}", date(time))
+    write!(f, "the peer rejected our certificate: {why}")
 }
 
 fn date(time: UnixTime) -> String {
-    let seconds = i64::try_from(time.as_secs()).unwrap_or(i64::MAX);
-    date_of(seconds)
+    date_of(seconds(time))
+}
+
+/// Seconds since 1970.
+pub(super) fn seconds(time: UnixTime) -> i64 {
+    i64::try_from(time.as_secs()).unwrap_or(i64::MAX)
 }
 
 /// A time in seconds since 1970, for people.

@@ -1,97 +1,126 @@
-//! The files with the certificate of this process, and with those whom it trusts.
+//! Reads this process's certificate and key, and the CAs and CRLs that it trusts.
 
 use std::path::{Path, PathBuf};
 
-use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use sha2::{Digest, Sha256};
-use x509_parser::prelude::{FromDer, X509Certificate};
+use x509_parser::prelude::{FromDer, X509Certificate, X509Version};
 
+use super::crl::Crls;
 pub use super::pem::FileError;
 use super::pem::PemFile;
 
-/// Permissions that a private key should not have.
-const OF_OTHERS: u32 = 0o007;
+/// Permission bits that a private key should not have.
+const WORLD_ACCESS: u32 = 0o007;
 
 /// The paths of the files, each in PEM or DER.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Files {
-    /// The certificate of this process, followed by those between it and its authority; and its key.
+    /// The certificate of this process, followed by its intermediate certificates; and its key.
     pub own: Option<(PathBuf, PathBuf)>,
-    /// The certificates of the authorities that sign those of others.
+    /// The trusted CA certificates.
     pub authority: Option<PathBuf>,
-    /// The lists of those that the authorities have revoked.
+    /// The certificate revocation lists (CRLs) of those CAs.
     pub revoked: Option<PathBuf>,
 }
 
-/// What was in the files.
+/// The certificate and key of this process.
 #[derive(Debug)]
-pub(super) struct Contents {
-    pub(super) own: Option<Own>,
-    pub(super) authorities: Vec<CertificateDer<'static>>,
-    pub(super) revoked: Vec<CertificateRevocationListDer<'static>>,
-    /// Differs when any of the files has changed.
+pub(super) struct Own {
+    pub(super) path: PathBuf,
+    /// Leaf first. Never empty.
+    pub(super) chain: Vec<Certificate>,
+    pub(super) key_path: PathBuf,
+    pub(super) key: PrivateKeyDer<'static>,
+    pub(super) is_key_world_readable: bool,
+    /// Changes with either file.
     pub(super) digest: [u8; 32],
 }
 
-/// The certificate of this process.
+/// The CAs and CRLs by which peers are verified.
 #[derive(Debug)]
-pub(super) struct Own {
-    pub(super) chain: Vec<CertificateDer<'static>>,
-    pub(super) key: PrivateKeyDer<'static>,
-    /// Every user of this machine may read the key.
-    pub(super) is_open: bool,
-    /// When it is valid, seconds since 1970.
-    pub(super) valid: std::ops::RangeInclusive<i64>,
+pub(super) struct Trust {
+    pub(super) path: PathBuf,
+    pub(super) authorities: Vec<Certificate>,
+    pub(super) crls: Option<Crls>,
+    /// Changes with either file.
+    pub(super) digest: [u8; 32],
+}
+
+/// A certificate, with the fields that warnings need.
+#[derive(Debug)]
+pub(super) struct Certificate {
+    pub(super) der: CertificateDer<'static>,
+    pub(super) subject: String,
+    pub(super) issuer: String,
+    /// Seconds since 1970.
+    pub(super) not_after: i64,
+    pub(super) serial: Vec<u8>,
+    version: X509Version,
 }
 
 impl Files {
-    /// Reads all of them.
-    pub(super) fn read(&self) -> Result<Contents, FileError> {
-        let mut digest = Sha256::new();
-        let mut open = |path| {
-            let file = PemFile::read(path)?;
-            digest.update(&file.bytes);
-            Ok::<_, FileError>(file)
-        };
-        let own = match &self.own {
-            Some((certificate, key)) => {
-                let chain = certificates(certificate, &open(certificate)?)?;
-                let valid = validity(certificate, &chain[0])?;
-                let file = open(key)?;
-                let is_open = file.mode & OF_OTHERS != 0;
-                let key = file.all("private key")?.swap_remove(0);
-                Some(Own { chain, key, is_open, valid })
-            }
-            None => None,
-        };
-        let authorities = match &self.authority {
-            Some(path) => certificates(path, &open(path)?)?,
-            None => Vec::new(),
-        };
-        let revoked = match &self.revoked {
-            Some(path) => open(path)?.all("list of revoked certificates")?,
-            None => Vec::new(),
-        };
-        Ok(Contents { own, authorities, revoked, digest: digest.finalize().into() })
+    pub(super) fn read_own(&self) -> Result<Option<Own>, FileError> {
+        let Some((path, key_path)) = self.own.clone() else { return Ok(None) };
+        let file = PemFile::read(&path)?;
+        let chain = Certificate::all(&file)?;
+        if chain[0].version != X509Version::V3 {
+            return Err(file.error(format!(
+                "X.509 version {} certificates are not supported: reissue it as version 3, with a \
+                 subjectAltName (`openssl x509 -req` needs -extfile for that)",
+                u64::from(chain[0].version.0) + 1
+            )));
+        }
+        let key_file = PemFile::read(&key_path)?;
+        let key = key_file.all("private key")?.swap_remove(0);
+        let is_key_world_readable = key_file.mode & WORLD_ACCESS != 0;
+        let digest = digest([&file, &key_file]);
+        Ok(Some(Own { path, chain, key_path, key, is_key_world_readable, digest }))
+    }
+
+    pub(super) fn read_trust(&self) -> Result<Option<Trust>, FileError> {
+        let crl_file = self.revoked.as_deref().map(PemFile::read).transpose()?;
+        let Some(path) = &self.authority else { return Ok(None) };
+        let file = PemFile::read(path)?;
+        Ok(Some(Trust {
+            path: path.clone(),
+            authorities: Certificate::all(&file)?,
+            crls: crl_file.as_ref().map(Crls::parse).transpose()?,
+            digest: digest(crl_file.iter().chain([&file])),
+        }))
     }
 }
 
-fn certificates(
-    path: &Path,
-    file: &PemFile<'_>,
-) -> Result<Vec<CertificateDer<'static>>, FileError> {
-    let found = file.all("certificate")?;
-    found.iter().try_for_each(|certificate| validity(path, certificate).map(drop))?;
-    Ok(found)
+impl Own {
+    pub(super) fn der_chain(&self) -> Vec<CertificateDer<'static>> {
+        self.chain.iter().map(|certificate| certificate.der.clone()).collect()
+    }
 }
 
-/// When a certificate is valid, seconds since 1970.
-fn validity(
-    path: &Path,
-    certificate: &CertificateDer<'_>,
-) -> Result<std::ops::RangeInclusive<i64>, FileError> {
-    let (_, parsed) = X509Certificate::from_der(certificate)
-        .map_err(|error| FileError::new(path, format!("it is no certificate: {error}")))?;
-    let valid = parsed.validity();
-    Ok(valid.not_before.timestamp()..=valid.not_after.timestamp())
+impl Certificate {
+    /// Reads the first certificate of a file.
+    pub(super) fn read(path: &Path) -> Result<Self, FileError> {
+        Ok(Self::all(&PemFile::read(path)?)?.swap_remove(0))
+    }
+
+    fn all(file: &PemFile<'_>) -> Result<Vec<Self>, FileError> {
+        let parse = |der: &CertificateDer<'static>| {
+            let (_, parsed) =
+                X509Certificate::from_der(der).map_err(|_| file.invalid("certificate"))?;
+            Ok(Self {
+                der: der.clone(),
+                subject: parsed.subject().to_string(),
+                issuer: parsed.issuer().to_string(),
+                not_after: parsed.validity().not_after.timestamp(),
+                serial: parsed.raw_serial().to_vec(),
+                version: parsed.version(),
+            })
+        };
+        file.all("certificate")?.iter().map(parse).collect()
+    }
+}
+
+fn digest<'a>(files: impl IntoIterator<Item = &'a PemFile<'a>>) -> [u8; 32] {
+    let add = |digest: Sha256, file: &PemFile<'_>| digest.chain_update(&file.bytes);
+    files.into_iter().fold(Sha256::new(), add).finalize().into()
 }

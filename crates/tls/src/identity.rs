@@ -1,34 +1,35 @@
-//! The certificate of this process and those whom it trusts, ready for connections.
+//! The certificate of this process and its trusted CAs, ready for connections.
 
 use std::fmt;
 use std::io;
-use std::ops::RangeInclusive;
 use std::sync::Arc;
+use std::time::Duration;
 
 use beanpole_system::clock::{Clock, SystemClock};
 use beanpole_system::throttle::Throttle;
 use parking_lot::RwLock;
-use rustls::pki_types::ServerName;
-use rustls::{ClientConnection, ServerConnection};
+use rustls::pki_types::UnixTime;
+use rustls::{ClientConnection, ServerConfig, ServerConnection};
 
-use super::config::Configs;
-use super::failure::{Failure, date_of};
-use super::files::{Contents, FileError, Files};
+use super::failure::{Failure, seconds};
+use super::files::{FileError, Files};
+use super::loaded::Loaded;
 use super::stream::Stream;
+use super::validation::{Problem, Role, server_name};
 
 /// Who may connect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Clients {
     /// Everybody.
     All,
-    /// Those with a certificate of an authority that is trusted.
+    /// Those with a certificate from a trusted CA.
     Certified,
 }
 
 /// Whether connections between members are encrypted. The default is not at all.
 #[derive(Clone, Debug, Default)]
 pub struct Encryption {
-    /// The certificate of this member, and those whom it trusts.
+    /// The certificate of this member, and its trusted CAs.
     pub tls: Option<Arc<Tls>>,
     /// Members without TLS are refused.
     pub is_required: bool,
@@ -41,96 +42,103 @@ impl Encryption {
     }
 }
 
-/// The certificate of this process and those whom it trusts.
+/// The certificate of this process and its trusted CAs.
 pub struct Tls {
     files: Files,
     clock: SystemClock,
-    current: RwLock<Current>,
+    current: RwLock<Arc<Loaded>>,
     failures: Throttle,
 }
 
-/// What was made of the files when they were read last.
-struct Current {
-    configs: Configs,
-    /// When our certificate is valid, seconds since 1970.
-    valid: Option<RangeInclusive<i64>>,
-    is_key_open: bool,
-    digest: [u8; 32],
-}
-
 impl Tls {
-    /// Reads the files.
+    /// Reads the files of a client.
     ///
     /// # Errors
     ///
     /// [`FileError`].
     pub fn open(files: Files) -> Result<Self, FileError> {
-        let clock = SystemClock::new(None);
-        let current = Current::new(&files, &files.read()?)?;
-        Ok(Self { files, clock, current: RwLock::new(current), failures: Throttle::default() })
+        Self::open_as(files, Role::Client)
     }
 
-    /// Reads the files again, for new connections. Returns whether they have changed.
+    /// Reads the files. A certificate that peers would reject is reported by [`Self::warnings`] and is
+    /// not an error: a running process can raise an alert and pick up the corrected files.
     ///
     /// # Errors
     ///
-    /// [`FileError`]: what was read before stays in use.
+    /// [`FileError`].
+    pub fn open_as(files: Files, role: Role) -> Result<Self, FileError> {
+        let clock = SystemClock::new(None);
+        let (own, trust) = (files.read_own()?.map(Arc::new), files.read_trust()?.map(Arc::new));
+        let role = Arc::new(RwLock::new(role));
+        let current = RwLock::new(Arc::new(Loaded::new(own, trust, role, now(&clock))?));
+        Ok(Self { files, clock, current, failures: Throttle::default() })
+    }
+
+    /// Reloads the files, for new connections. Returns whether they have changed.
+    ///
+    /// # Errors
+    ///
+    /// [`FileError`]: a file is invalid, or peers would reject the new certificate. The previous
+    /// certificate stays in use. New CAs and CRLs are adopted nevertheless if they work with it, so that a
+    /// bad renewal does not delay a revocation.
     pub fn reload(&self) -> Result<bool, FileError> {
-        let contents = self.files.read()?;
-        if contents.digest == self.current.read().digest {
-            return Ok(false);
-        }
-        let current = Current::new(&self.files, &contents)?;
-        *self.current.write() = current;
-        Ok(true)
-    }
-
-    /// How long our certificate is valid, seconds; less than 0 if it has expired.
-    pub fn seconds_left(&self) -> Option<i64> {
-        Some(self.current.read().valid.as_ref()?.end() - seconds(&self.clock))
-    }
-
-    /// What an operator should know about our certificate.
-    pub fn warnings(&self) -> Vec<String> {
-        let Some((certificate, key)) = &self.files.own else { return Vec::new() };
-        let current = self.current.read();
-        let Some(valid) = &current.valid else { return Vec::new() };
-        let (path, now) = (certificate.display(), seconds(&self.clock));
-        let of_time = match now {
-            _ if now > *valid.end() => Some(format!("has expired on {}", date_of(*valid.end()))),
-            _ if now < *valid.start() => {
-                Some(format!("is not valid before {}", date_of(*valid.start())))
-            }
-            _ => None,
+        let (current, now) = (self.loaded(), now(&self.clock));
+        let trust = self.files.read_trust()?.map(Arc::new);
+        let adopt = |own| {
+            let Some(next) = current.successor(own, trust.clone(), now)? else { return Ok(false) };
+            *self.current.write() = Arc::new(next);
+            Ok(true)
         };
-        let of_time = of_time.map(|what| {
-            let now = date_of(now);
-            format!(
-                "{path}: this certificate {what}, and others refuse it; the clock here says {now}"
-            )
-        });
-        let of_trust = (!current.configs.is_trusted).then(|| {
-            format!(
-                "{path}: this certificate is not from a trusted authority, and members refuse it"
-            )
-        });
-        let of_key = current.is_key_open.then(|| {
-            format!("{}: every user of this machine may read this key: chmod 600", key.display())
-        });
-        [of_time, of_trust, of_key].into_iter().flatten().collect()
+        let adopted = self.files.read_own().and_then(|own| adopt(own.map(Arc::new)));
+        if adopted.is_err() && matches!(adopt(current.own.clone()), Ok(true)) {
+            tracing::info!(target: "beanpole", "reloaded only the CA and CRL files");
+        }
+        adopted
     }
 
-    /// Whether both sides of a connection can prove who they are: that takes a certificate and an authority.
+    /// Sets the address, HOST:PORT, that the membership has for this member. Peers dial that one, and it
+    /// can differ from the configured one.
+    pub fn set_member_address(&self, address: &str) {
+        *self.loaded().role.write() = Role::Member { address: Some(address.to_owned()) };
+    }
+
+    /// Seconds until our certificate or one of its intermediates expires; negative afterwards.
+    pub fn seconds_left(&self) -> Option<i64> {
+        Some(self.loaded().expiry? - seconds(now(&self.clock)))
+    }
+
+    /// Whether peers would accept the certificate in use on a new connection.
+    pub fn is_valid(&self) -> bool {
+        let loaded = self.loaded();
+        loaded.verify(now(&self.clock), |problem| loaded.may_be_accepted_despite(problem)).is_ok()
+    }
+
+    /// Verifies the chain, dates, key usage and revocation status of our certificate, but not its host:
+    /// that is uncertain until [`Self::set_member_address`].
+    ///
+    /// # Errors
+    ///
+    /// [`FileError`], with the text of one of the [`Self::warnings`].
+    pub fn verify_chain(&self) -> Result<(), FileError> {
+        self.loaded().verify(now(&self.clock), Problem::is_wrong_host)
+    }
+
+    /// The current problems of the certificate, key, CAs and CRLs in use.
+    pub fn warnings(&self) -> Vec<String> {
+        self.loaded().warnings(now(&self.clock))
+    }
+
+    /// Whether mutual TLS is possible, which needs a certificate and a CA.
     pub fn is_mutual(&self) -> bool {
         self.current.read().configs.accept_certified.is_some()
     }
 
-    /// Logs why TLS did not let a connection through, at most once a second.
+    /// Logs a failed handshake, at most once a second.
     pub fn tell(&self, what: &str, address: impl fmt::Display, error: &io::Error) {
         if Failure::is_cause_of(error)
-            && let Some(untold) = self.failures.due()
+            && let Some(suppressed) = self.failures.due()
         {
-            tracing::warn!(%address, untold, "{what}: {error}");
+            tracing::warn!(%address, suppressed, "{what}: {error}");
         }
     }
 
@@ -147,9 +155,18 @@ impl Tls {
                 Clients::Certified => configs.accept_certified.clone(),
             }
         };
-        let config = config.ok_or_else(|| io::Error::other("there is no certificate for it"))?;
-        let connection = ServerConnection::new(config).map_err(Failure)?;
-        stream.encrypt(connection.into()).await
+        accept(stream, config).await
+    }
+
+    /// Like [`Self::accept`], but a client certificate is optional. The caller must check
+    /// [`Stream::has_peer_certificate`].
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::accept`], also for a certificate that is not trusted.
+    pub async fn accept_optional(&self, stream: &mut Stream) -> io::Result<()> {
+        let config = self.current.read().configs.accept_optional.clone();
+        accept(stream, config).await
     }
 
     /// Encrypts a connection that was made to `address`, a host and a port. The certificate of the other side
@@ -160,12 +177,14 @@ impl Tls {
     /// A [`Failure`], or the connection has ended.
     pub async fn dial(&self, stream: &mut Stream, address: &str) -> io::Result<()> {
         let config = self.current.read().configs.dial.clone();
-        let config = config.ok_or_else(|| io::Error::other("no authority is trusted"))?;
-        let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-        let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
-        let name = ServerName::try_from(host).map_err(io::Error::other)?;
+        let config = config.ok_or_else(|| io::Error::other("no CA is configured"))?;
+        let name = server_name(address).map_err(io::Error::other)?;
         let connection = ClientConnection::new(config, name).map_err(Failure)?;
         stream.encrypt(connection.into()).await
+    }
+
+    fn loaded(&self) -> Arc<Loaded> {
+        Arc::clone(&self.current.read())
     }
 }
 
@@ -175,15 +194,12 @@ impl fmt::Debug for Tls {
     }
 }
 
-impl Current {
-    fn new(files: &Files, contents: &Contents) -> Result<Self, FileError> {
-        let configs = Configs::new(files, contents)?;
-        let valid = contents.own.as_ref().map(|own| own.valid.clone());
-        let is_key_open = contents.own.as_ref().is_some_and(|own| own.is_open);
-        Ok(Self { configs, valid, is_key_open, digest: contents.digest })
-    }
+async fn accept(stream: &mut Stream, config: Option<Arc<ServerConfig>>) -> io::Result<()> {
+    let config = config.ok_or_else(|| io::Error::other("no certificate or CA is configured"))?;
+    let connection = ServerConnection::new(config).map_err(Failure)?;
+    stream.encrypt(connection.into()).await
 }
 
-fn seconds(clock: &SystemClock) -> i64 {
-    i64::try_from(clock.wall_nanos() / 1_000_000_000).unwrap_or(i64::MAX)
+fn now(clock: &SystemClock) -> UnixTime {
+    UnixTime::since_unix_epoch(Duration::from_nanos(clock.wall_nanos()))
 }

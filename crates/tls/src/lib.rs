@@ -1,25 +1,33 @@
 //! TLS 1.3 on the connections that exist, by rustls.
 //!
-//! [`Tls`] has the certificate of this process and those whom it trusts, from [`Files`] that can be
-//! replaced while it runs. [`Stream`] is a connection, in the clear or encrypted; all ports and
-//! diallers use it. [`Authority`] makes certificates. A [`Failure`] says in words of an operator why the other side was refused.
+//! [`Tls`] holds this process's certificate and its trusted CAs, from [`Files`] that can be replaced at run
+//! time. `validation` checks that certificate for the process's [`Role`], and `loaded` decides whether new
+//! files are adopted. [`Stream`] is a plaintext or encrypted connection; all ports and dialers use it.
+//! [`Authority`] issues certificates. A [`Failure`] explains a failed handshake.
 
 mod authority;
 mod config;
+mod crl;
 mod failure;
 mod files;
 mod identity;
+mod loaded;
 mod pem;
 mod session;
 mod stream;
 #[cfg(test)]
 mod tests;
+mod validation;
 
-pub use authority::Authority;
+pub use authority::{Authority, certificate_host};
 pub use failure::Failure;
 pub use files::{FileError, Files};
 pub use identity::{Clients, Encryption, Tls};
 pub use stream::Stream;
+pub use validation::Role;
 
 /// The first byte of each TLS connection. No command, request or message of a member begins with it.
 pub const FIRST_BYTE: u8 = 0x16;
+
+/// The first byte of a TLS alert, which is how a TLS port answers plaintext.
+pub const ALERT_BYTE: u8 = 0x15;

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use beanpole_system::disk::{SmallFile, read_small_file};
 use beanpole_system::text::decode;
-use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::pem::{self, PemObject};
 
 /// The largest file that is read, bytes. A list of revoked certificates may be long.
 const FILE_BYTES_MAX: u64 = 4 << 20;
@@ -31,7 +31,7 @@ impl FileError {
 /// A file that was read.
 #[derive(Debug)]
 pub(super) struct PemFile<'a> {
-    path: &'a Path,
+    pub(super) path: &'a Path,
     pub(super) bytes: Vec<u8>,
     /// Its permission bits.
     pub(super) mode: u32,
@@ -51,22 +51,46 @@ impl<'a> PemFile<'a> {
     where
         T: PemObject + TryFrom<Vec<u8>>,
     {
+        if self.bytes.trim_ascii().is_empty() {
+            return Err(self.error(format!("the file is empty: expected a {wanted}")));
+        }
         let labels = self.labels();
         if labels.is_empty() {
             let whole = T::try_from(self.bytes.clone());
-            let why = format!("it is no {wanted}, in PEM or in DER");
-            return whole.map(|it| vec![it]).map_err(|_| FileError::new(self.path, why));
+            return whole.map(|it| vec![it]).map_err(|_| self.invalid(wanted));
         }
-        let found: Result<Vec<T>, _> = T::pem_slice_iter(&self.bytes).collect();
-        let found =
-            found.map_err(|error| FileError::new(self.path, format!("it is damaged: {error}")))?;
-        if found.is_empty() {
-            let is_locked = labels.iter().any(|label| label.starts_with("ENCRYPTED"));
-            let hint = if is_locked { ": remove its password, as with `openssl pkey`" } else { "" };
-            let why = format!("it has no {wanted}, but {}{hint}", labels.join(", "));
-            return Err(FileError::new(self.path, why));
-        }
-        Ok(found)
+        let why = match T::pem_slice_iter(&self.bytes).collect::<Result<Vec<T>, _>>() {
+            Ok(found) if !found.is_empty() => return Ok(found),
+            _ if self.has_encrypted_key() => {
+                "the file contains an encrypted private key, which is \
+                not supported: remove the passphrase with `openssl pkey -in FILE -out NEW`"
+                    .to_owned()
+            }
+            Ok(_) => format!("expected a {wanted}, found {}", labels.join(", ")),
+            Err(pem::Error::MissingSectionEnd { .. }) => {
+                "invalid PEM: an END line is missing; the file may be truncated".to_owned()
+            }
+            Err(pem::Error::IllegalSectionStart { .. }) => {
+                "invalid PEM: expected a line break after the BEGIN marker".to_owned()
+            }
+            Err(error) => format!("invalid PEM: {error}"),
+        };
+        Err(self.error(why))
+    }
+
+    /// The error for contents that cannot be parsed as `wanted`.
+    pub(super) fn invalid(&self, wanted: &str) -> FileError {
+        self.error(format!("invalid {wanted}: the file is corrupt, or not in PEM or DER format"))
+    }
+
+    pub(super) fn error(&self, why: impl ToString) -> FileError {
+        FileError::new(self.path, why)
+    }
+
+    /// Recognizes PKCS #8, and OpenSSL's traditional format.
+    fn has_encrypted_key(&self) -> bool {
+        let text = String::from_utf8_lossy(&self.bytes);
+        text.contains("BEGIN ENCRYPTED PRIVATE KEY") || text.contains("Proc-Type: 4,ENCRYPTED")
     }
 
     /// What the sections of the file are called.

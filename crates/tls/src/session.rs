@@ -30,6 +30,10 @@ impl Session {
         self.connection.is_handshaking()
     }
 
+    pub(super) fn has_peer_certificate(&self) -> bool {
+        self.connection.peer_certificates().is_some_and(|chain| !chain.is_empty())
+    }
+
     /// Whether a read would return at once, with bytes or the end.
     pub(super) fn has_unread(&self) -> bool {
         self.unread > 0 || self.has_ended

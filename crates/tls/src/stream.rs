@@ -68,6 +68,11 @@ impl Stream {
         self.session.is_some()
     }
 
+    /// Whether the peer has authenticated with a trusted certificate.
+    pub fn has_peer_certificate(&self) -> bool {
+        self.session.as_ref().is_some_and(|session| session.lock().has_peer_certificate())
+    }
+
     /// Whether it is a Unix socket.
     pub fn is_local_socket(&self) -> bool {
         matches!(self.socket, Socket::Unix(_))
@@ -125,7 +130,10 @@ impl Stream {
                 continue;
             }
             match session.receive(&mut &self.socket) {
-                Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
+                Ok(0) => {
+                    let why = "the peer closed the connection during the TLS handshake";
+                    return Err(io::Error::new(io::ErrorKind::UnexpectedEof, why));
+                }
                 Ok(_) => {}
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
                 Err(error) => {

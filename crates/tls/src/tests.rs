@@ -1,3 +1,6 @@
+mod file_tests;
+mod renewal_tests;
+
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -163,22 +166,22 @@ async fn who_cannot_prove_its_name_is_refused_with_the_reason() {
     let expired = || ours.sign("expired", |params| valid(params, 2020, 2021));
     let (server, client) = refused(good(), expired()).await;
     assert!(
-        server.starts_with("its certificate has expired: valid until Jan  1 00:00:00 2021"),
+        server.starts_with("the peer's certificate expired on Jan  1 00:00:00 2021"),
         "{server}"
     );
-    assert!(server.contains("the clock here says"), "{server}");
-    assert_eq!(client, "it refuses our certificate: it has expired, or is not valid yet");
+    assert!(server.contains("local clock: "), "{server}");
+    assert_eq!(client, "the peer rejected our certificate: expired or not yet valid");
     let (_, client) = refused(expired(), good()).await;
-    assert!(client.starts_with("its certificate has expired"), "{client}");
+    assert!(client.starts_with("the peer's certificate expired"), "{client}");
 
     let early = || ours.sign("early", |params| valid(params, 2090, 2091));
     let (server, _) = refused(good(), early()).await;
-    assert!(server.starts_with("its certificate is not valid yet: from Jan  1"), "{server}");
+    assert!(server.starts_with("the peer's certificate is not valid before Jan  1"), "{server}");
 
     let foreign = Files { authority: good().authority, ..other.sign("foreign", |_| {}) };
     let (server, client) = refused(good(), foreign).await;
-    assert_eq!(server, "its certificate is from an authority that is not trusted here");
-    assert_eq!(client, "it refuses our certificate: it does not trust its authority");
+    assert_eq!(server, "the peer's certificate is not signed by a trusted CA");
+    assert_eq!(client, "the peer rejected our certificate: untrusted CA");
 
     let misnamed = ours.sign("misnamed", |params| {
         params.subject_alt_names =
@@ -186,10 +189,10 @@ async fn who_cannot_prove_its_name_is_refused_with_the_reason() {
     });
     let (_, client) = refused(misnamed, good()).await;
     assert!(
-        client.starts_with("its certificate is for ") && client.contains("queue-2"),
+        client.starts_with("the peer's certificate is not valid for 127.0.0.1, only for ")
+            && client.contains("queue-2"),
         "{client}"
     );
-    assert!(client.ends_with(", and not for 127.0.0.1"), "{client}");
 
     let stolen = ours.sign("stolen", |_| {});
     let again = Authority::open(ours.dir.path(), 10).expect("it is there");
@@ -197,12 +200,15 @@ async fn who_cannot_prove_its_name_is_refused_with_the_reason() {
     again.revoke("stolen").expect("it is there");
     again.revoke("expired").expect("it is there");
     let (server, client) = refused(good(), stolen).await;
-    assert_eq!(server, "its certificate was revoked");
-    assert_eq!(client, "it refuses our certificate: it was revoked");
+    assert_eq!(server, "the peer's certificate is revoked");
+    assert_eq!(client, "the peer rejected our certificate: revoked");
 
     let (server, client) = refused(good(), Files { own: None, ..good() }).await;
-    assert_eq!(server, "it has no certificate, and needs one");
-    assert_eq!(client, "it refuses our certificate: there is none, and it wants one");
+    assert_eq!(server, "the peer sent no client certificate");
+    assert_eq!(
+        client,
+        "the peer requires a client certificate: set --tls-certificate and --tls-key"
+    );
 }
 
 #[tokio::test]
@@ -211,7 +217,7 @@ async fn a_new_certificate_is_used_without_a_restart_and_a_bad_one_is_not() {
     let files = authority.sign("a", |params| valid(params, 2020, 2021));
     let tls = Tls::open(files).expect("it can be read, though others refuse it");
     assert!(tls.seconds_left().is_some_and(|left| left < 0));
-    assert!(tls.warnings().concat().contains("has expired on Jan  1"));
+    assert!(tls.warnings().concat().contains("expired on Jan  1"));
     assert!(!tls.reload().expect("it is there"), "nothing has changed");
     authority.sign("a", |_| {});
     assert!(tls.reload().expect("it is there"));
@@ -236,7 +242,7 @@ fn a_certificate_that_members_would_refuse_and_a_key_that_all_may_read_are_told(
         .expect("it is ours");
     let warnings = Tls::open(files).expect("it can be used for clients").warnings();
     assert!(
-        warnings[0].ends_with("is not from a trusted authority, and members refuse it"),
+        warnings[0].contains("a.pem: the certificate is not signed by a trusted CA"),
         "{warnings:?}"
     );
     assert!(warnings[1].ends_with("chmod 600"), "{warnings:?}");
@@ -269,16 +275,20 @@ fn files_are_read_as_people_save_them_and_errors_name_them() {
         assert_eq!(with(&form, &key), "", "{}", form.display());
     }
     let shown = |path: &Path| path.display().to_string();
-    let expected = format!("{}: it has no certificate, but PRIVATE KEY", shown(&key));
+    let expected = format!("{}: expected a certificate, found PRIVATE KEY", shown(&key));
     assert_eq!(with(&key, &certificate), expected);
     let other = authority.sign("other", |_| {}).own.expect("it has one").1;
-    let expected = format!("{}: this private key is not that of the certificate", shown(&other));
+    let expected = format!(
+        "{}: the private key does not match the first certificate in {}",
+        shown(&other),
+        shown(&certificate)
+    );
     assert_eq!(with(&certificate, &other), expected);
     let locked = in_dir(
         "locked",
         b"-----BEGIN ENCRYPTED PRIVATE KEY-----\nAAAA\n-----END ENCRYPTED PRIVATE KEY-----\n",
     );
-    assert!(with(&certificate, &locked).contains("remove its password"));
+    assert!(with(&certificate, &locked).contains("remove the passphrase"));
     let empty = in_dir("empty", b"");
     assert!(with(&empty, &key).starts_with(&shown(&empty)));
     let missing = authority.path("missing");

@@ -1,11 +1,12 @@
-//! `beanpole cluster certificates`: makes certificates for people who have no authority.
+//! `beanpole cluster certificates`: creates a CA, and issues and revokes certificates.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use clap::Args;
 
 use crate::config::path_parser;
-use beanpole_tls::{Authority, FileError};
+use beanpole_tls::{Authority, FileError, certificate_host};
 
 /// How long certificates are valid, days. One that expires unnoticed stops a cluster.
 const DAYS: u32 = 3650;
@@ -16,15 +17,15 @@ const RESERVED: [&str; 2] = ["authority", "revoked"];
 /// `beanpole cluster certificates ..`
 #[derive(Clone, Debug, PartialEq, Eq, Args)]
 pub struct CertificatesArguments {
-    /// The directory of the authority; one without any gets a new one
+    /// The CA directory; a new CA is created if it has none
     #[arg(long, value_name = "DIR", value_parser = path_parser())]
     pub to: PathBuf,
 
-    /// A member with the names and addresses at which it is reached, or the name of an agent
+    /// Issue a certificate: for a member with its DNS names and IP addresses, or for an agent
     #[arg(value_name = "NAME[=HOST,..]", value_parser = holder)]
     pub holders: Vec<Holder>,
 
-    /// Put the certificate NAME on the list of revoked ones
+    /// Revoke the certificate NAME.pem by adding it to the CRL, revoked.pem
     #[arg(long, value_name = "NAME")]
     pub revoke: Vec<String>,
 
@@ -42,17 +43,20 @@ pub struct Holder {
 }
 
 /// Reads NAME[=HOST,..].
-fn holder(text: &str) -> Result<Holder, &'static str> {
+fn holder(text: &str) -> Result<Holder, String> {
     let (name, hosts) = text.split_once('=').unwrap_or((text, ""));
     let is_good = |char: char| char.is_ascii_alphanumeric() || "-_.".contains(char);
     if name.is_empty() || name.starts_with(['.', '-']) || !name.chars().all(is_good) {
-        return Err("a name has letters, digits, `-`, `_` and `.`");
+        return Err("invalid name: expected letters, digits, `-`, `_` and `.`".to_owned());
     }
     if RESERVED.contains(&name) {
-        return Err("the authority has a file of this name");
+        return Err("this name is reserved for the CA's own files".to_owned());
     }
-    let hosts = hosts.split(',').map(|host| host.trim().to_owned()).filter(|host| !host.is_empty());
-    Ok(Holder { name: name.to_owned(), hosts: hosts.collect() })
+    let hosts = hosts.split(',').map(str::trim).filter(|host| !host.is_empty()).map(|host| {
+        certificate_host(host)
+            .ok_or_else(|| format!("invalid host `{host}`: expected a DNS name or an IP address"))
+    });
+    Ok(Holder { name: name.to_owned(), hosts: hosts.collect::<Result<_, _>>()? })
 }
 
 /// Makes and revokes certificates. Returns what was done, for people.
@@ -62,25 +66,50 @@ fn holder(text: &str) -> Result<Holder, &'static str> {
 /// [`FileError`]: a file is there already, or cannot be read or written.
 pub fn run(arguments: &CertificatesArguments) -> Result<String, FileError> {
     let CertificatesArguments { to, holders, revoke, days } = arguments;
-    let authority = Authority::open(to, *days)?;
+    check_files(arguments)?;
+    // The CA must outlive the renewals of short-lived certificates.
+    let authority = Authority::open(to, DAYS.max(*days))?;
     let mut lines = Vec::new();
-    for Holder { name, hosts } in holders {
-        authority.issue(name, hosts, *days)?;
-        lines.push(format!("{name}.pem and {name}.key are for {name}"));
-    }
     for name in revoke {
         authority.revoke(name)?;
-        lines
-            .push(format!("{name}.pem is on the list: copy revoked.pem to all members and agents"));
+        lines.push(format!("Revoked {name}.pem: copy revoked.pem to all members and agents"));
+    }
+    for Holder { name, hosts } in holders {
+        authority.issue(name, hosts, *days)?;
+        lines.push(format!("Created {name}.pem and {name}.key"));
     }
     if !holders.is_empty() {
         lines.push(format!(
-            "Each of them also needs authority.pem and revoked.pem from {}. \
-             Keep authority.key on none of them: who has it can make certificates",
+            "Each host also needs authority.pem (--tls-ca) and revoked.pem (--tls-crl) from {}. \
+             Do not copy authority.key: anyone who has it can issue certificates",
             to.display()
         ));
     }
     Ok(lines.join("\n"))
+}
+
+/// Finds mistakes before anything is written, so that the corrected command can be repeated.
+fn check_files(arguments: &CertificatesArguments) -> Result<(), FileError> {
+    let CertificatesArguments { to, holders, revoke, .. } = arguments;
+    let fail = |path, why: &str| Err(FileError { path, why: why.to_owned() });
+    let mut revoked = revoke.iter().map(|name| to.join(format!("{name}.pem")));
+    if let Some(path) = revoked.find(|path| !path.exists()) {
+        return fail(path, "cannot revoke it: no such certificate");
+    }
+    let mut names = BTreeSet::new();
+    for Holder { name, .. } in holders {
+        let [certificate, key] = ["pem", "key"].map(|ending| to.join(format!("{name}.{ending}")));
+        if !names.insert(name) {
+            return fail(certificate, "named twice: list all hosts in one NAME=HOST,HOST");
+        }
+        if let Some(path) = [certificate, key].into_iter().find(|path| path.exists()) {
+            return fail(
+                path,
+                "the file exists: to renew, first move the .pem and .key files away",
+            );
+        }
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -84,6 +84,9 @@ impl Ticker {
         if cluster.meets_others() {
             cluster.leadership.observe(tick, cluster.heard_leader(tick));
         }
+        if tick.is_multiple_of(CHECK_TICKS) {
+            cluster.update_certificate_host();
+        }
         match leads {
             true => self.lead(tick).await,
             false => self.follow(tick).await,
@@ -236,6 +239,15 @@ impl Cluster {
                 .filter_map(|(member, at)| Some((*member, at.as_ref()?.index)))
                 .max_by_key(|(_, index)| *index)
         })
+    }
+
+    /// Has the certificate validated for the address that other members really dial.
+    fn update_certificate_host(&self) {
+        let Some(tls) = self.us.encryption.offered() else { return };
+        let node = self.with_metrics(|it| it.membership_config.get_node(&self.member()).cloned());
+        if let Some(node) = node.filter(|node| !node.addr.is_empty()) {
+            tls.set_member_address(&node.addr);
+        }
     }
 
     /// Has the membership name this member's address, if it was the only member so far and has got
