@@ -88,12 +88,7 @@ fn invoke() -> ExitCode {
             }
         }
         Ok(Invocation::Health(arguments)) => is_well(&arguments, end),
-        Ok(Invocation::Token(arguments)) => {
-            let (credentials, line) = token::run(&arguments);
-            print(&format!("{credentials}\n"));
-            say(&line);
-            ExitCode::SUCCESS
-        }
+        Ok(Invocation::Token(arguments)) => create_token(&arguments, end),
         Ok(Invocation::Pages(arguments)) => match pages::write(&arguments) {
             Ok(()) => ExitCode::SUCCESS,
             Err(error) => end(EXIT_FAILED, &error),
@@ -165,6 +160,20 @@ fn check_config(loaded: &Loaded, end: impl Fn(u8, &dyn std::fmt::Display) -> Exi
         );
     }
     ExitCode::SUCCESS
+}
+
+fn create_token(
+    arguments: &token::TokenArguments,
+    end: impl Fn(u8, &dyn std::fmt::Display) -> ExitCode,
+) -> ExitCode {
+    let file = token::tokens_file(std::env::args_os().skip(1));
+    match token::create(arguments, file.as_deref(), &mut std::io::stdout().lock()) {
+        Ok(text) => {
+            say(&text);
+            ExitCode::SUCCESS
+        }
+        Err(error) => end(EXIT_FAILED, &error),
+    }
 }
 
 fn keep_sessions(

@@ -6,6 +6,7 @@
 mod names;
 mod rights;
 pub mod token;
+mod token_file;
 
 pub use names::{Access, Names, NamesError};
 pub use rights::{Right, Rights, RightsError};

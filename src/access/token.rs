@@ -1,9 +1,14 @@
 //! `beanpole token new`: makes a token, and the line of the server's file for it.
 
-use clap::{Args, Parser, Subcommand};
+use std::ffi::OsString;
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+
+use clap::{Arg, Args, CommandFactory, Parser, Subcommand};
 
 use super::names::{hex, shown_hash};
 use super::rights::{Rights, RightsError};
+use super::token_file;
 use beanpole_protocol::Credentials;
 use beanpole_system::random;
 
@@ -12,7 +17,7 @@ use beanpole_system::random;
 #[command(
     name = "beanpole token",
     bin_name = "beanpole token",
-    about = "Make tokens for clients",
+    about = "Create tokens for clients",
     disable_help_subcommand = true
 )]
 pub struct TokenArguments {
@@ -24,25 +29,69 @@ pub struct TokenArguments {
 /// What to do with tokens.
 #[derive(Debug, Subcommand)]
 pub enum TokenCommand {
-    /// Make a token: prints `NAME TOKEN`, for the client, and to stderr the line for the server's file
+    /// Create a token and print `NAME TOKEN`, the contents of an agent's --token-file
     New(NewToken),
 }
 
 /// `beanpole token new ..`
 #[derive(Debug, Args)]
+#[command(arg = file_argument())]
 pub struct NewToken {
-    /// Who will have it
+    /// The name of the client
     #[arg(value_name = "NAME", value_parser = name)]
     pub name: String,
 
-    /// What it allows: put, work, look or manage, and patterns of tubes, in which `*` stands for any characters
-    #[arg(long, value_name = "RIGHT=TUBE,..", required = true, value_parser = right)]
+    /// A permission (put, work, look or manage) and its tube patterns, in which `*` is a wildcard
+    #[arg(long, value_name = "PERMISSION=TUBE,..", required = true, value_parser = right)]
     pub allow: Vec<String>,
 }
 
+/// `--tokens` is not a field, because programs that construct a [`NewToken`] must keep compiling.
+fn file_argument() -> Arg {
+    Arg::new("tokens")
+        .long("tokens")
+        .value_name("FILE")
+        .value_parser(clap::value_parser!(PathBuf))
+        .help(
+            "Add the token's hash to the server's tokens FILE (default: print that line to stderr)",
+        )
+}
+
+/// The value of `--tokens` in a command line that begins with `token`.
+pub fn tokens_file(words: impl Iterator<Item = OsString>) -> Option<PathBuf> {
+    let (_, mut matches) =
+        TokenArguments::command().try_get_matches_from(words).ok()?.remove_subcommand()?;
+    matches.remove_one("tokens")
+}
+
+/// Creates a token, writes it to `output`, and adds it to `file` if there is one. Returns the text for stderr.
+///
+/// # Errors
+///
+/// The file is invalid, has this name already or cannot be replaced, or `output` fails.
+pub fn create(
+    arguments: &TokenArguments,
+    file: Option<&Path>,
+    output: &mut dyn Write,
+) -> io::Result<String> {
+    let (credentials, line) = run(arguments);
+    let mut print = || {
+        let printed = writeln!(output, "{credentials}").and_then(|()| output.flush());
+        printed.map_err(|error| io::Error::other(format!("cannot print the token: {error}")))
+    };
+    let Some(file) = file else { return print().map(|()| line) };
+    let shown = file.display();
+    token_file::append(file, &line, print)
+        .map_err(|error| io::Error::other(format!("cannot add the token to {shown}: {error}")))?;
+    Ok(format!("Added the token to {shown}: copy this file to every member"))
+}
+
 fn name(text: &str) -> Result<String, &'static str> {
+    if text == "anonymous" {
+        return Err("this name is reserved for clients without a token");
+    }
     let is_good = Credentials::new(format!("{text} x").as_bytes()).is_ok();
-    is_good.then(|| text.to_owned()).ok_or("a name has letters, digits and -+/;.$_()")
+    is_good.then(|| text.to_owned()).ok_or("invalid name: expected letters, digits and -+/;.$_()")
 }
 
 fn right(text: &str) -> Result<String, RightsError> {
