@@ -446,6 +446,9 @@ pub struct MemberStatus {
     pub is_in_step: Option<bool>,
     /// Which beanpole it runs, if it said so.
     pub version: Option<String>,
+    /// Why it cannot take part in the cluster and what to do, if that is known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub problem: Option<String>,
 }
 
 /// What a member is in its cluster.

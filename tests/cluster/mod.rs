@@ -11,6 +11,7 @@ mod away_tests;
 mod backup_tests;
 mod change_tests;
 mod client_tests;
+mod copy_tests;
 mod cut_tests;
 mod dead_tests;
 mod distance_tests;

@@ -93,8 +93,8 @@ pub(super) async fn dial_socket(
 ) -> Result<Link, DialError> {
     let introduced = async |us: &Us, tls| {
         let mut stream = Stream::from(connect(socket, limit).await?);
-        introduce(&mut stream, us, target, purpose, tls).await?;
-        Ok(Link::new(stream))
+        let process = introduce(&mut stream, us, target, purpose, tls).await?;
+        Ok(Link::new(stream).with_process(process))
     };
     let attempt = async |tls| match (introduced(us, tls).await, us.secret.old()) {
         // The other side has not got the new secret yet.

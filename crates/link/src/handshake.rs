@@ -5,6 +5,7 @@
 //! memory.
 
 use std::io;
+use std::sync::LazyLock;
 
 use hmac::Mac;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
@@ -26,6 +27,12 @@ const PROOF_BYTES: usize = 32;
 const GREETING_BYTES: usize = 8 + NONCE_BYTES;
 const CLAIM_BYTES: usize = 33;
 const ANSWER_BYTES: usize = 26;
+
+/// The flag of a greeting whose nonce begins with [`PROCESS`].
+const HAS_PROCESS: u8 = 2;
+
+/// The random id of this process.
+static PROCESS: LazyLock<u64> = LazyLock::new(beanpole_system::random::number);
 
 const DIALLER_LABEL: &[u8] = b"beanpole link, dialler";
 const ACCEPTOR_LABEL: &[u8] = b"beanpole link, acceptor";
@@ -76,18 +83,19 @@ pub(super) struct Admitted {
     pub(super) cluster: u128,
     pub(super) member: u64,
     pub(super) purpose: Purpose,
+    pub(super) process: Option<u64>,
 }
 
 /// The dialler's side. `Ok` means that the other side is member `target` of our cluster. `tls` is what is
-/// offered, with the address that was dialled.
+/// offered, with the address that was dialled. Returns the id of the other process.
 pub(super) async fn introduce<S: Encrypt>(
     stream: &mut S,
     us: &Us,
     target: u64,
     purpose: Purpose,
     tls: Option<(&Tls, &str)>,
-) -> Result<(), DialError> {
-    let ours = greeting(PROTOCOL_VERSION, tls.is_some());
+) -> Result<Option<u64>, DialError> {
+    let ours = greeting(PROTOCOL_VERSION, tls.is_some(), true);
     stream.write_all(&ours).await?;
     let theirs = read_array::<GREETING_BYTES>(stream).await?;
     let version = version_of(&theirs).ok_or(DialError::NotAMember)?;
@@ -114,7 +122,7 @@ pub(super) async fn introduce<S: Encrypt>(
     let expected = us.secret.proof_over(&[ACCEPTOR_LABEL, &ours, &theirs, &claim, &answer]);
     // Compares in constant time, so that the time does not give away how much is right.
     expected.verify_slice(&their_proof).map_err(|_| DialError::BadProof)?;
-    wanted.judge(verdict, cluster, member)
+    wanted.judge(verdict, cluster, member).map(|()| process_of(&theirs))
 }
 
 /// The acceptor's side. Tells a dialler that it rejects why, if that knows the secret.
@@ -125,7 +133,7 @@ pub(super) async fn admit<S: Encrypt>(
     let theirs = read_array::<GREETING_BYTES>(stream).await?;
     let version = version_of(&theirs).ok_or(Rejection::NotAMember)?;
     let tls = acceptor.encryption.offered();
-    let ours = greeting(PROTOCOL_VERSION, tls.is_some());
+    let ours = greeting(PROTOCOL_VERSION, tls.is_some(), process_of(&theirs).is_some());
     stream.write_all(&ours).await?;
     if version != PROTOCOL_VERSION {
         return Err(Rejection::Version { theirs: version });
@@ -147,7 +155,7 @@ pub(super) async fn admit<S: Encrypt>(
         stream.write_all(&[answer.as_slice(), &[0; PROOF_BYTES]].concat()).await?;
         return Err(Rejection::BadProof);
     };
-    let outcome = acceptor.judge(Claim::decode(&claim));
+    let outcome = acceptor.judge(Claim::decode(&claim), process_of(&theirs));
     let verdict = outcome.as_ref().map_or_else(Verdict::of, |_| Verdict::Welcome);
     let (cluster, member) = match (&outcome, acceptor.member) {
         (_, Some(member)) => member,
@@ -161,11 +169,11 @@ pub(super) async fn admit<S: Encrypt>(
 }
 
 impl Acceptor {
-    fn judge(&self, claim: Claim) -> Result<Admitted, Rejection> {
+    fn judge(&self, claim: Claim, process: Option<u64>) -> Result<Admitted, Rejection> {
         let Claim { purpose, cluster, sender: member, target } = claim;
         let purpose =
             Purpose::from_byte(purpose).ok_or(Rejection::UnknownPurpose { member, purpose })?;
-        let admitted = Admitted { cluster, member, purpose };
+        let admitted = Admitted { cluster, member, purpose, process };
         match self.member {
             None if purpose == Purpose::Join && target == NO_MEMBER => Ok(admitted),
             None => Err(Rejection::NotAMemberYet { member }),
@@ -257,12 +265,16 @@ impl Claim {
     }
 }
 
-fn greeting(version: u16, offers_tls: bool) -> [u8; GREETING_BYTES] {
+fn greeting(version: u16, offers_tls: bool, has_process: bool) -> [u8; GREETING_BYTES] {
     let mut bytes = [0; GREETING_BYTES];
     bytes[..4].copy_from_slice(MAGIC);
     bytes[4..6].copy_from_slice(&version.to_le_bytes());
     bytes[6] = u8::from(offers_tls);
     beanpole_system::random::fill(&mut bytes[8..]);
+    if has_process {
+        bytes[6] |= HAS_PROCESS;
+        bytes[8..16].copy_from_slice(&PROCESS.to_le_bytes());
+    }
     bytes
 }
 
@@ -274,6 +286,10 @@ fn version_of(greeting: &[u8; GREETING_BYTES]) -> Option<u16> {
 
 fn offers_tls(greeting: &[u8; GREETING_BYTES]) -> bool {
     greeting[6] & 1 == 1
+}
+
+fn process_of(greeting: &[u8; GREETING_BYTES]) -> Option<u64> {
+    (greeting[6] & HAS_PROCESS != 0).then(|| u64::from_le_bytes(part(greeting, 8)))
 }
 
 fn encode_answer(verdict: Verdict, cluster: u128, member: u64) -> [u8; ANSWER_BYTES] {

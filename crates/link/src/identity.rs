@@ -119,6 +119,8 @@ impl Purpose {
 pub struct Peer {
     /// Its id.
     pub member: u64,
+    /// The random id of its process; `None` before 0.3.0.
+    pub process: Option<u64>,
     /// What the link is for.
     pub purpose: Purpose,
     /// The address from which it dialled, not that of its member port.

@@ -80,6 +80,11 @@ impl LinkPool {
         Self(Arc::new(Inner { dialer, links: Mutex::default() }))
     }
 
+    /// The member that dials.
+    pub fn own_member(&self) -> u64 {
+        self.0.dialer.us.member
+    }
+
     /// Opens a link for the caller alone.
     ///
     /// # Errors

@@ -93,8 +93,8 @@ impl MemberPort {
         let mut handshakes = Handshakes::default();
         loop {
             let accepted = self.next(&acceptor, &mut handshakes).await;
-            let Admitted { member, purpose, .. } = accepted.admitted;
-            welcome(Peer { member, purpose, address: accepted.address }, accepted.link);
+            let Admitted { member, purpose, process, .. } = accepted.admitted;
+            welcome(Peer { member, process, purpose, address: accepted.address }, accepted.link);
         }
     }
 
@@ -213,7 +213,7 @@ async fn handshake(
         prepare(&stream)?;
         let mut stream = Stream::from(stream);
         let admitted = admit(&mut stream, &acceptor).await?;
-        Ok((admitted, Link::new(stream)))
+        Ok((admitted, Link::new(stream).with_process(admitted.process)))
     };
     match timeout(limit, admitting).await.unwrap_or(Err(Rejection::TooSlow)) {
         Ok((admitted, link)) => Ok(AcceptedLink { admitted, address, link }),

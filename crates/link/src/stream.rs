@@ -40,6 +40,7 @@ const KEPT_BUFFER_BYTES: usize = 1 << 20;
 pub struct Link {
     stream: Stream,
     stall_max: Duration,
+    process: Option<u64>,
 }
 
 impl Link {
@@ -48,7 +49,16 @@ impl Link {
     }
 
     pub(super) fn with_stall_max(stream: impl Into<Stream>, stall_max: Duration) -> Self {
-        Self { stream: stream.into(), stall_max }
+        Self { stream: stream.into(), stall_max, process: None }
+    }
+
+    pub(super) fn with_process(self, process: Option<u64>) -> Self {
+        Self { process, ..self }
+    }
+
+    /// The random id of the process at the other end; `None` before 0.3.0.
+    pub fn process(&self) -> Option<u64> {
+        self.process
     }
 
     /// Whether it is encrypted.

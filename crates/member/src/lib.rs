@@ -9,6 +9,7 @@
 //! - The others: `failure_detector`, `reachability`, `leadership` and `elections` say who is alive and leads,
 //!   `applied_indexes` who has caught up, `awaited_commits` where somebody waits for a commit, `versions` who knows which level, and `roster` which step a change of
 //!   members takes next.
+//! - Copies: `rollbacks` detects members that have lost acknowledged entries.
 //! - What operators ask: `tube_rules` decides on changes of the rules of tubes.
 
 pub mod applied_indexes;
@@ -26,6 +27,7 @@ pub mod outbox;
 pub mod passing;
 pub mod prechecked;
 pub mod reachability;
+pub mod rollbacks;
 pub mod roster;
 pub mod schedule;
 pub mod session_host;

@@ -191,6 +191,7 @@ impl Opened {
             dialled.dialled(member, is_refused);
         });
         let network = Network::new(&links, &clock, &log, &awaited);
+        let rollbacks = network.rollbacks();
         let machine = StateMachine::new(Arc::clone(&replica));
         let config = Arc::new(config(&timing)?);
         let raft =
@@ -207,6 +208,7 @@ impl Opened {
             incarnation,
             lease,
             reachability,
+            rollbacks,
             links,
             timing,
             info,

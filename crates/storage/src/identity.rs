@@ -17,6 +17,9 @@ const NAME: &str = "identity";
 /// Marks a directory that [`Founding`](crate::founding::Founding) has not finished.
 pub(crate) const UNFINISHED: &str = "unfinished";
 
+/// Marks a directory that was found to be an older copy of a member's directory.
+const ROLLED_BACK: &str = "rolled-back";
+
 const LOCK_NAME: &str = "lock";
 const MAGIC: u64 = u64::from_le_bytes(*b"beanpole");
 
@@ -162,6 +165,20 @@ impl DataDirectory {
             return Ok(());
         }
         self.replace(Identity { format, ..self.identity })
+    }
+
+    /// Durably marks the directory as an older copy, which must not rejoin its cluster.
+    ///
+    /// # Errors
+    /// An error of the disk.
+    pub fn mark_rolled_back(&self) -> Result<(), StorageError> {
+        let written = replace_file(&*self.disk, &self.path, ROLLED_BACK, &[]);
+        written.context(Part::Directory, "write", &self.path.join(ROLLED_BACK))
+    }
+
+    /// True if [`Self::mark_rolled_back`] was ever called.
+    pub fn is_rolled_back(&self) -> bool {
+        self.disk.open(&self.path.join(ROLLED_BACK)).is_ok()
     }
 
     fn replace(&mut self, identity: Identity) -> Result<(), StorageError> {

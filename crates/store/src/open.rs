@@ -213,6 +213,20 @@ impl Store {
         Ok(next)
     }
 
+    /// Durably marks the directory as an older copy, which must not rejoin its cluster. Blocks.
+    ///
+    /// # Errors
+    ///
+    /// An error of the disk.
+    pub fn mark_rolled_back(&self) -> Result<(), StorageError> {
+        self.files.as_ref().map_or(Ok(()), |files| files.directory.lock().mark_rolled_back())
+    }
+
+    /// True if the directory has that mark. Blocks.
+    pub fn is_rolled_back(&self) -> bool {
+        self.files.as_ref().is_some_and(|files| files.directory.lock().is_rolled_back())
+    }
+
     /// The level for which the directory is marked. Versions that do not know it cannot start
     /// there.
     pub fn level(&self) -> Level {

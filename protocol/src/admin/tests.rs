@@ -300,6 +300,7 @@ fn status() -> ClusterStatus {
         matched: (id == 2).then_some(900),
         lag_entries: (id == 2).then_some(3),
         is_in_step: None,
+        problem: None,
         version: (id == 1).then(|| "0.1.0".into()),
     };
     ClusterStatus {

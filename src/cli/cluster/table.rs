@@ -83,6 +83,8 @@ fn status_text(status: &ClusterStatus) -> String {
     let rows: Vec<_> = std::iter::once(HEADINGS.map(str::to_owned)).chain(rows).collect();
     text.push_str(&aligned(&rows));
     text.push_str(&outlook_text(status));
+    let problems = status.members.iter().filter_map(|member| member.problem.as_ref());
+    text.extend(problems.map(|problem| format!("\nWARNING: {problem}")));
     text
 }
 
@@ -259,6 +261,7 @@ mod tests {
             matched: Some(id * 1000),
             lag_entries: None,
             is_in_step: None,
+            problem: None,
             version: Some("0.1.0".to_owned()),
         };
         let status = ClusterStatus {
@@ -333,6 +336,7 @@ an older beanpole";
             matched: None,
             lag_entries: None,
             is_in_step: None,
+            problem: None,
             version: None,
         }
     }

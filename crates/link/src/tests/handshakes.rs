@@ -315,7 +315,7 @@ fn secret_ignores_white_space_at_its_ends_has_a_least_length_and_is_never_shown(
     assert_eq!(format!("{:?}", secret()), "Secret");
 }
 
-type Outcomes = (Result<(), DialError>, Result<Admitted, Rejection>);
+type Outcomes = (Result<Option<u64>, DialError>, Result<Admitted, Rejection>);
 
 /// A handshake between members 1 and 2 over a relay that records it, and can flip one bit.
 async fn through_a_relay(changed: Option<(usize, usize)>) -> (Outcomes, [Vec<u8>; 4]) {

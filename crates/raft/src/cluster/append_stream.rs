@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::{Stream, StreamExt};
 use openraft::error::{NetworkError, RPCError};
-use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
+use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult};
 use tokio::time::Sleep;
 
 use super::super::types::{LogId, TypeConfig};
@@ -16,6 +16,7 @@ use super::throttle::Throttle;
 use beanpole_link::{Frame, LinkError, LinkReader, LinkWriter};
 use beanpole_member::awaited_commits::AwaitedCommits;
 use beanpole_member::clock::LogicalClock;
+use beanpole_member::rollbacks::Rollbacks;
 
 /// The most append requests without an answer to one member: its openraft queues as many.
 const APPENDS_MAX: usize = 64;
@@ -34,6 +35,9 @@ const APPEND_LIMIT_PER_BYTE: Duration = Duration::from_micros(1);
 /// How long a commit waits for the next entry if nobody at the member waits for it.
 pub(super) const COMMIT_DELAY_MAX: Duration = Duration::from_millis(5);
 
+/// The pause after a rolled-back member has answered. One of an older release keeps running.
+const ROLLED_BACK_PAUSE: Duration = Duration::from_millis(250);
+
 /// The result of a call of another member.
 pub(super) type Rpc<T> = Result<T, RPCError<TypeConfig>>;
 
@@ -49,6 +53,7 @@ pub(super) struct AppendStream<'a, S> {
     pub(super) clock: Arc<LogicalClock>,
     pub(super) throttle: Throttle,
     pub(super) awaited: Arc<AwaitedCommits>,
+    pub(super) rollbacks: &'a Rollbacks,
     pub(super) progress: Progress,
     /// Runs while commits are held back. It is not begun anew for each, because that would wake the thread.
     pub(super) commit_due: Pin<Box<Sleep>>,
@@ -64,6 +69,7 @@ pub(super) struct Progress {
     held: Option<AppendEntriesRequest<TypeConfig>>,
     last_entry: Option<LogId>,
     committed: u64,
+    term: u64,
     is_input_over: bool,
     is_over: bool,
 }
@@ -128,18 +134,7 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> AppendStream<'_
                     self.progress.is_input_over = true;
                     continue;
                 }
-                Event::Answer(Ok(Some(frame))) => {
-                    self.progress.in_flight.answered();
-                    return Some(match messages::read_appended(&frame.body) {
-                        // The other member sends nothing after a refusal.
-                        Ok(Err(refusal)) => {
-                            self.progress.is_over = true;
-                            (Ok(Err(refusal)), self)
-                        }
-                        Ok(result) => (Ok(result), self),
-                        Err(error) => self.end(failed(&error)),
-                    });
-                }
+                Event::Answer(Ok(Some(frame))) => return Some(self.answered(&frame).await),
                 Event::Answer(Ok(None)) => return Some(self.end(failed(&LinkError::Closed))),
                 Event::Answer(Err(error)) => return Some(self.end(failed(&error))),
             };
@@ -149,6 +144,28 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> AppendStream<'_
                 return Some(self.end(failed(&error)));
             }
         }
+    }
+
+    async fn answered(mut self, frame: &Frame) -> (Rpc<StreamAppendResult<TypeConfig>>, Self) {
+        self.progress.in_flight.answered();
+        let (rollbacks, member, term) = (self.rollbacks, self.member, self.progress.term);
+        let answer = match messages::read_appended(&frame.body) {
+            Ok(answer) => answer,
+            Err(error) => return self.end(failed(&error)),
+        };
+        match &answer {
+            Ok(Some(last)) => rollbacks.acknowledged(member, term, last.index),
+            Ok(None) => {}
+            Err(StreamAppendError::Conflict(at))
+                if rollbacks.has_acknowledged(member, term, at.index) =>
+            {
+                let error = rolled_back(rollbacks, member).await;
+                return self.end(error);
+            }
+            // The other member sends nothing after a refusal.
+            Err(_) => self.progress.is_over = true,
+        }
+        (Ok(answer), self)
     }
 
     /// The next event; `None` when there are no more requests and all are answered.
@@ -231,9 +248,18 @@ impl Progress {
 
     fn sent(&mut self, request: &AppendEntriesRequest<TypeConfig>, bytes: usize) {
         self.in_flight.sent(bytes);
+        self.term = request.vote.leader_id.term;
         self.last_entry = request.entries.last().map(|entry| entry.log_id).or(self.last_entry);
         self.committed = request.leader_commit.map_or(0, |commit| commit.index);
     }
+}
+
+/// Records that `member` lacks an entry that it had acknowledged. openraft gets an error in place of the
+/// conflict, which it would retry in a busy loop and count as a confirmation of its leadership.
+pub(super) async fn rolled_back(rollbacks: &Rollbacks, member: u64) -> RPCError<TypeConfig> {
+    rollbacks.set(member, true);
+    tokio::time::sleep(ROLLED_BACK_PAUSE).await;
+    failed(&std::io::Error::other("the member was rolled back"))
 }
 
 /// The error of a call that has failed on its way.

@@ -21,6 +21,7 @@ impl Cluster {
         let is_applied = |applied| applied + DIGEST_TOLD_EVERY > needed;
         self.matched(member).is_some_and(|matched| matched >= needed)
             && self.failure_detector.applied(member).is_some_and(is_applied)
+            && !self.rollbacks.contains(member)
             && self.was_heard_within(member, self.timing.silent_after)
     }
 

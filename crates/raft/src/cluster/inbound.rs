@@ -42,6 +42,7 @@ const ENDS_LIMIT: Duration = Duration::from_millis(250);
 type Append = openraft::raft::AppendEntriesRequest<TypeConfig>;
 
 pub(super) async fn serve(cluster: Arc<Cluster>, peer: Peer, link: Link) {
+    let Some(link) = cluster.screen(peer, link).await else { return };
     let (member, purpose) = (peer.member, peer.purpose);
     tracing::debug!(member, ?purpose, "link opened");
     cluster.reachability.linked(member);
@@ -125,7 +126,7 @@ async fn read_appends(
             tracing::error!("entries cannot be taken: {}", Chain(&error));
             return Ok(());
         }
-        if requests.send(request).await.is_err() {
+        if cluster.has_withdrawn() || requests.send(request).await.is_err() {
             return Ok(());
         }
     }
@@ -133,13 +134,22 @@ async fn read_appends(
 }
 
 async fn answer_vote(cluster: Arc<Cluster>, peer: Peer, frame: Frame) -> (u8, Vec<u8>) {
+    // A clone may have connected while its original was down.
+    if cluster.is_superseded(peer) {
+        return cluster.reject_clone(peer, &frame);
+    }
     answered(frame.kind, vote(&cluster, peer, &frame).await)
 }
 
 async fn vote(cluster: &Cluster, peer: Peer, frame: &Frame) -> Result<Vec<u8>, String> {
     let raft = &cluster.raft;
     match frame.kind {
+        kind::PROBE => Ok(cluster.answer_probe(peer, &messages::read(&frame.body).map_err(text)?)),
+        _ if cluster.has_withdrawn() => Err("this member was rolled back".to_owned()),
         kind::APPEND => heartbeat(cluster, frame).await,
+        kind::VOTE | kind::PRE_VOTE if cluster.awaits_probe_of(peer.member) => {
+            Err("this member is starting".to_owned())
+        }
         kind::VOTE | kind::PRE_VOTE => {
             let request = messages::read_ask_vote(&frame.body).map_err(text)?;
             let refusal = cluster.refusal().filter(|_| !request.leadership_transfer);
@@ -149,10 +159,6 @@ async fn vote(cluster: &Cluster, peer: Peer, frame: &Frame) -> Result<Vec<u8>, S
                 None => raft.pre_vote(request).await,
             };
             Ok(messages::voted(&answer.map_err(text)?))
-        }
-        kind::PROBE => {
-            cluster.learn_address(peer, &messages::read(&frame.body).map_err(text)?);
-            Ok(Vec::new())
         }
         kind::LINK_CHECK => {
             let request = messages::read(&frame.body).map_err(text)?;
@@ -189,6 +195,10 @@ async fn heartbeat(cluster: &Cluster, frame: &Frame) -> Result<Vec<u8>, String> 
     cluster.mark_for(&request.entries).await.map_err(text)?;
     let prev = request.prev_log_id;
     let answer = cluster.raft.append_entries(request).await.map_err(text)?;
+    // A heartbeat refers to the last entry that this member has acknowledged to its sender.
+    if matches!(answer, AppendEntriesResponse::Conflict) {
+        cluster.withdraw();
+    }
     let answer = match answer {
         AppendEntriesResponse::Success => Ok(None),
         AppendEntriesResponse::PartialSuccess(at) => Ok(at),

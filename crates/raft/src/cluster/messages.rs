@@ -40,6 +40,8 @@ pub(super) mod kind {
     pub(crate) const PROBE: u8 = 17;
     /// Refused by members before 0.3.0.
     pub(crate) const LINK_CHECK: u8 = 18;
+    /// The answer to a probe whose sender must exit; its body is the reason.
+    pub(crate) const EXPELLED: u8 = 19;
     /// The answer to a request that cannot be carried out; its body is a reason.
     pub(crate) const REFUSED: u8 = 255;
 }
@@ -163,13 +165,19 @@ pub(super) struct WelcomeMessage {
     pub(super) member: u64,
 }
 
-/// From each member to every other one, twice a second.
+/// From each member to every other one, twice a second, and also the answer.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Probe {
     /// The sender's configured member address.
     pub(super) address: String,
     /// The local address of its member port.
     pub(super) bound: Option<SocketAddr>,
+    /// The last entry that is committed and on the sender's disk.
+    pub(super) durable: u64,
+    /// The highest `durable` that the receiver has ever reported to the sender.
+    pub(super) witnessed: u64,
+    /// The sender has lost entries, and is about to exit.
+    pub(super) is_rolled_back: bool,
 }
 
 /// Asks a member to open a new link to each of these members.

@@ -7,6 +7,7 @@
 //! | short requests to other members | `queries` |
 //! | ops of this member's clients, to the leader | `forwarder` |
 //! | whether a failover would find working links | `probes`, `link_check` |
+//! | members that were started from a copy | `clones`, `probes` |
 //! | what happens at every tick | `ticker` |
 //! | whether this member may answer clients | `pinger`, `incarnations` |
 //! | requests of an operator | `administration`, `report`, `limits`, `backup`, `refusal` |
@@ -23,6 +24,7 @@ mod alone;
 mod append_stream;
 mod backup;
 mod changes;
+mod clones;
 mod forwarder;
 mod in_step;
 mod inbound;
@@ -73,6 +75,8 @@ impl Cluster {
         ];
         if let Some(port) = port {
             self.bound.get_or_init(|| port.local_addr());
+            self.check_own_directory();
+            tasks.push(tokio::spawn(probes::exit_after_rollback(Arc::clone(self))));
             tasks.push(tokio::spawn(probes::run(Arc::clone(self))));
             let cluster = Arc::clone(self);
             let welcome = move |peer, link| {

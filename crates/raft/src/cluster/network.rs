@@ -21,12 +21,15 @@ use super::super::encoding;
 use super::super::log_store::LogStore;
 use super::super::types::SnapshotData;
 use super::super::types::{SnapshotOf, TypeConfig, Vote};
-use super::append_stream::{AppendStream, COMMIT_DELAY_MAX, Halves, Progress, Rpc, failed};
+use super::append_stream::{
+    AppendStream, COMMIT_DELAY_MAX, Halves, Progress, Rpc, failed, rolled_back,
+};
 use super::messages::{self, kind};
 use super::throttle::Throttle;
 use beanpole_link::{DialError, Frame, Link, LinkError, LinkPool, LinkReader, LinkWriter, Purpose};
 use beanpole_member::awaited_commits::AwaitedCommits;
 use beanpole_member::clock::LogicalClock;
+use beanpole_member::rollbacks::Rollbacks;
 use beanpole_store::snapshot::{self, Call, CallError};
 
 /// How long to wait before a member that could not be dialled is dialled again.
@@ -39,6 +42,7 @@ pub(crate) struct Network {
     clock: Arc<LogicalClock>,
     log: LogStore,
     awaited: Arc<AwaitedCommits>,
+    rollbacks: Arc<Rollbacks>,
 }
 
 /// openraft's client of one member for one purpose.
@@ -61,7 +65,17 @@ impl Network {
         awaited: &Arc<AwaitedCommits>,
     ) -> Self {
         let awaited = Arc::clone(awaited);
-        Self { links: links.clone(), clock: clock.clone(), log: log.clone(), awaited }
+        Self {
+            links: links.clone(),
+            clock: clock.clone(),
+            log: log.clone(),
+            awaited,
+            rollbacks: Arc::default(),
+        }
+    }
+
+    pub(crate) fn rollbacks(&self) -> Arc<Rollbacks> {
+        Arc::clone(&self.rollbacks)
     }
 
     fn client(&self, target: u64, node: &openraft::BasicNode, purpose: Purpose) -> MemberClient {
@@ -101,6 +115,10 @@ impl MemberClient {
 
     /// Sends one request and waits for the answer. openraft cancels a call that takes too long.
     async fn call(&self, kind: u8, body: Vec<u8>) -> Rpc<Frame> {
+        // A rolled-back member must not stand for election in the moment before it exits.
+        if self.network.rollbacks.contains(self.network.links.own_member()) {
+            return Err(unreachable(&io::Error::other("this member was rolled back")));
+        }
         let target = (self.target, self.address.as_str());
         let answer = self.network.links.ask(target, Purpose::Heartbeat, kind, body).await;
         answer.ok_or_else(|| unreachable(&io::Error::from(io::ErrorKind::NotConnected)))
@@ -120,7 +138,10 @@ impl RaftNetworkV2<TypeConfig> for MemberClient {
         let answer = self.call(kind::APPEND, body).await?;
         Ok(match messages::read_appended(&answer.body).map_err(|error| failed(&error))? {
             Ok(_) => AppendEntriesResponse::Success,
-            Err(StreamAppendError::Conflict(_)) => AppendEntriesResponse::Conflict,
+            // Only heartbeats come here, and they refer to an entry that the member has acknowledged.
+            Err(StreamAppendError::Conflict(_)) => {
+                return Err(rolled_back(&self.network.rollbacks, self.target).await);
+            }
             Err(StreamAppendError::HigherVote(vote)) => AppendEntriesResponse::HigherVote(vote),
         })
     }
@@ -157,6 +178,7 @@ impl RaftNetworkV2<TypeConfig> for MemberClient {
                 clock: Arc::clone(&self.network.clock),
                 throttle: Throttle::new(self.network.log.clone()),
                 awaited: Arc::clone(&self.network.awaited),
+                rollbacks: &self.network.rollbacks,
                 progress: Progress::default(),
                 commit_due: Box::pin(tokio::time::sleep(COMMIT_DELAY_MAX)),
                 idle: &mut self.idle,
@@ -212,6 +234,7 @@ impl RaftNetworkV2<TypeConfig> for MemberClient {
             }
         };
         tracing::info!(member = self.target, "sending a snapshot");
+        let (term, last) = (vote.leader_id.term, snapshot.meta.last_log_id);
         let vote = encoding::plain_vote(&vote);
         let (reader, writer) = link.split();
         let throttle = Throttle::new(self.network.log.clone());
@@ -219,6 +242,9 @@ impl RaftNetworkV2<TypeConfig> for MemberClient {
         let answer = snapshot::send(&source, vote, &mut link, cancel).await;
         let vote = answer.map_err(|error| unreachable(&error))?;
         tracing::info!(member = self.target, "the snapshot is installed");
+        if let Some(last) = last.filter(|_| vote.term == term) {
+            self.network.rollbacks.acknowledged(self.target, term, last.index);
+        }
         Ok(SnapshotResponse::new(encoding::raft_vote(vote)))
     }
 

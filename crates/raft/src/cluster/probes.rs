@@ -3,19 +3,24 @@
 //! Raft connects followers to the leader only, so they would first dial each other when it has
 //! failed. Instead each member probes all others. That keeps the links for votes open and the
 //! addresses cached, and reports a broken name, firewall or certificate while there is a leader.
+//! Probes also carry the evidence for [`rollbacks`].
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use openraft::async_runtime::WatchReceiver as _;
-use tokio::task::{AbortHandle, JoinSet};
-use tokio::time::sleep;
+use tokio::task::{AbortHandle, JoinSet, spawn_blocking};
+use tokio::time::{sleep, timeout};
 
 use super::Cluster;
 use super::messages::{self, Probe, kind};
 use beanpole_link::{Peer, Purpose};
+use beanpole_member::lease::ticks;
+use beanpole_member::rollbacks;
+use beanpole_system::chain::Chain;
 
 /// The time between two probes of a member.
 const INTERVAL: Duration = Duration::from_millis(500);
@@ -55,20 +60,95 @@ async fn keep_probing(cluster: Arc<Cluster>, (member, address): (u64, String)) {
     }
 }
 
+/// Ends the process once this member is found rolled back. Never completes.
+pub(super) async fn exit_after_rollback(cluster: Arc<Cluster>) {
+    cluster.rolled_back.notified().await;
+    // The others forget at their next restart, and a supervisor may start this process again.
+    let store = Arc::clone(&cluster.store);
+    if let Ok(Err(error)) = spawn_blocking(move || store.mark_rolled_back()).await {
+        tracing::error!("cannot mark the data directory as rolled back: {}", Chain(&error));
+    }
+    // A last probe lets the others show the cause in their status.
+    let others = cluster.others();
+    let probes = join_all(others.iter().map(|(member, address)| cluster.probe(*member, address)));
+    timeout(cluster.timing.answer_limit(), probes).await.ok();
+    cluster.fail(&rollbacks::explanation(cluster.member()));
+    std::future::pending().await
+}
+
 impl Cluster {
-    /// Members before 0.3.0 refuse the request, which keeps the link open just as well.
+    /// Records how far the log reaches at the start, and honours the mark of an earlier process.
+    pub(super) fn check_own_directory(&self) {
+        self.own_highest_index();
+        if self.store.is_rolled_back() {
+            self.withdraw();
+        }
+    }
+
+    /// Stops voting at once, because this member was rolled back, and has the process exit.
+    pub(super) fn withdraw(&self) {
+        self.rollbacks.set(self.member(), true);
+        self.rolled_back.notify_one();
+    }
+
+    pub(super) fn has_withdrawn(&self) -> bool {
+        self.rollbacks.contains(self.member())
+    }
+
+    /// True if `candidate` must wait for a vote: this process is new, and the candidate may know that it
+    /// was rolled back. Bounded, because an older release sends no probes and may be unreachable.
+    pub(super) fn awaits_probe_of(&self, candidate: u64) -> bool {
+        self.rollbacks.highest(candidate).is_none()
+            && self.lease.tick() < ticks(self.timing.dial_limit())
+    }
+
+    pub(super) fn answer_probe(&self, peer: Peer, probe: &Probe) -> Vec<u8> {
+        self.learn_address(peer, probe);
+        self.compare_logs(peer.member, probe);
+        self.probe_for(peer.member)
+    }
+
     async fn probe(&self, member: u64, address: &str) {
-        let probe = Probe {
+        let body = self.probe_for(member);
+        let asked = self.links.ask((member, address), Purpose::Heartbeat, kind::PROBE, body);
+        let Some(answer) = asked.await else { return };
+        match (answer.kind, messages::read(&answer.body)) {
+            (kind::PROBE, Ok(probe)) => self.compare_logs(member, &probe),
+            (kind::EXPELLED, _) => self.fail(&String::from_utf8_lossy(&answer.body)),
+            // Members before 0.3.0 refuse the request, which keeps the link open just as well.
+            _ => _ = self.rollbacks.reached(member, 0),
+        }
+    }
+
+    fn probe_for(&self, member: u64) -> Vec<u8> {
+        let durable = self.log.synced_index().min(self.replica.applied_index());
+        self.rollbacks.reached(self.member(), durable);
+        messages::bytes(&Probe {
             address: self.address.clone().unwrap_or_default(),
             bound: self.bound.get().copied(),
-        };
-        let body = messages::bytes(&probe);
-        self.links.ask((member, address), Purpose::Heartbeat, kind::PROBE, body).await;
+            durable,
+            witnessed: self.rollbacks.highest(member).unwrap_or(0),
+            is_rolled_back: self.has_withdrawn(),
+        })
+    }
+
+    fn compare_logs(&self, member: u64, probe: &Probe) {
+        if probe.witnessed > self.own_highest_index() {
+            self.withdraw();
+        }
+        self.rollbacks.reached(member, probe.durable);
+        self.rollbacks.set(member, probe.is_rolled_back);
+    }
+
+    /// The highest index that this process has had. Its log may be shorter while it installs a snapshot.
+    fn own_highest_index(&self) -> u64 {
+        let index = self.log.last_index().max(self.replica.applied_index());
+        self.rollbacks.reached(self.member(), index)
     }
 
     /// Learns where `peer` listens. So a member that starts during a DNS outage finds the others, and
     /// one that has moved is found before DNS caches expire.
-    pub(super) fn learn_address(&self, peer: Peer, probe: &Probe) {
+    fn learn_address(&self, peer: Peer, probe: &Probe) {
         let is_registered = self.address_of(peer.member).is_some_and(|it| it == probe.address);
         let Some(bound) = probe.bound.filter(|_| is_registered) else { return };
         let host = if bound.ip().is_unspecified() { peer.address } else { bound };

@@ -11,6 +11,7 @@ use super::Cluster;
 use super::limits::LimitsFit;
 use beanpole_member::failure_detector::Liveness;
 use beanpole_member::lease::{LeaseState, ticks};
+use beanpole_member::rollbacks;
 use beanpole_member::roster::Members;
 use beanpole_protocol::admin::{
     AppliedStatus, CheckpointStatus, ClusterStatus, Contact, HistoryStatus, LimitStatus,
@@ -193,6 +194,7 @@ impl Cluster {
             lag_entries: matched.map(|matched| last.saturating_sub(matched)),
             is_in_step: self.leads().then(|| self.is_in_step(id)),
             version,
+            problem: self.rollbacks.contains(id).then(|| rollbacks::explanation(id)),
         }
     }
 
@@ -355,6 +357,7 @@ mod tests {
             lag_entries: Some(0),
             is_in_step: Some(in_step.contains(&id)),
             version: None,
+            problem: None,
         };
         ClusterStatus {
             leader: Some(1),

@@ -1,5 +1,6 @@
 //! [`Cluster`]: what the tasks of a member share, and who leads and who belongs to the cluster.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::ops::Deref;
 use std::sync::{Arc, OnceLock};
@@ -26,11 +27,13 @@ use beanpole_member::leadership::Leadership;
 use beanpole_member::lease::Lease;
 use beanpole_member::outbox::Outbox;
 use beanpole_member::reachability::Reachability;
+use beanpole_member::rollbacks::Rollbacks;
 use beanpole_member::timing::Timing;
 use beanpole_member::versions::MemberInfo;
 use beanpole_queue::MemberId;
 use beanpole_store::Store;
 use beanpole_store::snapshot::Receiver;
+use beanpole_system::throttle::Throttle;
 
 /// Why a removed member ends.
 pub(crate) const REMOVED: &str = "this member was removed from its cluster";
@@ -45,6 +48,11 @@ pub(crate) struct Cluster {
     pub(super) metrics: Mutex<Metrics>,
     /// The local address of the member port.
     pub(super) bound: OnceLock<SocketAddr>,
+    /// The process that was last accepted as each member.
+    pub(super) processes: Mutex<BTreeMap<u64, Option<u64>>>,
+    pub(super) clone_warnings: Throttle,
+    /// This member has found that it was rolled back.
+    pub(super) rolled_back: Notify,
     /// At the last tick.
     pub(super) disk_health: Mutex<DiskHealth>,
     pub(crate) want_catch_up: Notify,
@@ -69,6 +77,7 @@ pub(crate) struct Parts {
     pub(crate) incarnation: Arc<OwnIncarnation>,
     pub(crate) lease: Arc<Lease>,
     pub(crate) reachability: Arc<Reachability>,
+    pub(crate) rollbacks: Arc<Rollbacks>,
     pub(crate) links: LinkPool,
     pub(crate) timing: Timing,
     pub(crate) info: MemberInfo,
@@ -97,6 +106,9 @@ impl Cluster {
             metrics: Mutex::new(parts.raft.metrics()),
             parts,
             bound: OnceLock::new(),
+            processes: Mutex::default(),
+            clone_warnings: Throttle::default(),
+            rolled_back: Notify::new(),
             disk_health: Mutex::default(),
             want_catch_up: Notify::new(),
             failure: Mutex::new(None),

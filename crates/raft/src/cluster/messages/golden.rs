@@ -106,6 +106,13 @@ fn of_members() -> Vec<Message> {
         first: OpNumber(70_000),
         ops: vec![Op::plain(ConnectionNumber(12), Turn(1), action)].into(),
     };
+    let probe = Probe {
+        address: "a:1".into(),
+        bound: Some(([10, 0, 0, 1], 1).into()),
+        durable: 900,
+        witnessed: 899,
+        is_rolled_back: true,
+    };
     vec![
         ("hello", bytes(&info), plain::<MemberInfo>),
         ("ping", bytes(&ping), plain::<Ping>),
@@ -120,6 +127,13 @@ fn of_members() -> Vec<Message> {
         ("welcome", bytes(&WelcomeMessage { member: 3 }), plain::<WelcomeMessage>),
         ("part", bytes(&ops), plain::<OpsPart>),
         ("level", bytes(&LevelMessage { level: Level(2) }), plain::<LevelMessage>),
+        ("probe", bytes(&probe), plain::<Probe>),
+        ("link check", bytes(&LinkCheck { members: [2, 3].into() }), plain::<LinkCheck>),
+        (
+            "link check, answer",
+            bytes(&LinkCheckResult { failure: Some("no".into()) }),
+            plain::<LinkCheckResult>,
+        ),
     ]
 }
 
@@ -170,6 +184,9 @@ fn the_kinds_of_frames_are_those_of_releases() {
         ("removed", kind::REMOVED),
         ("level", kind::LEVEL),
         ("refused", kind::REFUSED),
+        ("probe", kind::PROBE),
+        ("link check", kind::LINK_CHECK),
+        ("expelled", kind::EXPELLED),
     ];
     golden::check(
         "crates/raft/src/golden/kinds.txt",

@@ -1,0 +1,47 @@
+//! Rejects a second process that claims the identity of a running member.
+//!
+//! Each process has a random id, which the handshake carries. A new id while links of the previous
+//! one are open means either a clone, or a reboot that left half-open connections. The process that
+//! answers at the member's registered address decides which.
+
+use super::Cluster;
+use super::messages::kind;
+use beanpole_link::{self as link, Frame, Link, Peer, Purpose};
+
+impl Cluster {
+    /// Returns `link` if `peer` is the member that it claims to be. A clone is told so, and exits.
+    pub(super) async fn screen(&self, peer: Peer, link: Link) -> Option<Link> {
+        let is_contested = self.is_superseded(peer) && self.reachability.is_linked(peer.member);
+        if let Some(address) = self.address_of(peer.member).filter(|_| is_contested) {
+            // Without an answer the original may be frozen. The peer will dial again.
+            let registered = self.dial(peer.member, &address, Purpose::Heartbeat).await.ok()?;
+            if registered.process() != peer.process {
+                let reject = |frame| std::future::ready(self.reject_clone(peer, &frame));
+                link::serve(link, reject).await.ok();
+                return None;
+            }
+        }
+        self.processes.lock().insert(peer.member, peer.process);
+        Some(link)
+    }
+
+    /// True if another process was last accepted as this member.
+    pub(super) fn is_superseded(&self, peer: Peer) -> bool {
+        self.processes.lock().get(&peer.member).is_some_and(|process| *process != peer.process)
+    }
+
+    /// The answer to any request of a clone. Older releases exit when their `HELLO` is refused.
+    pub(super) fn reject_clone(&self, peer: Peer, request: &Frame) -> (u8, Vec<u8>) {
+        let (member, host) = (peer.member, peer.address.ip());
+        let address = self.address_of(member).unwrap_or_default();
+        let reason = format!(
+            "the process at {host} is a clone of member {member}, which is running at {address}. To \
+             make it a new member, empty its data directory, start it, and run `beanpole cluster add`"
+        );
+        if let Some(suppressed) = self.clone_warnings.due() {
+            tracing::warn!(target: "beanpole", suppressed, "connection rejected: {reason}");
+        }
+        let kind = if request.kind == kind::PROBE { kind::EXPELLED } else { kind::REFUSED };
+        (kind, reason.into_bytes())
+    }
+}

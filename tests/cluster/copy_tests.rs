@@ -1,0 +1,102 @@
+//! A member is started from an older copy of its data directory, or beside its original.
+
+use std::fs;
+use std::path::Path;
+
+use tempfile::TempDir;
+
+use super::backup_tests::copy;
+use super::scene::{Keepers, lead};
+use crate::support::{
+    Cluster, PATIENCE, alone, cluster_command, cluster_of, run_to_end, wait_for_log,
+};
+
+const EXPELLED: i32 = 78;
+const ROLLED_BACK: &str = "member 3 must not vote: its data directory was rolled back";
+
+/// Copies the directory of the third member, as a snapshot of its machine would.
+fn snapshot(cluster: &mut Cluster) -> TempDir {
+    let snapshot = tempfile::tempdir().unwrap();
+    lead(cluster, 0);
+    cluster.freeze(2);
+    copy(&cluster.data(2), &snapshot.path().join("data"));
+    cluster.thaw(2);
+    snapshot
+}
+
+fn start_from(cluster: &mut Cluster, member: usize, snapshot: &Path) {
+    cluster.kill(member);
+    fs::remove_dir_all(cluster.data(member)).unwrap();
+    copy(&snapshot.join("data"), &cluster.data(member));
+    cluster.spawn(member);
+}
+
+fn put(cluster: &Cluster, member: usize) {
+    let reply = cluster.client(member).put("0 0 60", b"x").unwrap();
+    assert!(reply.starts_with("INSERTED "), "{reply}");
+}
+
+fn expect_exit(cluster: &mut Cluster, member: usize, reason: &str) {
+    let code = cluster.wait_for_end(member, PATIENCE).and_then(|status| status.code());
+    assert_eq!(code, Some(EXPELLED), "{}", cluster.logs());
+    wait_for_log(|| cluster.log(member), reason);
+}
+
+#[test]
+fn a_rolled_back_member_exits_at_every_start_until_it_is_replaced() {
+    let _alone = alone();
+    let mut cluster = cluster_of(3);
+    let snapshot = snapshot(&mut cluster);
+    // Without the second member, the put needs the acknowledgement of the third.
+    cluster.kill(1);
+    put(&cluster, 2);
+    cluster.restart(1);
+    start_from(&mut cluster, 2, snapshot.path());
+    expect_exit(&mut cluster, 2, ROLLED_BACK);
+    cluster.wait_for("the status to name the cause", PATIENCE, |it| {
+        let status = run_to_end(&mut cluster_command(&it.data(1), &["status"])).unwrap().stdout;
+        status.contains(ROLLED_BACK) && status.contains("beanpole cluster replace 3")
+    });
+    put(&cluster, 1);
+    (0..2).for_each(|witness| cluster.kill(witness));
+    cluster.spawn(2);
+    expect_exit(&mut cluster, 2, ROLLED_BACK);
+    (0..2).for_each(|member| cluster.spawn(member));
+    cluster.begin_anew(2).unwrap();
+    cluster.wait_for("its replacement", PATIENCE, |it| it.replace(0, 3, 2).is_ok());
+    put(&cluster, 2);
+}
+
+#[test]
+fn a_rolled_back_member_does_not_help_to_elect_a_leader() {
+    let _alone = alone();
+    let mut cluster = cluster_of(3);
+    let snapshot = snapshot(&mut cluster);
+    cluster.kill(1);
+    put(&cluster, 2);
+    // A member probes the others as it starts, so this one learns how far the third has come.
+    cluster.restart(1);
+    put(&cluster, 1);
+    cluster.kill(2);
+    cluster.kill(0);
+    start_from(&mut cluster, 2, snapshot.path());
+    expect_exit(&mut cluster, 2, ROLLED_BACK);
+    assert_ne!(cluster.status(1).unwrap().leader, Some(2));
+    cluster.restart(0);
+    put(&cluster, 1);
+}
+
+#[test]
+fn a_clone_exits_and_the_original_keeps_its_clients() {
+    let _alone = alone();
+    let mut cluster = cluster_of(3);
+    let snapshot = snapshot(&mut cluster);
+    let clone = cluster.newcomer();
+    let keepers = Keepers::at(&cluster, &[2]);
+    for leader in [0, 2] {
+        lead(&mut cluster, leader);
+        start_from(&mut cluster, clone, snapshot.path());
+        expect_exit(&mut cluster, clone, "is a clone of member 3");
+    }
+    keepers.check(&cluster, 0);
+}
