@@ -33,3 +33,4 @@ mod scene;
 mod start_tests;
 mod time_tests;
 mod user_tests;
+mod waiter_tests;

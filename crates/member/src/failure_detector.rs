@@ -76,7 +76,7 @@ pub struct Verdict {
 pub enum Liveness {
     /// It sends pings.
     Alive,
-    /// It sends no pings, and may still serve its clients.
+    /// It sends no pings or its links have ended, and it may still serve its clients.
     Silent,
     /// Its process has ended.
     Dead,
@@ -284,6 +284,7 @@ impl FailureDetector {
         match () {
             () if seen.said_goodbye || gone || given_up => Liveness::Dead,
             () if silence > self.silent_ticks => Liveness::Silent,
+            () if reachability.disconnected().contains(&member) => Liveness::Silent,
             () => Liveness::Alive,
         }
     }

@@ -41,6 +41,12 @@ impl Reachability {
         self.inner.lock().links.get(&member).is_some_and(|links| *links > 0)
     }
 
+    /// The members that have had links to this one, all of which have ended.
+    pub fn disconnected(&self) -> Vec<u64> {
+        let inner = self.inner.lock();
+        inner.links.iter().filter(|(_, links)| **links == 0).map(|(member, _)| *member).collect()
+    }
+
     /// Forgets all refusals: a new leader finds out by itself.
     pub fn reset(&self) {
         self.inner.lock().refused_since.clear();

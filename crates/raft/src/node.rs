@@ -265,6 +265,7 @@ impl Node {
             outbox: Arc::clone(&cluster.outbox),
             inbox: Arc::clone(&cluster.inbox),
             clock: Arc::clone(&cluster.clock),
+            reachability: Arc::clone(&cluster.reachability),
             estimates: cluster.estimates(),
             has_majority: Box::new(move || member.leads_a_majority()),
             grace_millis: u32::try_from(dead_after).unwrap_or(u32::MAX),

@@ -24,7 +24,8 @@ use beanpole_member::inbox::Inbox;
 use beanpole_member::outbox::{Outbox, Weight};
 use beanpole_member::passing::{has_only_passing_ops, is_passing};
 use beanpole_member::prechecked::Prechecked;
-use beanpole_queue::{Batch, LogicalTime, Part};
+use beanpole_member::reachability::Reachability;
+use beanpole_queue::{Batch, LogicalTime, MemberId, Part};
 
 /// The number of proposals in flight that may be of any size. With more, entries would be smaller,
 /// and each entry wakes threads at every member.
@@ -71,6 +72,7 @@ pub(super) struct Proposer {
     pub(super) outbox: Arc<Outbox>,
     pub(super) inbox: Arc<Inbox>,
     pub(super) clock: Arc<LogicalClock>,
+    pub(super) reachability: Arc<Reachability>,
     pub(super) estimates: Estimates,
     /// Whether a majority has answered this leader lately.
     pub(super) has_majority: Box<dyn Fn() -> bool + Send + Sync>,
@@ -293,7 +295,23 @@ impl<'a> Term<'a> {
                 *grace_millis = self.grace_millis();
             }
         }
+        if !parts.is_empty() {
+            let first = usize::from(self.away_at.is_some());
+            parts.splice(first..first, self.disconnections());
+        }
         parts
+    }
+
+    /// Records that make the queue skip the waiters of members whose links have ended. They precede the ops
+    /// of an entry: by the failure detector's next tick, jobs would have gone to dead workers.
+    fn disconnections(&self) -> Vec<Part> {
+        let record = |member| {
+            let status = self.proposer.replica.with_state(|state| state.queue.member(member))?;
+            let record = Part::Hearing { member, incarnation: status.incarnation, is_heard: false };
+            (status.is_heard && !status.is_over).then_some(record)
+        };
+        let members = self.proposer.reachability.disconnected();
+        members.into_iter().map(MemberId).filter_map(record).collect()
     }
 
     fn grace_millis(&self) -> u32 {
