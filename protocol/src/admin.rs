@@ -102,6 +102,11 @@ pub enum Request {
     Rules,
     /// Change the rules of the tubes that match a pattern.
     ChangeRules(RulesChange),
+    /// Like [`Self::Init`], but only if a process without a cluster waits at each address.
+    InitWith {
+        /// The member addresses that will be added, HOST:PORT.
+        addresses: Vec<String>,
+    },
 }
 
 /// Which checkpoint is wanted.

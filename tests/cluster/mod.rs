@@ -23,6 +23,7 @@ mod frozen_tests;
 mod full_tests;
 mod half_way_tests;
 mod history_tests;
+mod init_tests;
 mod majority_tests;
 mod member_tests;
 mod odd_tests;

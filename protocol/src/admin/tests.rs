@@ -69,6 +69,7 @@ fn requests_are_those_that_releases_send() {
             let values = [("max_failures".to_owned(), "3".to_owned())].into();
             Request::ChangeRules(RulesChange { pattern: "mail.*".into(), values })
         },
+        "init with": Request::InitWith { .. } => Request::InitWith { addresses: vec![address()] },
     });
     check(include_str!("golden/requests.txt"), requests);
 }

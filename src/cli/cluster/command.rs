@@ -72,7 +72,8 @@ async fn ask(dir: &Path, request: &Request) -> Result<Reply, AskError> {
 
 fn request(command: &ClusterCommand) -> Request {
     match command {
-        ClusterCommand::Init { .. } => Request::Init,
+        ClusterCommand::Init { addresses } if addresses.is_empty() => Request::Init,
+        ClusterCommand::Init { addresses } => Request::InitWith { addresses: addresses.clone() },
         ClusterCommand::Status => Request::Status,
         ClusterCommand::Add { address } => Request::Add { address: address.clone() },
         ClusterCommand::Remove { member } => Request::Remove { member: *member },

@@ -51,7 +51,7 @@ impl Administrator for Administration {
 impl Cluster {
     async fn administer(self: &Arc<Self>, request: Request) -> Reply {
         let reply = match request {
-            Request::Init => return Reply::refused(self.init_refusal()),
+            Request::Init | Request::InitWith { .. } => return Reply::refused(self.init_refusal()),
             Request::Status => return Reply::Status(self.status().await),
             Request::Check => return self.check().await,
             Request::Memory => return self.memory_status(),
