@@ -13,6 +13,7 @@ use crate::metrics::{Board, Family, MetricsPort, PHASE_NO_MEMBER};
 use beanpole_client::Client;
 use beanpole_protocol::admin::PHASE_SERVING;
 use beanpole_system::clock::SystemClock;
+use beanpole_system::endpoint::failed_lookups;
 use beanpole_system::throttle::Throttle;
 
 /// The time between two copies.
@@ -77,6 +78,16 @@ impl Figures {
             ),
             Family::gauges("member_reached", "1 if a member is reached.", "member", reached),
             Family::gauges("member_sessions", "Sessions at a member.", "member", sessions),
+            Family::counter(
+                "dial_failures",
+                "Failed attempts to connect to a member.",
+                self.client.dial_failures(),
+            ),
+            Family::counter(
+                "dns_lookup_failures",
+                "Failed lookups of member names.",
+                failed_lookups(),
+            ),
             Family::counter(
                 "members_lost",
                 "How often a connection to a member ended.",

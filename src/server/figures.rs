@@ -11,6 +11,7 @@ use crate::metrics::{Board, Family};
 use beanpole_protocol::admin::{Contact, LimitStatus, LimitsStatus};
 use beanpole_queue::Counters;
 use beanpole_raft::{Administration, Lease, MemberFigures};
+use beanpole_system::endpoint::failed_lookups;
 use beanpole_system::memory::Memory;
 
 /// The time between two copies.
@@ -112,6 +113,13 @@ fn of_member(hub: &Hub, figures: &MemberFigures) -> Vec<Family> {
         Family::gauges("member_lag_entries", "Entries that a member lacks.", "member", lag),
         Family::gauges("member_in_step", "1 if a member is in step.", "member", in_step),
         Family::gauges("member_heard", "1 if a member is heard.", "member", heard),
+        Family::counters(
+            "peer_failures",
+            "Failures to reach another member, by cause.",
+            "cause",
+            figures.peer_failures.clone(),
+        ),
+        Family::counter("dns_lookup_failures", "Failed lookups of member names.", failed_lookups()),
         Family::histogram("job_wait_seconds", "From ready to reserved.", jobs_waited.clone()),
         Family::histogram("job_run_seconds", "From reserved to deleted.", jobs_held.clone()),
     ];

@@ -6,6 +6,7 @@ mod dashboard_tests;
 mod faults;
 mod faults_tests;
 mod health_tests;
+mod peer_tests;
 mod prometheus;
 mod rules_tests;
 mod scrape_tests;
