@@ -22,6 +22,7 @@ impl Cluster {
         self.matched(member).is_some_and(|matched| matched >= needed)
             && self.failure_detector.applied(member).is_some_and(is_applied)
             && !self.rollbacks.contains(member)
+            && self.reachability.is_linked(member)
             && self.was_heard_within(member, self.timing.silent_after)
     }
 
