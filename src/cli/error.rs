@@ -26,7 +26,7 @@ pub enum UsageError {
     #[error("invalid size: {0}")]
     InvalidSize(String),
     /// A number is too large.
-    #[error("invalid size: {value}: {most} is the largest")]
+    #[error("invalid size: {value}: the maximum is {most}")]
     TooLarge {
         /// What was given.
         value: String,
@@ -34,7 +34,7 @@ pub enum UsageError {
         most: u64,
     },
     /// A path is probably a mistake.
-    #[error("{flag} cannot be {value:?}: {why}")]
+    #[error("invalid {flag} {value:?}: {why}")]
     Path {
         /// The flag.
         flag: String,

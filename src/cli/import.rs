@@ -16,21 +16,21 @@ use crate::config::{path_parser, read_dialled};
     after_help = "The jobs are as beanstalkd itself would have them after a restart. Its directory is only read."
 )]
 pub struct ImportArguments {
-    /// The directory of beanstalkd's log: what its flag -b says
+    /// beanstalkd's binlog directory (its flag -b)
     #[arg(long, value_name = "DIR", value_parser = path_parser())]
     pub from: PathBuf,
 
-    /// Make this data directory, which must be new. Then start a server with it
+    /// Create this data directory for a new server
     #[arg(long, short = 'b', value_name = "DIR", value_parser = path_parser(),
           required_unless_present_any = ["to", "dry_run"])]
     pub data_dir: Option<PathBuf>,
 
-    /// Put the jobs into the queue of a running beanpole, with new ids. Can be cut short and repeated in the same
-    /// working directory: the file `beanpole-import` there says how far it is
+    /// Put the jobs into the queue of a running beanpole, with new ids. To resume, repeat it in the same
+    /// working directory, where the file `beanpole-import` records the progress
     #[arg(long, value_name = "HOST:PORT", conflicts_with = "data_dir", value_parser = read_dialled)]
     pub to: Option<String>,
 
-    /// Only say what is there: tubes, jobs, damage
+    /// Only report tubes, jobs and damaged records
     #[arg(long)]
     pub dry_run: bool,
 

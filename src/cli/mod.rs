@@ -208,9 +208,9 @@ mod tests {
             ("agent --members a:1 --lease 0", "from 1s to 60s"),
             ("agent --members a:1 --lease 61", "from 1s to 60s"),
             ("agent --members a:1,127.0.0.1:99999", "a number from 0 to 65535"),
-            ("agent --members a:1,", "HOST:PORT is wanted"),
-            ("agent --members a", "HOST:PORT is wanted"),
-            ("agent --members a:1 --listen 11300", "HOST:PORT is wanted"),
+            ("agent --members a:1,", "expected HOST:PORT"),
+            ("agent --members a", "expected HOST:PORT"),
+            ("agent --members a:1 --listen 11300", "expected HOST:PORT"),
             ("agent --members a:1,127.0.0.1:11300", "choose another --listen"),
         ] {
             let error = read(&format!("beanpole {wrong}")).expect_err(wrong).to_string();
@@ -222,10 +222,10 @@ mod tests {
     fn numbers_addresses_and_paths_of_the_commands_are_checked_at_once() {
         for (wrong, words) in [
             ("cluster limits --held 999999999999999999", "1000000000000000"),
-            ("cluster add somewhere", "HOST:PORT is wanted"),
-            ("cluster init a:1 b:0", "nobody can dial port 0"),
+            ("cluster add somewhere", "expected HOST:PORT"),
+            ("cluster init a:1 b:0", "cannot connect to port 0"),
             ("cluster replace 3 a:65536", "a number from 0 to 65535"),
-            ("cluster status -b ~/q", "only a shell replaces ~"),
+            ("cluster status -b ~/q", "only a shell expands ~"),
             ("cluster status --config '/etc/q'", "its quotes"),
             ("demo --dir $HOME/q", "only a shell"),
         ] {

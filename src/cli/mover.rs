@@ -15,11 +15,11 @@ use beanpole_protocol::TubeName;
                   again when they are done."
 )]
 pub struct MoveArguments {
-    /// The server with the jobs, or unix:PATH
+    /// The source server, or unix:PATH
     #[arg(long, value_name = "HOST:PORT")]
     pub from: String,
 
-    /// The server that gets them, or unix:PATH
+    /// The target server, or unix:PATH
     #[arg(long, value_name = "HOST:PORT")]
     pub to: String,
 

@@ -16,7 +16,7 @@ const OTHER_COMMANDS: &str = "Other commands, each with a --help of its own:
   beanpole demo      Start three members on this machine, to try failures
   beanpole top       Watch a server on one screen
   beanpole agent     Keep the sessions of clients on this machine when a member fails
-  beanpole cluster   Begin, inspect and change a cluster
+  beanpole cluster   Create, inspect and change a cluster
   beanpole tube      Look at tubes and their jobs, change them, and set rules
   beanpole backup    Copy the jobs of a running server or member
   beanpole restore   Make a data directory from a backup
@@ -188,7 +188,7 @@ mod tests {
         ] {
             for number in ["9223372036854775808", "18446744073709551615", "99999999999999999999"] {
                 let error = read(&format!("beanpole {flag} {number}")).expect_err("too large");
-                let words = format!("invalid size: {number}: 9223372036854775807 is the largest");
+                let words = format!("invalid size: {number}: the maximum is 9223372036854775807");
                 assert_eq!(error.to_string(), words, "{flag}");
             }
             assert!(read(&format!("beanpole {flag} 9223372036854775807")).is_ok(), "{flag}");
@@ -210,15 +210,12 @@ mod tests {
     fn a_path_that_was_meant_for_a_shell_is_refused() {
         let error = |line| read(line).expect_err("an odd path").to_string();
         let quoted = error("beanpole --data-dir=\"/srv/q\"");
-        assert!(quoted.starts_with("-b cannot be \"\\\"/srv/q\\\"\": its quotes"), "{quoted}");
+        assert!(quoted.starts_with("invalid -b \"\\\"/srv/q\\\"\": its quotes"), "{quoted}");
         assert!(quoted.contains("/srv/q was probably meant"), "{quoted}");
         assert!(
-            error("beanpole --config=~/q").starts_with("--config cannot be \"~/q\": only a shell")
+            error("beanpole --config=~/q").starts_with("invalid --config \"~/q\": only a shell")
         );
-        assert_eq!(
-            error("beanpole --data-dir="),
-            "-b cannot be \"\": it is empty: name one, or leave it out"
-        );
+        assert_eq!(error("beanpole --data-dir="), "invalid -b \"\": the path is empty");
     }
 
     #[test]

@@ -24,20 +24,20 @@ pub enum Address {
 /// A text that says what is wrong with it.
 pub fn port_of(address: &str) -> Result<u16, &'static str> {
     if address.contains("://") {
-        return Err("HOST:PORT is wanted, with nothing before it");
+        return Err("expected HOST:PORT without a scheme");
     }
     if address.contains(|char: char| char.is_whitespace() || char.is_control()) {
-        return Err("HOST:PORT is wanted, without white space or control characters");
+        return Err("expected HOST:PORT, without white space or control characters");
     }
-    let (host, port) = address.rsplit_once(':').ok_or("HOST:PORT is wanted")?;
+    let (host, port) = address.rsplit_once(':').ok_or("expected HOST:PORT")?;
     let is_bracketed = host.starts_with('[') && host.ends_with(']');
     if host.is_empty() || (host.contains(':') && !is_bracketed) {
-        return Err("HOST:PORT is wanted, an IPv6 address in brackets");
+        return Err("expected HOST:PORT, with an IPv6 address in brackets");
     }
     if is_four_numbers(host) && host.parse::<Ipv4Addr>().is_err() {
-        return Err("there is no such IPv4 address");
+        return Err("invalid IPv4 address");
     }
-    port.parse().map_err(|_| "the port is to be a number from 0 to 65535")
+    port.parse().map_err(|_| "the port must be a number from 0 to 65535")
 }
 
 /// Reads an address to connect to.
@@ -47,7 +47,7 @@ pub fn port_of(address: &str) -> Result<u16, &'static str> {
 /// As [`port_of`], and for port 0.
 pub fn read_dialled(typed: &str) -> Result<String, &'static str> {
     match port_of(typed.trim())? {
-        0 => Err("nobody can dial port 0"),
+        0 => Err("cannot connect to port 0"),
         _ => Ok(typed.trim().to_owned()),
     }
 }
@@ -77,15 +77,15 @@ mod tests {
             assert_eq!(read_dialled(good), Ok(good.trim().to_owned()));
         }
         for (bad, words) in [
-            ("", "HOST:PORT is wanted"),
-            ("a", "HOST:PORT is wanted"),
-            (":1", "HOST:PORT is wanted"),
+            ("", "expected HOST:PORT"),
+            ("a", "expected HOST:PORT"),
+            (":1", "expected HOST:PORT"),
             ("::1:1", "in brackets"),
             ("127.0.0.1:99999", "0 to 65535"),
             ("127.0.0.1:0", "port 0"),
             ("127.0.0.1:", "0 to 65535"),
-            ("10.0.0.256:1", "no such IPv4 address"),
-            ("beanstalk://a:1", "nothing before it"),
+            ("10.0.0.256:1", "invalid IPv4 address"),
+            ("beanstalk://a:1", "without a scheme"),
             ("a:1 b:2", "white space"),
             ("a\u{1b}[31m:1", "control characters"),
         ] {

@@ -56,8 +56,8 @@ impl ClusterConfig {
             check_address(key, address, read_dialled)?;
         }
         if settings.address.is_none() && is_every_interface(&listen) {
-            let why = "it is every address of this machine: say in cluster.address which of them \
-                       other members are to dial";
+            let why = "it is a wildcard: set cluster.address to the address that other members \
+                       connect to";
             return Err(refused_address("cluster.listen", &listen, why));
         }
         let (secret, is_secret_fragile) =
@@ -98,19 +98,9 @@ fn check_times(timing: &Timing) -> Result<(), ConfigError> {
     // openraft checks every 13/64 of a heartbeat interval whether a heartbeat is due.
     let late = timing.heartbeat + timing.heartbeat * 13 / 64;
     let rules = [
-        (
-            "cluster.election_min_ms",
-            timing.election_min,
-            "a heartbeat and the wait for its tick",
-            late,
-        ),
+        ("cluster.election_min_ms", timing.election_min, "heartbeat_ms plus timer jitter", late),
         ("cluster.election_max_ms", timing.election_max, "election_min_ms", timing.election_min),
-        (
-            "cluster.silent_after_ms",
-            timing.silent_after,
-            "a heartbeat and the wait for its tick",
-            late,
-        ),
+        ("cluster.silent_after_ms", timing.silent_after, "heartbeat_ms plus timer jitter", late),
         ("cluster.lease_ms", timing.lease, "twice election_max_ms", timing.election_max * 2),
     ];
     for (key, value, of, least) in rules {
@@ -178,12 +168,12 @@ fn read_secret(path: &Path) -> Result<(Secret, bool), ConfigError> {
     if file.mode & forbidden != 0 {
         let mode = file.mode;
         return Err(refused(format!(
-            "others than its owner may use it (mode {mode:03o}): chmod 600 {}",
+            "other users can access it (mode {mode:03o}): chmod 600 {}",
             shell_word(path)
         )));
     }
     let secret = Secret::new(&file.bytes).map_err(|SecretError { found, min }| {
-        refused(format!("it has {found} bytes, at least {min} are wanted"))
+        refused(format!("it has {found} bytes, at least {min} are required"))
     })?;
     let is_plain = |byte: &u8| byte.is_ascii_graphic() || *byte == b' ';
     Ok((secret, !file.bytes.trim_ascii().iter().all(is_plain)))

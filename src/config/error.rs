@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use beanpole_system::memory::BUDGET_FLOOR_BYTES;
 
 /// The end of the message if the budget that is too small is the default.
-const DEFAULT_BUDGET: &str = ". It is the lesser of a quarter of the machine's memory and 60 percent of \
-    its control group's: say --memory 96M, if the machine has as much to spare";
+const DEFAULT_BUDGET: &str = ". The default is 25% of the machine's memory or 60% of the cgroup limit, \
+    whichever is less: pass --memory 96M if that much is available";
 
 /// Why a setting is refused.
 #[derive(Debug, thiserror::Error)]
@@ -39,7 +39,7 @@ pub enum ConfigError {
         error: Box<Self>,
     },
     /// The value of a variable cannot be read.
-    #[error("the variable {name} cannot be {value:?}: {why}")]
+    #[error("invalid {name} {value:?}: {why}")]
     Variable {
         /// Which one.
         name: String,
@@ -50,8 +50,8 @@ pub enum ConfigError {
     },
     /// The memory budget is too small.
     #[error(
-        "a budget of {budget} bytes for memory is too little: {BUDGET_FLOOR_BYTES} are needed at \
-         least{}", if *is_default { DEFAULT_BUDGET } else { "" }
+        "memory budget of {budget} bytes is too small: the minimum is {BUDGET_FLOOR_BYTES}{}",
+        if *is_default { DEFAULT_BUDGET } else { "" }
     )]
     Memory {
         /// The budget, bytes.
@@ -60,7 +60,7 @@ pub enum ConfigError {
         is_default: bool,
     },
     /// A number is below its minimum.
-    #[error("{key} cannot be {asked}: {floor} is the least")]
+    #[error("invalid {key} {asked}: the minimum is {floor}")]
     TooLittle {
         /// Which setting.
         key: &'static str,
@@ -70,7 +70,7 @@ pub enum ConfigError {
         floor: u64,
     },
     /// `listen` is not an address.
-    #[error("listen cannot be {value:?}: {why}")]
+    #[error("invalid listen {value:?}: {why}")]
     Listen {
         /// What it is.
         value: String,
@@ -81,16 +81,16 @@ pub enum ConfigError {
     #[error("{0} is not a port: use a number from 0 to 65535")]
     Port(String),
     /// One source has both settings about syncing.
-    #[error("never_sync and sync_every exclude each other")]
+    #[error("never_sync and sync_every are mutually exclusive")]
     SyncSaidTwice,
     /// `-f` or `-F` together with `[cluster]`.
     #[error(
-        "sync_every (-f) and never_sync (-F) cannot be used in a cluster, where acknowledged means \
-         synced by a majority"
+        "sync_every (-f) and never_sync (-F) cannot be used in a cluster, where every write is \
+         fsynced by a quorum"
     )]
     WeakSyncInCluster,
     /// A member of a cluster needs a setting that is missing.
-    #[error("a member of a cluster needs {key}")]
+    #[error("a cluster member requires {key}")]
     Missing {
         /// Its key.
         key: &'static str,
@@ -113,7 +113,7 @@ pub enum ConfigError {
     #[error(transparent)]
     Password(#[from] crate::console::PasswordError),
     /// Not HOST:PORT, or an address that cannot be used here.
-    #[error("{key} cannot be {address}: {why}")]
+    #[error("invalid {key} {address}: {why}")]
     Address {
         /// The key.
         key: &'static str,
@@ -123,7 +123,7 @@ pub enum ConfigError {
         why: &'static str,
     },
     /// The secret cannot be used.
-    #[error("the secret in {}: {why}", path.display())]
+    #[error("cannot use the secret in {}: {why}", path.display())]
     Secret {
         /// Its file.
         path: PathBuf,
@@ -131,7 +131,7 @@ pub enum ConfigError {
         why: String,
     },
     /// A time is out of its range.
-    #[error("{key} cannot be {value_ms}: {least} to {most} milliseconds are possible")]
+    #[error("invalid {key} {value_ms}: expected {least} to {most} milliseconds")]
     Time {
         /// The key.
         key: &'static str,
@@ -145,8 +145,8 @@ pub enum ConfigError {
     /// Jobs would become ready while clients of a silent member still hold them.
     #[error(
         "cluster.dead_after_ms is {dead_after_ms}: with silent_release it must be more than \
-         {least_ms} milliseconds, lease_ms ({lease_ms}) and a margin for late ticks, or jobs that a \
-         silent member's clients hold would be given away while it still serves them"
+         {least_ms} milliseconds, lease_ms ({lease_ms}) and a margin for late ticks, or jobs reserved \
+         through an unreachable member could be delivered twice"
     )]
     SilentRelease {
         /// Its value, milliseconds.

@@ -76,11 +76,11 @@ fn setting(
         }
         DeValue::Float(number) => (number.as_str().to_owned(), false),
         DeValue::Boolean(value) => (value.to_string(), false),
-        other => return Err(format!("{key} cannot be of the type {}", other.type_str())),
+        other => return Err(format!("{key} has the wrong type: {}", other.type_str())),
     };
-    let refused = |why: String| format!("{key} cannot be {typed:?}: {why}");
+    let refused = |why: String| format!("invalid {key} {typed:?}: {why}");
     if kind.is_text() && !is_text {
-        return Err(refused("a text in quotes is wanted".to_owned()));
+        return Err(refused("expected a quoted string".to_owned()));
     }
     read_value(kind, &typed).map(|value| (key, value)).map_err(refused)
 }
@@ -93,17 +93,17 @@ fn unknown_key(table: Option<&str>, name: &str) -> String {
     let there = KEYS.iter().map(|(key, ..)| named(key));
     let place = |table: Option<&str>| match table {
         Some(table) => format!("in the table [{table}]"),
-        None => "above all tables".to_owned(),
+        None => "at the top level".to_owned(),
     };
     let advice = if there.clone().any(|key| key == (table, alike.as_str())) {
-        format!("is it {alike}?")
+        format!("did you mean {alike}?")
     } else if let Some((other, _)) = there.clone().find(|(_, key)| *key == alike) {
         format!("{alike} belongs {}", place(other))
     } else {
         let keys = there.filter(|(of, _)| *of == table).map(|(_, key)| key);
-        format!("there are {}", keys.collect::<Vec<_>>().join(", "))
+        format!("expected one of {}", keys.collect::<Vec<_>>().join(", "))
     };
-    format!("there is no key {name} {}; {advice}", place(table))
+    format!("unknown key {name} {}; {advice}", place(table))
 }
 
 /// The error for text that is not TOML, with the corrected line if possible.
@@ -135,7 +135,7 @@ fn corrected(line: &str) -> Option<String> {
 /// The text of a file.
 fn text_of(bytes: &[u8]) -> Result<String, Fault> {
     decode(bytes).map_err(|error| match error {
-        NotText::Utf16 => (1, "it is damaged UTF-16: save it as UTF-8".to_owned()),
+        NotText::Utf16 => (1, "invalid UTF-16: save the file as UTF-8".to_owned()),
         NotText::Utf8(place) => {
             let text = String::from_utf8_lossy(bytes);
             let line = line_at(&text, place);
@@ -204,17 +204,21 @@ mod tests {
             (b"port: 1", 1, "\"port: 1\" cannot be read: "),
             (b"port = 1\n# f\xFCr", 2, "is not UTF-8: save the file as UTF-8"),
             (b"data_dir = '/srv/b\xFCcher'", 1, "data_dir = '/srv/b\u{FFFD}cher'"),
-            (b"\xFF\xFEp", 1, "damaged UTF-16"),
-            (b"port = 70000", 1, "port cannot be \"70000\": 65535 is the largest"),
-            (b"memory = 99999999999999999999", 1, "9223372036854775807 is the largest"),
-            (b"memory = 2.5", 1, "memory cannot be \"2.5\": expected a whole number"),
-            (b"user = 1000", 1, "user cannot be \"1000\": a text in quotes"),
-            (b"log_format = 'prose'", 1, "log_format cannot be \"prose\": unknown variant"),
-            (b"listen = ['::1']", 1, "listen cannot be of the type array"),
-            (b"data_dir = '~/q'", 1, "data_dir cannot be \"~/q\": only a shell"),
-            (b"Data-Dir = '/q'", 1, "there is no key Data-Dir above all tables; is it data_dir?"),
-            (b"[cluster]\nport = 1", 2, "in the table [cluster]; port belongs above all tables"),
-            (b"prot = 1", 1, "there are data_dir, must_exist, "),
+            (b"\xFF\xFEp", 1, "invalid UTF-16"),
+            (b"port = 70000", 1, "invalid port \"70000\": the maximum is 65535"),
+            (b"memory = 99999999999999999999", 1, "the maximum is 9223372036854775807"),
+            (b"memory = 2.5", 1, "invalid memory \"2.5\": expected a whole number"),
+            (b"user = 1000", 1, "invalid user \"1000\": expected a quoted string"),
+            (b"log_format = 'prose'", 1, "invalid log_format \"prose\": unknown variant"),
+            (b"listen = ['::1']", 1, "listen has the wrong type: array"),
+            (b"data_dir = '~/q'", 1, "invalid data_dir \"~/q\": only a shell"),
+            (
+                b"Data-Dir = '/q'",
+                1,
+                "unknown key Data-Dir at the top level; did you mean data_dir?",
+            ),
+            (b"[cluster]\nport = 1", 2, "in the table [cluster]; port belongs at the top level"),
+            (b"prot = 1", 1, "expected one of data_dir, must_exist, "),
         ];
         for (bytes, line, words) in cases {
             let (at, why) = read(bytes).expect_err(words);

@@ -204,7 +204,7 @@ fn is_of_cluster(key: &str) -> bool {
 fn of_kubernetes(value: &OsStr) -> &'static str {
     match value.as_encoded_bytes().starts_with(b"tcp://") {
         true => {
-            " (Kubernetes sets it when a service is called beanpole: say `enableServiceLinks: false` \
+            " (Kubernetes sets it when a service is called beanpole: set `enableServiceLinks: false` \
              for the pod)"
         }
         false => "",

@@ -305,12 +305,12 @@ fn address(settings: &Settings) -> Result<Address, ConfigError> {
         return Ok(Address::Unix(path));
     }
     if listen.trim().is_empty() {
-        return Err(refused("it is empty: 0.0.0.0 is every address".to_owned()));
+        return Err(refused("it is empty: use 0.0.0.0 for all interfaces".to_owned()));
     }
     // An IPv6 address has more colons than one.
     if listen.parse::<SocketAddr>().is_ok() || listen.matches(':').count() == 1 {
         return Err(refused(
-            "a name or an address is wanted, and the port in `port` (-p)".to_owned(),
+            "expected a host name or IP address; set the port with `port` (-p)".to_owned(),
         ));
     }
     let bare = listen.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(listen);
@@ -346,19 +346,19 @@ fn warnings(unknown_variables: &[String], in_force: &Layer, config: &Config) -> 
     let mut warnings = Vec::new();
     if !unknown_variables.is_empty() {
         let names = unknown_variables.join(", ");
-        warnings.push(format!("no settings, and ignored: {names}"));
+        warnings.push(format!("ignoring unknown variables: {names}"));
     }
     if let Some((dir, source)) = in_force.relative_data_dir() {
         let dir = std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned());
         warnings.push(format!(
-            "data_dir ({source}) does not begin with /, so that it depends on where the server is \
-             started: here it is {}",
+            "data_dir ({source}) is relative to the working directory, and now \
+             resolves to {}",
             dir.display()
         ));
     }
     if config.cluster.as_ref().is_some_and(|cluster| cluster.is_secret_fragile) {
-        let text = "the secret has bytes that editors may change without a word (a byte-order mark, ends \
-                    of lines, letters beyond ASCII): copy its file to the other members as it is";
+        let text = "the secret has bytes that editors may silently change (a byte-order mark, line \
+                    endings, non-ASCII characters): copy the file to the other members unchanged";
         warnings.push(text.to_owned());
     }
     warnings.extend(config.tls.iter().flat_map(|config| config.tls.warnings()));
@@ -374,15 +374,15 @@ fn warnings_of_sizes(settings: &Settings, config: &Config, machine: &Machine) ->
     let (asked, most) = (settings.job_size_max.expect(HAS_DEFAULT), config.job_size_max);
     if asked > most.into() {
         warnings.push(format!(
-            "the largest job is {most} bytes and not {asked} (job_size_max, -z): more is not possible than \
-             {JOB_SIZE_MAX_LIMIT}, and than a thirty-second of --memory"
+            "job_size_max (-z) is lowered to {most} bytes from {asked}: it cannot exceed \
+             {JOB_SIZE_MAX_LIMIT} or 1/32 of --memory"
         ));
     }
     let there = machine.bytes.min(machine.group_bytes.unwrap_or(u64::MAX));
     if config.memory > there {
         warnings.push(format!(
-            "memory is {} MiB, and this machine or its control group has {}: the kernel may kill the \
-             server before it keeps to its budget",
+            "memory is {} MiB, but this machine or cgroup has only {} MiB: the kernel may kill the \
+             server before it reaches its budget",
             config.memory >> 20,
             there >> 20
         ));

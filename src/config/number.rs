@@ -20,7 +20,7 @@ pub enum NumberError {
     #[error("expected a whole number of bytes, or a size such as 64K, 512Mi or 1.5G")]
     NotASize,
     /// Too large.
-    #[error("{most} is the largest")]
+    #[error("the maximum is {most}")]
     TooLarge {
         /// The largest number that is possible.
         most: u64,
@@ -119,7 +119,7 @@ mod tests {
     fn a_number_is_digits_up_to_the_largest() {
         assert_eq!(read_number("65535", 65_535), Ok(65_535));
         let error = read_number("65536", 65_535).expect_err("too large");
-        assert_eq!(error.to_string(), "65535 is the largest");
+        assert_eq!(error.to_string(), "the maximum is 65535");
         assert_eq!(read_number("5k", 9), Err(NumberError::NotANumber));
     }
 }

@@ -13,7 +13,7 @@ use clap::builder::{OsStringValueParser, TypedValueParser};
 #[derive(Clone, Debug, thiserror::Error, PartialEq, Eq)]
 pub enum PathError {
     /// It is empty.
-    #[error("it is empty: name one, or leave it out")]
+    #[error("the path is empty")]
     Empty,
     /// It has characters that only a shell or an editor would replace.
     #[error("{cause}: {}{}", said(meant.as_deref()), said_of_existing(existing.as_deref()))]
@@ -29,14 +29,14 @@ pub enum PathError {
 
 fn said(meant: Option<&Path>) -> String {
     meant.map_or_else(
-        || "give it in full".to_owned(),
+        || "use an absolute path".to_owned(),
         |meant| format!("{} was probably meant", meant.display()),
     )
 }
 
 fn said_of_existing(existing: Option<&Path>) -> String {
     existing.map_or_else(String::new, |existing| {
-        format!("; what was made under the name as typed is in {}", existing.display())
+        format!("; the path as typed exists at {}", existing.display())
     })
 }
 
@@ -59,8 +59,8 @@ pub fn read_path(typed: OsString) -> Result<PathBuf, PathError> {
             let meant = text.trim_matches(['"', '\'']);
             ("its quotes would be a part of the name", Some(meant.into()))
         }
-        Some(b'~') => ("only a shell replaces ~ with a home directory", at_home(text)),
-        Some(b'$') => ("only a shell replaces a variable in it", None),
+        Some(b'~') => ("only a shell expands ~", at_home(text)),
+        Some(b'$') => ("only a shell expands variables", None),
         Some(_) => return Ok(typed.into()),
     };
     // The user may copy this path: with a slash at its end, white space before that is not refused.
@@ -98,10 +98,10 @@ mod tests {
             ("'/srv/q'", ": /srv/q was probably meant"),
             ("/srv/q\r", ": /srv/q was probably meant"),
             (" /srv/q", ": /srv/q was probably meant"),
-            ("~kr/q", ": give it in full"),
-            ("$HOME/q", ": give it in full"),
-            ("", "it is empty: name one, or leave it out"),
-            (" ", "it is empty: name one, or leave it out"),
+            ("~kr/q", ": use an absolute path"),
+            ("$HOME/q", ": use an absolute path"),
+            ("", "the path is empty"),
+            (" ", "the path is empty"),
         ] {
             assert!(refusal(typed).ends_with(end), "{typed}: {}", refusal(typed));
         }
@@ -117,7 +117,7 @@ mod tests {
         let typed = format!("{}/q ", dir.path().display());
         std::fs::create_dir(&typed).unwrap();
         let refusal = refusal(&typed);
-        let (_, existing) = refusal.split_once("as typed is in ").expect("it is told");
+        let (_, existing) = refusal.split_once("as typed exists at ").expect("it is told");
         let taken = read_path(existing.into()).expect("this name is not refused");
         assert!(taken.is_dir(), "{taken:?}");
     }

@@ -79,7 +79,8 @@ fn a_job_size_that_is_too_large_is_lowered_with_a_warning() {
             load_with(&format!("beanpole --memory 4G -z {asked}"), &[]).expect("it starts");
         assert_eq!(u64::from(loaded.config.job_size_max), JOB_SIZE_MAX_LIMIT);
         assert!(loaded.description.contains("job_size_max = 67108864 "), "{}", loaded.description);
-        let warned = loaded.warnings.iter().any(|line| line.contains("is 67108864 bytes and not"));
+        let warned =
+            loaded.warnings.iter().any(|line| line.contains("lowered to 67108864 bytes from"));
         assert!(warned, "{:?}", loaded.warnings);
     }
 }
@@ -105,19 +106,16 @@ fn a_small_segment_is_raised_to_the_floor_and_shown_as_typed() {
 #[test]
 fn a_budget_below_the_floor_is_refused_with_what_is_needed() {
     let error = check("beanpole --memory 95M").expect_err("too little").to_string();
-    assert_eq!(
-        error,
-        "a budget of 99614720 bytes for memory is too little: 100663296 are needed at least"
-    );
+    assert_eq!(error, "memory budget of 99614720 bytes is too small: the minimum is 100663296");
     assert_eq!(check("beanpole --memory 96M").expect("the floor itself").memory, 96 << 20);
 }
 
 #[test]
 fn room_and_log_below_their_floors_are_refused_with_both_numbers() {
     for (asked, refused) in [
-        ("--disk-free-min 1M", "disk_free_min cannot be 1048576: 8388608 is the least"),
-        ("--checkpoint-log-min 9K", "checkpoint_log_min cannot be 9216: 1048576 is the least"),
-        ("--checkpoint-ops-max 9", "checkpoint_ops_max cannot be 9: 1000 is the least"),
+        ("--disk-free-min 1M", "invalid disk_free_min 1048576: the minimum is 8388608"),
+        ("--checkpoint-log-min 9K", "invalid checkpoint_log_min 9216: the minimum is 1048576"),
+        ("--checkpoint-ops-max 9", "invalid checkpoint_ops_max 9: the minimum is 1000"),
     ] {
         let error = check(&format!("beanpole {asked}")).expect_err("too little").to_string();
         assert_eq!(error, refused);
@@ -167,7 +165,7 @@ fn the_source_with_priority_decides_alone_about_syncing() {
 
     let both = Scratch::new("never_sync = true\nsync_every = 5\n");
     assert!(
-        both.refusal("").ends_with("config.toml: never_sync and sync_every exclude each other")
+        both.refusal("").ends_with("config.toml: never_sync and sync_every are mutually exclusive")
     );
 }
 
@@ -200,18 +198,24 @@ fn an_unknown_key_is_refused_with_its_line() {
 #[test]
 fn a_value_out_of_its_range_is_refused_with_its_file_and_line_or_variable() {
     for (text, words) in [
-        ("\nmemory = '1M'", "config.toml, line 2: a budget of 1048576 bytes"),
-        ("disk_free_min = 9", "config.toml, line 1: disk_free_min cannot be 9"),
-        ("listen = '127.0.0.1:1'", "config.toml, line 1: listen cannot be \"127.0.0.1:1\": a name"),
-        ("listen = 'unix:~/q'", "config.toml, line 1: listen cannot be \"unix:~/q\": only a shell"),
+        ("\nmemory = '1M'", "config.toml, line 2: memory budget of 1048576 bytes"),
+        ("disk_free_min = 9", "config.toml, line 1: invalid disk_free_min 9"),
+        (
+            "listen = '127.0.0.1:1'",
+            "config.toml, line 1: invalid listen \"127.0.0.1:1\": expected a host name",
+        ),
+        ("listen = 'unix:~/q'", "config.toml, line 1: invalid listen \"unix:~/q\": only a shell"),
     ] {
         let refusal = Scratch::new(text).refusal("");
         assert!(refusal.contains(words), "{text}: {refusal}");
     }
     let refusal = Scratch::cluster("lease_ms = 1").refusal("");
-    assert!(refusal.contains("config.toml, line 5: cluster.lease_ms cannot be 1"), "{refusal}");
+    assert!(refusal.contains("config.toml, line 5: invalid cluster.lease_ms 1"), "{refusal}");
     let error = load_with("beanpole", &[("BEANPOLE_MEMORY", "1M")]).expect_err("too little");
-    assert!(error.to_string().starts_with("the variable BEANPOLE_MEMORY: a budget"), "{error}");
+    assert!(
+        error.to_string().starts_with("the variable BEANPOLE_MEMORY: memory budget"),
+        "{error}"
+    );
     for (listen, host) in [("::1", "::1"), ("[::1]", "::1"), ("localhost", "localhost")] {
         let config = check(&format!("beanpole -p 1 -l {listen}")).expect("it is an address");
         assert_eq!(config.listen, Address::Tcp { host: host.to_owned(), port: 1 });
@@ -233,11 +237,11 @@ fn variables_mean_the_same_with_the_quotes_and_line_ends_of_their_file() {
     for (name, value, words) in [
         ("BEANPOLE_DATA_DIR", "", "it is empty"),
         ("BEANPOLE_DATA_DIR", "\"/srv/q\"", ": /srv/q was probably meant"),
-        ("BEANPOLE_USER", "", "leave the setting out"),
+        ("BEANPOLE_USER", "", "omit the setting"),
         ("BEANPOLE_PORT", "tcp://10.0.0.1:11300", "enableServiceLinks: false"),
     ] {
         let error = load_with("beanpole", &[(name, value)]).expect_err(value).to_string();
-        assert!(error.starts_with(&format!("the variable {name} cannot be ")), "{error}");
+        assert!(error.starts_with(&format!("invalid {name} ")), "{error}");
         assert!(error.contains(words), "{error}");
     }
 }
@@ -247,7 +251,7 @@ fn settings_that_may_be_mistakes_cause_warnings() {
     let warnings = |loaded: Result<Loaded, ConfigError>| loaded.expect("good").warnings.join("\n");
     let relative = warnings(Scratch::new("data_dir = 'q'").load("", &[]));
     let here = std::env::current_dir().unwrap().join("q");
-    assert!(relative.contains(&format!("here it is {}", here.display())), "{relative}");
+    assert!(relative.contains(&format!("resolves to {}", here.display())), "{relative}");
     assert_eq!(warnings(Scratch::new("data_dir = 'q'").load(" -b q", &[])), "");
     assert!(warnings(load_with("beanpole --memory 1000T", &[])).contains("1048576000 MiB"));
     let file = Scratch::cluster("");
@@ -261,7 +265,7 @@ fn settings_that_may_be_mistakes_cause_warnings() {
 fn unknown_variables_cause_a_warning_and_bad_ones_are_refused() {
     let loaded = load_with("beanpole", &[("BEANPOLE_PROT", "x"), ("HOME", "/")]);
     let warnings = loaded.expect("good settings").warnings;
-    assert_eq!(warnings, ["no settings, and ignored: BEANPOLE_PROT"]);
+    assert_eq!(warnings, ["ignoring unknown variables: BEANPOLE_PROT"]);
     for (name, value) in [
         ("BEANPOLE_PORT", "tcp://10.0.0.1:11300"),
         ("BEANPOLE_PORT", "70000"),
@@ -297,10 +301,10 @@ fn a_member_is_refused_what_a_cluster_cannot_do() {
         ("election_max_ms = 200\n", "", "election_max_ms is 200: it must be more than 200"),
         ("lease_ms = 700\n", "", "lease_ms is 700: it must be more than 800"),
         ("silent_after_ms = 60\n", "", "silent_after_ms is 60: it must be more than 72"),
-        ("heartbeat_ms = 1\n", "", "heartbeat_ms cannot be 1: 10 to 600000"),
-        ("address = 'here'\n", "", "cluster.address cannot be here: HOST:PORT"),
+        ("heartbeat_ms = 1\n", "", "invalid heartbeat_ms 1: expected 10 to 600000"),
+        ("address = 'here'\n", "", "invalid cluster.address here: expected HOST:PORT"),
         ("address = '::1:11400'\n", "", "an IPv6 address in brackets"),
-        ("address = 'here:0'\n", "", "nobody can dial port 0"),
+        ("address = 'here:0'\n", "", "cannot connect to port 0"),
         ("client_address = 'here:x'\n", "", "a number from 0 to 65535"),
     ];
     for (lines, flags, words) in cases {
@@ -310,12 +314,12 @@ fn a_member_is_refused_what_a_cluster_cannot_do() {
     let everywhere = Scratch::new(
         "data_dir = 'DIR/data'\n[cluster]\nlisten = '0.0.0.0:11400'\nsecret_file = 'DIR/secret'",
     );
-    assert!(everywhere.refusal("").contains("say in cluster.address which"));
+    assert!(everywhere.refusal("").contains("set cluster.address to"));
     let homeless =
         Scratch::new("[cluster]\nlisten = '127.0.0.1:11400'\nsecret_file = 'DIR/secret'");
-    assert_eq!(homeless.refusal(""), "a member of a cluster needs data_dir");
+    assert_eq!(homeless.refusal(""), "a cluster member requires data_dir");
     let open = Scratch::new("data_dir = 'DIR/data'\n[cluster]\nlisten = '127.0.0.1:0'\n");
-    assert_eq!(open.refusal(""), "a member of a cluster needs cluster.secret_file");
+    assert_eq!(open.refusal(""), "a cluster member requires cluster.secret_file");
 }
 
 #[test]

@@ -48,7 +48,7 @@ pub(super) fn read_value(kind: Kind, typed: &str) -> Result<Value, String> {
     }
     let text = bare(typed);
     if text.is_empty() {
-        return Err("it is empty: leave the setting out to have its default".to_owned());
+        return Err("it is empty: omit the setting to use its default".to_owned());
     }
     let number = |number: u64| {
         Value::Integer(number.try_into().expect("readers refuse numbers above i64::MAX"))
@@ -62,7 +62,7 @@ pub(super) fn read_value(kind: Kind, typed: &str) -> Result<Value, String> {
         Kind::Switch => match text.to_lowercase().as_str() {
             "true" | "yes" | "on" | "1" => Ok(Value::Boolean(true)),
             "false" | "no" | "off" | "0" => Ok(Value::Boolean(false)),
-            _ => Err("true or false is wanted".to_owned()),
+            _ => Err("expected true or false".to_owned()),
         },
     }
 }

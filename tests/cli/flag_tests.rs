@@ -132,7 +132,7 @@ fn beanpole_starts_with_its_largest_body_when_more_is_asked_for() {
     let mut server = Server::with_flags(Target::Beanpole, &["--memory", "96M", "-z", "536870912"]);
     let stats = server.connect().ask("stats").expect("the server answers");
     assert!(stats.contains("\nmax-job-size: 3145728\n"), "{stats}");
-    let warning = "the largest job is 3145728 bytes and not 536870912";
+    let warning = "job_size_max (-z) is lowered to 3145728 bytes from 536870912";
     wait_for_log(|| server.log(), warning);
 }
 
@@ -141,7 +141,7 @@ fn beanpole_names_the_largest_number_when_one_is_too_large() {
     for flag in ["--memory", "-s", "-f"] {
         let ended = run(Target::Beanpole, &[flag, "18446744073709551615"]);
         assert_eq!(ended.code, Some(5), "{flag}: {}", ended.stderr);
-        assert!(ended.stderr.contains("9223372036854775807 is the largest"), "{}", ended.stderr);
+        assert!(ended.stderr.contains("the maximum is 9223372036854775807"), "{}", ended.stderr);
     }
 }
 

@@ -17,7 +17,7 @@ fn only_a_planted_build_takes_the_name_of_a_bug() {
     let ended = run_with("ack-before-sync", &["--check-config"]);
     assert_eq!(ended.code, Some(0), "{}", ended.stderr);
     // The line may also name other variables.
-    let ignored = ended.stderr.lines().find(|line| line.contains("no settings, and ignored: "));
+    let ignored = ended.stderr.lines().find(|line| line.contains("ignoring unknown variables: "));
     let is_ignored = ignored.is_some_and(|line| line.contains("BEANPOLE_PLANTED"));
     assert_eq!(is_ignored, !IS_PLANTED_BUILD, "{}", ended.stderr);
 }
