@@ -8,7 +8,7 @@ use rustix::process::Signal;
 
 use super::{certificates, has, openssl};
 use crate::support::{
-    Certificates, Client, PATIENCE, Server, ServerOptions, Target, now, wait_for_log,
+    Agent, Certificates, Client, PATIENCE, Server, ServerOptions, Target, now, wait_for_log,
 };
 
 /// A server with TLS. Returns its address for that.
@@ -99,6 +99,24 @@ fn metrics_are_read_with_https_and_health_without_by_this_machine() {
         thread::sleep(Duration::from_millis(100));
     }
     assert!(get("http").contains(wanted));
+}
+
+#[test]
+fn an_agent_at_the_wrong_kind_of_port_logs_the_cause() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let certificates = certificates(&dir, &["queue=127.0.0.1"]);
+    let (_server, tls_port) = server(&certificates, "queue", &[]);
+    // Like a plaintext port that waits for the end of a line.
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let program = Target::Beanpole.program().expect("it was built");
+    for (member, flags, cause) in [
+        (tls_port.parse().expect("an address"), Vec::new(), "this port requires TLS"),
+        (silent.local_addr().expect("it is bound"), certificates.flags("queue"), "tls_listen"),
+    ] {
+        let log = dir.path().join("agent.log");
+        let _agent = Agent::with_flags(&program, &[member], &flags, &log).expect("it starts");
+        wait_for_log(|| std::fs::read_to_string(&log).expect("it exists"), cause);
+    }
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use beanpole_protocol::trunk::{
@@ -17,7 +18,7 @@ use tokio::net::TcpStream;
 
 use super::super::security::Security;
 use beanpole_system::endpoint::{Endpoint, Unreached};
-use beanpole_tls::Stream;
+use beanpole_tls::{ALERT_BYTE, Stream};
 
 /// What the kernel may hold that is not through, bytes; it takes twice that. Pings wait behind it,
 /// and what it takes says that the member is there: with megabytes, it would say so too rarely.
@@ -50,20 +51,30 @@ pub(crate) enum DialError {
     /// Not done within the limit.
     #[error("timed out")]
     TimedOut,
+    /// It accepted the connection, but did not finish the TLS handshake within the limit.
+    #[error(
+        "the TLS handshake timed out: the member is stalled, or this is not its tls_listen port"
+    )]
+    HandshakeTimedOut,
+    /// It answered plaintext with a TLS alert.
+    #[error("this port requires TLS: set --tls-ca")]
+    TlsRequired,
     /// It does not know our token.
-    #[error("the member refuses our token")]
+    #[error("authentication failed: the token is not in the member's tokens file")]
     Denied,
     /// It has no trunks: beanstalkd, or an older beanpole.
-    #[error("what answers there carries no sessions, or wants a token: it says {reply:?}")]
+    #[error(
+        "authentication required (--token-file), or not a beanpole server: it replied {reply:?}"
+    )]
     NoTrunks {
         /// Its answer.
         reply: Reply,
     },
     /// It sends what is no frame.
-    #[error("the member sends what is no frame: {0}")]
+    #[error("invalid frame from the member: {0}")]
     Frame(#[from] FrameError),
     /// It speaks something else.
-    #[error("what answers there is no server: {0}")]
+    #[error("not the client port of a beanpole server: {0}")]
     NoServer(#[from] ReplyDecodeError),
 }
 
@@ -73,10 +84,12 @@ pub(crate) async fn dial(
     limit: Duration,
     security: &Security,
 ) -> Result<Dialled, DialError> {
-    let attempt = |socket| dial_socket(endpoint.name(), socket, security);
+    let is_handshaking = AtomicBool::new(false);
+    let attempt = |socket| dial_socket(endpoint.name(), socket, security, &is_handshaking);
     let dialled = endpoint.dial(STAGGER.min(limit / 4), limit, attempt).await;
     dialled.map_err(|unreached| match unreached {
         Unreached::Unresolved(cause) => DialError::Unresolved(cause),
+        Unreached::TimedOut(_) if is_handshaking.load(Ordering::Relaxed) => DialError::HandshakeTimedOut,
         Unreached::Failed(errors) | Unreached::TimedOut(errors) => {
             // A refusal says least: a name often has addresses at which no server listens.
             let is_refusal = |error: &DialError| {
@@ -92,6 +105,7 @@ async fn dial_socket(
     address: &str,
     socket: SocketAddr,
     security: &Security,
+    is_handshaking: &AtomicBool,
 ) -> Result<Dialled, DialError> {
     let connect = async || {
         let stream = TcpStream::connect(socket).await?;
@@ -99,7 +113,10 @@ async fn dial_socket(
         set_socket_send_buffer_size(&stream, UNSENT_BYTES_MAX).map_err(io::Error::from)?;
         let mut stream = Stream::from(stream);
         if let Some(tls) = &security.tls {
-            tls.dial(&mut stream, address).await?;
+            is_handshaking.store(true, Ordering::Relaxed);
+            let encrypted = tls.dial(&mut stream, address).await;
+            is_handshaking.store(false, Ordering::Relaxed);
+            encrypted?;
         }
         io::Result::Ok(stream)
     };
@@ -117,7 +134,7 @@ async fn prove(stream: &mut Stream, credentials: &Credentials) -> Result<bool, D
     stream.write_all(&credentials.line()).await?;
     let mut answer = BytesMut::new();
     while !answer.ends_with(b"\n") {
-        read_more(stream, &mut answer).await?;
+        read_first_reply(stream, &mut answer).await?;
     }
     match &answer[..] {
         AUTHORIZED => Ok(true),
@@ -141,7 +158,7 @@ async fn introduce(mut stream: Stream) -> Result<Dialled, DialError> {
             Some(reply) => return Err(DialError::NoTrunks { reply }),
             None => {}
         }
-        read_more(&mut stream, &mut rest).await?;
+        read_first_reply(&mut stream, &mut rest).await?;
     }
 }
 
@@ -158,9 +175,17 @@ async fn wait_until_it_keeps_up(stream: &mut Stream, rest: &mut BytesMut) -> Res
     Ok(())
 }
 
+async fn read_first_reply(stream: &mut Stream, reply: &mut BytesMut) -> Result<(), DialError> {
+    read_more(stream, reply).await?;
+    match reply.first() {
+        Some(&ALERT_BYTE) if !stream.is_encrypted() => Err(DialError::TlsRequired),
+        _ => Ok(()),
+    }
+}
+
 async fn read_more(stream: &mut Stream, rest: &mut BytesMut) -> io::Result<()> {
     match stream.read_buf(rest).await? {
-        0 => Err(io::ErrorKind::UnexpectedEof.into()),
+        0 => Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the member closed the connection")),
         _ => Ok(()),
     }
 }
