@@ -2,7 +2,8 @@
 
 use std::net::IpAddr;
 
-use hyper::header::{GetAll, HOST, HeaderMap, HeaderValue, ORIGIN};
+use hyper::Version;
+use hyper::header::{FORWARDED, GetAll, HOST, HeaderMap, HeaderValue, ORIGIN};
 use hyper::http::uri::Authority;
 
 /// What a browser says of the page that sent a request.
@@ -11,6 +12,38 @@ const SEC_FETCH_SITE: &str = "sec-fetch-site";
 /// Names of this machine that no other can have. Any other name could be made to lead here by its owner, so that a
 /// page of his reads the console.
 const LOCAL_HOSTS: [&str; 3] = ["localhost", "127.0.0.1", "[::1]"];
+
+/// Prefixes of the headers that proxies add.
+const PROXY_HEADERS: [&str; 4] = ["forwarded", "x-forwarded-", "x-real-ip", "via"];
+
+/// What the headers say about the page that submitted a form.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Source<'a> {
+    /// A page of the console.
+    Own,
+    /// This origin differs from `Host`. It is another site, or a proxy has rewritten `Host`.
+    Unverified(&'a str),
+    /// Another site, or an unknown one.
+    Foreign,
+}
+
+/// Whether the request has evidently passed through a proxy. A bare `proxy_pass` in nginx adds no header, but
+/// traditionally uses HTTP/1.0, which browsers do not. Other proxies without a header cannot be detected.
+pub(super) fn is_proxied(version: Version, headers: &HeaderMap) -> bool {
+    let is_from_proxy = |name: &str| PROXY_HEADERS.iter().any(|prefix| name.starts_with(prefix));
+    version < Version::HTTP_11 || headers.keys().any(|name| is_from_proxy(name.as_str()))
+}
+
+/// Whether the browser reaches a proxy by HTTPS. A false claim only restricts the sender's own cookie.
+pub(super) fn is_forwarded_https(headers: &HeaderMap) -> bool {
+    let first = |name: &str| {
+        let value = headers.get(name).and_then(|value| value.to_str().ok()?.split(',').next());
+        value.unwrap_or_default().trim().replace('"', "").to_ascii_lowercase()
+    };
+    first("x-forwarded-proto") == "https"
+        || first(FORWARDED.as_str()).split(';').any(|pair| pair.trim() == "proto=https")
+        || first(ORIGIN.as_str()).starts_with("https://")
+}
 
 /// Whether somebody on this machine asks for this machine.
 pub(super) fn is_local(peer: IpAddr, headers: &HeaderMap) -> bool {
@@ -25,26 +58,19 @@ pub(super) fn port(headers: &HeaderMap) -> u16 {
     host(headers).and_then(|host| host.port_u16()).unwrap_or(0)
 }
 
-/// Whether a form was sent by a page of the console, and not by one of another site. Browsers say at least one of
-/// the two headers with each form.
-pub(super) fn is_own_form(headers: &HeaderMap) -> bool {
-    let site = headers.get(SEC_FETCH_SITE).map(|site| site == "same-origin");
-    let origin = match only(headers.get_all(ORIGIN)) {
-        Ok(origin) => origin.map(|origin| is_origin_of(origin, host(headers))),
-        Err(Several) => Some(false),
-    };
-    match (site, origin) {
-        (None, None) => false,
-        (site, origin) => site.unwrap_or(true) && origin.unwrap_or(true),
+/// Browsers send `Origin` with every form, but `Sec-Fetch-Site` only to HTTPS sites and to localhost.
+pub(super) fn form_source(headers: &HeaderMap) -> Source<'_> {
+    let Ok(origin) = only(headers.get_all(ORIGIN)) else { return Source::Foreign };
+    if let Some(site) = headers.get(SEC_FETCH_SITE) {
+        return if site == "same-origin" { Source::Own } else { Source::Foreign };
     }
-}
-
-/// The scheme does not count: a proxy in front may have taken the encryption off.
-fn is_origin_of(origin: &HeaderValue, host: Option<Authority>) -> bool {
-    let origin = origin.to_str().ok().and_then(|origin| origin.split_once("://"));
-    origin.is_some_and(|(_, origin)| {
-        host.is_some_and(|host| host.as_str().eq_ignore_ascii_case(origin))
-    })
+    let origin = origin.and_then(|origin| origin.to_str().ok()).unwrap_or_default();
+    // The scheme does not count: a proxy may have terminated TLS.
+    match origin.split_once("://").zip(host(headers)) {
+        Some(((_, name), host)) if host.as_str().eq_ignore_ascii_case(name) => Source::Own,
+        Some(_) => Source::Unverified(origin),
+        None => Source::Foreign,
+    }
 }
 
 /// The host that is asked for, if there is just one.
@@ -110,19 +136,24 @@ mod tests {
             &[host, ("origin", "http://queue-1:11380")][..],
             &[host, ("origin", "https://Queue-1:11380"), ("sec-fetch-site", "same-origin")],
             &[host, ("sec-fetch-site", "same-origin")],
+            &[host, ("origin", "https://proxy"), ("sec-fetch-site", "same-origin")],
         ] {
-            assert!(is_own_form(&headers(own)), "{own:?}");
+            assert_eq!(form_source(&headers(own)), Source::Own, "{own:?}");
+        }
+        for origin in ["http://queue-1", "http://queue-1:11380.example"] {
+            assert_eq!(
+                form_source(&headers(&[host, ("origin", origin)])),
+                Source::Unverified(origin)
+            );
         }
         for foreign in [
             &[host][..],
             &[host, ("origin", "null")],
-            &[host, ("origin", "http://queue-1")],
-            &[host, ("origin", "http://queue-1:11380.example")],
             &[host, ("origin", "http://queue-1:11380"), ("sec-fetch-site", "same-site")],
             &[host, ("sec-fetch-site", "none")],
             &[("origin", "http://queue-1:11380")],
         ] {
-            assert!(!is_own_form(&headers(foreign)), "{foreign:?}");
+            assert_eq!(form_source(&headers(foreign)), Source::Foreign, "{foreign:?}");
         }
     }
 }

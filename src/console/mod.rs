@@ -9,6 +9,7 @@
 
 mod body;
 mod change;
+mod cookies;
 mod fields;
 mod guard;
 mod history;

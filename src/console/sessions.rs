@@ -26,6 +26,8 @@ pub(super) struct Session {
     pub(super) name: String,
     /// Is in each form, so that no other page can send it.
     pub(super) token: String,
+    /// The origin of the login page, if a proxy has made it differ from `Host`.
+    pub(super) proxy_origin: Option<String>,
     /// As time since the boot of the machine.
     ends: Duration,
 }
@@ -60,7 +62,13 @@ impl Sessions {
     }
 
     /// Begins a session if the password is right. Returns what its cookie says.
-    pub(super) fn begin(&self, name: &str, typed: &str, now: Duration) -> Result<String, Denied> {
+    pub(super) fn begin(
+        &self,
+        name: &str,
+        typed: &str,
+        proxy_origin: Option<&str>,
+        now: Duration,
+    ) -> Result<String, Denied> {
         if !self.may_try(now.as_secs()) {
             return Err(Denied::TooMany);
         }
@@ -68,8 +76,12 @@ impl Sessions {
             return Err(Denied::Wrong);
         }
         let cookie = random_text();
-        let session =
-            Session { name: name.to_owned(), token: random_text(), ends: now + SESSION_LIMIT };
+        let session = Session {
+            name: name.to_owned(),
+            token: random_text(),
+            proxy_origin: proxy_origin.map(str::to_owned),
+            ends: now + SESSION_LIMIT,
+        };
         let mut open = self.open.lock();
         open.retain(|_, session| session.ends > now);
         if open.len() == SESSIONS_MAX {
@@ -103,7 +115,7 @@ fn key(cookie: &str) -> [u8; 32] {
 }
 
 /// 32 hexadecimal digits that nobody can guess.
-fn random_text() -> String {
+pub(super) fn random_text() -> String {
     format!("{:016x}{:016x}", random::number(), random::number())
 }
 
@@ -123,8 +135,8 @@ mod tests {
     #[test]
     fn a_session_belongs_to_its_cookie_and_ends() {
         let sessions = sessions();
-        assert_eq!(sessions.begin("ann", "wrong", START), Err(Denied::Wrong));
-        let cookie = sessions.begin("ann", "right", START).expect("the password is right");
+        assert_eq!(sessions.begin("ann", "wrong", None, START), Err(Denied::Wrong));
+        let cookie = sessions.begin("ann", "right", None, START).expect("the password is right");
         let session = sessions.of(&cookie, START).expect("it has begun");
         assert_eq!(session.name, "ann");
         assert!(
@@ -140,7 +152,7 @@ mod tests {
     fn there_are_few_attempts_a_second_and_few_sessions() {
         let sessions = sessions();
         let cookies: Vec<String> = (0..=SESSIONS_MAX as u64)
-            .map(|at| sessions.begin("ann", "right", START + Duration::from_secs(at)))
+            .map(|at| sessions.begin("ann", "right", None, START + Duration::from_secs(at)))
             .collect::<Result<_, _>>()
             .expect("the password is right");
         let now = START + Duration::from_secs(100);
@@ -148,9 +160,9 @@ mod tests {
         assert_eq!(open.count(), SESSIONS_MAX);
         assert_eq!(sessions.of(&cookies[0], now), None, "the oldest has ended");
         for _ in 0..ATTEMPTS_MAX {
-            assert_eq!(sessions.begin("eve", "wrong", now), Err(Denied::Wrong));
+            assert_eq!(sessions.begin("eve", "wrong", None, now), Err(Denied::Wrong));
         }
-        assert_eq!(sessions.begin("eve", "right", now), Err(Denied::TooMany));
-        assert!(sessions.begin("eve", "right", now + Duration::from_secs(1)).is_ok());
+        assert_eq!(sessions.begin("eve", "right", None, now), Err(Denied::TooMany));
+        assert!(sessions.begin("eve", "right", None, now + Duration::from_secs(1)).is_ok());
     }
 }

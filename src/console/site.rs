@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
-use hyper::header::{COOKIE, HeaderMap};
 use hyper::http::request::Parts;
 use hyper::{Method, Request};
 use tokio::time::timeout;
 
+use super::cookies::Cookies;
 use super::fields::Fields;
-use super::guard::{is_local, is_own_form, port};
+use super::guard::{Source, form_source, is_local, is_proxied};
 use super::member::Trouble;
 use super::pages::failure::Failure;
 use super::pages::{
@@ -29,6 +29,9 @@ const BODY_FORM_BYTES_MAX: usize = 4 << 20;
 
 /// How long a page may take: less than the port allows for a request.
 const PAGE_LIMIT: Duration = Duration::from_secs(4);
+
+const CROSS_ORIGIN: &str =
+    "cross-origin request denied: submit the form from the address where you logged in";
 
 /// Answers a request for a page. `is_encrypted` is true if it came by TLS.
 pub(crate) async fn answer(
@@ -47,6 +50,11 @@ pub(crate) async fn answer(
         _ => return refusal("only GET and POST are possible here"),
     };
     let Some(sessions) = &console.sessions else {
+        if is_proxied(head.version, &head.headers) {
+            return refusal(
+                "access through a proxy (or by HTTP/1.0) requires a password: set --console-password",
+            );
+        }
         if !is_local(from, &head.headers) {
             return refusal(
                 "without a password (--console-password) the console is for this machine only, at \
@@ -58,42 +66,48 @@ pub(crate) async fn answer(
             false => show(&Visit::new(console, &head, None, from)).await,
         };
     };
-    let name = format!("beanpole_{}", port(&head.headers));
-    let cookie = (name.as_str(), is_encrypted);
+    let cookies = Cookies::new(&head.headers, is_encrypted);
     if !is_form {
-        let session = session(console, sessions, &head, cookie.0);
+        let session = session(console, sessions, &cookies);
         let visit = Visit::new(console, &head, session, from);
         let is_open = files::find(head.uri.path()).is_some();
         return match head.uri.path() {
-            "/login" => login::ask(visit.fields.raw("to")),
+            "/login" => login::ask(visit.fields.raw("to"), &cookies),
             _ if visit.session.is_some() || is_open => show(&visit).await,
             _ => see_other(&words::link("/login", [("to", &*visit.address)])),
         };
     }
-    if !is_own_form(&head.headers) {
-        return refusal("this form was not sent by a page of this console");
-    }
-    take_form(console, sessions, (&head, body), from, cookie).await
+    take_form(console, sessions, (&head, body), from, &cookies).await
 }
 
-/// Answers a form that a page of the console has sent.
+/// Answers a form, if a page of the console has sent it.
 async fn take_form(
     console: &Arc<Console>,
     sessions: &Sessions,
     (head, body): (&Parts, Incoming),
     from: IpAddr,
-    cookie: (&str, bool),
+    cookies: &Cookies<'_>,
 ) -> Answer {
+    let proxy_origin = match form_source(&head.headers) {
+        Source::Own => None,
+        Source::Unverified(origin) => Some(origin),
+        Source::Foreign => return refusal(CROSS_ORIGIN),
+    };
     let path = head.uri.path();
     if path == "/login" {
         return match read(body, FORM_BYTES_MAX).await {
-            Some(fields) => login::begin(console, sessions, &fields, from, cookie).await,
+            Some(fields) => {
+                login::begin(console, sessions, &fields, from, cookies, proxy_origin).await
+            }
             None => refusal("this form is too long"),
         };
     }
-    let Some(session) = session(console, sessions, head, cookie.0) else {
+    let Some(session) = session(console, sessions, cookies) else {
         return refusal("you are not logged in any more: go back, log in, and send the form again");
     };
+    if proxy_origin.is_some() && proxy_origin != session.proxy_origin.as_deref() {
+        return refusal(CROSS_ORIGIN);
+    }
     let has_body = path == "/put";
     let _room = match has_body {
         true => match console.large_forms.try_acquire() {
@@ -112,8 +126,7 @@ async fn take_form(
         );
     }
     if path == "/logout" {
-        value(&head.headers, cookie.0).into_iter().for_each(|key| sessions.end(key));
-        return login::end(cookie);
+        return login::end(sessions, cookies);
     }
     let visit = Visit { fields, ..Visit::new(console, head, Some(session), from) };
     change(&visit, path).await
@@ -169,16 +182,8 @@ async fn in_time(visit: &Visit, page: impl Future<Output = Result<Answer, Failur
     page.unwrap_or_else(|failure| failure.answer(visit))
 }
 
-fn session(console: &Console, sessions: &Sessions, head: &Parts, name: &str) -> Option<Session> {
-    sessions.of(value(&head.headers, name)?, console.now())
-}
-
-/// The value of a cookie.
-fn value<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
-    let lines = headers.get_all(COOKIE).iter().filter_map(|line| line.to_str().ok());
-    let mut pairs =
-        lines.flat_map(|line| line.split(';')).filter_map(|pair| pair.trim().split_once('='));
-    pairs.find_map(|(own, value)| (own == name).then_some(value))
+fn session(console: &Console, sessions: &Sessions, cookies: &Cookies<'_>) -> Option<Session> {
+    sessions.of(cookies.session.value?, console.now())
 }
 
 /// Reads a form; `None` if it is too long or breaks off.

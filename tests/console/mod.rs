@@ -2,7 +2,9 @@
 
 mod browser_tests;
 mod change_tests;
+mod form;
 mod guard_tests;
+mod proxy_tests;
 
 use std::path::Path;
 use std::{fs, io};

@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use askama::Template;
 use hyper::StatusCode;
-use hyper::header::{HeaderValue, SET_COOKIE};
+use subtle::ConstantTimeEq;
 use tokio::time::sleep;
 
+use crate::console::cookies::Cookies;
 use crate::console::fields::Fields;
-use crate::console::reply::{Answer, page, see_other};
-use crate::console::sessions::{Denied, SESSION_LIMIT, Sessions};
+use crate::console::reply::{Answer, page, refusal, see_other};
+use crate::console::sessions::{Denied, SESSION_LIMIT, Sessions, random_text};
 use crate::console::state::Console;
 
 /// The time after a wrong password.
@@ -25,25 +26,39 @@ struct Page {
     name: String,
     /// The page that was wanted.
     to: String,
+    /// Repeats the login cookie, which other sites cannot read.
+    token: String,
     error: Option<&'static str>,
 }
 
 /// The page for the password.
-pub(in crate::console) fn ask(to: &str) -> Answer {
-    page(StatusCode::OK, &Page { name: String::new(), to: own_page(to).to_owned(), error: None })
+pub(in crate::console) fn ask(to: &str, cookies: &Cookies<'_>) -> Answer {
+    // An existing token is kept, so that login pages in other tabs stay valid.
+    let token = cookies.login.value.map_or_else(random_text, str::to_owned);
+    let shown = Page { name: String::new(), to: own_page(to).to_owned(), token, error: None };
+    cookies.login.set(page(StatusCode::OK, &shown), &shown.token, SESSION_LIMIT)
 }
 
-/// Begins a session. `cookie` has the name of the cookie, and whether it is for encrypted connections only.
+/// Begins a session. `proxy_origin` is an origin that differs from `Host`: the form's token must then prove
+/// that it is the origin of our login page.
 pub(in crate::console) async fn begin(
     console: &Console,
     sessions: &Sessions,
     fields: &Fields,
     from: IpAddr,
-    cookie: (&str, bool),
+    cookies: &Cookies<'_>,
+    proxy_origin: Option<&str>,
 ) -> Answer {
     let (name, to) = (fields.text("name"), own_page(fields.raw("to")));
+    let token = cookies.login.value.unwrap_or_default();
+    let has_token =
+        !token.is_empty() && bool::from(token.as_bytes().ct_eq(fields.raw("token").as_bytes()));
+    if proxy_origin.is_some() && !has_token {
+        return refusal("invalid CSRF token: allow cookies, reload the login page, and try again");
+    }
     let refused = |status, error| {
-        page(status, &Page { name: name.to_owned(), to: to.to_owned(), error: Some(error) })
+        let [name, to, token] = [name, to, token].map(str::to_owned);
+        page(status, &Page { name, to, token, error: Some(error) })
     };
     if name.is_empty() || name.len() > NAME_BYTES_MAX || name.chars().any(char::is_control) {
         return refused(
@@ -51,12 +66,10 @@ pub(in crate::console) async fn begin(
             "Your name is wanted for the log, with at most 64 letters.",
         );
     }
-    match sessions.begin(name, fields.raw("password"), console.now()) {
+    match sessions.begin(name, fields.raw("password"), proxy_origin, console.now()) {
         Ok(key) => {
             tracing::info!(target: "beanpole", ?name, %from, "console: logged in");
-            let mut answer = see_other(to);
-            answer.headers_mut().insert(SET_COOKIE, set_cookie(cookie, &key, SESSION_LIMIT));
-            answer
+            cookies.session.set(see_other(to), &key, SESSION_LIMIT)
         }
         Err(Denied::Wrong) => {
             tracing::warn!(target: "beanpole", ?name, %from, "console: wrong password");
@@ -69,20 +82,10 @@ pub(in crate::console) async fn begin(
     }
 }
 
-/// Takes the cookie back.
-pub(in crate::console) fn end(cookie: (&str, bool)) -> Answer {
-    let mut answer = see_other("/login");
-    answer.headers_mut().insert(SET_COOKIE, set_cookie(cookie, "", Duration::ZERO));
-    answer
-}
-
-fn set_cookie((name, is_encrypted): (&str, bool), key: &str, limit: Duration) -> HeaderValue {
-    let secure = if is_encrypted { "; Secure" } else { "" };
-    let text = format!(
-        "{name}={key}; Path=/; HttpOnly; SameSite=Strict; Max-Age={}{secure}",
-        limit.as_secs()
-    );
-    HeaderValue::from_str(&text).expect("names and keys are letters and digits")
+/// Ends the session, and deletes its cookie.
+pub(in crate::console) fn end(sessions: &Sessions, cookies: &Cookies<'_>) -> Answer {
+    cookies.session.value.into_iter().for_each(|key| sessions.end(key));
+    cookies.session.set(see_other("/login"), "", Duration::ZERO)
 }
 
 /// A page of the console, and never an address of another site.
@@ -107,12 +110,5 @@ mod tests {
         {
             assert_eq!(own_page(other), "/", "{other:?}");
         }
-    }
-
-    #[test]
-    fn a_cookie_is_for_this_site_and_no_script() {
-        let cookie = set_cookie(("beanpole_1", true), "ab", SESSION_LIMIT);
-        let expected = "beanpole_1=ab; Path=/; HttpOnly; SameSite=Strict; Max-Age=43200; Secure";
-        assert_eq!(cookie, expected);
     }
 }
