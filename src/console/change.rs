@@ -37,6 +37,10 @@ impl Verb {
         self.change("", "").states()
     }
 
+    pub(super) fn is_deletion(self) -> bool {
+        matches!(self, Self::Delete | Self::Purge)
+    }
+
     /// Whether it needs another tube.
     pub(super) fn has_target(self) -> bool {
         matches!(self, Self::Move | Self::Copy)
@@ -58,17 +62,19 @@ impl Verb {
 impl Group {
     /// The chosen jobs by their tubes, without those with which it cannot be done.
     pub(super) fn of_jobs(verb: Verb, jobs: &[JobStatus]) -> Vec<Self> {
-        let mut groups: BTreeMap<&str, Vec<u64>> = BTreeMap::new();
+        let mut groups = BTreeMap::new();
         for job in jobs.iter().filter(|job| verb.states().contains(&job.state)) {
-            groups.entry(&job.tube).or_default().push(job.id);
+            let empty =
+                || Self { tube: job.tube.clone(), ids: Vec::new(), states: Vec::new(), count: 0 };
+            let group = groups.entry(&job.tube).or_insert_with(empty);
+            group.ids.push(job.id);
+            group.count += 1;
+            // The server checks the states again when it deletes.
+            if verb.is_deletion() && !group.states.contains(&job.state) {
+                group.states.push(job.state);
+            }
         }
-        let group = |(tube, ids): (&str, Vec<u64>)| Self {
-            tube: tube.to_owned(),
-            count: ids.len() as u64,
-            ids,
-            states: Vec::new(),
-        };
-        groups.into_iter().map(group).collect()
+        groups.into_values().collect()
     }
 
     /// What the server is asked for first.

@@ -2,7 +2,7 @@
 
 use std::str::FromStr;
 
-use beanpole_protocol::{TubeName, TubePattern};
+use beanpole_protocol::{TubeName, TubePattern, parse_seconds};
 
 /// Names and values, in their order.
 #[derive(Clone, Debug, Default)]
@@ -17,6 +17,29 @@ impl Fields {
     /// Reads what a browser sends. Bytes that are no text are replaced.
     pub(super) fn read(text: &[u8]) -> Self {
         Self(form_urlencoded::parse(text).into_owned().collect())
+    }
+
+    /// Encodes the values with which a form is shown, for its hidden field `original`.
+    pub(super) fn encode<'a>(pairs: impl IntoIterator<Item = (&'a str, &'a str)>) -> String {
+        form_urlencoded::Serializer::new(String::new()).extend_pairs(pairs).finish()
+    }
+
+    /// The values with which the form was shown; `None` for a request that a script has built.
+    pub(super) fn original(&self) -> Option<Self> {
+        self.all("original").next().map(|encoded| Self::read(encoded.as_bytes()))
+    }
+
+    /// Whether a field was submitted with another value than it was shown with. Only such fields may be
+    /// written: the others can be stale, and browsers alter their line breaks and NUL characters.
+    pub(super) fn is_edited(&self, name: &str) -> bool {
+        let normalized =
+            |text: &str| text.replace("\r\n", "\n").replace('\r', "\n").replace('\0', "\u{fffd}");
+        let Some(value) = self.all(name).next() else { return false };
+        self.original().is_none_or(|original| normalized(original.raw(name)) != normalized(value))
+    }
+
+    pub(super) fn pairs(&self) -> &[(String, String)] {
+        &self.0
     }
 
     /// The values of all fields with this name.
@@ -48,6 +71,13 @@ impl Fields {
         number.map(Some)
     }
 
+    /// A duration in seconds, if there is one. `label` is the field's name on the page.
+    pub(super) fn seconds(&self, name: &str, label: &str) -> Result<Option<u32>, BadField> {
+        let Some(text) = self.filled(name) else { return Ok(None) };
+        let invalid = |error| BadField(format!("Invalid value `{text}` for \"{label}\": {error}."));
+        parse_seconds(&text).map(Some).map_err(invalid)
+    }
+
     /// The id of a job.
     pub(super) fn id(&self) -> Result<u64, BadField> {
         self.number("id")?.ok_or_else(|| BadField("Which job? Its id is missing.".to_owned()))
@@ -73,7 +103,8 @@ impl Fields {
     /// One of several words, the first of which is meant if there is none.
     pub(super) fn choice<T: Copy>(&self, name: &str, choices: &[(&str, T)]) -> Result<T, BadField> {
         let text = self.text(name);
-        let chosen = choices.iter().find(|(word, _)| text.is_empty() || *word == text);
+        let chosen =
+            choices.iter().find(|(word, _)| text.is_empty() || word.eq_ignore_ascii_case(text));
         chosen.map(|(_, value)| *value).ok_or_else(|| {
             let words: Vec<_> = choices.iter().map(|(word, _)| *word).collect();
             BadField(format!("{name} can be {}, not `{text}`.", words.join(", ")))

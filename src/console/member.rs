@@ -153,10 +153,10 @@ impl Member {
         self.ask(Request::Pause(request), ANSWER_LIMIT).await.map(drop)
     }
 
-    /// The rules in force for a tube, which need not exist.
-    pub(super) async fn rules(&self, tube: &str) -> Result<Option<PatternRules>, Trouble> {
+    /// The rules of all patterns, in order of precedence.
+    pub(super) async fn rules(&self) -> Result<Vec<PatternRules>, Trouble> {
         match self.ask(Request::Rules, ANSWER_LIMIT).await? {
-            Reply::Rules { rules } => Ok(rules.into_iter().find(|rules| rules.matches(tube))),
+            Reply::Rules { rules } => Ok(rules),
             other => Err(unexpected(&other)),
         }
     }

@@ -104,9 +104,9 @@ const scenarios = {
     await link(page, /^Tubes$/).click();
     await link(page, "billing").click();
     await page.getByRole("heading", { name: "Rules" }).click();
-    await page.getByLabel("Failures until").fill("3");
-    await button(page, "Set the rules").click();
-    await page.getByText("of billing").waitFor();
+    await page.getByLabel("Max failures").fill("3");
+    await button(page, "Save rules").click();
+    await page.getByText("for billing").waitFor();
     await tell("let workers crash");
     await link(page, "Overview").click();
     const trouble = page.getByRole("listitem").filter({ hasText: "1 job buried in 1 tube" });
@@ -118,8 +118,8 @@ const scenarios = {
     const text = await body.inputValue();
     assert(text.includes("</textarea><script>"), text);
     await body.fill(text.replace('"12,50"', "12.50"));
-    await button(page, "Put it back").click();
-    await page.getByText("takes the place of job").waitFor();
+    await button(page, "Save and kick").click();
+    await page.getByText("replacing job").waitFor();
   },
 
   /** Without a mouse, a job is deleted and brought back. */
@@ -173,6 +173,13 @@ const scenarios = {
     await visit("search", button(page, "Search"));
     await visit("tubes", link(page, /^Tubes$/));
     await visit("tube", link(page, "billing"));
+    await page.getByRole("heading", { name: "Rules" }).click();
+    await page.getByLabel("Apply to").fill("bill*");
+    await page.getByLabel("Max jobs").fill("9");
+    await visit("rules", button(page, "Save rules"));
+    assert.deepStrictEqual(await page.getByRole("term").allInnerTexts(), ["Max jobs"]);
+    await button(page, "Save rules").click();
+    await page.getByText("inherited from bill*").waitFor();
     await visit("pause", link(page, "Pause"));
     await link(page, "Cancel").click();
     await visit("job", firstRow(page));

@@ -8,7 +8,7 @@ use super::{Visitor, guarded, put};
 use crate::support::{PATIENCE, now};
 
 /// Sends a form for a change of jobs, and returns the page that says that it is done.
-fn act(visitor: &Visitor, form: &str) -> String {
+pub(super) fn act(visitor: &Visitor, form: &str) -> String {
     let begun = visitor.post("/act", form);
     let address = begun.head.lines().find_map(|line| line.strip_prefix("location: "));
     let deadline = now() + PATIENCE;

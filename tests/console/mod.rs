@@ -3,6 +3,7 @@
 mod browser_tests;
 mod change_tests;
 mod form;
+mod form_tests;
 mod guard_tests;
 mod proxy_tests;
 

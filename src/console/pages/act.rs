@@ -14,6 +14,7 @@ use crate::console::body;
 use crate::console::change::{Group, Verb, carry_out};
 use crate::console::fields::BadField;
 use crate::console::journal::{Action, Progress};
+use crate::console::member::Trouble;
 use crate::console::reply::{Answer, page, see_other};
 use crate::console::state::Visit;
 use crate::console::trash::is_trash;
@@ -44,6 +45,8 @@ struct Question {
     to: String,
     /// What the form gives back.
     fields: Vec<(&'static str, String)>,
+    /// The [`Choice::precondition`] of each job.
+    preconditions: Vec<String>,
     jobs: Vec<JobStatus>,
     count: u64,
     back: String,
@@ -118,6 +121,27 @@ impl Choice {
         let group = all_of(visit, verb).await?;
         let back = words::link("/tube", [("name", &*group.tube), ("state", fields.text("state"))]);
         Ok(Self { verb, word, groups: vec![group], jobs: Vec::new(), back })
+    }
+
+    /// What must still be true of a job when the change is confirmed. Without the tube, a deletion that is
+    /// submitted twice would find the job in the trash, and delete it permanently.
+    fn precondition(&self, job: &JobStatus) -> String {
+        let state = if self.verb.is_deletion() { words::state(job.state) } else { "" };
+        format!("{}:{}:{state}", job.id, job.tube)
+    }
+
+    fn check_preconditions(&self, confirmed: &[&str]) -> Result<(), Trouble> {
+        let has_changed = |job: &&JobStatus| !confirmed.contains(&&*self.precondition(job));
+        match self.jobs.iter().find(has_changed) {
+            // A script sends no preconditions.
+            Some(JobStatus { id, state, tube, .. }) if !confirmed.is_empty() => {
+                Err(Trouble::Refused(format!(
+                    "This request changed nothing, because job {id} is now {} in {tube}. Select the jobs again.",
+                    words::state(*state)
+                )))
+            }
+            _ => Ok(()),
+        }
     }
 
     fn count(&self) -> u64 {
@@ -203,6 +227,7 @@ pub(in crate::console) async fn ask(visit: &Visit) -> Result<Answer, Failure> {
         to: visit.fields.text("to").to_owned(),
         fields: fields.collect(),
         count: choice.count(),
+        preconditions: choice.jobs.iter().map(|job| choice.precondition(job)).collect(),
         jobs: choice.jobs,
         back: choice.back,
     };
@@ -212,6 +237,7 @@ pub(in crate::console) async fn ask(visit: &Visit) -> Result<Answer, Failure> {
 /// Begins a change.
 pub(in crate::console) async fn begin(visit: &Visit) -> Result<Answer, Failure> {
     let choice = Choice::read(visit).await?;
+    choice.check_preconditions(&visit.fields.all("if").collect::<Vec<_>>())?;
     let to = match choice.verb.has_target() {
         true => visit.fields.tube("to")?,
         false => String::new(),

@@ -46,7 +46,13 @@ impl Failure {
     pub(in crate::console) fn answer(self, visit: &Visit) -> Answer {
         let is_answer_missing =
             matches!(self, Self::Trouble(Trouble::Absent | Trouble::Late | Trouble::Busy));
-        let (status, title, text) = match self {
+        let (status, title, text) = self.into_parts();
+        page(status, &Page { frame: Frame::new(visit, title, ""), text, is_answer_missing })
+    }
+
+    /// Status, title and message.
+    pub(super) fn into_parts(self) -> (StatusCode, &'static str, String) {
+        match self {
             Self::Bad(text) => (StatusCode::BAD_REQUEST, "Not possible", text),
             Self::Missing(text) => (StatusCode::NOT_FOUND, "Not found", text),
             Self::Forbidden(text) => (StatusCode::FORBIDDEN, "Not allowed", text),
@@ -54,7 +60,6 @@ impl Failure {
             Self::Trouble(trouble) => {
                 (StatusCode::SERVICE_UNAVAILABLE, "No answer", trouble.to_string())
             }
-        };
-        page(status, &Page { frame: Frame::new(visit, title, ""), text, is_answer_missing })
+        }
     }
 }

@@ -9,6 +9,7 @@ use crate::console::reply::{Answer, page, see_other};
 use crate::console::state::Visit;
 use crate::console::words;
 use beanpole_protocol::admin::{PauseRequest, TubesRequest};
+use beanpole_protocol::format_seconds;
 
 /// How long a pause is if nobody says it, seconds.
 const PAUSE_DEFAULT: u32 = 3600;
@@ -20,7 +21,7 @@ struct Question {
     pattern: String,
     tubes: u64,
     is_end: bool,
-    seconds: u32,
+    duration: String,
     back: String,
 }
 
@@ -42,12 +43,12 @@ pub(in crate::console) async fn ask(visit: &Visit) -> Result<Answer, Failure> {
     let pattern = pattern(visit)?;
     let request = TubesRequest { pattern: pattern.clone(), ..TubesRequest::default() };
     let tubes = visit.console.member.tubes(request).await?.matching;
-    let seconds = visit.fields.number("seconds")?.unwrap_or(PAUSE_DEFAULT);
+    let seconds = visit.fields.seconds("seconds", "Duration")?.unwrap_or(PAUSE_DEFAULT);
     let shown = Question {
         frame: Frame::new(visit, "Are you sure?", "/tubes"),
         tubes,
         is_end: seconds == 0,
-        seconds,
+        duration: format_seconds(seconds),
         back: back(&pattern),
         pattern,
     };
@@ -56,7 +57,7 @@ pub(in crate::console) async fn ask(visit: &Visit) -> Result<Answer, Failure> {
 
 pub(in crate::console) async fn set(visit: &Visit) -> Result<Answer, Failure> {
     let tubes = pattern(visit)?;
-    let seconds = visit.fields.number("seconds")?.unwrap_or(PAUSE_DEFAULT);
+    let seconds = visit.fields.seconds("seconds", "Duration")?.unwrap_or(PAUSE_DEFAULT);
     let what = match seconds {
         0 => format!("end the pause of {tubes}"),
         _ => format!("pause {tubes} for {}", words::time(seconds)),

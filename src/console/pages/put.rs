@@ -7,12 +7,14 @@ use super::failure::Failure;
 use super::frame::Frame;
 use super::job;
 use crate::console::body::is_text;
-use crate::console::fields::BadField;
+use crate::console::fields::{BadField, Fields};
 use crate::console::journal::Action;
+use crate::console::member::Trouble;
 use crate::console::reply::{Answer, page, see_other};
 use crate::console::state::Visit;
 use crate::console::words;
-use beanpole_protocol::admin::{JobBody, PutRequest};
+use beanpole_protocol::admin::{JobBody, JobState, JobStatus, PutRequest};
+use beanpole_protocol::format_seconds;
 
 /// The longest body that can be changed here, bytes. As a form it may be three times as long.
 const EDITED_BYTES_MAX: u64 = 1 << 20;
@@ -38,13 +40,17 @@ const WRITINGS: [(&str, Writing); 3] =
 struct Page {
     frame: Frame,
     tube: String,
-    priority: u32,
-    delay: u32,
-    ttr: u32,
+    priority: String,
+    delay: String,
+    ttr: String,
     body: String,
     writing: &'static str,
     /// The job in whose place this one comes.
     replaces: Option<u64>,
+    /// That job is buried, so the page says that saving kicks it.
+    kicks: bool,
+    /// See [`Fields::original`].
+    original: String,
     /// Why the server has not put it.
     error: Option<String>,
 }
@@ -63,6 +69,10 @@ impl Writing {
             }
             _ => Self::Hex,
         }
+    }
+
+    fn word(self) -> &'static str {
+        WRITINGS.iter().find(|(_, own)| *own == self).map_or("", |(word, _)| word)
     }
 
     fn write(self, body: &[u8]) -> String {
@@ -99,14 +109,16 @@ impl Writing {
 pub(in crate::console) async fn ask(visit: &Visit) -> Result<Answer, Failure> {
     let fields = &visit.fields;
     let mut shown = Page {
-        frame: Frame::new(visit, "Put a job", "/tubes"),
+        frame: Frame::new(visit, title(None), "/tubes"),
         tube: fields.text("tube").to_owned(),
-        priority: PRIORITY_DEFAULT,
-        delay: 0,
-        ttr: TTR_DEFAULT,
+        priority: PRIORITY_DEFAULT.to_string(),
+        delay: format_seconds(0),
+        ttr: format_seconds(TTR_DEFAULT),
         body: String::new(),
         writing: "lf",
         replaces: None,
+        kicks: false,
+        original: String::new(),
         error: None,
     };
     if let Some(id) = fields.number("id")? {
@@ -117,54 +129,119 @@ pub(in crate::console) async fn ask(visit: &Visit) -> Result<Answer, Failure> {
             return Err(Failure::Bad(format!("Only bodies up to {most} can be changed here.")));
         }
         let writing = Writing::of(&body);
-        shown.writing =
-            WRITINGS.iter().find(|(_, own)| *own == writing).map_or("", |(word, _)| word);
-        shown.body = writing.write(&body);
-        (shown.tube, shown.priority, shown.ttr) = (job.tube, job.priority, job.ttr);
+        (shown.writing, shown.body) = (writing.word(), writing.write(&body));
+        (shown.tube, shown.priority) = (job.tube.clone(), job.priority.to_string());
+        (shown.delay, shown.ttr) = (format_seconds(job.delay), format_seconds(job.ttr));
         if fields.filled("mend").is_some() {
-            shown.frame.title = format!("Mend job {id}");
-            shown.replaces = Some(id);
+            (shown.replaces, shown.kicks) = (Some(id), job.state == JobState::Buried);
+            shown.frame.title = title(shown.replaces);
+            shown.delay = format_seconds(remaining_delay(&job));
+            shown.original = Fields::encode([
+                ("tube", &*shown.tube),
+                ("priority", &*shown.priority),
+                ("delay", &*shown.delay),
+            ]);
         }
     }
     Ok(page(StatusCode::OK, &shown))
 }
 
-/// Puts the job of the form. If the server refuses it, the form comes back with all that was typed.
+/// Puts the job of the form. If that fails, the form comes back with all that was typed.
 pub(in crate::console) async fn set(visit: &Visit) -> Result<Answer, Failure> {
     let fields = &visit.fields;
-    let writing = fields.choice("writing", &WRITINGS)?;
-    let request = PutRequest {
-        tube: fields.tube("tube")?,
-        priority: fields.number("priority")?.unwrap_or(PRIORITY_DEFAULT),
-        delay: fields.number("delay")?.unwrap_or(0),
-        ttr: fields.number("ttr")?.unwrap_or(TTR_DEFAULT),
-        body: JobBody(writing.read(fields.raw("body"))?),
-        replaces: fields.number("replaces")?,
-    };
-    let error = match visit.console.member.put(request.clone()).await {
-        Ok(id) => {
-            let tube = &request.tube;
-            let place = request.replaces.map(|old| format!(", which takes the place of job {old}"));
-            let what = format!("put job {id} into {tube}{}", place.unwrap_or_default());
-            let number =
-                visit.note(Action { jobs: 1, back: words::tube_link(tube), ..visit.action(what) });
-            // Not the page of the job, which a worker may have done by then.
-            return Ok(see_other(&words::change_link(number)));
+    let (writing, replaces) = (fields.choice("writing", &WRITINGS)?, fields.number("replaces")?);
+    let mut kicks = false;
+    let saved = async {
+        let mut request = request(fields, writing, replaces)?;
+        if let Some(id) = replaces {
+            let job = job::read(visit, id, 0).await?.job;
+            kicks = job.state == JobState::Buried;
+            keep_untouched(&mut request, fields, &job)?;
         }
-        Err(trouble) => trouble.to_string(),
+        put(visit, request).await
     };
+    let (status, _, error) = match saved.await {
+        Ok(answer) => return Ok(answer),
+        Err(failure) => failure.into_parts(),
+    };
+    let typed = |name| fields.raw(name).to_owned();
     let shown = Page {
-        frame: Frame::new(visit, "Not put", "/tubes"),
-        tube: request.tube,
-        priority: request.priority,
-        delay: request.delay,
-        ttr: request.ttr,
+        frame: Frame::new(visit, title(replaces), "/tubes"),
+        tube: typed("tube"),
+        priority: typed("priority"),
+        delay: typed("delay"),
+        ttr: typed("ttr"),
         body: fields.raw("body").replace("\r\n", "\n"),
-        writing: WRITINGS.iter().find(|(_, own)| *own == writing).map_or("", |(word, _)| word),
-        replaces: request.replaces,
+        writing: writing.word(),
+        replaces,
+        kicks,
+        original: typed("original"),
         error: Some(error),
     };
-    Ok(page(StatusCode::CONFLICT, &shown))
+    Ok(page(status, &shown))
+}
+
+fn request(
+    fields: &Fields,
+    writing: Writing,
+    replaces: Option<u64>,
+) -> Result<PutRequest, BadField> {
+    Ok(PutRequest {
+        tube: fields.tube("tube")?,
+        priority: fields.number("priority")?.unwrap_or(PRIORITY_DEFAULT),
+        delay: fields.seconds("delay", "Delay")?.unwrap_or(0),
+        ttr: fields.seconds("ttr", "TTR")?.unwrap_or(TTR_DEFAULT),
+        body: JobBody(writing.read(fields.raw("body"))?),
+        replaces,
+    })
+}
+
+/// Takes the untouched fields from the job as it is now: while the form was open, its delay has run on, and
+/// it may have been released, moved or buried. Its body and TTR cannot change.
+fn keep_untouched(
+    request: &mut PutRequest,
+    fields: &Fields,
+    job: &JobStatus,
+) -> Result<(), Trouble> {
+    if job.state == JobState::Buried
+        && fields.original().is_some()
+        && fields.filled("kick").is_none()
+    {
+        let why = "Not saved: the job was buried while you were editing it. Saving again kicks it.";
+        return Err(Trouble::Refused(why.to_owned()));
+    }
+    if !fields.is_edited("tube") {
+        request.tube.clone_from(&job.tube);
+    }
+    if !fields.is_edited("priority") {
+        request.priority = job.priority;
+    }
+    if !fields.is_edited("delay") {
+        request.delay = remaining_delay(job);
+    }
+    Ok(())
+}
+
+async fn put(visit: &Visit, request: PutRequest) -> Result<Answer, Failure> {
+    let (tube, replaces) = (request.tube.clone(), request.replaces);
+    let id = visit.console.member.put(request).await?;
+    let replaced = replaces.map(|old| format!(", replacing job {old}")).unwrap_or_default();
+    let action = visit.action(format!("put job {id} into {tube}{replaced}"));
+    let number = visit.note(Action { jobs: 1, back: words::tube_link(&tube), ..action });
+    // Not the page of the job, which a worker may have deleted by then.
+    Ok(see_other(&words::change_link(number)))
+}
+
+/// Seconds, rounded up because a delay must never end early.
+fn remaining_delay(job: &JobStatus) -> u32 {
+    match job.state {
+        JobState::Delayed => u32::try_from(job.time_left + 1).unwrap_or(u32::MAX),
+        _ => 0,
+    }
+}
+
+fn title(replaces: Option<u64>) -> String {
+    replaces.map_or_else(|| "Put a job".to_owned(), |id| format!("Edit job {id}"))
 }
 
 #[cfg(test)]

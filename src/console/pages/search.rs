@@ -69,7 +69,7 @@ async fn look(visit: &Visit, state: Option<JobState>) -> Result<Found, Failure> 
         tubes: fields.pattern("tubes")?,
         states: state.into_iter().collect(),
         ids: Vec::new(),
-        older_than: fields.number("older")?,
+        older_than: fields.seconds("older", "Older than")?.map(u64::from),
         contains: Some(fields.raw("contains").to_owned()).filter(|text| !text.is_empty()),
     };
     let mut found = Found { looked_at: fields.number("looked")?.unwrap_or(0), ..Found::default() };

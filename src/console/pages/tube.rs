@@ -52,6 +52,16 @@ struct Page {
     next: Option<String>,
 }
 
+impl Page {
+    fn original_rules(&self) -> String {
+        Fields::encode(self.rules.iter().map(|rule| (rule.key, rule.value.as_str())))
+    }
+
+    fn inherits_rules(&self) -> bool {
+        self.pattern.as_ref().is_some_and(|pattern| *pattern != self.tube.name)
+    }
+}
+
 /// The state in the field of that name, if there is one.
 pub(super) fn chosen_state(fields: &Fields) -> Result<Option<JobState>, BadField> {
     let states = STATES.map(|state| (words::state(state), state));
@@ -72,8 +82,9 @@ pub(in crate::console) async fn show(visit: &Visit) -> Result<Answer, Failure> {
         JobSelection { tubes: name.clone(), states: vec![state], ..JobSelection::default() };
     let (jobs, rules) = tokio::try_join!(
         member.jobs(JobsRequest { selection, sort, after: after.clone() }),
-        member.rules(&name)
+        member.rules()
     )?;
+    let rules = rules.into_iter().find(|rules| rules.matches(&name));
     let (pattern, values) = rules.map(|rules| (rules.pattern, rules.values)).unzip();
     let at = |after: &str| {
         let sort = fields.text("sort");
