@@ -65,9 +65,9 @@ impl Fields {
     /// A number, if there is one.
     pub(super) fn number<N: FromStr>(&self, name: &str) -> Result<Option<N>, BadField> {
         let Some(text) = self.filled(name) else { return Ok(None) };
-        let number = text
-            .parse()
-            .map_err(|_| BadField(format!("{name} is no number that is possible: {text}")));
+        let number = text.parse().map_err(|_| {
+            BadField(format!("Invalid {name} `{text}`: expected a whole number in range."))
+        });
         number.map(Some)
     }
 
@@ -80,14 +80,14 @@ impl Fields {
 
     /// The id of a job.
     pub(super) fn id(&self) -> Result<u64, BadField> {
-        self.number("id")?.ok_or_else(|| BadField("Which job? Its id is missing.".to_owned()))
+        self.number("id")?.ok_or_else(|| BadField("The `id` parameter is missing.".to_owned()))
     }
 
     /// The name of a tube.
     pub(super) fn tube(&self, name: &str) -> Result<String, BadField> {
         let text = self.text(name);
         let tube = TubeName::new(text.as_bytes());
-        tube.map(String::from).map_err(|error| BadField(format!("`{text}` is {error}.")))
+        tube.map(String::from).map_err(|error| BadField(format!("Cannot use `{text}`: {error}.")))
     }
 
     /// A pattern of tubes; all if there is none.
@@ -107,7 +107,7 @@ impl Fields {
             choices.iter().find(|(word, _)| text.is_empty() || word.eq_ignore_ascii_case(text));
         chosen.map(|(_, value)| *value).ok_or_else(|| {
             let words: Vec<_> = choices.iter().map(|(word, _)| *word).collect();
-            BadField(format!("{name} can be {}, not `{text}`.", words.join(", ")))
+            BadField(format!("Invalid {name} `{text}`: expected one of {}.", words.join(", ")))
         })
     }
 }

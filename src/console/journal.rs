@@ -110,10 +110,10 @@ impl Action {
     fn log(&self) {
         let Self { name, from, what, jobs, .. } = self;
         let end = match &self.progress {
-            Progress::Running => ", which begins",
+            Progress::Running => " (started)",
             Progress::Done => "",
-            Progress::Stopped => ", and stopped it",
-            Progress::Failed(_) => ", which failed",
+            Progress::Stopped => " (stopped)",
+            Progress::Failed(_) => " (failed)",
         };
         tracing::info!(target: "beanpole", ?name, %from, jobs, "console: {what}{end}");
     }

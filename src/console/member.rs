@@ -24,11 +24,11 @@ const REQUESTS_MAX: usize = 16;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Trouble {
     /// It reads its log, waits to become a member, or ends.
-    #[error("The server is not there yet.")]
+    #[error("The server is starting or shutting down.")]
     Absent,
-    #[error("The server did not answer in time. What was asked may still be done.")]
+    #[error("The server did not respond in time. The request may still take effect.")]
     Late,
-    #[error("The server still works on earlier requests.")]
+    #[error("The server is busy with earlier requests.")]
     Busy,
     /// The reason is the server's.
     #[error("{0}")]
@@ -167,6 +167,6 @@ impl Member {
 }
 
 fn unexpected(reply: &Reply) -> Trouble {
-    tracing::warn!(?reply, "an answer to another question than the console's");
-    Trouble::Refused("The server answered another question.".to_owned())
+    tracing::warn!(?reply, "console: unexpected reply");
+    Trouble::Refused("Unexpected reply from the server: see its log.".to_owned())
 }

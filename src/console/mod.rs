@@ -1,4 +1,4 @@
-//! The web console: pages on which people see their queue and mend it.
+//! The web console: pages to inspect the queue and edit jobs.
 //!
 //! It is served by the port for metrics, in the thread of that port. All that it shows and does are requests of the
 //! admin socket, which `member` sends to the runtime of the server. `site` lets requests in and finds their page in

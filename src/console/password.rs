@@ -34,9 +34,12 @@ impl Password {
         let failed = |why| PasswordError { path: path.to_owned(), why };
         let file =
             read_small_file(path, FILE_BYTES_MAX).map_err(|error| failed(error.to_string()))?;
-        let text = decode(&file.bytes).map_err(|_| failed("it is no text in UTF-8".to_owned()))?;
+        let text = decode(&file.bytes)
+            .map_err(|_| failed("invalid encoding: expected UTF-8".to_owned()))?;
         match text.lines().next().map(str::trim) {
-            None | Some("") => Err(failed("its first line has to be the password".to_owned())),
+            None | Some("") => {
+                Err(failed("the first line is empty: expected the password".to_owned()))
+            }
             Some(password) => Ok(Self::of(password)),
         }
     }

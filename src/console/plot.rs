@@ -43,7 +43,7 @@ pub(super) fn plots(samples: &[Sample], span: Span) -> Vec<Plot> {
     };
     vec![
         plot(
-            "Jobs a second",
+            "Jobs per second",
             &[("put", |it| it.puts_per_second), ("deleted", |it| it.deletes_per_second)],
             (rate, round_up),
         ),

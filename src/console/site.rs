@@ -41,13 +41,13 @@ pub(crate) async fn answer(
     is_encrypted: bool,
 ) -> Answer {
     let Ok(_place) = console.pages.try_acquire() else {
-        return refusal("too many pages are asked for at once: load this one again");
+        return refusal("too many concurrent requests: reload the page");
     };
     let (head, body) = request.into_parts();
     let is_form = match head.method {
         Method::GET | Method::HEAD => false,
         Method::POST => true,
-        _ => return refusal("only GET and POST are possible here"),
+        _ => return refusal("only GET, HEAD and POST are allowed"),
     };
     let Some(sessions) = &console.sessions else {
         if is_proxied(head.version, &head.headers) {
@@ -57,7 +57,7 @@ pub(crate) async fn answer(
         }
         if !is_local(from, &head.headers) {
             return refusal(
-                "without a password (--console-password) the console is for this machine only, at \
+                "without a password (--console-password) the console is available only at \
                  http://localhost",
             );
         }
@@ -99,11 +99,11 @@ async fn take_form(
             Some(fields) => {
                 login::begin(console, sessions, &fields, from, cookies, proxy_origin).await
             }
-            None => refusal("this form is too long"),
+            None => refusal("the form is too large or incomplete"),
         };
     }
     let Some(session) = session(console, sessions, cookies) else {
-        return refusal("you are not logged in any more: go back, log in, and send the form again");
+        return refusal("your session has expired: log in and submit the form again");
     };
     if proxy_origin.is_some() && proxy_origin != session.proxy_origin.as_deref() {
         return refusal(CROSS_ORIGIN);
@@ -112,18 +112,16 @@ async fn take_form(
     let _room = match has_body {
         true => match console.large_forms.try_acquire() {
             Ok(room) => Some(room),
-            Err(_) => return refusal("others send large forms: go back, and send this one again"),
+            Err(_) => return refusal("too many concurrent uploads: submit the form again"),
         },
         false => None,
     };
     let length_max = if has_body { BODY_FORM_BYTES_MAX } else { FORM_BYTES_MAX };
     let Some(fields) = read(body, length_max).await else {
-        return refusal("this form is too long");
+        return refusal("the form is too large or incomplete");
     };
     if !session.has_made(fields.raw("token")) {
-        return refusal(
-            "this form belongs to another login: go back, load the page, and send it again",
-        );
+        return refusal("invalid CSRF token: go back, reload the page, and submit the form again");
     }
     if path == "/logout" {
         return login::end(sessions, cookies);
@@ -156,7 +154,7 @@ async fn show(visit: &Visit) -> Answer {
             "/change" => act::show(visit),
             "/pause" => pause::ask(visit).await,
             "/put" => put::ask(visit).await,
-            _ => Err(Failure::Missing("There is no such page.".to_owned())),
+            _ => Err(Failure::Missing("This page does not exist.".to_owned())),
         }
     };
     in_time(visit, page).await
@@ -171,7 +169,7 @@ async fn change(visit: &Visit, path: &str) -> Answer {
             "/pause" => pause::set(visit).await,
             "/put" => put::set(visit).await,
             "/rules" => rules::set(visit).await,
-            _ => Err(Failure::Missing("There is no such page.".to_owned())),
+            _ => Err(Failure::Missing("This page does not exist.".to_owned())),
         }
     };
     in_time(visit, page).await

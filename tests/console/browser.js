@@ -113,7 +113,7 @@ const scenarios = {
     await trouble.getByRole("link", { name: "billing" }).click();
     await firstRow(page).click();
     await page.getByText('"amount": "12,50"').waitFor();
-    await link(page, "Mend").click();
+    await link(page, "Edit").click();
     const body = page.getByRole("textbox", { name: "Body" });
     const text = await body.inputValue();
     assert(text.includes("</textarea><script>"), text);
@@ -126,13 +126,13 @@ const scenarios = {
   async undo(page) {
     await logIn(page);
     await reach(link(page, "Search"), "Enter");
-    await reach(page.getByLabel("Text in the body"), "End");
+    await reach(page.getByLabel("Body contains"), "End");
     await page.keyboard.type("<script>\n");
     await reach(link(page, "$(alert(1))"), "Enter");
     await page.getByRole("heading", { name: "$(alert(1))" }).waitFor();
     await reach(page.getByRole("checkbox", { name: /^Job/ }), "Space");
-    await reach(page.getByRole("form", { name: "Ticked jobs" }).getByText("Delete"), "Enter");
-    await page.getByText("They go to the trash").waitFor();
+    await reach(page.getByRole("form", { name: "Selected jobs" }).getByText("Delete"), "Enter");
+    await page.getByText("The jobs are moved to a trash").waitFor();
     await reach(button(page, "Delete"), "Enter");
     await page.getByText("Done: 1 job").waitFor();
     await tell("deleted");
@@ -146,13 +146,13 @@ const scenarios = {
   /** The leader is killed while a page is open, and then this member. */
   async kill(page) {
     await logIn(page);
-    await page.getByText("All is well.").waitFor();
+    await page.getByText("No problems detected.").waitFor();
     await tell("kill another");
-    await page.getByText("is not heard.").first().waitFor();
+    await page.getByText("is unreachable.").first().waitFor();
     await link(page, "Members").click();
     await page.getByText("dead", { exact: true }).waitFor();
     await tell("kill this");
-    await page.getByText("This server does not answer any more.").waitFor();
+    await page.getByText("This server is unreachable.").waitFor();
     assert(await page.getByRole("heading", { name: "Members" }).isVisible());
   },
 
@@ -169,7 +169,7 @@ const scenarios = {
     await visit("workers", link(page, "Workers"));
     await visit("members", link(page, "Members"));
     await link(page, "Search").click();
-    await page.getByLabel("Text in the body").fill("amount");
+    await page.getByLabel("Body contains").fill("amount");
     await visit("search", button(page, "Search"));
     await visit("tubes", link(page, /^Tubes$/));
     await visit("tube", link(page, "billing"));
@@ -183,7 +183,7 @@ const scenarios = {
     await visit("pause", link(page, "Pause"));
     await link(page, "Cancel").click();
     await visit("job", firstRow(page));
-    await visit("mend", link(page, "Mend"));
+    await visit("mend", link(page, "Edit"));
     await link(page, "Cancel").click();
     await visit("question", button(page, "Delete"));
     await button(page, "Delete").click();
@@ -203,8 +203,8 @@ const scenarios = {
     await timed("their next page", link(page, "Next page"), link(page, "First page"));
     await timed("overview", link(page, "Overview"), page.getByText("Longest waits"));
     await link(page, "Search").click();
-    await page.getByLabel("Text in the body").fill("<script>");
-    await timed("search of all bodies", button(page, "Search"), page.getByText(/1 job found.*That is all/s), LONG);
+    await page.getByLabel("Body contains").fill("<script>");
+    await timed("search of all bodies", button(page, "Search"), page.getByText(/1 job found.*Search complete/s), LONG);
     await timed("job", firstRow(page), page.getByText('"amount": "12,50"'));
     await link(page, /^Tubes$/).click();
     await timed("the large tube", link(page, "mail"), link(page, "Clear"));

@@ -106,7 +106,7 @@ fn with_a_password_nobody_else_gets_in_or_changes_anything() {
         server.connect().ask(&format!("peek {id}")).expect("it is served").starts_with("FOUND")
     );
     assert_eq!(ann.get("/log").status, 200, "the session goes on");
-    assert!(ann.get("/log").body.contains("Nobody has changed anything"));
+    assert!(ann.get("/log").body.contains("No changes yet"));
     assert_eq!(ann.post("/logout", "").status, 303);
     assert_eq!(ann.get("/log").status, 303, "the session has ended");
 }
@@ -146,7 +146,7 @@ fn settings_that_make_no_sense_are_refused() {
     let missing = format!("{empty}.not");
     for (flags, words) in [
         (&["--console"][..], "console needs metrics"),
-        (&["--metrics", "0", "--console", "--console-password", empty], "has to be the password"),
+        (&["--metrics", "0", "--console", "--console-password", empty], "expected the password"),
         (&["--metrics", "0", "--console", "--console-password", &missing], &missing),
     ] {
         let mut command = Command::new(Target::Beanpole.program().expect("it was built"));

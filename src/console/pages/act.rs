@@ -105,9 +105,9 @@ impl Choice {
         let verb = fields.choice("do", &VERBS)?;
         let word = VERBS.iter().find(|(_, own)| *own == verb).map_or("", |(word, _)| word);
         let ids = fields.all("job").map(str::parse).collect::<Result<Vec<u64>, _>>();
-        let ids = ids.map_err(|_| BadField("The id of a job is a number.".to_owned()))?;
+        let ids = ids.map_err(|_| BadField("Invalid job ID: expected a number.".to_owned()))?;
         if ids.len() > PAGE_MAX {
-            return Err(Failure::Bad(format!("At most {PAGE_MAX} jobs can be chosen.")));
+            return Err(Failure::Bad(format!("Too many jobs: select at most {PAGE_MAX}.")));
         }
         if !ids.is_empty() {
             let jobs = chosen(visit, ids).await?;
@@ -116,7 +116,7 @@ impl Choice {
             return Ok(Self { verb, word, groups, jobs, back: tube });
         }
         if fields.text("tube").is_empty() {
-            return Err(Failure::Bad("No job is chosen. Go back, and tick some.".to_owned()));
+            return Err(Failure::Bad("No jobs selected. Select at least one.".to_owned()));
         }
         let group = all_of(visit, verb).await?;
         let back = words::link("/tube", [("name", &*group.tube), ("state", fields.text("state"))]);
@@ -148,7 +148,7 @@ impl Choice {
         self.groups.iter().map(|group| group.count).sum()
     }
 
-    /// For example `delete 12 buried jobs of mail`.
+    /// For example `delete 12 buried jobs from mail`.
     fn what(&self) -> String {
         let states = self.groups.iter().flat_map(|group| &group.states);
         let states: Vec<_> = states.map(|state| words::state(*state)).collect();
@@ -158,23 +158,23 @@ impl Choice {
             [job] => format!("job {}", job.id),
             _ => words::many(self.count(), &kind),
         };
-        format!("{} {jobs} of {}", self.word, tubes.join(", "))
+        format!("{} {jobs} from {}", self.word, tubes.join(", "))
     }
 
     fn meaning(&self) -> String {
         let is_for_good = self.groups.iter().any(|group| is_trash(&group.tube));
         let text = match self.verb {
-            Verb::Kick => "They become ready, and workers get them.",
-            Verb::Bury => "No worker gets them until somebody kicks them.",
-            Verb::Move => "They keep their priority, delay and TTR.",
+            Verb::Kick => "The jobs become ready for workers.",
+            Verb::Bury => "The jobs are not delivered until they are kicked.",
+            Verb::Move => "The jobs keep their state, priority, delay and TTR.",
             Verb::Copy => "The copies have the same body, priority, delay and TTR.",
-            Verb::Purge => "They are deleted for good, without the trash.",
+            Verb::Purge => "The jobs are permanently deleted. This cannot be undone.",
             Verb::Delete if is_for_good => {
-                "Those that are in the trash already are deleted for good."
+                "Jobs that are already in the trash are permanently deleted."
             }
-            Verb::Delete => "They go to the trash, a tube from which they can be moved back.",
+            Verb::Delete => "The jobs are moved to a trash tube, from which you can restore them.",
         };
-        format!("{text} Jobs on which workers work are left alone.")
+        format!("{text} Reserved jobs are skipped.")
     }
 }
 
@@ -192,7 +192,7 @@ async fn chosen(visit: &Visit, ids: Vec<u64>) -> Result<Vec<JobStatus>, Failure>
         }
     }
     match jobs.is_empty() {
-        true => Err(Failure::Missing("These jobs are gone.".to_owned())),
+        true => Err(Failure::Missing("These jobs no longer exist.".to_owned())),
         false => Ok(jobs),
     }
 }
@@ -205,7 +205,7 @@ async fn all_of(visit: &Visit, verb: Verb) -> Result<Group, Failure> {
         Some(state) if verb.states().contains(&state) => vec![state],
         Some(state) => {
             let state = words::state(state);
-            return Err(Failure::Bad(format!("This cannot be done with {state} jobs.")));
+            return Err(Failure::Bad(format!("This action does not apply to {state} jobs.")));
         }
     };
     let count = visit.console.member.tube(&tube).await?.jobs(&states);
@@ -219,7 +219,7 @@ pub(in crate::console) async fn ask(visit: &Visit) -> Result<Answer, Failure> {
         .into_iter()
         .flat_map(|name| visit.fields.all(name).map(move |value| (name, value.to_owned())));
     let shown = Question {
-        frame: Frame::new(visit, "Are you sure?", "/tubes"),
+        frame: Frame::new(visit, "Confirm", "/tubes"),
         what: choice.what(),
         verb: choice.word,
         meaning: choice.meaning(),
@@ -252,7 +252,9 @@ pub(in crate::console) async fn begin(visit: &Visit) -> Result<Answer, Failure> 
         ..visit.action(format!("{}{target}", choice.what()))
     };
     let number = visit.console.journal.begin(action).map_err(|_| {
-        Failure::Bad("Other changes are under way. Wait for their end, or stop one.".to_owned())
+        Failure::Bad(
+            "Too many operations are running. Wait for one to finish, or stop one.".to_owned(),
+        )
     })?;
     let steps = choice.groups.iter().map(|group| group.step(verb, &to)).collect();
     let work = tokio::spawn(carry_out(Arc::clone(&visit.console), number, steps));
@@ -277,14 +279,15 @@ async fn undo(visit: &Visit, choice: &Choice, to: &str) -> Result<Vec<(String, S
 
 fn action(visit: &Visit) -> Result<Action, Failure> {
     let found = visit.console.journal.find(visit.fields.id()?);
-    found.ok_or_else(|| Failure::Missing("This change is too long ago.".to_owned()))
+    found
+        .ok_or_else(|| Failure::Missing("This operation is no longer in the audit log.".to_owned()))
 }
 
 /// Shows a change, again and again until it is done.
 pub(in crate::console) fn show(visit: &Visit) -> Result<Answer, Failure> {
     let action = action(visit)?;
     let next = (action.progress == Progress::Running).then(|| visit.address.clone());
-    let frame = Frame::new(visit, "Change", "/log").followed_by(next, 1);
+    let frame = Frame::new(visit, "Operation", "/log").followed_by(next, 1);
     Ok(page(StatusCode::OK, &Change { frame, action }))
 }
 

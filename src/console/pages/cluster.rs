@@ -39,9 +39,9 @@ pub(in crate::console) async fn members(visit: &Visit) -> Result<Answer, Failure
 
 fn role(role: Role) -> &'static str {
     match role {
-        Role::Leader => "leads",
-        Role::Follower => "follows",
-        Role::Learner => "learns",
+        Role::Leader => "leader",
+        Role::Follower => "follower",
+        Role::Learner => "learner",
     }
 }
 
@@ -49,8 +49,8 @@ fn role(role: Role) -> &'static str {
 fn contact(contact: Contact) -> (&'static str, &'static str) {
     match contact {
         // The status is that of the leader, so `Here` need not be the member of this console.
-        Contact::Here | Contact::Heard => ("heard", "good"),
-        Contact::Silent => ("not heard", "bad"),
+        Contact::Here | Contact::Heard => ("reachable", "good"),
+        Contact::Silent => ("unreachable", "bad"),
         Contact::Dead => ("dead", "bad"),
         Contact::Unknown => ("unknown", "plain"),
     }

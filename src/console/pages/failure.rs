@@ -53,12 +53,14 @@ impl Failure {
     /// Status, title and message.
     pub(super) fn into_parts(self) -> (StatusCode, &'static str, String) {
         match self {
-            Self::Bad(text) => (StatusCode::BAD_REQUEST, "Not possible", text),
+            Self::Bad(text) => (StatusCode::BAD_REQUEST, "Invalid request", text),
             Self::Missing(text) => (StatusCode::NOT_FOUND, "Not found", text),
-            Self::Forbidden(text) => (StatusCode::FORBIDDEN, "Not allowed", text),
-            Self::Trouble(Trouble::Refused(reason)) => (StatusCode::CONFLICT, "Refused", reason),
+            Self::Forbidden(text) => (StatusCode::FORBIDDEN, "Permission denied", text),
+            Self::Trouble(Trouble::Refused(reason)) => {
+                (StatusCode::CONFLICT, "Request rejected", reason)
+            }
             Self::Trouble(trouble) => {
-                (StatusCode::SERVICE_UNAVAILABLE, "No answer", trouble.to_string())
+                (StatusCode::SERVICE_UNAVAILABLE, "Server unavailable", trouble.to_string())
             }
         }
     }

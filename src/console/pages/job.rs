@@ -51,7 +51,7 @@ pub(in crate::console) async fn show(visit: &Visit) -> Result<Answer, Failure> {
         Some(_) => {
             let view = visit.fields.choice("view", &VIEWS.map(|view| (view.name(), view)))?;
             let text = view.of(body);
-            (view, text.unwrap_or_else(|| format!("This body is no {}.", view.label())))
+            (view, text.unwrap_or_else(|| format!("The body is not valid {}.", view.label())))
         }
     };
     let possible = VIEWS.into_iter().filter(|own| *own == view || own.of(body).is_some());

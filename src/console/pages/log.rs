@@ -22,6 +22,6 @@ struct Page {
 pub(in crate::console) fn show(visit: &Visit) -> Result<Answer, Failure> {
     let actions = visit.console.journal.latest();
     let now = visit.console.clock.wall_nanos() / 1_000_000_000;
-    let frame = Frame::new(visit, "Log", "/log");
+    let frame = Frame::new(visit, "Audit log", "/log");
     Ok(page(StatusCode::OK, &Page { frame, actions, now }))
 }

@@ -63,7 +63,7 @@ pub(in crate::console) async fn begin(
     if name.is_empty() || name.len() > NAME_BYTES_MAX || name.chars().any(char::is_control) {
         return refused(
             StatusCode::BAD_REQUEST,
-            "Your name is wanted for the log, with at most 64 letters.",
+            "Enter a name for the audit log, at most 64 bytes long.",
         );
     }
     match sessions.begin(name, fields.raw("password"), proxy_origin, console.now()) {
@@ -74,11 +74,12 @@ pub(in crate::console) async fn begin(
         Err(Denied::Wrong) => {
             tracing::warn!(target: "beanpole", ?name, %from, "console: wrong password");
             sleep(WRONG_PAUSE).await;
-            refused(StatusCode::FORBIDDEN, "This is not the password.")
+            refused(StatusCode::FORBIDDEN, "Incorrect password.")
         }
-        Err(Denied::TooMany) => {
-            refused(StatusCode::TOO_MANY_REQUESTS, "Too many people try passwords. Wait a second.")
-        }
+        Err(Denied::TooMany) => refused(
+            StatusCode::TOO_MANY_REQUESTS,
+            "Too many login attempts. Try again in a second.",
+        ),
     }
 }
 

@@ -100,16 +100,16 @@ fn troubles(
     let mut troubles = Vec::new();
     let mut add = |is_bad, text: String, links| troubles.push(Problem { is_bad, text, links });
     if !frame.is_ready {
-        add(true, format!("No clients are served. The server is {}.", frame.phase), Vec::new());
+        add(true, format!("Not serving clients. Server status: {}.", frame.phase), Vec::new());
     }
     let unanswered = [status.as_ref().err(), by_wait.as_ref().err()].into_iter().flatten().next();
     if let Some(trouble) = unanswered {
-        add(true, format!("{trouble} What follows is what was known last."), Vec::new());
+        add(true, format!("{trouble} Showing the last known values."), Vec::new());
     }
     let members = status.map(|status| status.members).unwrap_or_default();
     for member in members {
         if matches!(member.contact, Contact::Silent | Contact::Dead) {
-            let text = format!("Member {} at {} is not heard.", member.id, member.address);
+            let text = format!("Member {} at {} is unreachable.", member.id, member.address);
             add(true, text, vec![("Members".to_owned(), "/members".to_owned())]);
         }
     }
@@ -130,7 +130,7 @@ fn troubles(
     })
     .collect();
     if !left.is_empty() {
-        let text = format!("Jobs wait, and no worker takes them, in {}.", tubes_of(left.len()));
+        let text = format!("Ready jobs but no active workers in {}.", tubes_of(left.len()));
         add(false, text, named(&left));
     }
     let buried = by_buried.as_ref().map(|page| page.tubes.as_slice()).unwrap_or_default();
@@ -143,7 +143,7 @@ fn troubles(
     }
     let paused: Vec<_> = of(|tube| tube.pause > 0).collect();
     if !paused.is_empty() {
-        add(false, format!("{} paused, with jobs in it.", tubes_of(paused.len())), named(&paused));
+        add(false, format!("{} paused with jobs waiting.", tubes_of(paused.len())), named(&paused));
     }
     troubles
 }

@@ -45,7 +45,7 @@ pub(in crate::console) async fn ask(visit: &Visit) -> Result<Answer, Failure> {
     let tubes = visit.console.member.tubes(request).await?.matching;
     let seconds = visit.fields.seconds("seconds", "Duration")?.unwrap_or(PAUSE_DEFAULT);
     let shown = Question {
-        frame: Frame::new(visit, "Are you sure?", "/tubes"),
+        frame: Frame::new(visit, "Confirm", "/tubes"),
         tubes,
         is_end: seconds == 0,
         duration: format_seconds(seconds),
@@ -59,7 +59,7 @@ pub(in crate::console) async fn set(visit: &Visit) -> Result<Answer, Failure> {
     let tubes = pattern(visit)?;
     let seconds = visit.fields.seconds("seconds", "Duration")?.unwrap_or(PAUSE_DEFAULT);
     let what = match seconds {
-        0 => format!("end the pause of {tubes}"),
+        0 => format!("resume {tubes}"),
         _ => format!("pause {tubes} for {}", words::time(seconds)),
     };
     let back = back(&tubes);

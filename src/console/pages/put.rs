@@ -98,7 +98,7 @@ impl Writing {
                 };
                 let bytes = digits.chunks(2).map(byte).collect::<Option<_>>();
                 bytes.ok_or_else(|| {
-                    BadField("The body has to be pairs of hexadecimal digits.".to_owned())
+                    BadField("Invalid body: expected pairs of hexadecimal digits.".to_owned())
                 })?
             }
         })
@@ -126,7 +126,9 @@ pub(in crate::console) async fn ask(visit: &Visit) -> Result<Answer, Failure> {
         let (job, body) = (details.job, details.body.0);
         if (body.len() as u64) < job.bytes {
             let most = words::bytes(EDITED_BYTES_MAX);
-            return Err(Failure::Bad(format!("Only bodies up to {most} can be changed here.")));
+            return Err(Failure::Bad(format!(
+                "Cannot edit a body larger than {most} in the console."
+            )));
         }
         let writing = Writing::of(&body);
         (shown.writing, shown.body) = (writing.word(), writing.write(&body));

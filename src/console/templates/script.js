@@ -18,7 +18,7 @@ if ("live" in document.body.dataset) {
     return isLive;
   };
   button.className = "quiet live";
-  button.title = "Load this page again every " + seconds + " seconds";
+  button.title = "Refresh this page every " + seconds + " seconds";
   button.addEventListener("click", () => {
     sessionStorage.setItem("live", show() ? "no" : "yes");
     show();

@@ -192,7 +192,7 @@ fn a_large_change_goes_on_in_steps_until_somebody_stops_it() {
     assert_eq!(site.post("/stop", &format!("id={id}")).status, 303);
     let stopped = site.follow(&page, |_| false);
     assert!(stopped.body.contains("Stopped after "), "{}", stopped.body);
-    assert!(site.get("/log").body.contains("delete 90 ready jobs of tube-00007"));
+    assert!(site.get("/log").body.contains("delete 90 ready jobs from tube-00007"));
 }
 
 #[test]
@@ -207,7 +207,7 @@ fn a_server_that_hangs_delays_neither_metrics_nor_what_is_known() {
         let pages: Vec<_> =
             pages.into_iter().map(|page| page.join().expect("it has ended")).collect();
         let overview = pages.iter().find(|page| page.status == 200).expect("some were made");
-        let told = ["did not answer in time", "still works on earlier requests"];
+        let told = ["did not respond in time", "is busy with earlier requests"];
         assert!(told.iter().any(|text| overview.body.contains(text)), "{}", overview.body);
         assert!(overview.body.contains("10,000,000"), "what was posted last is shown");
     });
