@@ -1,18 +1,24 @@
 # Recording and alert rules for beanpole. Prometheus reads them through `rule_files`.
 #
-# All members report the figures of the queue alike, so a rule takes the largest of them and not their sum.
-# `job` is the name of the scrape job: one for each server or cluster.
+# Every member reports the metrics of the whole queue, so the rules take the maximum and not the sum.
+# `job` is the scrape job: use one per server or cluster.
 #
-# If Prometheus scrapes every 5 seconds, each alert fires within a minute.
+# The rules work at scrape intervals from 5 to 60 s. Alerts fire within a minute at 5 s, and three minutes at 60 s.
+# - `rate(x[1m]) or irate(x[3m])` falls back to the last two samples if the window has only one.
+# - `idelta(x[3m]) == 0` requires the same value in the previous sample, which is `x - idelta(x[3m])`. With `for`
+#   alone, one sample taken during a restart or an election would fire an alert.
 #
-# The rules are in one group, so that alerts see what was recorded a moment before.
+# The rules are in one group, so that alerts see what was just recorded.
 groups:
   - name: beanpole
     interval: 5s
     rules:
+      # Remembers which scrape jobs are beanpole for as long as they are configured, even if all targets are down.
+      - record: job:beanpole_seen:group
+        expr: group by (job) (beanpole_build_info or last_over_time(job:beanpole_seen:group[1d]) and on (job) up)
       - record: job_state:beanpole_jobs:max
         expr: max by (job, state) (beanpole_jobs)
-      # Without the trash of the console, as far as the scrape job for /metrics/tubes tells of it.
+      # Excludes the console's trash, if /metrics/tubes is scraped.
       - record: job_state:beanpole_jobs_wanted:max
         expr: >-
           job_state:beanpole_jobs:max - label_replace(
@@ -20,67 +26,72 @@ groups:
           "job", "$1", "job", "(.*)-tubes")
           or job_state:beanpole_jobs:max
       - record: job_command:beanpole_commands:rate1m
-        expr: max by (job, command) (rate(beanpole_commands_total[1m]))
+        expr: max by (job, command) (rate(beanpole_commands_total[1m]) or irate(beanpole_commands_total[3m]))
       - record: job:beanpole_job_timeouts:rate1m
-        expr: max by (job) (rate(beanpole_job_timeouts_total[1m]))
+        expr: max by (job) (rate(beanpole_job_timeouts_total[1m]) or irate(beanpole_job_timeouts_total[3m]))
       - record: job:beanpole_jobs_finished:max
         expr: sum by (job) (max by (job, command) (beanpole_commands_total{command=~"delete|release|bury"}))
 
       - alert: BeanpoleDown
-        expr: up == 0 and on (job) max_over_time(beanpole_build_info[1d])
-        for: 30s
+        expr: up == 0 and idelta(up[3m]) == 0 and on (job) job:beanpole_seen:group
+        for: 25s
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} does not answer"
-          action: "Look whether the process runs, and read the end of its log. Clients of other members go on."
+          summary: "{{ $labels.instance }} is down"
+          action: "Check that the process is running, and read its log. Clients of other members are not affected."
 
       - alert: BeanpoleNotServing
-        expr: beanpole_serving == 0
-        for: 30s
+        expr: beanpole_serving == 0 and idelta(beanpole_serving[3m]) == 0
+        for: 25s
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} serves no clients"
-          action: "/readyz of its metrics port says why: it reads its log, has no majority, or its disk hangs."
+          summary: "{{ $labels.instance }} is not serving clients"
+          action: "/readyz on its metrics port gives the cause: log replay, no quorum, or a stalled disk."
 
       - alert: BeanpoleCommandsWait
-        expr: beanpole_keeps_up == 0 and beanpole_serving == 1
-        for: 30s
+        expr: beanpole_keeps_up == 0 and idelta(beanpole_keeps_up[3m]) == 0 and beanpole_serving == 1
+        for: 25s
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} answers reads, but nothing else"
-          action: "Look at its disk, which hangs or is full. In a cluster, look for other members that do not answer."
+          summary: "{{ $labels.instance }} serves reads, but writes are stalled"
+          action: "Check whether its disk is stalled or full. In a cluster, also check for unreachable members."
 
-      # A member that is cut off hears nobody, but serves nobody either.
+      # Ignores the view of a partitioned member, to which all others are unreachable.
       - alert: BeanpoleMemberNotHeard
-        expr: min by (job, member) (beanpole_member_heard and on (job, instance) beanpole_serving == 1) == 0
-        for: 30s
+        expr: >-
+          min by (job, member) (beanpole_member_heard and idelta(beanpole_member_heard[3m]) == 0
+          and on (job, instance) beanpole_serving == 1) == 0
+        for: 25s
         labels: { severity: critical }
         annotations:
-          summary: "member {{ $labels.member }} of {{ $labels.job }} is not heard"
-          action: "Start it again, or replace it: with two of three members left, the next loss stops the queue."
+          summary: "member {{ $labels.member }} of {{ $labels.job }} is unreachable"
+          action: "Restart or replace it: with two of three members left, the next failure loses the quorum."
 
       - alert: BeanpoleMemberBehind
-        expr: max by (job, member) (beanpole_member_heard > beanpole_member_in_step)
-        for: 30s
+        expr: max by (job, member) (beanpole_member_heard > beanpole_member_in_step and idelta(beanpole_member_in_step[3m]) == 0)
+        for: 25s
         labels: { severity: warning }
         annotations:
-          summary: "member {{ $labels.member }} of {{ $labels.job }} is more than a second behind"
-          action: "Compare its disk and network with those of the others. Until it is in step, it cannot stand in for another."
+          summary: "member {{ $labels.member }} of {{ $labels.job }} has over 1 s of replication lag"
+          action: "Check its disk and network. Until it catches up, the failure of another member stalls writes."
 
       - alert: BeanpoleLeaderChanges
         expr: max by (job) (increase(beanpole_leader_changes_total[10m])) > 3
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.job }} changed its leader more than 3 times in 10 minutes"
-          action: "Look for members that lose packets, pause, or have a slow disk. Far apart, they need other times."
+          action: "Check for packet loss, paused processes and slow disks. On high-latency links, raise the election timeouts."
 
+      # Protocol errors of a single client do not page anybody.
       - alert: BeanpolePutsRefused
-        expr: sum by (job, reason) (rate(beanpole_puts_refused_total[1m])) > 0
+        expr: >-
+          sum by (job, reason) (rate(beanpole_puts_refused_total[1m]) or irate(beanpole_puts_refused_total[3m])) > 0
+          unless on (reason) beanpole_puts_refused_total{reason=~"malformed|key in use"}
         for: 15s
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.job }} refuses puts: {{ $labels.reason }}"
-          action: "Add workers or delete jobs. Else give the server more memory or disk."
+          action: "The log gives the cause. Add workers or delete jobs, or raise the limit: memory, disk space, or the tube's max_jobs."
 
       - alert: BeanpoleDiskNearlyFull
         expr: beanpole_disk_free_bytes < 2 * beanpole_disk_kept_bytes
@@ -88,7 +99,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "the disk of {{ $labels.instance }} is nearly full"
-          action: "Make room: when half of the free room is used up, puts are refused."
+          action: "Free disk space: puts are refused before half of the remaining space is used."
 
       - alert: BeanpoleLimitNear
         expr: max by (job, name) (beanpole_limit_used / beanpole_limit) > 0.8
@@ -96,7 +107,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.job }} has used {{ $value | humanizePercentage }} of its limit of {{ $labels.name }}"
-          action: "Look for clients that leave tubes or connections behind, or raise the limit with `beanpole cluster limits`."
+          action: "Check for clients that leak tubes or connections, or raise the limit with `beanpole cluster limits`."
 
       - alert: BeanpoleCertificateExpires
         expr: beanpole_certificate_remaining_seconds < 21 * 86400
@@ -104,7 +115,32 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "the certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
-          action: "Replace its file: it is read without a restart. Others refuse an expired one."
+          action: "Renew the certificate; it is reloaded without a restart. Peers reject an expired one."
+
+      - alert: BeanpoleCertificateInvalid
+        expr: beanpole_certificate_valid == 0
+        for: 30s
+        labels: { severity: critical }
+        annotations:
+          summary: "peers would reject the certificate of {{ $labels.instance }}"
+          action: "Replace the certificate before anything restarts: new connections will fail. The log gives the cause."
+
+      - alert: BeanpoleReloadFailed
+        expr: beanpole_reload_failed == 1 and idelta(beanpole_reload_failed[3m]) == 0
+        for: 30s
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} rejected its new {{ $labels.files }}"
+          action: "Fix the file named in the log. The previous version stays in use only until the next restart."
+
+      # Members keep working with cached addresses, which hides the problem until one restarts or moves.
+      - alert: BeanpoleDnsFailing
+        expr: increase(beanpole_dns_lookup_failures_total[3m]) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} cannot resolve the names of members"
+          action: "Fix name resolution before a member restarts or changes its address."
 
       # Only if a backup was made in the last 7 days: a server cannot know whether you want any.
       - alert: BeanpoleBackupOld
@@ -113,28 +149,33 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "the last backup of {{ $labels.job }} is {{ $value | humanizeDuration }} old"
-          action: "Look why `beanpole backup` fails or is not run. Its exit code and message say what is wrong."
+          action: "Check that `beanpole backup` is scheduled, and read its exit status and output."
 
       - alert: BeanpoleNoWorkers
-        expr: max by (job) (job_state:beanpole_jobs_wanted:max{state="ready"}) > 0 unless max by (job) (beanpole_connections_workers) > 0
-        for: 30s
+        expr: >-
+          max by (job) (job_state:beanpole_jobs_wanted:max{state="ready"}) > 0
+          unless on (job) (beanpole_connections_workers > 0
+          or idelta(beanpole_connections_workers[3m]) != 0 and beanpole_connections_workers)
+        for: 25s
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.job }} has {{ $value }} ready jobs and no worker"
-          action: "Start the workers, and look why they ended."
+          action: "Start the workers, and find out why they stopped."
 
-      # Workers that hold jobs for long may be at work. Those that hang let their jobs time out.
+      # A reserved job counts as progress. BeanpoleJobsTimeOut finds workers that hang.
       - alert: BeanpoleStandsStill
         expr: >-
           max by (job) (job_state:beanpole_jobs_wanted:max{state="ready"}) > 0
           and max by (job) (beanpole_jobs{state="reserved"}) == 0
           and max by (job) (beanpole_connections_workers) > 0
-          unless job:beanpole_jobs_finished:max != job:beanpole_jobs_finished:max offset 15s
+          and max by (job) (beanpole_jobs{state="ready"} - idelta(beanpole_jobs{state="ready"}[3m])) > 0
+          and max by (job) (rate(beanpole_commands_total{command=~"delete|release|bury"}[20s])
+          or irate(beanpole_commands_total{command=~"delete|release|bury"}[3m]) and beanpole_commands_total) == 0
         for: 30s
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.job }} has {{ $value }} ready jobs, and its workers take none"
-          action: "Look which tubes the workers watch, and whether tubes are paused."
+          summary: "{{ $labels.job }} has {{ $value }} ready jobs, and its workers reserve none"
+          action: "Check which tubes the workers watch, and whether tubes are paused."
 
       - alert: BeanpoleJobsTimeOut
         expr: >-
@@ -143,8 +184,8 @@ groups:
         for: 30s
         labels: { severity: warning }
         annotations:
-          summary: "for 10 jobs of {{ $labels.job }} that are finished, more than one times out"
-          action: "Workers hang or crash, or the TTR is too short for the work. Each of these jobs runs again."
+          summary: "timeouts in {{ $labels.job }} exceed 10% of finished jobs"
+          action: "Workers hang or crash, or the TTR is too short. Each of these jobs is retried."
 
       - alert: BeanpoleBuriedJobs
         expr: job_state:beanpole_jobs_wanted:max{state="buried"} > 0
@@ -152,24 +193,25 @@ groups:
         labels: { severity: info }
         annotations:
           summary: "{{ $value }} jobs of {{ $labels.job }} are buried"
-          action: "Look at one with `peek-buried`. `kick` makes them ready again."
+          action: "Inspect them with `beanpole tube jobs`, and retry them with `beanpole tube kick`."
 
-      # It needs the scrape job for /metrics/tubes. If workers come only now and then, let it wait longer than they do.
+      # Needs the scrape job for /metrics/tubes. If workers run periodically, set `for` above their period.
       - alert: BeanpoleTubeUnwatched
         expr: >-
           max by (job, tube) (beanpole_tube_jobs{state="ready", tube!~"trash[.].*"}) > 0
-          unless max by (job, tube) (beanpole_tube_watching) > 0
-        for: 30s
+          unless on (job, tube) (beanpole_tube_watching > 0
+          or idelta(beanpole_tube_watching[3m]) != 0 and beanpole_tube_watching)
+        for: 25s
         labels: { severity: warning }
         annotations:
-          summary: "nobody watches the tube {{ $labels.tube }} of {{ $labels.job }}, which has {{ $value }} ready jobs"
-          action: "Start its workers. If it has none, its name may be misspelt by those who put the jobs."
+          summary: "no worker watches the tube {{ $labels.tube }} of {{ $labels.job }}, which has {{ $value }} ready jobs"
+          action: "Start its workers. If it has none, check the tube name in the producers."
 
-      # It needs the scrape job for /metrics/tubes. Set the 600 seconds to what your jobs may wait.
+      # Needs the scrape job for /metrics/tubes. Adjust the 600 seconds to your latency target.
       - alert: BeanpoleLongWait
         expr: max by (job, tube) (beanpole_tube_head_wait_seconds{tube!~"trash[.].*"}) > 600
         for: 30s
         labels: { severity: warning }
         annotations:
           summary: "the next job of the tube {{ $labels.tube }} of {{ $labels.job }} has waited {{ $value | humanizeDuration }}"
-          action: "Look whether workers watch the tube and whether it is paused, or add workers."
+          action: "Check that workers watch the tube and that it is not paused, or add workers."

@@ -53,13 +53,13 @@ tests:
       - { series: 'up{job="q",instance="a"}', values: '1x2 0x9' }
       - { series: 'beanpole_build_info{job="q",instance="a"}', values: '1x2 stale' }
     alert_rule_test:
-      - eval_time: 1m15s
+      - eval_time: 1m30s
         alertname: BeanpoleDown
         exp_alerts:
           - exp_labels: { severity: critical, job: q, instance: a }
             exp_annotations:
-              summary: "a does not answer"
-              action: "Look whether the process runs, and read the end of its log. Clients of other members go on."
+              summary: "a is down"
+              action: "Check that the process is running, and read its log. Clients of other members are not affected."
 
   - name: a member without a majority
     interval: 15s
@@ -71,8 +71,8 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, job: q, instance: a }
             exp_annotations:
-              summary: "a serves no clients"
-              action: "/readyz of its metrics port says why: it reads its log, has no majority, or its disk hangs."
+              summary: "a is not serving clients"
+              action: "/readyz on its metrics port gives the cause: log replay, no quorum, or a stalled disk."
 
   - name: a disk that hangs
     interval: 15s
@@ -85,8 +85,8 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, job: q, instance: a }
             exp_annotations:
-              summary: "a answers reads, but nothing else"
-              action: "Look at its disk, which hangs or is full. In a cluster, look for other members that do not answer."
+              summary: "a serves reads, but writes are stalled"
+              action: "Check whether its disk is stalled or full. In a cluster, also check for unreachable members."
 
   - name: a member that is cut off
     interval: 15s
@@ -103,8 +103,8 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, job: q, member: "2" }
             exp_annotations:
-              summary: "member 2 of q is not heard"
-              action: "Start it again, or replace it: with two of three members left, the next loss stops the queue."
+              summary: "member 2 of q is unreachable"
+              action: "Restart or replace it: with two of three members left, the next failure loses the quorum."
 
   - name: a member that falls behind
     interval: 15s
@@ -117,8 +117,8 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, job: q, member: "3" }
             exp_annotations:
-              summary: "member 3 of q is more than a second behind"
-              action: "Compare its disk and network with those of the others. Until it is in step, it cannot stand in for another."
+              summary: "member 3 of q has over 1 s of replication lag"
+              action: "Check its disk and network. Until it catches up, the failure of another member stalls writes."
 
   - name: leaders that change again and again
     interval: 15s
@@ -132,7 +132,7 @@ tests:
           - exp_labels: { severity: warning, job: q }
             exp_annotations:
               summary: "q changed its leader more than 3 times in 10 minutes"
-              action: "Look for members that lose packets, pause, or have a slow disk. Far apart, they need other times."
+              action: "Check for packet loss, paused processes and slow disks. On high-latency links, raise the election timeouts."
       - { eval_time: 13m, alertname: BeanpoleLeaderChanges, exp_alerts: [] }
 
   - name: no memory for more jobs
@@ -146,7 +146,28 @@ tests:
           - exp_labels: { severity: critical, job: q, reason: memory }
             exp_annotations:
               summary: "q refuses puts: memory"
-              action: "Add workers or delete jobs. Else give the server more memory or disk."
+              action: "The log gives the cause. Add workers or delete jobs, or raise the limit: memory, disk space, or the tube's max_jobs."
+
+  - name: a client that sends malformed puts
+    interval: 15s
+    input_series:
+      - { series: 'beanpole_puts_refused_total{job="q",instance="a",reason="malformed"}', values: '0+5x9' }
+    alert_rule_test:
+      - { eval_time: 1m, alertname: BeanpolePutsRefused, exp_alerts: [] }
+
+  - name: DNS fails permanently for one member, and briefly for another
+    interval: 1m
+    input_series:
+      - { series: 'beanpole_dns_lookup_failures_total{job="q",instance="a"}', values: '0+1x12' }
+      - { series: 'beanpole_dns_lookup_failures_total{job="q",instance="b"}', values: '0 50x11' }
+    alert_rule_test:
+      - eval_time: 12m
+        alertname: BeanpoleDnsFailing
+        exp_alerts:
+          - exp_labels: { severity: warning, job: q, instance: a }
+            exp_annotations:
+              summary: "a cannot resolve the names of members"
+              action: "Fix name resolution before a member restarts or changes its address."
 
   - name: a disk that fills up
     interval: 15s
@@ -160,7 +181,7 @@ tests:
           - exp_labels: { severity: warning, job: q, instance: a }
             exp_annotations:
               summary: "the disk of a is nearly full"
-              action: "Make room: when half of the free room is used up, puts are refused."
+              action: "Free disk space: puts are refused before half of the remaining space is used."
 
   - name: clients that leave tubes behind
     interval: 15s
@@ -174,7 +195,7 @@ tests:
           - exp_labels: { severity: warning, job: q, name: tubes }
             exp_annotations:
               summary: "q has used 90% of its limit of tubes"
-              action: "Look for clients that leave tubes or connections behind, or raise the limit with `beanpole cluster limits`."
+              action: "Check for clients that leak tubes or connections, or raise the limit with `beanpole cluster limits`."
 
   - name: workers that are gone
     interval: 15s
@@ -188,7 +209,7 @@ tests:
           - exp_labels: { severity: critical, job: q }
             exp_annotations:
               summary: "q has 5 ready jobs and no worker"
-              action: "Start the workers, and look why they ended."
+              action: "Start the workers, and find out why they stopped."
 
   - name: workers that watch other tubes
     interval: 15s
@@ -203,8 +224,8 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, job: q }
             exp_annotations:
-              summary: "q has 5 ready jobs, and its workers take none"
-              action: "Look which tubes the workers watch, and whether tubes are paused."
+              summary: "q has 5 ready jobs, and its workers reserve none"
+              action: "Check which tubes the workers watch, and whether tubes are paused."
 
   - name: workers that are quick, and pause between jobs
     interval: 15s
@@ -227,8 +248,8 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, job: q }
             exp_annotations:
-              summary: "for 10 jobs of q that are finished, more than one times out"
-              action: "Workers hang or crash, or the TTR is too short for the work. Each of these jobs runs again."
+              summary: "timeouts in q exceed 10% of finished jobs"
+              action: "Workers hang or crash, or the TTR is too short. Each of these jobs is retried."
 
   # Tests begin in 1970, so this backup is from 1969.
   - name: backups that have ended, and a server that was restarted since
@@ -242,7 +263,7 @@ tests:
           - exp_labels: { severity: warning, job: q }
             exp_annotations:
               summary: "the last backup of q is 1d 2h 0m 0s old"
-              action: "Look why `beanpole backup` fails or is not run. Its exit code and message say what is wrong."
+              action: "Check that `beanpole backup` is scheduled, and read its exit status and output."
 
   - name: jobs that were buried
     interval: 15s
@@ -255,7 +276,7 @@ tests:
           - exp_labels: { severity: info, job: q, state: buried }
             exp_annotations:
               summary: "3 jobs of q are buried"
-              action: "Look at one with `peek-buried`. `kick` makes them ready again."
+              action: "Inspect them with `beanpole tube jobs`, and retry them with `beanpole tube kick`."
 
   - name: a tube that nobody watches
     interval: 15s
@@ -270,8 +291,8 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, job: q-tubes, tube: mial }
             exp_annotations:
-              summary: "nobody watches the tube mial of q-tubes, which has 3 ready jobs"
-              action: "Start its workers. If it has none, its name may be misspelt by those who put the jobs."
+              summary: "no worker watches the tube mial of q-tubes, which has 3 ready jobs"
+              action: "Start its workers. If it has none, check the tube name in the producers."
 
   - name: a tube whose jobs wait for long
     interval: 15s
@@ -285,7 +306,7 @@ tests:
           - exp_labels: { severity: warning, job: q-tubes, tube: mail }
             exp_annotations:
               summary: "the next job of the tube mail of q-tubes has waited 1h 0m 0s"
-              action: "Look whether workers watch the tube and whether it is paused, or add workers."
+              action: "Check that workers watch the tube and that it is not paused, or add workers."
 
   - name: a certificate that expires soon
     interval: 15s
@@ -299,7 +320,7 @@ tests:
           - exp_labels: { severity: warning, job: q, instance: a }
             exp_annotations:
               summary: "the certificate of a expires in 2d 0h 0m 0s"
-              action: "Replace its file: it is read without a restart. Others refuse an expired one."
+              action: "Renew the certificate; it is reloaded without a restart. Peers reject an expired one."
 
   - name: jobs in the trash of the console wait for nobody
     interval: 15s

@@ -1,5 +1,7 @@
 //! The rules for Prometheus and the dashboard for Grafana in `packaging`.
 
+mod intervals;
+
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::PathBuf;
