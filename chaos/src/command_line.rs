@@ -10,15 +10,15 @@ use clap::{Args, Parser, Subcommand};
 use crate::check::{self, Verdict};
 use crate::faults::Kind;
 use crate::program::{Build, program, released};
-use crate::runs::{self, Live, Mix, Stock, Via};
-use crate::testbed::Random;
+use crate::runs::{self, Live, Mix, Setup, Stock, Via};
+use crate::testbed::{Random, can_have_production, owner};
 
 /// The default length of each kind of run, seconds.
 const LIVE_SECONDS: u64 = 120;
 const STANDARD_SECONDS: u64 = 900;
 const SOAK_SECONDS: u64 = 4 * 3600;
 const BEANSTALKD_SECONDS: u64 = 60;
-const UPGRADE_SECONDS: u64 = 15;
+const UPGRADE_SECONDS: u64 = 10;
 const SPEED_SECONDS: u64 = 5;
 /// How many members there are after growth.
 const GROWN: u8 = 3;
@@ -44,6 +44,16 @@ enum Ask {
         #[command(flatten)]
         course: Course,
     },
+    /// The recommended setup (DNS names, TLS, tokens, agents, tube rules) with bulk commands and backups.
+    /// The leader is stopped during each fault of DNS, certificates, permissions or member identity.
+    Production {
+        /// Fail if no write succeeds for this long after the leader is stopped. A frozen leader gets the
+        /// election timeout of 400 ms in addition.
+        #[arg(long, value_name = "MS", default_value_t = 500)]
+        failover_limit: u32,
+        #[command(flatten)]
+        course: Course,
+    },
     /// Each fault alone, then pairs of the seed's choice: 15 minutes.
     Standard {
         #[command(flatten)]
@@ -60,11 +70,15 @@ enum Ask {
         course: Course,
     },
     /// Three members of the released build are replaced one by one by today's, one goes back once more,
-    /// and one fault of the seed's choice comes in each state between.
+    /// and one fault of the seed's choice comes in each state between. Clients use agents of both versions.
     Upgrade {
         /// The released server [default: built once from this clone].
         #[arg(long)]
         released: Option<PathBuf>,
+        /// Fail if no write succeeds for this long after the leader is stopped. A frozen leader gets the
+        /// election timeout of 400 ms in addition.
+        #[arg(long, value_name = "MS", default_value_t = 5_000)]
+        failover_limit: u32,
         #[command(flatten)]
         course: Course,
     },
@@ -117,13 +131,15 @@ impl CommandLine {
 /// What is common to all runs.
 #[derive(Args, Clone, Debug)]
 struct Course {
-    /// For how long faults come and go [default: 120, standard 900, soak 14400, beanstalkd 60], or how
-    /// long members stay as they are between the changes of an upgrade, in all [default: 15], or for how
+    /// For how long faults come and go [default: 120, standard 900, soak 14400, beanstalkd 60,
+    /// production: each fault once], or how
+    /// long members stay as they are between the changes of an upgrade, in all [default: 10], or for how
     /// long each figure is taken [default: 5].
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
     seconds: Option<u64>,
-    /// Which faults: `all`, `none`, or names as `faults` shows them, with commas.
-    #[arg(long, default_value = "all", value_delimiter = ',')]
+    /// Which faults, with commas: names as `faults` shows them, `all`, `none`, or `production` for those that
+    /// only that run has [default: all; for that run, production].
+    #[arg(long, value_delimiter = ',')]
     faults: Vec<String>,
     /// Which faults not, though `all` were asked for.
     #[arg(long, value_delimiter = ',')]
@@ -134,9 +150,9 @@ struct Course {
     /// A line of the table `[cluster]` in each member's configuration; can be given more than once.
     #[arg(long = "setting", value_name = "KEY=VALUE")]
     settings: Vec<String>,
-    /// What clients speak to.
-    #[arg(long, value_enum, default_value_t = Via::Members)]
-    via: Via,
+    /// What clients speak to [default: members; for production and upgrade, agent].
+    #[arg(long, value_enum)]
+    via: Option<Via>,
     /// Members, and the agent, speak TLS only.
     #[arg(long)]
     tls: bool,
@@ -169,13 +185,18 @@ pub fn run(asked: &CommandLine) -> Result<Verdict> {
             let live = course.options(GROWN, LIVE_SECONDS, Mix::Alone)?;
             runs::membership(&Live { kinds: Vec::new(), stock: Stock::LARGE, ..live })
         }
-        Ask::Upgrade { released, course } => course.upgrade(released.as_deref()),
+        Ask::Production { failover_limit, course } => {
+            course.production(Duration::from_millis((*failover_limit).into()))
+        }
+        Ask::Upgrade { released, failover_limit, course } => {
+            course.upgrade(released.as_deref(), Duration::from_millis((*failover_limit).into()))
+        }
         Ask::Speed { course } => {
             let live = course.options(GROWN, SPEED_SECONDS, Mix::Alone)?;
             runs::speed(&live, &mut stdout().lock())
         }
         Ask::Beanstalkd { course } => {
-            ensure!(course.via == Via::Members, "an agent speaks to members of a cluster only");
+            ensure!(course.via != Some(Via::Agent), "an agent speaks to members of a cluster only");
             let program = PathBuf::from("beanstalkd");
             runs::beanstalkd(&course.options_for(program, 1, BEANSTALKD_SECONDS, Mix::Alone)?)
         }
@@ -195,19 +216,44 @@ impl Course {
         runs::live(&self.options(members, seconds, mix)?)
     }
 
-    fn upgrade(&self, old: Option<&Path>) -> Result<Verdict> {
+    fn production(&self, failover_limit: Duration) -> Result<Verdict> {
+        ensure!(
+            self.via != Some(Via::Members),
+            "clients of `production` always use agents: remove --via"
+        );
+        let mut kinds = self.kinds(GROWN, true)?;
+        // The cluster has three members from the start.
+        kinds.retain(|kind| *kind != Kind::Grow);
+        if !owner::is_elsewhere() {
+            return Ok(skipped("a private resolv.conf needs a mount namespace: run as root"));
+        }
+        if let Err(why) = can_have_production() {
+            return Ok(skipped(&why));
+        }
+        let plain = Self { faults: Vec::new(), ..self.clone() }.options(GROWN, 0, Mix::Alone)?;
+        let live = Live {
+            setup: Setup::Production,
+            via: Via::Agent,
+            has_tls: true,
+            stock: Stock::BEYOND_BUDGET,
+            kinds,
+            ..plain
+        };
+        runs::production(&live, failover_limit)
+    }
+
+    fn upgrade(&self, old: Option<&Path>, failover_limit: Duration) -> Result<Verdict> {
         let old = match released(old)? {
             Ok(old) => old,
-            Err(why) => {
-                eprintln!("beanpole-chaos: skipped, which is no pass: {why}");
-                return Ok(Verdict::Skipped);
-            }
+            Err(why) => return Ok(skipped(&why)),
         };
         let mut live = self.options_for(old, GROWN, UPGRADE_SECONDS, Mix::Alone)?;
         // The cluster has three members from the start.
         live.kinds.retain(|kind| *kind != Kind::Grow);
         live.stock = if self.distance == 0 { Stock::LARGE } else { Stock::SMALL };
-        runs::upgrade(&live, &self.program()?)
+        live.via = self.via.unwrap_or(Via::Agent);
+        live.setup = Setup::Upgrade { current: self.program()? };
+        runs::upgrade(&live, failover_limit)
     }
 
     fn options(&self, members: u8, seconds: u64, mix: Mix) -> Result<Live> {
@@ -222,10 +268,11 @@ impl Course {
     fn options_for(&self, program: PathBuf, members: u8, seconds: u64, mix: Mix) -> Result<Live> {
         let seed = self.seed.unwrap_or_else(Random::fresh_seed);
         let out = self.out.clone().unwrap_or_else(|| PathBuf::from(format!("target/chaos/{seed}")));
-        let kinds = self.kinds(members)?;
+        let kinds = self.kinds(members, false)?;
         Ok(Live {
             members: if kinds.contains(&Kind::Grow) { GROWN } else { members },
-            via: self.via,
+            setup: Setup::Plain,
+            via: self.via.unwrap_or(Via::Members),
             has_tls: self.tls,
             time: Duration::from_secs(self.seconds.unwrap_or(seconds)),
             kinds,
@@ -244,19 +291,36 @@ impl Course {
     }
 
     /// The faults that were asked for. `all` are those that a cluster of `members` can have.
-    fn kinds(&self, members: u8) -> Result<Vec<Kind>> {
+    fn kinds(&self, members: u8, is_production: bool) -> Result<Vec<Kind>> {
+        let is_possible = |kind: &Kind| is_production || !kind.needs_production();
         let named = |names: &[String]| -> Result<Vec<Kind>> {
-            names.iter().map(|name| kind_of(name)).collect()
+            let mut kinds = Vec::new();
+            for name in names {
+                let all = Kind::ALL.into_iter();
+                match name.as_str() {
+                    "all" => {
+                        kinds.extend(all.filter(|kind| suits(*kind, members) && is_possible(kind)))
+                    }
+                    "production" => kinds.extend(all.filter(|kind| kind.needs_production())),
+                    "none" => {}
+                    name => kinds.push(kind_of(name)?),
+                }
+            }
+            Ok(kinds)
         };
-        let without: Vec<Kind> = named(&self.without)?;
-        let asked: Vec<Kind> = match self.faults.iter().map(String::as_str).collect::<Vec<_>>()[..]
-        {
-            ["all"] => Kind::ALL.iter().copied().filter(|kind| suits(*kind, members)).collect(),
-            ["none"] => Vec::new(),
-            _ => named(&self.faults)?,
-        };
+        let default = [if is_production { "production" } else { "all" }.to_owned()];
+        let asked = named(if self.faults.is_empty() { &default } else { &self.faults })?;
+        if let Some(kind) = asked.iter().find(|kind| !is_possible(kind)) {
+            bail!("this run cannot have the fault {kind}: use `beanpole-chaos production`");
+        }
+        let without = named(&self.without)?;
         Ok(asked.into_iter().filter(|kind| !without.contains(kind)).collect())
     }
+}
+
+fn skipped(why: &str) -> Verdict {
+    eprintln!("beanpole-chaos: skipped, which is no pass: {why}");
+    Verdict::Skipped
 }
 
 /// Whether a cluster of `members` can have such a fault.

@@ -2,7 +2,8 @@
 //!
 //! `testbed` starts members, with networks, disks and memory limits of their own. `faults` break them.
 //! `workload` has clients that only speak the protocol, and `history` records what they sent and received.
-//! `invariants` check the history against the promises Q1 to Q16, and `report` shows the result. `runs`
+//! `operations` adds an operator, and a client with narrow permissions.
+//! `invariants` check the history against the promises Q1 to Q21, and `report` shows the result. `runs`
 //! combine all that, in `namespaces` that the kernel removes with the run. Nothing here uses code of the
 //! server, so that a mistake there cannot hide itself.
 
@@ -13,6 +14,7 @@ pub mod faults;
 pub mod history;
 pub mod invariants;
 pub mod namespaces;
+mod operations;
 pub mod program;
 pub mod progress;
 pub mod report;

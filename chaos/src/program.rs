@@ -7,7 +7,14 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, Result, bail, ensure};
 
 /// The commit of the released version. Its members have to work in one cluster with those of this checkout.
-const RELEASED: &str = "8592a0ada100445a24e742ee49fcbfd16c8f775c";
+const RELEASED: &str = "af7effba0ab5202d3b6c46f46bc2851aa8e5a8b1";
+
+/// Gives the released commit the profiles of this checkout, so that compiled dependencies can be reused.
+const PROFILES: [(&str, &str); 3] = [
+    ("CARGO_PROFILE_RELEASE_LTO", "false"),
+    ("CARGO_PROFILE_RELEASE_DEBUG", "false"),
+    ("CARGO_PROFILE_DEV_DEBUG", "false"),
+];
 
 /// The features and the profile of a build.
 #[derive(Clone, Copy, Debug, Default)]
@@ -30,9 +37,11 @@ pub fn program(named: Option<&Path>, build: Build) -> Result<PathBuf> {
     if build.is_planted {
         // A directory of its own, so that nobody uses it as the normal server.
         let target = checkout.join("target").join("planted");
-        return built(checkout, Some(&target), &["--features", "planted"]);
+        return built(
+            cargo_build(checkout).args(["--features", "planted", "--target-dir"]).arg(target),
+        );
     }
-    built(checkout, None, &[])
+    built(&mut cargo_build(checkout))
 }
 
 /// Builds the server of the released commit, keeps it below `target`, and returns its path. With `named`,
@@ -54,10 +63,9 @@ pub fn released(named: Option<&Path>) -> Result<Result<PathBuf, String>> {
     let kept = folder.join(format!("beanpole-{RELEASED}-{profile}"));
     if !kept.is_file() {
         fs::create_dir_all(&folder).with_context(|| format!("cannot make {}", folder.display()))?;
-        // Only the program is kept. The source and all other output of the build are removed.
         let source = tempfile::tempdir_in(&folder).context("no room for the released source")?;
         unpack(checkout, RELEASED, source.path())?;
-        let program = built(source.path(), Some(&source.path().join("target")), &[])?;
+        let program = built_with_shared_dependencies(source.path())?;
         // The file is renamed, so that another run never finds a part of it.
         let copy = source.path().join("beanpole");
         fs::copy(program, &copy).and_then(|_| fs::rename(&copy, &kept)).context("no copy")?;
@@ -116,18 +124,35 @@ fn unpack(clone: &Path, commit: &str, folder: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Builds the server in `source` with the profile of this program, and returns its path.
-fn built(source: &Path, target: Option<&Path>, flags: &[&str]) -> Result<PathBuf> {
+/// Builds another version of the server. Intermediate files go to the target directory of this program, where
+/// the version in their hashes keeps them apart. The program goes below `source`, and replaces no other.
+fn built_with_shared_dependencies(source: &Path) -> Result<PathBuf> {
+    let this = std::env::current_exe().context("cannot find this program")?;
+    let mut command = cargo_build(source);
+    command.arg("--target-dir").arg(source.join("target"));
+    if let Some(target) =
+        this.ancestors().nth(2).filter(|dir| dir.join(".rustc_info.json").exists())
+    {
+        command.env("CARGO_BUILD_BUILD_DIR", target);
+    }
+    // A variable that is set already applies to this checkout too.
+    built(command.envs(PROFILES.into_iter().filter(|(name, _)| std::env::var_os(name).is_none())))
+}
+
+/// The command that builds the server in `source` with the profile of this program.
+fn cargo_build(source: &Path) -> Command {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let mut command = Command::new(cargo);
     command.current_dir(source).args(["build", "--locked", "--bin", "beanpole"]);
-    command.args(["--message-format", "json-render-diagnostics"]).args(flags);
-    if let Some(target) = target {
-        command.arg("--target-dir").arg(target);
-    }
+    command.args(["--message-format", "json-render-diagnostics"]);
     if !cfg!(debug_assertions) {
         command.arg("--release");
     }
+    command
+}
+
+/// Runs a build, and returns the path of the server.
+fn built(command: &mut Command) -> Result<PathBuf> {
     let output = command.stderr(Stdio::inherit()).output().context("cargo cannot be started")?;
     ensure!(output.status.success(), "the server cannot be built");
     let messages = String::from_utf8_lossy(&output.stdout);

@@ -32,6 +32,15 @@ pub enum Kind {
     Transfer,
     Replace,
     Grow,
+    DnsSlow,
+    DnsDown,
+    DnsError,
+    DnsStale,
+    Renewal,
+    BadRenewal,
+    Revocation,
+    Rollback,
+    Clone,
 }
 
 /// The targets of a fault that hurts one member.
@@ -41,7 +50,7 @@ const ANY: &[Target] = &[Target::Leader, Target::Follower, Target::Two, Target::
 
 impl Kind {
     /// All of them.
-    pub const ALL: [Self; 26] = [
+    pub const ALL: [Self; 35] = [
         Self::Kill,
         Self::Restart,
         Self::Terminate,
@@ -68,6 +77,15 @@ impl Kind {
         Self::Transfer,
         Self::Replace,
         Self::Grow,
+        Self::DnsSlow,
+        Self::DnsDown,
+        Self::DnsError,
+        Self::DnsStale,
+        Self::Renewal,
+        Self::BadRenewal,
+        Self::Revocation,
+        Self::Rollback,
+        Self::Clone,
     ];
 
     /// Its name on the command line and in reports.
@@ -99,6 +117,15 @@ impl Kind {
             Self::Transfer => "transfer",
             Self::Replace => "replace",
             Self::Grow => "grow",
+            Self::DnsSlow => "dns-slow",
+            Self::DnsDown => "dns-down",
+            Self::DnsError => "dns-error",
+            Self::DnsStale => "dns-stale",
+            Self::Renewal => "renewal",
+            Self::BadRenewal => "bad-renewal",
+            Self::Revocation => "revocation",
+            Self::Rollback => "rollback",
+            Self::Clone => "clone",
         }
     }
 
@@ -133,6 +160,15 @@ impl Kind {
             Self::Transfer => "another member is asked to lead",
             Self::Replace => "a member loses all it has and is replaced under a new id",
             Self::Grow => "two members are added to one",
+            Self::DnsSlow => "DNS answers take 2 to 4 s",
+            Self::DnsDown => "DNS queries are not answered",
+            Self::DnsError => "DNS answers SERVFAIL or NXDOMAIN",
+            Self::DnsStale => "DNS answers with an address that refuses connections",
+            Self::Renewal => "members and agents get new, valid certificates",
+            Self::BadRenewal => "members get certificates that their peers would reject",
+            Self::Revocation => "workers lose the permission for the tube that they wait on",
+            Self::Rollback => "a follower restarts from an old copy of its data directory",
+            Self::Clone => "a copy of a running follower starts at another IP address",
         }
     }
 
@@ -150,7 +186,18 @@ impl Kind {
             Self::FlipLog | Self::FlipRun | Self::FlipCheckpoint | Self::Replace => ONE,
             Self::CutOneWay | Self::CutTwoWays | Self::Refuse | Self::Isolate => ONE,
             Self::FailedSync | Self::HungDisk | Self::SlowDisk | Self::OomKill => ONE,
+            Self::DnsSlow => &[Target::Leader, Target::All],
+            Self::DnsDown | Self::DnsError | Self::DnsStale => &[Target::All],
+            Self::Renewal | Self::BadRenewal | Self::Revocation => &[Target::All],
+            Self::Rollback | Self::Clone => &[Target::Follower],
         }
+    }
+
+    /// Whether only the run `production` can have it.
+    pub fn needs_production(self) -> bool {
+        matches!(self, Self::DnsSlow | Self::DnsDown | Self::DnsError | Self::DnsStale)
+            || matches!(self, Self::Renewal | Self::BadRenewal | Self::Revocation)
+            || matches!(self, Self::Rollback | Self::Clone)
     }
 
     /// Both kinds, in the order in which they can be installed together. `None` if they cannot be combined.
@@ -167,7 +214,10 @@ impl Kind {
 
     /// Whether a member may lose data that it has acknowledged.
     fn loses_what_was_kept(self) -> bool {
-        matches!(self, Self::FlipLog | Self::FlipRun | Self::FlipCheckpoint | Self::Replace)
+        matches!(
+            self,
+            Self::FlipLog | Self::FlipRun | Self::FlipCheckpoint | Self::Replace | Self::Rollback
+        )
     }
 
     fn is_of_slow_ways(self) -> bool {

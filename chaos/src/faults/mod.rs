@@ -6,6 +6,7 @@
 
 mod clock_jump;
 mod cut;
+mod dns;
 mod error;
 mod flip;
 mod freeze;
@@ -16,7 +17,9 @@ mod membership;
 mod out_of_memory;
 mod power_loss;
 mod probe;
+mod renewal;
 mod reset;
+mod revocation;
 mod scene;
 mod slow_way;
 mod spoilt_sync;
@@ -24,6 +27,7 @@ mod target;
 mod terminate;
 mod transfer;
 mod up;
+mod vm_snapshot;
 
 pub use cut::patterns;
 pub use error::FaultError;
@@ -76,6 +80,12 @@ pub fn install(
         Kind::Transfer => transfer::install,
         Kind::Replace => membership::install_replacement,
         Kind::Grow => membership::install_growth,
+        Kind::DnsSlow | Kind::DnsDown | Kind::DnsError | Kind::DnsStale => dns::install,
+        Kind::Renewal => renewal::install_good,
+        Kind::BadRenewal => renewal::install_bad,
+        Kind::Revocation => revocation::install,
+        Kind::Rollback => vm_snapshot::install_rollback,
+        Kind::Clone => vm_snapshot::install_clone,
     };
     install(&Scene { plan: *plan, members }, cluster, random)
 }

@@ -6,7 +6,9 @@ use std::process::Command;
 use std::time::Duration;
 
 use super::Kind;
-use crate::testbed::{LoopDisk, MemoryGroup, can_have_cables, can_have_clocks, can_worsen, run};
+use crate::testbed::{
+    LoopDisk, MemoryGroup, can_have_cables, can_have_clocks, can_have_production, can_worsen, run,
+};
 
 /// The size of a small file system, and the limit of a small control group.
 const DISK_BYTES: u64 = 16 << 20;
@@ -33,6 +35,15 @@ pub fn probe(kind: Kind) -> Result<(), String> {
         Kind::FailedSync | Kind::HungDisk | Kind::SlowDisk => can_trace(),
         Kind::OomKill => MemoryGroup::create(GROUP_BYTES).map(drop),
         Kind::ClockJump => can_have_clocks(),
+        Kind::DnsSlow
+        | Kind::DnsDown
+        | Kind::DnsError
+        | Kind::DnsStale
+        | Kind::Renewal
+        | Kind::BadRenewal
+        | Kind::Revocation
+        | Kind::Rollback
+        | Kind::Clone => can_have_production(),
     }
 }
 

@@ -1,7 +1,8 @@
 //! The types that all kinds of faults share: a planned fault, and an installed one.
 
 use super::{FaultError, Kind, Target, up};
-use crate::testbed::{Cluster, Random};
+use crate::history::Audit;
+use crate::testbed::{Cluster, Production, Random};
 
 /// A fault to install.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,11 +32,18 @@ pub struct Installed {
     pub members: Vec<u32>,
     /// What was done, and what clients may notice of it.
     pub note: String,
+    /// How the cluster has reacted, if the fault checks that. Complete once the fault is undone.
+    pub audits: Vec<Audit>,
+    /// A last check while the fault is in effect.
+    last_audit: Option<Check>,
     /// Undoes the fault. `None` once that is done.
     undo: Option<Change>,
     /// Repairs what `undo` does not. `None` if nothing is left to repair.
     mend: Option<Change>,
 }
+
+/// A check of a cluster.
+type Check = Box<dyn FnOnce(&mut Cluster) -> Audit + Send>;
 
 /// A change of a cluster.
 type Change = Box<dyn FnOnce(&mut Cluster) -> Result<(), FaultError> + Send>;
@@ -74,6 +82,7 @@ impl Installed {
     ///
     /// [`FaultError::NotHealed`].
     pub fn take_back(&mut self, cluster: &mut Cluster) -> Result<(), FaultError> {
+        self.audits.extend(self.last_audit.take().map(|check| check(cluster)));
         if let Some(undo) = self.undo.take() {
             undo(cluster)?;
         }
@@ -87,6 +96,15 @@ impl Installed {
         mend: impl FnOnce(&mut Cluster) -> Result<(), FaultError> + Send + 'static,
     ) -> Self {
         self.mend = Some(Box::new(mend));
+        self
+    }
+
+    /// Adds a check, which runs just before the fault is undone.
+    pub(super) fn audited_by(
+        mut self,
+        check: impl FnOnce(&mut Cluster) -> Audit + Send + 'static,
+    ) -> Self {
+        self.last_audit = Some(Box::new(check));
         self
     }
 
@@ -142,6 +160,11 @@ pub(super) fn require_work(cluster: &mut Cluster, members: &[usize]) -> Result<(
     }
 }
 
+/// The resolver and the tokens, for a fault that needs them.
+pub(super) fn production(cluster: &Cluster) -> Result<&Production, FaultError> {
+    cluster.production().map_err(FaultError::missing)
+}
+
 /// An installed fault that hurts these members.
 pub(super) fn hurting(
     members: &[usize],
@@ -150,5 +173,12 @@ pub(super) fn hurting(
 ) -> Installed {
     let place = |&member: &usize| u32::try_from(member).expect("a cluster has few members");
     let members = members.iter().map(place).collect();
-    Installed { members, note: note.into(), undo: Some(Box::new(undo)), mend: None }
+    Installed {
+        members,
+        note: note.into(),
+        undo: Some(Box::new(undo)),
+        mend: None,
+        audits: Vec::new(),
+        last_audit: None,
+    }
 }

@@ -3,6 +3,8 @@
 use std::thread;
 use std::time::Duration;
 
+use rustix::process::Signal;
+
 use super::FaultError;
 use crate::testbed::Cluster;
 
@@ -35,6 +37,27 @@ pub(super) fn wait(cluster: &mut Cluster, members: &[usize]) -> Result<(), Fault
     };
     let up = cluster.wait_until("members to serve", UP_WITHIN, serve);
     up.map_err(|why| FaultError::not_healed(format!("{why}\n{}", cluster.logs())))
+}
+
+/// Sends SIGHUP to those of these members that work, and waits until each has logged a line about `files`.
+pub(super) fn reload(
+    cluster: &mut Cluster,
+    members: &[usize],
+    files: &str,
+) -> Result<(), FaultError> {
+    for &member in members {
+        if !cluster.is_at_work(member) {
+            continue;
+        }
+        let mentions = |cluster: &Cluster| cluster.log(member).matches(files).count();
+        let before = mentions(cluster);
+        cluster.signal(member, Signal::HUP);
+        let what = format!("member {member} to log that it has reloaded its {files}");
+        cluster
+            .wait_until(&what, UP_WITHIN, |it| mentions(it) > before)
+            .map_err(FaultError::not_taken)?;
+    }
+    Ok(())
 }
 
 /// Undoes all faults that can be undone, and starts members that are down.

@@ -144,6 +144,9 @@ impl History {
             Line::Fault(fault) => self.faults.push(fault),
             Line::Phase(phase) => self.phases.push(phase),
             Line::Sample(sample) => self.samples.push(sample),
+            Line::Audit(audit) => self.audits.push(audit),
+            Line::Backup(backup) => self.backups.push(backup),
+            Line::Failover(failover) => self.failovers.push(failover),
         }
         Ok(())
     }

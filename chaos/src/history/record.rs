@@ -8,6 +8,7 @@ use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
+use super::operations::{Audit, Backup, Failover};
 use crate::clock::Moment;
 
 /// Everything that was recorded in a run, sorted by time.
@@ -23,6 +24,12 @@ pub struct History {
     pub phases: Vec<Phase>,
     /// The state of members, by time.
     pub samples: Vec<MemberSample>,
+    /// Comparisons that were made during the run.
+    pub audits: Vec<Audit>,
+    /// The contents of backups.
+    pub backups: Vec<Backup>,
+    /// The failovers to measure.
+    pub failovers: Vec<Failover>,
 }
 
 /// Facts about a run, for those who repeat or judge it.
@@ -39,10 +46,16 @@ pub struct Head {
     pub server: String,
     /// How many members there were at the beginning.
     pub members: u32,
-    /// Whether clients are connected to an agent. Its index follows those of the members.
+    /// Whether clients are connected to agents. These share the index after those of the members.
     pub has_agent: bool,
     /// Whether clients send puts with keys.
     pub has_keys: bool,
+    /// Whether an operator runs bulk commands and backups. The operator's jobs are not in the records.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_operator: bool,
+    /// Whether clients have tokens with narrow permissions.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_tokens: bool,
     /// The memory budget of each member, bytes. `None` without a limit.
     pub memory_budget: Option<u64>,
     /// The limit of each member's control group, bytes. `None` if there is none.
@@ -75,6 +88,12 @@ pub enum Line {
     Phase(Phase),
     /// The state of a member.
     Sample(MemberSample),
+    /// A comparison with a known result.
+    Audit(Audit),
+    /// The contents of a backup.
+    Backup(Backup),
+    /// The leader was stopped.
+    Failover(Failover),
 }
 
 /// A command on a connection, and its outcome.

@@ -8,7 +8,7 @@ pub const DESCRIBED_MAX: usize = 20;
 /// One promise.
 #[derive(Clone, Copy, Debug)]
 pub struct Invariant {
-    /// Its stable name, `Q1` to `Q16`.
+    /// Its stable name, `Q1` to `Q21`.
     pub name: &'static str,
     /// The promise, in one line.
     pub promise: &'static str,

@@ -1,10 +1,11 @@
-//! The promises Q1 to Q16. Each has a file with its check, and with tests in which the check must fail.
+//! The promises Q1 to Q21. Each has a file with its check, and with tests in which the check must fail.
 //!
 //! A check reads a whole history, and uses only what is certain: an unanswered command may have had its
 //! effect or not, at any time after it was sent. `index` finds the commands for a job, `existence` counts
 //! jobs, and `ready` finds out when a job was surely ready. For all checks but those of replies, a put that
 //! was sent again with its key is one put (`repeats`).
 
+mod audits;
 mod calm;
 mod coverage;
 mod existence;
@@ -31,6 +32,8 @@ mod q13_replicas_agree;
 mod q14_liveness;
 mod q15_legal_answers;
 mod q16_agent;
+mod q18_backups;
+mod q20_failover;
 mod ready;
 mod repeats;
 #[cfg(test)]
@@ -39,7 +42,7 @@ mod simulated;
 mod testing;
 mod verdict;
 
-use crate::history::History;
+use crate::history::{History, Topic};
 
 pub use coverage::{Exercise, coverage};
 pub use finding::{DESCRIBED_MAX, Finding, Invariant, Repeats, Violation};
@@ -141,6 +144,36 @@ pub const ALL: &[Invariant] = &[
         name: "Q16",
         promise: "behind an agent nobody sees a member die",
         check: q16_agent::check,
+        repeats: Repeats::Apart,
+    },
+    Invariant {
+        name: "Q17",
+        promise: "bulk commands and rules change exactly their jobs",
+        check: |history| audits::check(history, Topic::Tubes),
+        repeats: Repeats::Apart,
+    },
+    Invariant {
+        name: "Q18",
+        promise: "a backup holds every job once",
+        check: q18_backups::check,
+        repeats: Repeats::Merged,
+    },
+    Invariant {
+        name: "Q19",
+        promise: "no client exceeds its permissions",
+        check: |history| audits::check(history, Topic::Permissions),
+        repeats: Repeats::Apart,
+    },
+    Invariant {
+        name: "Q20",
+        promise: "a failover takes less than its limit",
+        check: q20_failover::check,
+        repeats: Repeats::Apart,
+    },
+    Invariant {
+        name: "Q21",
+        promise: "bad certificates and copied members are rejected",
+        check: |history| audits::check(history, Topic::Safeguards),
         repeats: Repeats::Apart,
     },
 ];

@@ -9,7 +9,8 @@
 //! connections but those that ask: all others were closed a second before.
 //!
 //! Not checked: the number of jobs in each state, `total-jobs` of a tube (a tube ends with its last job), and
-//! all other statistics.
+//! all other statistics. With an operator, whose jobs are not recorded, the totals of the server are only
+//! compared between members.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -38,7 +39,7 @@ pub(super) fn check(history: &History) -> Finding {
     let nothing = Existence::default();
     for (place, record) in history.records.iter().enumerate() {
         let existence = match &record.command {
-            Command::Stats => &census.all,
+            Command::Stats if !history.head.has_operator => &census.all,
             Command::StatsTube { tube } => census.tubes.get(tube.as_str()).unwrap_or(&nothing),
             _ => continue,
         };

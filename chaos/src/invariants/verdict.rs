@@ -66,7 +66,7 @@ pub fn standing(history: &History, invariant: &Invariant, finding: &Finding) -> 
 }
 
 /// Whether a run may leave a promise untested: that about keys if clients use none, about memory without any
-/// limit, about equal states with only one member, and about an agent if there is none.
+/// limit, about equal states with only one member, and about agents, an operator or tokens if there are none.
 fn may_be_empty(history: &History, name: &str) -> bool {
     let head = &history.head;
     match name {
@@ -74,6 +74,10 @@ fn may_be_empty(history: &History, name: &str) -> bool {
         "Q10" => head.memory_budget.is_none() && head.memory_limit.is_none(),
         "Q13" => head.members < 2,
         "Q16" => !head.has_agent,
+        "Q17" | "Q18" => !head.has_operator,
+        "Q19" => !head.has_tokens,
+        // Their cases come with the faults that the run was asked for.
+        "Q20" | "Q21" => true,
         _ => false,
     }
 }
@@ -99,8 +103,8 @@ mod tests {
         assert_eq!(verdict(&history, &all(1, 1)).broken.len(), ALL.len());
         assert_eq!(
             verdict(&history, &all(0, 0)).untested.len(),
-            ALL.len() - 3,
-            "but for memory, keys and an agent"
+            ALL.len() - 8,
+            "but for memory, keys, an agent and Q17 to Q21"
         );
     }
 
@@ -111,7 +115,7 @@ mod tests {
         let history = story.history();
         let verdict = verdict(&history, &judge(&history));
         assert!(verdict.broken.is_empty() && !verdict.is_pass());
-        assert_eq!(verdict.untested.len(), ALL.len() - 4);
+        assert_eq!(verdict.untested.len(), ALL.len() - 9);
     }
 
     #[test]
@@ -129,7 +133,7 @@ mod tests {
     #[test]
     fn names_are_those_of_the_promises() {
         let names: Vec<&str> = ALL.iter().map(|invariant| invariant.name).collect();
-        let expected: Vec<String> = (1..=16).map(|number| format!("Q{number}")).collect();
+        let expected: Vec<String> = (1..=21).map(|number| format!("Q{number}")).collect();
         assert_eq!(names, expected);
     }
 }

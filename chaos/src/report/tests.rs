@@ -24,6 +24,7 @@ fn history() -> History {
         has_keys: false,
         memory_budget: Some(128 << 20),
         memory_limit: Some(256 << 20),
+        ..Head::default()
     };
     History {
         head,
@@ -31,6 +32,7 @@ fn history() -> History {
         faults: faults(),
         phases: phases(),
         samples: (0..400).flat_map(|tenth| (0..3).map(move |place| sample(place, tenth))).collect(),
+        ..History::default()
     }
 }
 

@@ -17,9 +17,10 @@ use crate::testbed::{Program, Random, Server, ServerOptions, Transport, free_por
 use crate::workload::{Workload, WorkloadOptions};
 
 use super::Live;
+use super::agents::Agents;
 use super::recording::record;
 use super::sampler::Leaders;
-use super::stage::{Stage, Subject, tubes};
+use super::stage::{Pace, Stage, Subject, tubes};
 use super::verdict::conclude;
 use super::watch::Watch;
 
@@ -46,10 +47,7 @@ fn run(live: &Live, lines: &SyncSender<Line>) -> Result<()> {
         command: live.command.clone(),
         server: version(&live.program)?,
         members: 1,
-        has_agent: false,
-        has_keys: false,
-        memory_budget: None,
-        memory_limit: None,
+        ..Head::default()
     }))?;
     let server = start(live.program.clone(), live.out.join("binlog"))?;
     let addresses = server.addresses();
@@ -67,11 +65,12 @@ fn run(live: &Live, lines: &SyncSender<Line>) -> Result<()> {
         lines,
         random,
         workload,
-        agent: None,
+        agents: Agents::default(),
+        operator: None,
         backlog: None,
         watch,
     };
-    stage.walk(|stage| kill_again_and_again(stage, live.time))
+    stage.walk(Pace::FULL, |stage| kill_again_and_again(stage, live.time))
 }
 
 fn kill_again_and_again(stage: &mut Stage<'_, Server>, time: Duration) -> Result<()> {

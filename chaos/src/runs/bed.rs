@@ -8,7 +8,7 @@ use anyhow::{Context, Result};
 use crate::faults::Kind;
 use crate::testbed::{ClusterOptions, MemoryGroup, Way};
 
-use super::Live;
+use super::{Live, Setup};
 
 /// The memory budget of each member, and the limit of its control group, bytes.
 pub(super) const MEMORY_BUDGET: u64 = 96 << 20;
@@ -34,13 +34,15 @@ pub(super) fn options(live: &Live) -> ClusterOptions {
     let members = if live.kinds.contains(&Kind::Grow) { 1 } else { live.members };
     let planted = live.planted.iter().map(|bug| ("BEANPOLE_PLANTED".to_owned(), bug.clone()));
     let flags = ["--memory", &format!("{MEMORY_BUDGET}"), "--checkpoint-ops-max", CHECKPOINT_OPS];
+    let is_production = live.setup == Setup::Production;
     ClusterOptions {
+        is_production,
         members,
         flags: flags.map(str::to_owned).to_vec(),
         environment: planted.collect(),
         disk_size: any(&[Kind::PowerLoss, Kind::FullDisk]).then_some(DISK_BYTES),
         settings: live.settings.clone(),
-        has_cables: any(&of_ways) || !live.distance.is_zero(),
+        has_cables: is_production || any(&of_ways) || !live.distance.is_zero(),
         distance: Way::of_round_trip(live.distance),
         has_tls: live.has_tls,
         has_clocks: any(&[Kind::ClockJump]),

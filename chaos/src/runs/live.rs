@@ -5,23 +5,25 @@ use std::net::SocketAddr;
 use std::sync::mpsc::SyncSender;
 use std::time::Duration;
 
-use anyhow::{Result, anyhow, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
 
 use crate::check::Verdict;
 use crate::clock::Clock;
 use crate::faults::{self, Kind, Plan, Target};
 use crate::history::{self, Fault, FaultState, Head, Line};
+use crate::operations::Actor;
 use crate::testbed::{Agent, Cluster, Random};
 use crate::workload::{self, Workload, WorkloadOptions};
 
+use super::agents::Agents;
 use super::bed;
 use super::recording::record;
 use super::sampler::{Leaders, Sampler};
 use super::schedule::{Window, course};
-use super::stage::{Stage, Subject, tubes};
+use super::stage::{Pace, Stage, Subject, tubes};
 use super::verdict::conclude;
 use super::watch::Watch;
-use super::{Live, Mix, Via};
+use super::{Live, Mix, Setup, Via};
 
 /// How long each of the 64 partitions lasts, and the pause after it.
 const PATTERN_LASTS: Duration = Duration::from_secs(3);
@@ -30,7 +32,7 @@ const PATTERN_PAUSE: Duration = Duration::from_secs(2);
 /// Faults that are in effect together.
 pub(super) struct Step {
     pause: Duration,
-    plans: Vec<Plan>,
+    pub(super) plans: Vec<Plan>,
     apart: Duration,
     lasts: Duration,
 }
@@ -118,28 +120,20 @@ pub(super) fn perform(
 ) -> Result<()> {
     let clock = Clock::start();
     let options = bed::options(live);
-    lines.send(Line::Head(Head {
-        format: history::FORMAT,
-        seed: live.seed,
-        command: live.command.clone(),
-        server,
-        members: live.members.into(),
-        has_agent: live.via == Via::Agent,
-        has_keys: true,
-        memory_budget: Some(bed::MEMORY_BUDGET),
-        memory_limit: options.memory_limit,
-    }))?;
+    lines.send(Line::Head(head(live, server, options.memory_limit)))?;
     let steps = leave_out(steps, clock, lines)?;
     let cluster = Cluster::try_start(options).map_err(|why| anyhow!(why))?;
-    let addresses = cluster.addresses();
+    let agents = Agents::start(live, &cluster)?;
+    let addresses = agents.routes_to(cluster.addresses());
     let [worked, resting] = live.stock.backlogs(live.seed);
     for backlog in [&worked, &resting] {
         let filled = workload::fill(backlog, &addresses, clock, lines);
         // A member may refuse some of the jobs. Then fewer of them are in run files.
         ensure!(filled > 0, "no job is taken before anything is broken");
     }
-    let agent = agent(live, &cluster)?;
-    let options = workload_options(live, addresses, agent.as_ref());
+    let operator = agents.start_operator(live, &cluster, clock, lines)?;
+    let tenant = agents.start_tenant(live, &cluster, clock, lines);
+    let options = workload_options(live, addresses, &agents.workload);
     let workload = Workload::start(options, clock, lines.clone());
     let leaders = Leaders::default();
     let sampler = Sampler::start(cluster.watch(), clock, lines.clone(), leaders.clone());
@@ -150,59 +144,57 @@ pub(super) fn perform(
         clock,
         lines,
         random,
-        agent,
+        agents,
+        operator,
         workload,
         backlog: Some(worked),
         watch,
     };
-    let result = stage.walk(|stage| break_things(stage, &steps));
+    let pace = if live.setup == Setup::Plain { Pace::FULL } else { Pace::BRIEF };
+    let mut backups = None;
+    let result = stage.walk(pace, |stage| {
+        break_things(stage, &steps)?;
+        backups =
+            stage.operator.take().map(Actor::finish).transpose().context("the operator failed")?;
+        tenant.map_or(Ok(()), Actor::finish).context("the client with narrow permissions failed")
+    });
     drop(sampler);
     // The logs help to find the cause of a violation.
     for member in 0..stage.subject.member_count() {
         fs::write(live.out.join(format!("member-{member}.log")), stage.subject.log(member))?;
     }
-    result
+    drop(stage);
+    result?;
+    backups.into_iter().flatten().try_for_each(|it| it.verify(live.newest_program(), lines))
 }
 
-/// The agent, if clients use one. It knows all members, also those that are added later.
-fn agent(live: &Live, cluster: &Cluster) -> Result<Option<Agent>> {
-    if live.via == Via::Members {
-        return Ok(None);
+fn head(live: &Live, server: String, memory_limit: Option<u64>) -> Head {
+    Head {
+        format: history::FORMAT,
+        seed: live.seed,
+        command: live.command.clone(),
+        server,
+        members: live.members.into(),
+        has_agent: live.via == Via::Agent,
+        has_keys: true,
+        has_operator: live.setup != Setup::Plain,
+        has_tokens: live.setup == Setup::Production,
+        memory_budget: Some(bed::MEMORY_BUDGET),
+        memory_limit,
     }
-    let places = 0..usize::from(live.members);
-    let members: Vec<SocketAddr> = match live.has_tls {
-        true => places.map(|place| cluster.tls_address(place)).collect(),
-        false => places.map(|place| cluster.address_at(place)).collect(),
-    };
-    let mut flags = Vec::new();
-    if live.has_tls {
-        let certificates = cluster.certificates();
-        certificates.add(&["agent"]).map_err(|why| anyhow!(why))?;
-        flags = certificates.flags("agent");
-    }
-    let agent = Agent::with_flags(&live.program, &members, &flags, &live.out.join("agent.log"));
-    agent.map(Some).map_err(|why| anyhow!(why))
 }
 
-fn workload_options(
-    live: &Live,
-    members: Vec<SocketAddr>,
-    agent: Option<&Agent>,
-) -> WorkloadOptions {
+fn workload_options(live: &Live, members: Vec<SocketAddr>, agents: &[Agent]) -> WorkloadOptions {
     let options = WorkloadOptions {
         tubes: tubes(),
         backlog_max: live.stock.tube_jobs_max,
         ..WorkloadOptions::on(members, live.seed)
     };
-    match agent {
-        None => options,
-        Some(agent) => WorkloadOptions {
-            addresses: vec![agent.address()],
-            first_place: live.members.into(),
-            members_behind: live.members.into(),
-            ..options
-        },
+    if agents.is_empty() {
+        return options;
     }
+    let addresses = agents.iter().map(Agent::address).collect();
+    WorkloadOptions { addresses, members_behind: Some(live.members), ..options }
 }
 
 /// Installs the faults of a step, and heals them.

@@ -1,15 +1,18 @@
 //! Complete runs, with members, clients, faults and the verdict.
 //!
-//! `live`, `membership`, `upgrade`, `speed`, `beanstalkd` and `planted` are the kinds of runs. `stage` has
-//! the phases that they share, `schedule` chooses the faults, and `recording` writes the history.
+//! `live`, `production`, `membership`, `upgrade`, `speed`, `beanstalkd` and `planted` are the kinds of runs.
+//! `stage` has the phases that they share, `schedule` chooses the faults, and `recording` writes the history.
 
+mod agents;
 mod beanstalkd;
 mod bed;
+mod failover;
 mod live;
 mod membership;
 mod operator;
 mod options;
 mod planted;
+mod production;
 mod recording;
 mod sampler;
 mod schedule;
@@ -28,8 +31,9 @@ use crate::faults::{self, Kind};
 pub use beanstalkd::beanstalkd;
 pub use live::{live, patterns};
 pub use membership::membership;
-pub use options::{Live, Via};
+pub use options::{Live, Setup, Via};
 pub use planted::planted;
+pub use production::production;
 pub use schedule::Mix;
 pub use speed::speed;
 pub use stock::Stock;

@@ -1,6 +1,6 @@
 //! The options of a run.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::ValueEnum;
@@ -17,9 +17,25 @@ pub enum Via {
     Agent,
 }
 
+/// What a run has besides members and the workload.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Setup {
+    /// Nothing.
+    Plain,
+    /// DNS names, tokens, a slow fsync, and an operator.
+    Production,
+    /// A second version of members and agents, and an operator.
+    Upgrade {
+        /// The program that members are upgraded to.
+        current: PathBuf,
+    },
+}
+
 /// The options of a run.
 #[derive(Clone, Debug)]
 pub struct Live {
+    /// What there is besides members and the workload.
+    pub setup: Setup,
     /// How many members there are. If the cluster is to grow, it begins with one.
     pub members: u8,
     /// How long the part with faults lasts. It lasts longer if each kind could not come once.
@@ -50,4 +66,14 @@ pub struct Live {
     pub out: PathBuf,
     /// The command that repeats the run.
     pub command: String,
+}
+
+impl Live {
+    /// The program that members run in the end.
+    pub(super) fn newest_program(&self) -> &Path {
+        match &self.setup {
+            Setup::Upgrade { current } => current,
+            Setup::Plain | Setup::Production => &self.program,
+        }
+    }
 }

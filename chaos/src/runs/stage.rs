@@ -1,5 +1,5 @@
 //! Leads a run through its phases: clients work without faults, with faults and after them, then rest, and at
-//! last one client takes out all jobs.
+//! last all jobs are taken out.
 
 use std::net::SocketAddr;
 use std::sync::mpsc::SyncSender;
@@ -11,15 +11,14 @@ use anyhow::{Context, Result};
 use crate::clock::{Clock, Moment, now};
 use crate::faults::{self, FaultError, Installed, Plan};
 use crate::history::{Fault, FaultState, Line, MemberSample, Phase, PhaseName};
-use crate::testbed::{Agent, Cluster, Random};
+use crate::operations::{Actor, TakenBackup};
+use crate::testbed::{Cluster, Random};
 use crate::workload::{self, Backlog, Workload, tube_names};
 
+use super::agents::Agents;
 use super::recording::stop;
 use super::watch::Watch;
 
-/// How long clients work before the first fault, and after the last one was healed.
-const WARM: Duration = Duration::from_secs(5);
-const HEALED: Duration = Duration::from_secs(20);
 /// How long clients rest before the statistics of members are read.
 const REST: Duration = Duration::from_millis(1_200);
 /// How long it may take to take out all jobs. There are ten thousand, each needs two syncs, and a busy
@@ -30,6 +29,24 @@ const SECOND_CHANCE_AFTER: Duration = Duration::from_secs(3);
 /// How often the progress is updated.
 const SHOW_INTERVAL: Duration = Duration::from_millis(200);
 const TUBES: usize = 4;
+
+/// The length of the phases without faults.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Pace {
+    /// How long clients work before the first fault, and after the last one was healed.
+    warm: Duration,
+    healed: Duration,
+    /// How many clients take out the jobs.
+    drain_clients: usize,
+}
+
+impl Pace {
+    pub(super) const FULL: Self =
+        Self { warm: Duration::from_secs(5), healed: Duration::from_secs(20), drain_clients: 1 };
+    /// Just long enough for the checks of these phases to apply.
+    pub(super) const BRIEF: Self =
+        Self { warm: Duration::from_secs(3), healed: Duration::from_secs(8), drain_clients: 8 };
+}
 
 /// The servers under test.
 pub(super) trait Subject {
@@ -46,8 +63,9 @@ pub(super) struct Stage<'a, S> {
     pub(super) clock: Clock,
     pub(super) lines: &'a SyncSender<Line>,
     pub(super) random: Random,
-    /// The agent that clients connect to, if there is one.
-    pub(super) agent: Option<Agent>,
+    pub(super) agents: Agents,
+    /// The operator, if one is at work.
+    pub(super) operator: Option<Actor<Vec<TakenBackup>>>,
     /// The clients. `None` after they are stopped.
     pub(super) workload: Option<Workload>,
     /// Jobs that can be put again during faults.
@@ -56,10 +74,10 @@ pub(super) struct Stage<'a, S> {
 }
 
 /// A fault in effect.
-struct Active {
+pub(super) struct Active {
     plan: Plan,
     began: Moment,
-    installed: Installed,
+    pub(super) installed: Installed,
 }
 
 /// The tubes that clients use.
@@ -76,10 +94,11 @@ impl<S: Subject> Stage<'_, S> {
     /// Goes through all phases of a run. `break_things` is the one with faults.
     pub(super) fn walk(
         &mut self,
+        pace: Pace,
         break_things: impl FnOnce(&mut Self) -> Result<()>,
     ) -> Result<()> {
         self.enter(PhaseName::Warm)?;
-        self.stay(WARM);
+        self.stay(pace.warm);
         self.enter(PhaseName::Faults)?;
         if let Err(why) = break_things(self) {
             // Clients must not go on after the members have ended.
@@ -87,15 +106,22 @@ impl<S: Subject> Stage<'_, S> {
             return Err(why);
         }
         self.enter(PhaseName::Healed)?;
-        self.stay(HEALED);
+        self.stay(pace.healed);
         self.stop_clients()?;
         self.enter(PhaseName::Quiet)?;
         self.stay(REST);
-        let (addresses, tubes) = (self.subject.addresses(), all_tubes());
+        let (addresses, tubes) = (self.agents.routes_to(self.subject.addresses()), all_tubes());
         workload::look(&addresses, &tubes, self.clock, self.lines)?;
         self.look()?;
         self.enter(PhaseName::Drain)?;
-        workload::drain(&addresses, &tubes, self.clock, self.lines, DRAIN_LIMIT)?;
+        let (clock, lines) = (self.clock, self.lines);
+        let drain = || workload::drain(&addresses, &tubes, clock, lines, DRAIN_LIMIT).map(drop);
+        thread::scope(|scope| {
+            let clients: Vec<_> = (0..pace.drain_clients).map(|_| scope.spawn(drain)).collect();
+            clients
+                .into_iter()
+                .try_for_each(|client| client.join().expect("a drain does not panic"))
+        })?;
         self.look()?;
         self.enter(PhaseName::Over)
     }
@@ -167,7 +193,7 @@ impl Stage<'_, Cluster> {
     }
 
     /// Installs a fault. If it is not the first, earlier ones may prevent it, and it does not count as skipped.
-    fn install(&mut self, plan: Plan, is_first: bool) -> Result<Option<Active>> {
+    pub(super) fn install(&mut self, plan: Plan, is_first: bool) -> Result<Option<Active>> {
         self.watch.fault_begins(&plan.to_string());
         let mut began = self.clock.now();
         let mut result = faults::install(&plan, &mut self.subject, &mut self.random);
@@ -204,30 +230,32 @@ impl Stage<'_, Cluster> {
     /// Puts the backlog again. Refused puts are in the history, too.
     fn put_backlog(&self) {
         if let Some(backlog) = &self.backlog {
-            workload::fill(backlog, &self.subject.addresses(), self.clock, self.lines);
+            let addresses = self.agents.routes_to(self.subject.addresses());
+            workload::fill(backlog, &addresses, self.clock, self.lines);
         }
     }
 
     /// Heals all faults, and records them even if that fails.
-    fn heal(&mut self, active: Vec<Active>) -> Result<()> {
+    pub(super) fn heal(&mut self, active: Vec<Active>) -> Result<()> {
         let (told, mut faults): (Vec<_>, Vec<Installed>) =
             active.into_iter().map(|it| ((it.plan, it.began), it.installed)).unzip();
         let healed = faults::heal_all(&mut faults, &mut self.subject);
         // An agent keeps its address, and has known the addresses of all members since its start.
-        if let (Some(workload), None) = (&self.workload, &self.agent) {
+        if let (Some(workload), []) = (&self.workload, &self.agents.workload[..]) {
             workload.set_addresses(self.subject.addresses());
         }
         let at = self.clock.now();
         let names: Vec<String> = told.iter().map(|(plan, _)| plan.to_string()).collect();
         for ((plan, began), fault) in told.into_iter().zip(faults) {
             self.watch.fault_ends(&plan.to_string(), "healed");
-            let Installed { members, note, .. } = fault;
+            let Installed { members, note, audits, .. } = fault;
+            audits.into_iter().try_for_each(|audit| self.write(Line::Audit(audit)))?;
             self.tell(plan, members, (began, Some(at)), FaultState::Installed, note)?;
         }
         healed.with_context(|| format!("{} does not heal", names.join(" and ")))
     }
 
-    fn tell(
+    pub(super) fn tell(
         &self,
         plan: Plan,
         members: Vec<u32>,

@@ -20,6 +20,8 @@ impl Stock {
     pub const MANY: Self = Self::of(4_000, 7_000, 6_000);
     /// Twice as much as members keep in memory, in few jobs, which are taken out quickly.
     pub const LARGE: Self = Self::of(200, 400, 60_000);
+    /// More than the whole memory budget of a member.
+    pub const BEYOND_BUDGET: Self = Self::of(100, 1_700, 60_000);
     /// Less than members keep in memory, in very few jobs, for members that answer slowly.
     pub const SMALL: Self = Self { tube_jobs_max: 30, ..Self::of(50, 50, 60_000) };
 

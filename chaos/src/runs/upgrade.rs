@@ -3,19 +3,21 @@
 //!
 //! Between two changes, a member of each version leads for a while, and there is one random fault. So each
 //! version has to understand all messages of the other.
+//!
+//! An agent of each version serves half of the clients from start to end, so both meet old, mixed and new
+//! clusters. An operator runs bulk commands and backups, and the failover is measured in each state.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
-use rustix::process::Signal;
-use serde_json::json;
 
 use crate::check::Verdict;
 use crate::faults::{Kind, Plan, Target, UP_WITHIN};
 use crate::history::{Fault, FaultState, Line};
 use crate::testbed::{Cluster, Random};
 
+use super::failover::terminate;
 use super::live::{Step, perform, play};
 use super::recording::record;
 use super::schedule::course;
@@ -26,9 +28,11 @@ use super::{Live, Mix, bed};
 /// The number of members.
 const MEMBERS: usize = 3;
 /// The level of a cluster with a member of the released version.
-const LEVEL_RELEASED: u32 = 1;
+const LEVEL_RELEASED: u32 = 2;
 /// The exit status of a server that refuses its data directory.
 const REFUSED: i32 = 10;
+/// The pause before a failover, in which a restarted member opens its links.
+const SETTLE: Duration = Duration::from_secs(1);
 
 /// The version of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,14 +53,16 @@ struct Fleet {
     released: PathBuf,
     current: PathBuf,
     members: [Build; MEMBERS],
+    failover_limit: Duration,
 }
 
-/// Starts a cluster of `live.program`, and upgrades its members to the program `current`.
+/// Starts a cluster of `live.program`, and upgrades its members to the program in `live.setup`.
 ///
 /// # Errors
 ///
 /// The run itself failed, or a member does not serve after its upgrade.
-pub fn upgrade(live: &Live, current: &Path) -> Result<Verdict> {
+pub fn upgrade(live: &Live, failover_limit: Duration) -> Result<Verdict> {
+    let current = live.newest_program();
     let mut random = Random::new(live.seed);
     let changes = changes(&mut random);
     // One fault for each state with both versions.
@@ -68,6 +74,7 @@ pub fn upgrade(live: &Live, current: &Path) -> Result<Verdict> {
         released: live.program.clone(),
         current: current.to_owned(),
         members: [Build::Released; MEMBERS],
+        failover_limit,
     };
     let server = format!("{}, then {}", bed::version(&live.program)?, bed::version(current)?);
     let ended = record(&live.out, |lines| {
@@ -103,15 +110,29 @@ impl Fleet {
         stays: Duration,
     ) -> Result<()> {
         let mut steps = steps.iter();
+        self.measure_failovers(stage, "old cluster")?;
+        // One for each mixed state.
+        let mut failovers = [Kind::Kill, Kind::Freeze]
+            .into_iter()
+            .flat_map(|stop| [(Build::Released, stop), (Build::Current, stop)]);
         for change in changes {
             self.make(stage, *change)?;
-            let leaders = self.one_of_each();
+            let failover = failovers.next();
+            let mut leaders = self.one_of_each();
+            // The member that leads last is the one that is stopped.
+            leaders.sort_by_key(|&it| failover.is_some_and(|(build, _)| self.members[it] == build));
             for &leader in &leaders {
                 lead(stage, leader, stays / leaders.len() as u32)?;
             }
             let is_mixed = leaders.len() > 1;
-            if is_mixed {
-                self.judge_refusal(&mut stage.subject)?;
+            if let Some((build, stop)) = failover {
+                let age = if build == Build::Released { "old" } else { "new" };
+                stage.fail_over(
+                    &format!("mixed cluster, {age} leader"),
+                    None,
+                    stop,
+                    self.failover_limit,
+                )?;
             }
             if is_mixed && let Some(step) = steps.next() {
                 play(stage, step, false)?;
@@ -119,30 +140,21 @@ impl Fleet {
             let has_risen = (0..MEMBERS).any(|it| level(&stage.subject, it) > LEVEL_RELEASED);
             ensure!(!(is_mixed && has_risen), "the level has risen while a member is older");
         }
-        self.judge_level(stage)
+        self.judge_level(stage)?;
+        self.measure_failovers(stage, "new cluster")
+    }
+
+    fn measure_failovers(&self, stage: &mut Stage<'_, Cluster>, situation: &str) -> Result<()> {
+        [Kind::Kill, Kind::Freeze].into_iter().try_for_each(|stop| {
+            stage.stay(SETTLE);
+            stage.fail_over(situation, None, stop, self.failover_limit)
+        })
     }
 
     /// A member of each version in the cluster.
     fn one_of_each(&self) -> Vec<usize> {
         let one = |build| self.members.iter().position(|member| *member == build);
         [Build::Released, Build::Current].into_iter().filter_map(one).collect()
-    }
-
-    /// A current member must refuse rules of tubes, which older ones do not know, and name one of those.
-    fn judge_refusal(&self, cluster: &mut Cluster) -> Result<()> {
-        let is_current = |member: &usize| self.members[*member] == Build::Current;
-        let asked = (0..MEMBERS).find(is_current).expect("there are both");
-        let older = (0..MEMBERS).filter(|member| !is_current(member));
-        let names: Vec<String> =
-            older.map(|it| format!("member {} runs beanpole 0.1", cluster.id(it))).collect();
-        let request =
-            json!({"do": "change-rules", "pattern": "*", "values": {"max_failures": "1"}});
-        let is_refused = |cluster: &mut Cluster| {
-            let refused = cluster.change(asked, &request);
-            refused.is_err_and(|why| names.iter().any(|name| why.contains(name)))
-        };
-        let refused = cluster.wait_until("rules to be refused", UP_WITHIN, is_refused);
-        refused.map_err(|why| anyhow!(why))
     }
 
     fn make(&mut self, stage: &mut Stage<'_, Cluster>, change: Change) -> Result<()> {
@@ -161,11 +173,6 @@ impl Fleet {
     /// After the upgrade, the level rises. Then the released version must refuse the data directory of a
     /// member.
     fn judge_level(&self, stage: &mut Stage<'_, Cluster>) -> Result<()> {
-        let status = stage.subject.status(0).map_err(|why| anyhow!(why))?;
-        if status.level.is_none() {
-            // The current version does not have levels either.
-            return Ok(());
-        }
         let has_risen = |cluster: &mut Cluster| {
             (0..MEMBERS).all(|member| level(cluster, member) > LEVEL_RELEASED)
         };
@@ -173,7 +180,7 @@ impl Fleet {
         risen.map_err(|why| anyhow!(why))?;
         let member = stage.random.index(MEMBERS);
         as_fault(stage, "downgrade", member, |cluster| {
-            end(cluster, member)?;
+            terminate(cluster, member)?;
             cluster.set_program(member, &self.released);
             cluster.spawn(member);
             let ended = cluster.wait_for_end(member, UP_WITHIN);
@@ -217,16 +224,8 @@ fn level(cluster: &Cluster, member: usize) -> u32 {
 
 /// Stops a member, starts it with another program, and waits until all members are in step.
 fn replace(cluster: &mut Cluster, member: usize, program: &Path) -> Result<()> {
-    end(cluster, member)?;
+    terminate(cluster, member)?;
     start(cluster, member, program)
-}
-
-/// Stops a member with SIGTERM.
-fn end(cluster: &mut Cluster, member: usize) -> Result<()> {
-    cluster.signal(member, Signal::TERM);
-    let ended = cluster.wait_for_end(member, UP_WITHIN);
-    ensure!(ended.is_some_and(|status| status.success()), "it ends with {ended:?}");
-    Ok(())
 }
 
 /// Starts a member with this program, and waits until all members are in step.

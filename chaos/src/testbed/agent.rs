@@ -2,6 +2,7 @@
 
 use std::fs::{self, File};
 use std::net::SocketAddr;
+use std::ops::Range;
 use std::path::Path;
 use std::process::{Command, ExitStatus};
 
@@ -9,7 +10,10 @@ use rustix::process::Signal;
 use tempfile::TempDir;
 
 use super::server::port_behind;
-use super::{Client, Cluster, PATIENCE, Process};
+use super::{Client, Cluster, PATIENCE, Process, host_name};
+
+/// The name of the certificate that the agents of a run share.
+pub const AGENT_CERTIFICATE: &str = "agent";
 
 /// An agent. Killed when dropped.
 pub struct Agent {
@@ -46,6 +50,25 @@ impl Agent {
         Self::with_flags(program, &members, &certificates.flags(name), &log)
     }
 
+    /// An agent of the production setup: it has the token of `client`, and dials `members` by name.
+    ///
+    /// # Errors
+    ///
+    /// As [`Agent::before`], or the cluster has no tokens.
+    pub fn with_token(
+        cluster: &Cluster,
+        client: &str,
+        members: Range<usize>,
+        log: &Path,
+    ) -> Result<Self, String> {
+        let token = cluster.production()?.tokens.client_file(client);
+        let mut flags = cluster.certificates().flags(AGENT_CERTIFICATE);
+        flags.push(format!("--token-file={}", token.display()));
+        let address =
+            |member| format!("{}:{}", host_name(member), cluster.tls_address(member).port());
+        Self::start(cluster.program(), &members.map(address).collect::<Vec<_>>(), &flags, log)
+    }
+
     /// Like [`Agent::before`], with more flags, and with the log in this file.
     ///
     /// # Errors
@@ -58,6 +81,15 @@ impl Agent {
         log: &Path,
     ) -> Result<Self, String> {
         let members: Vec<String> = members.iter().map(SocketAddr::to_string).collect();
+        Self::start(program, &members, flags, log)
+    }
+
+    fn start(
+        program: &Path,
+        members: &[String],
+        flags: &[String],
+        log: &Path,
+    ) -> Result<Self, String> {
         let mut command = Command::new(program);
         command.args(["agent", "--listen", "127.0.0.1:0", "--members", &members.join(",")]);
         command.args(flags);

@@ -15,19 +15,24 @@ mod loop_disk;
 pub mod owner;
 mod process;
 mod random;
+mod resolver;
 mod server;
+mod tokens;
 
-pub use agent::Agent;
+pub use agent::{AGENT_CERTIFICATE, Agent};
 pub use certificates::Certificates;
 pub use cgroup::MemoryGroup;
 pub use client::{Client, PATIENCE};
 pub use cluster::{
-    AppliedView, Asked, Cluster, ClusterOptions, Cut, MemberView, Status, SyncFault, Watch, Way,
-    can_have_cables, can_have_clocks, can_worsen,
+    AppliedView, Asked, ClonedMember, Cluster, ClusterOptions, Cut, MemberView, Production, Status,
+    SyncFault, Watch, Way, can_have_cables, can_have_clocks, can_have_production, can_worsen,
+    clock_of_yesterday, host_name,
 };
 pub use command::run;
 pub use glutton::Glutton;
 pub use loop_disk::LoopDisk;
 pub use process::Process;
 pub use random::Random;
+pub use resolver::DnsAnswer;
 pub use server::{Program, Server, ServerOptions, Transport, free_port, ready_port};
+pub use tokens::Tokens;

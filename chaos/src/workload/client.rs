@@ -64,11 +64,11 @@ impl Client {
         let (address, members) = self.shared.address(self.member);
         self.member %= members;
         self.connections += 1;
+        let member = u32::try_from(self.member).expect("few members");
         let place = Place {
             client: self.number,
             connection: self.connections,
-            member: self.shared.options.first_place
-                + u32::try_from(self.member).expect("few members"),
+            member: self.shared.options.members_behind.map_or(member, u32::from),
         };
         Connection::open(place, address, self.shared.options.reply_limit, &self.shared.recorder)
     }

@@ -20,6 +20,7 @@ mod kinds;
 mod options;
 mod own_jobs;
 mod reply;
+pub(crate) mod script;
 mod shared;
 mod tally;
 mod traffic;
@@ -79,7 +80,7 @@ impl Workload {
         let tubes = options.tubes.len();
         assert!((1..=TUBES_MAX).contains(&tubes), "{tubes} tubes are none or too many");
         let mut random = Random::new(options.seed);
-        let members = options.addresses.len() * options.members_behind;
+        let members = options.members_behind.map_or(options.addresses.len(), usize::from);
         let kinds = Kind::of_all(options.clients, members, &mut random);
         let recorder = Arc::new(Recorder::new(clock, lines));
         let shared = Arc::new(Shared::new(options, recorder));

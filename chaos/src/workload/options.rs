@@ -22,11 +22,9 @@ pub struct WorkloadOptions {
     pub tubes: Vec<String>,
     /// The addresses of the members, by index; at least one. Any server with the protocol is possible.
     pub addresses: Vec<SocketAddr>,
-    /// The index of the first of them in the history.
-    pub first_place: u32,
-    /// How many members there are behind each address. Each address gets that many times the clients of a
-    /// member.
-    pub members_behind: usize,
+    /// If the addresses are those of agents: how many members are behind them. That is also the index of all
+    /// agents in the history.
+    pub members_behind: Option<u8>,
     /// Whether some puts have keys, and are sent again. beanstalkd has no keys.
     pub has_keys: bool,
     /// The most commands of all clients together.
@@ -45,8 +43,7 @@ impl WorkloadOptions {
             clients: 24,
             tubes: tube_names(4),
             addresses,
-            first_place: 0,
-            members_behind: 1,
+            members_behind: None,
             has_keys: true,
             commands_per_second_max: 2_000,
             backlog_max: BACKLOG_MAX,

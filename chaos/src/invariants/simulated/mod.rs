@@ -29,6 +29,8 @@ fn a_correct_server_breaks_no_promise() {
             let cases_min = match invariant.name {
                 // These need members or an agent, and of Q14 most does.
                 "Q10" | "Q13" | "Q16" => 0,
+                // These need an operator or the production setup.
+                "Q17" | "Q18" | "Q19" | "Q20" | "Q21" => 0,
                 "Q14" => 1,
                 _ => 20,
             };

@@ -38,6 +38,12 @@ pub(super) fn environment(file: &Path) -> Vec<(String, String)> {
     .to_vec()
 }
 
+/// The environment of a process whose wall clock is a day behind. Empty without libfaketime.
+pub fn clock_of_yesterday() -> Vec<(&'static str, String)> {
+    let Some(library) = library() else { return Vec::new() };
+    vec![("LD_PRELOAD", library.display().to_string()), ("FAKETIME", "-1d".to_owned())]
+}
+
 /// Sets the offset of the clock that follows the file, seconds.
 ///
 /// # Errors

@@ -18,7 +18,7 @@ use crate::testbed::{LoopDisk, MemoryGroup, Process};
 
 /// All members use the same ports, because each has an address of its own.
 const CLIENT_PORT: u16 = 11300;
-const MEMBER_PORT: u16 = 11400;
+pub(super) const MEMBER_PORT: u16 = 11400;
 const METRICS_PORT: u16 = 11380;
 const TLS_PORT: u16 = 11301;
 /// TCP_LISTEN in /proc/net/tcp.
@@ -108,11 +108,6 @@ impl Member {
     /// The address for clients.
     pub(super) fn client_address(&self) -> SocketAddr {
         client_address(self.address)
-    }
-
-    /// The address for other members.
-    pub(super) fn member_address(&self) -> SocketAddr {
-        SocketAddr::from((self.address, MEMBER_PORT))
     }
 
     /// The data directory.

@@ -7,16 +7,18 @@
 mod admin;
 mod asking;
 mod clocks;
+mod copies;
 mod member;
 mod network;
 mod options;
+mod production;
 mod sample;
 mod switch;
 mod syncs;
 mod trouble;
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
 use std::thread;
@@ -26,14 +28,16 @@ use rustix::process::Signal;
 use tempfile::TempDir;
 
 use crate::clock::now;
-use crate::testbed::{Certificates, Client, LoopDisk, MemoryGroup, PATIENCE};
+use crate::testbed::{Certificates, Client, DnsAnswer, LoopDisk, MemoryGroup, PATIENCE};
 use member::Member;
 use network::Network;
 
 pub use admin::{AppliedView, Asked, MemberView, Status};
-pub use clocks::can_have_clocks;
+pub use clocks::{can_have_clocks, clock_of_yesterday};
+pub use copies::ClonedMember;
 pub use network::{Cut, can_have_cables, can_worsen};
 pub use options::ClusterOptions;
+pub use production::{Production, can_have_production, host_name};
 pub use sample::Watch;
 pub use switch::Way;
 pub use syncs::SyncFault;
@@ -56,6 +60,7 @@ pub struct Cluster {
     options: ClusterOptions,
     // Fields are dropped in this order: the processes have to end before their network is removed.
     members: Vec<Member>,
+    production: Option<Production>,
     network: Network,
     home: TempDir,
     watch: Watch,
@@ -139,9 +144,17 @@ impl Cluster {
             None => builder.tempdir(),
         };
         let home = home.map_err(|error| error.to_string())?;
+        let set_up = || Production::set_up(&options.program, home.path(), &mut network);
+        let production = options.is_production.then(set_up).transpose()?;
         let count = options.members;
-        let mut cluster =
-            Self { options, members: Vec::new(), network, home, watch: Watch::default() };
+        let mut cluster = Self {
+            options,
+            members: Vec::new(),
+            production,
+            network,
+            home,
+            watch: Watch::default(),
+        };
         for _ in 0..count {
             cluster.new_member(SECRET)?;
         }
@@ -192,11 +205,19 @@ impl Cluster {
         let metrics = member::metrics_address(address);
         let metrics = self.options.has_metrics.then(|| format!("metrics = \"{metrics}\""));
         let tls = self.options.has_tls.then(|| self.tls_settings(place)).transpose()?;
+        let (mut tokens, mut name) = (None, None);
+        if let Some(production) = &self.production {
+            production.set_dns(place, DnsAnswer::Address(address, Duration::ZERO));
+            tokens = Some(format!("tokens = {:?}", production.tokens.server_file()));
+            name = Some(format!("address = {:?}", self.member_address(place)));
+        }
         let settings = [
             segments.as_slice(),
             metrics.as_slice(),
             tls.as_deref().unwrap_or_default(),
+            tokens.as_slice(),
             &["[cluster]".to_owned()],
+            name.as_slice(),
             &self.options.settings,
         ];
         let program = self.options.program.clone();
@@ -217,12 +238,26 @@ impl Cluster {
         let name = format!("member-{}", place + 1);
         let address = self.network.address(number(place));
         let certificates = self.certificates();
-        certificates.add(&[&format!("{name}={address}")])?;
+        certificates.add(&[&format!("{name}={}", self.host(place))])?;
         let files = certificates.settings(&name).into_iter();
         let files = files.map(|(key, path)| format!("{key} = {path:?}"));
         let listen = format!("tls_listen = \"{}\"", member::tls_address(address));
         let others = [listen, "tls_verify_clients = true".to_owned(), "tls_only = true".to_owned()];
         Ok(files.chain(others).collect())
+    }
+
+    /// The resolver and the tokens.
+    ///
+    /// # Errors
+    ///
+    /// The options do not ask for them.
+    pub fn production(&self) -> Result<&Production, String> {
+        self.production.as_ref().ok_or_else(|| "members have no DNS names or tokens".to_owned())
+    }
+
+    /// The program that members are first started with.
+    pub fn program(&self) -> &Path {
+        &self.options.program
     }
 
     /// Whether members accept nothing but TLS.
@@ -252,7 +287,17 @@ impl Cluster {
 
     /// The address of a member for others, as `add` needs it.
     pub fn member_address(&self, member: usize) -> String {
-        self.members[member].member_address().to_string()
+        format!("{}:{}", self.host(member), member::MEMBER_PORT)
+    }
+
+    /// The host by which others reach a member.
+    fn host(&self, member: usize) -> String {
+        if self.options.is_production { host_name(member) } else { self.ip(member).to_string() }
+    }
+
+    /// The IP address of a member.
+    pub fn ip(&self, member: usize) -> Ipv4Addr {
+        self.network.address(number(member))
     }
 
     /// The address at which a member serves metrics, if the options ask for that.
@@ -348,7 +393,11 @@ impl Cluster {
         let command = self.network.command(number(member), &self.members[member].program);
         let clock_file = self.members[member].clock_file();
         let clock = self.options.has_clocks.then(|| clocks::environment(&clock_file));
-        let environment = [self.options.environment.clone(), clock.unwrap_or_default()].concat();
+        let mut environment =
+            [self.options.environment.clone(), clock.unwrap_or_default()].concat();
+        if let Some(production) = &self.production {
+            production.preload(&mut environment);
+        }
         self.members[member].start(command, &self.options.flags, &environment);
     }
 

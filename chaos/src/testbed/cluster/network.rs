@@ -9,9 +9,14 @@
 //! slow or lossy, all packets go through a device in the middle, see `switch`. The test itself is connected
 //! to all members, and that connection is never disturbed.
 
-use std::net::Ipv4Addr;
+use std::fs::File;
+use std::net::{Ipv4Addr, UdpSocket};
+use std::os::fd::AsFd;
 use std::path::Path;
 use std::process::Command;
+use std::thread;
+
+use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
 use super::switch::{Switch, Way, inside};
 use crate::testbed::{Random, run};
@@ -234,6 +239,24 @@ impl Network {
             }
             Self::Cables(cables) => run(inside(&cables.namespace(member), "ss").args(["-K", "-t"])),
         }
+    }
+
+    /// Binds a UDP port in the namespace in the middle, and returns its address and the socket.
+    ///
+    /// # Errors
+    ///
+    /// There are no cables, or the namespace cannot be entered.
+    pub(super) fn bind_in_router(&mut self, port: u16) -> Result<(Ipv4Addr, UdpSocket), String> {
+        let cables = self.as_cables()?;
+        let (address, namespace) = (cables.end(2), format!("/run/netns/{}", cables.middle()));
+        // Only this thread enters the namespace. The socket stays there.
+        let bound = thread::spawn(move || {
+            let namespace = File::open(namespace)?;
+            move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Network))?;
+            UdpSocket::bind((address, port))
+        });
+        let socket = bound.join().expect("binding does not panic");
+        Ok((address, socket.map_err(|error| format!("cannot bind {address}:{port}: {error}"))?))
     }
 
     fn as_cables(&mut self) -> Result<&mut Cables, String> {

@@ -43,6 +43,8 @@ pub struct ClusterOptions {
     ///
     /// [`Cluster::tls_address`]: super::Cluster::tls_address
     pub has_tls: bool,
+    /// Whether members have DNS names, tokens and a 2 ms fsync. Needs cables, TLS, and the namespaces of a run.
+    pub is_production: bool,
     /// If set, each member has its own control group with this memory limit, bytes, if this machine can have
     /// any.
     pub memory_limit: Option<u64>,
@@ -66,6 +68,7 @@ impl ClusterOptions {
             has_clocks: false,
             has_metrics: false,
             has_tls: false,
+            is_production: false,
             memory_limit: None,
         }
     }

@@ -1,0 +1,18 @@
+//! What people do to a cluster while the workload runs.
+//!
+//! `bulk` is an operator who runs bulk commands and takes `backups`, through the command line (`cli`).
+//! `tenant` is a client with narrow permissions. Both have tubes of their own, so they know which jobs must be
+//! there (`inventory`), and record each comparison as an audit. `actor` runs them in threads.
+
+mod actor;
+mod backups;
+mod bulk;
+mod cli;
+mod inventory;
+mod tenant;
+
+pub(crate) use actor::Actor;
+pub(crate) use backups::TakenBackup;
+pub(crate) use bulk::Operator;
+pub(crate) use cli::Cli;
+pub(crate) use tenant::Tenant;

@@ -1,0 +1,109 @@
+//! What the production setup adds to a cluster with TLS: DNS names, tokens, and a 2 ms fsync.
+//!
+//! The resolver listens inside the cluster's network. Members and agents find it through a `resolv.conf` that
+//! is mounted only in the mount namespace of the run.
+
+use std::fs;
+use std::net::Ipv4Addr;
+use std::path::{Path, PathBuf};
+use std::process::{self, Command};
+
+use super::network::{Network, can_have_cables};
+use crate::testbed::resolver::{DnsAnswer, Resolver};
+use crate::testbed::{Tokens, owner, run};
+
+const DNS_PORT: u16 = 53;
+
+/// The services and files around the members.
+#[derive(Debug)]
+pub struct Production {
+    /// The tokens of clients.
+    pub tokens: Tokens,
+    /// The router of the cluster's network. It runs the resolver, and refuses TCP connections.
+    pub router: Ipv4Addr,
+    resolver: Resolver,
+    slow_fsync: PathBuf,
+}
+
+/// Whether this machine can run the production setup.
+///
+/// # Errors
+///
+/// What this machine or this user lacks.
+pub fn can_have_production() -> Result<(), String> {
+    run(Command::new("cc").arg("--version"))?;
+    run(Command::new("openssl").arg("version"))?;
+    can_have_cables()
+}
+
+/// The DNS name of a member. RFC 2606 reserves `.test`.
+pub fn host_name(member: usize) -> String {
+    format!("member-{}.beanpole.test", member + 1)
+}
+
+impl Production {
+    pub(super) fn set_up(
+        program: &Path,
+        home: &Path,
+        network: &mut Network,
+    ) -> Result<Self, String> {
+        // Only the first process of a run's namespaces can be sure that its mounts are private.
+        if !owner::is_elsewhere() || process::id() != 1 {
+            return Err("cannot set up DNS: the run has no mount namespace of its own".to_owned());
+        }
+        let (router, socket) = network.bind_in_router(DNS_PORT)?;
+        let resolver = Resolver::start(socket).map_err(|error| format!("resolver: {error}"))?;
+        mount_in_etc(home, "resolv.conf", &format!("nameserver {router}\n"))?;
+        // Otherwise the C library may ask systemd-resolved, which is outside the run.
+        if Path::new("/etc/nsswitch.conf").exists() {
+            mount_in_etc(home, "nsswitch.conf", "hosts: files dns\n")?;
+        }
+        let tokens = Tokens::create(program, home).map_err(|error| format!("tokens: {error}"))?;
+        Ok(Self { tokens, router, resolver, slow_fsync: build_slow_fsync(home)? })
+    }
+
+    /// Sets how the resolver answers queries for a member's name.
+    pub fn set_dns(&self, member: usize, answer: DnsAnswer) {
+        self.resolver.set(host_name(member), answer);
+    }
+
+    /// Adds the library that slows down fsync to a member's environment.
+    pub(super) fn preload(&self, environment: &mut Vec<(String, String)>) {
+        let library = self.slow_fsync.display();
+        match environment.iter_mut().find(|(name, _)| name == "LD_PRELOAD") {
+            Some((_, others)) => *others = format!("{others}:{library}"),
+            None => environment.push(("LD_PRELOAD".to_owned(), library.to_string())),
+        }
+    }
+}
+
+fn mount_in_etc(home: &Path, name: &str, text: &str) -> Result<(), String> {
+    let file = home.join(name);
+    fs::write(&file, text).map_err(|error| format!("{name}: {error}"))?;
+    run(Command::new("mount").args(["-n", "--bind"]).arg(file).arg(Path::new("/etc").join(name)))
+}
+
+/// strace could delay the calls too, but it costs much CPU, and the disk faults need to attach it.
+fn build_slow_fsync(dir: &Path) -> Result<PathBuf, String> {
+    let (source, library) = (dir.join("slow_fsync.c"), dir.join("slow_fsync.so"));
+    fs::write(&source, include_str!("slow_fsync.c")).map_err(|error| error.to_string())?;
+    run(Command::new("cc").args(["-shared", "-fPIC", "-o"]).arg(&library).arg(source))?;
+    Ok(library)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::clock::now;
+
+    #[test]
+    fn the_preloaded_library_makes_each_fsync_take_two_milliseconds() {
+        let dir = tempfile::tempdir().unwrap();
+        let library = build_slow_fsync(dir.path()).unwrap();
+        let began = now();
+        run(Command::new("sync").env("LD_PRELOAD", &library).args([&library; 100])).unwrap();
+        assert!(now() - began >= Duration::from_millis(200));
+    }
+}
