@@ -3,4 +3,5 @@
 
 mod checkpoint_tests;
 mod refusal_tests;
+mod replay_cost_tests;
 mod state_tests;

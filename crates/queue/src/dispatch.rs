@@ -25,14 +25,20 @@ struct Run<'a> {
 
 impl Queue {
     /// Applies one log entry: first timers and work left over from earlier entries, as far as
-    /// [`WORK_QUOTA_JOBS`] allows, then the parts of the batch in order.
-    pub fn apply(&mut self, batch: &Batch, observer: &mut impl Observer) {
-        self.apply_within(WORK_QUOTA_JOBS, batch, observer);
+    /// [`WORK_QUOTA_JOBS`] allows, then the parts of the batch in order. Returns how much of that
+    /// quota was used.
+    pub fn apply(&mut self, batch: &Batch, observer: &mut impl Observer) -> u32 {
+        self.apply_within(WORK_QUOTA_JOBS, batch, observer)
     }
 
     /// As [`Self::apply`], with another quota. All members need the same one, so only tests may choose
     /// it.
-    pub(super) fn apply_within(&mut self, quota: u32, batch: &Batch, observer: &mut impl Observer) {
+    pub(super) fn apply_within(
+        &mut self,
+        quota: u32,
+        batch: &Batch,
+        observer: &mut impl Observer,
+    ) -> u32 {
         self.clock = self.clock.max(batch.now);
         if batch.parts.iter().any(|part| matches!(part, Part::Returned)) {
             self.returned = self.clock;
@@ -56,6 +62,7 @@ impl Queue {
             self.tell(&mut work, observer);
         }
         self.running_digest.end_batch(self.clock, &self.next, &self.totals);
+        quota + bulk_share - work.moves_left
     }
 
     /// Announces the cold jobs that the ops of a batch name, if there are several: the store reads them

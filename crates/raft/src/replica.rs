@@ -303,15 +303,13 @@ impl Replica {
                     host,
                     job_times: self.outbox.is_open().then_some(&self.job_times),
                     operated: &self.operated,
-                    ops: 0,
                     body_bytes: 0,
                     others: Vec::new(),
                 };
-                state.queue.apply(batch, &mut observer);
+                state.apply(entry.log_id.index, batch, &mut observer);
                 for member in &observer.others {
                     self.awaited.note(member.0, entry.log_id.index);
                 }
-                state.applied_ops += 1 + observer.ops;
                 replied_bytes = observer.body_bytes;
                 self.memory().hot.set(state.evict());
                 if let Some(status) = state.queue.member(signature.member) {
@@ -424,8 +422,6 @@ struct Sessions<'a> {
     /// `None` until the log is replayed.
     job_times: Option<&'a JobTimes>,
     operated: &'a Operated,
-    /// The number of ops in the batch, of all members.
-    ops: u64,
     /// The bytes of the bodies in the replies.
     body_bytes: u64,
     /// The other members with outcomes.
@@ -440,7 +436,6 @@ impl Sessions<'_> {
 
 impl Observer for Sessions<'_> {
     fn before_op(&mut self, queue: &Queue, session: SessionId) {
-        self.ops += 1;
         if self.is_own(session) {
             self.host.before_op(queue, self.now, session.connection);
         }

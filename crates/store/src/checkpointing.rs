@@ -69,7 +69,7 @@ pub struct CheckpointLimits {
     /// The log after the last checkpoint has so many bytes, and eight times the bytes of that
     /// checkpoint. By default 256 MiB.
     pub log_bytes_min: u64,
-    /// A restart would have to apply so many ops and entries. By default 3 million.
+    /// The replay at a restart would cost as much as this many ops. By default 3 million.
     pub replay_ops_max: u64,
 }
 
@@ -116,7 +116,7 @@ struct Usage {
     log_bytes: u64,
     /// The log after the newest checkpoint, bytes.
     new_log_bytes: u64,
-    /// The number of ops and entries after the newest checkpoint.
+    /// The cost of replaying the entries after the newest checkpoint, in ops.
     new_ops: u64,
     /// An entry was applied since the newest checkpoint.
     has_new_entry: bool,

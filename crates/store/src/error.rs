@@ -22,6 +22,24 @@ pub enum OpenError {
         /// The contradiction.
         source: RestoreError,
     },
+    /// Applying an entry has panicked.
+    #[error(
+        "cannot apply log entry {index} because of a bug in beanpole. If this happens at every start, \
+         salvage the jobs with `beanpole recover --from DIR --to NEW --until {index}`"
+    )]
+    Apply {
+        /// The entry.
+        index: u64,
+    },
+    /// A recovery cannot stop before this entry.
+    #[error(
+        "cannot recover until log entry {index}: it is not in the log, or no usable checkpoint precedes \
+         it. Check the index, or restore a backup"
+    )]
+    Until {
+        /// The entry.
+        index: u64,
+    },
     /// A record cannot be decoded.
     #[error(transparent)]
     Decode(#[from] DecodeError),

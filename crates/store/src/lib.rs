@@ -11,6 +11,7 @@
 //! This crate knows neither openraft nor links. The traits [`Host`] and [`Call`](snapshot::Call)
 //! are what it needs of them.
 
+mod applying;
 mod backup;
 mod checkpointing;
 pub mod codec;

@@ -28,8 +28,8 @@ pub struct State {
     pub source: Option<Arc<SnapshotSource>>,
     /// The number of received snapshots that have replaced the state.
     pub snapshot_installed: u64,
-    /// The number of ops and entries applied since the process started: a measure of how long a
-    /// replay would take.
+    /// The cost of replaying all entries since the process started, in ops. Bulk work and reads of
+    /// run files count too.
     pub applied_ops: u64,
 }
 

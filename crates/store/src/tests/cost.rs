@@ -51,3 +51,21 @@ fn the_first_start_after_a_restore_reads_no_run_file() {
     assert!(cold > JOBS / 2, "{cold} cold jobs");
     assert_eq!(reads, 0);
 }
+
+#[tokio::test]
+async fn deletes_that_read_run_files_bring_the_next_checkpoint_closer() {
+    let disk = super::sides::disk_with(&SimDisk::new(), 500, Some(16 << 10)).await;
+    let limits = CheckpointLimits { replay_ops_max: 100, ..NO_CHECKPOINTS };
+    let mut member = Member::open(options(&disk, Some(16 << 10), limits));
+    let is_due = |member: &Member| {
+        let files = member.upkeep.files.as_ref().unwrap();
+        files.checkpointer.due(&member.store.state, &files.space).checkpoint
+    };
+    assert!(!is_due(&member));
+    let cold =
+        beanpole_queue::ColdJobs::all(&super::sides::Side::open(&disk.kill()).checkpointer().cold);
+    for (job, _) in cold.into_iter().take(40) {
+        member.act(Action::Delete { job });
+    }
+    assert!(is_due(&member));
+}

@@ -97,9 +97,8 @@ impl Member {
         let mut state = self.store.state.lock();
         let index = state.applied.map_or(1, |applied| applied.index + 1);
         let batch = Batch { now: LogicalTime(index), parts: vec![part] };
-        state.queue.apply(&batch, &mut outcomes);
+        state.apply(index, &batch, &mut outcomes);
         state.applied = Some(EntryId { term: TERM, member: 1, index });
-        state.applied_ops += 1;
         let hot_bytes = state.evict();
         self.store.state.memory().hot.set(hot_bytes);
         outcomes.0

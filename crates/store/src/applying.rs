@@ -1,0 +1,45 @@
+//! Applies a log entry to the state, and estimates what replaying it would cost.
+
+use beanpole_queue::{Batch, Observer, Part};
+
+use crate::state::State;
+
+/// Reading a page of a run file counts as this many ops. It takes as long as about 4 ops from the
+/// page cache, and as 50 or more from an SSD.
+const PAGE_READ_OPS: u64 = 16;
+
+/// This many bytes of new jobs count as one op: a replay reads them and may write them again.
+const OP_BYTES: u64 = 4096;
+
+/// Logs the index of the entry if it is dropped by a panic.
+struct PanicContext(u64);
+
+impl State {
+    /// Applies the batch of the entry `index`, and adds its cost to `applied_ops`.
+    pub fn apply(&mut self, index: u64, batch: &Batch, observer: &mut impl Observer) {
+        let _context = PanicContext(index);
+        let (page_reads, hot_bytes) = (self.page_reads(), self.queue.hot_bytes());
+        let bulk_work = self.queue.apply(batch, observer);
+        let ops = batch.parts.iter().map(|part| match part {
+            Part::Ops { ops, .. } => ops.len() as u64,
+            _ => 0,
+        });
+        self.applied_ops += 1
+            + ops.sum::<u64>()
+            + u64::from(bulk_work)
+            + (self.page_reads() - page_reads) * PAGE_READ_OPS
+            + self.queue.hot_bytes().saturating_sub(hot_bytes) / OP_BYTES;
+    }
+
+    fn page_reads(&self) -> u64 {
+        self.evictor.as_ref().map_or(0, |evictor| evictor.runs.with(|set| set.page_reads()))
+    }
+}
+
+impl Drop for PanicContext {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            tracing::error!("{}", crate::error::OpenError::Apply { index: self.0 });
+        }
+    }
+}
