@@ -1,6 +1,6 @@
 //! The `beanpole` command: reads the command line, runs the command, and returns the exit status.
 
-use std::io::Write;
+use std::io::{IsTerminal, Write};
 use std::process::ExitCode;
 
 use beanpole::access::token;
@@ -8,8 +8,10 @@ use beanpole::agent::{self, AgentError};
 use beanpole::backup::{self, BackupError};
 use beanpole::cli::cluster::{self, ClusterArguments, ClusterCommand, CommandError, certificates};
 use beanpole::cli::health::{self, HealthArguments, HealthError};
-use beanpole::cli::{AgentArguments, Arguments, EXIT_USAGE, Invocation, TopArguments, UsageError};
-use beanpole::cli::{pages, tube};
+use beanpole::cli::{
+    AgentArguments, Arguments, BackupArguments, EXIT_USAGE, Invocation, TopArguments, UsageError,
+};
+use beanpole::cli::{SalvageArguments, pages, tube};
 use beanpole::config::{Loaded, LogFormat};
 use beanpole::demo;
 use beanpole::import;
@@ -66,12 +68,12 @@ fn invoke() -> ExitCode {
             Err(error) => end(EXIT_FAILED, &Chain(&error)),
         },
         Ok(Invocation::Agent(arguments)) => keep_sessions(&arguments, end),
-        Ok(Invocation::Backup(arguments)) => {
-            let data_dir = std::env::var_os("BEANPOLE_DATA_DIR");
-            told(backup::back_up(arguments, data_dir, &mut std::io::stdout().lock()), end)
-        }
+        Ok(Invocation::Backup(arguments)) => back_up(arguments, end),
         Ok(Invocation::Restore(arguments)) => told(backup::restore(&arguments), end),
-        Ok(Invocation::Recover(arguments)) => told(backup::recover_damaged(&arguments, &say), end),
+        Ok(Invocation::Recover(arguments)) => {
+            let until = SalvageArguments::until(std::env::args_os().skip(1));
+            told(backup::recover_until(&arguments, until, &say), end)
+        }
         Ok(Invocation::Top(arguments)) => watch(&arguments, end),
         Ok(Invocation::Import(arguments)) => {
             match import::run(&arguments, &mut std::io::stdout().lock()) {
@@ -187,6 +189,19 @@ fn keep_sessions(
         Err(error @ (AgentError::Options(_) | AgentError::Config(_))) => end(EXIT_USAGE, &error),
         Err(error) => end(EXIT_FAILED, &error),
     }
+}
+
+fn back_up(
+    arguments: BackupArguments,
+    end: impl Fn(u8, &dyn std::fmt::Display) -> ExitCode,
+) -> ExitCode {
+    let mut out = std::io::stdout().lock();
+    if arguments.to.as_ref().is_some_and(|to| to.as_os_str() == "-") && out.is_terminal() {
+        let error = "cannot write an archive to a terminal, which would corrupt it: redirect standard \
+                     output, and run docker, kubectl or ssh without -t";
+        return end(EXIT_FAILED, &error);
+    }
+    told(backup::back_up(arguments, std::env::var_os("BEANPOLE_DATA_DIR"), &mut out), end)
 }
 
 fn manage(

@@ -61,8 +61,21 @@ pub fn recover_damaged(
     arguments: &SalvageArguments,
     say: &dyn Fn(&str),
 ) -> Result<String, BackupError> {
+    recover_until(arguments, None, say)
+}
+
+/// Like [`recover_damaged`], but does not apply the log entries from `until` on: only their puts are kept.
+///
+/// # Errors
+///
+/// [`BackupError`]. The new directory is as before.
+pub fn recover_until(
+    arguments: &SalvageArguments,
+    until: Option<u64>,
+    say: &dyn Fn(&str),
+) -> Result<String, BackupError> {
     let SalvageArguments { from, to } = arguments;
-    let jobs = salvage::recover_damaged(from, to, say)?;
+    let jobs = salvage::recover_damaged(from, to, until, say)?;
     let (from, to) = (from.display(), to.display());
     Ok(format!("{to} has {jobs} jobs. Start a server with it, and keep {from} until all is well."))
 }

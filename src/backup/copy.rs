@@ -4,7 +4,8 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::error::{BackupError, NOTE};
+use super::archive::{ArchiveWriter, PARTS, STANDARD_STREAM};
+use super::error::{BackupError, NOTE, failed};
 use super::note::BackupNote;
 use beanpole_storage::background::PIECE_BYTES_MAX;
 use beanpole_store::OpenFile;
@@ -20,7 +21,7 @@ pub(super) enum Target<'a> {
         note: Arc<dyn DiskFile>,
         is_finished: bool,
     },
-    Archive(tar::Builder<&'a mut dyn Write>),
+    Archive(ArchiveWriter<'a>),
 }
 
 impl<'a> Target<'a> {
@@ -29,9 +30,10 @@ impl<'a> Target<'a> {
         disk: &Arc<dyn Disk>,
         to: &Path,
         out: &'a mut dyn Write,
+        now_ms: u64,
     ) -> Result<Self, BackupError> {
-        if to == Path::new("-") {
-            return Ok(Self::Archive(tar::Builder::new(out)));
+        if to == Path::new(STANDARD_STREAM) {
+            return Ok(Self::Archive(ArchiveWriter::new(out, now_ms / 1000)));
         }
         disk.create_dir(to).map_err(failed("create", to))?;
         if !disk.list(to).map_err(failed("list", to))?.is_empty() {
@@ -51,7 +53,9 @@ impl<'a> Target<'a> {
     pub(super) fn add(&mut self, file: &OpenFile) -> Result<(), BackupError> {
         let mut reader = FileReader { file, offset: 0 };
         match self {
-            Self::Archive(archive) => append(archive, &file.path, file.bytes, &mut reader),
+            Self::Archive(archive) => {
+                archive.append(&file.path, file.bytes, reader).map_err(failed("write", &file.path))
+            }
             Self::Directory { disk, dir, .. } => {
                 let path = dir.join(&file.path);
                 copy(disk, &mut reader, &path).map_err(failed("write", &path))
@@ -65,11 +69,8 @@ impl<'a> Target<'a> {
         match &mut self {
             Self::Archive(archive) => {
                 let path = Path::new(NOTE);
-                append(archive, path, bytes.len() as u64, &mut bytes.as_slice())?;
-                archive
-                    .finish()
-                    .and_then(|()| archive.get_mut().flush())
-                    .map_err(failed("write", path))
+                let written = archive.append(path, bytes.len() as u64, bytes.as_slice());
+                written.and_then(|()| archive.finish()).map_err(failed("write", path))
             }
             Self::Directory { disk, dir, note, is_finished } => {
                 let path = dir.join(NOTE);
@@ -87,7 +88,7 @@ impl<'a> Target<'a> {
 impl Drop for Target<'_> {
     fn drop(&mut self) {
         if let Self::Directory { disk, dir, is_finished: false, .. } = self {
-            for part in ["checkpoints", "runs"] {
+            for part in PARTS {
                 // What cannot be removed is no backup, because it has no note.
                 let _ = disk.remove_dir_all(&dir.join(part));
             }
@@ -96,32 +97,12 @@ impl Drop for Target<'_> {
     }
 }
 
-fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> BackupError {
-    let path = path.to_owned();
-    move |source| BackupError::Io { action, path, source }
-}
-
-fn append(
-    archive: &mut tar::Builder<&mut dyn Write>,
-    path: &Path,
-    bytes: u64,
-    from: &mut dyn Read,
-) -> Result<(), BackupError> {
-    let mut header = tar::Header::new_gnu();
-    header.set_size(bytes);
-    header.set_mode(0o600);
-    archive.append_data(&mut header, path, from).map_err(failed("write", path))
-}
-
 fn copy(disk: &Arc<dyn Disk>, from: &mut FileReader<'_>, to: &Path) -> io::Result<()> {
     disk.create_dir(to.parent().ok_or(ErrorKind::InvalidInput)?)?;
     let mut draft = DraftFile::create(disk, to.with_extension("new"))?;
     let mut piece = vec![0; PIECE_BYTES_MAX];
     while from.offset < from.file.bytes {
         let count = from.read(&mut piece)?;
-        if count == 0 {
-            return Err(ErrorKind::UnexpectedEof.into());
-        }
         draft.append(&piece[..count])?;
     }
     draft.publish(to)
@@ -136,6 +117,9 @@ struct FileReader<'a> {
 impl Read for FileReader<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let count = self.file.file.read_at(buffer, self.offset)?;
+        if count == 0 && self.offset < self.file.bytes {
+            return Err(ErrorKind::UnexpectedEof.into());
+        }
         let end = self.offset + count as u64;
         self.file.file.forget_cached(self.offset..end);
         self.offset = end;

@@ -1,7 +1,7 @@
 //! The errors of a backup.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use crate::admin::AskError;
 use crate::config::ConfigError;
@@ -23,7 +23,7 @@ pub enum BackupError {
     #[error(transparent)]
     Ask(#[from] AskError),
     /// A server can start in the directory.
-    #[error("nothing is damaged in {}: start a server there", .0.display())]
+    #[error("nothing is damaged in {}: start a server there. If it cannot apply a log entry, pass --until INDEX", .0.display())]
     NotDamaged(PathBuf),
     /// The new directory would be in the old one, in which nothing may change.
     #[error("{} is in the directory that is read: give another one", .0.display())]
@@ -86,4 +86,10 @@ pub enum BackupError {
     /// The id of the cluster cannot be read.
     #[error("{0:?} is not the id of a cluster")]
     Cluster(String),
+}
+
+/// The error for an `action` on `path` that has failed.
+pub(super) fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> BackupError {
+    let path = path.to_owned();
+    move |source| BackupError::Io { action, path, source }
 }

@@ -36,9 +36,9 @@ pub(super) async fn make(
     out: &mut dyn Write,
 ) -> Result<BackupNote, BackupError> {
     let disk: Arc<dyn Disk> = Arc::new(RealDisk);
-    let mut target = Target::new(&disk, to, out)?;
     let wall_ms = || SystemClock::new(None).wall_nanos() / 1_000_000;
     let began_at_ms = wall_ms();
+    let mut target = Target::new(&disk, to, out, began_at_ms)?;
     let (checkpoint, files) = open_checkpoint(&disk, dir, is_stale_enough).await?;
     let now_at_ms = wall_ms();
     let complete_to_ms = match checkpoint.is_confirmed {

@@ -1,18 +1,21 @@
 //! `beanpole backup`, `beanpole restore` and `beanpole cluster recover`.
 //!
 //! For a backup, the member makes a checkpoint that has everything clients were told before (`make`), and this
-//! process copies its files (`copy`). `note` is the file that says what a backup has; it is written last, so that
+//! process copies its files (`copy`, `archive`). `note` is the file that says what a backup has; it is written last, so that
 //! a backup without it is unfinished. `reading` checks a backup, and `restore` makes a new data directory from it.
-//! `salvage` makes one from a damaged directory, or from that of a member whose cluster is lost. `command` has the commands.
+//! `salvage` makes one from a damaged directory, or from that of a member whose cluster is lost. `report` says what that loses.
+//! `command` has the commands.
 
+mod archive;
 mod command;
 mod copy;
 mod error;
 mod make;
 mod note;
 mod reading;
+mod report;
 mod restore;
 mod salvage;
 
-pub use command::{back_up, recover, recover_damaged, restore};
+pub use command::{back_up, recover, recover_damaged, recover_until, restore};
 pub use error::BackupError;

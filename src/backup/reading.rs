@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use super::archive::{STANDARD_STREAM, Unpacked};
 use super::error::BackupError;
 use super::note::{self, BackupNote};
 use beanpole_queue::Backup;
@@ -10,23 +11,37 @@ use beanpole_store::{BackupReader, CheckpointFiles};
 use beanpole_system::damaged_dir::DamagedDir;
 use beanpole_system::disk::RealDisk;
 
-/// Reads a whole backup and verifies its checksums.
+/// An open backup.
+pub(super) struct Source {
+    pub(super) note: BackupNote,
+    pub(super) reader: BackupReader,
+    _unpacked: Option<Unpacked>,
+}
+
+/// Reads a whole backup and verifies it.
 ///
 /// # Errors
 ///
 /// [`BackupError`].
-pub(super) fn check(dir: &Path) -> Result<(BackupNote, Backup), BackupError> {
-    let (note, reader) = open(dir)?;
-    Ok((note, reader.check()?))
+pub(super) fn check(from: &Path) -> Result<(BackupNote, Backup), BackupError> {
+    let source = open(from, &std::env::temp_dir())?;
+    Ok((source.note, source.reader.check()?))
 }
 
-/// Opens a backup.
-pub(super) fn open(dir: &Path) -> Result<(BackupNote, BackupReader), BackupError> {
+/// Whether a backup is a tar archive: a file, a pipe or standard input.
+pub(super) fn is_archive(from: &Path) -> bool {
+    from == Path::new(STANDARD_STREAM) || from.exists() && !from.is_dir()
+}
+
+/// Opens a backup. An archive is unpacked below `scratch`, because its files are read in any order.
+pub(super) fn open(from: &Path, scratch: &Path) -> Result<Source, BackupError> {
+    let unpacked = is_archive(from).then(|| Unpacked::new(from, scratch)).transpose()?;
+    let dir = unpacked.as_ref().map_or(from, |unpacked| &unpacked.dir);
     let note = BackupNote::read(dir)?;
     let cluster = note::cluster(&note.cluster)?;
     // It may be on a disk that cannot be written to.
     let disk = Arc::new(DamagedDir::new(Arc::new(RealDisk), dir, None));
     let dir = dir.to_owned();
     let files = CheckpointFiles { disk, dir, cluster, index: note.entry };
-    Ok((note, BackupReader::open(files)?))
+    Ok(Source { note, reader: BackupReader::open(files)?, _unpacked: unpacked })
 }

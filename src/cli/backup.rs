@@ -1,8 +1,9 @@
 //! The arguments of `beanpole backup`, `beanpole restore` and `beanpole recover`.
 
+use std::ffi::OsString;
 use std::path::PathBuf;
 
-use clap::{Parser, Subcommand};
+use clap::{Arg, CommandFactory, Parser, Subcommand};
 
 use crate::config::path_parser;
 
@@ -45,9 +46,9 @@ pub struct BackupArguments {
 /// A command for a backup.
 #[derive(Clone, Debug, PartialEq, Eq, Subcommand)]
 pub enum BackupCommand {
-    /// Read a whole backup and verify its checksums
+    /// Verify the checksums of a backup, and that its queue can be loaded
     Check {
-        /// The backup
+        /// The backup: a directory, a tar file, or - for standard input. An archive is unpacked in TMPDIR
         #[arg(value_name = "DIR", value_parser = path_parser())]
         dir: PathBuf,
     },
@@ -64,7 +65,7 @@ pub enum BackupCommand {
                   deleted since the backup are back."
 )]
 pub struct RestoreArguments {
-    /// The backup
+    /// The backup: a directory, a tar file, or - for standard input
     #[arg(long, value_name = "DIR", value_parser = path_parser())]
     pub from: PathBuf,
 
@@ -78,12 +79,13 @@ pub struct RestoreArguments {
 #[command(
     name = "beanpole recover",
     bin_name = "beanpole recover",
-    about = "Make a data directory from one that a start refuses",
+    about = "Salvage jobs from a corrupt data directory",
     long_about = None,
     after_help = "It has all jobs that can be read. First the command says what is damaged, what is missing, and which \
                   deleted jobs may return. Nothing is changed in the damaged directory.\n\
                   Exit status: 0 done; 1 refused, failed, or nothing is damaged; 5 bad usage."
 )]
+#[command(arg = until_argument())]
 pub struct SalvageArguments {
     /// The damaged data directory
     #[arg(long, value_name = "DIR", value_parser = path_parser())]
@@ -92,4 +94,21 @@ pub struct SalvageArguments {
     /// The new data directory
     #[arg(long, value_name = "DIR", value_parser = path_parser())]
     pub to: PathBuf,
+}
+
+impl SalvageArguments {
+    /// The value of `--until` in a command line that begins with `recover`.
+    pub fn until(words: impl Iterator<Item = OsString>) -> Option<u64> {
+        Self::command().try_get_matches_from(words).ok()?.remove_one("until")
+    }
+}
+
+/// `--until` is not a field, because programs that construct [`SalvageArguments`] must keep compiling.
+fn until_argument() -> Arg {
+    let help = "Stop the replay before this log entry. From there on, keep only puts and pauses";
+    Arg::new("until")
+        .long("until")
+        .value_name("INDEX")
+        .value_parser(clap::value_parser!(u64))
+        .help(help)
 }

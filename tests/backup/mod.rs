@@ -1,6 +1,8 @@
 //! `beanpole backup`, `restore`, `recover` and `cluster recover`.
 
+mod archive_tests;
 mod backup_tests;
+mod gap_tests;
 mod load;
 mod recover_tests;
 mod salvage_tests;

@@ -215,6 +215,24 @@ fn a_damaged_run_file_costs_only_the_jobs_in_it_and_the_report_counts_them() {
 }
 
 #[test]
+#[ignore = "long: .ci/run long"]
+fn a_checkpoint_that_exceeds_the_memory_of_recover_is_recovered() {
+    const LONG_JOBS: usize = 2000;
+    let scratch = tempfile::tempdir().expect("a temporary directory can be made");
+    let data = scratch.path().join("killed");
+    let mut server = server(Target::Beanpole, &data, &["--memory", "1G", "-F"]);
+    let mut client = server.connect();
+    let padding = " ".repeat(LONG_BYTES);
+    (0..LONG_JOBS).for_each(|number| drop(put(&mut client, &format!("{number}{padding}"))));
+    checkpoint(&data, 1);
+    server.kill();
+    fs::remove_file(data.join("identity")).expect("it exists");
+    let to = scratch.path().join("recovered");
+    let report = run_well(&["recover"], &[("--from", &data), ("--to", &to)]);
+    assert!(report.contains(&format!("has {LONG_JOBS} jobs")), "{report}");
+}
+
+#[test]
 fn a_directory_that_is_whole_or_in_use_is_refused() {
     let scratch = tempfile::tempdir().expect("a temporary directory can be made");
     let [data, recovered] = ["data", "recovered"].map(|name| scratch.path().join(name));

@@ -18,8 +18,9 @@
 //! | `limits`, `tables` | limits of the above, and the memory that they take up |
 //! | `jobs`, `cold`, `recall` | the indexes over jobs, and those that are not in memory |
 //! | `checkpoint`, `restore`, `loading`, `rules` | the whole state as records, and back |
+//! | `verification` | whether such records are consistent |
 //! | `backup` | the records of a backup, as those of a new queue |
-//! | `remains` | the same for what is left of a damaged queue |
+//! | `remains`, `repeats` | the same for what is left of a damaged queue |
 //! | `founding` | the records of a queue that begins with jobs from elsewhere |
 //! | `digest`, `invariants`, `reads` | what members compare, tests check, and clients ask |
 
@@ -48,6 +49,7 @@ mod reads;
 mod recall;
 mod release_order;
 mod remains;
+mod repeats;
 mod restore;
 mod rollout;
 mod rules;
@@ -59,6 +61,7 @@ mod tables;
 mod tests;
 mod tube;
 mod tube_rules;
+mod verification;
 mod waiting;
 mod walk;
 mod work;
@@ -84,7 +87,7 @@ pub use log::{
 pub use member::MemberStatus;
 pub use outcome::{Attachment, KeptOutcome, OperatorOutcome, Outcome};
 pub use reads::{Counters, JobStateName, JobStats, TubeStats};
-pub use remains::Remains;
+pub use remains::{Doubts, Remains};
 pub use rules::{Item, RestoreError};
 pub use scope::SessionScope;
 pub use state::{

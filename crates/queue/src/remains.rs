@@ -1,22 +1,42 @@
 //! What is left of a damaged queue, as the records of a new one.
 //!
-//! [`Remains`] is told of the records that could be read, and of batches whose outcomes are not certain: from those
-//! it takes the puts, whose jobs may have been finished already, and get new ids. It also takes the deletes: whoever
-//! deletes a job has finished it, or does not want it, whatever the outcome was.
+//! [`Remains`] gets the records that could be read, and the batches that follow a gap in the log. The log has
+//! commands, not their outcomes, and after a gap these cannot be computed. When in doubt, a job is kept:
+//!
+//! - A put or a copy makes a job with a new id, although it may have been refused, or the job finished.
+//! - A delete buries its job. It may have been refused, so the job must survive; it probably succeeded, so the
+//!   job must not run again unless an operator decides so.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use beanpole_protocol::TubeName;
+use roaring::RoaringTreemap;
 
 use crate::backup::SKIPPED_JOBS;
 use crate::commands::NewJob;
 use crate::digest;
 use crate::ids::{JobId, LogicalTime, SessionId, TubeId};
-use crate::log::{Action, Batch, Op, OperatorAction, Part, TokenHash};
+use crate::keys::KEY_WINDOW;
+use crate::log::{Action, Batch, JobCommand, Op, OperatorAction, Part, PutKey, TokenHash};
+use crate::repeats::Repeats;
 use crate::state::{
-    Body, ColdShelves, Header, Job, JobState, Queue, Record, RuleBook, SessionFacts, Tallies,
-    TubeFacts,
+    Body, ColdShelves, Header, Job, JobState, KeyFacts, KeyHash, Pause, Queue, Record, RuleBook,
+    SessionFacts, Tallies, TubeFacts,
 };
+
+/// How the new queue may differ from the damaged one because outcomes are unknown.
+#[derive(Clone, Debug, Default)]
+pub struct Doubts {
+    /// The ids of the jobs that were buried instead of deleted.
+    pub buried: RoaringTreemap,
+    /// Puts that were kept although `max_jobs` may have refused them.
+    pub limited_puts: u64,
+    /// Copies whose originals are unknown.
+    pub missing_copies: u64,
+    /// Scheduled runs for which no job was put.
+    pub missing_scheduled: u64,
+}
 
 /// What was found so far.
 #[derive(Clone, Debug)]
@@ -24,26 +44,30 @@ pub struct Remains {
     header: Header,
     /// Whether a record of it was found. It only has what others tell otherwise.
     has_header: bool,
+    /// Whether a record of the tube `default` was found, which exists from the start.
+    has_default: bool,
     /// The tubes of the new queue.
     tubes: BTreeMap<TubeName, (TubeId, TubeFacts)>,
     rule_book: RuleBook,
     /// Their ids, by those that the tubes had at some time.
     tube_ids: BTreeMap<TubeId, TubeId>,
-    found: JobIds,
-    deleted: JobIds,
+    /// The names of the new queue's tubes.
+    names: BTreeMap<TubeId, TubeName>,
+    found: RoaringTreemap,
+    deleted: RoaringTreemap,
+    /// The sequence numbers of the buried jobs.
+    burials: RoaringTreemap,
+    repeats: Repeats,
+    doubts: Doubts,
     used: BTreeMap<Client, TubeId>,
     attached: BTreeMap<SessionId, TokenHash>,
     /// Jobs that were put from then on may be in the batches too.
     puts_since: LogicalTime,
-    /// How many such jobs were found, by a digest of what a put tells of them.
-    twins: BTreeMap<u64, u32>,
+    /// Such jobs that were found, each after a digest of what a put tells of it.
+    twins: BTreeSet<(u64, JobId)>,
     /// Whether a put was taken from a batch.
     has_puts: bool,
 }
-
-/// A set of ids, 64 in each word.
-#[derive(Clone, Debug, Default)]
-struct JobIds(BTreeMap<u64, u64>);
 
 /// Who uses a tube.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -58,15 +82,20 @@ impl Default for Remains {
         let mut remains = Self {
             header: Queue::new().header(),
             has_header: false,
+            has_default: false,
             tubes: BTreeMap::new(),
             rule_book: RuleBook::default(),
             tube_ids: BTreeMap::new(),
-            found: JobIds::default(),
-            deleted: JobIds::default(),
+            names: BTreeMap::new(),
+            found: RoaringTreemap::new(),
+            deleted: RoaringTreemap::new(),
+            burials: RoaringTreemap::new(),
+            repeats: Repeats::default(),
+            doubts: Doubts::default(),
             used: BTreeMap::new(),
             attached: BTreeMap::new(),
             puts_since: LogicalTime(u64::MAX),
-            twins: BTreeMap::new(),
+            twins: BTreeSet::new(),
             has_puts: false,
         };
         remains.add_tube(TubeId::DEFAULT, &TubeFacts::new(TubeName::default_tube(), 0));
@@ -87,6 +116,10 @@ impl Remains {
                 next.bury = next.bury.max(seen.next.bury);
                 *clock = (*clock).max(seen.clock);
             }
+            Record::Tube(TubeId::DEFAULT, facts, _) if !self.has_default => {
+                self.has_default = true;
+                self.tubes.insert(facts.name.clone(), (TubeId::DEFAULT, facts.clone()));
+            }
             Record::Tube(id, facts, _) => self.add_tube(*id, facts),
             Record::Session(id, facts) => self.add_session(*id, facts),
             Record::Rules(pattern, facts) if self.rule_book.get(pattern).is_none() => {
@@ -96,76 +129,103 @@ impl Remains {
         }
     }
 
-    /// The record of a job, whose body must be in memory; `None` if the job was found before, or deleted.
+    /// As [`look`](Self::look), for a complete state that precedes all batches.
+    pub fn look_at_certain(&mut self, record: &Record) {
+        self.look(record);
+        self.repeats.look(record);
+    }
+
+    /// The record of a job, whose body must be in memory; `None` if the job was found before.
     pub fn job(&mut self, id: JobId, mut job: Job) -> Option<Record> {
-        if !self.found.insert(id) {
+        if !self.found.insert(id.0) {
             return None;
         }
         if job.created >= self.puts_since
             && let Body::Here(body) = job.body()
         {
-            *self.twins.entry(twin(job.created, job.ttr, body)).or_default() += 1;
+            self.twins.insert((twin(job.created, job.ttr, body), id));
         }
-        if self.deleted.has(id) {
-            return None;
-        }
-        job.tube = self.tube_of(job.tube);
+        // The checkpoint may be inconsistent, and the new one must not be.
+        (job.tube, job.ttr) = (self.tube_of(job.tube), job.ttr.max(1));
         let header = &mut self.header;
         header.next.job = header.next.job.max(id.0.saturating_add(1));
         header.clock = header.clock.max(job.created);
-        if let JobState::Buried { sequence } = job.state {
-            header.next.bury = header.next.bury.max(sequence.saturating_add(1));
+        if self.deleted.contains(id.0) {
+            self.doubts.buried.insert(id.0);
+            job.state = self.buried(self.header.next.bury);
+        } else if let JobState::Buried { sequence } = job.state {
+            job.state = self.buried(sequence);
         }
         Some(Record::Job(id, job))
     }
 
-    /// Announces a batch for [`puts`](Self::puts). To be called before [`job`](Self::job), which leaves out what the
+    /// Announces a batch for [`puts`](Self::puts). To be called before [`job`](Self::job), which buries what the
     /// batch deletes.
     pub fn expect(&mut self, batch: &Batch) {
         self.puts_since = self.puts_since.min(batch.now);
-        let deleted =
-            |op: &Op| if let Action::Delete { job } = op.action { Some(job) } else { None };
+        let deleted = |op: &Op| match op.action {
+            Action::Delete { job } | Action::Scoped { command: JobCommand::Delete, job, .. } => {
+                Some(job.0)
+            }
+            _ => None,
+        };
         for part in &batch.parts {
-            let jobs = match part {
-                Part::Ops { ops, .. } => ops.iter().filter_map(deleted).collect(),
-                Part::Operator { action: OperatorAction::Delete { jobs }, .. } => jobs.clone(),
-                Part::Operator {
-                    action: OperatorAction::Put { replaces: Some(job), .. }, ..
-                } => vec![*job],
-                _ => continue,
-            };
-            jobs.into_iter().for_each(|job| _ = self.deleted.insert(job));
+            match part {
+                Part::Ops { ops, .. } => self.deleted.extend(ops.iter().filter_map(deleted)),
+                Part::Operator { action, .. } | Part::OperatorIf { action, .. }
+                    if matches!(
+                        action,
+                        OperatorAction::Delete { .. } | OperatorAction::Put { .. }
+                    ) =>
+                {
+                    self.deleted.extend(action.jobs().iter().map(|job| job.0));
+                }
+                _ => {}
+            }
         }
     }
 
-    /// Whether the job was found or deleted.
+    /// Whether the job was found.
     pub fn has(&self, id: JobId) -> bool {
-        self.found.has(id) || self.deleted.has(id)
+        self.found.contains(id.0)
     }
 
-    /// The puts of a batch, as new jobs. Without those that were found as jobs.
-    pub fn puts(&mut self, batch: &Batch) -> Vec<Record> {
+    /// Applies the pauses, rules and limits of a batch, and returns its new jobs, without those that were found.
+    /// `originals` returns those of the given jobs that are known, with their bodies.
+    pub fn puts(&mut self, batch: &Batch, originals: impl Fn(&[JobId]) -> Vec<Job>) -> Vec<Record> {
         self.header.clock = self.header.clock.max(batch.now);
         let mut jobs = Vec::new();
         for part in &batch.parts {
-            if let Part::Rules { pattern, rules, minute } = part {
-                self.rule_book.change(pattern, rules, *minute);
-            }
-            if let Part::Operator { action, .. } = part
-                && let OperatorAction::Put { tube, priority, delay, ttr, body, .. } = action
-            {
-                let new = NewJob { priority: *priority, delay: *delay, ttr: *ttr, body };
-                let tube = self.tube_named(tube);
-                jobs.extend(self.put(tube, &new, batch.now));
-            }
-            let Part::Ops { member, incarnation, ops, .. } = part else { continue };
-            for op in ops.iter() {
-                let (member, incarnation) = (*member, *incarnation);
-                let id = SessionId { member, incarnation, connection: op.connection };
-                jobs.extend(self.act(id, &op.action, batch.now));
+            match part {
+                Part::Rules { pattern, rules, minute } => {
+                    _ = self.rule_book.change(pattern, rules, *minute)
+                }
+                Part::Limits { change } => self.header.limits = change.of(self.header.limits),
+                Part::Scheduled { .. } => self.doubts.missing_scheduled += 1,
+                Part::Operator { action, .. } | Part::OperatorIf { action, .. } => {
+                    jobs.extend(self.operate(action, batch.now, &originals));
+                }
+                &Part::Ops { member, incarnation, first, ref ops } => {
+                    jobs.extend((first.0..).zip(ops.iter()).filter_map(|(number, op)| {
+                        let id = SessionId { member, incarnation, connection: op.connection };
+                        let is_new = self.repeats.add_op((member, incarnation), number);
+                        is_new.then(|| self.act(id, &op.action, batch.now))?
+                    }));
+                }
+                _ => {}
             }
         }
         jobs
+    }
+
+    /// The idempotency keys of the new queue, after all batches.
+    pub fn keys(&self) -> Vec<Record> {
+        self.repeats.key_records()
+    }
+
+    /// What is uncertain about the records so far.
+    pub fn doubts(&self) -> &Doubts {
+        &self.doubts
     }
 
     /// The header and the tubes of what was found so far.
@@ -180,13 +240,55 @@ impl Remains {
         std::iter::once(header).chain(tubes.map(tube)).chain(rules)
     }
 
+    fn operate(
+        &mut self,
+        action: &OperatorAction,
+        now: LogicalTime,
+        originals: impl Fn(&[JobId]) -> Vec<Job>,
+    ) -> Vec<Record> {
+        match action {
+            OperatorAction::Put { tube, priority, delay, ttr, body, .. } => {
+                let new = NewJob { priority: *priority, delay: *delay, ttr: *ttr, body };
+                let tube = self.tube_named(tube);
+                let (id, job) = self.put(tube, &new, now);
+                job.map(|job| Record::Job(id, job)).into_iter().collect()
+            }
+            OperatorAction::Copy { jobs, to } => {
+                let (tube, found) = (self.tube_named(to), originals(jobs));
+                self.doubts.missing_copies += (jobs.len() - found.len()) as u64;
+                found.into_iter().map(|job| self.copy(job, tube, now)).collect()
+            }
+            OperatorAction::Pause { tubes, seconds } => {
+                let until = after(now, *seconds);
+                let pause = Pause { until, length: *seconds, operator_until: Some(until) };
+                for tube in tubes {
+                    *self.pause_of(tube) = (*seconds > 0).then_some(pause);
+                }
+                Vec::new()
+            }
+            OperatorAction::Delete { .. }
+            | OperatorAction::Kick { .. }
+            | OperatorAction::Bury { .. }
+            | OperatorAction::Move { .. } => Vec::new(),
+        }
+    }
+
     fn act(&mut self, id: SessionId, action: &Action, now: LogicalTime) -> Option<Record> {
         let client = self.client(id);
         match action {
-            Action::Put { priority, delay, ttr, body, .. } => {
+            Action::Put { priority, delay, ttr, body, key } => {
                 let new = NewJob { priority: *priority, delay: *delay, ttr: *ttr, body };
                 let tube = self.used.get(&client).copied().unwrap_or(TubeId::DEFAULT);
-                return self.put(tube, &new, now);
+                return self.client_put(tube, &new, key.as_deref(), now);
+            }
+            Action::PauseTube { tube, delay } => {
+                let pause = self.pause_of(tube);
+                // A client cannot shorten an operator's pause.
+                let operator_until = pause.and_then(|pause| pause.operator_until);
+                let until = after(now, *delay);
+                if operator_until.is_none_or(|end| end <= until) {
+                    *pause = Some(Pause { until, length: *delay, operator_until });
+                }
             }
             Action::Use { tube } => {
                 let tube = self.tube_named(tube);
@@ -200,24 +302,79 @@ impl Remains {
         None
     }
 
-    /// The job of a put, unless it was found.
-    fn put(&mut self, tube: TubeId, new: &NewJob<'_>, now: LogicalTime) -> Option<Record> {
-        let (priority, delay, ttr, body) = (new.priority, new.delay, new.ttr.max(1), new.body);
-        if let Some(count) = self.twins.get_mut(&twin(now, ttr, body))
-            && *count > 0
+    /// The job of a client's put, unless it was found or its key was in use.
+    fn client_put(
+        &mut self,
+        tube: TubeId,
+        new: &NewJob<'_>,
+        key: Option<&PutKey>,
+        now: LogicalTime,
+    ) -> Option<Record> {
+        let name = self.names[&tube].clone();
+        // With another body the put was refused, unless `max_jobs` had refused the first one.
+        if let Some(key) = key
+            && let Some(known) = self.repeats.key(KeyHash(key.key), now)
+            && (known.body == key.body || self.doubts.limited_puts == 0)
         {
-            *count -= 1;
             return None;
+        }
+        let (id, job) = self.put(tube, new, now);
+        if let Some(key) = key {
+            let sequence = self.header.next.key;
+            self.header.next.key += 1;
+            let (tube, until) = (digest::of_text(name.as_str()), now.after(KEY_WINDOW));
+            let facts = KeyFacts { sequence, job: id, body: key.body, tube, until };
+            self.repeats.add_key(KeyHash(key.key), facts);
+        }
+        let record = Record::Job(id, job?);
+        let limit = self.rule_book.winner(&name).and_then(|(_, facts)| facts.rules.max_jobs());
+        self.doubts.limited_puts += u64::from(limit.is_some());
+        Some(record)
+    }
+
+    /// The id of a put's job, and the job unless it was found.
+    fn put(&mut self, tube: TubeId, new: &NewJob<'_>, now: LogicalTime) -> (JobId, Option<Job>) {
+        let (priority, delay, ttr, body) = (new.priority, new.delay, new.ttr.max(1), new.body);
+        let digest = twin(now, ttr, body);
+        let mut twins = self.twins.range((digest, JobId(0))..=(digest, JobId(u64::MAX)));
+        if let Some(&(_, id)) = twins.next() {
+            self.twins.remove(&(digest, id));
+            return (id, None);
         }
         let state = match delay {
             0 => JobState::Ready { since: None },
-            seconds => JobState::Delayed {
-                until: now.after(std::time::Duration::from_secs(seconds.into())),
-            },
+            seconds => JobState::Delayed { until: after(now, seconds) },
         };
         let (tallies, body) = (Tallies::default(), Body::Here(body.clone()));
         let job = Job { tube, priority, delay, ttr, created: now, state, tallies, body };
-        Some(Record::Job(self.new_job(), job))
+        (self.new_job(), Some(job))
+    }
+
+    fn copy(&mut self, job: Job, tube: TubeId, now: LogicalTime) -> Record {
+        let state = match job.state {
+            JobState::Buried { .. } => self.buried(self.header.next.bury),
+            JobState::Delayed { .. } => job.state,
+            _ => JobState::Ready { since: None },
+        };
+        let mut copy = Job { tube, created: now, state, tallies: Tallies::default(), ..job };
+        if matches!(state, JobState::Ready { .. }) {
+            copy.set_ready(now);
+        }
+        Record::Job(self.new_job(), copy)
+    }
+
+    /// The state of a buried job with this sequence number, or with a new one if it is taken.
+    fn buried(&mut self, wanted: u64) -> JobState {
+        let next = &mut self.header.next.bury;
+        let sequence = if self.burials.contains(wanted) { *next } else { wanted };
+        self.burials.insert(sequence);
+        *next = (*next).max(sequence.saturating_add(1));
+        JobState::Buried { sequence }
+    }
+
+    fn pause_of(&mut self, name: &TubeName) -> &mut Option<Pause> {
+        self.tube_named(name);
+        &mut self.tubes.get_mut(name).expect("it was just added").1.pause
     }
 
     fn client(&self, id: SessionId) -> Client {
@@ -239,6 +396,7 @@ impl Remains {
     fn add_tube(&mut self, id: TubeId, facts: &TubeFacts) {
         let known = self.tubes.entry(facts.name.clone()).or_insert_with(|| (id, facts.clone()));
         self.tube_ids.insert(id, known.0);
+        self.names.insert(known.0, facts.name.clone());
         let next = &mut self.header.next.tube;
         *next = (*next).max(id.0.saturating_add(1));
     }
@@ -272,18 +430,8 @@ impl Remains {
     }
 }
 
-impl JobIds {
-    /// Returns false if the id was there.
-    fn insert(&mut self, id: JobId) -> bool {
-        let word = self.0.entry(id.0 / 64).or_default();
-        let before = *word;
-        *word |= 1 << (id.0 % 64);
-        *word != before
-    }
-
-    fn has(&self, id: JobId) -> bool {
-        self.0.get(&(id.0 / 64)).is_some_and(|word| word >> (id.0 % 64) & 1 == 1)
-    }
+fn after(now: LogicalTime, seconds: u32) -> LogicalTime {
+    now.after(Duration::from_secs(seconds.into()))
 }
 
 /// A digest of what the put of a job tells of it, and of its time.

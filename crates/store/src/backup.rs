@@ -16,7 +16,7 @@ use beanpole_system::disk::{Disk, DiskFile};
 
 use crate::cold::ColdRuns;
 use crate::error::OpenError;
-use crate::restore::{Records, read_runs};
+use crate::restore::{Records, read_runs, verify_queue};
 use crate::successor;
 
 /// The cache for pages of run files, bytes. Each page is read once or twice, in order.
@@ -110,7 +110,7 @@ impl BackupReader {
         Ok(Self { files, runs, _background: background })
     }
 
-    /// Reads all files and verifies their checksums.
+    /// Verifies the checksums of all files, and that the queue can be loaded.
     ///
     /// # Errors
     ///
@@ -121,9 +121,7 @@ impl BackupReader {
             self.runs.with(|set| set.verify(state.uid))?;
         }
         let mut backup = Backup::default();
-        for record in records {
-            backup.look(&record?);
-        }
+        self.runs.with(|set| verify_queue(records, set, |record| backup.look(record)))?;
         Ok(backup)
     }
 

@@ -375,7 +375,8 @@ impl Opening {
         // The log has accepted the directory. Old run files are removed first, because the replay
         // may need their space.
         found.remove_unlisted(checkpoints)?;
-        let restored = found.restore(checkpoints, transfers, self.hot_bytes_max)?;
+        let purged = recovered.purged.map_or(0, |purged| purged.index);
+        let restored = found.restore(checkpoints, transfers, self.hot_bytes_max, purged)?;
         if let Some(applied) = restored.state.applied {
             align_log(&wal, &mut recovered, applied)?;
         }

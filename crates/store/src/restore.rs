@@ -13,12 +13,12 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::codec::{self, SnapshotMeta};
-use crate::cold::{ColdRuns, Evictor};
+use crate::cold::{self, ColdRuns, Evictor};
 use crate::error::OpenError;
 use crate::listed::ListedRuns;
 use crate::snapshot::{RunsToSend, SnapshotSource, Transfers};
 use crate::state::State;
-use beanpole_queue::{HotLimit, Queue, Record};
+use beanpole_queue::{HotLimit, JobId, Queue, Record};
 use beanpole_runs::{RunOptions, RunSet, RunState};
 use beanpole_storage::checkpoint::{CheckpointInfo, CheckpointReader, Checkpoints};
 use beanpole_storage::error::{Fault, StorageError};
@@ -44,6 +44,7 @@ pub(crate) struct FoundState {
     cold: ColdRuns,
     /// The run files of all usable checkpoints.
     listed: ListedRuns,
+    runs: RunOptions,
 }
 
 struct FoundCheckpoint {
@@ -71,22 +72,31 @@ impl FoundState {
         let cluster = runs.cluster;
         let listed = ListedRuns::default();
         let Some(choice) = checkpoints.newest_valid(cluster)? else {
-            let cold = ColdRuns::new(RunSet::open(runs, Vec::new())?);
-            return Ok(Self { checkpoint: None, cold, listed });
+            let cold = ColdRuns::new(RunSet::open(runs.clone(), Vec::new())?);
+            return Ok(Self { checkpoint: None, cold, listed, runs });
         };
         for damaged in &choice.damaged {
             tracing::error!("{damaged}: the one before it is used");
         }
-        let info = choice.chosen;
-        let index = info.head.applied_index;
+        let index = choice.chosen.head.applied_index;
         for older in checkpoints.list()?.into_iter().filter(|other| *other < index) {
             list_runs(checkpoints, (cluster, older), &listed)?;
         }
-        let (states, records) = read_runs(checkpoints.read(cluster, index)?)?;
+        Self::open(checkpoints, choice.chosen, runs, listed)
+    }
+
+    fn open(
+        checkpoints: &Checkpoints,
+        info: CheckpointInfo,
+        runs: RunOptions,
+        listed: ListedRuns,
+    ) -> Result<Self, OpenError> {
+        let index = info.head.applied_index;
+        let (states, records) = read_runs(checkpoints.read(runs.cluster, index)?)?;
         listed.add(index, states.iter().map(|state| state.uid).collect());
-        let cold = ColdRuns::new(RunSet::open(runs, states)?);
+        let cold = ColdRuns::new(RunSet::open(runs.clone(), states)?);
         let meta = codec::decode("checkpoint", &info.head.meta)?;
-        Ok(Self { checkpoint: Some(FoundCheckpoint { info, meta, records }), cold, listed })
+        Ok(Self { checkpoint: Some(FoundCheckpoint { info, meta, records }), cold, listed, runs })
     }
 
     pub(crate) fn chosen(&self) -> Option<&CheckpointInfo> {
@@ -105,7 +115,8 @@ impl FoundState {
     }
 
     /// Builds the queue, after [`remove_unlisted`](Self::remove_unlisted). Blocks while jobs are
-    /// written to run files.
+    /// written to run files. If the checkpoint is inconsistent, uses the older one, provided that
+    /// the log, which begins after the entry `purged`, reaches back to it.
     ///
     /// # Errors
     ///
@@ -115,8 +126,29 @@ impl FoundState {
         checkpoints: &Checkpoints,
         transfers: &Arc<Transfers>,
         hot_bytes_max: Option<u64>,
+        purged: u64,
     ) -> Result<Restored, OpenError> {
-        let Self { checkpoint, cold, listed } = self;
+        let (cold, listed) = (self.cold.clone(), self.listed.clone());
+        // A second attempt must not reuse the names of the files that the first has written.
+        let runs = RunOptions { life: beanpole_system::random::number(), ..self.runs.clone() };
+        let loaded = self.load(checkpoints, transfers, hot_bytes_max);
+        let Err(error @ OpenError::Restore { index, .. }) = &loaded else { return loaded };
+        let older = checkpoints.list()?.into_iter().find(|older| (purged..*index).contains(older));
+        let Some(older) = older else { return loaded };
+        tracing::error!("{error}: falling back to checkpoint {older}");
+        let info = checkpoints.read(runs.cluster, older)?.verify()?;
+        let found = Self::open(checkpoints, info, runs, listed)?;
+        found.cold.with(|set| cold.with(|abandoned| set.inherit(abandoned)));
+        found.load(checkpoints, transfers, hot_bytes_max)
+    }
+
+    fn load(
+        self,
+        checkpoints: &Checkpoints,
+        transfers: &Arc<Transfers>,
+        hot_bytes_max: Option<u64>,
+    ) -> Result<Restored, OpenError> {
+        let Self { checkpoint, cold, listed, .. } = self;
         let mut state = State::empty();
         let Some(FoundCheckpoint { info, meta, records }) = checkpoint else {
             state.queue = Queue::with_cold(Box::new(cold.clone()));
@@ -250,6 +282,27 @@ pub(crate) fn restore_queue(
         Some(error) => Err(error),
         None => queue.map_err(|source| OpenError::Restore { index, source }),
     }
+}
+
+/// Checks that a checkpoint can be loaded and agrees with its run files. Shows each record to `look`.
+///
+/// # Errors
+///
+/// If it is inconsistent or damaged, or an error of the disk.
+pub(crate) fn verify_queue(
+    records: Records,
+    runs: &RunSet,
+    look: impl FnMut(&Record),
+) -> Result<(), OpenError> {
+    let index = records.reader.info().head.applied_index;
+    let (mut hot_read, mut cold_read) = (Ok(()), Ok(()));
+    let hot = records.map_while(|record| record.map_err(|error| hot_read = Err(error)).ok());
+    let found = runs.scan().map_while(|found| found.map_err(|error| cold_read = Err(error)).ok());
+    let jobs = found.map(|found| (JobId(found.place.id), cold::job(&found, found.body)));
+    let verified = Queue::verify(hot.inspect(look), jobs);
+    hot_read?;
+    cold_read?;
+    verified.map_err(|source| OpenError::Restore { index, source })
 }
 
 /// Waits until another run may wait to be written.

@@ -255,6 +255,14 @@ pub fn open_to_read(path: &Path) -> io::Result<Arc<dyn DiskFile>> {
     Ok(Arc::new(RealFile(File::open(path)?)))
 }
 
+/// Opens a file or a pipe for sequential reading.
+///
+/// # Errors
+/// `NotFound`, or an error of the system.
+pub fn open_stream(path: &Path) -> io::Result<impl Read + use<>> {
+    File::open(path)
+}
+
 /// Shares the lock of an existing file, which is not changed: [`Disk::lock`] fails as long as this is held.
 ///
 /// # Errors

@@ -20,6 +20,10 @@ fn put(body: &'static [u8]) -> Action {
     Action::Put { priority: 1, delay: 0, ttr: 60, body: body.into(), key: None }
 }
 
+fn is_buried(record: Option<Record>) -> bool {
+    matches!(record, Some(Record::Job(_, Job { state: JobState::Buried { .. }, .. })))
+}
+
 #[test]
 fn jobs_are_found_once_and_uncertain_puts_get_new_ids() {
     let tube = TubeName::new(b"work").unwrap();
@@ -39,12 +43,14 @@ fn jobs_are_found_once_and_uncertain_puts_get_new_ids() {
     remains.expect(&batch);
     assert!(remains.job(JobId(3), job(BEFORE, b"old")).is_some());
     assert!(remains.job(JobId(3), job(BEFORE, b"old")).is_none(), "it was found before");
-    assert!(remains.job(JobId(5), job(BEFORE, b"deleted")).is_none(), "a client has deleted it");
+    assert!(is_buried(remains.job(JobId(5), job(BEFORE, b"deleted"))), "the delete is in doubt");
     assert!(remains.job(JobId(9), job(LATER, b"was found")).is_some());
-    let puts = remains.puts(&batch);
+    let puts = remains.puts(&batch, |_| Vec::new());
     let [Record::Job(id, put)] = &puts[..] else { panic!("{puts:?}") };
     assert!(id.0 > 1 << 32, "{id:?}");
     assert_eq!(put.body().clone().here(), b"was not found"[..]);
+
+    assert_eq!(remains.puts(&batch, |_| Vec::new()), [], "a member has sent its ops again");
 
     let names: Vec<String> = remains
         .head()
@@ -57,7 +63,7 @@ fn jobs_are_found_once_and_uncertain_puts_get_new_ids() {
 }
 
 #[test]
-fn what_operators_have_deleted_and_mended_stays_so() {
+fn jobs_that_operators_may_have_deleted_or_replaced_are_buried() {
     let (tube, body, replaces) = (TubeName::default_tube(), "mended".into(), Some(JobId(3)));
     let mend = OperatorAction::Put { tube, priority: 1, delay: 0, ttr: 60, body, replaces };
     let actions = [mend, OperatorAction::Delete { jobs: vec![JobId(5)] }];
@@ -65,9 +71,9 @@ fn what_operators_have_deleted_and_mended_stays_so() {
     let batch = Batch { now: LATER, parts };
     let mut remains = Remains::default();
     remains.expect(&batch);
-    assert!(remains.job(JobId(3), job(BEFORE, b"broken")).is_none());
-    assert!(remains.job(JobId(5), job(BEFORE, b"cleared")).is_none());
-    let puts = remains.puts(&batch);
+    assert!(is_buried(remains.job(JobId(3), job(BEFORE, b"broken"))));
+    assert!(is_buried(remains.job(JobId(5), job(BEFORE, b"cleared"))));
+    let puts = remains.puts(&batch, |_| Vec::new());
     let [Record::Job(_, put)] = &puts[..] else { panic!("{puts:?}") };
     assert_eq!(put.body().clone().here(), b"mended"[..]);
 }

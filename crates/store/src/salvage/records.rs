@@ -6,7 +6,10 @@ use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use beanpole_queue::{Backup, Body, JobId, LogicalTime, Record, Remains};
+use beanpole_queue::{
+    Backup, Body, ColdJobs, Doubts, Job, JobId, LogicalTime, OperatorAction, Part as BatchPart,
+    Record, Remains,
+};
 use beanpole_runs::{RunRemains, RunState, RunUid, Tombstones};
 use beanpole_storage::checkpoint::CheckpointRemains;
 use beanpole_storage::error::{Context, Part, StorageError};
@@ -42,6 +45,8 @@ pub struct Salvaged<'a> {
     pub unnamed: u64,
     /// The number of jobs that may have been finished already, and that have new ids.
     pub uncertain: u64,
+    /// What else is uncertain.
+    pub doubts: Doubts,
 }
 
 /// What is learned while all jobs are read.
@@ -70,7 +75,7 @@ impl Salvage {
         for (position, remnant) in self.log.remnants().enumerate() {
             match remnant?.content {
                 Content::Note(bytes) => note = Some(bytes),
-                Content::Entry(id, bytes) if position >= certain => {
+                Content::Entry(id, bytes) if position >= certain && !self.is_excluded(id.index) => {
                     let batch = (self.decode)(id, &bytes).context(Part::Log, "read", &self.dir)?;
                     batch.iter().for_each(|batch| remains.expect(batch));
                 }
@@ -79,7 +84,7 @@ impl Salvage {
         }
         match &replayed {
             Some(replayed) => {
-                queue_records(&replayed.state).for_each(|record| remains.look(&record));
+                queue_records(&replayed.state).for_each(|record| remains.look_at_certain(&record));
             }
             None => {
                 for record in self.checkpoint_records() {
@@ -100,6 +105,7 @@ impl Salvage {
             lost: Vec::new(),
             unnamed: 0,
             uncertain: 0,
+            doubts: Doubts::default(),
         };
         salvaged.look()
     }
@@ -223,6 +229,7 @@ impl Salvaged<'_> {
             self.lost.sort_unstable();
             self.lost.dedup();
         }
+        self.doubts = remains.doubts().clone();
         (self.backup, self.uncertain) = (backup, uncertain);
         Ok(self)
     }
@@ -231,7 +238,7 @@ impl Salvaged<'_> {
     fn all(&self, progress: &Rc<RefCell<Progress>>) -> Result<Records<'_>, OpenError> {
         let (records, certain): (Records<'_>, usize) = match &self.replayed {
             Some(Replayed { state, cold, remnants }) => {
-                let is_kept = |record: &Record| matches!(record, Record::Job(..) | Record::Key(..));
+                let is_kept = |record: &Record| matches!(record, Record::Job(..));
                 let cold = successor::cold_records(cold);
                 (Box::new(queue_records(state).filter(is_kept).map(Ok).chain(cold)), *remnants)
             }
@@ -248,7 +255,9 @@ impl Salvaged<'_> {
                 Err(error) => vec![Err(error)],
             }
         });
-        Ok(Box::new(records.chain(puts)))
+        let progress = Rc::clone(progress);
+        let keys = std::iter::once_with(move || progress.borrow().remains.keys());
+        Ok(Box::new(records.chain(puts).chain(keys.flatten().map(Ok))))
     }
 
     /// The record for the new queue; `None` for a job that is lost, or was found before.
@@ -283,11 +292,44 @@ impl Salvaged<'_> {
         let Content::Entry(id, bytes) = remnant?.content else { return Ok(Vec::new()) };
         let batch = (self.salvage.decode)(id, &bytes);
         let batch = batch.context(Part::Log, "read", &self.salvage.dir)?;
-        let jobs = batch.map(|batch| progress.remains.puts(&batch)).unwrap_or_default();
+        let Some(mut batch) = batch else { return Ok(Vec::new()) };
+        if self.salvage.is_excluded(id.index) {
+            batch.parts.retain(is_kept_when_excluded);
+        }
+        let jobs = progress.remains.puts(&batch, |ids| self.originals(ids));
         progress.jobs += jobs.len() as u64;
         progress.uncertain += jobs.len() as u64;
         Ok(jobs)
     }
+
+    /// Those of the jobs that the last certain state has, and whose bodies can be read.
+    fn originals(&self, ids: &[JobId]) -> Vec<Job> {
+        let Some(Replayed { state, cold, .. }) = &self.replayed else { return Vec::new() };
+        cold.expect(ids);
+        let original = |id: &JobId| {
+            let mut job = state.lock().queue.find_job(*id)?.into_owned();
+            if let Body::Cold(at) = job.body() {
+                let body = cold.with(|set| set.body(&cold::pointer(*at))).ok()?;
+                job.replace_body(Body::Here(body));
+            }
+            Some(job)
+        };
+        ids.iter().filter_map(original).collect()
+    }
+}
+
+/// Whether a part of an entry that must not be applied has puts or pauses, or counts for the report.
+/// Anything else, a new rule for example, might bring back the failure.
+fn is_kept_when_excluded(part: &BatchPart) -> bool {
+    matches!(
+        part,
+        BatchPart::Ops { .. }
+            | BatchPart::Scheduled { .. }
+            | BatchPart::Operator {
+                action: OperatorAction::Put { .. } | OperatorAction::Pause { .. },
+                ..
+            }
+    )
 }
 
 impl Progress {

@@ -1,5 +1,6 @@
 //! Applies what is left of a log to a state that is known for certain.
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -49,12 +50,14 @@ impl Salvage {
             if let Content::Entry(id, bytes) = content
                 && applied.is_none_or(|applied| id.index > applied.index)
             {
-                if !follows(applied, id, is_behind_gap) {
+                if self.is_excluded(id.index) || !follows(applied, id, is_behind_gap) {
                     break;
                 }
                 let batch = (self.decode)(id, &bytes).context(Part::Log, "read", &self.dir)?;
                 if let Some(batch) = batch {
-                    state.queue.apply(&batch, &mut Nobody);
+                    // After a panic, the state is only dropped.
+                    let apply = AssertUnwindSafe(|| state.queue.apply(&batch, &mut Nobody));
+                    catch_unwind(apply).map_err(|_| OpenError::Apply { index: id.index })?;
                 }
                 evict(&mut state.queue, &cold, hot_bytes_max)?;
                 cold.with(|set| compact(set, &mut compacted_at))?;

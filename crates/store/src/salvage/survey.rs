@@ -12,7 +12,7 @@ use beanpole_storage::background::{Background, BackgroundOptions};
 use beanpole_storage::checkpoint::{self, Checkpoints};
 use beanpole_storage::error::{Context, Fault, Part, StorageError};
 use beanpole_storage::identity;
-use beanpole_storage::wal::remains::{self, LogRemains};
+use beanpole_storage::wal::remains::{self, Content, LogRemains};
 use beanpole_storage::wal::{EntryId, WalOptions};
 use beanpole_system::damaged_dir::DamagedDir;
 use beanpole_system::disk::{DiskLock, RealDisk, share_lock};
@@ -21,7 +21,7 @@ use bytes::Bytes;
 
 use crate::error::OpenError;
 use crate::open::FIRST_MEMBER;
-use crate::restore::read_runs;
+use crate::restore::{read_runs, verify_queue};
 
 /// The cache for pages of run files, and the cursors, bytes each.
 const CACHE_BYTES_MAX: usize = 16 << 20;
@@ -41,6 +41,8 @@ pub struct Salvage {
     pub(super) base: Base,
     pub(super) log: LogRemains,
     pub(super) decode: Decode,
+    /// The first entry that must not be applied.
+    pub until: Option<u64>,
     background: Background,
     _lock: Option<Box<dyn DiskLock>>,
 }
@@ -57,13 +59,13 @@ pub(super) enum Base {
 }
 
 impl Salvage {
-    /// Reads the whole directory, and finds what is damaged.
+    /// Reads the whole directory, and finds what is damaged. Entries from `until` on will not be applied.
     ///
     /// # Errors
     ///
     /// When a server uses the directory, it is that of a newer version, nothing in it says whose it is, or an error of
     /// the disk.
-    pub fn survey(dir: &Path, decode: Decode) -> Result<Self, OpenError> {
+    pub fn survey(dir: &Path, decode: Decode, until: Option<u64>) -> Result<Self, OpenError> {
         let lock = match share_lock(&dir.join("lock")) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
@@ -90,11 +92,17 @@ impl Salvage {
             base,
             log,
             decode,
+            until,
             background,
             _lock: lock,
         };
         salvage.survey_checkpoints()?;
         salvage.survey_log()?;
+        if let Some(index) = until
+            && (salvage.base == Base::Remains || !salvage.has_entry(index)?)
+        {
+            return Err(OpenError::Until { index });
+        }
         Ok(salvage)
     }
 
@@ -108,7 +116,21 @@ impl Salvage {
         &self.damage
     }
 
-    /// Chooses the newest checkpoint whose records can all be read.
+    /// Whether the operator has excluded this entry from the replay.
+    pub(super) fn is_excluded(&self, index: u64) -> bool {
+        self.until.is_some_and(|until| index >= until)
+    }
+
+    fn has_entry(&self, index: u64) -> Result<bool, StorageError> {
+        for remnant in self.log.remnants() {
+            if matches!(remnant?.content, Content::Entry(id, _) if id.index == index) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Chooses the newest checkpoint that can be loaded.
     fn survey_checkpoints(&mut self) -> Result<(), OpenError> {
         match self.checkpoints(None).list().map_err(OpenError::from) {
             Ok(found) => self.checkpoints = found,
@@ -119,12 +141,22 @@ impl Salvage {
         }
         for index in self.checkpoints.clone() {
             match self.is_whole(index) {
-                Ok(true) if self.base == Base::Remains => self.base = Base::Checkpoint(index),
+                Ok(true) if self.base == Base::Remains && !self.is_excluded(index) => {
+                    match self.verify(index) {
+                        Ok(()) => self.base = Base::Checkpoint(index),
+                        Err(error) => self.note(error)?,
+                    }
+                }
                 Ok(_) => {}
                 Err(error) => self.note(error)?,
             }
         }
         Ok(())
+    }
+
+    fn verify(&self, index: u64) -> Result<(), OpenError> {
+        let (states, records) = read_runs(self.checkpoints(None).read(self.owner.cluster, index)?)?;
+        verify_queue(records, &RunSet::open(self.run_options(None), states)?, |_| ())
     }
 
     /// Whether all records of a checkpoint can be read, also those in run files. Bodies may be damaged.
@@ -181,7 +213,7 @@ impl Salvage {
     fn note(&mut self, error: OpenError) -> Result<(), OpenError> {
         let is_damage = match &error {
             OpenError::Storage(error) => error.is_damage(),
-            OpenError::Decode(_) | OpenError::RunState => true,
+            OpenError::Decode(_) | OpenError::RunState | OpenError::Restore { .. } => true,
             _ => false,
         };
         if !is_damage {
