@@ -22,6 +22,7 @@ mod moving;
 mod released;
 mod restart;
 mod rules;
+mod scale;
 mod scarcity;
 mod support;
 mod tls;
