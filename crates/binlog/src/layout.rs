@@ -17,6 +17,9 @@ const ID_MAX: u64 = 1 << 48;
 
 const NANOS_PER_SECOND: u64 = 1_000_000_000;
 
+/// What beanstalkd 1.4 stores for a TTR of 0. Later versions keep it when they convert the log.
+const OLD_TTR_MIN_NANOS: u64 = 1000;
+
 /// How one kind of beanstalkd writes records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Layout {
@@ -113,13 +116,18 @@ impl Layout {
         if !(2..=i32::MAX as u32).contains(&body_bytes) {
             return Err("a body has an impossible length");
         }
-        let ttr = self.seconds(bytes, at.ttr);
+        let ttr = match self.time(bytes, at.ttr) {
+            OLD_TTR_MIN_NANOS => Some(1),
+            _ => self.seconds(bytes, at.ttr),
+        };
         let count = |number: usize| u32_at(bytes, at.counts + 4 * number);
         Ok(Facts {
             id,
             priority: u32_at(bytes, 8),
-            delay: self.seconds(bytes, at.delay).ok_or("a delay is no number of seconds")?,
-            ttr: ttr.filter(|ttr| *ttr > 0).ok_or("a TTR is no number of seconds")?,
+            delay: self
+                .seconds(bytes, at.delay)
+                .ok_or("a delay is not a whole number of seconds")?,
+            ttr: ttr.filter(|ttr| *ttr > 0).ok_or("a TTR is not a whole number of seconds")?,
             body_bytes,
             created: self.time(bytes, at.created),
             deadline: self.time(bytes, at.deadline),

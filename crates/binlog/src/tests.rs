@@ -70,6 +70,26 @@ fn all_layouts_say_the_same() {
 }
 
 #[test]
+fn the_minimum_ttr_of_old_versions_is_rounded_up_to_a_second() {
+    for kind in Kind::ALL {
+        let micro: u64 = if matches!(kind, Kind::Aligned7 | Kind::Packed7) { 1000 } else { 1 };
+        for (ttr, expected) in [(micro, &[1][..]), (2 * micro, &[]), (0, &[])] {
+            let mut log = Written::new(kind);
+            log.add(&full(1, READY, "default", b"first"));
+            log.add(&full(2, READY, "default", b"x"));
+            let mut bytes = log.filled(4096);
+            let written = (62_000_000 * micro).to_le_bytes();
+            let at = bytes.windows(8).position(|field| field == written).expect("the TTR of job 2");
+            bytes[at..at + 8].copy_from_slice(&ttr.to_le_bytes());
+            let (survey, jobs) = read(&directory(&[bytes]));
+            let ttrs: Vec<_> = jobs[1..].iter().map(|job| job.facts.ttr).collect();
+            assert_eq!(ttrs, expected, "{kind:?}, TTR {ttr}");
+            assert_eq!(survey.damage.is_empty(), ttr == micro, "{kind:?}, TTR {ttr}");
+        }
+    }
+}
+
+#[test]
 fn jobs_are_as_after_a_restart_of_beanstalkd() {
     let mut first = Written::new(Kind::Aligned7);
     first.add(&short(90, READY)); // Its file was removed.
