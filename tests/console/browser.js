@@ -148,7 +148,7 @@ const scenarios = {
     await logIn(page);
     await page.getByText("No problems detected.").waitFor();
     await tell("kill another");
-    await page.getByText("is unreachable.").first().waitFor();
+    await page.getByText(/Member .* is unreachable/).first().waitFor();
     await link(page, "Members").click();
     await page.getByText("dead", { exact: true }).waitFor();
     await tell("kill this");
