@@ -36,8 +36,8 @@ pub struct AgentArguments {
     #[arg(long, value_name = "ADDR")]
     pub metrics: Option<String>,
 
-    /// Use TLS to the members, whose certificates are signed by the authorities in FILE (PEM)
-    #[arg(long, value_name = "FILE", value_parser = path_parser())]
+    /// Connect with TLS, and verify members with the CA certificates in FILE
+    #[arg(long = "tls-ca", visible_alias = "tls-authority", value_name = "FILE", value_parser = path_parser())]
     pub tls_authority: Option<PathBuf>,
 
     /// The certificate of this agent, if the members ask for one
@@ -48,8 +48,8 @@ pub struct AgentArguments {
     #[arg(long, value_name = "FILE", value_parser = path_parser(), requires = "tls_certificate")]
     pub tls_key: Option<PathBuf>,
 
-    /// Do not trust the certificates that are revoked by the list in FILE
-    #[arg(long, value_name = "FILE", value_parser = path_parser(), requires = "tls_authority")]
+    /// Reject certificates that are revoked by the CRLs in FILE
+    #[arg(long = "tls-crl", visible_alias = "tls-revoked", value_name = "FILE", value_parser = path_parser(), requires = "tls_authority")]
     pub tls_revoked: Option<PathBuf>,
 
     /// Say to the members who this agent is, with the line in FILE that `beanpole token new` has printed

@@ -7,7 +7,7 @@ use toml::{Spanned, Table, Value};
 
 use super::error::ConfigError;
 use super::layer::{Layer, Source};
-use super::settings::{CLUSTER, KEYS};
+use super::settings::{CLUSTER, KEYS, original_name};
 use super::value::{Kind, read_value};
 use beanpole_system::disk::read_small_file;
 use beanpole_system::text::{NotText, decode};
@@ -40,6 +40,7 @@ fn layer_of(text: &str, path: &Path) -> Result<Layer, Fault> {
         let line = line_at(text, name.span().start);
         let read = setting(table, name.get_ref(), value.get_ref());
         let (key, value) = read.map_err(|why| (line, why))?;
+        layer.check_alias(key, &value).map_err(|why| (line, why))?;
         layer.set(key, value, Source::File { path: path.to_owned(), line });
         Ok::<_, Fault>(())
     };
@@ -65,7 +66,9 @@ fn setting(
     value: &DeValue<'_>,
 ) -> Result<(&'static str, Value), String> {
     let full = table.map_or_else(|| name.to_owned(), |table| format!("{table}.{name}"));
-    let Some(&(key, kind, _)) = KEYS.iter().find(|(key, ..)| *key == full) else {
+    let Some(&(key, kind, _)) =
+        KEYS.iter().find(|(key, ..)| *key == full || original_name(key) == full)
+    else {
         return Err(unknown_key(table, name));
     };
     let (typed, is_text) = match value {
@@ -122,7 +125,7 @@ fn syntax_fault(text: &str, error: &toml::de::Error) -> Fault {
 fn corrected(line: &str) -> Option<String> {
     let (name, typed) = line.split_once('=')?;
     let name = name.trim();
-    let is_named = |key: &str| key == name || key.rsplit('.').next() == Some(name);
+    let is_named = |key: &str| original_name(key) == name || key.rsplit('.').next() == Some(name);
     let &(_, kind, _) = KEYS.iter().find(|(key, ..)| is_named(key))?;
     let typed = typed.split(" #").next().unwrap_or_default().trim();
     let typed = typed.trim_matches(['"', '\'', '“', '”', '„', '‘', '’']);

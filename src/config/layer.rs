@@ -10,7 +10,7 @@ use serde::Deserialize;
 use toml::{Table, Value};
 
 use super::error::ConfigError;
-use super::settings::{CLUSTER, KEYS, Settings};
+use super::settings::{CLUSTER, KEYS, Settings, original_name};
 use super::value::read_value;
 use beanpole_planted as planted;
 
@@ -45,7 +45,7 @@ impl Layer {
         table.extend(port.map(|port| ("port".to_owned(), i64::from(port).into())));
         let mut layer = Self::default();
         for &(key, ..) in KEYS {
-            if let Some(value) = table.remove(key) {
+            if let Some(value) = table.remove(original_name(key)) {
                 layer.set(key, value, Source::Flag);
             }
         }
@@ -60,7 +60,9 @@ impl Layer {
         for (name, text) in variables {
             let is_ours = |name: &&str| name.to_ascii_uppercase().starts_with(PREFIX);
             let Some(name) = name.to_str().filter(is_ours) else { continue };
-            let Some(&(key, kind, _)) = KEYS.iter().find(|(key, ..)| variable(key) == name) else {
+            let is_named =
+                |key: &str| variable(key) == name || variable(original_name(key)) == name;
+            let Some(&(key, kind, _)) = KEYS.iter().find(|(key, ..)| is_named(key)) else {
                 if !(planted::IS_POSSIBLE && name == planted::VARIABLE) {
                     unknown.push(name.to_owned());
                 }
@@ -73,6 +75,7 @@ impl Layer {
             };
             let value = text.to_str().ok_or_else(|| refused("it is not UTF-8"))?;
             let value = read_value(kind, value).map_err(|why| refused(&why))?;
+            layer.check_alias(key, &value).map_err(|why| refused(&why))?;
             layer.set(key, value, Source::Variable(name.to_owned()));
         }
         unknown.sort();
@@ -90,6 +93,17 @@ impl Layer {
             layer.set(key, value, Source::Default);
         }
         layer
+    }
+
+    /// Fails if this source has already given the key another value, under its other name.
+    pub(super) fn check_alias(&self, key: &str, value: &Value) -> Result<(), String> {
+        let alias = original_name(key);
+        match self.values.get(key) {
+            Some((other, _)) if alias != key && other != value => {
+                Err(format!("{key} and its alias {alias} have different values: remove one"))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Sets a value.
@@ -125,7 +139,7 @@ impl Layer {
                 Some((outer, inner)) => {
                     (table[outer].as_table_mut().expect("is_cluster has added the table"), inner)
                 }
-                None => (&mut table, *key),
+                None => (&mut table, original_name(key)),
             };
             within.insert(name.to_owned(), value.clone());
         }
@@ -168,7 +182,11 @@ impl Layer {
             if key == "cluster.listen" {
                 text.push_str("\n[cluster]\n");
             }
-            let name = key.rsplit('.').next().unwrap_or(key);
+            let original = original_name(key);
+            if original != key {
+                let _ = writeln!(text, "# {key} is shown under its alias:");
+            }
+            let name = original.rsplit('.').next().unwrap_or(original);
             let line = match self.values.get(key) {
                 Some((value, source)) => format!("{:<40}# {source}", format!("{name} = {value}")),
                 None => format!("# {name} is not set"),

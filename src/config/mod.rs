@@ -207,7 +207,10 @@ impl Config {
 
 /// The names of all variables of the environment that are settings.
 pub fn setting_variables() -> impl Iterator<Item = String> {
-    settings::KEYS.iter().map(|(key, ..)| layer::variable(key))
+    let names = settings::KEYS.iter().flat_map(|&(key, ..)| [key, settings::original_name(key)]);
+    let mut variables: Vec<_> = names.map(layer::variable).collect();
+    variables.dedup();
+    variables.into_iter()
 }
 
 /// The data directory of a running server, for commands that connect to it: from the flag, the variable or

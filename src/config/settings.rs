@@ -32,8 +32,8 @@ pub(super) const KEYS: &[(&str, Kind, Option<&str>)] = &[
     ("console_password", Kind::Path, None),
     ("tls_certificate", Kind::Path, None),
     ("tls_key", Kind::Path, None),
-    ("tls_authority", Kind::Path, None),
-    ("tls_revoked", Kind::Path, None),
+    ("tls_ca", Kind::Path, None),
+    ("tls_crl", Kind::Path, None),
     ("tls_listen", Kind::Text, None),
     ("tls_verify_clients", Kind::Switch, Some("false")),
     ("tls_only", Kind::Switch, Some("false")),
@@ -61,6 +61,16 @@ pub(super) const KEYS: &[(&str, Kind, Option<&str>)] = &[
     ("cluster.silent_release", Kind::Switch, Some("false")),
     ("cluster.close_without_majority", Kind::Switch, Some("true")),
 ];
+
+/// The name under which a key was first released. It remains an alias, the name of the field, and the name
+/// in the output of `--check-config`, which scripts parse.
+pub(super) fn original_name(key: &str) -> &str {
+    match key {
+        "tls_ca" => "tls_authority",
+        "tls_crl" => "tls_revoked",
+        _ => key,
+    }
+}
 
 /// The settings from one source, or from all of them. Flags have the names of the keys, with dashes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Args, Deserialize, Serialize)]
@@ -117,13 +127,13 @@ pub struct Settings {
     #[serde(serialize_with = "lossy")]
     pub tls_key: Option<PathBuf>,
 
-    /// Trust members and clients whose certificates are signed by the authorities in FILE
-    #[arg(long, value_name = "FILE", value_parser = path_parser())]
+    /// Verify members and clients with the CA certificates in FILE
+    #[arg(long = "tls-ca", visible_alias = "tls-authority", value_name = "FILE", value_parser = path_parser())]
     #[serde(serialize_with = "lossy")]
     pub tls_authority: Option<PathBuf>,
 
-    /// Do not trust the certificates that are revoked by the list in FILE
-    #[arg(long, value_name = "FILE", value_parser = path_parser())]
+    /// Reject certificates that are revoked by the CRLs in FILE
+    #[arg(long = "tls-crl", visible_alias = "tls-revoked", value_name = "FILE", value_parser = path_parser())]
     #[serde(serialize_with = "lossy")]
     pub tls_revoked: Option<PathBuf>,
 

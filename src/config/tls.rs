@@ -33,13 +33,13 @@ impl TlsConfig {
         };
         let needs_authority = [
             ("tls_verify_clients", settings.tls_verify_clients),
-            ("tls_revoked", tls_revoked.is_some()),
+            ("tls_crl", tls_revoked.is_some()),
             ("tls_only in a cluster", settings.tls_only && settings.cluster.is_some()),
         ];
         if tls_authority.is_none()
             && let Some((key, _)) = needs_authority.into_iter().find(|(_, is_set)| *is_set)
         {
-            return Err(needs(key, "tls_authority"));
+            return Err(needs(key, "tls_ca"));
         }
         let listen = settings.tls_listen.as_deref().map(read_listened).transpose();
         let listen = listen.map_err(|why| ConfigError::Address {
@@ -106,8 +106,8 @@ fn role(settings: &Settings) -> Role {
 fn refuse_others(settings: &Settings) -> Result<(), ConfigError> {
     let others = [
         ("tls_key", settings.tls_key.is_some()),
-        ("tls_authority", settings.tls_authority.is_some()),
-        ("tls_revoked", settings.tls_revoked.is_some()),
+        ("tls_ca", settings.tls_authority.is_some()),
+        ("tls_crl", settings.tls_revoked.is_some()),
         ("tls_listen", settings.tls_listen.is_some()),
         ("tls_verify_clients", settings.tls_verify_clients),
         ("tls_only", settings.tls_only),

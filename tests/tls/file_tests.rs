@@ -139,3 +139,40 @@ fn an_expired_crl_is_a_warning() {
     assert_eq!(ended.code, Some(0), "{ended:?}");
     assert!(ended.stderr.contains("expired on Jan  1 00:00:00 2021"), "{ended:?}");
 }
+
+#[test]
+fn tls_ca_and_tls_crl_are_the_same_settings_as_their_aliases() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let certificates = certificates(&dir, &["m=127.0.0.1"]);
+    let check = |flags: &str, variables: &[(&str, &str)], file: &str| {
+        fs::write(certificates.dir.join("toml"), file).expect("the directory is writable");
+        let mut command = Command::new(Target::Beanpole.program().expect("it was built"));
+        command.args(
+            "--check-config --config toml --tls-certificate m.pem --tls-key m.key".split(' '),
+        );
+        command.args(flags.split_whitespace()).envs(variables.iter().copied());
+        run_to_end(command.current_dir(&certificates.dir)).expect("it ends")
+    };
+    let overridden = "tls_authority = 'missing'\ntls_revoked = 'missing'";
+    let variables = [("BEANPOLE_TLS_CA", "authority.pem"), ("BEANPOLE_TLS_CRL", "revoked.pem")];
+    for ended in [
+        check("--tls-ca authority.pem --tls-crl revoked.pem", &[], overridden),
+        check("", &variables, overridden),
+        check("", &[], "tls_ca = 'authority.pem'\ntls_crl = 'revoked.pem'"),
+    ] {
+        assert_eq!((ended.code, ended.stderr.as_str()), (Some(0), ""));
+        assert!(ended.stdout.contains("\ntls_authority = \"authority.pem\""), "{ended:?}");
+        assert!(ended.stdout.contains("\ntls_revoked = \"revoked.pem\""), "{ended:?}");
+    }
+    for ended in [
+        check("", &[], "tls_ca = 'a'\ntls_authority = 'b'"),
+        check("", &[variables[1], ("BEANPOLE_TLS_REVOKED", "b")], ""),
+    ] {
+        assert!(ended.code == Some(5) && ended.stderr.contains("different values"), "{ended:?}");
+    }
+    // The agent fails on the file before it dials.
+    let agent =
+        "agent --listen 127.0.0.1:0 --members 127.0.0.1:1 --tls-ca authority.pem --tls-crl m.pem";
+    let ended = beanpole(&certificates, agent);
+    assert!(ended.stderr.contains("m.pem: expected a CRL"), "{ended:?}");
+}
