@@ -52,7 +52,8 @@ impl Queue {
 
     /// Whether any tube has a rule of which `has` is true.
     pub fn has_rule(&self, has: impl Fn(&TubeRules) -> bool) -> bool {
-        self.rules().any(|(_, rules)| has(rules))
+        let previous = self.rollout.as_ref().and_then(|rollout| rollout.previous.as_deref());
+        self.rules().map(|(_, rules)| rules).chain(previous).any(has)
     }
 
     /// The tubes of a `failed_to` cycle that these rules would create, in order. A cycle that exists already is not

@@ -50,3 +50,12 @@ fn a_second_change_completes_the_first() {
     player.play("! rules * max_reserved=1\n! rules t001 max_reserved=2");
     assert_eq!([1, 2].map(|max| tubes_with(&player, max)), [599, 1]);
 }
+
+#[test]
+fn a_removed_rule_counts_until_the_last_tube_has_lost_it() {
+    let mut player = many_tubes(2);
+    player.play("! rules * max_jobs=1\n! level 3\n! rules *");
+    assert!(player.queue.has_rule(|rules| rules.max_jobs().is_some()));
+    player.play("+0\n+0");
+    assert!(!player.queue.has_rule(|rules| rules.max_jobs().is_some()));
+}
