@@ -1,6 +1,7 @@
 //! What operators see and change of tubes and jobs, over the admin socket of real servers.
 
 mod change_tests;
+mod concurrent_tests;
 mod page_tests;
 
 use std::io::{BufRead, BufReader, Write};
