@@ -67,7 +67,7 @@ pub(crate) fn failures() -> BTreeMap<&'static str, bool> {
 async fn watch(mut all: Vec<Watched>, mut hangups: Signals) {
     while all.is_empty() {
         hangups.next().await;
-        tracing::info!("SIGHUP: there is nothing to read again");
+        tracing::info!("SIGHUP: nothing to reload");
     }
     loop {
         let is_asked = timeout(CHECK_INTERVAL, hangups.next()).await.is_ok();

@@ -224,7 +224,7 @@ fn read(path: &Path) -> Result<BTreeMap<String, (Proof, Rights)>, NamesError> {
     let failed = |line, why| NamesError { path: path.to_owned(), line, why };
     let file =
         read_small_file(path, FILE_BYTES_MAX).map_err(|error| failed(0, error.to_string()))?;
-    let text = decode(&file.bytes).map_err(|_| failed(0, "it is no text in UTF-8".to_owned()))?;
+    let text = decode(&file.bytes).map_err(|_| failed(0, "not valid UTF-8".to_owned()))?;
     let mut entries = BTreeMap::new();
     for (at, line) in text.lines().enumerate() {
         let line = line.split('#').next().unwrap_or_default().trim();
@@ -316,9 +316,9 @@ mod tests {
             ("a".to_owned(), "line 1: `NAME: HASH"),
             ("\na: put=*".to_owned(), "line 2: a has no hash"),
             ("a: sha256:00 put=*".to_owned(), "line 1: invalid token hash"),
-            (format!("a: {hash} read=*"), "`read=*` is no right"),
-            (format!("a: {hash} put"), "`put` is no right"),
-            (format!("a: {hash} put=a b"), "`b` is no right"),
+            (format!("a: {hash} read=*"), "invalid permission `read=*`"),
+            (format!("a: {hash} put"), "invalid permission `put`"),
+            (format!("a: {hash} put=a b"), "invalid permission `b`"),
             (format!("a: {hash} put=\u{e9}"), "is no pattern of tubes"),
             (format!("a: {hash}\na: {hash}"), "line 2: a is there twice"),
             (format!("anonymous: {hash}"), "anonymous has no token"),

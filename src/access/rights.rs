@@ -29,7 +29,7 @@ pub struct Rights(Vec<(Right, TubePattern)>);
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RightsError {
     /// It has another form.
-    #[error("`{0}` is no right: put=TUBE,.. is wanted, or work, look or manage instead of put")]
+    #[error("invalid permission `{0}`: expected put=TUBE,.. or the same with work, look or manage")]
     Form(String),
     /// No tube can match.
     #[error(transparent)]

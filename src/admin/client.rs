@@ -22,7 +22,7 @@ const LOOK_LIMIT: Duration = Duration::from_secs(5);
 pub enum AskError {
     /// Nobody listens at the socket.
     #[error(
-        "nobody answers on {}: {source}; is the member running, and are you its user or root?",
+        "cannot connect to {}: {source}; is the member running, and are you its user or root?",
         path.display()
     )]
     Nobody {
@@ -32,7 +32,7 @@ pub enum AskError {
         source: io::Error,
     },
     /// The queue of the socket is full, because nobody accepts connections.
-    #[error("{} takes no more questions: its process is frozen or hangs", path.display())]
+    #[error("{} accepts no more connections: its process is frozen or hangs", path.display())]
     Stuck {
         /// The socket.
         path: PathBuf,
@@ -50,7 +50,7 @@ pub enum AskError {
         limit: Duration,
     },
     /// The connection ended before the answer.
-    #[error("the connection to {} broke off: {source}", path.display())]
+    #[error("the connection to {} was lost: {source}", path.display())]
     Broken {
         /// The socket.
         path: PathBuf,
@@ -58,7 +58,7 @@ pub enum AskError {
         source: io::Error,
     },
     /// This version cannot read the answer.
-    #[error("the answer of {} is not understood: {source}", path.display())]
+    #[error("invalid response from {}: {source}", path.display())]
     NotUnderstood {
         /// The socket.
         path: PathBuf,

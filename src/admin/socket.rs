@@ -131,7 +131,7 @@ pub(super) fn too_long(path: &Path) -> io::Error {
 /// Serves one connection.
 async fn connection(stream: UnixStream, administrator: Arc<dyn Administrator>) {
     if let Err(error) = answer_all(stream, administrator.as_ref()).await {
-        tracing::debug!(%error, "a connection to the admin socket broke off");
+        tracing::debug!(%error, "a connection to the admin socket was lost");
     }
 }
 
@@ -187,8 +187,8 @@ async fn answer(line: &[u8], administrator: &dyn Administrator) -> Reply {
         Err(_) => {
             let limit = REQUEST_LIMIT.as_secs();
             let reason = format!(
-                "not done within {limit} s; it may still be: ask the same again, or see `beanpole \
-                 cluster status`"
+                "timed out after {limit} s and may still complete: run the command again, or see \
+                 `beanpole cluster status`"
             );
             Reply::refused(reason)
         }

@@ -144,7 +144,7 @@ fn read_token(path: &Path) -> Result<Credentials, AgentError> {
     let refused = |why: String| AgentError::Token { path: path.to_owned(), why };
     let file = read_small_file(path, TOKEN_FILE_BYTES_MAX);
     let bytes = file.map_err(|error| refused(error.to_string()))?.bytes;
-    let text = decode(&bytes).map_err(|_| refused("it is no text".to_owned()))?;
+    let text = decode(&bytes).map_err(|_| refused("not valid UTF-8".to_owned()))?;
     Credentials::new(text.trim().as_bytes()).map_err(|error| refused(error.to_string()))
 }
 
@@ -175,7 +175,7 @@ async fn accept(
                 });
             }
             Err(error) => {
-                tracing::warn!(%error, "a connection cannot be accepted");
+                tracing::warn!(%error, "cannot accept a connection");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
             }
         }

@@ -28,7 +28,7 @@ pub fn back_up(
         let (note, backup) = check(&dir)?;
         let (jobs, tubes) = (backup.jobs(), backup.tubes());
         return Ok(format!(
-            "The backup is whole. Jobs: {jobs}, tubes: {tubes}.\n{}",
+            "The backup is valid. Jobs: {jobs}, tubes: {tubes}.\n{}",
             described(&note)
         ));
     }
@@ -77,7 +77,10 @@ pub fn recover_until(
     let SalvageArguments { from, to } = arguments;
     let jobs = salvage::recover_damaged(from, to, until, say)?;
     let (from, to) = (from.display(), to.display());
-    Ok(format!("{to} has {jobs} jobs. Start a server with it, and keep {from} until all is well."))
+    Ok(format!(
+        "{to} has {jobs} jobs. Start a server with it, and keep {from} until you have verified \
+         the result."
+    ))
 }
 
 /// Makes a new cluster from a member whose cluster is lost. Tells `say` of damage. `data_dir` is the value
@@ -100,18 +103,20 @@ pub fn recover(
     let at = utc(complete_to_ms);
     let dir = arguments.to.display();
     Ok(format!(
-        "{dir} has {jobs} jobs: all that clients were told before {at} UTC, and perhaps not all of what came \
-         later. Start the first member of the new cluster with it, and `add` the others with empty directories."
+        "{dir} has {jobs} jobs, including all writes acknowledged before {at} UTC; later ones may \
+         be missing. Start the first member of the new cluster with it, and `add` the others with \
+         empty directories."
     ))
 }
 
 fn described(note: &BackupNote) -> String {
     let at = utc(note.complete_to_ms);
     match note.is_confirmed {
-        true => format!("It has everything that clients were told before {at} UTC."),
+        true => format!("It contains all writes acknowledged before {at} UTC."),
         false => format!(
-            "No majority has confirmed it. It has everything that clients were told before {at} UTC; later \
-             changes may be missing. `beanpole cluster recover` may find more in the log of this member."
+            "Not confirmed by a quorum. It contains all writes acknowledged before {at} UTC; \
+             later changes may be missing. `beanpole cluster recover` may find more in the log of \
+             this member."
         ),
     }
 }

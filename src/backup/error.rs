@@ -26,13 +26,13 @@ pub enum BackupError {
     #[error("nothing is damaged in {}: start a server there. If it cannot apply a log entry, pass --until INDEX", .0.display())]
     NotDamaged(PathBuf),
     /// The new directory would be in the old one, in which nothing may change.
-    #[error("{} is in the directory that is read: give another one", .0.display())]
+    #[error("{} is inside the source directory: choose another destination", .0.display())]
     Inside(PathBuf),
     /// The operator has not confirmed that jobs may be missing.
     #[error(
-        "this member surely has everything that clients were told before {at} UTC. Later jobs may be missing, and \
-         jobs that were deleted later may return. If the other members are lost for good, repeat the command with \
-         --confirm {word}"
+        "this member has all writes acknowledged before {at} UTC. Later jobs may be missing, and \
+         jobs that were deleted later may return. If the other members are permanently lost, \
+         repeat the command with --confirm {word}"
     )]
     NotConfirmed {
         /// Up to when the member is complete.
@@ -41,7 +41,7 @@ pub enum BackupError {
         word: String,
     },
     /// The member refuses.
-    #[error("the member makes no checkpoint: {0}")]
+    #[error("the member cannot create a checkpoint: {0}")]
     Refused(String),
     /// A file of the member or of the backup cannot be used.
     #[error(transparent)]
@@ -60,7 +60,7 @@ pub enum BackupError {
         source: io::Error,
     },
     /// There is no note in the directory.
-    #[error("{} is no finished backup: cannot read {} in it: {source}", dir.display(), NOTE)]
+    #[error("{} is not a complete backup: cannot read {} in it: {source}", dir.display(), NOTE)]
     NoNote {
         /// The directory.
         dir: PathBuf,
@@ -76,7 +76,7 @@ pub enum BackupError {
         source: serde_json::Error,
     },
     /// A newer beanpole made the backup.
-    #[error("{} has version {found}, which this beanpole does not know: use a newer one", path.display())]
+    #[error("{} has version {found}, which is unsupported: use a newer beanpole", path.display())]
     Newer {
         /// The note.
         path: PathBuf,

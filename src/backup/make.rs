@@ -72,7 +72,9 @@ async fn open_checkpoint(
         let mut checkpoint = match reply {
             Reply::Checkpoint(checkpoint) => checkpoint,
             Reply::Refused { reason, .. } => return Err(BackupError::Refused(reason)),
-            _ => return Err(BackupError::Refused("it answers something else".to_owned())),
+            _ => {
+                return Err(BackupError::Refused("unexpected response from the member".to_owned()));
+            }
         };
         checkpoint.is_confirmed = *is_confirmed.get_or_insert(checkpoint.is_confirmed);
         request.needed = Some(checkpoint.needed);

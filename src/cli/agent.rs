@@ -14,7 +14,7 @@ use beanpole_tls::Files;
 #[command(
     name = "beanpole agent",
     bin_name = "beanpole agent",
-    about = "Keep the sessions of clients on this machine when a member fails"
+    about = "Run a local proxy that keeps client sessions alive during failover"
 )]
 pub struct AgentArguments {
     /// The client addresses of the members, separated by commas
@@ -52,7 +52,7 @@ pub struct AgentArguments {
     #[arg(long = "tls-crl", visible_alias = "tls-revoked", value_name = "FILE", value_parser = path_parser(), requires = "tls_authority")]
     pub tls_revoked: Option<PathBuf>,
 
-    /// Say to the members who this agent is, with the line in FILE that `beanpole token new` has printed
+    /// Authenticate with the token in FILE, as printed by `beanpole token new`
     #[arg(long, value_name = "FILE", value_parser = path_parser(), requires = "tls_authority")]
     pub token_file: Option<PathBuf>,
 

@@ -12,29 +12,29 @@ use crate::config::path_parser;
 #[command(
     name = "beanpole backup",
     bin_name = "beanpole backup",
-    about = "Copy the jobs of a running server or member",
+    about = "Back up a running server or member",
     long_about = None,
     disable_help_subcommand = true,
     subcommand_negates_reqs = true,
     args_conflicts_with_subcommands = true,
-    after_help = "Everything that clients were told before the command began is in the backup. `beanpole \
-                  restore` makes a new server of it.\n\
-                  Exit status: 0 done; 1 refused or failed; 5 bad usage; 69 no member answers."
+    after_help = "The backup contains every write acknowledged before the command started. \
+                  Restore it with `beanpole restore`.\nExit status: 0 done; 1 refused or failed; \
+                  5 bad usage; 69 no member answers."
 )]
 pub struct BackupArguments {
     /// A new directory for the backup, or - for a tar archive on standard output
     #[arg(long, value_name = "DIR", required = true, value_parser = path_parser())]
     pub to: Option<PathBuf>,
 
-    /// The member whose data directory this configuration file names
+    /// The member's configuration file
     #[arg(long, value_name = "FILE", conflicts_with = "data_dir", value_parser = path_parser())]
     pub config: Option<PathBuf>,
 
-    /// The member with this data directory (default: BEANPOLE_DATA_DIR)
+    /// The member's data directory (default: BEANPOLE_DATA_DIR)
     #[arg(long, short = 'b', value_name = "DIR", value_parser = path_parser())]
     pub data_dir: Option<PathBuf>,
 
-    /// Without a majority, copy what this member has
+    /// If there is no quorum, back up this member's local state
     #[arg(long)]
     pub stale: bool,
 
@@ -59,10 +59,10 @@ pub enum BackupCommand {
 #[command(
     name = "beanpole restore",
     bin_name = "beanpole restore",
-    about = "Make a data directory from a backup",
+    about = "Restore a backup into a new data directory",
     long_about = None,
-    after_help = "A server that is started with it is a new one, or the first member of a new cluster. Jobs that were \
-                  deleted since the backup are back."
+    after_help = "Use the directory for a new server, or for the first member of a new cluster. \
+                  Jobs deleted since the backup reappear."
 )]
 pub struct RestoreArguments {
     /// The backup: a directory, a tar file, or - for standard input
@@ -81,9 +81,10 @@ pub struct RestoreArguments {
     bin_name = "beanpole recover",
     about = "Salvage jobs from a corrupt data directory",
     long_about = None,
-    after_help = "It has all jobs that can be read. First the command says what is damaged, what is missing, and which \
-                  deleted jobs may return. Nothing is changed in the damaged directory.\n\
-                  Exit status: 0 done; 1 refused, failed, or nothing is damaged; 5 bad usage."
+    after_help = "Copies all readable jobs to a new directory, after reporting what is damaged, \
+                  what is missing, and which deleted jobs may reappear. The damaged directory is \
+                  not modified.\nExit status: 0 done; 1 refused, failed, or nothing is damaged; 5 \
+                  bad usage."
 )]
 #[command(arg = until_argument())]
 pub struct SalvageArguments {

@@ -11,10 +11,10 @@ use crate::config::path_parser;
 #[command(
     name = "beanpole demo",
     bin_name = "beanpole demo",
-    about = "Start three members on this machine and show what happens to them; Ctrl-C stops them"
+    about = "Run a local three-member cluster and show its state; Ctrl-C stops it"
 )]
 pub struct DemoArguments {
-    /// The directory of the members; the jobs in it are kept
+    /// The directory for the members' data; existing jobs are kept
     #[arg(long, value_name = "DIR", default_value = "beanpole-demo", value_parser = path_parser())]
     pub dir: PathBuf,
 

@@ -27,17 +27,17 @@ const ANSWER_BYTES_MAX: usize = 4096;
 #[command(
     name = "beanpole health",
     bin_name = "beanpole health",
-    about = "Exit with 0 if the server on this machine answers, and print its phase",
+    about = "Check the health of the local server, and print its phase",
     long_about = None,
-    after_help = "It asks the port of the server's setting `metrics`.\n\
-                  Exit status: 0 well; 1 not ready; 5 bad usage; 69 nobody answers."
+    after_help = "Queries the server's `metrics` port.\nExit status: 0 healthy; 1 not ready; 5 \
+                  bad usage; 69 unreachable."
 )]
 pub struct HealthArguments {
-    /// Exit with 1 unless the server serves clients
+    /// Exit with 1 unless the server is ready for clients
     #[arg(long)]
     pub ready: bool,
 
-    /// Where the server has its metrics (default: BEANPOLE_METRICS)
+    /// The server's metrics address (default: BEANPOLE_METRICS)
     #[arg(long, value_name = "ADDR")]
     pub metrics: Option<String>,
 
@@ -54,12 +54,12 @@ pub enum HealthError {
     Config(#[from] ConfigError),
     /// No address is given.
     #[error(
-        "which server? Give --metrics ADDR or --config FILE, or set BEANPOLE_METRICS, to the address at \
-         which the server was started with --metrics"
+        "no server specified: pass its metrics address with --metrics ADDR, --config FILE or \
+         BEANPOLE_METRICS"
     )]
     NoAddress,
     /// Nobody answers.
-    #[error("no answer at {address}: {source}; does the server run, with --metrics {address}?")]
+    #[error("no answer at {address}: {source}; is the server running with --metrics {address}?")]
     Nobody {
         /// The address.
         address: String,

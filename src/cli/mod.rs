@@ -118,8 +118,7 @@ fn not_its_own_member(invocation: Invocation) -> Result<Invocation, UsageError> 
         Invocation::Agent(agent) if agent.members.contains(&agent.listen) => {
             let listen = &agent.listen;
             Err(UsageError::OfCommand(format!(
-                "{listen} is one of --members, and where the agent itself would listen: choose \
-                 another --listen"
+                "the agent's listen address {listen} is one of --members: choose another --listen"
             )))
         }
         _ => Ok(invocation),

@@ -14,17 +14,17 @@ use crate::config::{NumberError, PathError, Settings, path_parser};
 /// The end of the text of `-h`.
 const OTHER_COMMANDS: &str = "Other commands, each with a --help of its own:
   beanpole demo      Start three members on this machine, to try failures
-  beanpole top       Watch a server on one screen
-  beanpole agent     Keep the sessions of clients on this machine when a member fails
+  beanpole top       Monitor a server: problems, rates and tubes
+  beanpole agent     Run a local proxy that keeps client sessions alive during failover
   beanpole cluster   Create, inspect and change a cluster
-  beanpole tube      Look at tubes and their jobs, change them, and set rules
-  beanpole backup    Copy the jobs of a running server or member
-  beanpole restore   Make a data directory from a backup
-  beanpole recover   Make a data directory from the jobs in a damaged one
+  beanpole tube      Inspect and edit tubes and jobs, and set rules
+  beanpole backup    Back up a running server or member
+  beanpole restore   Restore a backup into a new data directory
+  beanpole recover   Salvage jobs from a corrupt data directory
   beanpole import    Import the jobs of beanstalkd
   beanpole move      Move the jobs of one server to another while clients work
-  beanpole token     Make a token for a client, and say what it may do
-  beanpole health    Tell by exit status whether a server is well, for containers";
+  beanpole token     Create client tokens with permissions
+  beanpole health    Check the health of the local server";
 
 /// The server's command line, parsed and not yet checked.
 #[derive(Debug, Parser)]
@@ -41,7 +41,7 @@ pub struct Arguments {
     #[arg(long, value_name = "FILE", value_parser = path_parser())]
     pub config: Option<PathBuf>,
 
-    /// Print the settings in force with their sources, and exit
+    /// Print the effective settings with their sources, and exit
     #[arg(long)]
     pub check_config: bool,
 
@@ -65,7 +65,7 @@ pub struct Arguments {
     #[arg(short, long)]
     pub version: bool,
 
-    /// Print this and exit
+    /// Print this help and exit
     #[arg(short, long)]
     pub help: bool,
 }

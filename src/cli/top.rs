@@ -12,7 +12,7 @@ use crate::config::path_parser;
 #[command(
     name = "beanpole top",
     bin_name = "beanpole top",
-    about = "Watch a server on one screen: troubles first, then rates and tubes",
+    about = "Monitor a server: problems, rates and tubes",
     long_about = None,
     after_help = "It reads `stats`, so that it works with beanstalkd too. The members of a cluster are shown \
                   if the data directory of one is known."
@@ -22,11 +22,11 @@ pub struct TopArguments {
     #[arg(value_name = "HOST:PORT", default_value = "127.0.0.1:11300")]
     pub address: String,
 
-    /// Also show the members, as the one whose data directory this configuration file names sees them
+    /// Also show cluster status, from the member with this configuration file
     #[arg(long, value_name = "FILE", conflicts_with = "data_dir", value_parser = path_parser())]
     pub config: Option<PathBuf>,
 
-    /// The same, as the member with this data directory sees them (default: BEANPOLE_DATA_DIR)
+    /// Also show cluster status, from the member with this data directory (default: BEANPOLE_DATA_DIR)
     #[arg(long, short = 'b', value_name = "DIR", value_parser = path_parser())]
     pub data_dir: Option<PathBuf>,
 

@@ -76,26 +76,28 @@ pub(super) fn original_name(key: &str) -> &str {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Args, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct Settings {
-    /// Keep jobs in DIR, synced before each reply (without it: in memory only)
+    /// Store jobs in DIR, with fsync before each reply (default: in memory only)
     #[arg(short = 'b', long, value_name = "DIR", value_parser = path_parser())]
+    #[arg(help_heading = "Storage")]
     #[serde(serialize_with = "lossy")]
     pub data_dir: Option<PathBuf>,
 
     /// Fsync at most once per interval (50, 50ms, 1s): WEAKER, acknowledged writes of that interval can be lost
     #[arg(short = 'f', long, value_name = "MS", overrides_with = "never_sync", value_parser = read_millis)]
+    #[arg(help_heading = "Storage")]
     pub sync_every: Option<u64>,
 
-    /// Never sync: WEAKER, acknowledged changes are lost with the machine
-    #[arg(short = 'F', long, overrides_with = "sync_every")]
+    /// Never fsync: WEAKER, acknowledged writes can be lost if the machine fails
+    #[arg(short = 'F', long, overrides_with = "sync_every", help_heading = "Storage")]
     #[serde(default, skip_serializing_if = "is_default")]
     pub never_sync: bool,
 
     /// Listen on ADDR: a name, an IPv4 or IPv6 address, or unix:PATH (default 0.0.0.0)
-    #[arg(short, long, value_name = "ADDR")]
+    #[arg(short, long, value_name = "ADDR", help_heading = "Network")]
     pub listen: Option<String>,
 
     /// Listen on PORT; 0 lets the system choose (default 11300)
-    #[arg(short = 'p', long = "port", value_name = "PORT")]
+    #[arg(short = 'p', long = "port", value_name = "PORT", help_heading = "Network")]
     #[serde(skip)]
     pub port_typed: Option<String>,
 
@@ -104,99 +106,102 @@ pub struct Settings {
     pub port: Option<u16>,
 
     /// Serve metrics and health checks by HTTP at ADDR: HOST:PORT, or a port of 127.0.0.1 (default: off)
-    #[arg(long, value_name = "ADDR")]
+    #[arg(long, value_name = "ADDR", help_heading = "Monitoring")]
     pub metrics: Option<String>,
 
-    /// Serve the web console at the address for metrics; without a password to this machine, read-only
-    #[arg(long)]
+    /// Serve the web console at the metrics address; without a password it is local and read-only
+    #[arg(long, help_heading = "Monitoring")]
     #[serde(default, skip_serializing_if = "is_default")]
     pub console: bool,
 
-    /// Ask for the password in the first line of FILE, and allow changes by the console
-    #[arg(long, value_name = "FILE", value_parser = path_parser())]
+    /// Require the password in the first line of FILE, and allow changes in the console
+    #[arg(long, value_name = "FILE", value_parser = path_parser(), help_heading = "Monitoring")]
     #[serde(serialize_with = "lossy")]
     pub console_password: Option<PathBuf>,
 
-    /// Offer TLS to members and readers of metrics, with the certificate in FILE (PEM)
-    #[arg(long, value_name = "FILE", value_parser = path_parser())]
+    /// Enable TLS on the member and HTTP ports, with the certificate in FILE (PEM)
+    #[arg(long, value_name = "FILE", value_parser = path_parser(), help_heading = "Security")]
     #[serde(serialize_with = "lossy")]
     pub tls_certificate: Option<PathBuf>,
 
     /// The private key of that certificate
-    #[arg(long, value_name = "FILE", value_parser = path_parser())]
+    #[arg(long, value_name = "FILE", value_parser = path_parser(), help_heading = "Security")]
     #[serde(serialize_with = "lossy")]
     pub tls_key: Option<PathBuf>,
 
     /// Verify members and clients with the CA certificates in FILE
     #[arg(long = "tls-ca", visible_alias = "tls-authority", value_name = "FILE", value_parser = path_parser())]
+    #[arg(help_heading = "Security")]
     #[serde(serialize_with = "lossy")]
     pub tls_authority: Option<PathBuf>,
 
     /// Reject certificates that are revoked by the CRLs in FILE
     #[arg(long = "tls-crl", visible_alias = "tls-revoked", value_name = "FILE", value_parser = path_parser())]
+    #[arg(help_heading = "Security")]
     #[serde(serialize_with = "lossy")]
     pub tls_revoked: Option<PathBuf>,
 
-    /// Serve clients with TLS at ADDR, HOST:PORT, in addition to the port without (default: off)
-    #[arg(long, value_name = "ADDR")]
+    /// Serve clients with TLS at ADDR, HOST:PORT, in addition to the plaintext port (default: off)
+    #[arg(long, value_name = "ADDR", help_heading = "Security")]
     pub tls_listen: Option<String>,
 
-    /// Refuse clients and readers of metrics whose certificate is not trusted
-    #[arg(long)]
+    /// Require a trusted certificate from TLS and HTTPS clients (mutual TLS)
+    #[arg(long, help_heading = "Security")]
     #[serde(default, skip_serializing_if = "is_default")]
     pub tls_verify_clients: bool,
 
-    /// Refuse members and readers of metrics that do not use TLS
-    #[arg(long)]
+    /// Require TLS on the member and HTTP ports
+    #[arg(long, help_heading = "Security")]
     #[serde(default, skip_serializing_if = "is_default")]
     pub tls_only: bool,
 
-    /// Allow clients only what FILE says; `beanpole token new` makes its lines (default: everything)
-    #[arg(long, value_name = "FILE", value_parser = path_parser())]
+    /// Enforce the tokens and permissions in FILE; see `beanpole token new` (default: allow everything)
+    #[arg(long, value_name = "FILE", value_parser = path_parser(), help_heading = "Security")]
     #[serde(serialize_with = "lossy")]
     pub tokens: Option<PathBuf>,
 
     /// Become USER after binding the address
-    #[arg(short, long, value_name = "USER")]
+    #[arg(short, long, value_name = "USER", help_heading = "Security")]
     pub user: Option<String>,
 
-    /// The largest body of a job, in bytes or with K or M (default 65535)
+    /// Maximum job size, in bytes or with K or M (default 65535)
     #[arg(short = 'z', long, value_name = "BYTES", value_parser = job_size)]
+    #[arg(help_heading = "Limits")]
     pub job_size_max: Option<u64>,
 
-    /// The largest file of the log, in bytes or with K, M or G (default 64M)
-    #[arg(short, long, value_name = "BYTES", value_parser = read_size)]
+    /// Maximum size of a write-ahead log segment, in bytes or with K, M or G (default 64M)
+    #[arg(short, long, value_name = "BYTES", value_parser = read_size, help_heading = "Storage")]
     pub segment_size_max: Option<u64>,
 
     /// The memory budget, in bytes or with K, M or G (default: a quarter of the machine)
-    #[arg(long, value_name = "BYTES", value_parser = read_size)]
+    #[arg(long, value_name = "BYTES", value_parser = read_size, help_heading = "Limits")]
     pub memory: Option<u64>,
 
-    /// Refuse puts when less than BYTES is free on the disk, beside the room for checkpoints; in bytes or
-    /// with K, M or G (default 8M)
-    #[arg(long, value_name = "BYTES", value_parser = read_size)]
+    /// Refuse puts when free disk space, excluding the checkpoint reserve, is below BYTES; also with K,
+    /// M or G (default 8M)
+    #[arg(long, value_name = "BYTES", value_parser = read_size, help_heading = "Limits")]
     pub disk_free_min: Option<u64>,
 
     /// Write a checkpoint when the log since the last one has BYTES, also with K, M or G (default 256M), and
     /// is 8 times as large as the last checkpoint. Less: shorter starts, more writing
-    #[arg(long, value_name = "BYTES", value_parser = read_size)]
+    #[arg(long, value_name = "BYTES", value_parser = read_size, help_heading = "Storage")]
     pub checkpoint_log_min: Option<u64>,
 
     /// Write a checkpoint after COUNT operations at the latest (default 3000000)
-    #[arg(long, value_name = "COUNT", value_parser = count)]
+    #[arg(long, value_name = "COUNT", value_parser = count, help_heading = "Storage")]
     pub checkpoint_ops_max: Option<u64>,
 
     /// Refuse to start on an empty data directory
-    #[arg(long)]
+    #[arg(long, help_heading = "Storage")]
     #[serde(default, skip_serializing_if = "is_default")]
     pub must_exist: bool,
 
     /// The format of the log (default text)
-    #[arg(long, value_name = "FORMAT", ignore_case = true)]
+    #[arg(long, value_name = "FORMAT", ignore_case = true, help_heading = "Monitoring")]
     pub log_format: Option<LogFormat>,
 
     /// Log every connection; twice: every command too
-    #[arg(short = 'V', long, action = ArgAction::Count)]
+    #[arg(short = 'V', long, action = ArgAction::Count, help_heading = "Monitoring")]
     #[serde(default, skip_serializing_if = "is_default")]
     pub verbose: u8,
 

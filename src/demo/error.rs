@@ -30,7 +30,8 @@ pub enum DemoError {
     PortRange(u16),
     /// The port at which a member is known to the others is in use.
     #[error(
-        "port {port} on 127.0.0.1 cannot be had: end who has it, or begin another demo with --dir"
+        "port {port} on 127.0.0.1 is unavailable: stop the process that uses it, or start another \
+         demo with --dir"
     )]
     MemberPort {
         /// Which one.
@@ -39,7 +40,7 @@ pub enum DemoError {
         source: io::Error,
     },
     /// A port for clients is in use.
-    #[error("port {port} on 127.0.0.1 cannot be had; --port chooses others for clients")]
+    #[error("port {port} on 127.0.0.1 is unavailable; choose other client ports with --port")]
     Port {
         /// Which one.
         port: u16,

@@ -242,7 +242,7 @@ impl Admission {
         for (refusals, has_room, what) in [
             (&self.without_memory, has_memory, "there is memory for jobs again"),
             (&self.without_connection_memory, can_connect, "there is memory for connections again"),
-            (&self.without_disk, facts.storage.has_room(), "there is room on the disk again"),
+            (&self.without_disk, facts.storage.has_room(), "disk space is available again"),
         ] {
             if let Some(spell) = refusals.end(facts.uptime(), has_room) {
                 let (refused, seconds) = (spell.count, spell.duration().as_secs());

@@ -73,10 +73,8 @@ impl Greeter {
     fn tell(&self, stream: &Stream) {
         let Some(untold) = self.log.due() else { return };
         let why = match stream.is_private() {
-            true => "its token is wrong",
-            false => {
-                "it has sent its token without TLS: make a new one, because others may have read it"
-            }
+            true => "invalid token",
+            false => "the token was sent without TLS and may be compromised: rotate it",
         };
         tracing::warn!(address = stream.peer(), untold, "a client is refused: {why}");
     }

@@ -220,8 +220,8 @@ impl Hub {
             tracing::warn!(
                 target: "beanpole",
                 short_lives,
-                "the last lives of this server were all shorter than a minute, and jobs have used up much \
-                 memory: puts get DRAINING until half of it is free"
+                "crash loop with high memory use (recent runs all lasted under a minute): puts \
+                 get DRAINING until half of the job memory is free"
             );
             self.recovering.store(true, Ordering::Relaxed);
             self.memory.set_careful(true);
@@ -236,7 +236,7 @@ impl Hub {
         }
         self.memory.set_careful(false);
         self.recovering.store(false, Ordering::Relaxed);
-        tracing::info!(target: "beanpole", "there is room in memory: jobs are taken again");
+        tracing::info!(target: "beanpole", "memory is available: accepting jobs again");
     }
 
     /// The action by which a client ends its session. Older members do not know that it was the client.

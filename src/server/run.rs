@@ -206,7 +206,7 @@ async fn serve_clients(
             }
         }
     }
-    tracing::info!("ending: answering what is under way");
+    tracing::info!("shutting down: finishing in-flight commands");
     posting.iter().for_each(JoinHandle::abort);
     board.enter(PHASE_ENDING);
     door.close();
@@ -229,10 +229,10 @@ async fn answer_the_rest(door: &Door<'_>, node: &Node) {
         biased;
         () = answered => {}
         _ = lease_state.wait_for(|lease_state| *lease_state == LeaseState::Expired) => {
-            tracing::warn!("not part of a majority: what is under way stays unanswered");
+            tracing::warn!("no quorum: in-flight commands get no reply");
         }
         () = tokio::time::sleep(STOP_MAX) => {
-            tracing::warn!("some clients did not take their replies in time");
+            tracing::warn!("some clients did not read their replies in time");
         }
     }
 }
@@ -356,7 +356,7 @@ fn admin_socket(config: &Config) -> Result<Option<AdminSocket>, RunError> {
         Ok(socket) => Ok(Some(socket)),
         Err(source) if config.cluster.is_some() => Err(RunError::cannot(OPEN_SOCKET)(source)),
         Err(error) => {
-            tracing::warn!(%error, "no admin.sock: `beanpole cluster` cannot ask this server");
+            tracing::warn!(%error, "no admin.sock: `beanpole cluster` cannot connect to this server");
             Ok(None)
         }
     }
@@ -388,6 +388,6 @@ fn write_port_file(config: &Config, bound: &Bound, disk: &dyn Disk) {
     let contents = format!("{port}\n");
     if let Err(error) = beanpole_system::disk::replace_file(disk, dir, "port", contents.as_bytes())
     {
-        tracing::warn!(%error, "cannot write the file that names the port");
+        tracing::warn!(%error, "cannot write the port file");
     }
 }

@@ -93,7 +93,9 @@ impl Administrator for Waiting {
                 phase: PHASE_WAITING.to_owned(),
                 ..ClusterStatus::default()
             }),
-            _ => Reply::refused("this process is no member yet: `init` begins a cluster here"),
+            _ => {
+                Reply::refused("this node is not a member yet: run `init` to create a cluster here")
+            }
         };
         Box::pin(async move { reply })
     }

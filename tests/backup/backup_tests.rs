@@ -78,7 +78,7 @@ fn a_damaged_or_unfinished_backup_is_refused() {
     std::fs::remove_file(backup.join("backup.json")).expect("it is there");
     let refused = run(&["restore"], &[("--from", &backup), ("--data-dir", &restored)]);
     assert!(
-        refused.code == Some(1) && refused.stderr.contains("no finished backup"),
+        refused.code == Some(1) && refused.stderr.contains("not a complete backup"),
         "{refused:?}"
     );
     let names = std::fs::read_dir(&restored).map(Iterator::count).unwrap_or_default();
@@ -114,11 +114,11 @@ fn without_a_majority_a_backup_is_refused_unless_it_may_be_stale() {
     let data = cluster.data(0);
     let dirs = [("--data-dir", data.as_path()), ("--to", backup.as_path())];
     let refused = run(&["backup"], &dirs);
-    assert!(refused.code == Some(1) && refused.stderr.contains("no majority"), "{refused:?}");
+    assert!(refused.code == Some(1) && refused.stderr.contains("no quorum"), "{refused:?}");
     let said = run_well(&["backup", "--stale"], &dirs);
-    assert!(said.contains("told before ") && said.contains("may be missing"), "{said}");
+    assert!(said.contains("acknowledged before ") && said.contains("may be missing"), "{said}");
     let said = run_well(&["backup", "check", backup.to_str().expect("it is ASCII")], &[]);
-    assert!(said.contains("Jobs: 1,") && said.contains("No majority"), "{said}");
+    assert!(said.contains("Jobs: 1,") && said.contains("Not confirmed by a quorum"), "{said}");
 }
 
 #[test]

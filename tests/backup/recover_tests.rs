@@ -43,7 +43,7 @@ fn a_recovered_cluster_has_everything_up_to_the_moment_that_it_names() {
     let acknowledged = producer.acknowledged();
 
     let said = recover(&cluster.data(0), &recovered);
-    let moment = between(&said, "told before ", " UTC");
+    let moment = between(&said, "acknowledged before ", " UTC");
     let moment = NaiveDateTime::parse_from_str(moment, "%F %T");
     let moment = moment.expect("it is a time").and_utc().timestamp();
     let moment = Duration::from_secs(moment.try_into().expect("it is later than 1970"));

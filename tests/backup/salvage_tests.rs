@@ -250,5 +250,5 @@ fn a_directory_that_is_whole_or_in_use_is_refused() {
     assert!(!recovered.exists());
     let inside = data.join("recovered");
     let refused = run(&["recover"], &[("--from", &data), ("--to", &inside)]);
-    assert!(refused.stderr.contains("is in the directory that is read"), "{refused:?}");
+    assert!(refused.stderr.contains("is inside the source directory"), "{refused:?}");
 }

@@ -109,7 +109,7 @@ fn a_limit_that_is_too_large_is_refused_with_the_largest() {
     let mut reply = String::new();
     BufReader::new(&socket).read_line(&mut reply).expect("it answers");
     assert!(
-        reply.contains("refused") && reply.contains("1000000000000000 is the largest"),
+        reply.contains("refused") && reply.contains("the maximum is 1000000000000000"),
         "{reply}"
     );
     assert_eq!(held_limit(&data), 100_000);

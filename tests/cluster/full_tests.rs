@@ -19,8 +19,8 @@ const AT_ONCE: usize = 8;
 /// A member that lags this many entries behind cannot write its log.
 const STUCK_AT_LAG: u64 = 100;
 const JOBS: usize = 20;
-const STALLED: &str = "the disk is full: the log waits for room";
-const GOES_ON: &str = "there is room on the disk: the log goes on";
+const STALLED: &str = "the disk is full: log writes are blocked";
+const GOES_ON: &str = "disk space is available: log writes resume";
 /// The longest time until the member gives up its lease: a second with the full disk, two for the lease, and
 /// a margin.
 const STEPS_OUT_WITHIN: Duration = Duration::from_secs(8);

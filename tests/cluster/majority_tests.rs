@@ -96,7 +96,7 @@ fn each_member_says_who_leads_and_the_last_one_that_nobody_does() {
     }
     for newcomer in 1..3 {
         let log = wait_for_log(|| cluster.log(newcomer), "joins cluster");
-        assert!(!log.contains("not let in"), "{log}");
+        assert!(!log.contains("rejected a connection to the member port"), "{log}");
     }
     lead(&mut cluster, next);
     for member in 0..3 {
@@ -104,7 +104,7 @@ fn each_member_says_who_leads_and_the_last_one_that_nobody_does() {
         cluster.wait_for("a word on the next one", PATIENCE, |it| it.log(member).contains(&words));
     }
     // On a busy machine, there may have been no leader for a moment before.
-    let told = |cluster: &Cluster| cluster.log(last).matches("nobody leads").count();
+    let told = |cluster: &Cluster| cluster.log(last).matches("no leader:").count();
     let before = told(&cluster);
     cluster.kill(0);
     cluster.kill(next);
@@ -114,5 +114,5 @@ fn each_member_says_who_leads_and_the_last_one_that_nobody_does() {
     assert!(view.members.iter().all(|member| member.role != "leader"), "{view:?}");
     let remove = serde_json::json!({"do": "remove", "member": 1});
     let reason = cluster.change(last, &remove).expect_err("it is refused");
-    assert!(reason.starts_with("nobody leads"), "{reason}");
+    assert!(reason.starts_with("no leader:"), "{reason}");
 }

@@ -162,7 +162,7 @@ fn unsafe_changes_are_refused_with_a_reason() {
     refused(&cluster, json!({"do": "replace", "member": 99, "address": "127.0.0.1:1"}));
     refused(&cluster, json!({"do": "add", "address": "127.0.0.1:1"}));
     let reason = refused(&cluster, json!({"do": "add", "address": "somewhere"}));
-    assert_eq!(reason, "somewhere is no address: HOST:PORT is wanted");
+    assert_eq!(reason, "invalid address somewhere: expected HOST:PORT");
     // Two of three members are left. Without one of them, there is no majority.
     let ids: Vec<u64> = (0..3).map(|member| cluster.id(member)).collect();
     cluster.kill(2);
@@ -228,9 +228,9 @@ fn the_only_voter_is_told_why_it_cannot_go() {
     assert!(reason.starts_with("member 1 is the only voter"), "{reason}");
     assert!(reason.contains("`add ") && reason.contains("`remove 1`"), "{reason}");
     let reason = refused(&cluster, json!({"do": "remove", "member": 1}));
-    assert_eq!(reason, "member 1 is the only voter: the cluster would be gone");
+    assert_eq!(reason, "member 1 is the only voter and cannot be removed");
     let reason = refused(&cluster, json!({"do": "transfer", "to": null}));
-    assert_eq!(reason, "there is no other voter that could lead, or none is heard");
+    assert_eq!(reason, "cannot transfer leadership: no other voter is reachable");
     // The refusal names these commands, and they must work.
     cluster.add(0, newcomer).unwrap_or_else(|why| panic!("add: {why}"));
     let removed = cluster.change(0, &json!({"do": "remove", "member": 1}));

@@ -222,7 +222,7 @@ fn a_directory_in_use_and_one_with_data_are_refused() {
     assert_eq!(import(&scene.log, &[], Some(&scene.data)).code, Some(0));
     let refused = import(&scene.log, &[], Some(&scene.data));
     assert_eq!(refused.code, Some(EXIT_DATA_DIR));
-    assert!(refused.stderr.contains("has the data of a server already"), "{}", refused.stderr);
+    assert!(refused.stderr.contains("already contains server data"), "{}", refused.stderr);
 }
 
 #[test]

@@ -17,7 +17,7 @@ fn after_three_early_crashes_a_server_frees_memory_before_it_accepts_jobs() {
     for _ in 0..3 {
         server.restart();
     }
-    wait_for_log(|| server.log(), "were all shorter than a minute");
+    wait_for_log(|| server.log(), "all lasted under a minute");
     let mut client = server.connect();
     assert!(client.ask("reserve").expect("answered").starts_with("RESERVED 1 "));
     for _ in 0..1000 {
@@ -25,7 +25,7 @@ fn after_three_early_crashes_a_server_frees_memory_before_it_accepts_jobs() {
             "DRAINING" => std::thread::sleep(std::time::Duration::from_millis(10)),
             reply => {
                 assert!(reply.starts_with("INSERTED "), "{reply}");
-                wait_for_log(|| server.log(), "jobs are taken again");
+                wait_for_log(|| server.log(), "accepting jobs again");
                 return;
             }
         }
@@ -75,5 +75,5 @@ fn a_small_queue_accepts_jobs_after_any_number_of_crashes() {
         assert!(client.put("0 0 60", b"a").expect("answered").starts_with("INSERTED "));
         server.restart();
     }
-    assert!(!server.log().contains("shorter than a minute"), "{}", server.log());
+    assert!(!server.log().contains("under a minute"), "{}", server.log());
 }

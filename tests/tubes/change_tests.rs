@@ -134,7 +134,7 @@ fn tubes_are_paused_and_go_on() {
     };
     let paused = page.tubes.iter().filter(|tube| tube.pause > 0).map(|tube| tube.name.as_str());
     assert_eq!(paused.collect::<Vec<_>>(), ["mail.a", "mail.b"]);
-    assert_eq!(pause("*", 0), "2 paused tubes go on");
+    assert_eq!(pause("*", 0), "2 paused tubes were resumed");
 }
 
 #[test]

@@ -12,7 +12,7 @@ pub enum End {
     #[error("the session's lease has expired, or a permission was revoked")]
     Lapsed,
     /// It could not begin, or no member had room to carry it on: a limit of the cluster is reached.
-    #[error("no member takes the session: a limit is reached")]
+    #[error("no member accepts the session: a limit is reached")]
     Refused,
     /// For as long as [`Options::patience`](super::Options::patience), no member could be reached.
     #[error("no member can be reached")]
@@ -21,7 +21,7 @@ pub enum End {
     #[error("the session was closed")]
     Closed,
     /// A member does not keep to the protocol.
-    #[error("a member does not keep to the protocol: {0}")]
+    #[error("protocol violation by a member: {0}")]
     Breach(Breach),
 }
 
@@ -38,22 +38,22 @@ pub enum ClientError {
     #[error("not found")]
     NotFound,
     /// `DEADLINE_SOON`: the time to run of a job that the session holds ends within a second.
-    #[error("the time to run of a job that is held ends soon")]
+    #[error("the TTR of a reserved job is about to expire")]
     DeadlineSoon,
     /// `NOT_IGNORED`: it is the only tube that is watched.
-    #[error("the only tube that is watched cannot be ignored")]
+    #[error("cannot ignore the only watched tube")]
     NotIgnored,
     /// `KEY_IN_USE`: another put had the key.
-    #[error("the key is that of another put")]
+    #[error("the idempotency key was used for a different put")]
     KeyInUse,
     /// `JOB_TOO_BIG`.
-    #[error("the body is longer than the member takes")]
+    #[error("the body exceeds the maximum job size")]
     JobTooBig,
     /// `DRAINING`: the member takes no new jobs.
-    #[error("the member takes no new jobs")]
+    #[error("the member is draining and accepts no new jobs")]
     Draining,
     /// `OUT_OF_MEMORY`: nothing was done, there is no room.
-    #[error("there is no room for it")]
+    #[error("the server is out of capacity")]
     OutOfMemory,
     /// The command is `quit`: a session is ended by closing it.
     #[error("a session is not ended by `quit`")]

@@ -133,7 +133,7 @@ impl Members {
             self.dial_failures.fetch_add(u64::from(dialled.is_err()), Ordering::Relaxed);
             match dialled {
                 Ok(dialled) => {
-                    tracing::info!(%address, member = dialled.member, "a member is reached");
+                    tracing::info!(%address, member = dialled.member, "connected to a member");
                     said.clear();
                     backoff = Backoff::new();
                     self.job_size_max.store(dialled.job_size_max, Ordering::Relaxed);
@@ -141,17 +141,17 @@ impl Members {
                     self.add(&trunk);
                     let end = trunk.serve(&self, dialled.rest).await;
                     let sessions = trunk.sessions();
-                    tracing::warn!(%address, sessions, "a member is left, its sessions move: {end}");
+                    tracing::warn!(%address, sessions, "disconnected from a member, failing over its sessions: {end}");
                     self.remove(&trunk);
                     // The cached address is as old as the connection. DNS can answer during the backoff.
                     endpoint.refresh();
                 }
                 Err(error) if error.to_string() == said => {
-                    tracing::debug!(%address, %error, "a member is still not reached");
+                    tracing::debug!(%address, %error, "a member is still unreachable");
                 }
                 Err(error) => {
                     said = error.to_string();
-                    tracing::warn!(%address, %error, "a member is not reached, and is tried again");
+                    tracing::warn!(%address, %error, "a member is unreachable, retrying");
                 }
             }
             sleep(backoff.next()).await;

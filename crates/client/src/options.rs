@@ -32,7 +32,7 @@ pub enum OptionsError {
         count: usize,
     },
     /// The lease is out of its range.
-    #[error("a lease of {lease:?}, but it is {LEASE_MILLIS_MIN} to {LEASE_MILLIS_MAX} ms")]
+    #[error("invalid lease {lease:?}: expected {LEASE_MILLIS_MIN} to {LEASE_MILLIS_MAX} ms")]
     Lease {
         /// The one that was asked for.
         lease: Duration,

@@ -48,11 +48,11 @@ const LIMITS_WITHOUT_OTHERS: u32 = 10;
 /// Why a connection has ended.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum TrunkEnd {
-    #[error("the member has closed it")]
+    #[error("the member closed the connection")]
     Left,
     #[error("it failed: {0}")]
     Io(#[from] io::Error),
-    #[error("the member sends what is no frame: {0}")]
+    #[error("invalid frame from the member: {0}")]
     Frame(#[from] FrameError),
     #[error("the member does not answer")]
     Silent,

@@ -8,16 +8,16 @@ use beanpole_tls::Failure;
 #[derive(Debug, thiserror::Error)]
 pub enum LinkError {
     /// The other side closed it inside a frame, or reset it.
-    #[error("closed by the other side")]
+    #[error("closed by the peer")]
     Closed,
     /// Our own side had closed it before, after another error.
-    #[error("closed by our own side")]
+    #[error("closed locally")]
     ClosedHere,
     /// The time limit is over, or the other machine does not acknowledge packets.
     #[error("timed out")]
     TimedOut,
     /// The checksum of a frame is wrong.
-    #[error("checksum {found:08x} of a frame that says {said:08x}")]
+    #[error("frame checksum mismatch: computed {found:08x}, expected {said:08x}")]
     Corrupt {
         /// The checksum in the header.
         said: u32,
@@ -25,7 +25,7 @@ pub enum LinkError {
         found: u32,
     },
     /// The header of a frame announces too long a body.
-    #[error("a body of {len} bytes, and at most {max} are allowed")]
+    #[error("frame body too large: {len} bytes, the maximum is {max}")]
     TooLarge {
         /// The announced length, bytes.
         len: usize,
@@ -33,7 +33,7 @@ pub enum LinkError {
         max: usize,
     },
     /// An answer has the id of another request.
-    #[error("an answer to request {answered}, asked was {asked}")]
+    #[error("received a response to request {answered}, expected {asked}")]
     Misanswered {
         /// The id of the request.
         asked: u64,
@@ -73,10 +73,10 @@ pub enum DialError {
     #[error("it does not use TLS, and `tls_only` is set here")]
     InTheClear,
     /// The other side speaks another protocol.
-    #[error("what answers there is no member")]
+    #[error("the peer is not a beanpole member")]
     NotAMember,
     /// The other side speaks another version.
-    #[error("it speaks version {theirs} of the protocol of members, we speak {ours}")]
+    #[error("member protocol mismatch: the peer uses version {theirs}, this member {ours}")]
     Version {
         /// Our version.
         ours: u16,
@@ -87,10 +87,10 @@ pub enum DialError {
     #[error("rejected: {0}")]
     Rejected(RejectReason),
     /// The other side could not prove that it knows the secret.
-    #[error("its secret is not ours")]
+    #[error("the peer has a different cluster secret")]
     BadProof,
     /// The other side belongs to another cluster.
-    #[error("it belongs to cluster {theirs:032x}, we to {ours:032x}")]
+    #[error("the peer belongs to cluster {theirs:032x}, this member to {ours:032x}")]
     WrongCluster {
         /// Our cluster.
         ours: u128,
@@ -118,7 +118,7 @@ impl DialError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RejectReason {
     /// Its secret is not ours.
-    #[error("our secret is not theirs")]
+    #[error("the peer rejected this member's cluster secret")]
     BadProof,
     /// It belongs to no cluster yet, and waits for an invitation.
     #[error("not a member yet")]

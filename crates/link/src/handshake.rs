@@ -40,25 +40,27 @@ const ACCEPTOR_LABEL: &[u8] = b"beanpole link, acceptor";
 /// Why a connection was rejected. Operators read these texts.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Rejection {
-    #[error("it does not speak the protocol of members")]
+    #[error("the peer does not use the member protocol")]
     NotAMember,
-    #[error("it speaks version {theirs}, we speak {PROTOCOL_VERSION}")]
+    #[error(
+        "member protocol mismatch: the peer uses version {theirs}, this member {PROTOCOL_VERSION}"
+    )]
     Version { theirs: u16 },
-    #[error("it has another secret")]
+    #[error("the peer has a different cluster secret")]
     BadProof,
     #[error("member {member} belongs to another cluster, {theirs:032x}")]
     WrongCluster { member: u64, theirs: u128 },
-    #[error("member {member} wants to reach member {asked}, which is somebody else")]
+    #[error("member {member} expected member {asked} at this address")]
     WrongMember { member: u64, asked: u64 },
-    #[error("member {member} takes us for a member, and we belong to no cluster yet")]
+    #[error("member {member} expected a member here, but this node has not joined a cluster")]
     NotAMemberYet { member: u64 },
     #[error("member {member} wants something unknown: purpose {purpose}")]
     UnknownPurpose { member: u64, purpose: u8 },
-    #[error("it left in the middle of the handshake")]
+    #[error("the peer disconnected during the handshake")]
     Left,
-    #[error("it was too slow")]
+    #[error("the handshake timed out")]
     TooSlow,
-    #[error("it was the slowest of too many at once")]
+    #[error("too many concurrent handshakes: dropped the slowest")]
     Crowded,
     #[error("the connection failed: {0}")]
     Io(io::Error),

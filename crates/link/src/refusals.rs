@@ -17,9 +17,11 @@ impl Refusals {
     pub(super) fn tell(&self, address: SocketAddr, rejection: &Rejection) {
         let Some(untold) = self.0[number(rejection)].due() else { return };
         match concerns_operator(rejection) {
-            true => tracing::warn!(%address, untold, "not let in at the member port: {rejection}"),
+            true => {
+                tracing::warn!(%address, untold, "rejected a connection to the member port: {rejection}")
+            }
             false => {
-                tracing::debug!(%address, untold, "not let in at the member port: {rejection}")
+                tracing::debug!(%address, untold, "rejected a connection to the member port: {rejection}")
             }
         }
     }

@@ -62,10 +62,10 @@ impl DiskWatch {
     fn log_full_disk(&self, waits_for_room: bool) {
         let logged_after = ticks(LOGGED_AFTER);
         if waits_for_room && self.full_ticks + 1 == logged_after {
-            tracing::error!(target: "beanpole", "the disk is full: the log waits for room");
+            tracing::error!(target: "beanpole", "the disk is full: log writes are blocked");
         }
         if !waits_for_room && self.full_ticks >= logged_after {
-            tracing::info!(target: "beanpole", "there is room on the disk: the log goes on");
+            tracing::info!(target: "beanpole", "disk space is available: log writes resume");
         }
     }
 }

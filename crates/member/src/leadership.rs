@@ -55,7 +55,7 @@ impl Leadership {
                 let millis = NOBODY_AFTER.as_millis();
                 tracing::info!(
                     target: "beanpole",
-                    "nobody leads: this member has heard no leader for {millis} ms"
+                    "no leader: this member has had no contact with one for {millis} ms"
                 );
             }
             Logged::Nothing => {}

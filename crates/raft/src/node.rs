@@ -381,7 +381,7 @@ impl Host for ReplicatedLog {
         if leading(&self.raft).is_some()
             && let Err(error) = self.raft.write_blank().await
         {
-            tracing::warn!(%error, "the log cannot be shortened for now");
+            tracing::warn!(%error, "cannot purge the log yet");
         }
     }
 

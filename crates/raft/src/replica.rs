@@ -318,7 +318,7 @@ impl Replica {
                     // The cluster took this member for dead, or has removed it.
                     if is_ended && self.end_incarnation() {
                         tracing::warn!(
-                            "the cluster has given this member up: its clients are closed"
+                            "the cluster declared this member dead: its clients are closed"
                         );
                     }
                 }
@@ -366,7 +366,7 @@ impl Replica {
             tracing::warn!(
                 applied = ?state.applied,
                 installed = state.snapshot_installed,
-                "a snapshot has taken the place of the state: clients are closed"
+                "a snapshot replaced the local state: clients are closed"
             );
             // The outcomes of this incarnation's ops will never be seen here.
             self.end_incarnation();

@@ -185,7 +185,9 @@ impl Display for StorageError {
         match &self.fault {
             Fault::Io { action, .. } => write!(f, "cannot {action} {path}"),
             Fault::NoRoom { action } => write!(f, "no room to {action} {path}"),
-            Fault::Full { needed_bytes } => write!(f, "no room for {needed_bytes} bytes in {path}"),
+            Fault::Full { needed_bytes } => {
+                write!(f, "not enough free space for {needed_bytes} bytes in {path}")
+            }
             Fault::Damaged { offset, why } => {
                 write!(f, "{kind}{path} is damaged at byte {offset}: {why}")
             }
@@ -193,8 +195,8 @@ impl Display for StorageError {
             Fault::Missing => write!(f, "{kind}{path} is missing"),
             Fault::UnknownVersion { found, known } => write!(
                 f,
-                "{path} has format version {found}, and this beanpole knows {known} at most: a newer \
-                 one has run here. Start that again; nothing was changed"
+                "{path} has format version {found}, but this beanpole supports at most {known}: \
+                 start the newer release that wrote it; nothing was changed"
             ),
             Fault::Foreign { expected, found } => {
                 write!(f, "{path} belongs to {found}, not to {expected}")
@@ -211,21 +213,22 @@ impl Display for StorageError {
                  --from {path} --data-dir DIR`, and start there"
             ),
             Fault::NotEmpty => {
-                write!(f, "{path} has the data of a server already: give another directory")
+                write!(f, "{path} already contains server data: choose another directory")
             }
             Fault::Unfinished => write!(
                 f,
-                "{path} is not finished, because the command that made it was cut short: repeat that command"
+                "{path} is incomplete, because the command that created it was interrupted: \
+                 repeat that command"
             ),
             Fault::NoIdentity { part } => write!(
                 f,
-                "{} is there, but {path} is missing: whose data it is is not known",
+                "{} exists, but {path} is missing: cannot tell which server the data belongs to",
                 part.display()
             ),
             Fault::Purged { from, first } => {
                 write!(f, "entry {from} was purged: the first one is {first}")
             }
-            Fault::NoWriter => write!(f, "the thread that writes {path} takes no more work"),
+            Fault::NoWriter => write!(f, "the writer thread of {path} has stopped"),
         }
     }
 }

@@ -375,7 +375,7 @@ mod tests {
         let refused = open(&disk, true).err().unwrap();
         assert!(matches!(refused.fault, Fault::UnknownVersion { found: 3, known: 2 }));
         let text = refused.to_string();
-        assert!(text.contains("format version 3, and this beanpole knows 2 at most"), "{text}");
+        assert!(text.contains("format version 3, but this beanpole supports at most 2"), "{text}");
     }
 
     #[test]

@@ -84,7 +84,7 @@ impl History {
             Ok(database)
         };
         let database = open().or_else(|error: HistoryError| {
-            tracing::warn!(dir = %dir.display(), %error, "the history is damaged: begun anew");
+            tracing::warn!(dir = %dir.display(), %error, "the history is damaged: starting a new one");
             disk.remove_dir_all(&dir)?;
             open()
         });

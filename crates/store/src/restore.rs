@@ -176,7 +176,7 @@ fn list_runs(
     let read = checkpoints.read(cluster, index).map_err(OpenError::from).and_then(read_runs);
     match read {
         Ok((states, _)) => listed.add(index, states.iter().map(|state| state.uid).collect()),
-        Err(error) if is_damage(&error) => tracing::warn!("it is not gone back to: {error}"),
+        Err(error) if is_damage(&error) => tracing::warn!("cannot fall back to it: {error}"),
         Err(error) => return Err(error),
     }
     Ok(())
@@ -264,7 +264,7 @@ pub(crate) fn restore_queue(
     let mut wait = || match wait_for_writer(cold) {
         Ok(()) => true,
         Err(error @ StorageError { fault: Fault::Io { .. }, .. }) if !hot.is_strict => {
-            tracing::warn!("more jobs stay in memory than should: {}", Chain(&error));
+            tracing::warn!("cannot evict jobs from memory: {}", Chain(&error));
             false
         }
         Err(error) => {

@@ -13,23 +13,23 @@ use beanpole_queue::LIMIT_MAX;
 #[command(
     name = "beanpole cluster",
     bin_name = "beanpole cluster",
-    about = "Begin, inspect and change a cluster",
+    about = "Create, inspect and change a cluster",
     long_about = None,
     disable_help_subcommand = true,
     after_help = "Exit status: 0 done; 1 refused, or `check` says that the member is needed; \
                   5 bad usage; 69 no member answers."
 )]
 pub struct ClusterArguments {
-    /// The member whose data directory this configuration file names
+    /// The member's configuration file
     #[arg(long, value_name = "FILE", global = true, conflicts_with = "data_dir",
           value_parser = path_parser())]
     pub config: Option<PathBuf>,
 
-    /// The member with this data directory (default: BEANPOLE_DATA_DIR)
+    /// The member's data directory (default: BEANPOLE_DATA_DIR)
     #[arg(long, short = 'b', value_name = "DIR", global = true, value_parser = path_parser())]
     pub data_dir: Option<PathBuf>,
 
-    /// Print the answer as one line of JSON
+    /// Print the result as one line of JSON
     #[arg(long, global = true)]
     pub json: bool,
 
@@ -46,58 +46,58 @@ fn limit() -> clap::builder::RangedU64ValueParser {
 /// A command for a member.
 #[derive(Clone, Debug, PartialEq, Eq, Subcommand)]
 pub enum ClusterCommand {
-    /// Begin a cluster at this waiting process, and add those at the given addresses
+    /// Create a cluster on this node, and add the nodes at the given addresses
     Init {
-        /// Member addresses (HOST:PORT) of other waiting processes
+        /// Member addresses (HOST:PORT) of the other new nodes
         #[arg(value_name = "ADDRESS", value_parser = read_dialled)]
         addresses: Vec<String>,
     },
-    /// Show the members, who leads, and how far each has come
+    /// Show the members, the leader and replication progress
     Status,
-    /// Add the process that waits at a member address
+    /// Add a new node to the cluster
     Add {
         /// Its member address, HOST:PORT
         #[arg(value_name = "ADDRESS", value_parser = read_dialled)]
         address: String,
     },
-    /// Remove a member for good
+    /// Remove a member permanently
     Remove {
         /// Its id
         #[arg(value_name = "ID")]
         member: u64,
     },
-    /// Put the process that waits at a member address in the place of a member
+    /// Replace a member with a new node
     Replace {
         /// The member to replace
         #[arg(value_name = "ID")]
         member: u64,
-        /// The member address of the new process, HOST:PORT
+        /// The member address of the new node, HOST:PORT
         #[arg(value_name = "ADDRESS", value_parser = read_dialled)]
         address: String,
     },
-    /// Make a new cluster from the last member, when the majority is lost for good
+    /// Create a new cluster from a surviving member after permanent loss of quorum
     ///
-    /// Run it on a machine where that member is stopped, with --data-dir or --config for its data directory. A
-    /// start changes as much in that directory as this does. The new cluster has one member: start it with the
-    /// new directory, and add the others with empty ones.
+    /// Stop that member, and pass its data directory with --data-dir or --config. The directory is
+    /// modified no more than by a normal start. The new cluster has one member: start it with the new
+    /// directory, and add the others with empty ones.
     Recover(RecoverArguments),
-    /// Make certificates for TLS, with an authority of your own
+    /// Create a private CA, and issue or revoke TLS certificates
     ///
-    /// Asks no member. Run it on a machine that is none, and copy the files.
+    /// Works offline. Run it on a machine outside the cluster, and copy the files.
     Certificates(CertificatesArguments),
-    /// Hand the leadership to another member
+    /// Transfer leadership to another member
     Transfer {
-        /// Its id (default: the member with the most of the log)
+        /// Its id (default: the most up-to-date member)
         #[arg(value_name = "ID")]
         to: Option<u64>,
     },
-    /// Exit with 0 if this member can be stopped without losing the majority, else with 1
+    /// Exit with 0 if this member can be stopped without losing quorum, otherwise with 1
     Check,
     /// Show the memory budget of this member, and how much of each share is used
     Memory,
-    /// Show when this member was started, how each run ended, and its checkpoints
+    /// Show this member's starts, exits and checkpoints
     History,
-    /// Show the limits of tubes, watches, reserved jobs and sessions; set those that are given
+    /// Show or set the limits on tubes, watches, reserved jobs and sessions
     Limits {
         /// Tubes, without `default`
         #[arg(long, value_name = "N", value_parser = limit())]
@@ -121,7 +121,7 @@ pub struct RecoverArguments {
     #[arg(long, value_name = "DIR", value_parser = path_parser())]
     pub to: PathBuf,
 
-    /// The word that the command prints when it has said what may be missing
+    /// The confirmation code that a run without this flag prints
     #[arg(long, value_name = "WORD")]
     pub confirm: Option<String>,
 }

@@ -23,7 +23,7 @@ pub enum CommandError {
     #[error(transparent)]
     Ask(#[from] AskError),
     /// The answer cannot be shown.
-    #[error("cannot write the answer: {0}")]
+    #[error("cannot write the output: {0}")]
     Show(#[from] io::Error),
 }
 

@@ -65,8 +65,8 @@ fn raw_text(reply: &Reply) -> String {
 
 fn status_text(status: &ClusterStatus) -> String {
     if status.phase == PHASE_WAITING {
-        return "waiting: `beanpole cluster init` here begins a new cluster; `beanpole cluster add \
-                ADDRESS`, with this member's address, at a member of another takes this one in"
+        return "waiting: run `beanpole cluster init` here to create a cluster, or, to join one, run \
+             `beanpole cluster add ADDRESS` on one of its members with this node's address"
             .to_owned();
     }
     let ClusterStatus { cluster, this_member, term, phase, .. } = status;

@@ -17,7 +17,7 @@ use crate::config::path_parser;
 #[command(
     name = "beanpole tube",
     bin_name = "beanpole tube",
-    about = "Look at tubes and their jobs, change them, and set rules",
+    about = "Inspect and edit tubes and jobs, and set rules",
     long_about = None,
     disable_help_subcommand = true,
     after_help = "A PATTERN is the name of a tube, in which * stands for any characters: quote it. A TIME is like 90s, \
@@ -25,16 +25,16 @@ use crate::config::path_parser;
                   Exit status: 0 done; 1 refused or stopped; 5 bad usage; 69 no member answers."
 )]
 pub struct TubeArguments {
-    /// The member whose data directory this configuration file names
+    /// The member's configuration file
     #[arg(long, value_name = "FILE", global = true, conflicts_with = "data_dir",
           value_parser = path_parser())]
     pub config: Option<PathBuf>,
 
-    /// The member with this data directory (default: BEANPOLE_DATA_DIR)
+    /// The member's data directory (default: BEANPOLE_DATA_DIR)
     #[arg(long, short = 'b', value_name = "DIR", global = true, value_parser = path_parser())]
     pub data_dir: Option<PathBuf>,
 
-    /// Print the answer as one line of JSON
+    /// Print the result as one line of JSON
     #[arg(long, global = true)]
     pub json: bool,
 
@@ -51,11 +51,11 @@ pub enum TubeCommand {
         /// Only tubes that match
         #[arg(value_name = "PATTERN", value_parser = TubePattern::new)]
         tubes: Option<TubePattern>,
-        /// All orders but `name` begin with the largest
+        /// Sort order; descending except for `name`
         #[arg(long, default_value = "name", ignore_case = true,
               value_parser = word::<TubeSort>(&["name", "wait", "ready", "buried"]))]
         sort: TubeSort,
-        /// The most tubes
+        /// Maximum number of tubes to list
         #[arg(long, value_name = "N", default_value = "1000")]
         limit: usize,
     },
@@ -71,18 +71,18 @@ pub enum TubeCommand {
         #[command(flatten)]
         list: JobList,
     },
-    /// Show everything of a job, and its body
+    /// Show a job's details and body
     Job {
         /// Its id
         #[arg(value_name = "ID")]
         id: u64,
-        /// Write the body only, byte by byte
+        /// Write only the raw body
         #[arg(long, conflicts_with = "json")]
         raw: bool,
     },
     /// List the jobs whose bodies contain a text
     Search {
-        /// The text, in capitals and small letters as in the body
+        /// The text to search for (case-sensitive)
         #[arg(value_name = "TEXT", value_parser = clap::builder::NonEmptyStringValueParser::new())]
         text: String,
         /// Only jobs of these tubes
@@ -105,7 +105,7 @@ pub enum TubeCommand {
     Bury(ChosenJobs),
     /// Move jobs to another tube
     Move {
-        /// That tube
+        /// The destination tube
         #[arg(long, value_name = "TUBE", value_parser = read_tube)]
         to: TubeName,
         /// The jobs.
@@ -114,7 +114,7 @@ pub enum TubeCommand {
     },
     /// Put copies of jobs into another tube
     Copy {
-        /// That tube
+        /// The destination tube
         #[arg(long, value_name = "TUBE", value_parser = read_tube)]
         to: TubeName,
         /// The jobs.
@@ -129,26 +129,26 @@ pub enum TubeCommand {
         /// The body; - reads it from standard input
         #[arg(value_name = "BODY", default_value = "-")]
         body: OsString,
-        /// The most urgent priority is 0
+        /// Priority; 0 is the most urgent
         #[arg(long, value_name = "N", default_value = "1024")]
         priority: u32,
-        /// How long it is delayed
+        /// Delay before the job becomes ready
         #[arg(long, value_name = "TIME", default_value = "0", value_parser = parse_seconds)]
         delay: u32,
-        /// How long a worker may take for it
+        /// Time to run: how long a worker may hold the job
         #[arg(long, value_name = "TIME", default_value = "60", value_parser = parse_seconds)]
         ttr: u32,
     },
-    /// Give workers no more jobs of tubes
+    /// Pause tubes, so that workers get no jobs from them
     Pause {
-        /// The tubes, as far as they exist
+        /// The tubes; only existing ones are paused
         #[arg(value_name = "PATTERN", value_parser = TubePattern::new)]
         tubes: TubePattern,
         /// For how long (default: until `resume`)
         #[arg(long = "for", value_name = "TIME", value_parser = parse_seconds)]
         seconds: Option<u32>,
     },
-    /// End the pause of tubes
+    /// Resume paused tubes
     Resume {
         /// The tubes
         #[arg(value_name = "PATTERN", value_parser = TubePattern::new)]
@@ -156,7 +156,7 @@ pub enum TubeCommand {
     },
     /// Set rules of the tubes that match a pattern
     Set {
-        /// The tubes, also those that do not exist yet
+        /// The tubes, including those created later
         #[arg(value_name = "PATTERN", value_parser = TubePattern::new)]
         tubes: TubePattern,
         /// A rule, as in max_failures=3; an empty value removes it
@@ -179,7 +179,7 @@ pub struct Filter {
           ignore_case = true, value_parser = word::<JobState>(&["ready", "reserved", "delayed", "buried"]))]
     pub states: Vec<JobState>,
 
-    /// Only jobs that were put at least so long ago
+    /// Only jobs at least this old
     #[arg(long, value_name = "TIME", value_parser = parse_seconds)]
     pub older_than: Option<u32>,
 }
@@ -204,7 +204,7 @@ pub struct JobList {
           value_parser = word::<JobSort>(&["queue", "id", "age", "priority"]))]
     pub sort: JobSort,
 
-    /// The most jobs
+    /// Maximum number of jobs to list
     #[arg(long, value_name = "N", default_value = "100")]
     pub limit: usize,
 }
@@ -228,7 +228,7 @@ pub struct ChosenJobs {
     #[arg(long, value_name = "TEXT", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub contains: Option<String>,
 
-    /// Do it without a question
+    /// Do not ask for confirmation
     #[arg(long)]
     pub yes: bool,
 }

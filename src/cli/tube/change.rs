@@ -31,7 +31,9 @@ pub(super) async fn change(
     if !jobs.yes {
         let count = count(member, &selection).await?;
         if !stdin().is_terminal() {
-            let reason = format!("{count} would be {done}: say --yes where nobody can be asked");
+            let reason = format!(
+                "{count} would be {done}, but this is not a terminal: pass --yes to confirm"
+            );
             return Err(End::Refused(reason));
         }
         say(&format!("{count} will be {done}. Continue? [y/N] "));
@@ -97,7 +99,7 @@ async fn stopped(interrupt: &mut Option<Signal>, is_stopped: &mut bool) {
 fn changeable(selection: JobSelection, change: &JobChange) -> Result<JobSelection, End> {
     let possible = change.states();
     if selection.ids.len() > PAGE_MAX {
-        return Err(End::Refused(format!("at most {PAGE_MAX} ids are possible at once")));
+        return Err(End::Refused(format!("too many ids: at most {PAGE_MAX} are allowed")));
     }
     if let Some(state) = selection.states.iter().find(|state| !possible.contains(state)) {
         let state = format!("{state:?}").to_lowercase();

@@ -47,9 +47,8 @@ impl Member {
         let tell = |progress: &str| say(&format!("{progress}\n"));
         match ask_to_the_end(&self.dir, request, tell).await? {
             Reply::Refused { reason, .. } => Err(End::Refused(reason)),
-            reply => {
-                read(reply).ok_or_else(|| End::Refused("it has answered something else".to_owned()))
-            }
+            reply => read(reply)
+                .ok_or_else(|| End::Refused("unexpected response from the member".to_owned())),
         }
     }
 
@@ -124,7 +123,7 @@ impl Member {
             let request = Request::Job(JobRequest { id, offset: details.body.0.len() as u64 });
             let piece = self.ask(&request, read).await?.body.0;
             if piece.is_empty() {
-                let reason = format!("the body of job {id} ends too early: ask again");
+                let reason = format!("the body of job {id} is truncated: retry");
                 return Err(End::Refused(reason));
             }
             details.body.0.extend(piece);

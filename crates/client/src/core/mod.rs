@@ -104,10 +104,10 @@ pub(super) enum Event {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Breach {
     /// The frame has no place here.
-    #[error("a frame that nothing asked for")]
+    #[error("unexpected frame")]
     Unasked,
     /// It is about a command that is not under way.
-    #[error("command {number} is not under way")]
+    #[error("command {number} is not in flight")]
     UnknownNumber {
         /// Its number.
         number: u64,
@@ -121,13 +121,13 @@ pub enum Breach {
         sent: u64,
     },
     /// It was carried out, and the member does not say what came of it.
-    #[error("nothing is told of command {number}")]
+    #[error("no result for command {number}")]
     Untold {
         /// Its number.
         number: u64,
     },
     /// What is told of a command is nothing that can be told.
-    #[error("what is told of command {number} is no reply to it")]
+    #[error("invalid reply to command {number}")]
     NoReply {
         /// Its number.
         number: u64,

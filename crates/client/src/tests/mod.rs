@@ -347,7 +347,7 @@ async fn bad_options_are_refused_with_both_numbers() {
     assert_eq!(refused(17, good.clone()), OptionsError::Members { count: 17 });
     let lease = Duration::from_millis(999);
     let error = refused(1, Options { lease, ..good.clone() });
-    assert_eq!(error.to_string(), "a lease of 999ms, but it is 1000 to 60000 ms");
+    assert_eq!(error.to_string(), "invalid lease 999ms: expected 1000 to 60000 ms");
     let error = refused(1, Options { patience: lease, ..good.clone() });
     assert_eq!(error.to_string(), "patience is 999ms, but at least 1s");
     let error = refused(1, Options { ping_limit: Duration::ZERO, ..good.clone() });

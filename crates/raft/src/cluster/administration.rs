@@ -113,8 +113,8 @@ impl Cluster {
         match self.meets_others() {
             true => "this member is part of a cluster already",
             false => {
-                "this server has begun already: give it a [cluster] table (listen, secret_file), \
-                 restart it, and `add` the others"
+                "this server is already initialized: give it a [cluster] table (listen, \
+                 secret_file), restart it, and `add` the others"
             }
         }
     }

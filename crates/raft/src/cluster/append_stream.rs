@@ -222,7 +222,7 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> AppendStream<'_
 
     fn end(mut self, error: RPCError<TypeConfig>) -> (Rpc<StreamAppendResult<TypeConfig>>, Self) {
         self.progress.is_over = true;
-        tracing::debug!(%error, "a stream of entries has failed");
+        tracing::debug!(%error, "the replication stream failed");
         (Err(error), self)
     }
 }

@@ -130,7 +130,7 @@ impl Cluster {
         }
         Ok(Reply::Done {
             text: match seconds {
-                0 => format!("{changed} paused tubes go on"),
+                0 => format!("{changed} paused tubes were resumed"),
                 &u32::MAX => format!("{changed} tubes are paused until they are resumed"),
                 _ => format!("{changed} tubes are paused for {seconds} s"),
             },

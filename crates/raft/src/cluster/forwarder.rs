@@ -26,7 +26,7 @@ pub(super) async fn run(cluster: Arc<Cluster>) {
         tokio::select! {
             ended = forward(&cluster, leader, &address) => {
                 if let Err(error) = ended {
-                    tracing::debug!(leader, %error, "the link for ops to the leader has failed");
+                    tracing::debug!(leader, %error, "the forwarding link to the leader failed");
                 }
                 tokio::time::sleep(RETRY).await;
             }

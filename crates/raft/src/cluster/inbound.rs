@@ -118,7 +118,7 @@ async fn read_appends(
 ) -> Result<(), LinkError> {
     while let Some(frame) = reader.next().await? {
         let Ok((request, now)) = messages::read_append(&frame.body) else {
-            tracing::error!("entries came that this version cannot read");
+            tracing::error!("received log entries that this version cannot decode");
             return Ok(());
         };
         cluster.follow(&request, now);
@@ -383,7 +383,10 @@ async fn serve_ops(cluster: &Cluster, member: MemberId, link: Link) -> Result<()
         };
         let Some(frame) = frame else { return Ok(()) };
         let Ok(part) = messages::read::<Part>(&frame.body) else {
-            tracing::error!(member = member.0, "ops came that this version cannot read");
+            tracing::error!(
+                member = member.0,
+                "received operations that this version cannot decode"
+            );
             return Ok(());
         };
         if is_of(&part, member) && !offer(cluster, member, frame.id, &part).await {

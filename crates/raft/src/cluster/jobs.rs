@@ -109,8 +109,7 @@ impl Cluster {
         self.walk_on(&mut walk, SORT_LIMIT, take).await;
         if walk.next().is_some() {
             return Err(Refusal::Request(format!(
-                "there are too many jobs to sort, {} were looked at: select fewer, or take them in the order of the \
-                 queue",
+                "too many jobs to sort ({} scanned): select fewer, or list them in queue order",
                 walk.looked_at()
             )));
         }

@@ -18,8 +18,8 @@ pub async fn invited(port: &MemberPort, secret: &Secret) -> Owner {
         match welcomed(link).await {
             Ok(Some(member)) => return Owner { cluster, member },
             // The leader has told the operator why; this process keeps waiting.
-            Ok(None) => tracing::info!("a member dialled to let this process in, and did not"),
-            Err(error) => tracing::info!(%error, "a member that let this process in broke off"),
+            Ok(None) => tracing::info!("a member connected but did not add this node"),
+            Err(error) => tracing::info!(%error, "a member disconnected while adding this node"),
         }
     }
 }

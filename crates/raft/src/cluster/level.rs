@@ -189,7 +189,7 @@ impl Cluster {
             (_, Some(left)) => format!(
                 "it comes into force in {left} s, and until then this server can go back to the version before"
             ),
-            (_, None) => "ask again in a moment".to_owned(),
+            (_, None) => "try again in a moment".to_owned(),
         };
         Err(Refusal::LevelTooLow { needed: needed.0, way_on })
     }
@@ -321,7 +321,7 @@ impl Cluster {
 fn named(members: &[HoldsBack]) -> String {
     let name = |it: &HoldsBack| match &it.version {
         Some(version) => format!("member {} runs beanpole {version}", it.member),
-        None => format!("member {} is not heard", it.member),
+        None => format!("member {} is unreachable", it.member),
     };
     members.iter().map(name).collect::<Vec<_>>().join(", ")
 }

@@ -60,8 +60,8 @@ impl Cluster {
                 target: "beanpole",
                 bytes_max,
                 room,
-                "the limits of tubes, watches, held jobs and sessions (beanpole cluster limits) allow \
-                 more than the memory budget has room for: {}",
+                "the limits on tubes, watches, reserved jobs and sessions (beanpole cluster \
+                 limits) exceed the memory budget: {}",
                 tables_advice(bytes_max, room, enough)
             );
         }

@@ -222,7 +222,7 @@ impl RaftNetworkV2<TypeConfig> for MemberClient {
             return Err(StreamingError::Unreachable(Unreachable::new(&error)));
         };
         let unreachable = |error: &(dyn std::error::Error + 'static)| {
-            tracing::warn!(member = self.target, %error, "a snapshot did not get through");
+            tracing::warn!(member = self.target, %error, "snapshot transfer failed");
             StreamingError::Unreachable(Unreachable::new(&io::Error::other(error.to_string())))
         };
         // Not logged as a warning: other tasks report a member that is down.

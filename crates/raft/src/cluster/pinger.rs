@@ -102,7 +102,7 @@ enum ContactError {
     Dial(#[from] DialError),
     #[error(transparent)]
     Link(#[from] LinkError),
-    #[error("its answer makes no sense")]
+    #[error("invalid response")]
     Malformed,
 }
 
@@ -180,7 +180,8 @@ impl Pinging {
             if !std::mem::replace(&mut self.is_declining, true) {
                 tracing::warn!(
                     target: "beanpole",
-                    "the log has waited for room for too long: this member serves nobody until it goes on"
+                    "the log has been blocked on disk space for too long: not serving clients \
+                     until it resumes"
                 );
             }
             self.declined_at = sent;

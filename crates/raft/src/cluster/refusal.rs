@@ -19,99 +19,101 @@ pub(super) const POLL: Duration = Duration::from_millis(10);
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Refusal {
-    #[error("nobody leads at this moment: ask again when a majority of the members is up")]
+    #[error("no leader: try again when a majority of the members is up")]
     NoLeader,
     #[error(
-        "no majority of the members answers, so that it is not certain how far the log is. --stale makes a \
-         backup of what this member has"
+        "no quorum: cannot confirm that this member is up to date. Pass --stale to back up its \
+         local state"
     )]
     Unconfirmed,
-    #[error("member {0} led, and hears no majority of the members: bring another one back first")]
+    #[error("member {0} was the leader but has lost its quorum: bring another member back first")]
     NoMajority(u64),
     #[error(
-        "member {other} is not heard, and nothing can be decided without it: start it again. If its \
-         disk is lost, {way_on}"
+        "no quorum: member {other} is unreachable: start it again. If its disk is lost, {way_on}"
     )]
     OtherMissing { other: u64, way_on: String },
     #[error(
-        "this server has no [cluster] table, so that it has no others: give it one (listen, \
-         secret_file) and restart it"
+        "this server is standalone, with no [cluster] table: add one (listen, secret_file) and \
+         restart it"
     )]
     NoTable,
-    #[error("the leader, member {0}, does not answer: ask again in a moment")]
+    #[error("the leader, member {0}, does not respond: try again in a moment")]
     LeaderSilent(u64),
-    #[error("another member leads now: ask again")]
+    #[error("the leader has changed: try again")]
     Moved,
-    #[error("another change is under way: ask again when it is over")]
+    #[error("another change is in progress: try again when it has finished")]
     Busy,
     #[error("there is no member {0}")]
     Unknown(u64),
-    #[error("{0} is a member already, as number {1}")]
+    #[error("{0} is already member {1}")]
     AlreadyThere(String, u64),
-    #[error("{address} is a member already, as number {newcomer}: `remove {member}` is enough")]
+    #[error("{address} is already member {newcomer}: `remove {member}` is enough")]
     BothThere { address: String, newcomer: u64, member: u64 },
-    #[error("{0} is no address: HOST:PORT is wanted")]
+    #[error("invalid address {0}: expected HOST:PORT")]
     NoAddress(String),
-    #[error("{address} does not let itself be taken in: {source}")]
+    #[error("cannot add {address}: {source}")]
     Join { address: String, source: link::DialError },
     #[error(
-        "{address} is member {member}, which was removed for good: empty its data directory and start \
-         it again first"
+        "{address} is member {member}, which was permanently removed: empty its data directory \
+         and start it again first"
     )]
     WasRemoved { address: String, member: u64 },
     #[error(
-        "member {member} is at {address}, and does not answer: start it again (with an empty data \
-         directory, if its disk is lost), and ask the same again"
+        "member {member} at {address} is unreachable: start it again (with an empty data \
+         directory, if its disk is lost), then try again"
     )]
     Away { address: String, member: u64 },
     #[error(transparent)]
     TooOld(#[from] TooOld),
-    #[error("{address} did not take its number: {source}; if it runs, ask the same again")]
+    #[error(
+        "cannot assign a member id to {address}: {source}; check that it is running, then try again"
+    )]
     Welcome { address: String, source: link::LinkError },
     #[error(
-        "{address}, member {member}, {progress}; it gets its vote when it is in step: ask the same again"
+        "{address}, member {member}, {progress}; it becomes a voter when it has caught up: run \
+         the command again"
     )]
     CatchingUp { address: String, member: u64, progress: String },
-    #[error("member {0} is the only voter: the cluster would be gone")]
+    #[error("member {0} is the only voter and cannot be removed")]
     LastVoter(u64),
     #[error(
-        "member {member} is the only voter, and nobody else could lead meanwhile: `add {address}` \
+        "member {member} is the only voter and cannot be replaced directly: `add {address}` \
          first, and then `remove {member}`"
     )]
     ReplacesLastVoter { member: u64, address: String },
-    #[error("there is no other voter that could lead, or none is heard")]
+    #[error("cannot transfer leadership: no other voter is reachable")]
     NoSuccessor,
     #[error(
-        "only {up} of the {voters} voters that would be left are heard and in step: the majority would \
-         be lost. Bring another one back first"
+        "quorum would be lost: only {up} of the {voters} remaining voters are reachable and \
+         caught up. Bring another member back first"
     )]
     Majority { up: usize, voters: usize },
-    #[error("member {0} is not heard")]
+    #[error("member {0} is unreachable")]
     NotHeard(u64),
-    #[error("member {0} is not heard, or not in step")]
+    #[error("member {0} is unreachable or lagging")]
     NotInStep(u64),
-    #[error("{0} did not happen in time; it may yet: ask the same again")]
+    #[error("{0} timed out and may still complete: run the command again")]
     TimedOut(&'static str),
-    #[error("{0} is too large for a limit: {LIMIT_MAX} is the largest")]
+    #[error("{0} is too large for a limit: the maximum is {LIMIT_MAX}")]
     LimitTooLarge(u64),
     #[error(
-        "it is not certain whether the jobs were put, because the leader did not say so in time: look into the \
-         tube before you ask again"
+        "the leader did not confirm in time, so the jobs may or may not have been put: check the \
+         tube before you try again"
     )]
     Uncertain,
-    #[error("there is no room for more jobs: {0}")]
+    #[error("no capacity for more jobs: {0}")]
     NoRoomForJobs(&'static str),
     #[error(
-        "there are as many tubes as may be, so that {0} cannot be made: `beanpole cluster limits` raises the limit"
+        "cannot create tube {0}: the tube limit is reached. Raise it with `beanpole cluster limits`"
     )]
     NoRoomForTube(String),
     #[error("{0}")]
     Request(String),
     #[error(transparent)]
     Rules(#[from] RulesError),
-    #[error("all members have to know level {needed} for this: {way_on}")]
+    #[error("this requires all members to support level {needed}: {way_on}")]
     LevelTooLow { needed: u32, way_on: String },
-    #[error("the log refused: {0}; ask the same again")]
+    #[error("Raft rejected the change: {0}; run the command again")]
     Log(String),
 }
 

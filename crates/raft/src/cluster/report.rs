@@ -323,10 +323,13 @@ fn can_spare(status: &ClusterStatus, member: u64) -> (bool, String) {
     let scarcest = figures.max_by_key(|(up, needed, _)| needed.saturating_sub(*up));
     let (up, needed, others) = scarcest.unwrap_or_default();
     let reason = match status.leader {
-        None => "nobody leads at this moment".to_owned(),
+        None => "no leader is elected".to_owned(),
         Some(_) if others == 0 => "it is the only voter".to_owned(),
         Some(_) => {
-            format!("of {others} other voters, {up} are heard and in step, and {needed} are needed")
+            format!(
+                "of {others} other voters, {up} are reachable and caught up, and {needed} are \
+                 needed"
+            )
         }
     };
     (status.leader.is_some() && up >= needed, reason)

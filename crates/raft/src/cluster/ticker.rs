@@ -191,7 +191,7 @@ impl Cluster {
         let Some((to, _)) = furthest.filter(|(_, at)| *at > self.log.synced_index()) else {
             return false;
         };
-        tracing::error!(target: "beanpole", to, "this member's disk hangs: handing over the lead");
+        tracing::error!(target: "beanpole", to, "this member's disk is stalled: transferring leadership");
         self.raft.trigger().transfer_leader(to).await.ok();
         true
     }

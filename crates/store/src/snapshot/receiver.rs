@@ -148,7 +148,7 @@ impl Receiver {
         if let Some(current) = self.current.take()
             && let Err(error) = current.written().await
         {
-            tracing::warn!("what has come of a snapshot may be of no use: {}", Chain(&error));
+            tracing::warn!("a partly received snapshot may be unusable: {}", Chain(&error));
         }
     }
 

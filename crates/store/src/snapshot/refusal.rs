@@ -26,14 +26,15 @@ pub(super) enum Refusal {
     #[error("another snapshot is being loaded")]
     Busy,
     #[error(
-        "there is room for {free} bytes, the snapshot needs {needed} more and {ROOM_LEFT_BYTES} beside"
+        "not enough free space: {free} bytes are free, the snapshot needs {needed} more and a \
+         reserve of {ROOM_LEFT_BYTES}"
     )]
     NoRoom { needed: u64, free: u64 },
     #[error("this transfer was ended by another one")]
     Superseded,
     #[error("a chunk of {length} bytes at {offset}, when {expected} bytes are there")]
     Misplaced { offset: u64, length: usize, expected: u64 },
-    #[error("the chunk at {offset} was changed on its way")]
+    #[error("the chunk at {offset} was corrupted in transit")]
     ChunkDamaged { offset: u64 },
     #[error("only {taken} of {file_bytes} bytes are there")]
     Incomplete { taken: u64, file_bytes: u64 },

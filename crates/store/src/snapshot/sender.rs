@@ -52,13 +52,13 @@ pub enum SendError {
     #[error("the other member answers with {0}")]
     Message(#[from] MessageError),
     /// An answer does not fit the request.
-    #[error("an answer out of place to {asked}")]
+    #[error("unexpected response to {asked}")]
     OutOfPlace {
         /// The request.
         asked: &'static str,
     },
     /// The receiver works on the snapshot and makes no progress.
-    #[error("the other member has worked up to {progress} and no further for {PROGRESS_LIMIT:?}")]
+    #[error("the other member has been stalled at {progress} for {PROGRESS_LIMIT:?}")]
     Stuck {
         /// Its last progress.
         progress: u64,

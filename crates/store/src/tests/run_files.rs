@@ -200,7 +200,7 @@ async fn without_room_for_the_run_files_nothing_is_kept_of_them() {
     let checkpoint = from.source().info().file_bytes;
     disk.set_capacity(Some(disk.used_bytes() + checkpoint + (16 << 20) + 20_000));
     let refused = to.link().transfer(&from.source()).await.unwrap_err().to_string();
-    assert!(refused.contains("there is room for"), "{refused}");
+    assert!(refused.contains("bytes are free"), "{refused}");
     assert_eq!(runs(&disk).into_iter().collect::<BTreeSet<_>>(), before);
     // Another program fills the disk during the transfer.
     disk.set_capacity(None);
@@ -249,7 +249,7 @@ async fn a_run_file_that_is_damaged_is_refused_and_comes_again() {
         request[middle] ^= u8::from(call == 4);
     });
     let refused = link.transfer(&source).await.unwrap_err().to_string();
-    assert!(refused.contains("was changed on its way"), "{refused}");
+    assert!(refused.contains("was corrupted in transit"), "{refused}");
     // Damage on the receiver's disk, after the file was verified.
     let calls = {
         let other = open(&SimDisk::new());

@@ -129,7 +129,7 @@ async fn a_damaged_chunk_or_file_is_refused_and_changes_nothing() {
         }
     });
     let refused = link.transfer(&source).await.unwrap_err().to_string();
-    assert!(refused.contains("was changed on its way"), "{refused}");
+    assert!(refused.contains("was corrupted in transit"), "{refused}");
     unchanged();
     // Damage at the sender: the chunks have the right checksum, and the file has not.
     let path = checkpoints(&after).pop().unwrap();
@@ -391,7 +391,7 @@ async fn a_full_disk_refuses_the_snapshot_and_keeps_nothing_of_it() {
     let to = Side::open(&before);
     before.set_capacity(Some(before.used_bytes() + (16 << 20)));
     let refused = to.link().transfer(&from.source()).await.unwrap_err().to_string();
-    assert!(refused.contains("there is room for"), "{refused}");
+    assert!(refused.contains("bytes are free"), "{refused}");
     assert_eq!(incoming(&before), [""; 0]);
     before.set_capacity(None);
     // Another program fills the disk during the transfer.
