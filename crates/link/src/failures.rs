@@ -26,11 +26,16 @@ struct Tally {
 }
 
 impl Failures {
+    /// Member 0 is a process that is to join.
     pub(super) fn record(&self, member: u64, address: &str, error: &DialError) {
         let (cause, now) = (cause(error), SystemClock::new(None).boot_nanos());
         let due = self.0.lock().entry((member, cause)).or_default().count(now);
         if let Some(suppressed) = due {
-            tracing::warn!(%cause, suppressed, "cannot reach member {member} at {address}: {error}");
+            let peer = match member {
+                0 => "the new member".to_owned(),
+                _ => format!("member {member}"),
+            };
+            tracing::warn!(%cause, suppressed, "cannot reach {peer} at {address}: {error}");
         }
     }
 

@@ -135,6 +135,11 @@ impl LinkPool {
         }));
     }
 
+    /// Counts and logs a failure to reach a process that is to join, which is not dialled through the pool.
+    pub fn record_join_failure(&self, address: &str, error: &DialError) {
+        self.0.dialer.failures.record(0, address, error);
+    }
+
     /// How often a member could not be dialled or left a pooled link unanswered, by cause.
     pub fn failures(&self) -> Vec<(&'static str, u64)> {
         self.0.dialer.failures.by_cause()

@@ -34,6 +34,7 @@ impl Cluster {
             Ok(link) => self.welcome(link, &address).await?,
             Err(DialError::WrongMember { found: member, .. }) => member,
             Err(source) => {
+                self.links.record_join_failure(&address, &source);
                 return Err(match self.members_at(&address).last() {
                     Some(&member) => Refusal::Away { address, member },
                     None => Refusal::Join { address, source },
