@@ -3,3 +3,4 @@
 mod import_tests;
 mod restricted_tests;
 pub(crate) mod scene;
+mod wrapper_tests;
