@@ -2,6 +2,7 @@
 
 mod capture_tests;
 mod right_tests;
+mod session_tests;
 mod token_tests;
 
 use std::fs;

@@ -8,6 +8,7 @@ mod faults_tests;
 mod health_tests;
 mod peer_tests;
 mod prometheus;
+mod refusal_tests;
 mod rules_tests;
 mod scrape_tests;
 mod tubes_tests;

@@ -45,6 +45,7 @@ mod rollout;
 mod rules;
 mod rules_model;
 mod running_digest;
+mod scope;
 mod script;
 mod sessions;
 mod silence;
