@@ -123,8 +123,13 @@ fn serve(
         print(&format!("beanpole {}{notice}\n", env!("CARGO_PKG_VERSION")));
         return ExitCode::SUCCESS;
     }
-    let read = Loaded::read(arguments.config.as_deref(), &arguments.settings, std::env::vars_os());
-    let mut loaded = match read {
+    let read = Loaded::read_with(
+        arguments.config.as_deref(),
+        &arguments.settings,
+        &arguments.extras,
+        std::env::vars_os(),
+    );
+    let (mut loaded, extras) = match read {
         Ok(loaded) => loaded,
         Err(error) if error.is_about_listening() => return end(EXIT_ADDRESS, &error),
         Err(error) => return end(EXIT_USAGE, &error),
@@ -141,7 +146,7 @@ fn serve(
     logging::start(loaded.config.verbosity, loaded.config.log_format);
     notice.iter().for_each(|notice| tracing::warn!("{notice}"));
     loaded.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
-    match server::run(loaded.config) {
+    match server::run_with(loaded.config, &extras) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             tracing::error!("{}", Chain(&error));

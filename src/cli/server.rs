@@ -9,7 +9,7 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use beanpole_protocol::DurationError;
 
 use super::error::UsageError;
-use crate::config::{NumberError, PathError, Settings, path_parser};
+use crate::config::{Extras, NumberError, PathError, Settings, path_parser};
 
 /// The end of the text of `-h`.
 const OTHER_COMMANDS: &str = "Other commands, each with a --help of its own:
@@ -48,6 +48,10 @@ pub struct Arguments {
     /// The settings among the flags.
     #[command(flatten)]
     pub settings: Settings,
+
+    /// The newer settings among the flags.
+    #[command(flatten)]
+    pub extras: Extras,
 
     /// Be killed when the process PID, which started this one, ends
     #[arg(long, value_name = "PID", hide = true)]

@@ -10,6 +10,7 @@ use serde::Deserialize;
 use toml::{Table, Value};
 
 use super::error::ConfigError;
+use super::extras::{EXTRA_KEYS, Extras};
 use super::settings::{CLUSTER, KEYS, Settings, original_name};
 use super::value::read_value;
 use beanpole_planted as planted;
@@ -39,8 +40,9 @@ pub(super) enum Source {
 
 impl Layer {
     /// The values of the flags.
-    pub(super) fn of_flags(flags: &Settings) -> Self {
+    pub(super) fn of_flags(flags: &Settings, extras: &Extras) -> Self {
         let mut table = Table::try_from(flags).expect("settings are tables of plain values");
+        table.extend(Table::try_from(extras).expect("settings are tables of plain values"));
         let port = flags.port_typed.as_ref().and_then(|port| port.parse::<u16>().ok());
         table.extend(port.map(|port| ("port".to_owned(), i64::from(port).into())));
         let mut layer = Self::default();
@@ -134,7 +136,7 @@ impl Layer {
         if self.is_cluster {
             table.insert(CLUSTER.to_owned(), Table::new().into());
         }
-        for (key, (value, _)) in &self.values {
+        for (key, (value, _)) in self.values.iter().filter(|(key, _)| !EXTRA_KEYS.contains(key)) {
             let (within, name) = match key.split_once('.') {
                 Some((outer, inner)) => {
                     (table[outer].as_table_mut().expect("is_cluster has added the table"), inner)
@@ -144,6 +146,13 @@ impl Layer {
             within.insert(name.to_owned(), value.clone());
         }
         Settings::deserialize(table).expect("each value has the kind of its key")
+    }
+
+    /// The values that [`Self::settings`] leaves out.
+    pub(super) fn extras(&self) -> Extras {
+        let entry = |key: &str| Some((key.to_owned(), self.values.get(key)?.0.clone()));
+        let table: Table = EXTRA_KEYS.into_iter().filter_map(entry).collect();
+        Extras::deserialize(table).expect("each value has the kind of its key")
     }
 
     /// Refuses a source that has both settings about syncing.

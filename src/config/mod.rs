@@ -8,6 +8,7 @@
 mod address;
 mod cluster;
 mod error;
+mod extras;
 mod file;
 mod layer;
 mod number;
@@ -28,6 +29,7 @@ use std::time::Duration;
 pub use address::{Address, port_of, read_dialled, read_listened};
 pub use cluster::ClusterConfig;
 pub use error::ConfigError;
+pub use extras::{Extras, StatsFormat};
 use layer::Layer;
 pub use number::NumberError;
 pub use path::{PathError, path_parser, read_path};
@@ -131,13 +133,27 @@ impl Loaded {
         flags: &Settings,
         variables: impl Iterator<Item = (OsString, OsString)>,
     ) -> Result<Self, ConfigError> {
+        Ok(Self::read_with(file, flags, &Extras::default(), variables)?.0)
+    }
+
+    /// Like [`Self::read`], and also merges the flags in `extras` with the other sources.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::read`].
+    pub fn read_with(
+        file: Option<&Path>,
+        flags: &Settings,
+        extras: &Extras,
+        variables: impl Iterator<Item = (OsString, OsString)>,
+    ) -> Result<(Self, Extras), ConfigError> {
         let of_file = file.map(file::read).transpose()?.unwrap_or_default();
         let (of_variables, unknown_variables) = Layer::of_variables(variables)?;
         if let Some(path) = file {
             of_file.check_syncing(&path.display())?;
         }
         of_variables.check_syncing(&"the environment")?;
-        let said = Layer::of_flags(flags).over(of_variables).over(of_file);
+        let said = Layer::of_flags(flags, extras).over(of_variables).over(of_file);
         let defaults = Layer::defaults(said.is_cluster);
         let mut in_force = said.over(defaults);
 
@@ -152,7 +168,7 @@ impl Loaded {
         let mut warnings = warnings(&unknown_variables, &in_force, &config);
         warnings.extend(warnings_of_sizes(&settings, &config, &machine));
         in_force.correct("job_size_max", i64::from(config.job_size_max));
-        Ok(Self { config, warnings, description: in_force.describe() })
+        Ok((Self { config, warnings, description: in_force.describe() }, in_force.extras()))
     }
 }
 
@@ -261,7 +277,7 @@ pub fn metrics_of_server(
     let of_file = file.map(file::read).transpose()?.unwrap_or_default();
     let (of_variables, _) = Layer::of_variables(variables)?;
     let flags = Settings { metrics: flag, ..Settings::default() };
-    let said = Layer::of_flags(&flags).over(of_variables).over(of_file);
+    let said = Layer::of_flags(&flags, &Extras::default()).over(of_variables).over(of_file);
     metrics_address(&said.settings()).map_err(|error| said.locate(error))
 }
 

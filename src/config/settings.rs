@@ -45,6 +45,7 @@ pub(super) const KEYS: &[(&str, Kind, Option<&str>)] = &[
     ("disk_free_min", Kind::Size, Some("8M")),
     ("checkpoint_log_min", Kind::Size, Some("256M")),
     ("checkpoint_ops_max", NUMBER, Some("3000000")),
+    ("stats_format", Kind::Word(&["1.12", "1.13"]), Some("1.13")),
     ("log_format", Kind::Word(&["text", "json"]), Some("text")),
     ("verbose", Kind::Number { most: u8::MAX as u64 }, Some("0")),
     ("cluster.listen", Kind::Text, None),

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use nix::sys::resource::{UsageWho, getrusage};
 
+use crate::config::{Config, Extras, StatsFormat};
 use beanpole_raft::StorageGauges;
 use beanpole_system::clock::Clock;
 
@@ -17,6 +18,8 @@ pub(super) struct MemberFacts {
     pub job_size_max: u32,
     /// The value of `-s`, bytes.
     pub segment_size_typed: u64,
+    /// Whether statistics quote names.
+    pub stats_format: StatsFormat,
     /// Sixteen hexadecimal digits, different after each start. The first is a letter, because YAML reads
     /// digits alone, or digits around an `e`, as a number.
     pub id: String,
@@ -41,8 +44,8 @@ pub(super) struct Host {
 impl MemberFacts {
     /// The facts of a process that has just started. `random` becomes its id.
     pub(super) fn new(
-        job_size_max: u32,
-        segment_size_typed: u64,
+        config: &Config,
+        extras: &Extras,
         random: u64,
         storage: StorageGauges,
         clock: Arc<dyn Clock>,
@@ -55,7 +58,18 @@ impl MemberFacts {
         };
         let started_boot_nanos = clock.boot_nanos();
         let id = id_of(random);
-        Self { job_size_max, segment_size_typed, id, host, storage, clock, started_boot_nanos }
+        let Config { job_size_max, segment_size_typed, .. } = *config;
+        let stats_format = extras.stats_format.unwrap_or_default();
+        Self {
+            job_size_max,
+            segment_size_typed,
+            stats_format,
+            id,
+            host,
+            storage,
+            clock,
+            started_boot_nanos,
+        }
     }
 
     /// How long the process has been running.

@@ -6,6 +6,7 @@
 //! | `listener`, `door`, `slots` | the port for clients, when it is open, and for how many |
 //! | `serving`, `connection`, `buffer` | one client, from its connection to its end |
 //! | `trunk` | a connection that carries the sessions of many clients |
+//! | `greeting`, `clearance` | authentication and permissions |
 //! | `dispatch` | what becomes of a request: an op, a read or a reply |
 //! | `pipeline`, `wire` | the order of the commands and replies of a connection |
 //! | `admission`, `refusals`, `lists`, `wake` | which commands wait for memory, and which are refused |
@@ -44,4 +45,4 @@ mod wire;
 
 pub use listener::BindError;
 pub use process::RunError;
-pub use run::run;
+pub use run::{run, run_with};

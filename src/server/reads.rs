@@ -1,4 +1,4 @@
-//! The replies to reads. Keys, order and quoting of the YAML are those of beanstalkd 1.13.
+//! The replies to reads. Keys, order and quoting of the YAML are those of beanstalkd 1.13, or of 1.12.
 
 use std::fmt::{Display, Write};
 use std::sync::Arc;
@@ -10,6 +10,7 @@ use bytes::Bytes;
 use super::counters::LocalCounters;
 use super::facts::{MemberFacts, VERSION};
 use super::lists::Lists;
+use crate::config::StatsFormat;
 use beanpole_queue::{Counters, JobId, JobStats, LogicalTime, Queue, SessionId, TubeStats};
 
 /// What a reply depends on, beside the queue.
@@ -48,7 +49,7 @@ pub(super) fn answer(
             .map_or(Reply::NotFound, |stats| Reply::Ok(job_stats(&stats, context))),
         Command::StatsTube(tube) => queue
             .tube_stats(tube, context.now)
-            .map_or(Reply::NotFound, |stats| Reply::Ok(tube_stats(&stats, context.local))),
+            .map_or(Reply::NotFound, |stats| Reply::Ok(tube_stats(&stats, context))),
         Command::ListTubes => Reply::Ok(list(queue.tube_names().filter(|tube| sees(tube)))),
         Command::ListTubeUsed => Reply::Using(queue.tube_used(session)),
         Command::ListTubesWatched => Reply::Ok(list(queue.tubes_watched(session).iter())),
@@ -113,6 +114,13 @@ impl Yaml {
 
     fn quoted(&mut self, key: &str, value: impl Display) -> &mut Self {
         self.line(key, format_args!("\"{value}\""))
+    }
+
+    fn name(&mut self, key: &str, value: impl Display, facts: &MemberFacts) -> &mut Self {
+        match facts.stats_format {
+            StatsFormat::Unquoted => self.line(key, value),
+            StatsFormat::Quoted => self.quoted(key, value),
+        }
     }
 
     fn finish(self) -> Bytes {
@@ -187,15 +195,15 @@ fn member_lines(yaml: &mut Yaml, context: &ReadContext<'_>) {
         .line("binlog-max-size", facts.segment_size_typed)
         .line("draining", context.draining)
         .line("id", &facts.id)
-        .quoted("hostname", &facts.host.name)
-        .quoted("os", &facts.host.os)
-        .quoted("platform", &facts.host.platform);
+        .name("hostname", &facts.host.name, facts)
+        .name("os", &facts.host.os, facts)
+        .name("platform", &facts.host.platform, facts);
 }
 
 fn job_stats(stats: &JobStats, context: &ReadContext<'_>) -> Bytes {
     let mut yaml = Yaml::new();
     yaml.line("id", stats.id.0)
-        .quoted("tube", &stats.tube)
+        .name("tube", &stats.tube, context.facts)
         .line("state", stats.state.as_str())
         .line("pri", stats.pri)
         .line("age", stats.age)
@@ -211,14 +219,14 @@ fn job_stats(stats: &JobStats, context: &ReadContext<'_>) -> Bytes {
     yaml.finish()
 }
 
-fn tube_stats(stats: &TubeStats, local: &LocalCounters) -> Bytes {
+fn tube_stats(stats: &TubeStats, context: &ReadContext<'_>) -> Bytes {
     // A connection gets its session with its first op. Before, it uses and watches `default`.
     let unopened = match stats.name == TubeName::default_tube() {
-        true => local.unopened.load(Ordering::Relaxed),
+        true => context.local.unopened.load(Ordering::Relaxed),
         false => 0,
     };
     let mut yaml = Yaml::new();
-    yaml.quoted("name", &stats.name)
+    yaml.name("name", &stats.name, context.facts)
         .line("current-jobs-urgent", stats.current_jobs_urgent)
         .line("current-jobs-ready", stats.current_jobs_ready)
         .line("current-jobs-reserved", stats.current_jobs_reserved)

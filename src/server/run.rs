@@ -17,7 +17,7 @@ use super::slots::Slots;
 use super::tubes::keep_copied;
 use super::waiting;
 use crate::admin::AdminSocket;
-use crate::config::{Config, TlsConfig};
+use crate::config::{Config, Extras, TlsConfig};
 use crate::console::Console;
 use crate::metrics::{Board, MetricsPort, PHASE_ENDING};
 use beanpole_link::MemberPort;
@@ -53,15 +53,24 @@ const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 ///
 /// [`RunError`]. None of them loses an acknowledged job.
 pub fn run(config: Config) -> Result<(), RunError> {
+    run_with(config, &Extras::default())
+}
+
+/// Like [`run`], with the settings that are not in [`Config`].
+///
+/// # Errors
+///
+/// As [`run`].
+pub fn run_with(config: Config, extras: &Extras) -> Result<(), RunError> {
     open_files::raise_limit();
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
         .map_err(RunError::cannot("start the runtime"))?;
-    runtime.block_on(serve(config))
+    runtime.block_on(serve(config, extras))
 }
 
-async fn serve(config: Config) -> Result<(), RunError> {
+async fn serve(config: Config, extras: &Extras) -> Result<(), RunError> {
     let mut signals = ServerSignals::new(&config).map_err(RunError::cannot("catch signals"))?;
     let Bounds { bound, with_tls, port, metrics } = Bounds::new(&config).await?;
     if let Some(user) = &config.user {
@@ -91,13 +100,7 @@ async fn serve(config: Config) -> Result<(), RunError> {
     let memory = Arc::new(Memory::new(config.memory, config.data_dir.is_some()));
     let options = open_options(&config, &disk, &clock, newcomer, &memory);
     let opened = Opened::open(options, cluster)?;
-    let facts = MemberFacts::new(
-        config.job_size_max,
-        config.segment_size_typed,
-        random(),
-        opened.gauges(),
-        clock,
-    );
+    let facts = MemberFacts::new(&config, extras, random(), opened.gauges(), clock);
     write_port_file(&config, &bound, disk.as_ref());
     let admin = admin_socket(&config)?;
     let lease = opened.lease();

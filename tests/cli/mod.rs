@@ -10,6 +10,7 @@ mod move_tests;
 mod planted_tests;
 mod process_tests;
 mod socket_tests;
+mod stats_format_tests;
 mod top_tests;
 mod tube_tests;
 mod value_tests;
