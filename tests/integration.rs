@@ -14,6 +14,7 @@ mod console;
 mod demo;
 mod durability;
 mod fence;
+mod frameworks;
 mod import;
 mod interfaces;
 mod memory;

@@ -1,0 +1,58 @@
+<?php
+// A minimal Laravel application, run by `artisan`. The included files come from docs/CLIENTS.md.
+
+use Illuminate\Contracts;
+use Illuminate\Foundation;
+use Symfony\Component\Console;
+
+require 'Illuminate/autoload.php';
+require 'Pheanstalk/autoload.php';
+require './workload.php';
+
+class SendMail implements Contracts\Queue\ShouldQueue
+{
+    use Foundation\Bus\Dispatchable;
+
+    public function __construct(public string $name)
+    {
+    }
+
+    public function handle(): void
+    {
+        perform($this->name, self::dispatch(...));
+    }
+}
+
+class Handler extends Foundation\Exceptions\Handler
+{
+    public function register(): void
+    {
+        require './reportable.php';
+    }
+}
+
+class Kernel extends Foundation\Console\Kernel
+{
+    protected function commands(): void
+    {
+        $this->command('produce', fn () => produce(SendMail::dispatch(...)));
+    }
+}
+
+$app = new Foundation\Application(__DIR__);
+$app->singleton(Contracts\Console\Kernel::class, Kernel::class);
+$app->singleton(Contracts\Debug\ExceptionHandler::class, Handler::class);
+$app->afterBootstrapping(Foundation\Bootstrap\LoadConfiguration::class, fn () => config([
+    'app.providers' => [
+        Illuminate\Bus\BusServiceProvider::class,
+        Illuminate\Cache\CacheServiceProvider::class,
+        Illuminate\Database\DatabaseServiceProvider::class,
+        Illuminate\Filesystem\FilesystemServiceProvider::class,
+        Illuminate\Queue\QueueServiceProvider::class,
+        Foundation\Providers\ConsoleSupportServiceProvider::class,
+    ],
+    'cache' => ['default' => 'array', 'stores' => ['array' => ['driver' => 'array']]],
+    'logging' => ['default' => 'stderr', 'channels' => ['stderr' => ['driver' => 'errorlog']]],
+    'queue.failed' => ['driver' => 'null'],
+]));
+exit($app->make(Contracts\Console\Kernel::class)->handle(new Console\Input\ArgvInput(), new Console\Output\ConsoleOutput()));

@@ -1,0 +1,74 @@
+<?php
+// A minimal Symfony application, run by `bin/console`. messenger.yaml comes from docs/CLIENTS.md.
+
+namespace App\Message;
+
+use Symfony\Bundle\FrameworkBundle;
+use Symfony\Component\Console\Command\Command;
+use Symfony\Component\DependencyInjection\Loader\Configurator\ContainerConfigurator;
+use Symfony\Component\HttpKernel;
+use Symfony\Component\Messenger\Handler\MessageHandlerInterface;
+use Symfony\Component\Messenger\MessageBusInterface;
+
+require_once 'Symfony/Bundle/FrameworkBundle/autoload.php';
+require_once 'Symfony/Component/Console/autoload.php';
+require_once 'Symfony/Component/Messenger/Bridge/Beanstalkd/autoload.php';
+require_once 'Symfony/Component/Yaml/autoload.php';
+require './workload.php';
+
+class SendMail
+{
+    public function __construct(public string $name)
+    {
+    }
+}
+
+class Handler implements MessageHandlerInterface
+{
+    public function __construct(private MessageBusInterface $bus)
+    {
+    }
+
+    public function __invoke(SendMail $message): void
+    {
+        perform($message->name, $this->dispatch(...));
+    }
+
+    public function dispatch(string $name): void
+    {
+        $this->bus->dispatch(new SendMail($name));
+    }
+}
+
+class Kernel extends HttpKernel\Kernel
+{
+    use FrameworkBundle\Kernel\MicroKernelTrait;
+
+    public function registerBundles(): iterable
+    {
+        yield new FrameworkBundle\FrameworkBundle();
+    }
+
+    public function getProjectDir(): string
+    {
+        return __DIR__;
+    }
+
+    protected function configureContainer(ContainerConfigurator $container): void
+    {
+        $container->extension('framework', ['secret' => 'test', 'router' => ['utf8' => true]]);
+        $container->import('./config/packages/messenger.yaml');
+        $container->services()->set(Handler::class)->autowire()->autoconfigure()->public();
+    }
+
+    protected function configureRoutes(\Symfony\Component\Routing\Loader\Configurator\RoutingConfigurator $routes): void
+    {
+    }
+}
+
+$kernel = new Kernel('prod', false);
+$console = new FrameworkBundle\Console\Application($kernel);
+$console->add((new Command('produce'))->setCode(
+    fn () => produce($kernel->getContainer()->get(Handler::class)->dispatch(...))
+));
+$console->run();
