@@ -3,6 +3,7 @@
 mod archive_tests;
 mod backup_tests;
 mod gap_tests;
+mod inconsistency_tests;
 mod load;
 mod recover_tests;
 mod salvage_tests;

@@ -1,5 +1,6 @@
 //! The cost of bulk commands, `restore` and `recover` grows in proportion to the number of jobs,
-//! and their memory does not grow. The figures are meaningful for a release build:
+//! and their memory does not grow. The limits are meant for a release build, and for sizes of which
+//! even a tenth exceeds the memory (about 30,000 jobs):
 //!
 //!     cargo test --release --test integration scale:: -- --ignored
 

@@ -11,13 +11,14 @@ const PAGE_READ_OPS: u64 = 16;
 /// This many bytes of new jobs count as one op: a replay reads them and may write them again.
 const OP_BYTES: u64 = 4096;
 
-/// Logs the index of the entry if it is dropped by a panic.
-struct PanicContext(u64);
+/// If it is dropped by a panic, logs the index of the entry and aborts the process. The panic would
+/// only end one task, and others could serve the half-applied state or write it to a checkpoint.
+struct AbortOnPanic(u64);
 
 impl State {
     /// Applies the batch of the entry `index`, and adds its cost to `applied_ops`.
     pub fn apply(&mut self, index: u64, batch: &Batch, observer: &mut impl Observer) {
-        let _context = PanicContext(index);
+        let _guard = AbortOnPanic(index);
         let (page_reads, hot_bytes) = (self.page_reads(), self.queue.hot_bytes());
         let bulk_work = self.queue.apply(batch, observer);
         let ops = batch.parts.iter().map(|part| match part {
@@ -36,10 +37,11 @@ impl State {
     }
 }
 
-impl Drop for PanicContext {
+impl Drop for AbortOnPanic {
     fn drop(&mut self) {
         if std::thread::panicking() {
             tracing::error!("{}", crate::error::OpenError::Apply { index: self.0 });
+            beanpole_system::stderr::abort();
         }
     }
 }
