@@ -226,7 +226,7 @@ fn a_checkpoint_that_exceeds_the_memory_of_recover_is_recovered() {
     (0..LONG_JOBS).for_each(|number| drop(put(&mut client, &format!("{number}{padding}"))));
     checkpoint(&data, 1);
     server.kill();
-    fs::remove_file(data.join("identity")).expect("it exists");
+    fs::remove_dir_all(data.join("wal")).expect("it exists");
     let to = scratch.path().join("recovered");
     let report = run_well(&["recover"], &[("--from", &data), ("--to", &to)]);
     assert!(report.contains(&format!("has {LONG_JOBS} jobs")), "{report}");
