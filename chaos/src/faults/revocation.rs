@@ -22,7 +22,7 @@ struct Clients {
     producer: Client,
     workers: Vec<Client>,
     contractor: Agent,
-    _billing: Agent,
+    billing: Agent,
     /// The jobs that were put after the revocation.
     jobs: Vec<u64>,
 }
@@ -42,6 +42,9 @@ pub(super) fn install(
     let fault = hurting(&[], note, move |cluster| set_revoked(cluster, &members, None));
     Ok(fault.audited_by(move |_| {
         let problem = clients.verify().err().map(|error| format!("{error:#}"));
+        // The sessions of a killed agent would last until their leases expire, and Q9 would count them.
+        clients.contractor.terminate();
+        clients.billing.terminate();
         Audit::new(Topic::Permissions, "a revoked permission stops working", problem)
     }))
 }
@@ -77,7 +80,7 @@ impl Clients {
         }
         workers.iter_mut().try_for_each(|worker| worker.send(b"reserve\r\n"))?;
         ensure!(workers[0].is_silent_for(DELIVERY_WAIT), "a worker does not wait in an empty tube");
-        Ok(Self { producer, workers, contractor, _billing: billing, jobs: Vec::new() })
+        Ok(Self { producer, workers, contractor, billing, jobs: Vec::new() })
     }
 
     fn put(&mut self) -> Result<()> {

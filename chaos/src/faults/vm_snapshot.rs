@@ -1,6 +1,5 @@
 //! A follower is restarted from an old snapshot of its machine, or a clone of it is started.
 
-use std::thread;
 use std::time::Duration;
 
 use super::scene::{Scene, require_work};
@@ -10,10 +9,8 @@ use crate::testbed::{Cluster, Random};
 
 /// How many applied entries a rollback takes from the member, at least.
 const ENTRIES_LOST: u64 = 50;
-/// How long the cluster may take to report a rollback.
+/// How long the cluster may take to report a rollback or a clone.
 const REPORTED_WITHIN: Duration = Duration::from_secs(15);
-/// How long a clone runs before the fault counts as installed, so that it has contacted the leader.
-const CLONE_RUNS: Duration = Duration::from_secs(1);
 
 /// A log must advise `replace`, and healing follows that advice.
 pub(super) fn install_rollback(
@@ -40,7 +37,7 @@ pub(super) fn install_rollback(
     Ok(fault.mended_by(move |cluster| membership::replace(cluster, id, member)))
 }
 
-/// The clone must not serve, and the original must keep its clients.
+/// The clone must exit and name the cause, and the original must keep its clients.
 pub(super) fn install_clone(
     scene: &Scene,
     cluster: &mut Cluster,
@@ -53,20 +50,21 @@ pub(super) fn install_clone(
     caught_up.map_err(FaultError::not_taken)?;
     let mut client = cluster.client(member);
     let mut clone = cluster.start_clone(member, snapshot).map_err(FaultError::not_taken)?;
-    let started = cluster.wait_until("the clone to start", UP_WITHIN, |_| {
-        clone.has_exited() || clone.phase().is_some()
-    });
-    started.map_err(FaultError::not_taken)?;
-    thread::sleep(CLONE_RUNS);
-    let note = format!("the clone logs: {}", clone.log().lines().last().unwrap_or_default());
-    Ok(scene.installed_until_started(note).audited_by(move |cluster| {
-        let problem = if clone.phase().as_deref() == Some("serving") {
-            Some("the clone serves clients")
-        } else if cluster.is_at_work(member) && client.ask("list-tube-used").is_err() {
-            Some("the original disconnected a client")
-        } else {
-            None
-        };
-        Audit::new(Topic::Safeguards, "a clone is rejected", problem.map(str::to_owned))
+    let exited = cluster.wait_until("the clone to exit", REPORTED_WITHIN, |_| clone.has_exited());
+    let log = clone.log();
+    let unexplained =
+        (!log.contains("is a clone")).then(|| format!("it logs another cause: {log}"));
+    let mut fault = scene.installed_until_started("a copy is started at another IP address");
+    fault.audits.push(Audit::new(
+        Topic::Safeguards,
+        "a clone is rejected",
+        exited.err().or(unexplained),
+    ));
+    Ok(fault.audited_by(move |cluster| {
+        // A clone that was not rejected has run until now.
+        drop(clone);
+        let reply = cluster.is_at_work(member).then(|| client.ask("list-tube-used"));
+        let problem = reply.and_then(Result::err).map(|error| error.to_string());
+        Audit::new(Topic::Safeguards, "the original of a clone keeps its clients", problem)
     }))
 }

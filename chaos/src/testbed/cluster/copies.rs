@@ -6,7 +6,7 @@ use std::process::Command;
 
 use tempfile::TempDir;
 
-use super::{Cluster, admin, number};
+use super::{Cluster, number};
 use crate::testbed::{Process, run};
 
 /// A second process with the identity of a member. Killed when dropped.
@@ -71,11 +71,6 @@ impl Cluster {
 }
 
 impl ClonedMember {
-    /// Its phase. `None` if it does not answer.
-    pub fn phase(&self) -> Option<String> {
-        admin::status(&self.snapshot.path().join("data")).ok().map(|status| status.phase)
-    }
-
     /// Whether its process has exited.
     pub fn has_exited(&mut self) -> bool {
         self.process.ended().is_some()
