@@ -28,6 +28,11 @@ struct Listing {
     jobs: Vec<Job>,
 }
 
+#[derive(Deserialize)]
+struct Inserted {
+    id: u64,
+}
+
 impl Cli {
     pub(crate) fn new(program: &Path, members: Vec<PathBuf>) -> Self {
         Self { program: program.to_owned(), members }
@@ -40,14 +45,30 @@ impl Cli {
     }
 
     /// All jobs in the tubes that match.
+    ///
+    /// A member lists its own copy, which may lag. So a marker job is put first, and only a member that has it
+    /// is believed. It is asked again afterwards, because it may have restarted from a checkpoint.
     pub(super) fn jobs(&mut self, pattern: &str) -> Result<Vec<Job>> {
-        let output = self.tube(&format!("jobs {pattern} --json --limit {LISTED_JOBS_MAX}"))?;
+        let marker = self.tube("put marker x --json")?;
+        let marker = serde_json::from_slice::<Inserted>(&marker).context("invalid reply to put")?;
+        let find_marker = ["tube", "job", &marker.id.to_string()];
+        let output = retry(|| {
+            self.once(&find_marker)?;
+            let output =
+                self.run(&["tube", "jobs", pattern, "--json", "--limit", LISTED_JOBS_MAX])?;
+            self.run(&find_marker).map(|_| output)
+        })?;
         Ok(serde_json::from_slice::<Listing>(&output).context("invalid list of jobs")?.jobs)
     }
 
     /// Runs a command at the next member, and returns its output.
     pub(super) fn once(&mut self, arguments: &[&str]) -> Result<Vec<u8>> {
         self.members.rotate_left(1);
+        self.run(arguments)
+    }
+
+    /// Runs a command at the same member as the last one.
+    fn run(&self, arguments: &[&str]) -> Result<Vec<u8>> {
         let mut command = Command::new("timeout");
         command.arg(LIMIT.as_secs().to_string()).arg(&self.program).args(arguments);
         let output =

@@ -50,6 +50,8 @@ pub fn production(live: &Live, failover_limit: Duration) -> Result<Verdict> {
 }
 
 fn suffer(stage: &mut Stage<'_, Cluster>, step: &Step, failover_limit: Duration) -> Result<()> {
+    // A member that still fetches a snapshot would be a second fault.
+    stage.wait_in_step()?;
     let Some(&plan) = step.plans.first().filter(|plan| plan.kind.needs_production()) else {
         return play(stage, step, false);
     };
@@ -57,7 +59,6 @@ fn suffer(stage: &mut Stage<'_, Cluster>, step: &Step, failover_limit: Duration)
     let stop = match plan.kind {
         // The rolled-back member must not vote, so there is no quorum until the leader is back.
         Kind::Rollback => {
-            stage.wait_in_step()?;
             let restart = Plan { kind: Kind::Restart, target: Target::Leader };
             return stage.suffer(&[plan, restart], (Duration::ZERO, false), PAUSE);
         }
