@@ -20,7 +20,8 @@ use super::Live;
 use super::agents::Agents;
 use super::recording::record;
 use super::sampler::Leaders;
-use super::stage::{Pace, Stage, Subject, tubes};
+use super::stage::{Pace, Stage, Subject};
+use super::stock::tubes;
 use super::verdict::conclude;
 use super::watch::Watch;
 

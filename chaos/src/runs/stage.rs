@@ -13,10 +13,11 @@ use crate::faults::{self, FaultError, Installed, Plan};
 use crate::history::{Fault, FaultState, Line, MemberSample, Phase, PhaseName};
 use crate::operations::{Actor, TakenBackup};
 use crate::testbed::{Cluster, Random};
-use crate::workload::{self, Backlog, Workload, tube_names};
+use crate::workload::{self, Backlog, Workload};
 
 use super::agents::Agents;
 use super::recording::stop;
+use super::stock::all_tubes;
 use super::watch::Watch;
 
 /// How long clients rest before the statistics of members are read.
@@ -28,7 +29,6 @@ const DRAIN_LIMIT: Duration = Duration::from_secs(300);
 const SECOND_CHANCE_AFTER: Duration = Duration::from_secs(3);
 /// How often the progress is updated.
 const SHOW_INTERVAL: Duration = Duration::from_millis(200);
-const TUBES: usize = 4;
 
 /// The length of the phases without faults.
 #[derive(Clone, Copy, Debug)]
@@ -78,16 +78,6 @@ pub(super) struct Active {
     plan: Plan,
     began: Moment,
     pub(super) installed: Installed,
-}
-
-/// The tubes that clients use.
-pub(super) fn tubes() -> Vec<String> {
-    tube_names(TUBES)
-}
-
-/// All tubes of a run. The last one is not used by clients, and has resting jobs.
-pub(super) fn all_tubes() -> Vec<String> {
-    tube_names(TUBES + 1)
 }
 
 impl<S: Subject> Stage<'_, S> {

@@ -1,7 +1,8 @@
 //! The jobs that exist before clients begin.
 
-use super::stage::{all_tubes, tubes};
-use crate::workload::{BACKLOG_MAX, Backlog};
+use crate::workload::{BACKLOG_MAX, Backlog, tube_names};
+
+const TUBES: usize = 4;
 
 /// The number and size of these jobs. If they are more than members can keep in memory, there are run files.
 #[derive(Clone, Copy, Debug)]
@@ -37,4 +38,14 @@ impl Stock {
         };
         [backlog(tubes(), self.worked_jobs), backlog(all_tubes(), self.resting_jobs)]
     }
+}
+
+/// The tubes that clients use.
+pub(super) fn tubes() -> Vec<String> {
+    tube_names(TUBES)
+}
+
+/// All tubes of a run. The last one is not used by clients, and has resting jobs.
+pub(super) fn all_tubes() -> Vec<String> {
+    tube_names(TUBES + 1)
 }

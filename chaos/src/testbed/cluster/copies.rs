@@ -6,15 +6,9 @@ use std::process::Command;
 
 use tempfile::TempDir;
 
+use super::cloned::ClonedMember;
 use super::{Cluster, number};
 use crate::testbed::{Process, run};
-
-/// A second process with the identity of a member. Killed when dropped.
-#[derive(Debug)]
-pub struct ClonedMember {
-    process: Process,
-    snapshot: TempDir,
-}
 
 impl Cluster {
     /// Copies a member's data directory while its process is paused.
@@ -67,18 +61,6 @@ impl Cluster {
         };
         let process = start().map_err(|error| format!("cannot start a clone: {error}"))?;
         Ok(ClonedMember { process, snapshot })
-    }
-}
-
-impl ClonedMember {
-    /// Whether its process has exited.
-    pub fn has_exited(&mut self) -> bool {
-        self.process.ended().is_some()
-    }
-
-    /// Its output.
-    pub fn log(&self) -> String {
-        fs::read_to_string(self.snapshot.path().join("log")).unwrap_or_default()
     }
 }
 

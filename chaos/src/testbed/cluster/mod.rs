@@ -7,6 +7,7 @@
 mod admin;
 mod asking;
 mod clocks;
+mod cloned;
 mod copies;
 mod member;
 mod network;
@@ -34,7 +35,7 @@ use network::Network;
 
 pub use admin::{AppliedView, Asked, MemberView, Status};
 pub use clocks::{can_have_clocks, clock_of_yesterday};
-pub use copies::ClonedMember;
+pub use cloned::ClonedMember;
 pub use network::{Cut, can_have_cables, can_worsen};
 pub use options::ClusterOptions;
 pub use production::{Production, can_have_production, host_name};
