@@ -4,4 +4,6 @@
 mod client_tests;
 mod command_tests;
 mod json_tests;
+mod paths;
 mod setting_tests;
+mod surface_tests;

@@ -1,4 +1,4 @@
-//! Upgrades from the first release: this build serves its data directory, and the operator can go back to
+//! Upgrades from a release: this build serves its data directory, and the operator can go back to
 //! that release until the level rises.
 
 use std::fs;
@@ -10,7 +10,7 @@ use serde_json::Value;
 use super::Left;
 use crate::support::{
     Cluster, ClusterOptions, PATIENCE, Server, ServerOptions, Target, cluster_command,
-    cluster_options, run_to_end, wait_for_log,
+    cluster_options, run_to_end, tube_command, wait_for_log,
 };
 
 /// The level and data format of this build.
@@ -30,7 +30,7 @@ fn status(directory: &Path) -> Value {
 
 #[test]
 fn server_without_others_can_go_back_after_it_was_upgraded() {
-    let left = Left::of_first("killed");
+    let left = Left::of_format(1, "killed");
     let _server = left.server();
     let data = left.data(1);
     let status = status(&data);
@@ -42,6 +42,30 @@ fn server_without_others_can_go_back_after_it_was_upgraded() {
     let refused = run_to_end(&mut rules).expect("it answers");
     assert!(refused.stdout.contains("level 2") && refused.code == Some(1), "{refused:?}");
     assert_eq!(format_of(&data), 1);
+}
+
+#[test]
+fn a_server_upgraded_from_format_2_keeps_its_tools_while_it_can_be_downgraded() {
+    let left = Left::of_format(2, "rules");
+    let _server = left.server();
+    let data = left.data(1);
+    for command in [
+        "set x max_jobs=1",
+        "put x body",
+        "pause x",
+        "resume x",
+        "bury x --yes",
+        "kick x --yes",
+        "copy x --to y --yes",
+        "move x --to y --yes",
+        "clear y --yes",
+    ] {
+        let arguments: Vec<_> = command.split(' ').collect();
+        let ended = run_to_end(&mut tube_command(&data, &arguments)).expect("it ends");
+        assert_eq!(ended.code, Some(0), "{command}: {ended:?}");
+    }
+    assert_eq!(status(&data)["level"], 2);
+    assert_eq!(format_of(&data), 2);
 }
 
 #[test]
@@ -59,7 +83,7 @@ fn level_rises_when_all_members_know_it_and_no_older_version_can_start_then() {
         .expect("nothing special is asked for");
     cluster.kill(0);
     fs::remove_dir_all(cluster.data(0)).expect("a process was there");
-    let left = Left::of_first("killed");
+    let left = Left::of_format(1, "killed");
     fs::rename(left.data(1), cluster.data(0)).expect("both are temporary");
     cluster.restart(0);
     assert_eq!(format_of(&cluster.data(0)), 1);

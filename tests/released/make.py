@@ -235,6 +235,56 @@ def members(program, home):
     return flags
 
 
+def rules(program: str, home: Path) -> list[list[str]]:
+    """Tube rules and operators' changes, some in a checkpoint and some only in the log."""
+    flags = SMALL_SEGMENTS
+    (home / "1").mkdir()
+    server = Server(program, home / "1", flags)
+    client = server.client()
+
+    def run(*arguments: str) -> None:
+        subprocess.run([program, *arguments, "--data-dir", str(home / "1" / "data")], check=True)
+
+    for name in ("early", "late"):
+        run("tube", "set", f"{name}*", "max_failures=1", "failed_to=failed", "max_jobs=5")
+        run("tube", "set", f"{name}-slow", "retry_delays=10s,1m", "expire=40000d", "max_reserved=2")
+        client.expect(f"USING {name}", f"use {name}")
+        jobs = [client.put(9 - at, 0, 600, b"job %d" % at) for at in range(5)]
+        client.expect("OUT_OF_MEMORY", "put 0 0 60", b"beyond max_jobs")
+        worker = server.client()
+        worker.expect(r"RESERVED .*", f"reserve-job {jobs[0]}")
+        worker.socket.shutdown(socket.SHUT_RDWR)
+        while "failed" not in client.fields(f"stats-job {jobs[0]}", "tube"):
+            time.sleep(0.01)
+        run("tube", "bury", "--id", f"{jobs[1]},{jobs[2]}", "--yes")
+        run("tube", "kick", "--id", str(jobs[2]), "--yes")
+        run("tube", "copy", name, "--to", "copies", "--yes")
+        run("tube", "move", "--id", str(jobs[3]), "--to", f"{name}-slow", "--yes")
+        run("tube", "clear", "--id", str(jobs[4]), "--yes")
+        run("tube", "put", f"{name}-slow", "by an operator", "--delay", str(LONG))
+        run("tube", "pause", f"{name}-slow", "--for", str(LONG))
+        if name == "early":
+            # A backup forces a checkpoint.
+            run("backup", "--to", str(home / "backup"))
+    server.kill()
+    return [flags]
+
+
+def backup(program: str, home: Path) -> list[list[str]]:
+    """A backup with rules and run files. The transcript describes what `restore` makes of it."""
+    [flags] = kept(program, home)
+    server = Server(program, home / "1", flags)
+    server.port()
+    data = ["--data-dir", str(home / "1" / "data")]
+    rule = ["early*", "max_failures=1", "failed_to=failed", "max_jobs=5"]
+    subprocess.run([program, "tube", "set", *rule, *data], check=True)
+    subprocess.run([program, "backup", "--to", str(home / "backup"), *data], check=True)
+    server.kill()
+    shutil.rmtree(home / "1" / "data")
+    subprocess.run([program, "restore", "--from", str(home / "backup"), *data], check=True)
+    return [flags]
+
+
 def write_config(home, number, address):
     config = home / str(number) / "config.toml"
     config.write_text(f'[cluster]\nlisten = "{address}"\nsecret_file = "{home}/secret"\n')
@@ -306,6 +356,8 @@ def pack(program, folder, scene):
         archive = folder / f"{scene.__name__}.tar.gz"
         contents = ["secret"] * (home / "secret").exists()
         contents += [f"{at}/data" for at in range(1, len(flags) + 1)]
+        if scene is backup:
+            contents = ["backup"]
         exclude = "--exclude=admin.sock"
         packing = ["tar", "--owner=0", "--group=0", exclude, "-I", "gzip -9n", "-cf", str(archive)]
         subprocess.run([*packing, "-C", str(home), *contents], check=True)
@@ -323,7 +375,7 @@ def main():
     program, folder = sys.argv[1], Path(sys.argv[2])
     assert shutil.which(program), program
     folder.mkdir()
-    for scene in (killed, kept, members):
+    for scene in (killed, kept, members, rules, backup):
         pack(program, folder, scene)
 
 

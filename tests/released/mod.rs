@@ -39,13 +39,12 @@ struct Left {
     given_out: String,
 }
 
-/// A copy of this scene in each format.
+/// A copy of this scene in each format that has it.
 fn left(scene: &str) -> Vec<Left> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released");
     let entries = fs::read_dir(folder).expect("the folder of this file can be read");
     let entries = entries.map(|entry| entry.expect("the folder of this file can be read"));
-    let formats =
-        entries.filter(|entry| entry.file_name().to_string_lossy().starts_with("format-"));
+    let formats = entries.filter(|entry| entry.path().join(scene).with_extension("txt").exists());
     let left: Vec<_> = formats.map(|format| Left::unpack(&format.path(), scene)).collect();
     assert!(!left.is_empty(), "no format has the scene {scene}");
     left
@@ -65,9 +64,10 @@ impl Left {
         Self { name, home, there: there.to_owned(), given_out: given_out.to_owned() }
     }
 
-    /// A copy of this scene from the first release.
-    fn of_first(scene: &str) -> Self {
-        let format = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released/format-1");
+    /// A copy of this scene in one format.
+    fn of_format(format: u32, scene: &str) -> Self {
+        let format =
+            Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/released/format-{format}"));
         Self::unpack(&format, scene)
     }
 

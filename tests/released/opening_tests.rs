@@ -1,7 +1,11 @@
 //! Tests that this build finds the same jobs as the release, with bodies, order, priorities, states and times
 //! to run, and the same counters, pauses and next id.
 
-use super::{left, take_turn};
+use std::fs;
+use std::process::Command;
+
+use super::{Left, left, take_turn};
+use crate::support::{Target, run_to_end, tube_command};
 
 #[test]
 fn the_data_of_a_server_that_was_killed_under_load_is_complete() {
@@ -29,4 +33,41 @@ fn three_members_form_their_cluster_again_with_their_old_data() {
         let last = members.pop().expect("there are three");
         left.take_all(last);
     }
+}
+
+#[test]
+fn rules_and_the_changes_of_operators_are_read_from_checkpoint_and_log() {
+    for left in left("rules") {
+        let server = left.look(left.server());
+        for name in ["early", "late"] {
+            expect_rules(&left, name, FAILURE_RULES);
+            let slow = r#"{"expire":"40000d","max_reserved":"2","retry_delays":"10s,1m"}"#;
+            expect_rules(&left, &format!("{name}-slow"), slow);
+        }
+        left.take_all(server);
+    }
+}
+
+#[test]
+fn a_backup_is_verified_and_restored_with_its_rules() {
+    for left in left("backup") {
+        fs::create_dir(left.home.path().join("1")).expect("the directory is writable");
+        for arguments in ["backup check backup", "restore --from backup --data-dir 1/data"] {
+            let mut command = Command::new(Target::Beanpole.program().expect("it was built"));
+            command.current_dir(left.home.path()).args(arguments.split(' '));
+            let ended = run_to_end(&mut command).expect("it ends");
+            assert_eq!(ended.code, Some(0), "{arguments}: {ended:?}");
+        }
+        let server = left.look(left.server());
+        expect_rules(&left, "early", FAILURE_RULES);
+        left.take_all(server);
+    }
+}
+
+const FAILURE_RULES: &str = r#"{"failed_to":"failed","max_failures":"1","max_jobs":"5"}"#;
+
+fn expect_rules(left: &Left, tube: &str, expected: &str) {
+    let shown = run_to_end(&mut tube_command(&left.data(1), &["show", tube, "--json"]));
+    let parse = |text: &str| serde_json::from_str::<serde_json::Value>(text).expect("it is JSON");
+    assert_eq!(parse(&shown.expect("it ends").stdout)["rules"][0]["values"], parse(expected));
 }
