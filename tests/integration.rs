@@ -13,6 +13,7 @@ mod conformance;
 mod console;
 mod demo;
 mod durability;
+mod early;
 mod fence;
 mod frameworks;
 mod import;

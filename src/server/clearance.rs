@@ -208,11 +208,11 @@ impl Clearance {
         queue: &Queue,
         context: &ReadContext<'_>,
     ) -> Option<Reply> {
-        self.may_put = self.access.allows(PUT, &queue.tube_used(context.session));
+        self.may_put = self.access.allows(PUT, &context.used(queue));
         let restricted = match *action {
             Action::Reserve { wait, half_closed } => {
                 let ignoring = Action::ReserveIgnoringDefault { wait, half_closed };
-                let watched = queue.tubes_watched(context.session);
+                let watched = context.watched(queue);
                 (ignoring.level() <= queue.level() && self.lacks_only_default(&watched))
                     .then_some(ignoring)
             }
@@ -273,8 +273,8 @@ impl Clearance {
                 (!self.access.has(need.rights)).then(|| refuse(None))
             }
             Place::Tube(tube) => forbids(tube).then(|| refuse(None)),
-            Place::Used => check(&queue.tube_used(context.session)),
-            Place::Watched => queue.tubes_watched(context.session).iter().find_map(check),
+            Place::Used => check(&context.used(queue)),
+            Place::Watched => context.watched(queue).iter().find_map(check),
             // An unknown job stays out of the log: somebody else may put it in the meantime.
             Place::Job(id) => queue.tube_of_job(JobId(*id)).map_or(Some(Reply::NotFound), check),
         }

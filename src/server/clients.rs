@@ -43,6 +43,9 @@ pub(super) trait Client: Send + Sync {
     /// call `flush` after the batch.
     fn outcome(&self, number: ConnectionNumber, outcome: Outcome) -> bool;
 
+    /// Answers an early op that the leader has sequenced. Returns the same as [`Self::outcome`].
+    fn sequenced(&self, number: ConnectionNumber) -> bool;
+
     /// Answers the reads for which `ask` has fetched the read index. Returns the same as [`Self::outcome`].
     fn answer_reads(&self, queue: &Queue, context: &ReadContext<'_>, ask: Ask) -> bool;
 

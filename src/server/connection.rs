@@ -24,8 +24,8 @@ use super::hub::Hub;
 use super::pipeline::Pipeline;
 use super::reads::ReadContext;
 use super::wake::Wake;
-use beanpole_queue::{Action, ConnectionNumber, Outcome, Queue};
-use beanpole_raft::Ask;
+use beanpole_queue::{ConnectionNumber, Outcome, Queue};
+use beanpole_raft::{Ask, Scope};
 use beanpole_tls::Stream;
 
 /// The most that one read takes from the socket, bytes.
@@ -182,7 +182,7 @@ impl Connection {
     }
 
     /// Returns the number of a new read index request, if one is needed (see [`Pipeline::ask_reads`]).
-    fn ask_reads(&self, state: &mut ConnectionState) -> Option<Ask> {
+    fn ask_reads(&self, state: &mut ConnectionState) -> Option<(Ask, Scope)> {
         if self.wake.awaits_list() {
             return None;
         }
@@ -205,8 +205,8 @@ impl Connection {
             hub.lists.forget(wake);
         }
         let by_server = hub.is_stopping() || self.end() == Some(End::Cut);
-        let end = if by_server { Action::Close } else { hub.end_by_client() };
         let mut state = self.state.lock();
+        let end = dispatch::end_of(hub, &state.pipeline, !by_server);
         hub.end_session(state.pipeline.end(end));
         if !state.opened && !state.is_trunk {
             hub.local().unopened.fetch_sub(1, Ordering::Relaxed);
@@ -308,7 +308,8 @@ impl Connection {
                 if input != Input::Open && !may_have_more && !hub.is_stopping() {
                     // The session ends before the replies are sent: when the client has read them and connects
                     // again, the jobs that it had reserved are ready.
-                    hub.end_session(state.pipeline.end_early(hub.end_by_client()));
+                    let end = dispatch::end_of(hub, &state.pipeline, true);
+                    hub.end_session(state.pipeline.end_early(end));
                 }
                 if self.wake.awaits_list() {
                     state.pipeline.begin_list();
@@ -537,6 +538,12 @@ impl Client for Connection {
         if state.pipeline.is_waiting() {
             state.timed = None;
         }
+        !std::mem::replace(&mut state.touched, true)
+    }
+
+    fn sequenced(&self, _: ConnectionNumber) -> bool {
+        let mut state = self.state.lock();
+        state.pipeline.sequenced(self.hub.local()).into_iter().for_each(|op| self.hub.submit(op));
         !std::mem::replace(&mut state.touched, true)
     }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use beanpole_protocol::trunk::TRUNK_VERSION;
+use beanpole_protocol::trunk::{TRUNK_VERSION, TRUNK_VERSION_EARLY};
 use beanpole_protocol::{Command, CommandName, Refusal, Reply, Request};
 use sha2::{Digest, Sha256};
 
@@ -73,6 +73,12 @@ pub(super) fn refuse_put(hub: &Hub, pipeline: &mut Pipeline, reply: Reply) {
     pipeline.refused_put(reply, hub.local());
 }
 
+/// The action that ends a session, on behalf of its client or of a server.
+pub(super) fn end_of(hub: &Hub, pipeline: &Pipeline, by_client: bool) -> Action {
+    let early = hub.if_early(|queue| pipeline.early_end(queue, hub.session(pipeline.connection())));
+    early.unwrap_or_else(|| if by_client { hub.end_by_client() } else { Action::Close })
+}
+
 /// The hashes by which the queue recognises a repeated put. With tokens, each client has keys of its own: another
 /// could use them up.
 fn hashes_of(key: &beanpole_protocol::PutKey, client: Option<&str>, body: &[u8]) -> PutKey {
@@ -107,15 +113,28 @@ impl Dispatcher<'_> {
                 self.answer(Reply::Keyed, None);
             }
             // Only the first command of a connection can make it a trunk. Later the command is unknown.
-            Err(Command::Trunk { version })
-                if version == TRUNK_VERSION && self.pipeline.is_fresh() =>
+            Err(Command::Trunk { version: version @ (TRUNK_VERSION | TRUNK_VERSION_EARLY) })
+                if self.pipeline.is_fresh() =>
             {
+                self.pipeline.allow_early(version == TRUNK_VERSION_EARLY);
                 return Dispatched::BecomesTrunk;
             }
             Err(Command::Trunk { .. }) => self.answer(Reply::UnknownCommand, None),
-            Err(read) => self.pipeline.read(read),
+            Err(read) => self.read(read),
         }
         Dispatched::Accepted
+    }
+
+    fn read(&mut self, command: Command) {
+        let Self { hub, pipeline, .. } = self;
+        let is_local = command == Command::ListTubesWatched && pipeline.may_answer_early();
+        pipeline.read(command);
+        if is_local {
+            hub.glance(|queue| {
+                pipeline.settle_watched(queue, &hub.context(pipeline.connection(), queue.now()));
+                Some(())
+            });
+        }
     }
 
     /// Sends an op into the log. If it is a put, it was admitted before.
@@ -130,8 +149,27 @@ impl Dispatcher<'_> {
         {
             (action, self.need) = (scoped, None);
         }
-        if let Some(op) = self.pipeline.op(name, action, self.need.take()) {
-            self.hub.submit(op);
+        let Self { hub, pipeline, need } = self;
+        let (mut early, mut is_empty_poll) = (None, false);
+        if need.is_none() && pipeline.may_answer_early() {
+            let number = pipeline.connection();
+            match name {
+                CommandName::Use | CommandName::Watch | CommandName::Ignore => {
+                    early = hub.if_early(|queue| {
+                        pipeline.early_op(name, &action, (queue, hub.session(number)))
+                    });
+                }
+                CommandName::ReserveWithTimeout => {
+                    let poll = |queue: &_| {
+                        Some(pipeline.is_empty_poll(&action, (queue, hub.session(number))))
+                    };
+                    is_empty_poll = hub.glance(poll).unwrap_or(false);
+                }
+                _ => {}
+            }
+        }
+        if let Some(op) = early.or_else(|| pipeline.op(name, action, need.take(), is_empty_poll)) {
+            hub.submit(op);
         }
     }
 

@@ -21,7 +21,8 @@ use beanpole_queue::{
     Action, ConnectionNumber, Counters, LogicalTime, Op, Outcome, Queue, SessionId,
 };
 use beanpole_raft::{
-    Ask, Lease, LeaseState, Opened, Outbox, OwnIncarnation, ReadRequests, SessionHost, Signature,
+    Ask, Lease, LeaseState, Opened, Outbox, OwnIncarnation, ReadRequests, Scope, SessionHost,
+    Signature,
 };
 use beanpole_store::SharedState;
 use beanpole_system::memory::Memory;
@@ -126,14 +127,21 @@ impl Hub {
         read(&self.state.upgrade()?.try_lock()?.queue)
     }
 
+    /// As [`Self::glance`], but only if this member may send another early op.
+    pub(super) fn if_early<R>(&self, read: impl FnOnce(&Queue) -> Option<R>) -> Option<R> {
+        let unapplied = self.outbox.early_ops() as u64;
+        let accepts = |queue: &Queue| !self.is_stopping() && queue.accepts_early_ops(unapplied);
+        self.glance(|queue| accepts(queue).then(|| read(queue))?)
+    }
+
     /// Sends an op into the log.
     pub(super) fn submit(&self, op: Op) {
         self.outbox.push(op);
     }
 
     /// Requests a read index from the leader for the reads of `connection`.
-    pub(super) fn want_read(&self, connection: ConnectionNumber, ask: Ask) {
-        self.reads.push(connection, ask);
+    pub(super) fn want_read(&self, connection: ConnectionNumber, (ask, scope): (Ask, Scope)) {
+        self.reads.push(connection, ask, scope);
     }
 
     /// Whether this member has a valid lease, so that clients may be answered.
@@ -254,12 +262,18 @@ impl Hub {
         }
     }
 
-    fn context(&self, number: ConnectionNumber, now: LogicalTime) -> ReadContext<'_> {
+    /// The id of a connection in the queue.
+    pub(super) fn session(&self, connection: ConnectionNumber) -> SessionId {
         let Signature { member, incarnation } = self.incarnation.signature();
-        let session = SessionId { member, incarnation, connection: number };
+        SessionId { member, incarnation, connection }
+    }
+
+    /// What the replies to the reads of a connection depend on.
+    pub(super) fn context(&self, number: ConnectionNumber, now: LogicalTime) -> ReadContext<'_> {
+        let session = self.session(number);
         let draining = self.is_draining();
         let Self { local, facts, lists, .. } = self;
-        ReadContext { session, now, local, facts, draining, lists }
+        ReadContext { session, tubes: None, now, local, facts, draining, lists }
     }
 }
 
@@ -273,6 +287,13 @@ impl SessionHost for Hub {
     fn outcome(&self, number: ConnectionNumber, outcome: Outcome) {
         let Some(client) = self.clients.find(number) else { return };
         if client.outcome(number, outcome) {
+            self.clients.touch(client);
+        }
+    }
+
+    fn sequenced(&self, number: ConnectionNumber) {
+        let Some(client) = self.clients.find(number) else { return };
+        if client.sequenced(number) {
             self.clients.touch(client);
         }
     }

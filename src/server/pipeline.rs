@@ -5,6 +5,8 @@
 //! waits, the ops sent after it come back as deferred, and are sent again when the wait is over (see
 //! [`Turn`]).
 
+mod early;
+mod early_ops;
 mod known_tubes;
 mod limits;
 mod pending;
@@ -18,6 +20,7 @@ use beanpole_protocol::trunk::ChannelNumber;
 use beanpole_protocol::{Command, CommandName, PutKey, Reply, Rules};
 use bytes::{Buf, BytesMut};
 
+use self::early_ops::EarlyOps;
 use self::known_tubes::KnownTubes;
 use self::limits::Limit;
 use self::pending::{Counts, Pending, PendingOp, Stage};
@@ -27,7 +30,7 @@ use super::counters::LocalCounters;
 use super::lists::ListPass;
 use super::wire::Wire;
 use beanpole_planted::{self as planted, Bug};
-use beanpole_queue::{Action, ConnectionNumber, Numbered, Op, Outcome, Turn, Wait};
+use beanpole_queue::{Action, ConnectionNumber, Numbered, Op, Outcome, Turn};
 use beanpole_raft::Ask;
 
 /// The most unanswered commands of one connection.
@@ -92,8 +95,7 @@ pub(super) struct Pipeline {
     key: Option<PutKey>,
     tubes: KnownTubes,
     limit: Limit,
-    /// The last reserve found nothing, so that the next may find nothing either.
-    is_out_of_work: bool,
+    early: EarlyOps,
     /// A put was accepted, so that the queue counts this connection as a producer.
     has_put: bool,
     /// A put was refused, and none accepted: this member counts the producer.
@@ -124,7 +126,7 @@ impl Pipeline {
             key: None,
             tubes: KnownTubes::of_new_session(),
             limit: Limit::default(),
-            is_out_of_work: false,
+            early: EarlyOps::new(true),
             has_put: false,
             refused_producer: false,
             clearance: None,
@@ -155,16 +157,23 @@ impl Pipeline {
         channel: ChannelNumber,
         turn: Turn,
         waiting: Option<u64>,
+        allows_early: bool,
     ) -> Self {
         let wire = Wire::of_channel(channel);
         let tubes = KnownTubes::default();
         let mut pipeline = Self { wire, turn, tubes, is_numbered: true, ..Self::new(connection) };
+        pipeline.early = EarlyOps::new(allows_early);
         if let Some(number) = waiting {
             let waiting = PendingOp::new(Stage::Waiting, CommandName::Reserve, number, 0);
             pipeline.push(Pending::Op(waiting));
             pipeline.flow = Flow::Waiting;
         }
         pipeline
+    }
+
+    /// The number of the connection or channel at this member.
+    pub(super) fn connection(&self) -> ConnectionNumber {
+        self.connection
     }
 
     /// Sets the number of the channel's next command.
@@ -232,7 +241,11 @@ impl Pipeline {
         let Counts { reads, blockers, deferred, body_bytes, .. } = self.counts;
         let held_bodies = if deferred > 0 { body_bytes } else { 0 };
         let pending = self.pending.capacity() * size_of::<Pending>();
-        let bytes = pending + self.output.capacity() + held_bodies + self.tubes.bytes();
+        let bytes = pending
+            + self.output.capacity()
+            + held_bodies
+            + self.tubes.bytes()
+            + self.early.bytes();
         bytes as u64 + (reads + blockers).saturating_sub(1) as u64 * reply_bytes
     }
 
@@ -271,7 +284,10 @@ impl Pipeline {
 
     /// The reply to a command that changes nothing, because it names a tube again.
     pub(super) fn repeated(&self, action: &Action) -> Option<Reply> {
-        self.tubes.repeated(action)
+        // A channel's client remembers a bounded number of such replies, and must not forget an early one for this.
+        let is_counted = self.wire != Wire::Plain
+            && (self.early.unapplied > 0 || self.early.predicted.is_some());
+        self.tubes.repeated(action).filter(|_| !is_counted)
     }
 
     /// Accepts a command that changes the queue by `action`. Returns the op to send, or `None` if it has to be
@@ -281,12 +297,9 @@ impl Pipeline {
         name: CommandName,
         action: Action,
         need: Option<Need>,
+        is_empty_poll: bool,
     ) -> Option<Op> {
-        self.is_numbered = true;
-        if let Some(clearance) = &mut self.clearance {
-            clearance.follow(&action);
-        }
-        self.tubes.accepted(&action, self.pending.is_empty());
+        self.accept(&action);
         if need.is_some() && matches!(action, Action::Reserve { .. }) {
             // It may drop a forbidden `default`.
             self.tubes.forget_watched();
@@ -298,7 +311,7 @@ impl Pipeline {
             self.push(Pending::Op(op));
             return None;
         }
-        if need.is_some() || self.polls(&action) {
+        if need.is_some() || is_empty_poll {
             let mut op = PendingOp::new(Stage::Looks, name, number, action.body_bytes());
             (op.action, op.need) = (Some(action), need.map(Box::new));
             self.push(Pending::Op(op));
@@ -311,13 +324,13 @@ impl Pipeline {
         Some(self.sign(number, action))
     }
 
-    /// Whether `action` is a poll that probably finds nothing, so that it need not be in the log. The ops of a
-    /// channel are numbered, and its client expects each of them in the log.
-    fn polls(&self, action: &Action) -> bool {
-        matches!(action, Action::Reserve { wait: Wait::Seconds(0), .. })
-            && self.is_out_of_work
-            && self.pending.is_empty()
-            && self.wire == Wire::Plain
+    /// Tracks what an accepted op will do to the session.
+    fn accept(&mut self, action: &Action) {
+        self.is_numbered = true;
+        if let Some(clearance) = &mut self.clearance {
+            clearance.follow(action);
+        }
+        self.tubes.accepted(action, self.pending.is_empty());
     }
 
     /// Accepts a command whose reply is known. `stats` counts the command `counts` when the reply is sent.
@@ -407,6 +420,9 @@ impl Pipeline {
 
     /// Handles the outcome of an op. Returns the ops that follow from it.
     pub(super) fn outcome(&mut self, outcome: Outcome, local: &LocalCounters) -> Vec<Op> {
+        if self.early.absorb_outcome() {
+            return Vec::new();
+        }
         match outcome {
             Outcome::Waiting => return self.wait_begins().into_iter().collect(),
             Outcome::Deferred => self.deferred(),
@@ -482,11 +498,6 @@ impl Pipeline {
         }
         self.tubes.answered(reply);
         std::mem::take(&mut self.limit).report(op.name, reply, &local.refusals);
-        match reply {
-            Reply::TimedOut | Reply::DeadlineSoon => self.is_out_of_work = true,
-            Reply::Reserved { .. } => self.is_out_of_work = false,
-            _ => {}
-        }
         self.push_reply(op.number, reply);
         self.counts.remove(&Pending::Op(op));
         self.settle_answers(local);

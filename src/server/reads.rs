@@ -11,12 +11,17 @@ use super::counters::LocalCounters;
 use super::facts::{MemberFacts, VERSION};
 use super::lists::Lists;
 use crate::config::StatsFormat;
-use beanpole_queue::{Counters, JobId, JobStats, LogicalTime, Queue, SessionId, TubeStats};
+use beanpole_queue::{
+    Counters, JobId, JobStats, LogicalTime, Queue, SessionId, SessionTubes, TubeStats,
+};
+use beanpole_raft::Scope;
 
 /// What a reply depends on, beside the queue.
 pub(super) struct ReadContext<'a> {
     /// The session of the client.
     pub session: SessionId,
+    /// Its tubes, if early ops have changed them since the applied state.
+    pub tubes: Option<&'a SessionTubes>,
     /// The time at which the reply is true.
     pub now: LogicalTime,
     /// The counts of this member.
@@ -29,6 +34,27 @@ pub(super) struct ReadContext<'a> {
     pub lists: &'a Arc<Lists>,
 }
 
+impl ReadContext<'_> {
+    /// The tube that the client uses.
+    pub(super) fn used(&self, queue: &Queue) -> TubeName {
+        self.tubes.map_or_else(|| queue.tube_used(self.session), |tubes| tubes.used.clone())
+    }
+
+    /// The tubes that the client watches.
+    pub(super) fn watched(&self, queue: &Queue) -> Vec<TubeName> {
+        self.tubes.map_or_else(|| queue.tubes_watched(self.session), |tubes| tubes.watched.clone())
+    }
+}
+
+/// What a read can observe of other connections.
+pub(super) fn scope(command: &Command) -> Scope {
+    match command {
+        Command::Stats | Command::ListTubes => Scope::ALL,
+        Command::StatsTube(tube) => Scope::tube(tube),
+        _ => Scope::NOTHING,
+    }
+}
+
 /// Makes the reply to a read, and counts the read. Lists show the tubes that the client `sees`.
 pub(super) fn answer(
     command: &Command,
@@ -37,12 +63,11 @@ pub(super) fn answer(
     sees: &dyn Fn(&TubeName) -> bool,
 ) -> Reply {
     context.local.count(command.name());
-    let session = context.session;
     match command {
         Command::Peek(id) => found(queue.peek(JobId(*id))),
-        Command::PeekReady => found(queue.peek_ready(session)),
-        Command::PeekDelayed => found(queue.peek_delayed(session)),
-        Command::PeekBuried => found(queue.peek_buried(session)),
+        Command::PeekReady => found(queue.peek_ready(&context.used(queue))),
+        Command::PeekDelayed => found(queue.peek_delayed(&context.used(queue))),
+        Command::PeekBuried => found(queue.peek_buried(&context.used(queue))),
         Command::Stats => Reply::Ok(stats(queue, context)),
         Command::StatsJob(id) => queue
             .job_stats(JobId(*id), context.now)
@@ -51,8 +76,8 @@ pub(super) fn answer(
             .tube_stats(tube, context.now)
             .map_or(Reply::NotFound, |stats| Reply::Ok(tube_stats(&stats, context))),
         Command::ListTubes => Reply::Ok(list(queue.tube_names().filter(|tube| sees(tube)))),
-        Command::ListTubeUsed => Reply::Using(queue.tube_used(session)),
-        Command::ListTubesWatched => Reply::Ok(list(queue.tubes_watched(session).iter())),
+        Command::ListTubeUsed => Reply::Using(context.used(queue)),
+        Command::ListTubesWatched => Reply::Ok(list(context.watched(queue).iter())),
         other => unreachable!("`{}` is no read", other.name()),
     }
 }

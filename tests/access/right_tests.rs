@@ -44,7 +44,7 @@ const ROWS: &[Row] = &[
     // Whether another job exists is nobody's business.
     ("", "peek 99", "", "", NOT_FOUND),
     ("", "delete 5\r\ndelete 5", "", "", NOT_FOUND),
-    ("", "trunk 2", "", "", UNKNOWN),
+    ("", "trunk 3", "", "", UNKNOWN),
     ("", "stats-job 2", "", "", NOT_FOUND),
     ("", "stats-tube a", "plw", "OK ", UNKNOWN),
     ("", "stats-tube b", "", "", UNKNOWN),

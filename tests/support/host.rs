@@ -14,7 +14,7 @@ use super::{
 /// After this time, no jobs are reserved any more by clients of killed members: they keep them for a while,
 /// and then lose them one after the other.
 const HELD_FOR: Duration = Duration::from_secs(3);
-/// The end of a session is in the log after this time.
+/// The end of a session has reached the leader after this time.
 const CLOSED_WITHIN: Duration = Duration::from_millis(500);
 /// The number of members in such a cluster.
 const MEMBERS: u8 = 3;
@@ -118,8 +118,9 @@ impl Host {
             Self::Three(cluster) => cluster,
             Self::Agent(behind) => {
                 // A member may have confirmed the end of a session before that is in the log. If it were
-                // killed then, the session would last until its lease expires.
+                // killed then, the session would last until its lease expires. `stats` commits the end.
                 thread::sleep(CLOSED_WITHIN);
+                behind.cluster.client(0).ask("stats").expect("the member serves");
                 &mut behind.cluster
             }
         };

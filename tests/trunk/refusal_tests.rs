@@ -14,7 +14,7 @@ fn trunk_is_unknown_after_another_command_and_with_another_version() {
     let mut client = server.connect();
     assert_eq!(client.ask("use a").expect("a reply"), "USING a");
     assert_eq!(client.ask("trunk 1").expect("a reply"), "UNKNOWN_COMMAND");
-    for word in ["trunk 2", "trunk", "trunk x", "trunk 1 2"] {
+    for word in ["trunk 3", "trunk", "trunk x", "trunk 1 2"] {
         let mut client = server.connect();
         assert_eq!(client.ask(word).expect("a reply"), "UNKNOWN_COMMAND", "{word}");
         // It stays a plain connection.

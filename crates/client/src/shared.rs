@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use beanpole_protocol::trunk::{ChannelNumber, ClientFrame, MemberFrame, Token};
+use beanpole_system::clock::{Clock as _, SystemClock};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, oneshot};
@@ -49,6 +50,7 @@ impl SharedSession {
             ends: None,
             end: None,
             refusals: 0,
+            recent_until: 0,
             awaits_room: false,
         };
         let room = Arc::new(Semaphore::new(ROOM_UNITS));
@@ -116,6 +118,10 @@ impl SharedSession {
         }
         let Some(channel) = trunk.add(self) else { return AttachOutcome::ConnectionEnded };
         let frame = state.core.attach(channel, trunk.job_size_max());
+        if let ClientFrame::Open { lease_millis, .. } = frame {
+            // Half of the lease, which leaves a wide margin for clocks that run at different rates.
+            state.recent_until = boot_nanos() + u64::from(lease_millis) * 1_000_000 / 2;
+        }
         state.attachment = Some(Attachment { trunk: Arc::clone(trunk), channel, is_asking: true });
         trunk.push(&frame);
         trunk.flush();
@@ -181,6 +187,12 @@ impl SharedSession {
         if !state.attachment.as_ref().is_some_and(is_here) {
             return;
         }
+        if matches!(frame, MemberFrame::Lapsed { .. }) {
+            let is_recent = boot_nanos() < state.recent_until;
+            if state.core.reopen(is_recent) {
+                return self.find_another(&mut state, members);
+            }
+        }
         match state.core.receive(frame) {
             Ok(Event::None) => self.send(&mut state),
             Ok(Event::Attached) => {
@@ -207,6 +219,10 @@ impl SharedSession {
                 self.end_with(&mut state, End::Lapsed);
                 drop(state);
                 members.settle();
+            }
+            Ok(Event::TubesLost) => {
+                trunk.push(&ClientFrame::Close { channel });
+                self.end_with(&mut state, End::Lapsed);
             }
             Ok(Event::Closed) => self.end_with(&mut state, End::Closed),
             Err(breach) => {
@@ -322,4 +338,9 @@ impl SessionState {
             attachment.trunk.stop_asking();
         }
     }
+}
+
+/// Unlike tokio's clock, this one keeps running while the machine is suspended.
+fn boot_nanos() -> u64 {
+    SystemClock::new(None).boot_nanos()
 }

@@ -115,6 +115,8 @@ pub(super) struct SessionState {
     pub(super) ends: Option<oneshot::Sender<()>>,
     pub(super) end: Option<End>,
     pub(super) refusals: u32,
+    /// Until this boot time, in nanoseconds, the lease of the last `open` cannot have run out.
+    pub(super) recent_until: u64,
     /// The output of the connection is full; it calls [`SharedSession::send_more`] when there is room.
     pub(super) awaits_room: bool,
 }

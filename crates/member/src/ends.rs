@@ -8,7 +8,7 @@
 use super::incarnation::Signature;
 use beanpole_queue::{Action, Op, OpNumber, Part, Queue};
 
-/// An end on its way into the log.
+/// An end, or an early op, on its way into the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct End {
     /// Who numbered it.

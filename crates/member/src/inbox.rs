@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, VecDeque};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use super::early::{Scope, Sequenced};
 use super::ends::End;
 use super::outbox::Weight;
 use beanpole_planted::{self as planted, Bug};
@@ -38,6 +39,7 @@ struct Inner {
     members: BTreeMap<MemberId, MemberInbox>,
     /// The member whose parts go first into the next entry.
     turn: MemberId,
+    sequenced: Sequenced,
 }
 
 /// The parts of one member.
@@ -72,6 +74,7 @@ impl Inbox {
     pub fn open(&self, queue: &Queue) {
         let mut inner = self.inner.lock();
         inner.is_open = true;
+        inner.sequenced = Sequenced::default();
         for (member, inbox) in &mut inner.members {
             inbox.reset(*member, queue);
         }
@@ -88,6 +91,7 @@ impl Inbox {
     pub fn close(&self) {
         let mut inner = self.inner.lock();
         inner.is_open = false;
+        inner.sequenced = Sequenced::default();
         inner.own.clear();
         for inbox in inner.members.values_mut() {
             inbox.clear();
@@ -145,6 +149,36 @@ impl Inbox {
     /// The last end received from each member.
     pub fn last_ends(&self) -> Vec<End> {
         self.inner.lock().members.values().filter_map(|inbox| inbox.last_end).collect()
+    }
+
+    /// True if an early op waits to be sequenced.
+    pub fn has_unsequenced(&self) -> bool {
+        self.inner.lock().members.values().any(|inbox| inbox.weight.early > 0)
+    }
+
+    /// The last early op of `member` that has its place in the log.
+    pub fn last_sequenced(&self, member: MemberId) -> Option<End> {
+        self.inner.lock().sequenced.last_of(member)
+    }
+
+    /// The early op that a read of `scope` must wait for. The caller wakes the proposer, which stops holding it.
+    pub fn require(&self, scope: Scope, queue: &Queue) -> Option<End> {
+        self.inner.lock().sequenced.require(scope, queue)
+    }
+
+    pub(crate) fn sequence(&self, parts: &[Part]) {
+        let mut inner = self.inner.lock();
+        parts.iter().for_each(|part| inner.sequenced.add(part));
+        drop(inner);
+        self.changed.notify_waiters();
+    }
+
+    pub(crate) fn is_awaited(&self) -> bool {
+        self.inner.lock().sequenced.is_awaited
+    }
+
+    pub(crate) fn all_proposed(&self) {
+        self.inner.lock().sequenced.all_proposed();
     }
 
     /// How many ops wait.

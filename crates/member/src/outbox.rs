@@ -15,11 +15,16 @@ use tokio::sync::Notify;
 use super::ends::{End, is_end};
 use super::incarnation::{OwnIncarnation, Signature};
 use beanpole_planted::{self as planted, Bug};
-use beanpole_queue::{Action, Incarnation, Level, Op, OpNumber, Part};
+use beanpole_queue::{
+    Action, ConnectionNumber, EarlyAction, Incarnation, Level, Op, OpNumber, Part,
+};
 use beanpole_system::memory::Memory;
 
 /// The most ops of one entry.
 pub const BATCH_OPS_MAX: usize = 512;
+
+/// The most early ops of one entry, in addition. They are cheap to apply, and idle workers send many.
+pub const BATCH_EARLY_OPS_MAX: usize = 2048;
 
 /// The most bytes of bodies of one entry, unless it has a single op.
 pub const BATCH_BYTES_MAX: usize = 256 << 10;
@@ -39,6 +44,7 @@ pub struct Outbox {
     memory: Arc<Memory>,
     ops: Mutex<Ops>,
     woken: Notify,
+    sequenced_more: Notify,
     /// The level in force in the applied state.
     level: AtomicU32,
 }
@@ -52,6 +58,12 @@ struct Ops {
     next: OpNumber,
     /// The last end in this incarnation, see [`End`].
     last_end: Option<OpNumber>,
+    /// The last early op in this incarnation; 0 before the first.
+    last_early: OpNumber,
+    /// The present leader has sequenced the ops up to this one, or they are applied.
+    sequenced: OpNumber,
+    /// Early ops whose connections wait until they are sequenced, oldest first.
+    unanswered: VecDeque<(OpNumber, ConnectionNumber)>,
     /// Sent and not applied, oldest first.
     sent: VecDeque<Part>,
     /// To be sent again before anything else, oldest first.
@@ -66,6 +78,8 @@ struct Ops {
 pub struct Weight {
     /// The number of ops.
     pub ops: usize,
+    /// How many of them are early ops.
+    pub early: usize,
     /// The bytes of their bodies.
     pub bytes: usize,
 }
@@ -74,24 +88,34 @@ impl Weight {
     /// The weight of a part.
     pub fn of(part: &Part) -> Self {
         let Part::Ops { ops, .. } = part else { return Self::default() };
-        Self { ops: ops.len(), bytes: ops.iter().map(|op| op.action.body_bytes()).sum() }
+        let mut weight = Self::default();
+        ops.iter().for_each(|op| weight.add(Self::of_op(op)));
+        weight
+    }
+
+    fn of_op(op: &Op) -> Self {
+        Self { ops: 1, early: usize::from(op.action.is_early()), bytes: op.action.body_bytes() }
     }
 
     /// Adds another weight.
     pub fn add(&mut self, other: Self) {
         self.ops += other.ops;
+        self.early += other.early;
         self.bytes += other.bytes;
     }
 
     /// Takes off a weight that was added.
     pub fn remove(&mut self, other: Self) {
         self.ops -= other.ops;
+        self.early -= other.early;
         self.bytes -= other.bytes;
     }
 
     /// True if an entry of this size is full.
     pub fn fills_entry(self) -> bool {
-        self.ops >= BATCH_OPS_MAX || self.bytes >= BATCH_BYTES_MAX
+        self.ops - self.early >= BATCH_OPS_MAX
+            || self.early >= BATCH_EARLY_OPS_MAX
+            || self.bytes >= BATCH_BYTES_MAX
     }
 }
 
@@ -101,7 +125,14 @@ impl Outbox {
     pub fn new(incarnation: Arc<OwnIncarnation>, memory: Arc<Memory>) -> Self {
         let ops = Ops::new(incarnation.signature());
         let level = AtomicU32::new(Level::FIRST.0);
-        Self { incarnation, memory, ops: Mutex::new(ops), woken: Notify::new(), level }
+        Self {
+            incarnation,
+            memory,
+            ops: Mutex::new(ops),
+            woken: Notify::new(),
+            sequenced_more: Notify::new(),
+            level,
+        }
     }
 
     /// Notes the level in force in the applied state.
@@ -118,15 +149,20 @@ impl Outbox {
     /// pending commands.
     pub fn push(&self, op: Op) {
         let mut ops = self.ops.lock();
-        let first = ops.waiting.is_empty();
-        ops.weight.add(Weight { ops: 1, bytes: op.action.body_bytes() });
+        let wakes = ops.waiting.is_empty() || op.action.is_early();
+        let number = OpNumber(ops.next.0 + ops.waiting.len() as u64);
+        ops.weight.add(Weight::of_op(&op));
         if is_end(&op) {
-            ops.last_end = Some(OpNumber(ops.next.0 + ops.waiting.len() as u64));
+            ops.last_end = Some(number);
+        }
+        if op.action.is_early() {
+            ops.last_early = number;
+            ops.unanswered.push_back((number, op.connection));
         }
         ops.waiting.push_back(op);
         self.count(&ops);
         drop(ops);
-        if first {
+        if wakes {
             self.woken.notify_one();
         }
     }
@@ -135,6 +171,40 @@ impl Outbox {
     pub fn last_end(&self) -> Option<End> {
         let number = self.ops.lock().last_end?;
         Some(End { signature: self.incarnation.signature(), number })
+    }
+
+    /// The number of early ops that are not applied yet.
+    pub fn early_ops(&self) -> usize {
+        self.ops.lock().weight.early
+    }
+
+    /// True if an early op waits for the leader to sequence it.
+    pub fn has_unsequenced(&self) -> bool {
+        let ops = self.ops.lock();
+        ops.sequenced < ops.last_early
+    }
+
+    /// Records that the leader has sequenced the ops up to `last`. Returns the connection of each early op that can
+    /// be answered now.
+    pub fn sequenced(&self, last: End) -> Vec<ConnectionNumber> {
+        if last.signature != self.incarnation.signature() {
+            return Vec::new();
+        }
+        let answered = self.ops.lock().sequence(last.number);
+        self.sequenced_more.notify_waiters();
+        answered
+    }
+
+    /// Completes when the leader knows all early ops that were pushed before this call.
+    pub async fn until_sequenced(&self) {
+        let last = self.ops.lock().last_early;
+        loop {
+            let more = self.sequenced_more.notified();
+            if self.ops.lock().sequenced >= last {
+                return;
+            }
+            more.await;
+        }
     }
 
     /// Wakes the task that sends.
@@ -173,6 +243,12 @@ impl Outbox {
     pub fn restart(&self) {
         let mut ops = self.ops.lock();
         let mut sent = std::mem::take(&mut ops.sent);
+        if let Some(Part::Ops { first, .. }) = sent.front() {
+            ops.sequenced = ops.sequenced.min(OpNumber(first.0 - 1));
+        }
+        for part in &mut sent {
+            ops.weight.early -= cancel_openings(part);
+        }
         sent.append(&mut ops.resend);
         ops.resend = sent;
         ops.sent_weight = Weight::default();
@@ -195,6 +271,11 @@ impl Outbox {
         while is_first_applied(&ops.resend, number) {
             let part = ops.resend.pop_front().expect("there is a first one");
             ops.weight.remove(Weight::of(&part));
+        }
+        if ops.sequenced < ops.last_early {
+            // These connections have got the outcomes of their ops instead.
+            ops.sequence(number);
+            self.sequenced_more.notify_waiters();
         }
         self.count(&ops);
         drop(ops);
@@ -225,7 +306,7 @@ impl Outbox {
     }
 
     fn count(&self, ops: &Ops) {
-        let Weight { ops, bytes } = ops.weight;
+        let Weight { ops, bytes, .. } = ops.weight;
         self.memory.queued.set(ops as u64 * OP_BYTES + bytes as u64);
     }
 }
@@ -239,11 +320,20 @@ impl Ops {
             waiting: VecDeque::new(),
             next: OpNumber(1),
             last_end: None,
+            last_early: OpNumber(0),
+            sequenced: OpNumber(0),
+            unanswered: VecDeque::new(),
             sent: VecDeque::new(),
             resend: VecDeque::from([open]),
             sent_weight: Weight::default(),
             weight: Weight::default(),
         }
+    }
+
+    fn sequence(&mut self, last: OpNumber) -> Vec<ConnectionNumber> {
+        self.sequenced = self.sequenced.max(last);
+        let count = self.unanswered.partition_point(|(number, _)| *number <= last);
+        self.unanswered.drain(..count).map(|(_, connection)| connection).collect()
     }
 
     fn is_window_full(&self) -> bool {
@@ -272,6 +362,22 @@ impl Ops {
         let count = self.waiting.iter().take(BATCH_OPS_MAX).take_while(within).count();
         count.max(1).min(self.waiting.len())
     }
+}
+
+/// Cancels the early openings of sessions in a part that is sent again, and returns their number.
+///
+/// If the leader has lost an opening, the client may have opened the session at another member meanwhile, and
+/// repeated its commands there. A late opening would apply them a second time. If the opening was not lost, the
+/// queue ignores this copy of the op as a repeat.
+fn cancel_openings(part: &mut Part) -> usize {
+    let Part::Ops { ops, .. } = part else { return 0 };
+    let opens = |op: &Op| matches!(op.action, Action::Early(EarlyAction::Open { .. }));
+    let count = ops.iter().filter(|op| opens(op)).count();
+    if count > 0 {
+        let openings = Arc::make_mut(ops).iter_mut().filter(|op| opens(op));
+        openings.for_each(|op| op.action = Action::CancelledOpen);
+    }
+    count
 }
 
 /// True if the first of `parts` is applied, as all ops up to `number` are.

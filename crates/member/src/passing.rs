@@ -9,7 +9,7 @@
 
 use std::time::Duration;
 
-use beanpole_queue::{Action, Batch, LogicalTime, Op, Part, Queue};
+use beanpole_queue::{Action, Batch, EarlyAction, LogicalTime, Op, Part, Queue};
 
 /// No timer of an entry fires sooner after it: delays and times to run are whole seconds.
 const TIMER_MIN: Duration = Duration::from_secs(1);
@@ -51,6 +51,8 @@ fn ends_with_session(op: &Op) -> bool {
         | Action::Use { .. }
         | Action::Watch { .. }
         | Action::Ignore { .. }
+        | Action::Early(EarlyAction::Use { .. } | EarlyAction::Watch { .. })
+        | Action::Early(EarlyAction::Ignore { .. } | EarlyAction::Close)
         | Action::StopWaiting
         | Action::Close
         | Action::Leave => op.numbered.is_none(),
@@ -64,6 +66,8 @@ fn ends_with_session(op: &Op) -> bool {
         | Action::Scoped { .. }
         | Action::PauseTube { .. }
         | Action::Attach { .. }
+        | Action::Early(EarlyAction::Open { .. })
+        | Action::CancelledOpen
         | Action::Detach => false,
     }
 }

@@ -15,6 +15,8 @@ pub trait SessionHost: Send + Sync {
     fn before_op(&self, queue: &Queue, now: LogicalTime, connection: ConnectionNumber);
     /// An op of `connection` was applied, with this outcome.
     fn outcome(&self, connection: ConnectionNumber, outcome: Outcome);
+    /// The leader has sequenced an early op of `connection`: answer it. Its outcome follows later.
+    fn sequenced(&self, _connection: ConnectionNumber) {}
     /// The leader has confirmed that `queue` is up to date: answer the reads of this request.
     fn answer_reads(&self, queue: &Queue, now: LogicalTime, asked: (ConnectionNumber, Ask));
     /// No more outcomes for now: send the replies.

@@ -105,3 +105,15 @@ impl LogicalTime {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
     }
 }
+
+/// The SHA-256 of the token of a leased session. The token itself is in neither the state nor the log.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct TokenHash(pub [u8; 32]);
+
+impl std::fmt::Debug for TokenHash {
+    /// Shows the first bytes only: enough to tell sessions apart, and no help in finding the token.
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let [first, second, ..] = self.0;
+        write!(formatter, "TokenHash({first:02x}{second:02x}..)")
+    }
+}

@@ -6,6 +6,8 @@ use beanpole_protocol::{Command, TubeName, TubePattern, TubeRules};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+pub use crate::early::EarlyAction;
+pub use crate::ids::TokenHash;
 use crate::ids::{ConnectionNumber, Incarnation, JobId, LogicalTime, MemberId, OpNumber};
 use crate::level::Level;
 use crate::precondition::Precondition;
@@ -222,18 +224,6 @@ pub struct Numbered {
     pub answered: u64,
 }
 
-/// The SHA-256 of the token of a leased session. The token itself is in neither the state nor the log.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct TokenHash(pub [u8; 32]);
-
-impl std::fmt::Debug for TokenHash {
-    /// Shows the first bytes only: enough to tell sessions apart, and no help in finding the token.
-    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let [first, second, ..] = self.0;
-        write!(formatter, "TokenHash({first:02x}{second:02x}..)")
-    }
-}
-
 /// Identifies a put that comes again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PutKey {
@@ -244,6 +234,11 @@ pub struct PutKey {
 }
 
 impl Action {
+    /// True if its client does not wait for the commit.
+    pub fn is_early(&self) -> bool {
+        matches!(self, Self::Early(_))
+    }
+
     /// The length of a put's body, bytes; 0 for other actions.
     pub fn body_bytes(&self) -> usize {
         match self {
@@ -273,6 +268,7 @@ impl Action {
             | Self::Attach { .. }
             | Self::Detach => Level::FIRST,
             Self::Leave => Level(2),
+            Self::Early(_) | Self::CancelledOpen => Level(3),
             Self::Scoped { .. } | Self::ReserveIgnoringDefault { .. } => Level(3),
         }
     }
@@ -296,6 +292,8 @@ impl Action {
             | Self::StopWaiting
             | Self::Close
             | Self::Attach { .. }
+            | Self::Early(_)
+            | Self::CancelledOpen
             | Self::Detach
             | Self::Leave
             | Self::ReserveIgnoringDefault { .. } => None,
@@ -344,6 +342,21 @@ impl TryFrom<Command> for Action {
             | Command::Trunk { .. }
             | Command::Quit => return Err(command),
         })
+    }
+}
+
+impl From<&EarlyAction> for Action {
+    /// The ordinary action with the same effect.
+    fn from(early: &EarlyAction) -> Self {
+        match early.clone() {
+            EarlyAction::Use { tube } => Self::Use { tube },
+            EarlyAction::Watch { tube } => Self::Watch { tube },
+            EarlyAction::Ignore { tube } => Self::Ignore { tube },
+            EarlyAction::Open { token, lease_millis } => {
+                Self::Attach { token, lease_millis, answered: 0, opens: true }
+            }
+            EarlyAction::Close => Self::Close,
+        }
     }
 }
 
@@ -451,6 +464,10 @@ pub enum Action {
         wait: Wait,
         half_closed: bool,
     },
+    /// An action that may have been answered before this entry was committed.
+    Early(EarlyAction),
+    /// Replaces an early opening that its member had to send again. Its outcome tells the client to move on.
+    CancelledOpen,
 }
 
 /// A command that can change a job which the session has not reserved.

@@ -8,6 +8,7 @@ use beanpole_protocol::Reply;
 use bytes::Bytes;
 
 use crate::deadline::SAFETY_MARGIN;
+use crate::early::SessionTubes;
 use crate::ids::{JobId, LogicalTime, SessionId, TubeId};
 use crate::log::Wait;
 use crate::outcome::Outcome;
@@ -233,11 +234,24 @@ impl Queue {
 
     /// The reply to `reserve-with-timeout 0` at the time `now` if it changes nothing: the session gets no job,
     /// and counts as a worker already. `None` if that takes an op.
-    pub fn poll(&self, session: SessionId, now: LogicalTime) -> Option<Reply> {
+    /// `tubes` replaces the tubes that the session has in this state.
+    pub fn poll(
+        &self,
+        session: SessionId,
+        tubes: Option<&SessionTubes>,
+        now: LogicalTime,
+    ) -> Option<Reply> {
         let id = self.session_of(session);
         let is_worker = self.sessions.get(&id)?.facts.worker;
         let is_due = self.deadlines.due(now).is_some();
-        if !is_worker || is_due || self.has_room() && self.best_ready(id).is_some() {
+        let has_job = match tubes {
+            None => self.best_ready(id).is_some(),
+            Some(tubes) => {
+                let watched = tubes.watched.iter().filter_map(|name| self.tube_ids.get(name));
+                self.best_ready_in(watched).is_some()
+            }
+        };
+        if !is_worker || is_due || self.has_room() && has_job {
             return None;
         }
         Some(if self.deadline_is_soon(id, now) { Reply::DeadlineSoon } else { Reply::TimedOut })

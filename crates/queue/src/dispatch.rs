@@ -211,7 +211,7 @@ impl Queue {
         }
     }
 
-    fn apply_op(&mut self, connection: SessionId, op: &Op, work: &mut Work) {
+    pub(super) fn apply_op(&mut self, connection: SessionId, op: &Op, work: &mut Work) {
         let id = self.session_of(connection);
         match op.action {
             Action::StopWaiting => return self.stop_waiting(id, work),
@@ -225,6 +225,8 @@ impl Queue {
                 return;
             }
             Action::Detach => return self.detach(connection),
+            Action::Early(ref early) => return self.apply_early(connection, op, early, work),
+            Action::CancelledOpen => return work.outcomes.push((connection, Outcome::Detached)),
             Action::Attach { token, lease_millis, answered, opens } => {
                 let attach = Attach { token, lease_millis, answered, opens };
                 let outcome = self.attach(connection, &attach, work);
@@ -303,7 +305,9 @@ impl Queue {
             | Action::Close
             | Action::Leave
             | Action::Attach { .. }
-            | Action::Detach => unreachable!("these are applied in any turn"),
+            | Action::Early(_)
+            | Action::CancelledOpen
+            | Action::Detach => unreachable!("`apply_op` handles these"),
         })
     }
 }

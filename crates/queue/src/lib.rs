@@ -32,6 +32,7 @@ mod continuation;
 mod deadline;
 mod digest;
 mod dispatch;
+mod early;
 mod founding;
 mod hearing;
 mod invariants;
@@ -70,6 +71,7 @@ pub use backup::Backup;
 pub use beanpole_ops::precondition::{CommandStart, Precondition};
 use beanpole_ops::{ids, level, log};
 pub use dispatch::{Nobody, Observer};
+pub use early::SessionTubes;
 pub use founding::{FoundingJob, FoundingNumbers, FoundingPlace, founding_records};
 
 pub use ids::{
@@ -80,9 +82,9 @@ pub use level::Level;
 pub use listing::Worker;
 pub use loading::HotLimit;
 pub use log::{
-    Action, Batch, JobCommand, LIMIT_MAX, Limits, LimitsChange, Numbered, Op, OperatorAction, Part,
-    PutKey, RESERVED_JOBS_MAX_DEFAULT, SESSIONS_MAX_DEFAULT, TUBES_MAX_DEFAULT, TokenHash, Turn,
-    WATCHES_MAX_DEFAULT, Wait,
+    Action, Batch, EarlyAction, JobCommand, LIMIT_MAX, Limits, LimitsChange, Numbered, Op,
+    OperatorAction, Part, PutKey, RESERVED_JOBS_MAX_DEFAULT, SESSIONS_MAX_DEFAULT,
+    TUBES_MAX_DEFAULT, TokenHash, Turn, WATCHES_MAX_DEFAULT, Wait,
 };
 pub use member::MemberStatus;
 pub use outcome::{Attachment, KeptOutcome, OperatorOutcome, Outcome};

@@ -51,7 +51,7 @@ pub struct OperatorOutcome {
 }
 
 /// The state of a leased session when a connection is attached to it.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Attachment {
     /// The session existed before.
     pub is_resumed: bool,

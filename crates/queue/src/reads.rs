@@ -81,18 +81,18 @@ impl Queue {
     }
 
     /// `peek-ready`: the job of the used tube that a reserve would take. Pauses do not matter.
-    pub fn peek_ready(&self, session: SessionId) -> Option<(JobId, Bytes)> {
-        self.peek(self.first_ready(self.used(session))?)
+    pub fn peek_ready(&self, used: &TubeName) -> Option<(JobId, Bytes)> {
+        self.peek(self.first_ready(*self.tube_ids.get(used)?)?)
     }
 
     /// `peek-delayed`: the job of the used tube that is ready soonest.
-    pub fn peek_delayed(&self, session: SessionId) -> Option<(JobId, Bytes)> {
-        self.peek(self.first_delayed(self.used(session))?)
+    pub fn peek_delayed(&self, used: &TubeName) -> Option<(JobId, Bytes)> {
+        self.peek(self.first_delayed(*self.tube_ids.get(used)?)?)
     }
 
     /// `peek-buried`: the job of the used tube that was buried first.
-    pub fn peek_buried(&self, session: SessionId) -> Option<(JobId, Bytes)> {
-        self.peek(self.first_buried(self.used(session))?.1)
+    pub fn peek_buried(&self, used: &TubeName) -> Option<(JobId, Bytes)> {
+        self.peek(self.first_buried(*self.tube_ids.get(used)?)?.1)
     }
 
     /// `stats-job`, for the time `now`, which is not before the state's clock.

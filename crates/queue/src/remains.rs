@@ -294,6 +294,7 @@ impl Remains {
                 let tube = self.tube_named(tube);
                 self.used.insert(client, tube);
             }
+            Action::Early(early) => return self.act(id, &early.into(), now),
             Action::Attach { token, .. } => _ = self.attached.insert(id, *token),
             Action::Detach => _ = self.attached.remove(&id),
             Action::Close | Action::Leave => _ = self.used.remove(&client),

@@ -28,6 +28,7 @@ mod chance;
 mod checkpoints;
 mod cold;
 mod commands;
+mod early;
 mod expiry;
 mod golden;
 mod keys;

@@ -171,8 +171,14 @@ impl Queue {
     /// The job that a reserve of the session gets now: the least by priority and id in all tubes
     /// that it watches and that hand out jobs.
     pub(super) fn best_ready(&self, session: SessionId) -> Option<JobId> {
-        let watched = &self.session(session).facts.watched;
-        let tubes = watched.iter().map(|id| self.tube(*id)).filter(|tube| tube.hands_out());
+        self.best_ready_in(self.session(session).facts.watched.iter())
+    }
+
+    pub(super) fn best_ready_in<'a>(
+        &self,
+        watched: impl Iterator<Item = &'a TubeId>,
+    ) -> Option<JobId> {
+        let tubes = watched.map(|id| self.tube(*id)).filter(|tube| tube.hands_out());
         tubes.filter_map(|tube| tube.first(Order::Ready)).min().map(|(_, job)| job)
     }
 

@@ -21,6 +21,7 @@ mod tests;
 
 pub use beanpole_entries::encoding::{DecodeError, batch, recode_entry};
 use beanpole_entries::{encoding, types};
+pub use beanpole_member::early::Scope;
 use beanpole_member::session_host;
 pub use beanpole_member::{Lease, LeaseState, Outbox, OwnIncarnation, Signature, Timing};
 pub use beanpole_storage::wal::SyncPolicy;

@@ -2,7 +2,7 @@
 //! leads.
 //!
 //! One task. It keeps a few proposals in flight, and the next batch fills while the log syncs them:
-//! no op ever waits for a timer to fill a batch. When no ops wait, it proposes an empty batch at
+//! no client ever waits for a timer to fill a batch. When no ops wait, it proposes an empty batch at
 //! the next deadline of the queue, so that delays and TTRs end.
 
 use std::collections::VecDeque;
@@ -21,7 +21,8 @@ use super::state_machine::StateMachine;
 use super::types::{Command, LeaderId, ServerMetrics, TypeConfig, leading};
 use beanpole_member::clock::LogicalClock;
 use beanpole_member::inbox::Inbox;
-use beanpole_member::outbox::{Outbox, Weight};
+use beanpole_member::next_entry::NextEntry;
+use beanpole_member::outbox::Outbox;
 use beanpole_member::passing::{has_only_passing_ops, is_passing};
 use beanpole_member::prechecked::Prechecked;
 use beanpole_member::reachability::Reachability;
@@ -168,7 +169,7 @@ enum Time {
 struct Proposal {
     result: oneshot::Receiver<ClientWriteResult<TypeConfig>>,
     at: LogicalTime,
-    /// It is an empty batch that only moves time forward.
+    /// It was proposed only to move time forward.
     is_advance: bool,
     /// It changes rules of tubes, which act on later entries before the applied queue has them.
     has_rules: bool,
@@ -180,6 +181,7 @@ struct Term<'a> {
     leader: LeaderId,
     /// The last time at which the cluster was found away, until the log says that it has returned.
     away_at: Option<LogicalTime>,
+    next: NextEntry,
     in_flight: VecDeque<Proposal>,
     prechecked: Prechecked,
     proposed_at: LogicalTime,
@@ -205,6 +207,7 @@ impl<'a> Term<'a> {
             proposer,
             leader,
             away_at: was_away.then_some(now),
+            next: NextEntry::default(),
             in_flight: VecDeque::new(),
             prechecked: Prechecked::default(),
             proposed_at: LogicalTime(0),
@@ -225,9 +228,17 @@ impl<'a> Term<'a> {
                 self.away_at = Some(now);
             }
             while self.has_room(now) {
-                let Some(batch) = self.next_batch(now) else { break };
+                let Some((batch, is_advance)) = self.next_batch(now) else { break };
                 self.proposed_at = now;
-                self.propose(batch).await?;
+                self.propose(batch, is_advance).await?;
+            }
+            // Early ops must not wait for the entries in flight.
+            let Proposer { outbox, inbox, .. } = self.proposer;
+            if !self.next.is_full()
+                && !self.has_room(now)
+                && (outbox.has_unsequenced() || inbox.has_unsequenced())
+            {
+                self.gather(now);
             }
             match self.next_event(now).await {
                 Event::Woken => {}
@@ -240,7 +251,8 @@ impl<'a> Term<'a> {
     /// True if another entry may be proposed.
     fn has_room(&self, now: LogicalTime) -> bool {
         let Proposer { outbox, inbox, .. } = self.proposer;
-        let is_filled = || outbox.waiting_ops() + inbox.waiting_ops() >= FILLED_OPS;
+        let is_filled =
+            || self.next.awaited_ops() + outbox.waiting_ops() + inbox.waiting_ops() >= FILLED_OPS;
         match self.in_flight.len() {
             few if few < PROPOSALS_ALWAYS => true,
             many if many >= PROPOSALS_MAX => false,
@@ -253,7 +265,18 @@ impl<'a> Term<'a> {
         self.proposed_at.after(NEXT_AFTER)
     }
 
-    fn next_batch(&mut self, now: LogicalTime) -> Option<Batch> {
+    /// Adds the waiting parts to the next entry, and answers this member's early ops among them.
+    fn gather(&mut self, now: LogicalTime) {
+        let Proposer { outbox, inbox, replica, .. } = self.proposer;
+        if self.next.gather(outbox, inbox, now)
+            && let Some(last) = inbox.last_sequenced(replica.member())
+        {
+            replica.sequenced(last);
+        }
+    }
+
+    /// The next batch to propose, and whether its only reason is to move time forward.
+    fn next_batch(&mut self, now: LogicalTime) -> Option<(Batch, bool)> {
         let Proposer { replica, outbox, .. } = self.proposer;
         if self.away_at.is_none()
             && replica.with_state(|state| self.prechecked.is_next(&state.queue))
@@ -261,35 +284,29 @@ impl<'a> Term<'a> {
             if !self.in_flight.is_empty() {
                 return None;
             }
-            return replica.with_state(|state| self.prechecked.next_batch(&state.queue, now));
+            let batch =
+                replica.with_state(|state| self.prechecked.next_batch(&state.queue, now))?;
+            return Some((batch, false));
         }
+        self.gather(now);
+        let is_advance = self.away_at.is_none() && !self.next.is_due(&self.proposer.inbox, now);
+        if is_advance && (self.is_advancing || !self.proposer.is_due(now)) {
+            return None;
+        }
+        self.is_advancing |= is_advance;
         let mut parts = self.parts();
         if replica.with_state(|state| self.prechecked.take_from(&mut parts, &state.queue)) {
             outbox.wake();
         }
-        if !parts.is_empty() {
-            return Some(Batch { now, parts });
-        }
-        if !self.proposer.is_due(now) || self.is_advancing {
-            return None;
-        }
-        self.is_advancing = true;
-        Some(Batch { now, parts })
+        (is_advance || !parts.is_empty()).then_some((Batch { now, parts }, is_advance))
     }
 
-    /// The parts of the next entry, this member's own first.
-    fn parts(&self) -> Vec<Part> {
-        let (mut parts, mut weight) = (Vec::new(), Weight::default());
+    /// Takes the parts of the next entry.
+    fn parts(&mut self) -> Vec<Part> {
+        let mut parts = self.next.take(&self.proposer.inbox);
         if self.away_at.is_some() {
-            parts.push(Part::Returned);
+            parts.insert(0, Part::Returned);
         }
-        while !weight.fills_entry()
-            && let Some(part) = self.proposer.outbox.take()
-        {
-            weight.add(Weight::of(&part));
-            parts.push(part);
-        }
-        self.proposer.inbox.fill(&mut parts, &mut weight);
         for part in &mut parts {
             if let Part::Open { grace_millis, .. } = part {
                 *grace_millis = self.grace_millis();
@@ -319,8 +336,8 @@ impl<'a> Term<'a> {
         if alone { 0 } else { self.proposer.grace_millis }
     }
 
-    async fn propose(&mut self, batch: Batch) -> Result<(), Stopped> {
-        let (is_advance, at) = (batch.parts.is_empty(), batch.now);
+    async fn propose(&mut self, batch: Batch, is_advance: bool) -> Result<(), Stopped> {
+        let at = batch.now;
         let has_rules = batch.parts.iter().any(|part| matches!(part, Part::Rules { .. }));
         let (responder, result) = ProgressResponder::complete_only();
         let command = match self.is_passing(&batch) {
@@ -366,7 +383,10 @@ impl<'a> Term<'a> {
         let must_wait = (PROPOSALS_ALWAYS..PROPOSALS_MAX).contains(&self.in_flight.len());
         let next_at = must_wait.then(|| self.next_at());
         let deadline = self.proposer.replica.deadline(ADVANCE_GAP).filter(|_| !self.is_advancing);
-        let coming = [next_at, deadline].into_iter().flatten().filter(|time| *time > now);
+        let coming = [next_at, deadline, self.next.held_until()]
+            .into_iter()
+            .flatten()
+            .filter(|time| *time > now);
         coming.map(|time| time.since(now)).min().unwrap_or(SLEEP_MAX).min(SLEEP_MAX)
     }
 
@@ -390,6 +410,7 @@ impl<'a> Term<'a> {
             tokio::time::sleep((RETRY * (1 << self.refusals)).min(RETRY_MAX)).await;
             self.refusals = (self.refusals + 1).min(RETRY_DOUBLINGS_MAX);
             let Proposer { replica, inbox, outbox, .. } = self.proposer;
+            self.next = NextEntry::default();
             replica.with_state(|state| inbox.open(&state.queue));
             outbox.restart();
         }

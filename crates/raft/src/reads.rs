@@ -1,7 +1,8 @@
 //! Linearizable reads. One question to the leader serves all connections that wait.
 //!
 //! The leader's read index covers everything that a client was answered. The end of a connection
-//! gets no answer, so a read also waits for those that came before it ([`super::ends`]).
+//! gets no answer, so a read also waits for those that came before it ([`super::ends`]). A read that can
+//! observe other connections also waits for their early ops ([`beanpole_member::early`]).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,6 +13,7 @@ use tokio::sync::Notify;
 
 use super::replica::Replica;
 use super::session_host::Ask;
+use beanpole_member::early::Scope;
 use beanpole_member::outbox::Outbox;
 use beanpole_planted::{self as planted, Bug};
 use beanpole_queue::ConnectionNumber;
@@ -24,21 +26,32 @@ const ENDS_LIMIT: Duration = Duration::from_secs(1);
 
 /// Asks the leader for the read index: the last entry that this member must have applied to be up
 /// to date. `None` without a leader.
-pub(super) type ReadIndex = Arc<dyn Fn() -> BoxFuture<'static, Option<u64>> + Send + Sync>;
+pub(super) type ReadIndex = Arc<dyn Fn(Scope) -> BoxFuture<'static, Option<u64>> + Send + Sync>;
 
 /// The connections that wait to read. Each has at most one request here, because it asks again only
 /// when the last one was answered.
 #[derive(Default)]
 pub struct ReadRequests {
-    waiting: Mutex<Vec<(ConnectionNumber, Ask)>>,
+    of_jobs: Lane,
+    /// These may have to wait for a commit, which must not delay the others.
+    of_connections: Lane,
+}
+
+/// Reads that share their requests to the leader.
+#[derive(Default)]
+struct Lane {
+    waiting: Mutex<(Vec<(ConnectionNumber, Ask)>, Scope)>,
     woken: Notify,
 }
 
 impl ReadRequests {
-    /// Adds a read request of `connection`.
-    pub fn push(&self, connection: ConnectionNumber, ask: Ask) {
-        self.waiting.lock().push((connection, ask));
-        self.woken.notify_one();
+    /// Adds a read request of `connection`, which observes `scope`.
+    pub fn push(&self, connection: ConnectionNumber, ask: Ask, scope: Scope) {
+        let lane = if scope == Scope::NOTHING { &self.of_jobs } else { &self.of_connections };
+        let (waiting, observed) = &mut *lane.waiting.lock();
+        waiting.push((connection, ask));
+        *observed = *observed | scope;
+        lane.woken.notify_one();
     }
 
     /// Serves the requests for as long as it is polled.
@@ -48,16 +61,32 @@ impl ReadRequests {
         outbox: Arc<Outbox>,
         replica: Arc<Replica>,
     ) {
+        tokio::join!(
+            self.of_jobs.run(&read_index, &outbox, &replica),
+            self.of_connections.run(&read_index, &outbox, &replica),
+        );
+    }
+}
+
+impl Lane {
+    async fn run(&self, read_index: &ReadIndex, outbox: &Outbox, replica: &Replica) {
         loop {
             self.woken.notified().await;
             // The runtime polls all sockets before a task that has yielded continues. So
             // connections that were closed before the read have pushed their ends by then.
             tokio::task::yield_now().await;
-            let waiting = std::mem::take(&mut *self.waiting.lock());
+            let (waiting, scope) = std::mem::take(&mut *self.waiting.lock());
+            if waiting.is_empty() {
+                continue;
+            }
             let last_end = outbox.last_end();
+            if scope != Scope::NOTHING {
+                // Ops use another link, so the request could overtake them.
+                drop(tokio::time::timeout(ENDS_LIMIT, outbox.until_sequenced()).await);
+            }
             let index = match planted::is(Bug::StaleReads) {
                 true => replica.applied_index(),
-                false => confirmed(&read_index).await,
+                false => confirmed_for(read_index, scope).await,
             };
             replica.applied_to(index).await;
             replica.settled(last_end.as_slice(), ENDS_LIMIT).await;
@@ -68,8 +97,13 @@ impl ReadRequests {
 
 /// The read index. Asks until there is an answer.
 pub(super) async fn confirmed(read_index: &ReadIndex) -> u64 {
+    confirmed_for(read_index, Scope::NOTHING).await
+}
+
+/// The read index for a read that observes `scope`.
+pub(super) async fn confirmed_for(read_index: &ReadIndex, scope: Scope) -> u64 {
     loop {
-        if let Some(index) = read_index().await {
+        if let Some(index) = read_index(scope).await {
             return index;
         }
         tokio::time::sleep(RETRY).await;

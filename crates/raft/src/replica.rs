@@ -235,6 +235,16 @@ impl Replica {
         Some(digests[place].1)
     }
 
+    pub(super) fn member(&self) -> MemberId {
+        self.incarnation.member()
+    }
+
+    /// Answers this member's early ops up to `last`, which the leader has sequenced.
+    pub(super) fn sequenced(&self, last: End) {
+        self.outbox.sequenced(last).into_iter().for_each(|it| self.host.sequenced(it));
+        self.host.send_replies();
+    }
+
     /// Answers the reads of `connections`: the leader has confirmed that the state is up to date.
     pub(super) fn answer_reads(&self, connections: &[(ConnectionNumber, Ask)]) {
         {

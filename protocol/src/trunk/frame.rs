@@ -9,6 +9,12 @@ use super::token::Token;
 /// The version of the frames. There is only one.
 pub const TRUNK_VERSION: u32 = 1;
 
+/// With `trunk 2`, a client accepts early replies. The frames are those of [`TRUNK_VERSION`].
+pub const TRUNK_VERSION_EARLY: u32 = 2;
+
+/// The most commands of a session that are answered and not committed.
+pub const EARLY_REPLIES_MAX: usize = 128;
+
 /// The shortest lease, milliseconds.
 pub const LEASE_MILLIS_MIN: u32 = 1_000;
 

@@ -4,11 +4,12 @@ use bytes::Buf;
 
 use super::super::reads::{self, ReadContext};
 use super::Pipeline;
+use super::early::is_poll;
 use super::limits::Limit;
 use super::pending::{Pending, Stage};
 use beanpole_protocol::{Command, TubeName};
 use beanpole_queue::{Op, Queue};
-use beanpole_raft::Ask;
+use beanpole_raft::{Ask, Scope};
 
 /// The first bytes of each reply with a list of tubes.
 pub(super) const LIST_BEGINS: &[u8] = b"OK ";
@@ -49,7 +50,7 @@ impl Pipeline {
 
     /// Returns the number of a new read index request if the reads or the poll at the front need one. Reads need
     /// none if an op after them is on its way: they are answered just before that is applied.
-    pub(in crate::server) fn ask_reads(&mut self) -> Option<Ask> {
+    pub(in crate::server) fn ask_reads(&mut self) -> Option<(Ask, Scope)> {
         if self.reads_asked > 0 {
             return None;
         }
@@ -66,16 +67,32 @@ impl Pipeline {
         };
         (self.reads_asked > 0).then(|| {
             self.ask.0 += 1;
-            self.ask
+            let scope = self.in_front().fold(Scope::NOTHING, |scope, pending| match pending {
+                Pending::Read { command, .. } => scope | reads::scope(command),
+                _ => scope,
+            });
+            (self.ask, scope)
         })
     }
 
     /// Answers the reads at the front, because the op after them is about to be applied. A list is not
     /// answered: no command is accepted after it, so this op can only be one that was sent to end a wait.
     pub(in crate::server) fn settle(&mut self, queue: &Queue, context: &ReadContext<'_>) {
+        // An op that was answered early came before the reads, so its entry may be older than they are.
+        if self.early.unapplied > 0 {
+            return;
+        }
         while !self.begins_with_list() && self.settle_first(queue, context) {}
         if let Some(Pending::Op(op)) = self.pending.front() {
             self.limit = Limit::before(op.name, queue, context.session);
+        }
+    }
+
+    /// Answers a `list-tubes-watched` that is the only pending command. Only the session changes its own tubes, so
+    /// this needs no read index. A long list takes the usual path, which bounds its memory.
+    pub(in crate::server) fn settle_watched(&mut self, queue: &Queue, context: &ReadContext<'_>) {
+        if self.early.tubes.is_some() || queue.session_tubes(context.session).is_some() {
+            self.settle_first(queue, context);
         }
     }
 
@@ -121,16 +138,17 @@ impl Pipeline {
             return Vec::new();
         }
         self.reads_asked = 0;
-        let reply = match (op.need.take(), &mut self.clearance) {
-            (Some(need), Some(clearance)) => {
-                let action = op.action.as_mut().expect("the action of an unsent op is kept");
-                clearance.judge_op(&need, action, queue, context)
-            }
-            _ => {
-                let reply = queue.poll(context.session, context.now);
-                reply.inspect(|_| context.local.count(op.name))
-            }
+        let tubes = self.early.tubes.clone();
+        let context = &ReadContext { tubes: tubes.as_deref(), ..*context };
+        let action = op.action.as_mut().expect("the action of an unsent op is kept");
+        let mut reply = match (op.need.take(), &mut self.clearance) {
+            (Some(need), Some(clearance)) => clearance.judge_op(&need, action, queue, context),
+            _ => None,
         };
+        if reply.is_none() && self.early.is_allowed && is_poll(action) {
+            let polled = queue.poll(context.session, context.tubes, context.now);
+            reply = polled.inspect(|_| context.local.count(op.name));
+        }
         match reply {
             Some(reply) => self.answered(&reply, context.local),
             None => self.counts.set_stage(op, Stage::Deferred),
@@ -167,6 +185,8 @@ impl Pipeline {
     /// the first is no read.
     fn settle_first(&mut self, queue: &Queue, context: &ReadContext<'_>) -> bool {
         let Some(Pending::Read { number, command }) = self.pending.front() else { return false };
+        let tubes = self.early.tubes.clone();
+        let context = &ReadContext { tubes: tubes.as_deref(), ..*context };
         let clearance = self.clearance();
         let refused = clearance.and_then(|it| it.judge_read(command, queue, context));
         let sees = |tube: &TubeName| self.clearance.as_ref().is_none_or(|it| it.sees(tube));

@@ -29,7 +29,7 @@ fn closes(ops: &[Op]) -> Vec<&Action> {
 }
 
 fn take(pipeline: &mut Pipeline, command: Command) -> Option<Op> {
-    pipeline.op(command.name(), command.try_into().expect("it is a change"), None)
+    pipeline.op(command.name(), command.try_into().expect("it is a change"), None, false)
 }
 
 #[test]

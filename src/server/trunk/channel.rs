@@ -60,7 +60,7 @@ pub(super) enum Stage {
     /// The channel has its session.
     Attached(Box<Attached>),
     /// The op that ends the session is on its way through the log.
-    Closing,
+    Closing { is_early: bool },
 }
 
 /// What the client has sent before it is known whether there is a session.
@@ -109,7 +109,7 @@ impl Channel {
     pub(super) fn attached(&mut self) -> Option<&mut Attached> {
         match &mut self.stage {
             Stage::Attached(attached) => Some(attached),
-            Stage::Attaching(_) | Stage::Closing => None,
+            Stage::Attaching(_) | Stage::Closing { .. } => None,
         }
     }
 
@@ -120,7 +120,7 @@ impl Channel {
                 attached.pipeline.is_idle() || attached.pipeline.is_waiting()
             }
             Stage::Attaching(early) => early.commands().next().is_none(),
-            Stage::Closing => false,
+            Stage::Closing { .. } => false,
         }
     }
 
@@ -132,7 +132,7 @@ impl Channel {
                 pipeline.held_bytes(0) + pipeline.bodies_awaited() as u64 * reply_bytes
             }
             Stage::Attaching(early) => early.bytes() as u64,
-            Stage::Closing => 0,
+            Stage::Closing { .. } => 0,
         }
     }
 }

@@ -58,6 +58,19 @@ impl Trunk {
         Self { transport, state }
     }
 
+    /// Handles an event from the log. Returns true if it is the first since the last flush.
+    fn handle(&self, event: impl FnOnce(&mut TrunkState) -> Result<(), Breach>) -> bool {
+        let mut state = self.state.lock();
+        if !self.has_room(&mut state) {
+            return false;
+        }
+        if let Err(breach) = event(&mut state) {
+            self.log_breach(&breach);
+            self.cut();
+        }
+        !std::mem::replace(&mut state.touched, true)
+    }
+
     fn hub(&self) -> &Hub {
         self.transport.hub()
     }
@@ -252,24 +265,18 @@ impl Client for Trunk {
     }
 
     fn outcome(&self, number: ConnectionNumber, outcome: Outcome) -> bool {
-        let mut state = self.state.lock();
-        if !self.has_room(&mut state) {
-            return false;
-        }
-        if let Err(breach) = state.outcome(number, outcome) {
-            self.log_breach(&breach);
-            self.cut();
-        }
-        !std::mem::replace(&mut state.touched, true)
+        self.handle(|state| state.outcome(number, outcome))
+    }
+
+    fn sequenced(&self, number: ConnectionNumber) -> bool {
+        self.handle(|state| state.sequenced(number))
     }
 
     fn answer_reads(&self, queue: &Queue, context: &ReadContext<'_>, ask: Ask) -> bool {
-        let mut state = self.state.lock();
-        if !self.has_room(&mut state) {
-            return false;
-        }
-        state.settle_asked(queue, context, ask);
-        !std::mem::replace(&mut state.touched, true)
+        self.handle(|state| {
+            state.settle_asked(queue, context, ask);
+            Ok(())
+        })
     }
 
     fn flush(&self) {

@@ -26,8 +26,8 @@ use super::channel::{
 use super::sequence::{PutOff, Sequence};
 use crate::causes::Cause;
 use beanpole_queue::{
-    Action, Attachment, ConnectionNumber, KeptOutcome, Numbered, Op, Outcome, Queue, TokenHash,
-    Turn,
+    Action, Attachment, ConnectionNumber, EarlyAction, KeptOutcome, Numbered, Op, Outcome, Queue,
+    TokenHash, Turn,
 };
 use beanpole_raft::Ask;
 
@@ -80,6 +80,8 @@ pub(super) struct TrunkState {
     pub(super) input_bytes: usize,
     /// What the client may do; `None`: everything.
     clearance: Option<Clearance>,
+    /// The client accepts early replies.
+    allows_early: bool,
 }
 
 impl TrunkState {
@@ -99,6 +101,7 @@ impl TrunkState {
             has_sent: false,
             counted_bytes: 0,
             input_bytes: 0,
+            allows_early: transport.with_state(|state| state.pipeline.may_answer_early()),
             clearance: transport
                 .with_state(|state| state.pipeline.clearance().map(Clearance::for_another)),
         }
@@ -179,11 +182,11 @@ impl TrunkState {
             self.push(&MemberFrame::Refused { channel });
             return Ok(());
         }
-        let Action::Attach { token, opens, .. } = attach else {
+        let Action::Attach { token, opens, lease_millis, .. } = attach else {
             unreachable!("a channel begins by attaching a session")
         };
         if self.waits_on_forbidden_tube(&token) {
-            self.push(&MemberFrame::Lapsed { channel });
+            self.push(&self.forbidden(channel));
             return Ok(());
         }
         let number = self.hub.clients.add_channel(trunk);
@@ -191,7 +194,11 @@ impl TrunkState {
         let mut begun = Channel::new(number, channel, token, opens);
         self.hub.clients.count(&mut begun.counted_bytes, CHANNEL_BYTES);
         self.channels.insert(number, begun);
-        self.hub.submit(Op::plain(number, Turn(0), attach));
+        let early = self.hub.if_early(|queue| {
+            (opens && self.allows_early && !queue.has_leased_session(&token))
+                .then_some(Action::Early(EarlyAction::Open { token, lease_millis }))
+        });
+        self.hub.submit(Op::plain(number, Turn(0), early.unwrap_or(attach)));
         Ok(())
     }
 
@@ -206,6 +213,15 @@ impl TrunkState {
         may_resume == Some(false)
     }
 
+    /// The answer to a client that may not resume its session. After `lapsed`, a client that accepts early replies
+    /// could conclude that the session was never opened, and repeat its commands.
+    fn forbidden(&self, channel: ChannelNumber) -> MemberFrame {
+        match self.allows_early {
+            true => MemberFrame::Closed { channel },
+            false => MemberFrame::Lapsed { channel },
+        }
+    }
+
     fn find(&mut self, channel: ChannelNumber) -> Option<&mut Channel> {
         self.channels.get_mut(self.numbers.get(&channel)?)
     }
@@ -215,7 +231,7 @@ impl TrunkState {
         match self.find(channel).map(|found| &mut found.stage) {
             Some(Stage::Attaching(early)) => early.has_stopped = true,
             Some(Stage::Attached(attached)) => attached.stop(&hub),
-            Some(Stage::Closing) | None => {}
+            Some(Stage::Closing { .. }) | None => {}
         }
     }
 
@@ -232,14 +248,14 @@ impl TrunkState {
                 attached.pipeline.forget_refused(hub.local());
                 // Without a `stop` before, a relay ends the session, and not its client.
                 let by_client = attached.pipeline.is_half_closed();
-                let end = if by_client { hub.end_by_client() } else { Action::Close };
-                found.stage = Stage::Closing;
+                let end = dispatch::end_of(&hub, &attached.pipeline, by_client);
+                found.stage = Stage::Closing { is_early: end.is_early() };
                 let number = found.number;
                 self.await_bodies(number, 0);
                 self.channel_changed(number);
                 hub.submit(Op::plain(number, Turn(0), end));
             }
-            Stage::Closing => {}
+            Stage::Closing { .. } => {}
         }
     }
 
@@ -253,7 +269,7 @@ impl TrunkState {
             Stage::Attaching(early) if is_short => early.commands = None,
             Stage::Attaching(early) => early.keep(raw),
             Stage::Attached(_) => return self.command(number, raw),
-            Stage::Closing => return Ok(()),
+            Stage::Closing { .. } => return Ok(()),
         }
         self.channel_changed(number);
         Ok(())
@@ -279,7 +295,7 @@ impl TrunkState {
                     dispatch::refuse_put(&hub, &mut attached.pipeline, Reply::OutOfMemory);
                 }
             }
-            Stage::Closing => {}
+            Stage::Closing { .. } => {}
         }
         self.channel_changed(number);
         Ok(())
@@ -328,22 +344,20 @@ impl TrunkState {
         let last_word = match (&mut found.stage, outcome) {
             (Stage::Attaching(early), Outcome::Attached(_)) if early.is_forbidden => {
                 self.hub.submit(Op::plain(number, Turn(0), Action::Close));
-                MemberFrame::Lapsed { channel }
+                self.forbidden(channel)
             }
             (Stage::Attaching(_), Outcome::Attached(attachment)) => {
-                return self.attached(number, *attachment);
+                return self.attached(number, Some(*attachment));
             }
             (Stage::Attaching(_), Outcome::Reply(Reply::OutOfMemory)) => {
                 self.hub.local().refusals.report(Cause::SessionsLimit, None, None);
                 MemberFrame::Refused { channel }
             }
+            (_, Outcome::Detached) => MemberFrame::Moved { channel },
             (Stage::Attaching(_), _) => MemberFrame::Lapsed { channel },
-            (Stage::Attached(_) | Stage::Closing, Outcome::Detached) => {
-                MemberFrame::Moved { channel }
-            }
-            (Stage::Closing, Outcome::Closed) => MemberFrame::Closed { channel },
+            (Stage::Closing { .. }, Outcome::Closed) => MemberFrame::Closed { channel },
             // The client expects no replies for a session that it has closed.
-            (Stage::Closing, _) => return Ok(()),
+            (Stage::Closing { .. }, _) => return Ok(()),
             (Stage::Attached(attached), outcome) => {
                 let ops = attached.pipeline.outcome(outcome, self.hub.local());
                 ops.into_iter().for_each(|op| self.hub.submit(op));
@@ -356,14 +370,42 @@ impl TrunkState {
         Ok(())
     }
 
-    /// Moves a channel to the stage `Attached`: it has got its session.
-    fn attached(&mut self, number: ConnectionNumber, attachment: Attachment) -> Result<(), Breach> {
+    /// Answers the early op of a channel, which the leader has sequenced.
+    pub(super) fn sequenced(&mut self, number: ConnectionNumber) -> Result<(), Breach> {
+        let Some(found) = self.channels.get_mut(&number) else { return Ok(()) };
+        let channel = found.channel;
+        match &mut found.stage {
+            Stage::Attaching(_) => return self.attached(number, None),
+            Stage::Attached(attached) => {
+                let ops = attached.pipeline.sequenced(self.hub.local());
+                ops.into_iter().for_each(|op| self.hub.submit(op));
+                self.channel_changed(number);
+            }
+            Stage::Closing { is_early: true } => {
+                self.forget(number);
+                self.push(&MemberFrame::Closed { channel });
+            }
+            Stage::Closing { is_early: false } => {}
+        }
+        Ok(())
+    }
+
+    /// Moves a channel to the stage `Attached`. Without an `attachment`, an early op opens its session.
+    fn attached(
+        &mut self,
+        number: ConnectionNumber,
+        attachment: Option<Attachment>,
+    ) -> Result<(), Breach> {
         let found = self.channels.get_mut(&number).expect("the caller has found the channel");
         let channel = found.channel;
-        let Attachment { is_resumed, turn, last, waiting, kept } = attachment;
+        let is_early = attachment.is_none();
+        let Attachment { is_resumed, turn, last, waiting, kept } = attachment.unwrap_or_default();
         let clearance = self.clearance.as_ref().map(Clearance::for_another);
-        let pipeline =
-            Pipeline::of_channel(number, channel, turn, waiting).with_clearance(clearance);
+        let mut pipeline = Pipeline::of_channel(number, channel, turn, waiting, self.allows_early)
+            .with_clearance(clearance);
+        if is_early {
+            pipeline.opened_early();
+        }
         let attached = Box::new(Attached { pipeline, sequence: Sequence::after(last) });
         let before = std::mem::replace(&mut found.stage, Stage::Attached(attached));
         let Stage::Attaching(Early { opens, commands, has_stopped, closes, .. }) = before else {

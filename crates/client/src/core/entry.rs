@@ -4,13 +4,13 @@ use beanpole_protocol::{Command, PutKey, RESERVE_TIMEOUT_MAX, Refusal, Reply, Re
 use bytes::{Bytes, BytesMut};
 
 /// A command that a session can carry, or one whose answer is known.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Ask {
     kind: Kind,
     payload: Bytes,
 }
 
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 enum Kind {
     Put {
         body_bytes: usize,
@@ -40,6 +40,8 @@ pub(super) struct Entry {
     pub(super) place: u64,
     /// A reserve that is known to have got a job, whose body has to be asked for.
     fetch: Option<Fetch>,
+    /// It repeats a command that was answered and then lost. Nobody waits for its reply.
+    pub(super) is_replay: bool,
 }
 
 /// How far a command is.
@@ -133,7 +135,37 @@ impl Entry {
             Kind::Key(_) => Progress::Answered(written(&Reply::Keyed)),
             _ => Progress::Unsent(None),
         };
-        Self { ask, progress, place: 0, fetch: None }
+        Self { ask, progress, place: 0, fetch: None, is_replay: false }
+    }
+
+    pub(super) fn replay(ask: Ask) -> Self {
+        Self { is_replay: true, ..Self::new(ask) }
+    }
+
+    pub(super) fn ask(&self) -> &Ask {
+        &self.ask
+    }
+
+    /// Whether it is a successful `use`, `watch` or `ignore`.
+    pub(super) fn has_changed_tubes(&self) -> bool {
+        self.is_answered_with(&["USING ", "WATCHING "])
+    }
+
+    /// Whether it has put, reserved or deleted a job.
+    pub(super) fn has_changed_jobs(&self) -> bool {
+        self.is_answered_with(&["INSERTED ", "RESERVED ", "DELETED"])
+    }
+
+    /// Whether it may have made a change that outlasts the session, without a reply that says so.
+    pub(super) fn is_in_doubt(&self) -> bool {
+        let lasts = matches!(self.ask.kind, Kind::Put { .. } | Kind::Kick | Kind::Job)
+            || self.ask.payload.starts_with(b"pause-tube ");
+        lasts && self.unanswered_number().is_some()
+    }
+
+    fn is_answered_with(&self, words: &[&str]) -> bool {
+        let Progress::Answered(reply) = &self.progress else { return false };
+        words.iter().any(|word| reply.starts_with(word.as_bytes()))
     }
 
     /// Whether it is with a member, and may wait for a job.
@@ -176,6 +208,10 @@ impl Entry {
             Kind::Use(tube) if used == Some(tube) => Some(Reply::Using(tube.clone())),
             Kind::Use(_) | Kind::Kick => Some(Reply::UnknownCommand),
             Kind::Job => Some(Reply::NotFound),
+            // An empty poll. Sent again, it would take a job from the tubes of a later `watch`.
+            Kind::Reserve if self.ask.payload == "reserve-with-timeout 0\r\n" => {
+                Some(Reply::TimedOut)
+            }
             Kind::Reserve | Kind::Read | Kind::Other | Kind::Key(_) | Kind::Known => None,
         }
     }

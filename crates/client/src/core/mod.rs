@@ -11,6 +11,7 @@
 //! was carried out, and what came of those that are not known to be answered.
 
 mod entry;
+mod journal;
 mod resumption;
 #[cfg(test)]
 mod tests;
@@ -23,6 +24,7 @@ use bytes::Bytes;
 
 pub(super) use self::entry::Ask;
 use self::entry::{Entry, Progress};
+use self::journal::Journal;
 
 /// The most commands of a session that are sent and not answered: a member keeps what came of as many.
 pub(super) const UNDER_WAY_MAX: usize = 32;
@@ -40,6 +42,7 @@ pub(super) struct SessionCore {
     is_begun: bool,
     /// Commands whose replies were not taken, in order.
     entries: VecDeque<Entry>,
+    journal: Journal,
     /// The key for the next `put`.
     key: Option<PutKey>,
     /// The tube of the last successful `use` whose reply was taken.
@@ -96,6 +99,8 @@ pub(super) enum Event {
     Moved,
     /// The session is over: its lease has run out.
     Lapsed,
+    /// The session must be closed: its tubes could not be restored after a move.
+    TubesLost,
     /// The session is over, as was asked for.
     Closed,
 }
@@ -143,6 +148,7 @@ impl SessionCore {
             stage: Stage::Detached,
             is_begun: false,
             entries: VecDeque::new(),
+            journal: Journal::default(),
             key: None,
             used: None,
             next_number: 1,
@@ -251,10 +257,16 @@ impl SessionCore {
                 if self.is_begun =>
             {
                 self.settle(last, waiting, &kept)?;
+                self.journal.confirm_open();
+                self.replay_after(last);
                 self.stage = Stage::Attached(channel);
-                Ok(Event::Attached)
+                Ok(self.finish_replay().unwrap_or(Event::Attached))
             }
             (MemberFrame::Lapsed { .. }, Stage::Asking(_)) if self.is_begun => {
+                self.stage = Stage::Over;
+                Ok(Event::Lapsed)
+            }
+            (MemberFrame::Closed { .. }, Stage::Asking(_)) => {
                 self.stage = Stage::Over;
                 Ok(Event::Lapsed)
             }
@@ -356,7 +368,7 @@ impl SessionCore {
         for (at, entry) in self.entries.iter().take(UNDER_WAY_MAX).enumerate() {
             match entry.progress {
                 Progress::Answered(_) => {}
-                Progress::Sent(_) if entry.is_read() => return None,
+                Progress::Sent(_) if entry.is_read() || entry.is_replay => return None,
                 Progress::Sent(_) | Progress::Waiting(_) => {
                     bytes_beside_first =
                         Some(bytes_beside_first.map_or(0, |bytes| bytes + entry.bytes()));
@@ -390,8 +402,10 @@ impl SessionCore {
     fn reply(&mut self, number: u64, payload: Bytes) -> Result<Event, Breach> {
         let mut under_way = self.entries.iter_mut().take(UNDER_WAY_MAX);
         let entry = under_way.find(|entry| entry.is_sent_as(number));
-        entry.ok_or(Breach::UnknownNumber { number })?.answer(payload);
-        Ok(Event::None)
+        let entry = entry.ok_or(Breach::UnknownNumber { number })?;
+        entry.answer(payload);
+        self.journal.record(number, entry);
+        Ok(self.finish_replay().unwrap_or(Event::None))
     }
 
     fn put_off(&mut self, number: u64, millis: u32) -> Result<Event, Breach> {

@@ -4,7 +4,7 @@ use beanpole_protocol::{Reply, TubeName};
 use bytes::Bytes;
 
 use super::entry::{Entry, Progress};
-use super::{Breach, SessionCore};
+use super::{Breach, Event, SessionCore, Stage};
 
 impl SessionCore {
     /// Takes in which commands were carried out, `last` the latest, and what they came to.
@@ -49,6 +49,43 @@ impl SessionCore {
         }
         self.wait_in_order();
         Ok(())
+    }
+
+    /// Prepares to open the session again after `lapsed`, if its early opening may have been lost. Returns false if
+    /// the session is over.
+    ///
+    /// Unless the opening `is_recent`, the session may also have existed until its lease ran out. Then no command
+    /// may be repeated that it could have carried out.
+    pub(crate) fn reopen(&mut self, is_recent: bool) -> bool {
+        let is_resuming = self.is_begun && matches!(self.stage, Stage::Asking(_));
+        let is_safe = is_recent || !self.entries.iter().any(Entry::is_in_doubt);
+        if !is_resuming || self.is_closing || self.journal.is_open_committed() || !is_safe {
+            return false;
+        }
+        let unanswered = self.entries.iter_mut().filter(|it| it.unanswered_number().is_some());
+        unanswered.for_each(Entry::ask_anew);
+        self.replay_after(0);
+        self.is_begun = false;
+        true
+    }
+
+    /// Queues the answered changes of tubes after command `last`, ahead of all other commands.
+    pub(super) fn replay_after(&mut self, last: u64) {
+        if !self.is_closing {
+            self.journal
+                .take_lost(last)
+                .for_each(|ask| self.entries.push_front(Entry::replay(ask)));
+        }
+    }
+
+    /// Removes an answered replay. If it was refused, later commands would act on the wrong tubes.
+    pub(super) fn finish_replay(&mut self) -> Option<Event> {
+        let is_done = |it: &mut Entry| it.is_replay && matches!(it.progress, Progress::Answered(_));
+        if self.entries.pop_front_if(is_done)?.has_changed_tubes() {
+            return None;
+        }
+        self.stage = Stage::Over;
+        Some(Event::TubesLost)
     }
 
     /// A reserve whose job is gone would be sent again behind a later one that waits, and its client would

@@ -111,6 +111,10 @@ async fn serve(mut stream: TcpStream, state: Arc<Mutex<State>>, frozen: watch::R
             return;
         }
     }
+    // As a member of 0.2.0 answers.
+    if input == "trunk 2\r\n" {
+        return drop(stream.write_all(b"UNKNOWN_COMMAND\r\n").await);
+    }
     assert_eq!(input, "trunk 1\r\n");
     input.clear();
     thawed(frozen.clone()).await;

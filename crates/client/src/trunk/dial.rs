@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use beanpole_protocol::trunk::{
-    ClientFrame, FrameError, MemberFrame, MemberFrameDecoder, TRUNK_VERSION,
+    ClientFrame, FrameError, MemberFrame, MemberFrameDecoder, TRUNK_VERSION, TRUNK_VERSION_EARLY,
 };
 use beanpole_protocol::{
     AUTHORIZED, Command, Credentials, DENIED, Reply, ReplyDecodeError, ReplyDecoder,
@@ -120,13 +120,20 @@ async fn dial_socket(
         }
         io::Result::Ok(stream)
     };
-    let mut stream = connect().await?;
-    if let Some(credentials) = &security.credentials
-        && !prove(&mut stream, credentials).await?
-    {
-        stream = connect().await?;
+    let open = async |version| {
+        let mut stream = connect().await?;
+        if let Some(credentials) = &security.credentials
+            && !prove(&mut stream, credentials).await?
+        {
+            stream = connect().await?;
+        }
+        introduce(stream, version).await
+    };
+    match open(TRUNK_VERSION_EARLY).await {
+        // Members before 0.3.0 lack that version, and accept `trunk` only as the first command.
+        Err(DialError::NoTrunks { .. }) => open(TRUNK_VERSION).await,
+        dialled => dialled,
     }
-    introduce(stream).await
 }
 
 /// Says who we are. Returns false if the member does not ask for it, and so takes no trunk on this connection.
@@ -143,9 +150,9 @@ async fn prove(stream: &mut Stream, credentials: &Credentials) -> Result<bool, D
     }
 }
 
-async fn introduce(mut stream: Stream) -> Result<Dialled, DialError> {
+async fn introduce(mut stream: Stream, version: u32) -> Result<Dialled, DialError> {
     let mut line = BytesMut::new();
-    Command::Trunk { version: TRUNK_VERSION }.encode(&mut line);
+    Command::Trunk { version }.encode(&mut line);
     stream.write_all(&line).await?;
     let mut decoder = ReplyDecoder::new(0);
     let mut rest = BytesMut::with_capacity(1024);

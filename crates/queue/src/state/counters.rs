@@ -117,6 +117,8 @@ impl Totals {
             | Action::Close
             | Action::Leave
             | Action::Attach { .. }
+            | Action::Early(_)
+            | Action::CancelledOpen
             | Action::Detach => return,
         };
         *total += 1;

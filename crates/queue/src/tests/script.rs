@@ -222,15 +222,15 @@ impl Player {
         let words: Vec<&str> = read.split(' ').collect();
         match words.as_slice() {
             ["peek", job] => found(self.queue.peek(JobId(number(job)))),
-            ["peek-ready", connection] => {
-                found(self.queue.peek_ready(self.session_id(number(connection))))
-            }
-            ["peek-delayed", connection] => {
-                found(self.queue.peek_delayed(self.session_id(number(connection))))
-            }
-            ["peek-buried", connection] => {
-                found(self.queue.peek_buried(self.session_id(number(connection))))
-            }
+            ["peek-ready", connection] => found(
+                self.queue.peek_ready(&self.queue.tube_used(self.session_id(number(connection)))),
+            ),
+            ["peek-delayed", connection] => found(
+                self.queue.peek_delayed(&self.queue.tube_used(self.session_id(number(connection)))),
+            ),
+            ["peek-buried", connection] => found(
+                self.queue.peek_buried(&self.queue.tube_used(self.session_id(number(connection)))),
+            ),
             ["stats-job", job, keys @ ..] => {
                 let stats = self.queue.job_stats(JobId(number(job)), self.now);
                 stats.map_or("NOT_FOUND".into(), |stats| pick(&stats, keys))

@@ -50,6 +50,12 @@ impl Administrator for Administration {
 
 impl Cluster {
     async fn administer(self: &Arc<Self>, request: Request) -> Reply {
+        if matches!(
+            request,
+            Request::Tubes(_) | Request::Workers | Request::Pause(_) | Request::Limits(_)
+        ) {
+            self.observe_connections().await;
+        }
         let reply = match request {
             Request::Init | Request::InitWith { .. } => return Reply::refused(self.init_refusal()),
             Request::Status => return Reply::Status(self.status().await),

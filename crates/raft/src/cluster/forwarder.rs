@@ -6,8 +6,10 @@ use std::time::Duration;
 use openraft::async_runtime::WatchReceiver as _;
 
 use super::Cluster;
-use super::messages::{self, kind};
+use super::messages::{self, SequencedMessage, kind};
 use beanpole_link::{self as link, LinkError, LinkReader, LinkWriter, Purpose};
+use beanpole_member::ends::End;
+use beanpole_member::incarnation::Signature;
 
 /// How long to wait before the leader is dialled again.
 const RETRY: Duration = Duration::from_millis(10);
@@ -47,12 +49,12 @@ enum ForwardError {
 async fn forward(cluster: &Cluster, leader: u64, address: &str) -> Result<(), ForwardError> {
     let link = cluster.dial(leader, address, Purpose::Ops).await?;
     let (mut reader, mut writer) = link.split();
-    let Some(mut round) = next_round(&mut reader).await? else { return Ok(()) };
+    let Some(mut round) = next_round(cluster, &mut reader).await? else { return Ok(()) };
     loop {
         cluster.outbox.restart();
         tokio::select! {
             ended = send(cluster, &mut writer, round) => return Ok(ended?),
-            next = next_round(&mut reader) => match next? {
+            next = next_round(cluster, &mut reader) => match next? {
                 Some(next) => round = next,
                 None => return Ok(()),
             },
@@ -74,11 +76,17 @@ async fn send(cluster: &Cluster, writer: &mut LinkWriter, round: u64) -> Result<
 }
 
 /// Waits until the leader begins a round: every op not seen applied is to be sent again. `None`
-/// when the link has ended.
-async fn next_round(reader: &mut LinkReader) -> Result<Option<u64>, LinkError> {
+/// when the link has ended. Meanwhile, answers the early ops that the leader has sequenced.
+async fn next_round(cluster: &Cluster, reader: &mut LinkReader) -> Result<Option<u64>, LinkError> {
     while let Some(frame) = reader.next().await? {
         if frame.kind == kind::START {
             return Ok(Some(frame.id));
+        }
+        if frame.kind == kind::SEQUENCED
+            && let Ok(SequencedMessage { incarnation, last }) = messages::read(&frame.body)
+        {
+            let signature = Signature { member: cluster.replica.member(), incarnation };
+            cluster.replica.sequenced(End { signature, number: last });
         }
     }
     Ok(None)

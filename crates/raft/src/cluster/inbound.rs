@@ -14,9 +14,11 @@ use super::super::state_machine::received_snapshot;
 use super::super::types::TypeConfig;
 use super::Cluster;
 use super::messages::{
-    self, ClockMessage, LevelMessage, Ping, Pong, ReadIndexMessage, RemovedMessage, kind,
+    self, ClockMessage, LevelMessage, Ping, Pong, ReadIndexMessage, RemovedMessage,
+    SequencedMessage, kind,
 };
 use beanpole_link::{self as link, Frame, Link, LinkError, LinkReader, LinkWriter, Peer, Purpose};
+use beanpole_member::early::Scope;
 use beanpole_member::inbox::Offer;
 use beanpole_planted::{self as planted, Bug};
 use beanpole_queue::{LogicalTime, MemberId, Part};
@@ -251,7 +253,9 @@ async fn control(cluster: &Arc<Cluster>, member: u64, frame: &Frame) -> Result<V
             Ok(messages::bytes(&cluster.answer_ping(member, &ping)))
         }
         kind::READ_INDEX => {
-            let answer = cluster.own_read_index().await.ok_or("this member does not lead")?;
+            // Members before 0.3.0 send no scope.
+            let scope = messages::read(&frame.body).unwrap_or(Scope::NOTHING);
+            let answer = cluster.own_read_index(scope).await.ok_or("this member does not lead")?;
             cluster.replica.awaited().note(member, answer.index);
             Ok(messages::bytes(&answer))
         }
@@ -339,7 +343,7 @@ impl Cluster {
 
     /// The read index, from this member as the leader: the last entry committed so far, and the
     /// time. `None` if it does not lead.
-    pub(super) async fn own_read_index(&self) -> Option<ReadIndexMessage> {
+    pub(super) async fn own_read_index(&self, scope: Scope) -> Option<ReadIndexMessage> {
         if planted::is(Bug::LeaseIgnored) {
             let index = self.replica.applied_index();
             return self
@@ -348,8 +352,14 @@ impl Cluster {
         }
         // A read must find the connections closed whose ends this leader has received, at any
         // member.
-        let ends: Vec<_> =
-            self.inbox.last_ends().into_iter().chain(self.outbox.last_end()).collect();
+        let mut ends = self.inbox.last_ends();
+        ends.extend(self.outbox.last_end());
+        if scope != Scope::NOTHING {
+            // Lets the proposer sequence the early ops that have just arrived.
+            tokio::task::yield_now().await;
+            ends.extend(self.replica.with_state(|state| self.inbox.require(scope, &state.queue)));
+            self.outbox.wake();
+        }
         let (confirmed, ()) = tokio::join!(
             self.raft.get_read_linearizer(ReadPolicy::ReadIndex),
             self.replica.settled(&ends, ENDS_LIMIT),
@@ -367,15 +377,24 @@ async fn serve_ops(cluster: &Cluster, member: MemberId, link: Link) -> Result<()
         return Ok(());
     };
     start(&mut writer, round).await?;
+    let mut reported = None;
     loop {
         let changed = cluster.inbox.changed();
         match cluster.inbox.round(member) {
             None => return Ok(()),
             Some(now) if now != round => {
-                round = now;
+                (round, reported) = (now, None);
                 start(&mut writer, round).await?;
             }
             Some(_) => {}
+        }
+        if let Some(last) = cluster.inbox.last_sequenced(member)
+            && reported.replace(last) != Some(last)
+        {
+            let message =
+                SequencedMessage { incarnation: last.signature.incarnation, last: last.number };
+            writer.feed(kind::SEQUENCED, round, &messages::bytes(&message));
+            writer.flush().await?;
         }
         let frame = tokio::select! {
             frame = reader.next() => frame?,

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize, Serializer};
 use super::super::encoding::{self, DecodeError, entry_id, log_id, plain_vote, raft_vote};
 use super::super::types::TypeConfig;
 use beanpole_member::roster::Members;
-use beanpole_queue::{Incarnation, Level, LogicalTime};
+use beanpole_queue::{Incarnation, Level, LogicalTime, OpNumber};
 use beanpole_storage::wal::EntryId;
 use beanpole_store::codec::{self, Vote};
 
@@ -42,8 +42,17 @@ pub(super) mod kind {
     pub(crate) const LINK_CHECK: u8 = 18;
     /// The answer to a probe whose sender must exit; its body is the reason.
     pub(crate) const EXPELLED: u8 = 19;
+    /// Sent only to members that have sent an early op.
+    pub(crate) const SEQUENCED: u8 = 20;
     /// The answer to a request that cannot be carried out; its body is a reason.
     pub(crate) const REFUSED: u8 = 255;
+}
+
+/// The leader has sequenced the receiver's ops up to `last`.
+#[derive(Serialize, Deserialize)]
+pub(super) struct SequencedMessage {
+    pub(super) incarnation: Incarnation,
+    pub(super) last: OpNumber,
 }
 
 /// Entries for a follower, with the leader's time.

@@ -8,20 +8,21 @@ use futures_util::FutureExt as _;
 use tokio::time::timeout;
 
 use super::super::proposer::Estimates;
-use super::super::reads::ReadIndex;
+use super::super::reads::{ReadIndex, confirmed_for};
 use super::Cluster;
 use super::messages::{self, ClockMessage, ReadIndexMessage, kind};
 use beanpole_link::{Caller, Frame, Purpose};
+use beanpole_member::early::Scope;
 use beanpole_queue::LogicalTime;
 
 /// The index up to which a reader must have applied the log, from the leader; `None` without an
 /// answer.
-async fn read_index(cluster: &Cluster) -> Option<u64> {
+async fn read_index(cluster: &Cluster, scope: Scope) -> Option<u64> {
     let Some((leader, address)) = cluster.other_leader() else {
-        return cluster.own_read_index().await.map(|answer| answer.index);
+        return cluster.own_read_index(scope).await.map(|answer| answer.index);
     };
     let answer = tokio::select! {
-        answer = ask(cluster, (leader, &address), kind::READ_INDEX) => answer?,
+        answer = ask_with(cluster, (leader, &address), kind::READ_INDEX, messages::bytes(&scope)) => answer?,
         () = cluster.leader_changed(leader) => return None,
     };
     let answer: ReadIndexMessage = messages::read(&answer).ok()?;
@@ -50,7 +51,16 @@ async fn ask_clock(cluster: &Cluster, member: u64, address: &str) -> Option<Cloc
 /// Asks a question that is answered at once, over a pooled link. `None` when the other member
 /// refuses or does not answer in time.
 pub(super) async fn ask(cluster: &Cluster, other: (u64, &str), kind: u8) -> Option<bytes::Bytes> {
-    let asked = cluster.links.ask(other, Purpose::Control, kind, Vec::new());
+    ask_with(cluster, other, kind, Vec::new()).await
+}
+
+async fn ask_with(
+    cluster: &Cluster,
+    other: (u64, &str),
+    kind: u8,
+    body: Vec<u8>,
+) -> Option<bytes::Bytes> {
+    let asked = cluster.links.ask(other, Purpose::Control, kind, body);
     let answer = timeout(cluster.timing.answer_limit(), asked).await.ok()??;
     (answer.kind == kind).then_some(answer.body)
 }
@@ -70,10 +80,22 @@ pub(super) async fn ask_frame(
 impl Cluster {
     pub(crate) fn read_index(self: &Arc<Self>) -> ReadIndex {
         let cluster = Arc::clone(self);
-        Arc::new(move || {
+        Arc::new(move |scope| {
             let cluster = Arc::clone(&cluster);
-            async move { read_index(&cluster).await }.boxed()
+            async move { read_index(&cluster, scope).await }.boxed()
         })
+    }
+
+    /// Waits until the applied state shows the tubes of all connections, for an operator's request. Without a
+    /// quorum, operators get the state as it is.
+    pub(super) async fn observe_connections(self: &Arc<Self>) {
+        let observed = async {
+            self.outbox.until_sequenced().await;
+            self.replica.applied_to(confirmed_for(&self.read_index(), Scope::ALL).await).await;
+        };
+        if self.lease.keeps_up() {
+            drop(timeout(self.timing.answer_limit(), observed).await);
+        }
     }
 
     /// Asks the other members for the time, for a new leader whose process has just started.

@@ -9,8 +9,8 @@ use super::super::encoding;
 use super::super::types::{Command, Entry, Payload};
 use beanpole_member::clock::Anchor;
 use beanpole_queue::{
-    Action, Batch, CommandStart, ConnectionNumber, Incarnation, JobCommand, JobId, Level,
-    LimitsChange, LogicalTime, MemberId, Numbered, Op, OpNumber, OperatorAction, Part,
+    Action, Batch, CommandStart, ConnectionNumber, EarlyAction, Incarnation, JobCommand, JobId,
+    Level, LimitsChange, LogicalTime, MemberId, Numbered, Op, OpNumber, OperatorAction, Part,
     Precondition, PutKey, TokenHash, Turn, Wait,
 };
 use beanpole_storage::wal::EntryId;
@@ -139,6 +139,12 @@ fn actions() -> Vec<(&'static str, Payload)> {
         ("attach", does(Action::Attach { token, lease_millis: 60_000, answered: 16, opens: true })),
         ("detach", does(Action::Detach)),
         ("leave", does(Action::Leave)),
+        ("early use", does(Action::Early(EarlyAction::Use { tube: tube() }))),
+        ("early watch", does(Action::Early(EarlyAction::Watch { tube: tube() }))),
+        ("early ignore", does(Action::Early(EarlyAction::Ignore { tube: tube() }))),
+        ("early open", does(Action::Early(EarlyAction::Open { token, lease_millis: 60_000 }))),
+        ("early close", does(Action::Early(EarlyAction::Close))),
+        ("cancelled open", does(Action::CancelledOpen)),
         ("scoped delete", scoped(JobCommand::Delete)),
         ("scoped reserve-job", scoped(JobCommand::Reserve)),
         ("scoped kick-job", scoped(JobCommand::Kick)),

@@ -69,7 +69,8 @@ async fn a_store_begins_with_the_jobs_that_it_was_founded_with() {
             assert_eq!((stats.state, stats.time_left, stats.age), (expected, left, 5), "{id}");
             assert_eq!((stats.pri, stats.delay, stats.ttr, stats.kicks), (7, 8, 9, 5));
         }
-        let (first_buried, _) = state.queue.peek_buried(SessionId::default()).unwrap();
+        let (first_buried, _) =
+            state.queue.peek_buried(&state.queue.tube_used(SessionId::default())).unwrap();
         assert_eq!(first_buried, JobId(2000));
     }
 }

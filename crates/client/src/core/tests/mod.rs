@@ -1,6 +1,7 @@
 //! What a session's client sends and answers, frame by frame; and in `model`, with a member that loses
 //! connections at random.
 
+mod early;
 mod model;
 
 use beanpole_protocol::{Command, PutKey, Refusal, Request, TubeName};

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::types::{Entry, Payload, Vote as RaftVote};
+use beanpole_member::early::Scope;
 use beanpole_member::versions::MemberInfo;
 use beanpole_queue::{Action, ConnectionNumber, MemberId, Op, OpNumber, Part as OpsPart, Turn};
 use beanpole_testing::golden;
@@ -88,6 +89,8 @@ fn answers() -> Vec<Message> {
 }
 
 fn of_members() -> Vec<Message> {
+    let scope = Scope::tube(&beanpole_protocol::TubeName::new(b"mail").expect("a valid name"));
+    let sequenced = SequencedMessage { incarnation: Incarnation(3), last: OpNumber(900) };
     let info = MemberInfo { client_address: "10.0.0.1:11300".into(), version: "0.1.0".into() };
     let ping = Ping {
         sent: 12_345,
@@ -127,6 +130,8 @@ fn of_members() -> Vec<Message> {
         ("welcome", bytes(&WelcomeMessage { member: 3 }), plain::<WelcomeMessage>),
         ("part", bytes(&ops), plain::<OpsPart>),
         ("level", bytes(&LevelMessage { level: Level(2) }), plain::<LevelMessage>),
+        ("read index with a scope", bytes(&scope), plain::<Scope>),
+        ("sequenced", bytes(&sequenced), plain::<SequencedMessage>),
         ("probe", bytes(&probe), plain::<Probe>),
         ("link check", bytes(&LinkCheck { members: [2, 3].into() }), plain::<LinkCheck>),
         (

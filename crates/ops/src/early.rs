@@ -1,0 +1,32 @@
+//! Ops that are answered before they are committed.
+
+use beanpole_protocol::TubeName;
+use serde::{Deserialize, Serialize};
+
+use crate::ids::TokenHash;
+
+/// A change of a session that touches no job, and whose outcome its member can predict.
+///
+/// The client gets its reply as soon as the leader has *sequenced* the op: given it a place in the next log entry.
+/// Because that reply cannot be taken back, limits do not apply to the op. Members use the ordinary actions when a
+/// limit is near.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the fields are those of the ordinary actions")]
+pub enum EarlyAction {
+    Use {
+        tube: TubeName,
+    },
+    Watch {
+        tube: TubeName,
+    },
+    Ignore {
+        tube: TubeName,
+    },
+    /// Opens a leased session.
+    Open {
+        token: TokenHash,
+        lease_millis: u32,
+    },
+    /// Ends a session that holds no job and does not wait.
+    Close,
+}

@@ -1,0 +1,45 @@
+//! The early ops of one connection, from their acceptance until they are applied.
+
+use std::sync::Arc;
+
+use beanpole_protocol::{Reply, TubeName};
+use beanpole_queue::SessionTubes;
+
+/// What a connection's replies have promised beyond the applied state.
+#[derive(Debug, Default)]
+pub(super) struct EarlyOps {
+    /// False on a trunk of version 1, whose client could not repeat lost early ops.
+    pub(super) is_allowed: bool,
+    /// The result of the first pending command, if that is an early op.
+    pub(super) predicted: Option<Box<(SessionTubes, Reply)>>,
+    /// How many ops are answered and not applied. Their outcomes come before those of all pending ops.
+    pub(super) unapplied: usize,
+    /// The session's tubes after those ops. `None` if the applied state has them.
+    pub(super) tubes: Option<Arc<SessionTubes>>,
+}
+
+impl EarlyOps {
+    pub(super) fn new(is_allowed: bool) -> Self {
+        Self { is_allowed, ..Self::default() }
+    }
+
+    /// Records the next outcome of the connection. Returns true if its op was answered already.
+    pub(super) fn absorb_outcome(&mut self) -> bool {
+        if self.unapplied == 0 {
+            // The commit can overtake the leader's confirmation.
+            self.predicted = None;
+            return false;
+        }
+        self.unapplied -= 1;
+        if self.unapplied == 0 {
+            self.tubes = None;
+        }
+        true
+    }
+
+    /// The memory of the copied tubes, bytes.
+    pub(super) fn bytes(&self) -> usize {
+        let names = self.tubes.iter().flat_map(|tubes| tubes.watched.iter().chain([&tubes.used]));
+        names.map(|name| size_of::<TubeName>() + name.as_str().len()).sum()
+    }
+}

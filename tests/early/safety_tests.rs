@@ -1,0 +1,73 @@
+//! Early replies are visible at other members, and survive the loss of the leader that held their ops.
+
+use super::habits::{expect, put};
+use crate::support::{Client, Cluster, agent_before, alone, cluster_of, run_to_end, tube_command};
+
+#[test]
+fn other_members_and_operators_see_an_early_reply_at_once() {
+    let _alone = alone();
+    let cluster = cluster_of(3);
+    for (writer, reader) in [(0, 1), (1, 2), (2, 0)] {
+        let (mut worker, mut monitor) = (cluster.client(writer), cluster.client(reader));
+        expect(&mut worker, "watch a", "WATCHING 2");
+        let stats = expect(&mut monitor, "stats-tube a", "OK ");
+        assert!(stats.contains("current-watching: 1\n"), "{stats}");
+        expect(&mut worker, "ignore a", "WATCHING 1");
+        assert!(!expect(&mut monitor, "list-tubes", "OK ").contains("- a\n"));
+        expect(&mut worker, &format!("use used{writer}"), "USING ");
+        let listed =
+            run_to_end(&mut tube_command(&cluster.data(reader), &["list"])).expect("it ends");
+        assert!(listed.stdout.contains(&format!("used{writer}")), "{listed:?}");
+    }
+}
+
+#[test]
+fn a_tube_that_passes_between_members_keeps_its_pause_only_while_somebody_has_it() {
+    let _alone = alone();
+    let cluster = cluster_of(3);
+    let [mut monitor, mut first, mut second] = [0, 1, 2].map(|member| cluster.client(member));
+    expect(&mut first, "watch a", "WATCHING 2");
+    expect(&mut monitor, "pause-tube a 600", "PAUSED");
+    expect(&mut second, "watch a", "WATCHING 2");
+    expect(&mut first, "ignore a", "WATCHING 1");
+    assert!(expect(&mut monitor, "stats-tube a", "OK ").contains("\npause: 600\n"));
+    expect(&mut second, "ignore a", "WATCHING 1");
+    expect(&mut first, "watch a", "WATCHING 2");
+    assert!(expect(&mut monitor, "stats-tube a", "OK ").contains("\npause: 0\n"));
+}
+
+#[test]
+fn sessions_keep_their_tubes_when_the_leader_is_killed_with_their_early_ops() {
+    lose_early_ops(|cluster, leader| cluster.kill(leader));
+}
+
+#[test]
+#[ignore = "long: .ci/run long"]
+fn sessions_keep_their_tubes_when_the_leader_freezes_with_their_early_ops() {
+    lose_early_ops(|cluster, leader| cluster.signal(leader, rustix::process::Signal::STOP));
+}
+
+fn lose_early_ops(fail: impl FnOnce(&mut Cluster, usize)) {
+    let _alone = alone();
+    let mut cluster = cluster_of(3);
+    let agent = agent_before(&cluster);
+    let leader = cluster.leader();
+    let follower = cluster.follower_beside(leader);
+    // The opening of these sessions is committed, and that of the next ones is not.
+    let mut clients: Vec<Client> = (0..6).map(|_| agent.client()).collect();
+    clients.iter_mut().for_each(|client| drop(put(client)));
+    clients.extend((0..6).map(|_| agent.client()));
+    clients.push(cluster.client(follower));
+    for (at, client) in clients.iter_mut().enumerate() {
+        expect(client, &format!("use own{at}"), "USING ");
+        expect(client, &format!("watch own{at}"), "WATCHING 2");
+        expect(client, "ignore default", "WATCHING 1");
+    }
+    fail(&mut cluster, leader);
+    for (at, client) in clients.iter_mut().enumerate() {
+        let id = put(client);
+        expect(client, "reserve-with-timeout 0", &format!("RESERVED {id} "));
+        let stats = expect(client, &format!("stats-tube own{at}"), "OK ");
+        assert!(stats.contains("\ntotal-jobs: 1\n"), "{stats}");
+    }
+}
