@@ -1,11 +1,13 @@
 //! Bulk commands, pauses and rules while clients keep working.
 
+use std::fs::File;
 use std::path::Path;
 use std::thread;
 
 use beanpole_protocol::admin::{
     JobChange, JobChangeRequest, JobSelection, JobState, PauseRequest, Reply, Request, RulesChange,
 };
+use flate2::read::GzDecoder;
 
 use super::{ask, change, of, put_all, reason};
 use crate::support::{Client, Server, ServerOptions, Target, cluster_of};
@@ -48,6 +50,15 @@ fn clear_while_kicking(data: &Path, level: u32) {
 #[test]
 fn clear_of_buried_jobs_spares_those_that_are_kicked_meanwhile() {
     clear_while_kicking(tempfile::tempdir().expect("a temporary directory").path(), 3);
+}
+
+#[test]
+fn clear_spares_kicked_jobs_at_level_2_too() {
+    let home = tempfile::tempdir().expect("a temporary directory");
+    let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released/format-2/kept.tar.gz");
+    let archive = GzDecoder::new(File::open(archive).expect("the fixture exists"));
+    tar::Archive::new(archive).unpack(home.path()).expect("the fixture is valid");
+    clear_while_kicking(&home.path().join("1/data"), 2);
 }
 
 #[test]
