@@ -64,6 +64,7 @@ fn lose_early_ops(fail: impl FnOnce(&mut Cluster, usize)) {
         expect(client, "ignore default", "WATCHING 1");
     }
     fail(&mut cluster, leader);
+    expect(&mut clients[12], "stats-tube own12", "OK ");
     for (at, client) in clients.iter_mut().enumerate() {
         let id = put(client);
         expect(client, "reserve-with-timeout 0", &format!("RESERVED {id} "));

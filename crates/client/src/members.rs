@@ -137,7 +137,12 @@ impl Members {
                     said.clear();
                     backoff = Backoff::new();
                     self.job_size_max.store(dialled.job_size_max, Ordering::Relaxed);
-                    let trunk = Trunk::new(member, dialled.stream, dialled.job_size_max);
+                    let trunk = Trunk::new(
+                        member,
+                        dialled.stream,
+                        dialled.job_size_max,
+                        dialled.answers_early,
+                    );
                     self.add(&trunk);
                     let end = trunk.serve(&self, dialled.rest).await;
                     let sessions = trunk.sessions();

@@ -50,7 +50,7 @@ impl SharedSession {
             ends: None,
             end: None,
             refusals: 0,
-            recent_until: 0,
+            recent_until: None,
             awaits_room: false,
         };
         let room = Arc::new(Semaphore::new(ROOM_UNITS));
@@ -120,7 +120,8 @@ impl SharedSession {
         let frame = state.core.attach(channel, trunk.job_size_max());
         if let ClientFrame::Open { lease_millis, .. } = frame {
             // Half of the lease, which leaves a wide margin for clocks that run at different rates.
-            state.recent_until = boot_nanos() + u64::from(lease_millis) * 1_000_000 / 2;
+            let until = boot_nanos() + u64::from(lease_millis) * 1_000_000 / 2;
+            state.recent_until = trunk.answers_early.then_some(until);
         }
         state.attachment = Some(Attachment { trunk: Arc::clone(trunk), channel, is_asking: true });
         trunk.push(&frame);
@@ -187,11 +188,11 @@ impl SharedSession {
         if !state.attachment.as_ref().is_some_and(is_here) {
             return;
         }
-        if matches!(frame, MemberFrame::Lapsed { .. }) {
-            let is_recent = boot_nanos() < state.recent_until;
-            if state.core.reopen(is_recent) {
-                return self.find_another(&mut state, members);
-            }
+        if matches!(frame, MemberFrame::Lapsed { .. })
+            && let Some(until) = state.recent_until
+            && state.core.reopen(boot_nanos() < until)
+        {
+            return self.find_another(&mut state, members);
         }
         match state.core.receive(frame) {
             Ok(Event::None) => self.send(&mut state),

@@ -57,6 +57,8 @@ pub(super) struct Trunk {
     /// The member's place in the list of addresses.
     pub(super) member: usize,
     pub(super) job_size_max: u32,
+    /// The member may reply before a commit.
+    pub(super) answers_early: bool,
     pub(super) stream: Stream,
     pub(super) output: Mutex<Output>,
     /// Wakes the task that writes: there is unsent output, or sessions wait for room.
@@ -115,8 +117,9 @@ pub(super) struct SessionState {
     pub(super) ends: Option<oneshot::Sender<()>>,
     pub(super) end: Option<End>,
     pub(super) refusals: u32,
-    /// Until this boot time, in nanoseconds, the lease of the last `open` cannot have run out.
-    pub(super) recent_until: u64,
+    /// Until this boot time, in nanoseconds, the lease of the last `open` cannot have run out. `None` if that
+    /// went to a member that commits before it replies.
+    pub(super) recent_until: Option<u64>,
     /// The output of the connection is full; it calls [`SharedSession::send_more`] when there is room.
     pub(super) awaits_room: bool,
 }

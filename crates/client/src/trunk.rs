@@ -60,10 +60,16 @@ pub(super) enum TrunkEnd {
 
 impl Trunk {
     /// A connection to a member that has said that it carries sessions.
-    pub(super) fn new(member: usize, stream: Stream, job_size_max: u32) -> Arc<Self> {
+    pub(super) fn new(
+        member: usize,
+        stream: Stream,
+        job_size_max: u32,
+        answers_early: bool,
+    ) -> Arc<Self> {
         Arc::new(Self {
             member,
             job_size_max,
+            answers_early,
             stream,
             output: Mutex::default(),
             writer: Notify::new(),

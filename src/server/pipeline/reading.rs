@@ -67,12 +67,20 @@ impl Pipeline {
         };
         (self.reads_asked > 0).then(|| {
             self.ask.0 += 1;
-            let scope = self.in_front().fold(Scope::NOTHING, |scope, pending| match pending {
-                Pending::Read { command, .. } => scope | reads::scope(command),
-                _ => scope,
-            });
-            (self.ask, scope)
+            (self.ask, if self.observes_own_early_ops() { Scope::ALL } else { self.observed() })
         })
+    }
+
+    /// What the reads at the front can observe.
+    fn observed(&self) -> Scope {
+        self.in_front().fold(Scope::NOTHING, |scope, pending| match pending {
+            Pending::Read { command, .. } => scope | reads::scope(command),
+            _ => scope,
+        })
+    }
+
+    fn observes_own_early_ops(&self) -> bool {
+        self.early.unapplied > 0 && self.observed() != Scope::NOTHING
     }
 
     /// Answers the reads at the front, because the op after them is about to be applied. A list is not
@@ -113,6 +121,10 @@ impl Pipeline {
         // The reads of an earlier request were answered before an op that followed them.
         if ask != self.ask {
             return true;
+        }
+        if self.observes_own_early_ops() {
+            // A failover or a slow commit has delayed them, so the reads need another request.
+            self.reads_asked = 0;
         }
         while self.reads_asked > 0 {
             if !self.admit_list(queue, context) {

@@ -129,14 +129,11 @@ fn a_tube_that_was_named_among_other_commands_is_not_known() {
 }
 
 #[test]
-fn a_poll_after_one_that_found_nothing_is_no_op() {
+fn a_poll_that_finds_nothing_locally_is_no_op() {
     let mut pipeline = Pipeline::new(ConnectionNumber(1));
-    let local = LocalCounters::new();
-    let poll = || Command::ReserveWithTimeout(0);
-    take(&mut pipeline, poll()).expect("the first one marks a worker");
-    pipeline.outcome(Reply::TimedOut.into(), &local);
-    assert_eq!(take(&mut pipeline, poll()), None);
-    assert_eq!(pipeline.ask_reads(), Some(Ask(1)));
+    let poll = Command::ReserveWithTimeout(0).try_into().expect("it is a change");
+    assert_eq!(pipeline.op(CommandName::ReserveWithTimeout, poll, None, true), None);
+    assert_eq!(pipeline.ask_reads(), Some((Ask(1), beanpole_raft::Scope::NOTHING)));
     assert_eq!(pipeline.ask_reads(), None, "it was asked");
     assert_eq!(take(&mut pipeline, Command::Delete(1)), None, "it comes after the poll");
     assert_eq!(pipeline.end_early(Action::Close), [], "the session is still needed");

@@ -342,8 +342,11 @@ impl TrunkState {
         let Some(found) = self.channels.get_mut(&number) else { return Ok(()) };
         let channel = found.channel;
         let last_word = match (&mut found.stage, outcome) {
-            (Stage::Attaching(early), Outcome::Attached(_)) if early.is_forbidden => {
-                self.hub.submit(Op::plain(number, Turn(0), Action::Close));
+            (Stage::Attaching(early), Outcome::Attached(session)) if early.is_forbidden => {
+                // A session with unreported outcomes must last for its lease, in case this answer is lost.
+                let stays = self.allows_early && !session.kept.is_empty();
+                let end = if stays { Action::Detach } else { Action::Close };
+                self.hub.submit(Op::plain(number, Turn(0), end));
                 self.forbidden(channel)
             }
             (Stage::Attaching(_), Outcome::Attached(attachment)) => {

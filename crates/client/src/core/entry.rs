@@ -148,7 +148,7 @@ impl Entry {
 
     /// Whether it is a successful `use`, `watch` or `ignore`.
     pub(super) fn has_changed_tubes(&self) -> bool {
-        self.is_answered_with(&["USING ", "WATCHING "])
+        !self.is_read() && self.is_answered_with(&["USING ", "WATCHING "])
     }
 
     /// Whether it has put, reserved or deleted a job.

@@ -35,6 +35,8 @@ pub(crate) struct Dialled {
     pub member: u64,
     /// The longest body that it takes, in bytes.
     pub job_size_max: u32,
+    /// It may reply before a commit.
+    pub answers_early: bool,
     /// What came behind its answer.
     pub rest: BytesMut,
 }
@@ -160,7 +162,8 @@ async fn introduce(mut stream: Stream, version: u32) -> Result<Dialled, DialErro
         match decoder.next_reply(&mut rest)? {
             Some(Reply::Trunk { member, job_size_max }) => {
                 wait_until_it_keeps_up(&mut stream, &mut rest).await?;
-                return Ok(Dialled { stream, member, job_size_max, rest });
+                let answers_early = version == TRUNK_VERSION_EARLY;
+                return Ok(Dialled { stream, member, job_size_max, answers_early, rest });
             }
             Some(reply) => return Err(DialError::NoTrunks { reply }),
             None => {}

@@ -96,3 +96,17 @@ fn an_empty_poll_is_not_repeated_behind_a_later_watch() {
     move_to(&mut core, 0, 2, None, &[(2, "WATCHING 2")]);
     assert_eq!(replies(&mut core), ["TIMED_OUT", "WATCHING 2"]);
 }
+
+#[test]
+fn reads_do_not_displace_a_change_from_the_journal() {
+    let mut core = attached();
+    let reads = std::iter::repeat_n(Command::ListTubeUsed, EARLY_REPLIES_MAX);
+    for (number, command) in (1..).zip([Command::Use(tube("a"))].into_iter().chain(reads)) {
+        core.push(ask(command));
+        sent(&mut core);
+        reply(&mut core, number, "USING a");
+        replies(&mut core);
+    }
+    move_to(&mut core, EARLY_REPLIES_MAX as u64 + 1, 0, None, &[]);
+    assert!(sent(&mut core)[0].ends_with(" use a"));
+}

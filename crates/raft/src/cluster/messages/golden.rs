@@ -192,6 +192,7 @@ fn the_kinds_of_frames_are_those_of_releases() {
         ("probe", kind::PROBE),
         ("link check", kind::LINK_CHECK),
         ("expelled", kind::EXPELLED),
+        ("sequenced", kind::SEQUENCED),
     ];
     golden::check(
         "crates/raft/src/golden/kinds.txt",
