@@ -223,7 +223,7 @@ impl Member {
 
     /// The queue as a client sees it now.
     async fn view(&self) -> View {
-        self.reads.push(CONNECTION, Ask(0));
+        self.reads.push(CONNECTION, Ask(0), crate::Scope::NOTHING);
         self.host.next(&self.host.views).await
     }
 
