@@ -142,3 +142,14 @@ fn pauses_before_and_after_the_gap_are_kept() {
         [1000, 2000, 3000]
     );
 }
+
+#[test]
+fn a_different_put_under_a_known_key_is_kept_because_the_key_may_have_expired() {
+    let mut scene = Scene::new();
+    scene.put_with_key("key");
+    scene.gap();
+    scene.ask("use other");
+    scene.put_with_key("key");
+    scene.recover();
+    assert_eq!(scene.stat("other", "current-jobs-ready"), 1);
+}

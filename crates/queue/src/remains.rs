@@ -303,7 +303,7 @@ impl Remains {
         None
     }
 
-    /// The job of a client's put, unless it was found or its key was in use.
+    /// The job of a client's put, unless it was found or repeats an earlier one.
     fn client_put(
         &mut self,
         tube: TubeId,
@@ -312,10 +312,10 @@ impl Remains {
         now: LogicalTime,
     ) -> Option<Record> {
         let name = self.names[&tube].clone();
-        // With another body the put was refused, unless `max_jobs` had refused the first one.
+        // Only an identical put is a repeat for certain. The real queue may have forgotten the key earlier.
         if let Some(key) = key
             && let Some(known) = self.repeats.key(KeyHash(key.key), now)
-            && (known.body == key.body || self.doubts.limited_puts == 0)
+            && (known.body, known.tube) == (key.body, digest::of_text(name.as_str()))
         {
             return None;
         }
