@@ -168,7 +168,7 @@ def kept(program, home):
     checkpoints = home / "1" / "data" / "checkpoints"
     before = set(checkpoints.glob("checkpoint-*[0-9]"))
     while set(checkpoints.glob("checkpoint-*[0-9]")) <= before:
-        client.expect("USING big", "use big")
+        client.expect("NOT_FOUND", "kick-job 0")
     holding.append(change_all(server.client(), "second"))
     wait_for_timeouts(client, len(holding))
     server.kill()
