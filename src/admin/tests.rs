@@ -126,7 +126,8 @@ fn commands_print_the_answer_and_tell_whether_it_is_good() {
     let (is_done, printed) = member.command("init a:1 b:2");
     let added = |address: &str| format!("Add {{ address: \"{address}\" }}\n");
     assert!(is_done);
-    assert_eq!(printed, format!("Init\n{}{}", added("a:1"), added("b:2")));
+    let init = r#"InitWith { addresses: ["a:1", "b:2"] }"#;
+    assert_eq!(printed, format!("{init}\n{}{}", added("a:1"), added("b:2")));
 }
 
 /// Completes a request only when it comes for the second time.

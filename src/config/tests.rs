@@ -235,7 +235,7 @@ fn variables_mean_the_same_with_the_quotes_and_line_ends_of_their_file() {
     assert_eq!(config.listen, Address::Tcp { host: "::1".into(), port: 7 });
     assert_eq!((config.memory, config.verbosity), (256 << 20, 1));
     for (name, value, words) in [
-        ("BEANPOLE_DATA_DIR", "", "it is empty"),
+        ("BEANPOLE_DATA_DIR", "", "the path is empty"),
         ("BEANPOLE_DATA_DIR", "\"/srv/q\"", ": /srv/q was probably meant"),
         ("BEANPOLE_USER", "", "omit the setting"),
         ("BEANPOLE_PORT", "tcp://10.0.0.1:11300", "enableServiceLinks: false"),
@@ -301,7 +301,7 @@ fn a_member_is_refused_what_a_cluster_cannot_do() {
         ("election_max_ms = 200\n", "", "election_max_ms is 200: it must be more than 200"),
         ("lease_ms = 700\n", "", "lease_ms is 700: it must be more than 800"),
         ("silent_after_ms = 60\n", "", "silent_after_ms is 60: it must be more than 72"),
-        ("heartbeat_ms = 1\n", "", "invalid heartbeat_ms 1: expected 10 to 600000"),
+        ("heartbeat_ms = 1\n", "", "invalid cluster.heartbeat_ms 1: expected 10 to 600000"),
         ("address = 'here'\n", "", "invalid cluster.address here: expected HOST:PORT"),
         ("address = '::1:11400'\n", "", "an IPv6 address in brackets"),
         ("address = 'here:0'\n", "", "cannot connect to port 0"),

@@ -57,6 +57,8 @@ impl Scene {
     /// Writes the entry that will be damaged.
     fn gap(&mut self) {
         self.ask(&format!("watch {DAMAGED}"));
+        // Commits the watch, which would otherwise share the entry of the next command.
+        self.ask("list-tubes");
     }
 
     /// Damages the log, and continues with a recovered server. Returns the report.
