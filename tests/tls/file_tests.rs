@@ -150,7 +150,7 @@ fn tls_ca_and_tls_crl_are_the_same_settings_as_their_aliases() {
         command.args(
             "--check-config --config toml --tls-certificate m.pem --tls-key m.key".split(' '),
         );
-        command.args(flags.split_whitespace()).envs(variables.iter().copied());
+        command.env_clear().args(flags.split_whitespace()).envs(variables.iter().copied());
         run_to_end(command.current_dir(&certificates.dir)).expect("it ends")
     };
     let overridden = "tls_authority = 'missing'\ntls_revoked = 'missing'";
