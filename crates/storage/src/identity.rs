@@ -368,14 +368,14 @@ mod tests {
         assert_eq!(open(&disk, true).unwrap().identity().format, 2);
         let file = Path::new("/data/identity");
         disk.edit(file, |bytes| {
-            bytes[12] = 3;
+            bytes[12] = 4;
             let crc = head_crc(bytes);
             bytes[8..12].copy_from_slice(&crc.to_le_bytes());
         });
         let refused = open(&disk, true).err().unwrap();
-        assert!(matches!(refused.fault, Fault::UnknownVersion { found: 3, known: 2 }));
+        assert!(matches!(refused.fault, Fault::UnknownVersion { found: 4, known: 3 }));
         let text = refused.to_string();
-        assert!(text.contains("format version 3, but this beanpole supports at most 2"), "{text}");
+        assert!(text.contains("format version 4, but this beanpole supports at most 3"), "{text}");
     }
 
     #[test]

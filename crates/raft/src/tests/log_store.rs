@@ -120,13 +120,15 @@ async fn acknowledged_entries_and_votes_survive_a_crash_with_a_torn_tail() {
         let acknowledged = entries(1, 0..8, 700);
         bench.append(acknowledged.clone()).await;
         // Written and not synced when the power fails.
+        // An idle log also syncs a small mark, which must not be the one that is held up.
+        let written = disk.clone();
+        let has_entries =
+            move || written.pending_writes().iter().any(|it| (6000..8000).contains(it));
+        gate.state.lock().only_if = Some(Box::new(has_entries));
         gate.close();
         let unknown = entries(1, 8..16, 700);
         store.append(unknown.clone(), IOFlushed::noop()).await.unwrap();
-        until("the write comes to its sync", || {
-            gate.is_waited_at() && disk.pending_writes().iter().any(|bytes| *bytes > 6000)
-        })
-        .await;
+        until("the write comes to its sync", || gate.is_waited_at()).await;
         let after = disk.crash(Crash::Random { seed });
         gate.open();
         drop(bench);
@@ -376,6 +378,7 @@ struct Gate {
 #[derive(Default)]
 struct GateState {
     is_closed: bool,
+    only_if: Option<Box<dyn Fn() -> bool + Send>>,
     waiting: u32,
 }
 
@@ -398,6 +401,9 @@ impl Gate {
             return;
         }
         let mut state = self.state.lock();
+        if state.only_if.as_ref().is_some_and(|holds| !holds()) {
+            return;
+        }
         state.waiting += 1;
         // Not for ever, because a failed test leaves the gate closed.
         self.changed.wait_while_for(&mut state, |state| state.is_closed, PATIENCE);

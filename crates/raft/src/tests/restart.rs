@@ -104,7 +104,9 @@ pub(super) async fn shown_by(disk: &SimDisk) -> View {
 /// purged.
 pub(super) async fn disk_with_two_checkpoints(hot_bytes_max: Option<u64>) -> SimDisk {
     let disk = SimDisk::new();
-    let limits = CheckpointLimits { log_bytes_min: u64::MAX, replay_ops_max: 1000 };
+    // Ops on cold jobs cost more to replay. The log should have several segments in both cases.
+    let replay_ops_max = if hot_bytes_max.is_some() { 6000 } else { 1500 };
+    let limits = CheckpointLimits { log_bytes_min: u64::MAX, replay_ops_max };
     let options = options(&disk, TestClock::ticking(), limits);
     let member = Member::start(OpenOptions { hot_bytes_max, ..options }).await.unwrap();
     let (mut random, mut ledger) = (Random(3), Ledger::default());
