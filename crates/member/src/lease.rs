@@ -55,6 +55,8 @@ pub struct Lease {
     suspect_since: AtomicU64,
     is_suspect: AtomicBool,
     is_disk_hung: AtomicBool,
+    /// Until this tick, the member counts as receiving a snapshot.
+    behind_until: AtomicU64,
     /// The state at the last tick.
     state: watch::Sender<LeaseState>,
 }
@@ -74,6 +76,7 @@ impl Lease {
             suspect_since: AtomicU64::new(0),
             is_suspect: AtomicBool::new(false),
             is_disk_hung: AtomicBool::new(false),
+            behind_until: AtomicU64::new(0),
             state: watch::Sender::new(LeaseState::Expired),
         }
     }
@@ -100,7 +103,15 @@ impl Lease {
     /// its disk works. Else its clients are better served elsewhere, even if it leads.
     pub fn keeps_up(&self) -> bool {
         let heard = self.until.load(Ordering::Acquire).saturating_sub(self.length_ticks);
-        !self.is_disk_hung.load(Ordering::Acquire) && heard + ticks(KEEPS_UP_FOR) >= self.tick()
+        !self.is_disk_hung.load(Ordering::Acquire)
+            && heard + ticks(KEEPS_UP_FOR) >= self.tick()
+            && self.behind_until.load(Ordering::Acquire) < self.tick()
+    }
+
+    /// Notes that a snapshot is arriving. The member applies no command until it is installed, so it does not keep
+    /// up, and agents move their sessions away.
+    pub fn note_snapshot(&self) {
+        self.behind_until.store(self.tick() + ticks(KEEPS_UP_FOR), Ordering::Release);
     }
 
     /// Notes whether the disk of this member hangs.
@@ -214,6 +225,17 @@ mod tests {
         pass(&lease, &clock, 1);
         assert_eq!(lease.state(), LeaseState::Expired);
         assert_eq!(*lease.watch().borrow(), LeaseState::Expired);
+    }
+
+    #[test]
+    fn member_does_not_keep_up_while_it_receives_a_snapshot() {
+        let (lease, clock) = lease();
+        lease.note_snapshot();
+        lease.renew(lease.tick());
+        assert!(!lease.keeps_up());
+        pass(&lease, &clock, ticks(KEEPS_UP_FOR) + 1);
+        lease.renew(lease.tick());
+        assert!(lease.keeps_up());
     }
 
     #[test]

@@ -16,6 +16,7 @@ use super::messages::kind;
 use super::refusal::{LEADER_LIMIT, POLL, Refusal, until};
 use super::report::MemberFigures;
 use beanpole_link::{Caller, Purpose};
+use beanpole_member::early::Scope;
 use beanpole_protocol::admin::{Administrator, LimitsRequest, REQUEST_LIMIT, Reply, Request};
 use beanpole_queue::{Level, LimitsChange, TubeId, TubeStats};
 
@@ -50,11 +51,14 @@ impl Administrator for Administration {
 
 impl Cluster {
     async fn administer(self: &Arc<Self>, request: Request) -> Reply {
-        if matches!(
-            request,
-            Request::Tubes(_) | Request::Workers | Request::Pause(_) | Request::Limits(_)
-        ) {
-            self.observe_connections().await;
+        match request {
+            Request::Tubes(_) | Request::Workers | Request::Pause(_) | Request::Limits(_) => {
+                self.observe(Scope::ALL).await
+            }
+            Request::Jobs(_) | Request::Job(_) | Request::Rules => {
+                self.observe(Scope::NOTHING).await
+            }
+            _ => {}
         }
         let reply = match request {
             Request::Init | Request::InitWith { .. } => return Reply::refused(self.init_refusal()),

@@ -214,6 +214,7 @@ async fn heartbeat(cluster: &Cluster, frame: &Frame) -> Result<Vec<u8>, String> 
 
 /// Takes a piece of a snapshot. All links share one receiver.
 async fn answer_snapshot(cluster: Arc<Cluster>, frame: Frame) -> (u8, Vec<u8>) {
+    cluster.lease.note_snapshot();
     let mut receiver = cluster.receiver.lock().await;
     let Some(receiver) = receiver.as_mut() else {
         let why = "a member without a data directory takes no snapshot";

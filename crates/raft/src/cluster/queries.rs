@@ -86,12 +86,13 @@ impl Cluster {
         })
     }
 
-    /// Waits until the applied state shows the tubes of all connections, for an operator's request. Without a
+    /// Waits until the applied state has all acknowledged changes and the early ops of `scope`,
+    /// for an operator's request. Without a
     /// quorum, operators get the state as it is.
-    pub(super) async fn observe_connections(self: &Arc<Self>) {
+    pub(super) async fn observe(self: &Arc<Self>, scope: Scope) {
         let observed = async {
             self.outbox.until_sequenced().await;
-            self.replica.applied_to(confirmed_for(&self.read_index(), Scope::ALL).await).await;
+            self.replica.applied_to(confirmed_for(&self.read_index(), scope).await).await;
         };
         if self.lease.keeps_up() {
             drop(timeout(self.timing.answer_limit(), observed).await);

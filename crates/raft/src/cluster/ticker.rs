@@ -73,6 +73,10 @@ impl Ticker {
         let health = self.disk.tick(synced, last, cluster.log.waits_for_room());
         *cluster.disk_health.lock() = health;
         cluster.lease.set_disk_hung(health >= DiskHealth::Hung);
+        // Verifying and loading a snapshot is one long request.
+        if cluster.receiver.try_lock().is_err() {
+            cluster.lease.note_snapshot();
+        }
         cluster.reachability.tick(tick);
         cluster.applied_indexes.push(cluster.replica.applied_index());
         let leads = cluster.leads();
