@@ -16,7 +16,7 @@ const ROLLED_BACK: &str = "member 3 must not vote: its data directory was rolled
 
 /// Copies the directory of the third member, as a snapshot of its machine would.
 fn snapshot(cluster: &mut Cluster) -> TempDir {
-    let snapshot = tempfile::tempdir().unwrap();
+    let snapshot = tempfile::tempdir().expect("a temporary directory");
     lead(cluster, 0);
     cluster.freeze(2);
     copy(&cluster.data(2), &snapshot.path().join("data"));
@@ -26,13 +26,13 @@ fn snapshot(cluster: &mut Cluster) -> TempDir {
 
 fn start_from(cluster: &mut Cluster, member: usize, snapshot: &Path) {
     cluster.kill(member);
-    fs::remove_dir_all(cluster.data(member)).unwrap();
+    fs::remove_dir_all(cluster.data(member)).expect("the test owns the path");
     copy(&snapshot.join("data"), &cluster.data(member));
     cluster.spawn(member);
 }
 
 fn put(cluster: &Cluster, member: usize) {
-    let reply = cluster.client(member).put("0 0 60", b"x").unwrap();
+    let reply = cluster.client(member).put("0 0 60", b"x").expect("the member answers");
     assert!(reply.starts_with("INSERTED "), "{reply}");
 }
 

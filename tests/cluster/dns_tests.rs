@@ -23,24 +23,28 @@ struct Named {
 
 impl Named {
     fn start() -> Self {
-        let outage = tempfile::tempdir().unwrap();
+        let outage = tempfile::tempdir().expect("a temporary directory");
         let library = outage.path().join("outage.so");
         let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cluster/outage.c");
         let mut compiler = Command::new("cc");
         compiler.args(["-shared", "-fPIC", source, "-ldl", "-o"]).arg(&library);
-        assert!(compiler.status().unwrap().success());
+        assert!(compiler.status().expect("cc is installed").success());
         let environment = [("LD_PRELOAD", library.as_path()), ("OUTAGE", outage.path())]
             .map(|(name, path)| (name.to_owned(), path.display().to_string()))
             .to_vec();
         let options = ClusterOptions { environment: environment.clone(), ..cluster_options() };
-        let mut named = Self { cluster: Cluster::waiting(options).unwrap(), outage, environment };
+        let mut named = Self {
+            cluster: Cluster::waiting(options).expect("the cluster starts"),
+            outage,
+            environment,
+        };
         for member in 0..3 {
             named.answer(member, &named.ip(member));
             let address = format!("[cluster]\naddress = {:?}", named.address(member));
             named.configure(member, "[cluster]", &address);
-            named.cluster.begin_anew(member).unwrap();
+            named.cluster.begin_anew(member).expect("it restarts");
         }
-        named.cluster.init(0).unwrap();
+        named.cluster.init(0).expect("the member answers");
         named.cluster.wait_serving(0);
         for member in 1..3 {
             let add = json!({"do": "add", "address": named.address(member)});
@@ -61,11 +65,15 @@ impl Named {
 
     fn configure(&self, member: usize, old: &str, new: &str) {
         let path = self.cluster.data(member).with_file_name("config.toml");
-        fs::write(&path, fs::read_to_string(&path).unwrap().replace(old, new)).unwrap();
+        fs::write(
+            &path,
+            fs::read_to_string(&path).expect("the test owns the path").replace(old, new),
+        )
+        .expect("the test owns the path");
     }
 
     fn answer(&self, member: usize, answer: &str) {
-        fs::write(self.outage.path().join(name(member)), answer).unwrap();
+        fs::write(self.outage.path().join(name(member)), answer).expect("the test owns the path");
     }
 
     /// Puts a job through `member`. Retries, because a member on a busy machine may lose its lease.
@@ -77,7 +85,7 @@ impl Named {
         let began = now();
         fault(&mut self.cluster, 0);
         (1..3).for_each(|member| self.put_at(member));
-        println!("the failover took {:?}", now() - began);
+        eprintln!("the failover took {:?}", now() - began);
     }
 }
 

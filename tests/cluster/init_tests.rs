@@ -6,12 +6,16 @@ use crate::support::{
 
 fn init(cluster: &Cluster) -> Ended {
     let [second, third] = [1, 2].map(|member| cluster.member_address(member));
-    run_to_end(&mut cluster_command(&cluster.data(0), &["init", &second, &third])).unwrap()
+    run_to_end(&mut cluster_command(&cluster.data(0), &["init", &second, &third])).expect("it ends")
 }
 
 fn expect_refusal(cluster: &Cluster, cause: &str) {
     let Ended { code, stdout, .. } = init(cluster);
-    assert_eq!((code, cluster.status(0).unwrap().phase.as_str()), (Some(1), "waiting"), "{stdout}");
+    assert_eq!(
+        (code, cluster.status(0).expect("the member answers").phase.as_str()),
+        (Some(1), "waiting"),
+        "{stdout}"
+    );
     assert!(stdout.contains(cause) && stdout.contains("beanpole cluster replace"), "{stdout}");
     assert!(cluster.refuses(0));
 }

@@ -7,21 +7,24 @@ fn expect_no_delivery_after_killing(victim: usize) {
     let _alone = alone();
     // So that missing pings cannot be what protects the job.
     let settings = vec!["silent_after_ms = 1500".to_owned()];
-    let mut cluster =
-        Cluster::start_with(ClusterOptions { settings, ..cluster_options() }).unwrap();
+    let mut cluster = Cluster::start_with(ClusterOptions { settings, ..cluster_options() })
+        .expect("the cluster starts");
     lead(&mut cluster, 0);
     let (mut worker, mut producer) = (cluster.client(victim), cluster.client(1));
-    worker.send(b"reserve\r\n").unwrap();
+    worker.send(b"reserve\r\n").expect("the member answers");
     cluster.wait_for("the worker to wait", PATIENCE, |_| {
-        producer.ask("stats-tube default").unwrap().contains("current-waiting: 1\n")
+        producer
+            .ask("stats-tube default")
+            .expect("the member answers")
+            .contains("current-waiting: 1\n")
     });
     cluster.kill(victim);
     if victim != 0 {
         // A round trip through the leader, which has then read the ends of the links.
-        producer.ask("use default").unwrap();
+        producer.ask("use default").expect("the member answers");
     }
-    assert_eq!(producer.put("0 0 60", b"x").unwrap(), "INSERTED 1");
-    let stats = producer.ask("stats-job 1").unwrap();
+    assert_eq!(producer.put("0 0 60", b"x").expect("the member answers"), "INSERTED 1");
+    let stats = producer.ask("stats-job 1").expect("the member answers");
     assert!(stats.contains("state: ready\n") && stats.contains("reserves: 0\n"), "{stats}");
 }
 

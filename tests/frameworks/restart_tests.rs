@@ -72,7 +72,7 @@ fn process_jobs(framework: Framework) -> Deployment {
     // Each restart of the agent can repeat the producer's put, and each worker's job with its child.
     let agent_restarts = RESTARTS.iter().filter(|it| matches!(it, Restart::Agent(_))).count();
     assert!(repeated <= agent_restarts * (1 + 2 * WORKERS), "{repeated} jobs ran twice");
-    println!(
+    eprintln!(
         "{framework:?}: {} jobs, {repeated} ran twice, {} worker exits",
         done.len(),
         app.worker_exits

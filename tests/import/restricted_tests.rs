@@ -28,8 +28,7 @@ impl Restricted {
         fs::write(&tokens, format!("anonymous: {permissions}\n")).expect("it is writable");
         let flags = vec![format!("--tokens={}", tokens.display()), "-F".to_owned()];
         let data = Some(dir.path().join("data"));
-        let options =
-            ServerOptions { flags, data, transport: Transport::Tcp, ..Default::default() };
+        let options = ServerOptions { flags, data, transport: Transport::Tcp };
         let mut server = Server::start(Target::Beanpole, options);
         server.connect().ask("list-tubes").expect("it serves");
         Self { server, dir }

@@ -123,7 +123,7 @@ async fn acknowledged_entries_and_votes_survive_a_crash_with_a_torn_tail() {
         // An idle log also syncs a small mark, which must not be the one that is held up.
         let written = disk.clone();
         let has_entries =
-            move || written.pending_writes().iter().any(|it| (6000..8000).contains(it));
+            move || written.pending_writes().iter().any(|it| (6001..16 << 10).contains(it));
         gate.state.lock().only_if = Some(Box::new(has_entries));
         gate.close();
         let unknown = entries(1, 8..16, 700);
