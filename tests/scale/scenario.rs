@@ -7,8 +7,7 @@ use std::thread;
 use std::time::Duration;
 
 use super::measure::{self, Cost, STEP_LIMIT};
-use crate::import::scene::server;
-use crate::support::{Client, Random, Server, Target, now};
+use crate::support::{Client, Random, Server, ServerOptions, Target, Transport, now};
 
 /// The smallest budget that a server accepts.
 pub(super) const BUDGET_MIB: u64 = 96;
@@ -101,7 +100,17 @@ impl Scenario<'_> {
     }
 
     fn start(&self, data: &str) -> Server {
-        server(Target::Beanpole, &self.dir.join(data), &["--memory", &format!("{BUDGET_MIB}M")])
+        let flags = vec![format!("--memory={BUDGET_MIB}M")];
+        // With a Unix socket the test bed does not wait for the start, which can exceed its usual limit.
+        let options =
+            ServerOptions { flags, data: Some(self.dir.join(data)), transport: Transport::Unix };
+        let mut server = Server::start(Target::Beanpole, options);
+        let deadline = now() + STEP_LIMIT;
+        while !server.log().contains("ready, listening") {
+            let ended = server.wait_for_end(Duration::from_millis(20));
+            assert!(ended.is_none() && now() < deadline, "{}", server.log());
+        }
+        server
     }
 
     fn command(&self, line: &str, code: i32) -> (Cost, String) {
