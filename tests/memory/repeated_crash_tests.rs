@@ -3,8 +3,10 @@
 use super::*;
 use crate::support::{alone, wait_for_log};
 
-const SIZE: usize = 4096;
-const JOBS: usize = 20_000;
+/// 15.5 MiB of jobs: more than half of the job memory (14.4 MiB), and less than starts an eviction
+/// (16.8 MiB). After evictions, the memory in use at a start would depend on the timing of the replay.
+const SIZE: usize = 32 << 10;
+const JOBS: usize = 496;
 
 #[test]
 #[ignore = "long: .ci/run long"]
