@@ -7,8 +7,8 @@ use std::sync::Arc;
 use super::archive::{ArchiveWriter, PARTS, STANDARD_STREAM};
 use super::error::{BackupError, NOTE, failed};
 use super::note::BackupNote;
+use beanpole_datadir::OpenFile;
 use beanpole_storage::background::PIECE_BYTES_MAX;
-use beanpole_store::OpenFile;
 use beanpole_system::disk::{Disk, DiskFile};
 use beanpole_system::draft::DraftFile;
 

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use crate::admin::AskError;
 use crate::config::ConfigError;
-use beanpole_store::OpenError;
+use beanpole_datadir::OpenError;
 
 /// The name of the file that says what a backup has.
 pub(super) const NOTE: &str = "backup.json";

@@ -9,10 +9,10 @@ use super::error::BackupError;
 use super::note::{self, BackupNote};
 use super::salvage::DEPOSED_MAX_MS;
 use crate::admin::ask_within;
+use beanpole_datadir::{CheckpointFiles, OpenFile};
 use beanpole_protocol::admin::{
     CheckpointRequest, NewestCheckpoint, REQUEST_LIMIT, Reply, Request,
 };
-use beanpole_store::{CheckpointFiles, OpenFile};
 use beanpole_system::clock::{Clock, SystemClock};
 use beanpole_system::disk::{Disk, RealDisk};
 

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use super::archive::{STANDARD_STREAM, Unpacked};
 use super::error::BackupError;
 use super::note::{self, BackupNote};
+use beanpole_datadir::{BackupReader, CheckpointFiles};
 use beanpole_queue::Backup;
-use beanpole_store::{BackupReader, CheckpointFiles};
 use beanpole_system::damaged_dir::DamagedDir;
 use beanpole_system::disk::RealDisk;
 

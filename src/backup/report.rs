@@ -1,10 +1,10 @@
 //! The report of a recovery: each way in which the new queue can differ from the damaged one.
 
 use crate::cli::cluster::utc;
+use beanpole_datadir::{OpenError, Salvage, Salvaged};
 use beanpole_member::clock::Anchor;
 use beanpole_queue::{Doubts, LogicalTime};
 use beanpole_storage::error::{Part, StorageError};
-use beanpole_store::{OpenError, Salvage, Salvaged};
 
 /// The most ids in one list.
 const NAMED_MAX: usize = 100;

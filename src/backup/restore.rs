@@ -7,10 +7,10 @@ use super::error::BackupError;
 use super::note::BackupNote;
 use super::reading::{Source, is_archive, open};
 use crate::progress::Progress;
+use beanpole_datadir::{OpenError, codec, found};
 use beanpole_member::clock::Anchor;
 use beanpole_queue::{LogicalTime, Record};
 use beanpole_storage::founding::Founding;
-use beanpole_store::{OpenError, codec, found};
 use beanpole_system::clock::{Clock, SystemClock};
 use beanpole_system::disk::{Disk, RealDisk};
 

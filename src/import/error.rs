@@ -5,8 +5,8 @@ use std::path::PathBuf;
 
 use beanpole_binlog::LogError;
 use beanpole_client::{ClientError, OptionsError};
+use beanpole_datadir::OpenError;
 use beanpole_storage::error::StorageError;
-use beanpole_store::OpenError;
 
 /// The name of the journal. It is in the working directory, because that of beanstalkd is only read.
 pub(super) const JOURNAL: &str = "beanpole-import";

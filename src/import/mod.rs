@@ -18,10 +18,10 @@ use std::path::Path;
 use std::sync::Arc;
 
 use beanpole_binlog::{Log, Survey};
+use beanpole_datadir::{codec, found};
 use beanpole_member::clock::Anchor;
 use beanpole_queue::{FoundingNumbers, JobId, LogicalTime, founding_records};
 use beanpole_storage::founding::Founding;
-use beanpole_store::{codec, found};
 use beanpole_system::clock::{Clock, SystemClock};
 use beanpole_system::disk::{Disk, RealDisk};
 

@@ -16,6 +16,7 @@ use super::reads::ReadContext;
 use super::slots::Slots;
 use crate::access::Names;
 use crate::causes::Cause;
+use beanpole_datadir::SharedState;
 use beanpole_planted::{self as planted, Bug};
 use beanpole_queue::{
     Action, ConnectionNumber, Counters, LogicalTime, Op, Outcome, Queue, SessionId,
@@ -24,7 +25,6 @@ use beanpole_raft::{
     Ask, Lease, LeaseState, Opened, Outbox, OwnIncarnation, ReadRequests, Scope, SessionHost,
     Signature,
 };
-use beanpole_store::SharedState;
 use beanpole_system::memory::Memory;
 
 /// After this many crashes in a row, each within a minute of the start, the server is careful with memory.

@@ -26,7 +26,7 @@ impl Payload for Poison {
         const BATCH: u8 = 1;
         let batch = Batch { now: LogicalTime(0), parts: vec![Part::Level { level: Level(99) }] };
         out.push(BATCH);
-        beanpole_store::codec::append(&batch, out);
+        beanpole_datadir::codec::append(&batch, out);
     }
 }
 

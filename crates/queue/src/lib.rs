@@ -5,7 +5,7 @@
 //!
 //! | Files | What they have |
 //! |---|---|
-//! | `outcome` | what an op comes to; ops are in [`beanpole_ops`] |
+//! | `outcome` | what an op comes to; ops are in `ops` |
 //! | `state` | the data, with a file for each kind |
 //! | `dispatch` | from a batch to one op |
 //! | `commands`, `keys` | what ops do to one job; puts that come again |
@@ -44,6 +44,7 @@ mod listing;
 mod loading;
 mod member;
 mod operator;
+mod ops;
 mod outcome;
 mod precondition;
 mod reads;
@@ -68,11 +69,11 @@ mod walk;
 mod work;
 
 pub use backup::Backup;
-pub use beanpole_ops::precondition::{CommandStart, Precondition};
-use beanpole_ops::{ids, level, log};
 pub use dispatch::{Nobody, Observer};
 pub use early::SessionTubes;
 pub use founding::{FoundingJob, FoundingNumbers, FoundingPlace, founding_records};
+pub use ops::precondition::{CommandStart, Precondition};
+use ops::{ids, level, log};
 
 pub use ids::{
     ConnectionNumber, Incarnation, JobId, LogicalTime, MemberId, OpNumber, SessionId, TubeId,

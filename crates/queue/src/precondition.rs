@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use beanpole_ops::precondition::{CommandStart, Precondition};
+use crate::ops::precondition::{CommandStart, Precondition};
 
 use crate::ids::{JobId, LogicalTime};
 use crate::log::OperatorAction;

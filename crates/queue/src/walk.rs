@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::ops::Bound::{Excluded, Unbounded};
 use std::time::Duration;
 
-use beanpole_ops::precondition::{CommandStart, Precondition};
+use crate::ops::precondition::{CommandStart, Precondition};
 use beanpole_protocol::admin::{JobSelection, JobSort, JobState as Selected, PAGE_MAX};
 use beanpole_protocol::{InvalidTubePattern, TubeName, TubePattern};
 use memchr::memmem::Finder;

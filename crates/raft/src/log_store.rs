@@ -22,10 +22,10 @@ use tokio::sync::oneshot;
 
 use super::encoding::{self, EntryPayload};
 use super::types::{Entry, LogId, Payload, TypeConfig, Vote};
+use beanpole_datadir::{LogFound, codec};
 use beanpole_member::clock::LogicalClock;
 use beanpole_queue::Action;
 use beanpole_storage::wal::Wal;
-use beanpole_store::{LogFound, codec};
 
 /// The most memory for recent entries that could be dropped, bytes.
 const RECENT_BYTES_MAX: u64 = 8 << 20;

@@ -21,6 +21,9 @@ use super::replica::Replica;
 use super::session_host::SessionHost;
 use super::state_machine::StateMachine;
 use super::types::{TypeConfig, leading};
+use beanpole_datadir::{
+    FIRST_MEMBER, Host, OpenError, OpenOptions, StorageGauges, Store, Upkeep, codec,
+};
 use beanpole_link::{LinkPool, MemberPort, PoolLimits, Secret, Us};
 use beanpole_member::clock::LogicalClock;
 use beanpole_member::incarnation::{OwnIncarnation, Signature};
@@ -30,9 +33,6 @@ use beanpole_member::versions::{MemberInfo, VERSION};
 use beanpole_member::{Lease, Timing};
 use beanpole_planted::{self as planted, Bug};
 use beanpole_queue::{Counters, Incarnation, MemberId};
-use beanpole_store::{
-    FIRST_MEMBER, Host, OpenError, OpenOptions, StorageGauges, Store, Upkeep, codec,
-};
 use beanpole_system::clock::Clock;
 use beanpole_system::memory::Memory;
 use beanpole_tls::Encryption;
@@ -143,7 +143,7 @@ impl Opened {
     }
 
     /// The applied state. It can lag behind the leader's, so it must not answer reads.
-    pub fn state(&self) -> std::sync::Weak<beanpole_store::SharedState> {
+    pub fn state(&self) -> std::sync::Weak<beanpole_datadir::SharedState> {
         Arc::downgrade(&self.store.state)
     }
 

@@ -15,6 +15,9 @@ use super::log_store::LogStore;
 use super::operated::Operated;
 use super::session_host::{Ask, SessionHost};
 use super::types::{Entry, Payload};
+use beanpole_datadir::codec;
+use beanpole_datadir::snapshot::LoadedSnapshot;
+use beanpole_datadir::{SharedState, State, WaitBudget};
 use beanpole_member::awaited_commits::AwaitedCommits;
 use beanpole_member::clock::LogicalClock;
 use beanpole_member::ends::End;
@@ -25,9 +28,6 @@ use beanpole_queue::{
     Action, Body, ConnectionNumber, Incarnation, JobTime, LogicalTime, MemberId, Observer, Op,
     OperatorAction, OperatorOutcome, Outcome, Part, Queue, SessionId,
 };
-use beanpole_store::codec;
-use beanpole_store::snapshot::LoadedSnapshot;
-use beanpole_store::{SharedState, State, WaitBudget};
 use beanpole_system::histogram::{Histogram, HistogramFigures, JOB_TIMES};
 use beanpole_system::memory::Memory;
 

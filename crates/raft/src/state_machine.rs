@@ -9,9 +9,9 @@ use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine, S
 use super::encoding;
 use super::replica::{Replica, refuse};
 use super::types::{LogId, SnapshotData, SnapshotMeta, SnapshotOf, StoredMembership, TypeConfig};
-use beanpole_store::codec;
-use beanpole_store::snapshot::{Received, SnapshotSource};
-use beanpole_store::{State, WaitBudget};
+use beanpole_datadir::codec;
+use beanpole_datadir::snapshot::{Received, SnapshotSource};
+use beanpole_datadir::{State, WaitBudget};
 
 /// Replies are sent between two entries once their bodies have so many bytes.
 const REPLIED_BYTES_MAX: u64 = 1 << 20;
@@ -88,7 +88,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     }
 }
 
-/// The newest checkpoint, for openraft. `beanpole_store` makes checkpoints by itself: if openraft
+/// The newest checkpoint, for openraft. `beanpole_datadir` makes checkpoints by itself: if openraft
 /// did, an error of a full disk would end the member.
 #[derive(Clone, Default)]
 pub(super) struct ReadySnapshot {

@@ -17,13 +17,13 @@ use super::messages::{
     self, ClockMessage, LevelMessage, Ping, Pong, ReadIndexMessage, RemovedMessage,
     SequencedMessage, kind,
 };
+use beanpole_datadir::snapshot::{self, Response};
 use beanpole_link::{self as link, Frame, Link, LinkError, LinkReader, LinkWriter, Peer, Purpose};
 use beanpole_member::early::Scope;
 use beanpole_member::inbox::Offer;
 use beanpole_planted::{self as planted, Bug};
 use beanpole_queue::{LogicalTime, MemberId, Part};
 use beanpole_storage::wal::EntryId;
-use beanpole_store::snapshot::{self, Response};
 use beanpole_system::chain::Chain;
 
 /// The most append requests of a link that wait for openraft. Each holds at most what one read of

@@ -13,10 +13,10 @@ use serde::{Deserialize, Serialize, Serializer};
 
 use super::super::encoding::{self, DecodeError, entry_id, log_id, plain_vote, raft_vote};
 use super::super::types::TypeConfig;
+use beanpole_datadir::codec::{self, Vote};
 use beanpole_member::roster::Members;
 use beanpole_queue::{Incarnation, Level, LogicalTime, OpNumber};
 use beanpole_storage::wal::EntryId;
-use beanpole_store::codec::{self, Vote};
 
 pub(super) mod kind {
     pub(crate) const APPEND: u8 = 1;

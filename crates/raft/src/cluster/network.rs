@@ -26,11 +26,11 @@ use super::append_stream::{
 };
 use super::messages::{self, kind};
 use super::throttle::Throttle;
+use beanpole_datadir::snapshot::{self, Call, CallError};
 use beanpole_link::{DialError, Frame, Link, LinkError, LinkPool, LinkReader, LinkWriter, Purpose};
 use beanpole_member::awaited_commits::AwaitedCommits;
 use beanpole_member::clock::LogicalClock;
 use beanpole_member::rollbacks::Rollbacks;
-use beanpole_store::snapshot::{self, Call, CallError};
 
 /// How long to wait before a member that could not be dialled is dialled again.
 const DIAL_PAUSE: Duration = Duration::from_millis(50);
@@ -304,9 +304,9 @@ mod tests {
     use openraft::BasicNode;
 
     use super::*;
+    use beanpole_datadir::LogFound;
     use beanpole_link::{self as link, MemberPort, PoolLimits, Secret, Us};
     use beanpole_queue::LogicalTime;
-    use beanpole_store::LogFound;
     use beanpole_system::clock::SystemClock;
     use beanpole_tls::Encryption;
 

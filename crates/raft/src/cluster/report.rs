@@ -9,6 +9,7 @@ use tokio::time::sleep;
 
 use super::Cluster;
 use super::limits::LimitsFit;
+use beanpole_datadir::{CheckpointMade, Start};
 use beanpole_member::failure_detector::Liveness;
 use beanpole_member::lease::{LeaseState, ticks};
 use beanpole_member::rollbacks;
@@ -19,7 +20,6 @@ use beanpole_protocol::admin::{
     PHASE_SERVING, Reply, Request, Role, ShareStatus, StartStatus, WAITS_MAX,
 };
 use beanpole_queue::{Counters, Limits, TubeId, TubeStats};
-use beanpole_store::{CheckpointMade, Start};
 use beanpole_system::histogram::HistogramFigures;
 use beanpole_system::memory::ShareFigures;
 

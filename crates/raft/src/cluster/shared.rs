@@ -15,6 +15,8 @@ use super::super::replica::Replica;
 use super::super::session_host::SessionHost;
 use super::super::state_machine::StateMachine;
 use super::super::types::{Metrics, TypeConfig, leading};
+use beanpole_datadir::Store;
+use beanpole_datadir::snapshot::Receiver;
 use beanpole_link::{DialError, Link, LinkPool, Purpose, Us};
 use beanpole_member::applied_indexes::AppliedIndexes;
 use beanpole_member::clock::LogicalClock;
@@ -31,8 +33,6 @@ use beanpole_member::rollbacks::Rollbacks;
 use beanpole_member::timing::Timing;
 use beanpole_member::versions::MemberInfo;
 use beanpole_queue::MemberId;
-use beanpole_store::Store;
-use beanpole_store::snapshot::Receiver;
 use beanpole_system::throttle::Throttle;
 
 /// Why a removed member ends.

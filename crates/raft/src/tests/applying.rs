@@ -11,6 +11,7 @@ use super::super::replica::Replica;
 use super::super::state_machine::StateMachine;
 use super::super::types::{Command, Entry, Payload};
 use super::*;
+use beanpole_datadir::{Store, WaitBudget};
 use beanpole_member::clock::LogicalClock;
 use beanpole_member::incarnation::OwnIncarnation;
 use beanpole_protocol::TubePattern;
@@ -18,7 +19,6 @@ use beanpole_queue::{
     Batch, Incarnation, MemberId, OpNumber, OperatorAction, Part, Precondition, Wait,
 };
 use beanpole_storage::wal::EntryId;
-use beanpole_store::{Store, WaitBudget};
 
 /// Applies entries with ops of one incarnation.
 struct Asking {

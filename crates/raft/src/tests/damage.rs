@@ -3,8 +3,8 @@
 use super::restart::{HOT_BYTES_MAX, disk_with_two_checkpoints, shown_by};
 use super::*;
 use crate::OpenError;
+use beanpole_datadir::Store;
 use beanpole_storage::error::{Fault, Part, StorageError};
-use beanpole_store::Store;
 
 /// All files with their bytes, without the lock and unfinished files.
 fn files(disk: &SimDisk, dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {

@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use super::super::encoding;
 use super::super::types::{Command, Entry, Payload};
+use beanpole_datadir::codec;
 use beanpole_member::clock::Anchor;
 use beanpole_queue::{
     Action, Batch, CommandStart, ConnectionNumber, EarlyAction, Incarnation, JobCommand, JobId,
@@ -14,7 +15,6 @@ use beanpole_queue::{
     Precondition, PutKey, TokenHash, Turn, Wait,
 };
 use beanpole_storage::wal::EntryId;
-use beanpole_store::codec;
 use beanpole_testing::golden;
 use beanpole_testing::variants::Variants;
 

@@ -12,11 +12,11 @@ use super::super::encoding;
 use super::super::log_store::LogStore;
 use super::super::types::{Command, Entry, LogId, Payload, TypeConfig, Vote};
 use super::*;
+use beanpole_datadir::LogFound;
 use beanpole_member::clock::LogicalClock;
 use beanpole_queue::{Batch, Incarnation, MemberId, OpNumber, Part};
 use beanpole_storage::background::{Background, BackgroundOptions};
 use beanpole_storage::wal::{EntryId, Wal, WalOptions};
-use beanpole_store::LogFound;
 use beanpole_system::disk::DiskFile;
 use beanpole_testing::sim::Crash;
 

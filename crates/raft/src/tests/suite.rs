@@ -25,13 +25,13 @@ use super::super::types::{
     Entry, LogId, SnapshotData, SnapshotMeta, SnapshotOf, StoredMembership, TypeConfig, Vote,
 };
 use super::*;
+use beanpole_datadir::snapshot::{Call, CallError, Receiver, Response, installed, send};
+use beanpole_datadir::{Host, LogFound, Store, codec};
 use beanpole_member::clock::LogicalClock;
 use beanpole_member::incarnation::OwnIncarnation;
 use beanpole_queue::{Incarnation, MemberId};
 use beanpole_storage::background::{Background, BackgroundOptions};
 use beanpole_storage::wal::{EntryId, Wal, WalOptions};
-use beanpole_store::snapshot::{Call, CallError, Receiver, Response, installed, send};
-use beanpole_store::{Host, LogFound, Store, codec};
 use beanpole_system::disk::RealDisk;
 
 /// A state machine that makes a checkpoint of each state, because the suite wants a snapshot of the

@@ -12,10 +12,10 @@ use bytes::Bytes;
 use openraft::vote::RaftLeaderId;
 
 use super::types::{Command, Entry, LogId, Payload, StoredMembership, Vote};
+use beanpole_datadir::codec::{self, Membership};
 use beanpole_planted::{self as planted, Bug};
 use beanpole_queue::{Action, Batch, Op, Part};
 use beanpole_storage::wal::{self, EntryId};
-use beanpole_store::codec::{self, Membership};
 
 const BLANK: u8 = 0;
 const BATCH_V1: u8 = 1;
@@ -36,11 +36,11 @@ pub enum DecodeError {
 }
 
 /// An entry for the write-ahead log, whose thread encodes it.
-pub struct EntryPayload {
+pub(crate) struct EntryPayload {
     /// The entry.
-    pub entry: Entry,
+    pub(crate) entry: Entry,
     /// See [`wal::Payload::is_lasting`].
-    pub is_lasting: bool,
+    pub(crate) is_lasting: bool,
 }
 
 impl wal::Payload for EntryPayload {
@@ -68,7 +68,7 @@ impl wal::Payload for EntryPayload {
 
 /// The bytes of an entry, as [`EntryPayload`] writes them. Those of a batch are made once for all
 /// members, and reused by the log if it writes the entry later.
-pub fn entry_bytes(entry: &Entry) -> Bytes {
+pub(crate) fn entry_bytes(entry: &Entry) -> Bytes {
     let made = |encode: &dyn Fn(&mut Vec<u8>)| {
         let mut bytes = Vec::new();
         encode(&mut bytes);
@@ -107,13 +107,13 @@ fn encode_batch(batch: &Batch, out: &mut Vec<u8>) {
 }
 
 /// The place of an entry in plain numbers.
-pub fn entry_id(log_id: &LogId) -> EntryId {
+pub(crate) fn entry_id(log_id: &LogId) -> EntryId {
     let leader = &log_id.leader_id;
     EntryId { term: leader.term, member: leader.node_id, index: log_id.index }
 }
 
 /// The same for openraft.
-pub fn log_id(id: EntryId) -> LogId {
+pub(crate) fn log_id(id: EntryId) -> LogId {
     LogId {
         leader_id: openraft::impls::leader_id_adv::LeaderId::new(id.term, id.member),
         index: id.index,
@@ -126,7 +126,7 @@ pub fn log_id(id: EntryId) -> LogId {
 /// # Errors
 ///
 /// [`DecodeError`] when the bytes are of another version or malformed.
-pub fn decode_entry(id: EntryId, bytes: &Bytes) -> Result<Entry, DecodeError> {
+pub(crate) fn decode_entry(id: EntryId, bytes: &Bytes) -> Result<Entry, DecodeError> {
     let (&kind, rest) = bytes.split_first().ok_or(DecodeError::Empty)?;
     let payload = match kind {
         BLANK => Payload::Blank,
@@ -168,13 +168,13 @@ pub fn recode_entry(bytes: &[u8]) -> Result<Vec<u8>, DecodeError> {
 }
 
 /// A vote as it is stored.
-pub fn plain_vote(vote: &Vote) -> codec::Vote {
+pub(crate) fn plain_vote(vote: &Vote) -> codec::Vote {
     let leader = &vote.leader_id;
     codec::Vote { term: leader.term, member: leader.node_id, committed: vote.committed }
 }
 
 /// The same for openraft.
-pub fn raft_vote(vote: codec::Vote) -> Vote {
+pub(crate) fn raft_vote(vote: codec::Vote) -> Vote {
     match vote.committed {
         true => Vote::new_committed(vote.term, vote.member),
         false => Vote::new(vote.term, vote.member),
@@ -182,7 +182,7 @@ pub fn raft_vote(vote: codec::Vote) -> Vote {
 }
 
 /// openraft's membership as it is stored, with the entry that has it.
-pub fn plain_membership(
+pub(crate) fn plain_membership(
     at: Option<&LogId>,
     membership: &openraft::Membership<u64, openraft::BasicNode>,
 ) -> Membership {
@@ -198,7 +198,7 @@ pub fn plain_membership(
 /// # Panics
 ///
 /// A voter has no address.
-pub fn stored_membership(plain: &Membership) -> StoredMembership {
+pub(crate) fn stored_membership(plain: &Membership) -> StoredMembership {
     let Membership { at, voters, addresses } = plain;
     let nodes: BTreeMap<u64, openraft::BasicNode> =
         addresses.iter().map(|(id, address)| (*id, openraft::BasicNode::new(address))).collect();

@@ -4,7 +4,7 @@ use beanpole_protocol::TubePattern;
 use beanpole_protocol::admin::JobState;
 use serde::{Deserialize, Serialize};
 
-use crate::ids::LogicalTime;
+use super::ids::LogicalTime;
 
 /// What must still be true of a selected job when the entry is applied.
 ///

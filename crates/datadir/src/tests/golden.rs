@@ -19,7 +19,7 @@ fn votes_are_those_that_releases_wrote() {
         ("asked for", Vote { term: 70_000, member: 2, committed: false }),
         ("won", Vote { term: 7, member: 200, committed: true }),
     ];
-    golden::check("crates/store/src/golden/votes.txt", &votes, codec::bytes, |bytes| {
+    golden::check("crates/datadir/src/golden/votes.txt", &votes, codec::bytes, |bytes| {
         codec::decode::<Vote>("vote", bytes)
     });
 }
@@ -30,7 +30,7 @@ fn what_a_checkpoint_says_beside_the_queue_is_what_releases_wrote() {
     let three = membership(EntryId { term: 4, member: 2, index: 900 }, &[1, 2, 3]);
     let metas = [("three members", three), ("no membership", Membership::default())];
     let metas = metas.map(|(name, membership)| (name, SnapshotMeta { applied, membership }));
-    golden::check("crates/store/src/golden/checkpoint_meta.txt", &metas, codec::bytes, |bytes| {
+    golden::check("crates/datadir/src/golden/checkpoint_meta.txt", &metas, codec::bytes, |bytes| {
         codec::decode::<SnapshotMeta>("checkpoint", bytes)
     });
 }
@@ -45,7 +45,7 @@ fn records_of_a_checkpoint_are_those_that_releases_wrote() {
     let records =
         [("run file", codec::bytes(&run)), ("header of a new queue", codec::bytes(&header))];
     golden::check(
-        "crates/store/src/golden/checkpoint_records.txt",
+        "crates/datadir/src/golden/checkpoint_records.txt",
         &records,
         Clone::clone,
         |bytes| {

@@ -3,7 +3,7 @@
 use beanpole_protocol::TubeName;
 use serde::{Deserialize, Serialize};
 
-use crate::ids::TokenHash;
+use super::ids::TokenHash;
 
 /// A change of a session that touches no job, and whose outcome its member can predict.
 ///

@@ -6,12 +6,12 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use openraft::async_runtime::WatchReceiver as _;
 
+use beanpole_datadir::snapshot::{LoadedSnapshot, SnapshotSource};
 use beanpole_queue::Batch;
-use beanpole_store::snapshot::{LoadedSnapshot, SnapshotSource};
 
 openraft::declare_raft_types!(
     /// beanpole's choice of types for openraft.
-    pub TypeConfig:
+    pub(crate) TypeConfig:
         D = Command,
         R = (),
         Node = openraft::BasicNode,
@@ -20,7 +20,7 @@ openraft::declare_raft_types!(
 
 /// The leader id under which this member leads; `None` if it does not. openraft's `as_leader` alone
 /// looks only at the last vote, which after a restart may be from a term in which this member led.
-pub fn leading<SM>(raft: &openraft::Raft<TypeConfig, SM>) -> Option<LeaderId>
+pub(crate) fn leading<SM>(raft: &openraft::Raft<TypeConfig, SM>) -> Option<LeaderId>
 where
     SM: openraft::storage::RaftStateMachine<TypeConfig>,
 {
@@ -30,7 +30,7 @@ where
 
 /// The batch of a log entry, shared by the log, the state machine and the links.
 #[derive(Clone)]
-pub struct Command(Arc<Shared>);
+pub(crate) struct Command(Arc<Shared>);
 
 struct Shared {
     batch: Batch,
@@ -42,37 +42,37 @@ struct Shared {
 
 impl Command {
     /// A batch that lasts.
-    pub fn new(batch: Batch) -> Self {
+    pub(crate) fn new(batch: Batch) -> Self {
         Self(Arc::new(Shared { batch, is_lasting: true, bytes: OnceLock::new() }))
     }
 
     /// A batch that a power failure may take back.
-    pub fn passing(batch: Batch) -> Self {
+    pub(crate) fn passing(batch: Batch) -> Self {
         Self(Arc::new(Shared { batch, is_lasting: false, bytes: OnceLock::new() }))
     }
 
     /// Whether a power failure may not take it back.
-    pub fn is_lasting(&self) -> bool {
+    pub(crate) fn is_lasting(&self) -> bool {
         self.0.is_lasting
     }
 
     /// A batch that was decoded from `bytes`, which are written and sent again as they are.
-    pub fn received(batch: Batch, bytes: Bytes) -> Self {
+    pub(crate) fn received(batch: Batch, bytes: Bytes) -> Self {
         Self(Arc::new(Shared { batch, is_lasting: true, bytes: bytes.into() }))
     }
 
     /// The batch.
-    pub fn batch(&self) -> &Batch {
+    pub(crate) fn batch(&self) -> &Batch {
         &self.0.batch
     }
 
     /// The encoded entry, if it is known.
-    pub fn known_bytes(&self) -> Option<&Bytes> {
+    pub(crate) fn known_bytes(&self) -> Option<&Bytes> {
         self.0.bytes.get()
     }
 
     /// The encoded entry, made by `encode` the first time.
-    pub fn bytes(&self, encode: impl FnOnce(&Batch) -> Bytes) -> &Bytes {
+    pub(crate) fn bytes(&self, encode: impl FnOnce(&Batch) -> Bytes) -> &Bytes {
         self.0.bytes.get_or_init(|| encode(&self.0.batch))
     }
 }
@@ -99,7 +99,7 @@ impl fmt::Display for Command {
 }
 
 /// A snapshot as openraft passes it between its traits.
-pub enum SnapshotData {
+pub(crate) enum SnapshotData {
     /// No file: this member has no data directory, and its log was cut all the same.
     Nothing,
     /// The newest checkpoint of this member, to be sent.
@@ -109,28 +109,28 @@ pub enum SnapshotData {
 }
 
 /// An entry of the log.
-pub type Entry = openraft::type_config::alias::EntryOf<TypeConfig>;
+pub(crate) type Entry = openraft::type_config::alias::EntryOf<TypeConfig>;
 /// The place of an entry.
-pub type LogId = openraft::type_config::alias::LogIdOf<TypeConfig>;
+pub(crate) type LogId = openraft::type_config::alias::LogIdOf<TypeConfig>;
 /// The term and the member of a leader.
-pub type LeaderId = openraft::type_config::alias::CommittedLeaderIdOf<TypeConfig>;
+pub(crate) type LeaderId = openraft::type_config::alias::CommittedLeaderIdOf<TypeConfig>;
 /// Who is a member, and who votes.
-pub type Membership = openraft::Membership<u64, openraft::BasicNode>;
+pub(crate) type Membership = openraft::Membership<u64, openraft::BasicNode>;
 /// What is in an entry.
-pub type Payload = openraft::EntryPayload<Command, u64, openraft::BasicNode>;
+pub(crate) type Payload = openraft::EntryPayload<Command, u64, openraft::BasicNode>;
 /// What a snapshot stands for.
-pub type SnapshotMeta = openraft::type_config::alias::SnapshotMetaOf<TypeConfig>;
+pub(crate) type SnapshotMeta = openraft::type_config::alias::SnapshotMetaOf<TypeConfig>;
 /// A snapshot with its place.
-pub type SnapshotOf = openraft::type_config::alias::SnapshotOf<TypeConfig, SnapshotData>;
+pub(crate) type SnapshotOf = openraft::type_config::alias::SnapshotOf<TypeConfig, SnapshotData>;
 /// A membership with the entry that has it.
-pub type StoredMembership = openraft::type_config::alias::StoredMembershipOf<TypeConfig>;
+pub(crate) type StoredMembership = openraft::type_config::alias::StoredMembershipOf<TypeConfig>;
 /// A vote.
-pub type Vote = openraft::type_config::alias::VoteOf<TypeConfig>;
+pub(crate) type Vote = openraft::type_config::alias::VoteOf<TypeConfig>;
 /// What openraft tells of itself.
-pub type Metrics =
+pub(crate) type Metrics =
     openraft::type_config::alias::WatchReceiverOf<TypeConfig, openraft::RaftMetrics<TypeConfig>>;
 /// Only who leads and who is a member, so that nobody is woken by each entry.
-pub type ServerMetrics = openraft::type_config::alias::WatchReceiverOf<
+pub(crate) type ServerMetrics = openraft::type_config::alias::WatchReceiverOf<
     TypeConfig,
     openraft::metrics::RaftServerMetrics<TypeConfig>,
 >;

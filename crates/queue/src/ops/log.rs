@@ -6,11 +6,11 @@ use beanpole_protocol::{Command, TubeName, TubePattern, TubeRules};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-pub use crate::early::EarlyAction;
-pub use crate::ids::TokenHash;
-use crate::ids::{ConnectionNumber, Incarnation, JobId, LogicalTime, MemberId, OpNumber};
-use crate::level::Level;
-use crate::precondition::Precondition;
+pub use super::early::EarlyAction;
+pub use super::ids::TokenHash;
+use super::ids::{ConnectionNumber, Incarnation, JobId, LogicalTime, MemberId, OpNumber};
+use super::level::Level;
+use super::precondition::Precondition;
 
 /// How often a session has been blocked, as the server of its connection knows it.
 ///

@@ -26,7 +26,7 @@ fn requests_are_those_that_releases_send() {
         "run chunk": Request::RunChunk { .. } => Request::RunChunk { run: 1 << 100, chunk: chunk() },
     });
     golden::check(
-        "crates/store/src/golden/snapshot_requests.txt",
+        "crates/datadir/src/golden/snapshot_requests.txt",
         &requests,
         encode,
         decode::<Request>,
@@ -49,7 +49,7 @@ fn answers_are_those_that_releases_send() {
         "complete": Answer::Complete => Answer::Complete,
     });
     golden::check(
-        "crates/store/src/golden/snapshot_answers.txt",
+        "crates/datadir/src/golden/snapshot_answers.txt",
         &answers,
         encode,
         decode::<Answer>,
