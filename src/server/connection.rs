@@ -4,7 +4,6 @@
 //! queue, or does not read its replies. The thread that applies the log writes replies right after each batch
 //! ([`Client::flush`]); the task writes those that did not need the log.
 
-use std::cell::RefCell;
 use std::io;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
@@ -26,21 +25,14 @@ use super::reads::ReadContext;
 use super::wake::Wake;
 use beanpole_queue::{ConnectionNumber, Outcome, Queue};
 use beanpole_raft::{Ask, Scope};
+use beanpole_system::net::READ_BYTES_MAX;
 use beanpole_tls::Stream;
-
-/// The most that one read takes from the socket, bytes.
-const READ_BYTES_MAX: usize = 64 << 10;
 
 /// The same when memory is short. An incomplete body that is longer is dropped then.
 pub(super) const SHORT_READ_BYTES_MAX: usize = 4 << 10;
 
 /// The most memory that an empty input buffer keeps, bytes.
 pub(super) const INPUT_BYTES_KEPT_MAX: usize = 4 << 10;
-
-thread_local! {
-    /// Where reads land first: an idle connection then needs no buffer of its own.
-    static SCRATCH: RefCell<Box<[u8]>> = RefCell::new(vec![0; READ_BYTES_MAX].into());
-}
 
 /// A connection, shared by its task and by the thread that applies the log.
 pub(super) struct Connection {
@@ -492,15 +484,12 @@ impl Connection {
     }
 
     fn read(&self, buffer: &mut BytesMut, bytes_max: usize) -> io::Result<Woken> {
-        SCRATCH.with_borrow_mut(|scratch| match self.stream.try_read(&mut scratch[..bytes_max]) {
+        match self.stream.try_append(buffer, bytes_max) {
             Ok(0) => Ok(Woken::InputEnded),
-            Ok(count) => {
-                buffer.extend_from_slice(&scratch[..count]);
-                Ok(Woken::Other)
-            }
+            Ok(_) => Ok(Woken::Other),
             Err(error) if is_passing(&error) => Ok(Woken::Other),
             Err(error) => Err(error),
-        })
+        }
     }
 }
 

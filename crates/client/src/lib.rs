@@ -33,6 +33,8 @@
 //! # }
 //! ```
 //!
+//! The default feature `tls` provides `Security::tls`. Without it, the crate needs no C compiler.
+//!
 //! `core` is the state of one session, without I/O; `trunk` is a connection that carries many sessions;
 //! `shared` joins a session with its user and its connection; `members` keeps the connections and shares
 //! out the sessions. Nothing here knows of the server: what is said to it is in
@@ -44,6 +46,8 @@ mod error;
 mod members;
 mod options;
 mod pace;
+#[cfg(not(feature = "tls"))]
+mod plaintext;
 mod security;
 mod session;
 mod shared;
@@ -53,11 +57,16 @@ mod tests;
 mod trunk;
 
 pub use beanpole_protocol::{Command, Credentials, PutKey, Request, TubeName};
+#[cfg(feature = "tls")]
+use beanpole_tls::Stream;
+#[cfg(feature = "tls")]
 pub use beanpole_tls::{Files as TlsFiles, Tls};
 
 pub use self::connect::Client;
 pub use self::core::Breach;
 pub use self::error::{ClientError, End};
 pub use self::options::{MEMBERS_MAX, Options, OptionsError};
+#[cfg(not(feature = "tls"))]
+use self::plaintext::Stream;
 pub use self::security::Security;
 pub use self::session::{Job, NewJob, Pending, Session};

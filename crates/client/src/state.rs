@@ -16,7 +16,7 @@ use super::core::SessionCore;
 use super::error::End;
 use super::options::Options;
 use super::security::Security;
-use beanpole_tls::Stream;
+use crate::Stream;
 
 /// The members of a cluster, as a client sees them.
 #[derive(Debug)]

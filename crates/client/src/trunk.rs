@@ -22,7 +22,7 @@ use tokio::time::sleep;
 
 pub(super) use self::dial::dial;
 use super::state::{Members, SharedSession, Trunk};
-use beanpole_tls::Stream;
+use crate::Stream;
 
 /// With this much unsent output, bytes, sessions send no more. One frame may exceed it.
 const OUTPUT_BYTES_MAX: usize = 1 << 20;

@@ -1,4 +1,4 @@
-//! Access to the machine: disk, memory, clocks, DNS, random numbers and output.
+//! Access to the machine: disk, memory, clocks, sockets, DNS, random numbers and output.
 //!
 //! Only this crate calls the system for them, so that tests can replace the disk and the clock.
 //! Begin with [`disk`] and [`memory`].
@@ -13,6 +13,7 @@ pub mod endpoint;
 pub mod histogram;
 pub mod lines;
 pub mod memory;
+pub mod net;
 pub mod open_files;
 pub mod random;
 pub mod stderr;

@@ -28,6 +28,3 @@ pub use validation::Role;
 
 /// The first byte of each TLS connection. No command, request or message of a member begins with it.
 pub const FIRST_BYTE: u8 = 0x16;
-
-/// The first byte of a TLS alert, which is how a TLS port answers plaintext.
-pub const ALERT_BYTE: u8 = 0x15;

@@ -1,14 +1,13 @@
 //! A connection, in the clear or encrypted, over TCP or a Unix socket. Its calls do what can be done at once;
 //! [`Stream::ready`] waits.
 
-use std::cell::RefCell;
-use std::io::{self, IoSlice, Read, Write};
+use std::io;
 use std::net::Shutdown;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
-use bytes::BufMut;
+use bytes::{BufMut, BytesMut};
 use parking_lot::Mutex;
 use rustls::Connection;
 use socket2::{SockAddr, SockRef};
@@ -16,16 +15,10 @@ use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf, Ready};
 use tokio::net::{TcpStream, UnixStream};
 
 use super::session::{Session, UNSENT_BYTES_MAX};
-
-/// The most that one read takes, bytes.
-const READ_BYTES_MAX: usize = 64 << 10;
+use beanpole_system::net::{self, Socket};
 
 /// What an idle connection with TLS takes in addition, bytes.
 const SESSION_BYTES: usize = 12 << 10;
-
-thread_local! {
-    static SCRATCH: RefCell<Box<[u8]>> = RefCell::new(vec![0; READ_BYTES_MAX].into());
-}
 
 /// A connection.
 #[derive(Debug)]
@@ -33,12 +26,6 @@ pub struct Stream {
     socket: Socket,
     /// `None`: in the clear.
     session: Option<Box<Mutex<Session>>>,
-}
-
-#[derive(Debug)]
-enum Socket {
-    Tcp(TcpStream),
-    Unix(UnixStream),
 }
 
 impl From<TcpStream> for Stream {
@@ -154,7 +141,7 @@ impl Stream {
     /// `WouldBlock`, the error of the socket, or a [`Failure`](crate::Failure).
     pub fn try_read(&self, buffer: &mut [u8]) -> io::Result<usize> {
         match &self.session {
-            None => self.socket.read(buffer),
+            None => self.socket.try_read(buffer),
             Some(_) => self.try_read_buf(&mut &mut *buffer),
         }
     }
@@ -165,12 +152,21 @@ impl Stream {
     ///
     /// As [`Self::try_read`].
     pub fn try_read_buf(&self, buffer: &mut impl BufMut) -> io::Result<usize> {
-        let Some(session) = &self.session else { return self.socket.read_buf(buffer) };
+        let Some(session) = &self.session else { return self.socket.try_read_buf(buffer) };
         let mut session = session.lock();
         let read = session.read(&mut &self.socket, buffer);
         // TLS may have an answer of its own. If that fails, so does the next write.
         let _ = session.send(&mut &self.socket);
         read
+    }
+
+    /// Like [`Self::try_read`], and appends at most `bytes_max` to `buffer`, which grows only by what was read.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::try_read`].
+    pub fn try_append(&self, buffer: &mut BytesMut, bytes_max: usize) -> io::Result<usize> {
+        net::append_read(buffer, bytes_max, |scratch| self.try_read(scratch))
     }
 
     /// Reads to the end of `buffer`. `Ok(0)` is the end of the input. Cancel-safe.
@@ -266,111 +262,7 @@ impl Drop for Stream {
 
 impl AsFd for Stream {
     fn as_fd(&self) -> BorrowedFd<'_> {
-        match &self.socket {
-            Socket::Tcp(socket) => socket.as_fd(),
-            Socket::Unix(socket) => socket.as_fd(),
-        }
-    }
-}
-
-impl Socket {
-    /// A read that does not fill `buffer` has emptied the socket. tokio is told that it would block, so that
-    /// the next wait does not begin with a read that finds nothing. That saves one system call in four for a
-    /// client that sends one command at a time.
-    fn read(&self, buffer: &mut [u8]) -> io::Result<usize> {
-        let mut taken = None;
-        let read = || {
-            let count = match self {
-                Self::Tcp(socket) => rustix::io::read(socket, &mut *buffer)?,
-                Self::Unix(socket) => rustix::io::read(socket, &mut *buffer)?,
-            };
-            taken = Some(count);
-            match count > 0 && count < buffer.len() {
-                true => Err(io::ErrorKind::WouldBlock.into()),
-                false => Ok(count),
-            }
-        };
-        let outcome = match self {
-            Self::Tcp(socket) => socket.try_io(Interest::READABLE, read),
-            Self::Unix(socket) => socket.try_io(Interest::READABLE, read),
-        };
-        taken.map_or(outcome, Ok)
-    }
-
-    /// The same into a buffer whose memory is not initialized.
-    fn read_buf(&self, buffer: &mut impl BufMut) -> io::Result<usize> {
-        // What is long goes straight to its place.
-        if buffer.chunk_mut().len() > READ_BYTES_MAX {
-            return match self {
-                Self::Tcp(socket) => socket.try_read_buf(buffer),
-                Self::Unix(socket) => socket.try_read_buf(buffer),
-            };
-        }
-        SCRATCH.with_borrow_mut(|scratch| {
-            let room = buffer.remaining_mut().min(scratch.len());
-            let count = self.read(&mut scratch[..room])?;
-            buffer.put_slice(&scratch[..count]);
-            Ok(count)
-        })
-    }
-
-    fn try_write(&self, bytes: &[u8]) -> io::Result<usize> {
-        match self {
-            Self::Tcp(socket) => socket.try_write(bytes),
-            Self::Unix(socket) => socket.try_write(bytes),
-        }
-    }
-
-    async fn ready(&self, interest: Interest) -> io::Result<Ready> {
-        let ready = match self {
-            Self::Tcp(socket) => socket.ready(interest).await?,
-            Self::Unix(socket) => socket.ready(interest).await?,
-        };
-        match ready.is_error() {
-            true => Err(self.error()),
-            false => Ok(ready),
-        }
-    }
-
-    fn error(&self) -> io::Error {
-        let error = match self {
-            Self::Tcp(socket) => socket.take_error(),
-            Self::Unix(socket) => socket.take_error(),
-        };
-        error.unwrap_or_else(Some).unwrap_or_else(|| io::ErrorKind::ConnectionReset.into())
-    }
-
-    fn poll_ready(&self, context: &mut Context<'_>, reads: bool) -> Poll<io::Result<()>> {
-        match (self, reads) {
-            (Self::Tcp(socket), true) => socket.poll_read_ready(context),
-            (Self::Tcp(socket), false) => socket.poll_write_ready(context),
-            (Self::Unix(socket), true) => socket.poll_read_ready(context),
-            (Self::Unix(socket), false) => socket.poll_write_ready(context),
-        }
-    }
-}
-
-/// For TLS, which reads and writes by itself.
-impl Read for &Socket {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        Socket::read(self, buffer)
-    }
-}
-
-impl Write for &Socket {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.try_write(bytes)
-    }
-
-    fn write_vectored(&mut self, parts: &[IoSlice<'_>]) -> io::Result<usize> {
-        match self {
-            Socket::Tcp(socket) => socket.try_write_vectored(parts),
-            Socket::Unix(socket) => socket.try_write_vectored(parts),
-        }
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
+        self.socket.as_fd()
     }
 }
 

@@ -13,12 +13,14 @@ use beanpole_protocol::{
 };
 use bytes::BytesMut;
 use rustix::net::sockopt::set_socket_send_buffer_size;
+#[cfg(feature = "tls")]
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 
 use super::super::security::Security;
+use crate::Stream;
 use beanpole_system::endpoint::{Endpoint, Unreached};
-use beanpole_tls::{ALERT_BYTE, Stream};
+use beanpole_system::net::ALERT_BYTE;
 
 /// What the kernel may hold that is not through, bytes; it takes twice that. Pings wait behind it,
 /// and what it takes says that the member is there: with megabytes, it would say so too rarely.
@@ -113,14 +115,10 @@ async fn dial_socket(
         let stream = TcpStream::connect(socket).await?;
         stream.set_nodelay(true)?;
         set_socket_send_buffer_size(&stream, UNSENT_BYTES_MAX).map_err(io::Error::from)?;
-        let mut stream = Stream::from(stream);
-        if let Some(tls) = &security.tls {
-            is_handshaking.store(true, Ordering::Relaxed);
-            let encrypted = tls.dial(&mut stream, address).await;
-            is_handshaking.store(false, Ordering::Relaxed);
-            encrypted?;
-        }
-        io::Result::Ok(stream)
+        is_handshaking.store(true, Ordering::Relaxed);
+        let secured = security.secure(stream.into(), address).await;
+        is_handshaking.store(false, Ordering::Relaxed);
+        secured
     };
     let open = async |version| {
         let mut stream = connect().await?;

@@ -1,0 +1,208 @@
+//! A plaintext connection over TCP or a Unix socket. Its `try_` calls do what can be done at once, and all calls
+//! take a shared reference, so that replies can be written while a task waits for input.
+
+use std::cell::RefCell;
+use std::io::{self, IoSlice, Read, Write};
+use std::os::fd::{AsFd, BorrowedFd};
+use std::task::{Context, Poll};
+
+use bytes::BufMut;
+use tokio::io::{Interest, Ready};
+use tokio::net::{TcpStream, UnixStream};
+
+/// The most that one read takes, bytes.
+pub const READ_BYTES_MAX: usize = 64 << 10;
+
+/// The first byte of a TLS alert, which is how a TLS port answers plaintext.
+pub const ALERT_BYTE: u8 = 0x15;
+
+thread_local! {
+    /// Where reads land first: an idle connection then needs no buffer of its own.
+    static SCRATCH: RefCell<Box<[u8]>> = RefCell::new(vec![0; READ_BYTES_MAX].into());
+}
+
+/// A connected socket.
+#[derive(Debug)]
+pub enum Socket {
+    /// Over TCP.
+    Tcp(TcpStream),
+    /// Over a Unix socket.
+    Unix(UnixStream),
+}
+
+/// Appends to `buffer` what `read` reads: at most `bytes_max`, and at most [`READ_BYTES_MAX`].
+///
+/// # Errors
+///
+/// The error of `read`.
+pub fn append_read(
+    buffer: &mut impl BufMut,
+    bytes_max: usize,
+    read: impl FnOnce(&mut [u8]) -> io::Result<usize>,
+) -> io::Result<usize> {
+    SCRATCH.with_borrow_mut(|scratch| {
+        let count = read(&mut scratch[..bytes_max.min(READ_BYTES_MAX)])?;
+        buffer.put_slice(&scratch[..count]);
+        Ok(count)
+    })
+}
+
+impl Socket {
+    /// Reads without waiting. `Ok(0)` is the end of the input.
+    ///
+    /// A read that does not fill `buffer` has emptied the socket. tokio is told that it would block, so that
+    /// the next wait does not begin with a read that finds nothing. That saves one system call in four for a
+    /// client that sends one command at a time.
+    ///
+    /// # Errors
+    ///
+    /// `WouldBlock`, or the error of the socket.
+    pub fn try_read(&self, buffer: &mut [u8]) -> io::Result<usize> {
+        let mut taken = None;
+        let read = || {
+            let count = match self {
+                Self::Tcp(socket) => rustix::io::read(socket, &mut *buffer)?,
+                Self::Unix(socket) => rustix::io::read(socket, &mut *buffer)?,
+            };
+            taken = Some(count);
+            match count > 0 && count < buffer.len() {
+                true => Err(io::ErrorKind::WouldBlock.into()),
+                false => Ok(count),
+            }
+        };
+        let outcome = match self {
+            Self::Tcp(socket) => socket.try_io(Interest::READABLE, read),
+            Self::Unix(socket) => socket.try_io(Interest::READABLE, read),
+        };
+        taken.map_or(outcome, Ok)
+    }
+
+    /// Like [`Self::try_read`], to the end of `buffer`.
+    ///
+    /// # Errors
+    ///
+    /// `WouldBlock`, or the error of the socket.
+    pub fn try_read_buf(&self, buffer: &mut impl BufMut) -> io::Result<usize> {
+        // What is long goes straight to its place.
+        if buffer.chunk_mut().len() > READ_BYTES_MAX {
+            return match self {
+                Self::Tcp(socket) => socket.try_read_buf(buffer),
+                Self::Unix(socket) => socket.try_read_buf(buffer),
+            };
+        }
+        let room = buffer.remaining_mut();
+        append_read(buffer, room, |scratch| self.try_read(scratch))
+    }
+
+    /// Reads to the end of `buffer`. `Ok(0)` is the end of the input. Cancel-safe.
+    ///
+    /// # Errors
+    ///
+    /// The error of the socket.
+    pub async fn read_buf(&self, buffer: &mut impl BufMut) -> io::Result<usize> {
+        loop {
+            match self.try_read_buf(buffer) {
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+                read => return read,
+            }
+            self.ready(Interest::READABLE).await?;
+        }
+    }
+
+    /// Writes all of `bytes`.
+    ///
+    /// # Errors
+    ///
+    /// The error of the socket.
+    pub async fn write_all(&self, mut bytes: &[u8]) -> io::Result<()> {
+        while !bytes.is_empty() {
+            match self.try_write(bytes) {
+                Ok(count) => bytes = &bytes[count..],
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                    self.ready(Interest::WRITABLE).await?;
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes what the socket takes, without waiting.
+    ///
+    /// # Errors
+    ///
+    /// `WouldBlock`, or the error of the socket.
+    pub fn try_write(&self, bytes: &[u8]) -> io::Result<usize> {
+        match self {
+            Self::Tcp(socket) => socket.try_write(bytes),
+            Self::Unix(socket) => socket.try_write(bytes),
+        }
+    }
+
+    /// Completes when the socket is ready for `interest`. Cancel-safe.
+    ///
+    /// # Errors
+    ///
+    /// The error of the socket, if `interest` includes errors: the other side is gone.
+    pub async fn ready(&self, interest: Interest) -> io::Result<Ready> {
+        let ready = match self {
+            Self::Tcp(socket) => socket.ready(interest).await?,
+            Self::Unix(socket) => socket.ready(interest).await?,
+        };
+        match ready.is_error() {
+            true => Err(self.error()),
+            false => Ok(ready),
+        }
+    }
+
+    fn error(&self) -> io::Error {
+        let error = match self {
+            Self::Tcp(socket) => socket.take_error(),
+            Self::Unix(socket) => socket.take_error(),
+        };
+        error.unwrap_or_else(Some).unwrap_or_else(|| io::ErrorKind::ConnectionReset.into())
+    }
+
+    /// Polls whether the socket is ready for a read, or else for a write.
+    pub fn poll_ready(&self, context: &mut Context<'_>, reads: bool) -> Poll<io::Result<()>> {
+        match (self, reads) {
+            (Self::Tcp(socket), true) => socket.poll_read_ready(context),
+            (Self::Tcp(socket), false) => socket.poll_write_ready(context),
+            (Self::Unix(socket), true) => socket.poll_read_ready(context),
+            (Self::Unix(socket), false) => socket.poll_write_ready(context),
+        }
+    }
+}
+
+/// For TLS, which reads and writes by itself.
+impl Read for &Socket {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.try_read(buffer)
+    }
+}
+
+impl Write for &Socket {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.try_write(bytes)
+    }
+
+    fn write_vectored(&mut self, parts: &[IoSlice<'_>]) -> io::Result<usize> {
+        match self {
+            Socket::Tcp(socket) => socket.try_write_vectored(parts),
+            Socket::Unix(socket) => socket.try_write_vectored(parts),
+        }
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+impl AsFd for Socket {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        match self {
+            Self::Tcp(socket) => socket.as_fd(),
+            Self::Unix(socket) => socket.as_fd(),
+        }
+    }
+}
