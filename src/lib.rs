@@ -1,33 +1,60 @@
 //! beanpole: a durable work queue that beanstalkd clients use unchanged.
 //!
-//! This crate is the program. `server` serves the clients of a member, and `agent` those on a client machine.
-//! `admin` sends an operator's requests to members, `backup` copies the jobs of one, `import` brings those of a
-//! beanstalkd, and `mover` those of a server that runs. `demo` runs three members, and `top` shows one. `cli` and
-//! `config` read the command line and the settings.
+//! This crate is the program: the command line (`cli`, `config`, `program`), the processes of a server and of an
+//! agent with their HTTP port, and the tools `backup`, `import`, `mover`, `demo` and `top`. The server itself is
+//! `beanpole-server`. See `docs/ARCHITECTURE.md`.
 //!
-//! The lower layers are crates: `beanpole-raft` (the replicated log) uses `beanpole-queue` (the pure state
-//! machine), `beanpole-storage` and `beanpole-runs` (files) and `beanpole-link` (connections between members).
-//! See `docs/ARCHITECTURE.md`.
+//! Applications need only [`client`], which is also the much smaller crate `beanpole-client`. The hidden modules keep
+//! the paths that 0.2.0 exports, and get no new items.
 
+#[doc(hidden)]
 pub mod access;
-pub mod admin;
+#[doc(hidden)]
 pub mod agent;
+#[doc(hidden)]
 pub mod backup;
-mod causes;
+#[doc(hidden)]
 pub mod cli;
+#[doc(hidden)]
 pub mod config;
-pub mod console;
+#[doc(hidden)]
 pub mod demo;
+mod http;
+#[doc(hidden)]
 pub mod import;
+#[doc(hidden)]
 pub mod logging;
-pub mod metrics;
+#[doc(hidden)]
 pub mod mover;
 mod plain;
+mod program;
 mod progress;
 mod reload;
+#[doc(hidden)]
 pub mod server;
 mod signals;
+#[doc(hidden)]
 pub mod top;
+
+#[doc(hidden)]
+pub mod admin {
+    pub use beanpole_admin::{AdminSocket, AskError, ask_to_the_end, ask_within, status_when};
+}
+
+#[doc(hidden)]
+pub mod console {
+    pub use beanpole_console::{Console, Password, PasswordError};
+}
+
+#[doc(hidden)]
+pub mod metrics {
+    pub use crate::http::{MetricsPort, REQUESTS_MAX};
+    pub use beanpole_metrics::{
+        Board, Family, PHASE_ENDING, PHASE_NO_MEMBER, TubeCopy, TubeFigures, Value,
+    };
+}
 
 #[doc(inline)]
 pub use beanpole_client as client;
+#[doc(hidden)]
+pub use program::main;

@@ -6,13 +6,71 @@ use std::net::{TcpStream, ToSocketAddrs};
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
+use bytes::BytesMut;
+
+use beanpole_protocol::{Command, Reply, ReplyDecoder, TubeName};
+
+/// How much is read at once, bytes.
+const READ_BYTES: usize = 64 << 10;
+
 /// A TCP connection or a Unix socket.
-pub(crate) trait Stream: Read + Write {}
+trait Stream: Read + Write {}
 
 impl<S: Read + Write> Stream for S {}
 
-/// Connects to HOST:PORT or unix:PATH. The connection, and each read and write, may take `limit`.
-pub(crate) fn dial(address: &str, limit: Duration) -> io::Result<Box<dyn Stream>> {
+/// A blocking connection to a client port.
+pub(crate) struct Connection {
+    stream: Box<dyn Stream>,
+    input: BytesMut,
+    replies: ReplyDecoder,
+}
+
+impl Connection {
+    /// Connects to HOST:PORT or unix:PATH. The connection, and each read and write, may take `limit`.
+    pub(crate) fn open(address: &str, limit: Duration) -> io::Result<Self> {
+        Ok(Self {
+            stream: dial(address, limit)?,
+            input: BytesMut::new(),
+            replies: ReplyDecoder::default(),
+        })
+    }
+
+    /// Sends commands together and waits for all replies.
+    pub(crate) fn ask_all(&mut self, commands: &[Command]) -> io::Result<Vec<Reply>> {
+        let mut output = BytesMut::new();
+        commands.iter().for_each(|command| command.encode(&mut output));
+        self.stream.write_all(&output)?;
+        commands.iter().map(|_| self.reply()).collect()
+    }
+
+    fn reply(&mut self) -> io::Result<Reply> {
+        loop {
+            if let Some(reply) =
+                self.replies.next_reply(&mut self.input).map_err(io::Error::other)?
+            {
+                return Ok(reply);
+            }
+            let length = self.input.len();
+            self.input.resize(length + READ_BYTES, 0);
+            let read = self.stream.read(&mut self.input[length..])?;
+            self.input.truncate(length + read);
+            if read == 0 {
+                return Err(io::Error::new(
+                    io::ErrorKind::UnexpectedEof,
+                    "the server closed the connection",
+                ));
+            }
+        }
+    }
+}
+
+/// The names in a reply to `list-tubes`.
+pub(crate) fn tube_names(yaml: &str) -> Vec<TubeName> {
+    let names = yaml.lines().filter_map(|line| line.strip_prefix("- "));
+    names.filter_map(|name| TubeName::new(name.trim_matches('"').as_bytes()).ok()).collect()
+}
+
+fn dial(address: &str, limit: Duration) -> io::Result<Box<dyn Stream>> {
     if let Some(path) = address.strip_prefix("unix:") {
         let stream = UnixStream::connect(path)?;
         stream.set_read_timeout(Some(limit))?;

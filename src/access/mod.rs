@@ -1,12 +1,6 @@
-//! Who may do what: names with tokens, and their rights by patterns of tubes.
-//!
-//! [`Names`] is the file that says it, and [`Access`] what a connection has of it. The server decides with
-//! that in `server::clearance`.
+//! `beanpole token`, and the types for permissions that 0.2.0 exports.
 
-mod names;
-mod rights;
 pub mod token;
 mod token_file;
 
-pub use names::{Access, Names, NamesError};
-pub use rights::{Right, Rights, RightsError};
+pub use beanpole_server::access::{Access, Names, NamesError, Right, Rights, RightsError};

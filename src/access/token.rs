@@ -6,10 +6,9 @@ use std::path::{Path, PathBuf};
 
 use clap::{Arg, Args, CommandFactory, Parser, Subcommand};
 
-use super::names::{hex, shown_hash};
-use super::rights::{Rights, RightsError};
 use super::token_file;
 use beanpole_protocol::Credentials;
+use beanpole_server::access::{Rights, RightsError, hex, shown_hash};
 use beanpole_system::random;
 
 /// `beanpole token ..`
@@ -58,7 +57,7 @@ fn file_argument() -> Arg {
 }
 
 /// The value of `--tokens` in a command line that begins with `token`.
-pub fn tokens_file(words: impl Iterator<Item = OsString>) -> Option<PathBuf> {
+pub(crate) fn tokens_file(words: impl Iterator<Item = OsString>) -> Option<PathBuf> {
     let (_, mut matches) =
         TokenArguments::command().try_get_matches_from(words).ok()?.remove_subcommand()?;
     matches.remove_one("tokens")
@@ -69,7 +68,7 @@ pub fn tokens_file(words: impl Iterator<Item = OsString>) -> Option<PathBuf> {
 /// # Errors
 ///
 /// The file is invalid, has this name already or cannot be replaced, or `output` fails.
-pub fn create(
+pub(crate) fn create(
     arguments: &TokenArguments,
     file: Option<&Path>,
     output: &mut dyn Write,

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use rustix::fs::{FlockOperation, Mode, OFlags};
 
-use super::names::{Names, NamesError};
+use beanpole_server::access::{Names, NamesError};
 use beanpole_system::disk::{
     Disk, RealDisk, create_private_file, read_small_file, remove_if_there,
 };

@@ -69,7 +69,7 @@ pub fn recover_damaged(
 /// # Errors
 ///
 /// [`BackupError`]. The new directory is as before.
-pub fn recover_until(
+pub(crate) fn recover_until(
     arguments: &SalvageArguments,
     until: Option<u64>,
     say: &dyn Fn(&str),

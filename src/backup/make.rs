@@ -8,7 +8,7 @@ use super::copy::Target;
 use super::error::BackupError;
 use super::note::{self, BackupNote};
 use super::salvage::DEPOSED_MAX_MS;
-use crate::admin::ask_within;
+use beanpole_admin::ask_within;
 use beanpole_datadir::{CheckpointFiles, OpenFile};
 use beanpole_protocol::admin::{
     CheckpointRequest, NewestCheckpoint, REQUEST_LIMIT, Reply, Request,

@@ -17,5 +17,6 @@ mod report;
 mod restore;
 mod salvage;
 
-pub use command::{back_up, recover, recover_damaged, recover_until, restore};
+pub(crate) use command::recover_until;
+pub use command::{back_up, recover, recover_damaged, restore};
 pub use error::BackupError;

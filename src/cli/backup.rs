@@ -99,7 +99,7 @@ pub struct SalvageArguments {
 
 impl SalvageArguments {
     /// The value of `--until` in a command line that begins with `recover`.
-    pub fn until(words: impl Iterator<Item = OsString>) -> Option<u64> {
+    pub(crate) fn until(words: impl Iterator<Item = OsString>) -> Option<u64> {
         Self::command().try_get_matches_from(words).ok()?.remove_one("until")
     }
 }

@@ -51,7 +51,7 @@ pub struct Arguments {
 
     /// The newer settings among the flags.
     #[command(flatten)]
-    pub extras: Extras,
+    pub(crate) extras: Extras,
 
     /// Be killed when the process PID, which started this one, ends
     #[arg(long, value_name = "PID", hide = true)]

@@ -1,21 +1,6 @@
-//! Addresses: where the server listens, and HOST:PORT as people type it.
+//! HOST:PORT as people type it.
 
 use std::net::Ipv4Addr;
-use std::path::PathBuf;
-
-/// The address for clients.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Address {
-    /// TCP: a name or an IP address, and a port.
-    Tcp {
-        /// The host.
-        host: String,
-        /// The port.
-        port: u16,
-    },
-    /// A Unix socket.
-    Unix(PathBuf),
-}
 
 /// Returns the port of HOST:PORT, from 0 to 65535.
 ///

@@ -9,6 +9,7 @@ use super::settings::ClusterSettings;
 use super::word::shell_word;
 use beanpole_link::{Secret, SecretError};
 use beanpole_raft::Timing;
+use beanpole_server::ClusterConfig;
 use beanpole_system::disk::read_small_file;
 
 /// The largest file with a secret, bytes.
@@ -23,62 +24,43 @@ const OF_OTHERS_THAN_GROUP: u32 = 0o037;
 /// The range of every time, milliseconds.
 const TIME_MS: std::ops::RangeInclusive<u64> = 10..=600_000;
 
-/// The checked table `[cluster]`.
-#[derive(Clone, Debug)]
-pub struct ClusterConfig {
-    /// Where other members connect, HOST:PORT. Port 0 lets the system choose.
-    pub listen: String,
-    /// The address that other members connect to, HOST:PORT. `None`: `listen`, with the real port.
-    pub address: Option<String>,
-    /// The client address that `beanpole cluster status` shows. `None`: the address that is bound.
-    pub client_address: Option<String>,
-    /// The secret that all members share.
-    pub secret: Secret,
-    /// Whether the secret has bytes that an editor may change: a byte-order mark, non-ASCII letters, line
-    /// ends.
-    pub(super) is_secret_fragile: bool,
-    /// Election and failure detection times.
-    pub timing: Timing,
-    /// Whether a member without a majority closes its clients and refuses new ones.
-    pub close_without_majority: bool,
+/// Checks the settings, and reads the secret. The defaults must be merged into them.
+pub(super) fn check(settings: &ClusterSettings) -> Result<ClusterConfig, ConfigError> {
+    let listen = needed("cluster.listen", settings.listen.clone())?;
+    check_address("cluster.listen", &listen, port_of)?;
+    for (key, address) in [
+        ("cluster.address", &settings.address),
+        ("cluster.client_address", &settings.client_address),
+    ] {
+        let Some(address) = address else { continue };
+        check_address(key, address, read_dialled)?;
+    }
+    if settings.address.is_none() && is_every_interface(&listen) {
+        let why = "it is a wildcard: set cluster.address to the address that other members \
+                       connect to";
+        return Err(refused_address("cluster.listen", &listen, why));
+    }
+    let (secret, _) = read_secret(&needed("cluster.secret_file", settings.secret_file.clone())?)?;
+    let secret = match &settings.old_secret_file {
+        Some(path) => secret.after(&read_secret(path)?.0),
+        None => secret,
+    };
+    let timing = timing(settings)?;
+    check_times(&timing)?;
+    check_silent_release(&timing)?;
+    Ok(ClusterConfig {
+        listen,
+        address: settings.address.clone(),
+        client_address: settings.client_address.clone(),
+        secret,
+        timing,
+        close_without_majority: settings.close_without_majority.unwrap_or_default(),
+    })
 }
 
-impl ClusterConfig {
-    /// Checks the settings, and reads the secret. The defaults must be merged into them.
-    pub(super) fn check(settings: &ClusterSettings) -> Result<Self, ConfigError> {
-        let listen = needed("cluster.listen", settings.listen.clone())?;
-        check_address("cluster.listen", &listen, port_of)?;
-        for (key, address) in [
-            ("cluster.address", &settings.address),
-            ("cluster.client_address", &settings.client_address),
-        ] {
-            let Some(address) = address else { continue };
-            check_address(key, address, read_dialled)?;
-        }
-        if settings.address.is_none() && is_every_interface(&listen) {
-            let why = "it is a wildcard: set cluster.address to the address that other members \
-                       connect to";
-            return Err(refused_address("cluster.listen", &listen, why));
-        }
-        let (secret, is_secret_fragile) =
-            read_secret(&needed("cluster.secret_file", settings.secret_file.clone())?)?;
-        let secret = match &settings.old_secret_file {
-            Some(path) => secret.after(&read_secret(path)?.0),
-            None => secret,
-        };
-        let timing = timing(settings)?;
-        check_times(&timing)?;
-        check_silent_release(&timing)?;
-        Ok(Self {
-            listen,
-            address: settings.address.clone(),
-            client_address: settings.client_address.clone(),
-            secret,
-            is_secret_fragile,
-            timing,
-            close_without_majority: settings.close_without_majority.unwrap_or_default(),
-        })
-    }
+/// Whether the secret has bytes that an editor may change: a byte-order mark, non-ASCII letters, line ends.
+pub(super) fn is_secret_fragile(settings: &ClusterSettings) -> bool {
+    settings.secret_file.as_deref().is_some_and(|path| matches!(read_secret(path), Ok((_, true))))
 }
 
 fn timing(settings: &ClusterSettings) -> Result<Timing, ConfigError> {

@@ -108,10 +108,10 @@ pub enum ConfigError {
     Tls(#[from] beanpole_tls::FileError),
     /// The file with the rights of clients cannot be used.
     #[error(transparent)]
-    Names(#[from] crate::access::NamesError),
+    Names(#[from] beanpole_server::access::NamesError),
     /// The password of the console cannot be used.
     #[error(transparent)]
-    Password(#[from] crate::console::PasswordError),
+    Password(#[from] beanpole_console::PasswordError),
     /// Not HOST:PORT, or an address that cannot be used here.
     #[error("invalid {key} {address}: {why}")]
     Address {

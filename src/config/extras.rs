@@ -9,8 +9,7 @@ pub(super) const EXTRA_KEYS: [&str; 1] = ["stats_format"];
 
 /// Settings added since 0.2.0, from one source or from all of them.
 #[derive(Clone, Debug, Default, Args, Deserialize, Serialize)]
-#[non_exhaustive]
-pub struct Extras {
+pub(crate) struct Extras {
     /// Format statistics like this beanstalkd version (default 1.13); 1.12 does not quote names
     #[arg(long, value_name = "VERSION")]
     pub stats_format: Option<StatsFormat>,
@@ -18,8 +17,7 @@ pub struct Extras {
 
 /// The version of beanstalkd whose YAML the `stats` commands reproduce.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum, Deserialize, Serialize)]
-#[non_exhaustive]
-pub enum StatsFormat {
+pub(crate) enum StatsFormat {
     /// Tube and host names are not quoted.
     #[value(name = "1.12")]
     #[serde(rename = "1.12")]

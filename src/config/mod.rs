@@ -26,20 +26,20 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-pub use address::{Address, port_of, read_dialled, read_listened};
-pub use cluster::ClusterConfig;
+pub use address::{port_of, read_dialled, read_listened};
+pub use beanpole_server::{Address, ClusterConfig, TlsConfig};
 pub use error::ConfigError;
-pub use extras::{Extras, StatsFormat};
+pub(crate) use extras::{Extras, StatsFormat};
 use layer::Layer;
 pub use number::NumberError;
 pub use path::{PathError, path_parser, read_path};
 pub use settings::{ClusterSettings, LogFormat, PORT_DEFAULT, Settings};
-pub use tls::TlsConfig;
+pub(crate) use tls::tls_of_agent;
 pub use word::shell_word;
 
-use crate::access::Names;
-use crate::console::Password;
+use beanpole_console::Password;
 use beanpole_raft::SyncPolicy;
+use beanpole_server::access::Names;
 use beanpole_system::memory::{BUDGET_FLOOR_BYTES, Machine};
 
 /// The largest possible body, bytes. A job is one log record, and is in memory several times on its way.
@@ -141,7 +141,7 @@ impl Loaded {
     /// # Errors
     ///
     /// As [`Self::read`].
-    pub fn read_with(
+    pub(crate) fn read_with(
         file: Option<&Path>,
         flags: &Settings,
         extras: &Extras,
@@ -181,7 +181,7 @@ impl Config {
         let job_size_max = settings.job_size_max.expect(HAS_DEFAULT).min(job_size_most);
         let segment_size_typed = settings.segment_size_max.expect(HAS_DEFAULT);
         let sync = sync_policy(settings);
-        let cluster = settings.cluster.as_ref().map(ClusterConfig::check).transpose()?;
+        let cluster = settings.cluster.as_ref().map(cluster::check).transpose()?;
         if cluster.is_some() && settings.data_dir.is_none() {
             return Err(ConfigError::Missing { key: "data_dir" });
         }
@@ -196,7 +196,7 @@ impl Config {
             metrics: metrics_address(settings)?,
             console: settings.console,
             console_password: console_password(settings)?,
-            tls: TlsConfig::check(settings)?,
+            tls: tls::check(settings)?,
             names: settings.tokens.as_deref().map(Names::open).transpose()?.map(Arc::new),
             user: settings.user.clone(),
             job_size_max: u32::try_from(job_size_max).expect("the limit fits 32 bits"),
@@ -375,7 +375,7 @@ fn warnings(unknown_variables: &[String], in_force: &Layer, config: &Config) -> 
             dir.display()
         ));
     }
-    if config.cluster.as_ref().is_some_and(|cluster| cluster.is_secret_fragile) {
+    if in_force.settings().cluster.as_ref().is_some_and(cluster::is_secret_fragile) {
         let text = "the secret has bytes that editors may silently change (a byte-order mark, line \
                     endings, non-ASCII characters): copy the file to the other members unchanged";
         warnings.push(text.to_owned());

@@ -1,95 +1,58 @@
 //! Checks the settings of TLS, and reads their files.
 
-use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
 use super::address::read_listened;
 use super::error::ConfigError;
 use super::settings::Settings;
-use beanpole_tls::{Clients, Encryption, Files, Role, Stream, Tls};
+use beanpole_server::TlsConfig;
+use beanpole_tls::{Clients, Files, Role, Tls};
 
-/// How the ports of this process use TLS.
-#[derive(Clone, Debug)]
-pub struct TlsConfig {
-    /// Its certificate, and those whom it trusts.
-    pub tls: Arc<Tls>,
-    /// The port for clients with TLS, HOST:PORT. Port 0 lets the system choose.
-    pub listen: Option<String>,
-    /// Which clients and readers of metrics may connect.
-    pub clients: Clients,
-    /// Members and readers of metrics without TLS are refused.
-    pub is_required: bool,
+/// Checks the settings, and reads the files. `None` if there is no certificate.
+pub(super) fn check(settings: &Settings) -> Result<Option<TlsConfig>, ConfigError> {
+    let Settings { tls_certificate, tls_key, tls_authority, tls_revoked, .. } = settings;
+    let own = match (tls_certificate, tls_key) {
+        (Some(certificate), Some(key)) => (certificate.clone(), key.clone()),
+        (Some(_), None) => return Err(needs("tls_certificate", "tls_key")),
+        (None, _) => return refuse_others(settings).map(|()| None),
+    };
+    let needs_authority = [
+        ("tls_verify_clients", settings.tls_verify_clients),
+        ("tls_crl", tls_revoked.is_some()),
+        ("tls_only in a cluster", settings.tls_only && settings.cluster.is_some()),
+    ];
+    if tls_authority.is_none()
+        && let Some((key, _)) = needs_authority.into_iter().find(|(_, is_set)| *is_set)
+    {
+        return Err(needs(key, "tls_ca"));
+    }
+    let listen = settings.tls_listen.as_deref().map(read_listened).transpose();
+    let listen = listen.map_err(|why| ConfigError::Address {
+        key: "tls_listen",
+        address: settings.tls_listen.clone().unwrap_or_default(),
+        why,
+    })?;
+    let files =
+        Files { own: Some(own), authority: tls_authority.clone(), revoked: tls_revoked.clone() };
+    Ok(Some(TlsConfig {
+        tls: Arc::new(Tls::open_as(files, role(settings))?),
+        listen,
+        clients: if settings.tls_verify_clients { Clients::Certified } else { Clients::All },
+        is_required: settings.tls_only,
+    }))
 }
 
-impl TlsConfig {
-    /// Checks the settings, and reads the files. `None` if there is no certificate.
-    pub(super) fn check(settings: &Settings) -> Result<Option<Self>, ConfigError> {
-        let Settings { tls_certificate, tls_key, tls_authority, tls_revoked, .. } = settings;
-        let own = match (tls_certificate, tls_key) {
-            (Some(certificate), Some(key)) => (certificate.clone(), key.clone()),
-            (Some(_), None) => return Err(needs("tls_certificate", "tls_key")),
-            (None, _) => return refuse_others(settings).map(|()| None),
-        };
-        let needs_authority = [
-            ("tls_verify_clients", settings.tls_verify_clients),
-            ("tls_crl", tls_revoked.is_some()),
-            ("tls_only in a cluster", settings.tls_only && settings.cluster.is_some()),
-        ];
-        if tls_authority.is_none()
-            && let Some((key, _)) = needs_authority.into_iter().find(|(_, is_set)| *is_set)
-        {
-            return Err(needs(key, "tls_ca"));
-        }
-        let listen = settings.tls_listen.as_deref().map(read_listened).transpose();
-        let listen = listen.map_err(|why| ConfigError::Address {
-            key: "tls_listen",
-            address: settings.tls_listen.clone().unwrap_or_default(),
-            why,
-        })?;
-        let files = Files {
-            own: Some(own),
-            authority: tls_authority.clone(),
-            revoked: tls_revoked.clone(),
-        };
-        Ok(Some(Self {
-            tls: Arc::new(Tls::open_as(files, role(settings))?),
-            listen,
-            clients: if settings.tls_verify_clients { Clients::Certified } else { Clients::All },
-            is_required: settings.tls_only,
-        }))
-    }
-
-    /// For the metrics of an agent; `None` without a certificate.
-    pub(crate) fn of_agent(tls: &Arc<Tls>) -> Option<Self> {
-        let tls = Arc::clone(tls);
-        let has_certificate = tls.seconds_left().is_some();
-        has_certificate.then_some(Self {
-            tls,
-            listen: None,
-            clients: Clients::All,
-            is_required: false,
-        })
-    }
-
-    /// How links between members use TLS.
-    pub fn of_members(&self) -> Encryption {
-        Encryption { tls: Some(Arc::clone(&self.tls)), is_required: self.is_required }
-    }
-
-    /// Whether readers of metrics need TLS.
-    pub fn insists(&self) -> bool {
-        self.is_required || self.clients == Clients::Certified
-    }
-
-    /// Encrypts the connection of a client.
-    ///
-    /// # Errors
-    ///
-    /// As [`Tls::accept`].
-    pub async fn accept(&self, stream: &mut Stream) -> io::Result<()> {
-        self.tls.accept(stream, self.clients).await
-    }
+/// For the metrics of an agent; `None` without a certificate.
+pub(crate) fn tls_of_agent(tls: &Arc<Tls>) -> Option<TlsConfig> {
+    let tls = Arc::clone(tls);
+    let has_certificate = tls.seconds_left().is_some();
+    has_certificate.then_some(TlsConfig {
+        tls,
+        listen: None,
+        clients: Clients::All,
+        is_required: false,
+    })
 }
 
 /// Links between members use TLS only if there is a CA.

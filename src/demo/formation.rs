@@ -6,7 +6,7 @@ use tokio::net::TcpStream;
 
 use super::error::DemoError;
 use super::layout::Place;
-use crate::admin::{ask_to_the_end, status_when};
+use beanpole_admin::{ask_to_the_end, status_when};
 use beanpole_protocol::admin::{ClusterStatus, PHASE_SERVING, PHASE_WAITING, Reply, Request};
 
 /// How often a client tries to connect to a member, and the pause between: 60 s.
@@ -100,7 +100,7 @@ mod tests {
     use parking_lot::Mutex;
 
     use super::*;
-    use crate::admin::AdminSocket;
+    use beanpole_admin::AdminSocket;
     use beanpole_protocol::admin::Administrator;
 
     /// The member addresses of a fake cluster.

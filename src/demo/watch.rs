@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::layout::Place;
 use super::process::Process;
-use crate::admin::ask_within;
+use beanpole_admin::ask_within;
 use beanpole_protocol::admin::{ClusterStatus, Reply, Request};
 
 /// A member that takes longer to tell its status counts as silent.

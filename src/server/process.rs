@@ -4,11 +4,11 @@ use std::io;
 
 use tokio::signal::unix::SignalKind;
 
-use super::listener::BindError;
 use crate::config::Config;
 use crate::reload;
 use crate::signals::Signals;
-use beanpole_raft::{Ended, StartError};
+use beanpole_raft::StartError;
+use beanpole_server::{BindError, Server, ServerError};
 
 /// Why the server could not start, or had to stop.
 #[derive(Debug, thiserror::Error)]
@@ -46,11 +46,14 @@ pub enum RunError {
     },
 }
 
-impl From<Ended> for RunError {
-    fn from(ended: Ended) -> Self {
-        match ended {
-            Ended::Log(reason) => Self::Failed(reason),
-            Ended::Expelled(reason) => Self::Expelled(reason),
+impl From<ServerError> for RunError {
+    fn from(error: ServerError) -> Self {
+        match error {
+            ServerError::Bind(error) => Self::Bind(error),
+            ServerError::Start(error) => Self::Start(error),
+            ServerError::Failed(reason) => Self::Failed(reason),
+            ServerError::Expelled(reason) => Self::Expelled(reason),
+            ServerError::System { what, source } => Self::System { what, source },
         }
     }
 }
@@ -76,22 +79,14 @@ impl ServerSignals {
         Ok(Self { stop, drain: Signals::new(&[SignalKind::user_defined1()])? })
     }
 
-    /// Completes when a signal stops the server. Calls `drain` for each SIGUSR1. Cancel-safe.
-    pub(super) async fn stop(&mut self, drain: impl Fn()) {
+    /// Passes signals on to `server`, until it has stopped or failed.
+    pub(super) async fn control(mut self, mut server: Server) -> Result<(), ServerError> {
         loop {
             tokio::select! {
-                () = self.stop.next() => return,
-                () = self.drain.next() => drain(),
+                error = server.failed() => return Err(error),
+                () = self.stop.next() => return server.stop().await,
+                () = self.drain.next() => server.drain(),
             }
         }
     }
-}
-
-/// What fails if the admin socket cannot be opened.
-pub(super) const OPEN_SOCKET: &str = "open admin.sock in the data directory";
-
-pub(super) fn random() -> u64 {
-    let mut bytes = [0; 8];
-    beanpole_system::random::fill(&mut bytes);
-    u64::from_le_bytes(bytes)
 }

@@ -1,19 +1,17 @@
 //! What a server tells over its client port.
 
 use std::collections::BTreeMap;
-use std::io::{self, BufRead, BufReader, Read, Write};
+use std::io;
 use std::time::Duration;
 
-use crate::plain::{Fields, Stream, dial};
+use crate::plain::{Connection, Fields, tube_names};
+use beanpole_protocol::{Command, Reply};
 
 /// How long a connection or a reply may take.
 const ANSWER_LIMIT: Duration = Duration::from_secs(3);
 
 /// The most tubes that are asked for in one look.
 pub(super) const TUBES_MAX: usize = 1000;
-
-/// The longest reply that is read, bytes: a list of 100,000 tubes with the longest names.
-const REPLY_BYTES_MAX: u64 = 32 << 20;
 
 /// The figures of one look.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -35,13 +33,13 @@ pub(super) const HEAD_WAIT: &str = "head-wait";
 
 /// A connection that asks.
 pub(super) struct Asker {
-    stream: BufReader<Box<dyn Stream>>,
+    connection: Connection,
 }
 
 impl Asker {
     /// Connects to HOST:PORT or unix:PATH.
     pub(super) fn connect(address: &str) -> io::Result<Self> {
-        Ok(Self { stream: BufReader::new(dial(address, ANSWER_LIMIT)?) })
+        Ok(Self { connection: Connection::open(address, ANSWER_LIMIT)? })
     }
 
     /// Asks for everything. `at` is the present time. `waits` has the time for which the next ready job has
@@ -51,48 +49,33 @@ impl Asker {
         at: Duration,
         waits: &BTreeMap<String, u64>,
     ) -> io::Result<Figures> {
-        self.send("stats\r\nlist-tubes\r\n")?;
-        let stats = self.body()?.ok_or_else(|| {
-            io::Error::other("it does not answer `stats`: with tokens, that takes the right `look`")
+        let stats = self.yaml(Command::Stats)?.ok_or_else(|| {
+            io::Error::other("`stats` was refused: with tokens, it needs the `look` permission")
         })?;
         let server = Fields::read(&stats);
-        let list = self.body()?.unwrap_or_default();
-        let names = list.lines().filter_map(|line| line.strip_prefix("- "));
-        let mut names: Vec<_> = names.map(|name| name.trim_matches('"')).collect();
-        names.sort_by_key(|name| !waits.contains_key(*name));
+        let mut names = tube_names(&self.yaml(Command::ListTubes)?.unwrap_or_default());
+        names.sort_by_key(|name| !waits.contains_key(name.as_str()));
         let left_out = names.len().saturating_sub(TUBES_MAX);
         names.truncate(TUBES_MAX);
         let mut tubes = BTreeMap::new();
         for name in names {
-            self.send(&format!("stats-tube {name}\r\n"))?;
             // A tube can be gone by this time.
-            if let Some(yaml) = self.body()? {
+            if let Some(yaml) = self.yaml(Command::StatsTube(name.clone()))? {
                 let mut tube = Fields::read(&yaml);
-                if let Some(wait) = waits.get(name) {
+                if let Some(wait) = waits.get(name.as_str()) {
                     tube.add(HEAD_WAIT, *wait);
                 }
-                tubes.insert(name.to_owned(), tube);
+                tubes.insert(name.to_string(), tube);
             }
         }
         Ok(Figures { at, server, tubes, left_out, refused: Vec::new() })
     }
 
-    fn send(&mut self, commands: &str) -> io::Result<()> {
-        self.stream.get_mut().write_all(commands.as_bytes())
-    }
-
-    /// The body of the next reply; `None` if it has none.
-    fn body(&mut self) -> io::Result<Option<String>> {
-        let mut line = String::new();
-        self.stream.by_ref().take(1024).read_line(&mut line)?;
-        if line.is_empty() {
-            return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the server has hung up"));
-        }
-        let Some(length) = line.trim_end().strip_prefix("OK ") else { return Ok(None) };
-        let length = length.parse::<u64>().ok().filter(|length| *length <= REPLY_BYTES_MAX);
-        let length = length.ok_or_else(|| io::Error::other("this is no beanstalkd"))?;
-        let mut body = Vec::new();
-        self.stream.by_ref().take(length + 2).read_to_end(&mut body)?;
-        Ok(Some(String::from_utf8_lossy(&body).into_owned()))
+    /// The body of the reply; `None` if it has none.
+    fn yaml(&mut self, command: Command) -> io::Result<Option<String>> {
+        Ok(match self.connection.ask_all(&[command])?.pop() {
+            Some(Reply::Ok(yaml)) => Some(String::from_utf8_lossy(&yaml).into_owned()),
+            _ => None,
+        })
     }
 }

@@ -8,7 +8,7 @@ mod screen;
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::mpsc::{Receiver, SyncSender, TryRecvError, sync_channel};
 use std::thread;
 use std::time::Duration;
@@ -23,11 +23,11 @@ use crossterm::{cursor, execute, queue};
 
 use self::figures::{Asker, Figures};
 use self::screen::{Choice, Style, View};
-use crate::admin::{AskError, ask_within};
 use crate::cli::TopArguments;
 use crate::cli::cluster::shown;
 use crate::config::{ConfigError, data_dir_of_server};
-use beanpole_protocol::admin::{RefusedPuts, Reply, Request};
+use beanpole_admin::{AtSocket, Client};
+use beanpole_protocol::admin::{RefusedPuts, Reply};
 use beanpole_system::clock::{Clock, SystemClock};
 
 /// How often keys are looked at.
@@ -96,13 +96,17 @@ pub fn run(
 /// Asks the server again and again.
 fn ask(address: &str, dir: Option<PathBuf>, every: Duration, looks: &SyncSender<Look>) {
     let clock = SystemClock::new(None);
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.expect("a runtime without threads can be made");
+    let member = dir.map(|dir| Client(AtSocket { dir, limit: Some(ADMIN_LIMIT) }));
     let mut asker = None;
     loop {
-        let waits = dir.as_deref().map(waits).unwrap_or_default();
-        let mut figures = look(&mut asker, address, &clock, &waits);
-        let members = dir.as_deref().map(members).unwrap_or_default();
-        if let (Ok(figures), Some(dir)) = (&mut figures, dir.as_deref()) {
-            figures.refused = refused(dir);
+        // An older release does not report waits.
+        let waits = member.as_ref().and_then(|it| runtime.block_on(it.waits()).ok());
+        let mut figures = look(&mut asker, address, &clock, &waits.unwrap_or_default());
+        let members = member.as_ref().map(|it| runtime.block_on(members(it))).unwrap_or_default();
+        if let (Ok(figures), Some(member)) = (&mut figures, &member) {
+            figures.refused = runtime.block_on(refused(member));
         }
         if looks.send(Look { figures, members }).is_err() {
             return;
@@ -127,20 +131,9 @@ fn look(
     Ok(figures)
 }
 
-/// How long the next ready jobs of tubes have waited, as the member with this data directory sees it.
-fn waits(dir: &Path) -> BTreeMap<String, u64> {
-    match administrator(dir, &Request::Waits) {
-        Ok(Reply::Waits { tubes }) => tubes,
-        // An older release does not tell it.
-        Ok(_) | Err(_) => BTreeMap::new(),
-    }
-}
-
-/// Why the member with this data directory has refused clients in the last minute.
-fn refused(dir: &Path) -> Vec<String> {
-    let Ok(Reply::Refusals { puts, recent }) = administrator(dir, &Request::Refusals) else {
-        return Vec::new();
-    };
+/// Why the member has refused clients in the last minute.
+async fn refused(member: &Client<AtSocket>) -> Vec<String> {
+    let (puts, recent) = member.refusals().await.unwrap_or_default();
     let puts = puts.iter().map(|RefusedPuts { reason, count, seconds }| {
         format!("puts are refused, because the {reason} is full: {count} in {seconds} s")
     });
@@ -148,17 +141,10 @@ fn refused(dir: &Path) -> Vec<String> {
     puts.chain(recent.map(|refusals| format!("refused: {refusals}"))).collect()
 }
 
-fn administrator(dir: &Path, request: &Request) -> Result<Reply, AskError> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.expect("a runtime without threads can be made");
-    runtime.block_on(ask_within(dir, request, ADMIN_LIMIT))
-}
-
-/// The members as the one with this data directory sees them.
-fn members(dir: &Path) -> String {
-    match administrator(dir, &Request::Status) {
-        Ok(reply @ Reply::Status(_)) => shown(&reply),
-        Ok(_) => String::new(),
+/// The members as this one sees them.
+async fn members(member: &Client<AtSocket>) -> String {
+    match member.status().await {
+        Ok(status) => shown(&Reply::Status(status)),
         Err(error) => error.to_string(),
     }
 }

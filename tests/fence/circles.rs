@@ -7,12 +7,18 @@ use super::source::Source;
 /// The files that each file imports from, by module path from the root of the crate.
 type Imports = BTreeMap<String, BTreeSet<String>>;
 
-/// Every import that is part of a circle, as `a -> b`. `files` are those of one crate.
+/// Every import that is part of a circle, as `a -> b`. `files` are those of one crate. Seen from outside, a folder
+/// counts as one file.
 pub(super) fn circles(files: &[&Source]) -> Vec<String> {
     let modules: BTreeMap<&str, &Source> =
         files.iter().map(|file| (file.module.as_str(), *file)).collect();
-    let mut imports: Imports =
-        modules.iter().map(|(name, file)| (name.to_string(), imported(file, &modules))).collect();
+    let mut imports = Imports::new();
+    for (name, file) in &modules {
+        for home in imported(file, &modules) {
+            let (from, to) = (beside(name, &home), beside(&home, name));
+            imports.entry(from).or_default().insert(to);
+        }
+    }
     // A file that imports none of the remaining files, or is imported by none, is in no circle.
     loop {
         let imported: BTreeSet<String> = imports.values().flatten().cloned().collect();
@@ -28,6 +34,13 @@ pub(super) fn circles(files: &[&Source]) -> Vec<String> {
         from.iter().map(|from| format!("{file} -> {from}")).collect::<Vec<_>>()
     };
     imports.iter().flat_map(lines).collect()
+}
+
+/// The file or folder with `module` in the innermost folder that also has `other`. If that is the folder of `module`
+/// itself, the result names its `mod.rs`.
+fn beside(module: &str, other: &str) -> String {
+    let common = module.split("::").zip(other.split("::")).take_while(|(a, b)| a == b).count();
+    module.split("::").chain(["mod"]).take(common + 1).collect::<Vec<_>>().join("::")
 }
 
 /// The modules that define the names in a file, without the file itself.

@@ -4,6 +4,7 @@
 //! It reads the sources as text, without comments, strings and tests.
 
 mod circles;
+mod layers;
 mod rules;
 mod source;
 
@@ -34,10 +35,14 @@ fn no_files_import_each_other_in_circles() {
         let (name, _) = source.path.split_once("src/").expect("all sources are below a src/");
         crates.entry(name).or_default().push(source);
     }
-    for (name, files) in crates {
-        let circles = circles::circles(&files);
-        assert!(circles.is_empty(), "{name}: {}", circles.join("\n"));
-    }
+    let of_crate = |(name, files): (&str, Vec<&Source>)| {
+        circles::circles(&files)
+            .into_iter()
+            .map(|import| format!("{name}: {import}"))
+            .collect::<Vec<_>>()
+    };
+    let circles: Vec<_> = crates.into_iter().flat_map(of_crate).collect();
+    assert!(circles.is_empty(), "{}", circles.join("\n"));
 }
 
 #[test]
@@ -53,6 +58,19 @@ fn a_circle_is_noticed() {
     let files: Vec<&Source> = circle.iter().collect();
     assert_eq!(circles::circles(&files), ["crate::a -> crate::b", "crate::b -> crate::a"]);
     assert!(circles::circles(&files[2..]).is_empty());
+}
+
+#[test]
+fn a_circle_between_folders_is_noticed() {
+    let file = Source::new;
+    let circle = [
+        file("src/a/mod.rs", "mod one;\nmod two;\npub use two::Two;"),
+        file("src/a/one.rs", "use crate::b::B;"),
+        file("src/a/two.rs", "pub struct Two;"),
+        file("src/b.rs", "pub struct B(crate::a::Two);"),
+    ];
+    let files: Vec<&Source> = circle.iter().collect();
+    assert_eq!(circles::circles(&files), ["crate::a -> crate::b", "crate::b -> crate::a"]);
 }
 
 #[test]
@@ -77,8 +95,7 @@ fn each_rule_applies_to_existing_files() {
 fn a_breach_of_each_rule_is_noticed() {
     let breaches = [
         ("src/demo/watch.rs", "use beanpole_raft::Node;"),
-        ("src/agent/listener.rs", "use crate::{client, server::run};"),
-        ("src/server/run.rs", "use beanpole_client::Client;"),
+        ("src/agent.rs", "use crate::{client, server::run};"),
         ("crates/storage/src/wal/mod.rs", "use std::fs::File;"),
         ("crates/storage/src/wal/mod.rs", "use std::{\n    fs::{self, File},\n    io,\n};"),
         ("src/server/run.rs", "async fn f() { tokio::fs::read(\"x\").await }"),
@@ -105,11 +122,11 @@ fn a_breach_of_each_rule_is_noticed() {
 fn allowed_code_breaks_no_rule() {
     let allowed = [
         ("crates/queue/src/job.rs", "// Not std::fs.\nuse std::time::Duration;"),
-        ("src/agent/mod.rs", "/* crate::server */ const NAME: &str = \"crate::server\";"),
+        ("src/agent.rs", "/* crate::server */ const NAME: &str = \"crate::server\";"),
         ("src/server/run.rs", "#[cfg(test)]\nmod tests {\n    use std::fs::File;\n}\n"),
         ("crates/storage/src/wal/tests/crash.rs", "use std::fs::File;"),
         ("src/server/listener.rs", "fn f() { rustix::fs::unlink(path) }"),
-        ("src/agent/run.rs", "fn f<'a>(x: &'a str) -> char { '\"' } // beanpole_raft"),
+        ("src/demo/run.rs", "fn f<'a>(x: &'a str) -> char { '\"' } // beanpole_raft"),
     ];
     for (path, text) in allowed {
         let found = rules::breaches(&Source::new(path, text));

@@ -17,16 +17,10 @@ pub(super) struct Rule {
 /// All rules. They do not apply to tests.
 pub(super) const RULES: &[Rule] = &[
     Rule {
-        says: "administration, demo and agent reach a member through its sockets alone",
-        within: &["src/admin/", "src/agent/", "src/demo/"],
+        says: "demo and agent reach a member through its sockets alone",
+        within: &["src/agent.rs", "src/demo/"],
         except: &[],
-        names: &["beanpole_queue", "beanpole_raft", "crate::server"],
-    },
-    Rule {
-        says: "a member does not use the client",
-        within: &["src/server/"],
-        except: &[],
-        names: &["beanpole_client"],
+        names: &["beanpole_queue", "beanpole_raft", "beanpole_server", "crate::server"],
     },
     Rule {
         says: "only crates/system/src/disk.rs names std::fs",

@@ -26,7 +26,8 @@ use crate::history::{CheckpointMade, History};
 use crate::host::Host;
 use crate::listed::ListedRuns;
 use crate::restore::CheckpointRecord;
-use crate::snapshot::{RunsToSend, SnapshotSource, Transfers};
+use crate::snapshot::SnapshotSource;
+use crate::snapshot_source::{RunsToSend, Transfers};
 use crate::space::DiskSpace;
 use crate::state::{SharedState, State};
 

@@ -16,7 +16,7 @@ use crate::codec::{self, SnapshotMeta};
 use crate::cold::{self, ColdRuns, Evictor};
 use crate::error::OpenError;
 use crate::listed::ListedRuns;
-use crate::snapshot::{RunsToSend, SnapshotSource, Transfers};
+use crate::snapshot_source::{RunsToSend, SnapshotSource, Transfers};
 use crate::state::State;
 use beanpole_queue::{HotLimit, JobId, Queue, Record};
 use beanpole_runs::{RunOptions, RunSet, RunState};

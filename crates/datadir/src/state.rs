@@ -10,7 +10,8 @@ use parking_lot::{Mutex, MutexGuard};
 
 use crate::codec::{Membership, SnapshotMeta};
 use crate::cold::{Evictor, RunWrites};
-use crate::snapshot::{LoadedSnapshot, SnapshotSource};
+use crate::loaded_snapshot::LoadedSnapshot;
+use crate::snapshot_source::SnapshotSource;
 
 /// Everything that applying an entry changes.
 pub struct State {

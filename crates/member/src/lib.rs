@@ -10,7 +10,6 @@
 //!   `applied_indexes` who has caught up, `awaited_commits` where somebody waits for a commit, `versions` who knows which level, and `roster` which step a change of
 //!   members takes next.
 //! - Copies: `rollbacks` detects members that have lost acknowledged entries.
-//! - What operators ask: `tube_rules` decides on changes of the rules of tubes.
 
 pub mod applied_indexes;
 pub mod awaited_commits;
@@ -34,7 +33,6 @@ pub mod roster;
 pub mod schedule;
 pub mod session_host;
 pub mod timing;
-pub mod tube_rules;
 pub mod versions;
 
 pub use incarnation::{OwnIncarnation, Signature};

@@ -26,8 +26,4 @@ pub trait SessionHost: Send + Sync {
     /// Close all connections without a reply: this member may no longer answer clients, or has
     /// skipped the outcomes of their ops.
     fn close_all(&self);
-    /// The address of the client behind `connection`, if it is known.
-    fn peer(&self, _connection: ConnectionNumber) -> Option<String> {
-        None
-    }
 }

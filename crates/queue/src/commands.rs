@@ -11,7 +11,7 @@ use crate::deadline::SAFETY_MARGIN;
 use crate::early::SessionTubes;
 use crate::ids::{JobId, LogicalTime, SessionId, TubeId};
 use crate::log::Wait;
-use crate::outcome::Outcome;
+use crate::state::outcome::Outcome;
 use crate::state::{Body, Job, JobState, JobTime, Queue, ReadySince, Tallies, tally};
 use crate::work::Work;
 

@@ -3,7 +3,7 @@
 use beanpole_protocol::Reply;
 
 use crate::ids::{JobId, SessionId, TubeId};
-use crate::outcome::Outcome;
+use crate::state::outcome::Outcome;
 use crate::state::{
     BlockedBy, Continuation, ContinuationId, JobState, Kick, KickFrom, Order, Queue, tally,
 };

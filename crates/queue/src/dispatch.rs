@@ -10,7 +10,7 @@ use crate::ids::{Incarnation, JobId, MemberId, OpNumber, SessionId};
 use crate::leased::Attach;
 use crate::level::Level;
 use crate::log::{Action, Batch, Op, Part, Turn};
-use crate::outcome::{OperatorOutcome, Outcome};
+use crate::state::outcome::{OperatorOutcome, Outcome};
 use crate::state::{Body, JobTime, Queue};
 use crate::tube_rules::EndedBy;
 use crate::work::{WORK_QUOTA_JOBS, Work};

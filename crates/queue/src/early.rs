@@ -4,8 +4,8 @@ use beanpole_protocol::{Reply, TubeName};
 
 use crate::ids::SessionId;
 use crate::log::{Action, EarlyAction, Limits, Op, TokenHash};
-use crate::outcome::Outcome;
 use crate::state::Queue;
+use crate::state::outcome::Outcome;
 use crate::work::Work;
 
 /// Sessions that watch more tubes get no early replies, because their member would have to copy the list.

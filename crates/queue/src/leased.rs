@@ -21,8 +21,8 @@ use beanpole_protocol::Reply;
 
 use crate::ids::{ConnectionNumber, Incarnation, JobId, LogicalTime, MemberId, SessionId};
 use crate::log::{Numbered, TokenHash, Turn};
-use crate::outcome::{Attachment, KeptOutcome, Outcome};
 use crate::rules::NUMBER_MAX;
+use crate::state::outcome::{Attachment, KeptOutcome, Outcome};
 use crate::state::{
     BlockedBy, Continuation, JobState, Lease, Queue, SessionFacts, SessionState, Timer,
 };

@@ -5,8 +5,8 @@
 //!
 //! | Files | What they have |
 //! |---|---|
-//! | `outcome` | what an op comes to; ops are in `ops` |
-//! | `state` | the data, with a file for each kind |
+//! | `ops` | what log entries contain |
+//! | `state` | the data, with a file for each kind, and the outcomes of ops |
 //! | `dispatch` | from a batch to one op |
 //! | `commands`, `keys` | what ops do to one job; puts that come again |
 //! | `scope` | ops of clients that are restricted to some tubes |
@@ -45,7 +45,6 @@ mod loading;
 mod member;
 mod operator;
 mod ops;
-mod outcome;
 mod precondition;
 mod reads;
 mod recall;
@@ -88,11 +87,11 @@ pub use log::{
     TUBES_MAX_DEFAULT, TokenHash, Turn, WATCHES_MAX_DEFAULT, Wait,
 };
 pub use member::MemberStatus;
-pub use outcome::{Attachment, KeptOutcome, OperatorOutcome, Outcome};
 pub use reads::{Counters, JobStateName, JobStats, TubeStats};
 pub use remains::{Doubts, Remains};
 pub use rules::{Item, RestoreError};
 pub use scope::SessionScope;
+pub use state::outcome::{Attachment, KeptOutcome, OperatorOutcome, Outcome};
 pub use state::{
     Body, ColdBody, ColdInMemory, ColdJobs, Job, JobTime, KEPT_OUTCOMES_MAX, Order, Place, Queue,
     RULE_PATTERNS_MAX, Record, Shelf,

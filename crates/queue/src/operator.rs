@@ -6,7 +6,7 @@ use crate::commands::NewJob;
 use crate::ids::{JobId, TubeId};
 use crate::level::Level;
 use crate::log::OperatorAction;
-use crate::outcome::OperatorOutcome;
+use crate::state::outcome::OperatorOutcome;
 use crate::state::{Body, Job, JobState, Queue, Tallies, tally};
 use crate::work::Work;
 

@@ -7,7 +7,7 @@ use beanpole_protocol::{Reply, TubeName, TubePattern};
 
 use crate::ids::{JobId, SessionId};
 use crate::log::{JobCommand, TokenHash, Wait};
-use crate::outcome::Outcome;
+use crate::state::outcome::Outcome;
 use crate::state::{BlockedBy, Queue};
 use crate::work::Work;
 

@@ -15,7 +15,7 @@ use std::time::Duration;
 use crate::deadline::warning_time;
 use crate::ids::{ConnectionNumber, JobId, LogicalTime, SessionId, TubeId};
 use crate::level::Level;
-use crate::outcome::Outcome;
+use crate::state::outcome::Outcome;
 use crate::state::{
     BlockedBy, Continuation, Job, JobState, JobTime, Order, Queue, ReadySince, Timer, Waiter,
     firsts_of_incarnations, tally,

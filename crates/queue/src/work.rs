@@ -1,7 +1,7 @@
 //! What one log entry may still do, and what has come of it so far.
 
 use crate::ids::SessionId;
-use crate::outcome::Outcome;
+use crate::state::outcome::Outcome;
 
 /// How many jobs one log entry may move besides what its ops move one by one: by kicks, expiries,
 /// ends of delays, pauses and sessions. What is beyond goes on in the next entry. A

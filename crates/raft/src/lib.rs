@@ -33,7 +33,7 @@ use beanpole_member::session_host;
 pub use beanpole_member::{Lease, LeaseState, Outbox, OwnIncarnation, Signature, Timing};
 pub use beanpole_storage::wal::SyncPolicy;
 pub use cluster::join::invited;
-pub use cluster::{Administration, MemberFigures};
+pub use cluster::{Administration, Delegate, MemberFigures, Refusal, until};
 pub use encoding::{DecodeError, batch, recode_entry};
 pub use node::{ClusterOptions, Ended, Node, Opened, StartError};
 pub use proposer::Stopped;

@@ -332,13 +332,23 @@ impl Node {
     /// Stops the member. Everything acknowledged is on disk; ops without an answer may be lost.
     pub async fn stop(self) {
         self.cluster.say_goodbye().await;
-        self.proposer.abort();
-        self.tasks.iter().for_each(JoinHandle::abort);
+        self.abort_tasks();
         if let Err(error) = self.cluster.raft.shutdown().await {
             tracing::warn!(%error, "the log did not stop cleanly");
         }
         let store = Arc::clone(&self.cluster.store);
         drop(tokio::task::spawn_blocking(move || store.stopped()).await);
+    }
+
+    fn abort_tasks(&self) {
+        self.proposer.abort();
+        self.tasks.iter().for_each(JoinHandle::abort);
+    }
+}
+
+impl Drop for Node {
+    fn drop(&mut self) {
+        self.abort_tasks();
     }
 }
 

@@ -6,8 +6,8 @@ use std::path::Path;
 
 use super::arguments::{ClusterArguments, ClusterCommand};
 use super::table;
-use crate::admin::{AskError, ask_to_the_end, status_when};
 use crate::config::{ConfigError, data_dir_of_server};
+use beanpole_admin::{AskError, ask_to_the_end, status_when};
 use beanpole_protocol::admin::{LimitsRequest, PHASE_SERVING, Reply, Request, SOCKET_NAME};
 
 /// Why there is no answer.

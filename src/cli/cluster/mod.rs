@@ -6,8 +6,10 @@ mod arguments;
 pub mod certificates;
 mod command;
 mod table;
+#[cfg(test)]
+mod tests;
 
 pub use arguments::{ClusterArguments, ClusterCommand, RecoverArguments};
 pub(crate) use command::show;
 pub use command::{CommandError, run};
-pub(crate) use table::{aligned, escaped, is_safe, span, text as shown, utc, word};
+pub(crate) use table::{aligned, span, text as shown, utc, word};

@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 use chrono::DateTime;
 use serde::Serialize;
 
+use beanpole_admin::text::{escaped, is_safe};
 use beanpole_protocol::admin::{
     CheckpointStatus, ClusterStatus, HistoryStatus, HoldsBack, LimitStatus, LimitsMemory,
     LimitsStatus, MemberStatus, MemoryStatus, PHASE_WAITING, Reply, ShareStatus, StartStatus,
@@ -21,25 +22,6 @@ const HEADINGS: [&str; 8] =
 /// comes from other members.
 pub(crate) fn text(reply: &Reply) -> String {
     escaped(&raw_text(reply), |char| char == '\n' || is_safe(char))
-}
-
-/// Whether a character changes nothing but its own place on a terminal. Others control it, or the order of what
-/// is around them.
-pub(crate) fn is_safe(char: char) -> bool {
-    let is_order = matches!(char, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
-    !char.is_control() && !is_order
-}
-
-/// Escapes all characters for which `is_shown` is false.
-pub(crate) fn escaped(text: &str, is_shown: impl Fn(char) -> bool) -> String {
-    let mut escaped = String::with_capacity(text.len());
-    for char in text.chars() {
-        match is_shown(char) {
-            true => escaped.push(char),
-            false => escaped.extend(char.escape_default()),
-        }
-    }
-    escaped
 }
 
 fn raw_text(reply: &Reply) -> String {

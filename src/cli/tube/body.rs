@@ -1,11 +1,6 @@
 //! Shows the body of a job.
 
-use std::fmt::Write as _;
-
-use crate::cli::cluster::is_safe;
-
-/// The bytes in a line of a hex dump.
-const LINE_BYTES: usize = 16;
+use beanpole_admin::text::{hex_dump, is_safe};
 
 /// The body as it is if it is text, else as a hex dump.
 pub(super) fn shown(body: &[u8]) -> String {
@@ -17,25 +12,6 @@ pub(super) fn shown(body: &[u8]) -> String {
         }
         _ => hex_dump(body),
     }
-}
-
-/// Lines of an offset, bytes, and the characters among them.
-fn hex_dump(body: &[u8]) -> String {
-    let mut dump = String::new();
-    for (line, bytes) in body.chunks(LINE_BYTES).enumerate() {
-        // Writing to a string cannot fail.
-        let _ = write!(dump, "{:08x} ", line * LINE_BYTES);
-        for byte in bytes {
-            let _ = write!(dump, " {byte:02x}");
-        }
-        let gap = (LINE_BYTES - bytes.len()) * 3 + 2;
-        let characters = bytes.iter().map(|byte| match byte {
-            b' '..=b'~' => char::from(*byte),
-            _ => '.',
-        });
-        let _ = writeln!(dump, "{:gap$}|{}|", "", characters.collect::<String>());
-    }
-    dump
 }
 
 #[cfg(test)]

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
+use beanpole_admin::RequestError;
 use beanpole_protocol::admin::{
-    JobChange, JobChangeRequest, JobSelection, JobSort, JobsChanged, PAGE_MAX, Reply, Request,
-    TubesRequest,
+    JobChange, JobChangeRequest, JobSelection, JobSort, JobsChanged, PAGE_MAX, TubesRequest,
 };
 
 use super::arguments::ChosenJobs;
-use super::member::{End, Member};
+use super::member::Member;
 use crate::progress::say;
 
 /// Jobs are counted up to this number if they have to be looked at one by one.
@@ -25,7 +25,7 @@ pub(super) async fn change(
     member: &Member,
     jobs: &ChosenJobs,
     change: JobChange,
-) -> Result<JobsChanged, End> {
+) -> Result<JobsChanged, RequestError> {
     let selection = changeable(jobs.selection(), &change)?;
     let done = done(&change);
     if !jobs.yes {
@@ -34,11 +34,11 @@ pub(super) async fn change(
             let reason = format!(
                 "{count} would be {done}, but this is not a terminal: pass --yes to confirm"
             );
-            return Err(End::Refused(reason));
+            return Err(RequestError::Refused(reason));
         }
         say(&format!("{count} will be {done}. Continue? [y/N] "));
         if !is_yes(&mut stdin().lock()) {
-            return Err(End::Refused("not confirmed, and nothing has changed".to_owned()));
+            return Err(RequestError::Refused("not confirmed, and nothing has changed".to_owned()));
         }
     }
     let mut changed = JobsChanged::default();
@@ -56,22 +56,17 @@ async fn steps(
     selection: JobSelection,
     change: JobChange,
     changed: &mut JobsChanged,
-) -> Result<(), End> {
+) -> Result<(), RequestError> {
     let done = done(&change);
     let mut request = JobChangeRequest { selection, change, after: None };
     let mut interrupt = signal(SignalKind::interrupt()).ok();
     let mut is_stopped = false;
     loop {
-        let read = |reply| match reply {
-            Reply::JobsChanged(step) => Some(step),
-            _ => None,
-        };
-        let asked = Request::ChangeJobs(request.clone());
         let step = tokio::select! {
-            step = member.ask(&asked, read) => step?,
+            step = member.client.change(request.clone()) => step?,
             () = stopped(&mut interrupt, &mut is_stopped) => {
                 let reason = "stopped; the last step has not been answered and may still be carried out";
-                return Err(End::Refused(reason.to_owned()));
+                return Err(RequestError::Refused(reason.to_owned()));
             }
         };
         changed.jobs += step.jobs;
@@ -96,26 +91,26 @@ async fn stopped(interrupt: &mut Option<Signal>, is_stopped: &mut bool) {
 }
 
 /// The selection without jobs that the change leaves alone.
-fn changeable(selection: JobSelection, change: &JobChange) -> Result<JobSelection, End> {
+fn changeable(selection: JobSelection, change: &JobChange) -> Result<JobSelection, RequestError> {
     let possible = change.states();
     if selection.ids.len() > PAGE_MAX {
-        return Err(End::Refused(format!("too many ids: at most {PAGE_MAX} are allowed")));
+        return Err(RequestError::Refused(format!("too many ids: at most {PAGE_MAX} are allowed")));
     }
     if let Some(state) = selection.states.iter().find(|state| !possible.contains(state)) {
         let state = format!("{state:?}").to_lowercase();
-        return Err(End::Refused(format!("{state} jobs cannot be {}", done(change))));
+        return Err(RequestError::Refused(format!("{state} jobs cannot be {}", done(change))));
     }
     let states = if selection.states.is_empty() { possible.to_vec() } else { selection.states };
     Ok(JobSelection { states, ..selection })
 }
 
 /// Says how many jobs are selected, and of which tubes.
-async fn count(member: &Member, selection: &JobSelection) -> Result<String, End> {
+async fn count(member: &Member, selection: &JobSelection) -> Result<String, RequestError> {
     let JobSelection { tubes, states, ids, older_than, contains } = selection;
     let (mut count, mut at_least) = (0, "");
     if ids.is_empty() && older_than.is_none() && contains.is_none() {
         let request = TubesRequest { pattern: tubes.clone(), ..TubesRequest::default() };
-        let found = member.tubes(request, usize::MAX).await?.tubes;
+        let found = member.client.first_tubes(request, usize::MAX).await?.tubes;
         count = found.iter().map(|tube| tube.jobs(states)).sum();
     } else {
         let found = member.jobs(selection.clone(), JobSort::default(), COUNTED_MAX).await?;

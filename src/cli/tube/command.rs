@@ -5,19 +5,20 @@ use std::ffi::{OsStr, OsString};
 use std::io::{Read, Write, stdin};
 use std::os::unix::ffi::OsStrExt;
 
+use beanpole_admin::RequestError;
 use beanpole_protocol::TubePattern;
 use beanpole_protocol::admin::{
-    JobBody, JobChange, JobSelection, MESSAGE_BYTES_MAX, PauseRequest, PutRequest, Reply, Request,
-    RulesChange, TubesRequest,
+    JobBody, JobChange, JobSelection, MESSAGE_BYTES_MAX, PatternRules, PauseRequest, PutRequest,
+    Reply, Request, RulesChange, TubesRequest,
 };
 
 use super::arguments::{JobList, TubeArguments, TubeCommand, pattern};
-use super::member::{End, Member};
+use super::member::Member;
 use super::{change, rules, table};
-use crate::admin::AskError;
 use crate::cli::cluster::{CommandError, show};
 use crate::config::data_dir_of_server;
 use crate::progress::say;
+use beanpole_admin::AskError;
 
 /// The longest body that `put` can send: in base64, it fits into one message with the rest of the request.
 const BODY_BYTES_MAX: usize = (MESSAGE_BYTES_MAX as usize - 1024) / 4 * 3;
@@ -49,33 +50,35 @@ pub fn run(
                 matches!(&reply, Reply::JobsChanged(changed) if changed.next.is_some());
             Ok(is_done && !is_stopped)
         }
-        Err(End::Refused(reason)) => {
+        Err(RequestError::Refused(reason)) => {
             show(&Reply::refused(reason), arguments.json, table::text, out)
         }
-        Err(End::Silent(error)) => Err(error.into()),
+        Err(RequestError::Unanswered(error)) => Err(error.into()),
     }
 }
 
 /// Asks the member for all that the command needs.
-async fn answer(member: &Member, command: &TubeCommand) -> Result<Reply, End> {
+async fn answer(member: &Member, command: &TubeCommand) -> Result<Reply, RequestError> {
     match command {
         TubeCommand::List { tubes, sort, limit } => {
             let request =
                 TubesRequest { pattern: pattern(tubes.as_ref()), sort: *sort, after: None };
-            let page = member.tubes(request, *limit).await?;
+            let page = member.client.first_tubes(request, *limit).await?;
             tell_of_more(page.next.is_some(), *limit);
             Ok(Reply::Tubes(page))
         }
         TubeCommand::Jobs { tubes, filter, list } => {
             jobs(member, filter.of(Some(tubes)), *list).await
         }
-        TubeCommand::Job { id, .. } => Ok(Reply::Job(Box::new(member.job(*id).await?))),
+        TubeCommand::Job { id, .. } => {
+            Ok(Reply::Job(Box::new(member.client.job(*id, u64::MAX).await?)))
+        }
         TubeCommand::Search { text, tubes, filter, list } => {
             let contains = Some(text.clone());
             let selection = JobSelection { contains, ..filter.of(tubes.as_ref()) };
             jobs(member, selection, *list).await
         }
-        TubeCommand::Workers => member.ask(&Request::Workers, Some).await,
+        TubeCommand::Workers => member.client.ask(Request::Workers).await,
         TubeCommand::Clear(jobs)
         | TubeCommand::Kick(jobs)
         | TubeCommand::Bury(jobs)
@@ -88,7 +91,7 @@ async fn answer(member: &Member, command: &TubeCommand) -> Result<Reply, End> {
             let (priority, delay, ttr) = (*priority, *delay, *ttr);
             let (tube, body) = (tube.to_string(), read_body(body)?);
             let put = PutRequest { tube, priority, delay, ttr, body, replaces: None };
-            member.ask(&Request::Put(put), Some).await
+            member.client.ask(Request::Put(put)).await
         }
         TubeCommand::Pause { tubes, seconds } => {
             pause(member, tubes, seconds.unwrap_or(u32::MAX)).await
@@ -96,35 +99,32 @@ async fn answer(member: &Member, command: &TubeCommand) -> Result<Reply, End> {
         TubeCommand::Resume { tubes } => pause(member, tubes, 0).await,
         TubeCommand::Set { tubes, rules } => {
             let change = RulesChange { pattern: tubes.to_string(), values: once_each(rules)? };
-            rules_for(member, &Request::ChangeRules(change), Some(tubes)).await
+            Ok(chosen(member.client.change_rules(change).await?, Some(tubes)))
         }
-        TubeCommand::Show { tubes } => rules_for(member, &Request::Rules, tubes.as_ref()).await,
+        TubeCommand::Show { tubes } => Ok(chosen(member.client.rules().await?, tubes.as_ref())),
     }
 }
 
-async fn jobs(member: &Member, selection: JobSelection, list: JobList) -> Result<Reply, End> {
+async fn jobs(
+    member: &Member,
+    selection: JobSelection,
+    list: JobList,
+) -> Result<Reply, RequestError> {
     let page = member.jobs(selection, list.sort, list.limit).await?;
     tell_of_more(page.next.is_some(), list.limit);
     Ok(Reply::Jobs(page))
 }
 
-async fn pause(member: &Member, tubes: &TubePattern, seconds: u32) -> Result<Reply, End> {
+async fn pause(member: &Member, tubes: &TubePattern, seconds: u32) -> Result<Reply, RequestError> {
     let pause = PauseRequest { tubes: tubes.to_string(), seconds };
-    member.ask(&Request::Pause(pause), Some).await
+    member.client.ask(Request::Pause(pause)).await
 }
 
-async fn rules_for(
-    member: &Member,
-    request: &Request,
-    of: Option<&TubePattern>,
-) -> Result<Reply, End> {
-    let read = |reply| match (reply, of) {
-        (Reply::Rules { rules }, Some(of)) => {
-            Some(Reply::Rules { rules: rules::chosen(rules, of) })
-        }
-        (reply, _) => Some(reply),
-    };
-    member.ask(request, read).await
+fn chosen(rules: Vec<PatternRules>, of: Option<&TubePattern>) -> Reply {
+    match of {
+        Some(of) => Reply::Rules { rules: rules::chosen(rules, of) },
+        None => Reply::Rules { rules },
+    }
 }
 
 /// What a command does with jobs.
@@ -140,27 +140,27 @@ fn change_of(command: &TubeCommand) -> Option<JobChange> {
 }
 
 /// Refuses a rule that is given twice.
-fn once_each(rules: &[(&'static str, String)]) -> Result<BTreeMap<String, String>, End> {
+fn once_each(rules: &[(&'static str, String)]) -> Result<BTreeMap<String, String>, RequestError> {
     let mut values = BTreeMap::new();
     for (key, value) in rules {
         if values.insert((*key).to_owned(), value.clone()).is_some() {
-            return Err(End::Refused(format!("{key} is given twice")));
+            return Err(RequestError::Refused(format!("{key} is given twice")));
         }
     }
     Ok(values)
 }
 
 /// The body as it was typed, or from standard input.
-fn read_body(typed: &OsStr) -> Result<JobBody, End> {
+fn read_body(typed: &OsStr) -> Result<JobBody, RequestError> {
     let mut body = typed.as_bytes().to_vec();
     if typed == "-" {
         body.clear();
         let read = stdin().lock().take(BODY_BYTES_MAX as u64 + 1).read_to_end(&mut body);
-        read.map_err(|error| End::Refused(format!("the body cannot be read: {error}")))?;
+        read.map_err(|error| RequestError::Refused(format!("the body cannot be read: {error}")))?;
     }
     match body.len() {
         0..=BODY_BYTES_MAX => Ok(JobBody(body)),
-        _ => Err(End::Refused(format!(
+        _ => Err(RequestError::Refused(format!(
             "the body is longer than {BODY_BYTES_MAX} bytes: put it through the port for clients"
         ))),
     }

@@ -6,7 +6,8 @@ use beanpole_protocol::admin::{
 };
 
 use super::body;
-use crate::cli::cluster::{aligned, escaped, is_safe, shown, span, word};
+use crate::cli::cluster::{aligned, shown, span, word};
+use beanpole_admin::text::{escaped, is_safe};
 
 /// Stands for a missing value.
 const NONE: &str = "-";

@@ -8,8 +8,8 @@ use beanpole_protocol::admin::*;
 use parking_lot::Mutex;
 
 use super::run;
-use crate::admin::AdminSocket;
 use crate::cli::Invocation;
+use beanpole_admin::AdminSocket;
 
 /// The jobs in a page, and those of a step.
 const PAGE: usize = 2;

@@ -6,9 +6,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-/// The most bytes of a file in one message.
-pub(super) const CHUNK_BYTES_MAX: usize = 256 << 10;
-
 /// The most bytes that are sent without an answer: as much as a fast line carries during a long
 /// round trip.
 pub(super) const IN_FLIGHT_BYTES_MAX: u64 = 4 << 20;

@@ -7,14 +7,14 @@ use std::sync::atomic::AtomicU64;
 
 use parking_lot::Mutex;
 
-use super::loaded::LoadedSnapshot;
 use super::messages::Offer;
 use super::refusal::{ROOM_LEFT_BYTES, Refusal};
-use super::source::{RunsToSend, SnapshotSource, Transfers};
 use crate::cold::{ColdRuns, ReplacementRuns};
 use crate::error::OpenError;
 use crate::listed::ListedRuns;
+use crate::loaded_snapshot::LoadedSnapshot;
 use crate::restore::{HotShare, Records, read_runs, restore_queue};
+use crate::snapshot_source::{RunsToSend, SnapshotSource, Transfers};
 use beanpole_runs::{Arriving, Exchange, Held, RunId, RunOptions, RunSet, RunState, RunUid};
 use beanpole_storage::checkpoint::{CheckpointInfo, Checkpoints, Incoming};
 use beanpole_storage::error::{Fault, Part};

@@ -1,7 +1,7 @@
 //! Sends the newest checkpoint to another member as a snapshot, and receives one.
 //!
 //! `sender` sends the checkpoint file as it is, and then the run files that it lists and the
-//! receiver lacks. `source` keeps these files, and the log after the checkpoint, while they are
+//! receiver lacks. `SnapshotSource` keeps these files, and the log after the checkpoint, while they are
 //! sent.
 //!
 //! `receiver` answers the sender, with one `transfer` at a time, whose files are written by
@@ -15,22 +15,19 @@
 mod blocking_work;
 mod call;
 mod incoming_file;
-mod loaded;
 mod loading;
 mod log_alignment;
 mod messages;
 mod receiver;
 mod refusal;
 mod sender;
-mod source;
 mod transfer;
 
+pub use crate::loaded_snapshot::LoadedSnapshot;
+pub use crate::snapshot_source::SnapshotSource;
 pub use call::{Call, CallError};
-pub use loaded::LoadedSnapshot;
 pub(crate) use loading::ReceiverContext;
 pub(crate) use log_alignment::align_log;
 pub use messages::{installed, refused};
 pub use receiver::{Received, Receiver, Response};
 pub use sender::{SendError, send};
-pub use source::SnapshotSource;
-pub(crate) use source::{RunsToSend, Transfers};

@@ -8,13 +8,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::loaded::LoadedSnapshot;
 use super::loading::ReceiverContext;
 use super::messages::{self, Answer, Chunk, Offer, Request};
 use super::refusal::{ROOM_LEFT_BYTES, Refusal};
 use super::transfer::{Remaining, Transfer};
 use crate::codec::{self, SnapshotMeta, Vote};
 use crate::cold::Evictor;
+use crate::loaded_snapshot::LoadedSnapshot;
 use crate::state::SharedState;
 use beanpole_runs::{RunId, RunUid};
 use beanpole_storage::checkpoint::{FILE_BYTES_MIN, Incoming, META_BYTES_MAX};

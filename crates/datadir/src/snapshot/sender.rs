@@ -12,9 +12,10 @@ use bytes::Bytes;
 use crate::codec::{self, Vote};
 
 use super::blocking_work::WORKING_LIMIT;
-use super::call::{CHUNK_BYTES_MAX, Call, CallError, IN_FLIGHT_BYTES_MAX, PROGRESS_LIMIT};
+use super::call::{Call, CallError, IN_FLIGHT_BYTES_MAX, PROGRESS_LIMIT};
 use super::messages::{self, Answer, Chunk, MessageError, Offer, Request};
-use super::source::{LogGuard, SnapshotSource};
+use crate::snapshot_source::CHUNK_BYTES_MAX;
+use crate::snapshot_source::{LogGuard, SnapshotSource};
 use beanpole_runs::RunUid;
 
 /// How many answers in a row may show no progress.

@@ -7,13 +7,13 @@ use beanpole_runs::{Arriving, RunId, RunUid};
 use beanpole_storage::checkpoint::Incoming;
 
 use super::blocking_work::BlockingWork;
-use super::call::CHUNK_BYTES_MAX;
 use super::incoming_file::IncomingFile;
-use super::loaded::LoadedSnapshot;
 use super::loading::{ReceivedCheckpoint, ReceiverContext, list, load, verify};
 use super::messages::{Chunk, Offer};
 use super::refusal::Refusal;
 use crate::codec::SnapshotMeta;
+use crate::loaded_snapshot::LoadedSnapshot;
+use crate::snapshot_source::CHUNK_BYTES_MAX;
 
 pub(super) struct Transfer {
     pub(super) number: u64,

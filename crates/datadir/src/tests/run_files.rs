@@ -7,7 +7,8 @@ use parking_lot::Mutex;
 
 use super::sides::*;
 use super::*;
-use crate::snapshot::{RunsToSend, SendError, SnapshotSource};
+use crate::snapshot::{SendError, SnapshotSource};
+use crate::snapshot_source::RunsToSend;
 
 /// So little that most jobs go to run files.
 const HOT_BYTES_MAX: u64 = 128 << 10;

@@ -11,9 +11,9 @@ use super::sides::*;
 use super::*;
 use crate::codec::Vote;
 use crate::snapshot::{
-    Call, CallError, Receiver, ReceiverContext, Response, RunsToSend, SendError, SnapshotSource,
-    send,
+    Call, CallError, Receiver, ReceiverContext, Response, SendError, SnapshotSource, send,
 };
+use crate::snapshot_source::RunsToSend;
 
 #[tokio::test]
 async fn a_member_that_was_sent_a_snapshot_has_the_same_state_at_once_and_after_a_restart() {

@@ -10,6 +10,7 @@ mod deadline;
 mod job;
 mod key;
 mod member;
+pub(crate) mod outcome;
 mod pause;
 mod record;
 mod rules;

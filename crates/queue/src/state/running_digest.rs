@@ -3,10 +3,10 @@
 use serde::{Deserialize, Serialize};
 
 use super::counters::{NextNumbers, Totals};
+use super::outcome::{OperatorOutcome, Outcome};
 use crate::ids::{LogicalTime, SessionId};
 use crate::level::Level;
 use crate::log::Limits;
-use crate::outcome::{OperatorOutcome, Outcome};
 
 /// An odd number without a pattern, 2^64 over the golden ratio (Knuth, volume 3, 6.4).
 const SPREAD: u64 = 0x9e37_79b9_7f4a_7c15;

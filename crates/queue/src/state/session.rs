@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use serde::{Deserialize, Serialize};
 
+use super::outcome::KeptOutcome;
 use super::table::Recorded;
 use crate::ids::{JobId, LogicalTime, SessionId, TubeId};
 use crate::log::{TokenHash, Turn};
-use crate::outcome::KeptOutcome;
 
 /// What a checkpoint keeps of a session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

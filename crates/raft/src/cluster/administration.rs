@@ -2,23 +2,20 @@
 //!
 //! A member passes changes on to the leader. There each runs in a task of its own, so that it is
 //! finished even if the operator gives up. `membership` carries them out, `report` answers
-//! questions.
+//! questions. Requests about tubes and jobs are the server's work: see `handle`.
 
-use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use tokio::time::timeout;
 
 use super::Cluster;
-use super::changes::{is_repeatable, start_request};
 use super::messages::kind;
 use super::refusal::{LEADER_LIMIT, POLL, Refusal, until};
-use super::report::MemberFigures;
 use beanpole_link::{Caller, Purpose};
 use beanpole_member::early::Scope;
-use beanpole_protocol::admin::{Administrator, LimitsRequest, REQUEST_LIMIT, Reply, Request};
-use beanpole_queue::{Level, LimitsChange, TubeId, TubeStats};
+use beanpole_protocol::admin::{LimitsRequest, REQUEST_LIMIT, Reply, Request};
+use beanpole_queue::LimitsChange;
 
 /// How long the leader may take to tell the status of the cluster.
 const STATUS_LIMIT: Duration = Duration::from_secs(1);
@@ -26,39 +23,11 @@ const STATUS_LIMIT: Duration = Duration::from_secs(1);
 /// How often a request is repeated while nobody leads: with [`POLL`] between, for two seconds.
 const ATTEMPTS_MAX: u32 = 200;
 
-/// Carries out the requests of an operator at this member.
-pub struct Administration {
-    pub(crate) cluster: Arc<Cluster>,
-}
-
-impl Administration {
-    /// What this member knows itself.
-    pub fn figures(&self) -> MemberFigures {
-        self.cluster.figures()
-    }
-
-    /// Reads the statistics of all tubes in slices, so that clients are served meanwhile.
-    pub async fn each_tube(&self, slice: impl FnMut(&[(TubeId, TubeStats)])) {
-        self.cluster.each_tube(slice).await;
-    }
-}
-
-impl Administrator for Administration {
-    fn execute(&self, request: Request) -> Pin<Box<dyn Future<Output = Reply> + Send + '_>> {
-        Box::pin(async move { self.cluster.administer(request).await })
-    }
-}
-
 impl Cluster {
-    async fn administer(self: &Arc<Self>, request: Request) -> Reply {
-        match request {
-            Request::Tubes(_) | Request::Workers | Request::Pause(_) | Request::Limits(_) => {
-                self.observe(Scope::ALL).await
-            }
-            Request::Jobs(_) | Request::Job(_) | Request::Rules => {
-                self.observe(Scope::NOTHING).await
-            }
-            _ => {}
+    /// Answers a request about the cluster.
+    pub(super) async fn administer(self: &Arc<Self>, request: Request) -> Reply {
+        if matches!(request, Request::Limits(_)) {
+            self.observe(Scope::ALL).await;
         }
         let reply = match request {
             Request::Init | Request::InitWith { .. } => return Reply::refused(self.init_refusal()),
@@ -66,24 +35,19 @@ impl Cluster {
             Request::Check => return self.check().await,
             Request::Memory => return self.memory_status(),
             Request::History => return self.history_status().await,
-            Request::Waits => return self.longest_waits().await,
             Request::Checkpoint(request) => self.checkpoint(request).await,
-            Request::Tubes(request) => self.tubes(&request).await,
-            Request::Jobs(request) => self.jobs(&request).await,
-            Request::Job(request) => return self.job(request),
-            Request::Workers => return self.workers().await,
-            Request::Rules => return self.rules(),
-            Request::ChangeJobs(_)
+            Request::Waits
+            | Request::Tubes(_)
+            | Request::Jobs(_)
+            | Request::Job(_)
+            | Request::Workers
+            | Request::Rules
+            | Request::ChangeJobs(_)
             | Request::Put(_)
             | Request::Pause(_)
-            | Request::ChangeRules(_) => match self.require_members(Level(2)).await {
-                Ok(()) => self.ask_for_change(request).await,
-                Err(refusal) => Err(refusal),
-            },
-            // The server answers these itself.
-            Request::Refusals | Request::BackedUp { .. } => {
-                return Reply::refused("this member has no clients");
-            }
+            | Request::ChangeRules(_)
+            | Request::Refusals
+            | Request::BackedUp { .. } => return Reply::refused("this request is for the server"),
             Request::Limits(change) if change.is_empty() => {
                 return Reply::Limits(self.limits_status());
             }
@@ -91,10 +55,10 @@ impl Cluster {
             // without a `[cluster]` table has limits too.
             Request::Limits(change) => match change_of(change).too_large() {
                 Some(limit) => Err(Refusal::LimitTooLarge(limit)),
-                None => self.ask_leader_patiently(&request).await,
+                None => self.ask_leader_patiently(&request, true).await,
             },
             _ if !self.meets_others() => Err(Refusal::NoTable),
-            other => match self.ask_leader_patiently(&other).await {
+            other => match self.ask_leader_patiently(&other, true).await {
                 Err(refusal @ (Refusal::NoLeader | Refusal::NoMajority(_))) => {
                     self.execute_alone(&other, refusal).await
                 }
@@ -102,21 +66,6 @@ impl Cluster {
             },
         };
         reply.unwrap_or_else(Reply::from)
-    }
-
-    /// Sends a change of jobs or tubes to the leader. A bulk command gets its start first: if its first step is
-    /// repeated after a failover, the new leader must not choose a later one.
-    async fn ask_for_change(self: &Arc<Self>, mut request: Request) -> Result<Reply, Refusal> {
-        if let Request::ChangeJobs(step) = &mut request
-            && step.after.is_none()
-            && self.level() >= Level(3)
-        {
-            match self.ask_leader_patiently(&start_request(step)).await? {
-                Reply::JobsChanged(start) if start.next.is_some() => step.after = start.next,
-                other => return Ok(other),
-            }
-        }
-        self.ask_leader_patiently(&request).await
     }
 
     fn init_refusal(&self) -> &'static str {
@@ -134,8 +83,9 @@ impl Cluster {
     pub(super) async fn ask_leader_patiently(
         self: &Arc<Self>,
         request: &Request,
+        is_repeatable: bool,
     ) -> Result<Reply, Refusal> {
-        let mut answered = self.ask_leader(request).await;
+        let mut answered = self.ask_leader(request, is_repeatable).await;
         for _ in 0..ATTEMPTS_MAX {
             // A silent leader may have died: the next one continues.
             let is_over = !matches!(
@@ -146,15 +96,19 @@ impl Cluster {
                 break;
             }
             tokio::time::sleep(POLL).await;
-            answered = self.ask_leader(request).await;
+            answered = self.ask_leader(request, is_repeatable).await;
         }
         answered
     }
 
-    async fn ask_leader(self: &Arc<Self>, request: &Request) -> Result<Reply, Refusal> {
+    async fn ask_leader(
+        self: &Arc<Self>,
+        request: &Request,
+        is_repeatable: bool,
+    ) -> Result<Reply, Refusal> {
         match self.leads() {
             true => self.change(request).await,
-            false => self.forward_to_leader(request).await,
+            false => self.forward_to_leader(request, is_repeatable).await,
         }
     }
 
@@ -173,11 +127,15 @@ impl Cluster {
         serde_json::to_vec(&reply).ok()
     }
 
-    pub(super) async fn forward_to_leader(&self, request: &Request) -> Result<Reply, Refusal> {
+    pub(super) async fn forward_to_leader(
+        &self,
+        request: &Request,
+        is_repeatable: bool,
+    ) -> Result<Reply, Refusal> {
         let known = self.other_leader().filter(|_| self.leadership.has_leader());
         let (leader, address) = known.ok_or(Refusal::NoLeader)?;
         // What must not happen twice is not repeated once the leader may have heard it.
-        let silent = || match is_repeatable(request) {
+        let silent = || match is_repeatable {
             true => Refusal::LeaderSilent(leader),
             false => Refusal::Uncertain,
         };
@@ -227,11 +185,10 @@ impl Cluster {
                 self.set_limits(change_of(*limits)).await?;
                 return Ok(Reply::Limits(self.limits_status()));
             }
-            Request::ChangeJobs(change) => return self.change_jobs(change).await,
-            Request::Put(put) => return self.put(put).await,
-            Request::ChangeRules(change) => return self.change_rules(change).await,
-            Request::Pause(pause) => return self.pause(pause).await,
-            other => unreachable!("{other:?} changes nothing"),
+            other => {
+                let delegate = self.delegate.get().and_then(Weak::upgrade).ok_or(Refusal::Moved)?;
+                return delegate.change(other).await;
+            }
         };
         tracing::info!(target: "beanpole", "{text}");
         Ok(Reply::Done { text })

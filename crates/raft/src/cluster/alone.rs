@@ -67,7 +67,7 @@ impl Cluster {
             Request::Replace { address, .. } => Request::Add { address: address.clone() },
             other => other.clone(),
         };
-        self.ask_leader_patiently(&rest).await
+        self.ask_leader_patiently(&rest, true).await
     }
 
     fn other_missing(&self, (other, address): &(u64, String)) -> Refusal {

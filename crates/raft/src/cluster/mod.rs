@@ -11,8 +11,8 @@
 //! | what happens at every tick | `ticker` |
 //! | whether this member may answer clients | `pinger`, `incarnations` |
 //! | requests of an operator | `administration`, `report`, `limits`, `backup`, `refusal` |
-//! | the rules of tubes, and when their schedules put jobs | `rules`, `schedules` |
-//! | tubes and jobs, for operators | `tubes`, `jobs`, `changes` |
+//! | when schedules put jobs | `schedules` |
+//! | what the server needs for operators' requests about tubes and jobs | `handle`, `delegate` |
 //! | changes of the membership | `membership`, `in_step`, `alone` |
 //! | a new member, from both sides | `newcomer`, `join` |
 //! | what all members of a mixed cluster know | `level` |
@@ -23,13 +23,13 @@ mod administration;
 mod alone;
 mod append_stream;
 mod backup;
-mod changes;
 mod clones;
+mod delegate;
 mod forwarder;
+mod handle;
 mod in_step;
 mod inbound;
 mod incarnations;
-mod jobs;
 pub(super) mod join;
 mod level;
 mod limits;
@@ -43,18 +43,19 @@ mod probes;
 mod queries;
 mod refusal;
 mod report;
-mod rules;
 mod schedules;
 mod shared;
 mod throttle;
 mod ticker;
-mod tubes;
 
 use std::sync::Arc;
 
-use tokio::task::JoinHandle;
+use parking_lot::Mutex;
+use tokio::task::{JoinHandle, JoinSet};
 
-pub use administration::Administration;
+pub use delegate::Delegate;
+pub use handle::Administration;
+pub use refusal::{Refusal, until};
 pub use report::MemberFigures;
 pub(super) use shared::{Cluster, Parts};
 
@@ -79,8 +80,12 @@ impl Cluster {
             tasks.push(tokio::spawn(probes::exit_after_rollback(Arc::clone(self))));
             tasks.push(tokio::spawn(probes::run(Arc::clone(self))));
             let cluster = Arc::clone(self);
+            // The links end with the port's task.
+            let links = Mutex::new(JoinSet::new());
             let welcome = move |peer, link| {
-                drop(tokio::spawn(inbound::serve(Arc::clone(&cluster), peer, link)));
+                let mut links = links.lock();
+                while links.try_join_next().is_some() {}
+                links.spawn(inbound::serve(Arc::clone(&cluster), peer, link));
             };
             tasks.push(tokio::spawn(port.run(Arc::clone(&self.us), Arc::new(welcome))));
         }

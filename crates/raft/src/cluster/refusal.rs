@@ -6,7 +6,6 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 use beanpole_link as link;
-use beanpole_member::tube_rules::RulesError;
 use beanpole_member::versions::TooOld;
 use beanpole_protocol::admin::Reply;
 use beanpole_queue::LIMIT_MAX;
@@ -17,8 +16,10 @@ pub(super) const LEADER_LIMIT: Duration = Duration::from_secs(2);
 /// Time between two checks of a condition that is waited for.
 pub(super) const POLL: Duration = Duration::from_millis(10);
 
+/// Why a request is refused or not finished.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Refusal {
+#[expect(missing_docs, reason = "each variant has its message")]
+pub enum Refusal {
     #[error("no leader: try again when a majority of the members is up")]
     NoLeader,
     #[error(
@@ -101,16 +102,8 @@ pub(super) enum Refusal {
          tube before you try again"
     )]
     Uncertain,
-    #[error("no capacity for more jobs: {0}")]
-    NoRoomForJobs(&'static str),
-    #[error(
-        "cannot create tube {0}: the tube limit is reached. Raise it with `beanpole cluster limits`"
-    )]
-    NoRoomForTube(String),
     #[error("{0}")]
     Request(String),
-    #[error(transparent)]
-    Rules(#[from] RulesError),
     #[error("this requires all members to support level {needed}: {way_on}")]
     LevelTooLow { needed: u32, way_on: String },
     #[error("Raft rejected the change: {0}; run the command again")]
@@ -125,7 +118,7 @@ impl From<Refusal> for Reply {
 }
 
 /// Waits until `condition` is true, for at most `limit`. Returns false if it is not true by then.
-pub(super) async fn until(limit: Duration, condition: impl Fn() -> bool) -> bool {
+pub async fn until(limit: Duration, condition: impl Fn() -> bool) -> bool {
     let wait = async {
         while !condition() {
             tokio::time::sleep(POLL).await;

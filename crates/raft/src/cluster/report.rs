@@ -1,11 +1,7 @@
 //! Answers the questions of an operator: status, whether a member can be stopped, limits, memory,
 //! history.
 
-use std::cmp::Reverse;
-use std::collections::BinaryHeap;
 use std::time::Duration;
-
-use tokio::time::sleep;
 
 use super::Cluster;
 use super::limits::LimitsFit;
@@ -17,9 +13,9 @@ use beanpole_member::roster::Members;
 use beanpole_protocol::admin::{
     AppliedStatus, CheckpointStatus, ClusterStatus, Contact, HistoryStatus, LimitStatus,
     LimitsMemory, LimitsStatus, MemberStatus, MemoryStatus, PHASE_NO_MAJORITY, PHASE_REPLAYING,
-    PHASE_SERVING, Reply, Request, Role, ShareStatus, StartStatus, WAITS_MAX,
+    PHASE_SERVING, Reply, Request, Role, ShareStatus, StartStatus,
 };
-use beanpole_queue::{Counters, Limits, TubeId, TubeStats};
+use beanpole_queue::{Counters, Limits};
 use beanpole_system::histogram::HistogramFigures;
 use beanpole_system::memory::ShareFigures;
 
@@ -32,12 +28,6 @@ const CHECKS_MAX: u32 = 10;
 
 /// Time between two such checks.
 const CHECK_PAUSE: Duration = Duration::from_millis(100);
-
-/// How many tubes are read in one go, while clients wait.
-const SLICE_TUBES: usize = 256;
-
-/// The pause after each slice, so that clients are slowed down little.
-pub(super) const SLICE_PAUSE: Duration = Duration::from_millis(1);
 
 /// What a member knows without asking another, for metrics.
 pub struct MemberFigures {
@@ -71,39 +61,6 @@ impl Cluster {
         }
     }
 
-    /// Reads the statistics of all tubes in slices, so that clients are served meanwhile.
-    pub(super) async fn each_tube(&self, mut slice: impl FnMut(&[(TubeId, TubeStats)])) {
-        let mut last = None;
-        loop {
-            let now = self.clock.now();
-            let tubes: Vec<_> = self.replica.with_state(|state| {
-                let now = now.max(state.queue.now());
-                state.queue.tubes_behind(last, now).take(SLICE_TUBES).collect()
-            });
-            let Some((id, _)) = tubes.last() else { return };
-            last = Some(*id);
-            slice(&tubes);
-            sleep(SLICE_PAUSE).await;
-        }
-    }
-
-    /// The tubes whose next ready job has waited longest.
-    pub(super) async fn longest_waits(&self) -> Reply {
-        let mut longest = BinaryHeap::new();
-        self.each_tube(|tubes| {
-            for (_, tube) in tubes {
-                let Some(wait) = tube.head_wait else { continue };
-                longest.push((Reverse(wait.as_secs()), tube.name.to_string()));
-                if longest.len() > WAITS_MAX {
-                    longest.pop();
-                }
-            }
-        })
-        .await;
-        let tubes = longest.into_iter().map(|(Reverse(wait), name)| (name, wait)).collect();
-        Reply::Waits { tubes }
-    }
-
     /// How `member` is doing, as far as this member can tell.
     pub(super) fn contact(&self, member: u64) -> Contact {
         if member == self.member() {
@@ -126,7 +83,7 @@ impl Cluster {
     /// The status of the cluster from the leader; this member's view if the leader does not answer.
     pub(super) async fn status(&self) -> ClusterStatus {
         let own = self.own_status();
-        match self.forward_to_leader(&Request::Status).await {
+        match self.forward_to_leader(&Request::Status, true).await {
             Ok(Reply::Status(status)) => {
                 let ClusterStatus { this_member, phase, applied, level, .. } = own;
                 // A leader of the first release does not tell the level.

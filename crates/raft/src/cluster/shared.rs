@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::ops::Deref;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::{Instant as _, Raft};
@@ -15,6 +15,7 @@ use super::super::replica::Replica;
 use super::super::session_host::SessionHost;
 use super::super::state_machine::StateMachine;
 use super::super::types::{Metrics, TypeConfig, leading};
+use super::delegate::Delegate;
 use beanpole_datadir::Store;
 use beanpole_datadir::snapshot::Receiver;
 use beanpole_link::{DialError, Link, LinkPool, Purpose, Us};
@@ -61,8 +62,8 @@ pub(crate) struct Cluster {
     pub(crate) failed: Notify,
     /// Held while the membership changes.
     pub(crate) changing: tokio::sync::Mutex<()>,
-    /// Held while the rules of tubes change.
-    pub(crate) changing_rules: tokio::sync::Mutex<()>,
+    /// Carries out changes of tubes and jobs while this member leads.
+    pub(super) delegate: OnceLock<Weak<dyn Delegate>>,
 }
 
 /// What a [`Cluster`] is made of; it dereferences to this.
@@ -114,7 +115,7 @@ impl Cluster {
             failure: Mutex::new(None),
             failed: Notify::new(),
             changing: tokio::sync::Mutex::default(),
-            changing_rules: tokio::sync::Mutex::default(),
+            delegate: OnceLock::new(),
         })
     }
 

@@ -1,0 +1,118 @@
+//! Sends one request to the admin socket.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use socket2::SockAddr;
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::net::UnixStream;
+
+use super::socket::too_long;
+use beanpole_protocol::admin::{MESSAGE_BYTES_MAX, REQUEST_LIMIT, Reply, Request, SOCKET_NAME};
+
+/// After [`REQUEST_LIMIT`], a member has this much more time to answer that the request took too long.
+const GRACE: Duration = Duration::from_secs(5);
+
+/// How long a member may take for `status` and `check`. It waits for the leader for at most a second.
+const LOOK_LIMIT: Duration = Duration::from_secs(5);
+
+/// Why there is no answer.
+#[derive(Debug, thiserror::Error)]
+pub enum AskError {
+    /// Nobody listens at the socket.
+    #[error(
+        "cannot connect to {}: {source}; is the member running, and are you its user or root?",
+        path.display()
+    )]
+    Nobody {
+        /// The socket.
+        path: PathBuf,
+        /// What the system said.
+        source: io::Error,
+    },
+    /// The queue of the socket is full, because nobody accepts connections.
+    #[error("{} accepts no more connections: its process is frozen or hangs", path.display())]
+    Stuck {
+        /// The socket.
+        path: PathBuf,
+    },
+    /// The member did not answer in time.
+    #[error(
+        "no answer on {} within {} ms: its process is frozen or hangs",
+        path.display(),
+        limit.as_millis()
+    )]
+    TimedOut {
+        /// The socket.
+        path: PathBuf,
+        /// How long it had.
+        limit: Duration,
+    },
+    /// The connection ended before the answer.
+    #[error("the connection to {} was lost: {source}", path.display())]
+    Broken {
+        /// The socket.
+        path: PathBuf,
+        /// What the system said.
+        source: io::Error,
+    },
+    /// This version cannot read the answer.
+    #[error("invalid response from {}: {source}", path.display())]
+    NotUnderstood {
+        /// The socket.
+        path: PathBuf,
+        /// What is wrong with it.
+        source: serde_json::Error,
+    },
+}
+
+/// Asks the member with the data directory `dir`, and waits for its answer.
+///
+/// # Errors
+///
+/// [`AskError`]. Unless nobody listens, the request may have been carried out.
+pub(super) async fn ask(dir: &Path, request: &Request) -> Result<Reply, AskError> {
+    let limit = match request {
+        Request::Status | Request::Check => LOOK_LIMIT,
+        _ => REQUEST_LIMIT + GRACE,
+    };
+    ask_within(dir, request, limit).await
+}
+
+/// Asks the member with the data directory `dir`; the answer must be there within `limit`.
+///
+/// # Errors
+///
+/// [`AskError`]. Unless nobody listens, the request may have been carried out.
+pub async fn ask_within(dir: &Path, request: &Request, limit: Duration) -> Result<Reply, AskError> {
+    let path = dir.join(SOCKET_NAME);
+    let asked = tokio::time::timeout(limit, ask_at(path.clone(), request)).await;
+    asked.unwrap_or(Err(AskError::TimedOut { path, limit }))
+}
+
+async fn ask_at(path: PathBuf, request: &Request) -> Result<Reply, AskError> {
+    let nobody = |source| AskError::Nobody { path: path.clone(), source };
+    SockAddr::unix(&path).map_err(|_| nobody(too_long(&path)))?;
+    let stream = UnixStream::connect(&path).await.map_err(|source| match source.kind() {
+        io::ErrorKind::WouldBlock => AskError::Stuck { path: path.clone() },
+        _ => nobody(source),
+    })?;
+    let line = exchange(stream, request)
+        .await
+        .map_err(|source| AskError::Broken { path: path.clone(), source })?;
+    serde_json::from_slice(&line).map_err(|source| AskError::NotUnderstood { path, source })
+}
+
+/// Sends the request and reads the line that comes back.
+async fn exchange(mut stream: UnixStream, request: &Request) -> io::Result<Vec<u8>> {
+    let mut bytes = serde_json::to_vec(request)?;
+    bytes.push(b'\n');
+    stream.write_all(&bytes).await?;
+    let mut line = Vec::new();
+    BufReader::new(stream.take(MESSAGE_BYTES_MAX)).read_until(b'\n', &mut line).await?;
+    if line.last() != Some(&b'\n') {
+        return Err(io::ErrorKind::UnexpectedEof.into());
+    }
+    Ok(line)
+}

@@ -1,0 +1,193 @@
+//! Typed requests, and paging, for the command line and the console.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use super::ask::{AskError, ask, ask_within};
+use beanpole_protocol::admin::{
+    ClusterStatus, JobChangeRequest, JobDetails, JobRequest, JobsChanged, JobsPage, JobsRequest,
+    PatternRules, PauseRequest, PutRequest, RecentRefusals, RefusedPuts, Reply, Request,
+    RulesChange, TubeStatus, TubesPage, TubesRequest, WorkersPage,
+};
+
+/// The member has refused a request, for this reason.
+#[derive(Debug)]
+pub struct Refused(pub String);
+
+/// Takes a request to a member, and brings its reply.
+pub trait Transport {
+    /// Why there is no reply, or only a refusal.
+    type Error: From<Refused>;
+
+    /// Sends one request. A refusal is a reply.
+    fn send(&self, request: Request) -> impl Future<Output = Result<Reply, Self::Error>> + Send;
+}
+
+/// The admin socket of the member with the data directory `dir`.
+#[derive(Debug)]
+pub struct AtSocket {
+    /// The data directory.
+    pub dir: PathBuf,
+    /// The timeout of each request. `None`: as long as the member may take.
+    pub limit: Option<Duration>,
+}
+
+/// Why a request to the admin socket has failed.
+#[derive(Debug, thiserror::Error)]
+pub enum RequestError {
+    /// There is no reply. The request may have been carried out.
+    #[error(transparent)]
+    Unanswered(#[from] AskError),
+    /// The request is refused, for this reason.
+    #[error("{0}")]
+    Refused(String),
+}
+
+impl From<Refused> for RequestError {
+    fn from(Refused(reason): Refused) -> Self {
+        Self::Refused(reason)
+    }
+}
+
+impl Transport for AtSocket {
+    type Error = RequestError;
+
+    async fn send(&self, request: Request) -> Result<Reply, RequestError> {
+        Ok(match self.limit {
+            Some(limit) => ask_within(&self.dir, &request, limit).await?,
+            None => ask(&self.dir, &request).await?,
+        })
+    }
+}
+
+/// Sends requests to one member. Each method fails with the transport's error, also for a refusal.
+#[derive(Debug)]
+pub struct Client<T>(pub T);
+
+/// Methods that send one request, and accept one kind of reply.
+macro_rules! requests {
+    ($($(#[$doc:meta])* $name:ident($($argument:ident: $kind:ty)?) -> $answer:ty:
+        $request:expr, $reply:pat => $value:expr;)*) => {
+        $($(#[$doc])*
+        pub async fn $name(&self $(, $argument: $kind)?) -> Result<$answer, T::Error> {
+            match self.ask($request).await? {
+                $reply => Ok($value),
+                _ => Err(Refused("unexpected response from the member".to_owned()).into()),
+            }
+        })*
+    };
+}
+
+impl<T: Transport> Client<T> {
+    /// Any reply but a refusal.
+    pub async fn ask(&self, request: Request) -> Result<Reply, T::Error> {
+        match self.0.send(request).await? {
+            Reply::Refused { reason, .. } => Err(Refused(reason).into()),
+            reply => Ok(reply),
+        }
+    }
+
+    requests! {
+        /// The cluster as the member sees it.
+        status() -> ClusterStatus: Request::Status, Reply::Status(status) => status;
+        /// One page of tubes.
+        tubes(request: TubesRequest) -> TubesPage: Request::Tubes(request), Reply::Tubes(page) => page;
+        /// One page of jobs.
+        jobs(request: JobsRequest) -> JobsPage: Request::Jobs(request), Reply::Jobs(page) => page;
+        /// A job with one piece of its body.
+        job_piece(request: JobRequest) -> JobDetails: Request::Job(request), Reply::Job(job) => *job;
+        /// The workers that have held a job for the longest time.
+        workers() -> WorkersPage: Request::Workers, Reply::Workers(page) => page;
+        /// Why puts are refused now, and why clients were refused recently.
+        refusals() -> (Vec<RefusedPuts>, Vec<RecentRefusals>):
+            Request::Refusals, Reply::Refusals { puts, recent } => (puts, recent);
+        /// The tubes whose next jobs have waited longest, with these times in seconds.
+        waits() -> BTreeMap<String, u64>: Request::Waits, Reply::Waits { tubes } => tubes;
+        /// One step of a bulk command.
+        change(step: JobChangeRequest) -> JobsChanged:
+            Request::ChangeJobs(step), Reply::JobsChanged(changed) => changed;
+        /// Puts a job, and returns its id.
+        put(request: PutRequest) -> u64: Request::Put(request), Reply::Inserted { id } => id;
+        /// Pauses or resumes tubes, and returns a summary.
+        pause(request: PauseRequest) -> String: Request::Pause(request), Reply::Done { text } => text;
+        /// The rules of all patterns, in order of precedence.
+        rules() -> Vec<PatternRules>: Request::Rules, Reply::Rules { rules } => rules;
+        /// Changes the rules of one pattern, and returns those of all.
+        change_rules(change: RulesChange) -> Vec<PatternRules>:
+            Request::ChangeRules(change), Reply::Rules { rules } => rules;
+    }
+
+    /// One tube. It is empty if it does not exist, as when its last job has left it.
+    pub async fn tube(&self, name: &str) -> Result<TubeStatus, T::Error> {
+        let request = TubesRequest { pattern: name.to_owned(), ..TubesRequest::default() };
+        let found = self.tubes(request).await?.tubes.pop();
+        Ok(found.unwrap_or_else(|| TubeStatus { name: name.to_owned(), ..TubeStatus::default() }))
+    }
+
+    /// The first tubes, up to a limit. `next` says that there are more.
+    pub async fn first_tubes(
+        &self,
+        mut request: TubesRequest,
+        limit: usize,
+    ) -> Result<TubesPage, T::Error> {
+        let mut all = TubesPage::default();
+        loop {
+            let page = self.tubes(request.clone()).await?;
+            all.matching = all.matching.max(page.matching);
+            all.tubes.extend(page.tubes);
+            request.after.clone_from(&page.next);
+            all.next = page.next;
+            if all.next.is_none() || all.tubes.len() >= limit {
+                cut(&mut all.tubes, &mut all.next, limit);
+                return Ok(all);
+            }
+        }
+    }
+
+    /// The first jobs, up to a limit. `next` says that there may be more. Between pages, `progress` gets the number
+    /// of jobs scanned.
+    pub async fn first_jobs(
+        &self,
+        mut request: JobsRequest,
+        limit: usize,
+        progress: impl Fn(u64),
+    ) -> Result<JobsPage, T::Error> {
+        let mut all = JobsPage::default();
+        loop {
+            let page = self.jobs(request.clone()).await?;
+            all.looked_at += page.looked_at;
+            all.jobs.extend(page.jobs);
+            request.after.clone_from(&page.next);
+            all.next = page.next;
+            if all.next.is_none() || all.jobs.len() >= limit {
+                cut(&mut all.jobs, &mut all.next, limit);
+                return Ok(all);
+            }
+            progress(all.looked_at);
+        }
+    }
+
+    /// A job with its body, or with about the first `bytes_max` of it.
+    pub async fn job(&self, id: u64, bytes_max: u64) -> Result<JobDetails, T::Error> {
+        let mut details = self.job_piece(JobRequest { id, offset: 0 }).await?;
+        loop {
+            let offset = details.body.0.len() as u64;
+            if offset >= details.job.bytes.min(bytes_max) {
+                return Ok(details);
+            }
+            let piece = self.job_piece(JobRequest { id, offset }).await?.body.0;
+            if piece.is_empty() {
+                return Err(Refused(format!("the body of job {id} is truncated: retry")).into());
+            }
+            details.body.0.extend(piece);
+        }
+    }
+}
+
+fn cut<I>(items: &mut Vec<I>, next: &mut Option<String>, limit: usize) {
+    if items.len() > limit {
+        items.truncate(limit);
+        next.get_or_insert_default();
+    }
+}

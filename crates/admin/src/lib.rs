@@ -1,0 +1,19 @@
+//! Carries an operator's requests to a running member. It knows neither Raft nor the queue.
+//!
+//! Messages are lines of JSON over a Unix socket in the member's data directory. It has mode 0600, because
+//! requests are not checked further. `socket` is its server, and `ask` sends one request. `client` has a method for
+//! each request, and `formation` waits for members that become a cluster. [`text`] makes untrusted text safe to show.
+//!
+//! [`beanpole_protocol::admin`] defines the messages. Implementations of its trait
+//! [`Administrator`](beanpole_protocol::admin::Administrator) carry out the requests.
+
+mod ask;
+mod client;
+mod formation;
+mod socket;
+pub mod text;
+
+pub use ask::{AskError, ask_within};
+pub use client::{AtSocket, Client, Refused, RequestError, Transport};
+pub use formation::{ask_to_the_end, status_when};
+pub use socket::AdminSocket;

@@ -1,0 +1,16 @@
+//! Lets client libraries that know one address use a cluster. It knows neither the server nor the command line.
+//!
+//! The agent listens where a library expects its server, and gives each connection a session of [`beanpole_client`].
+//! When a member fails, the session moves to another, and the library notices only a pause. The agent stores
+//! nothing: if it crashes, its sessions end when their leases expire.
+//!
+//! `listener` accepts connections, `connection` serves one of them, and `ends` makes reads wait for sessions
+//! that are being closed. `figures` are for the metrics port.
+
+mod connection;
+mod ends;
+mod figures;
+mod listener;
+
+pub use figures::{Figures, Libraries};
+pub use listener::serve;

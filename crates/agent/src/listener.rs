@@ -1,0 +1,94 @@
+//! Accepts the connections of client libraries.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{Semaphore, watch};
+
+use super::connection;
+use super::ends::Ends;
+use super::figures::Libraries;
+use beanpole_client::Client;
+use beanpole_metrics::RefusalCounters;
+use beanpole_system::net::Socket;
+
+/// The most connections at a time.
+const CONNECTIONS_MAX: usize = 20_000;
+
+/// The pause after a connection could not be accepted. Trying again at once would use up the processor.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// How long a clean stop waits for the last replies.
+const STOP_MAX: Duration = Duration::from_secs(5);
+
+/// Serves client libraries through `client` until `stop` completes. Then it closes all sessions, so that their
+/// reserved jobs are ready again at once.
+pub async fn serve(
+    listener: TcpListener,
+    client: Client,
+    libraries: Arc<Libraries>,
+    stop: impl Future<Output = ()>,
+) {
+    let slots = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    let ends = Arc::new(Ends::default());
+    let (stopping, stops) = watch::channel(false);
+    tokio::select! {
+        () = accept(&listener, (&client, &ends), (&slots, &libraries), &stops) => {}
+        () = stop => {}
+    }
+    tracing::info!(target: "beanpole", "ending");
+    stopping.send_replace(true);
+    // Sessions that take longer to close end when their leases expire.
+    let all = u32::try_from(CONNECTIONS_MAX).expect("CONNECTIONS_MAX fits into 32 bits");
+    drop(tokio::time::timeout(STOP_MAX, slots.acquire_many(all)).await);
+}
+
+async fn accept(
+    listener: &TcpListener,
+    (client, ends): (&Client, &Arc<Ends>),
+    (slots, libraries): (&Arc<Semaphore>, &Arc<Libraries>),
+    stops: &watch::Receiver<bool>,
+) {
+    loop {
+        let slot = Arc::clone(slots).acquire_owned().await.expect("the semaphore is never closed");
+        match listener.accept().await {
+            Ok((stream, peer)) => {
+                tracing::debug!(%peer, "connected");
+                let libraries = Arc::clone(libraries);
+                libraries.accepted.fetch_add(1, Ordering::Relaxed);
+                let (client, ends, stops) = (client.clone(), Arc::clone(ends), stops.clone());
+                tokio::spawn(async move {
+                    let end = serve_one(stream, client, ends, stops, &libraries.refusals).await;
+                    if matches!(end, connection::End::Session(_))
+                        && let Some(suppressed) = libraries.lost_log.due()
+                    {
+                        tracing::warn!(%peer, suppressed, "closed a client connection: {end}");
+                    }
+                    tracing::debug!(%peer, %end, "gone");
+                    libraries.gone.fetch_add(1, Ordering::Relaxed);
+                    drop(slot);
+                });
+            }
+            Err(error) => {
+                tracing::warn!(%error, "cannot accept a connection");
+                tokio::time::sleep(ACCEPT_PAUSE).await;
+            }
+        }
+    }
+}
+
+async fn serve_one(
+    stream: TcpStream,
+    client: Client,
+    ends: Arc<Ends>,
+    stops: watch::Receiver<bool>,
+    refusals: &RefusalCounters,
+) -> connection::End {
+    // Replies are small, and the library waits for them.
+    if let Err(error) = stream.set_nodelay(true) {
+        return error.into();
+    }
+    connection::serve(&Socket::Tcp(stream), client, ends, stops, refusals).await
+}

@@ -1,0 +1,130 @@
+//! Ways to look at the body of a job.
+
+mod json;
+mod outline;
+mod php;
+
+use beanpole_admin::text::{hex_dump, is_safe};
+use beanpole_protocol::admin::JobStatus;
+
+/// How a body is shown.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum View {
+    Text,
+    Json,
+    Php,
+    Hex,
+}
+
+/// In the order in which they are offered.
+pub(super) const VIEWS: [View; 4] = [View::Text, View::Json, View::Php, View::Hex];
+
+/// How much of a body is shown as hexadecimal digits, bytes.
+const HEX_BYTES_MAX: usize = 64 << 10;
+
+impl View {
+    /// Its name, which is also that in addresses.
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Text => "text",
+            Self::Json => "json",
+            Self::Php => "php",
+            Self::Hex => "hex",
+        }
+    }
+
+    /// What people call it.
+    pub(super) fn label(self) -> &'static str {
+        match self {
+            Self::Text => "Text",
+            Self::Json => "JSON",
+            Self::Php => "PHP",
+            Self::Hex => "Hex",
+        }
+    }
+
+    /// The body in this view, if it can be read so.
+    pub(super) fn of(self, body: &[u8]) -> Option<String> {
+        match self {
+            Self::Text => Some(visible(&String::from_utf8_lossy(body))),
+            Self::Json => json::readable(body).map(|text| visible(&text)),
+            Self::Php => php::readable(body).map(|text| visible(&text)),
+            Self::Hex => Some(hex(body)),
+        }
+    }
+
+    /// The view that tells most about a body, with the body in it.
+    pub(super) fn best(body: &[u8]) -> (Self, String) {
+        let structured = [Self::Json, Self::Php].into_iter();
+        let mut structured = structured.filter_map(|view| Some((view, view.of(body)?)));
+        structured.next().unwrap_or_else(|| match is_text(body) {
+            true => (Self::Text, visible(&String::from_utf8_lossy(body))),
+            false => (Self::Hex, hex(body)),
+        })
+    }
+}
+
+/// Whether a body is text that a form gives back as it was.
+pub(super) fn is_text(body: &[u8]) -> bool {
+    let is_plain = |text: &str| !text.chars().any(|it| it.is_control() && it != '\n' && it != '\t');
+    str::from_utf8(body).is_ok_and(is_plain)
+}
+
+/// Characters that cannot be seen become signs that can.
+pub(super) fn visible(text: &str) -> String {
+    let sign = |character: char| match character {
+        '\n' | '\t' => character,
+        '\0'..' ' => char::from_u32(0x2400 + u32::from(character)).unwrap_or('\u{fffd}'),
+        '\u{7f}' => '\u{2421}',
+        _ if is_safe(character) => character,
+        _ => '\u{fffd}',
+    };
+    text.replace("\r\n", "\n").chars().map(sign).collect()
+}
+
+/// How the body of a job begins, in one line.
+pub(super) fn start(job: &JobStatus) -> String {
+    let start = &job.start.0;
+    // The last character may have been cut.
+    let end = if (start.len() as u64) < job.bytes { " .." } else { "" };
+    let text = String::from_utf8_lossy(start);
+    format!("{}{end}", visible(text.trim_end_matches('\u{fffd}')).replace(['\n', '\t'], " "))
+}
+
+fn hex(body: &[u8]) -> String {
+    hex_dump(&body[..body.len().min(HEX_BYTES_MAX)])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_body_is_shown_in_the_view_that_tells_most() {
+        for (body, view) in [
+            (&b"{\"a\":1}"[..], View::Json),
+            (b"a:1:{i:0;s:1:\"x\";}", View::Php),
+            (b"resize 17.jpg\n", View::Text),
+            (b"12", View::Text),
+            (b"\x00\x01", View::Hex),
+            (b"\xff", View::Hex),
+            (b"", View::Text),
+        ] {
+            assert_eq!(View::best(body).0, view, "{body:?}");
+        }
+    }
+
+    #[test]
+    fn hidden_characters_are_seen() {
+        let text = View::Text.of("a\0\x1b[1m\u{202e}b\r\nc\u{7f}".as_bytes());
+        assert_eq!(text.as_deref(), Some("a\u{2400}\u{241b}[1m\u{fffd}b\nc\u{2421}"));
+        assert_eq!(
+            View::Hex.of(b"0123456789abcdef\x00z").as_deref(),
+            Some(
+                "00000000  30 31 32 33 34 35 36 37 38 39 61 62 63 64 65 66  |0123456789abcdef|\n\
+                 00000010  00 7a                                            |.z|\n"
+            )
+        );
+        assert!(!is_text(b"a\r\nb") && is_text(b"a\n\tb"));
+    }
+}

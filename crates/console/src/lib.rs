@@ -1,0 +1,33 @@
+//! The web console: pages to inspect the queue and edit jobs.
+//!
+//! It is served by the port for metrics, in the thread of that port. All that it shows and does are requests of the
+//! admin socket, which `member` sends to the runtime of the server. `site` lets requests in and finds their page in
+//! `pages`, and `guard` and `sessions` say who may look and act. `change` makes changes of many jobs, `journal`
+//! remembers who made them, and `history` has the figures for the plots.
+//!
+//! Names and bodies are from strangers. Only templates write HTML, and they escape all that is put into them.
+
+mod body;
+mod change;
+mod cookies;
+mod fields;
+mod guard;
+mod history;
+mod journal;
+mod member;
+mod pages;
+mod password;
+mod plot;
+mod reply;
+mod sessions;
+mod site;
+mod state;
+mod trash;
+mod words;
+
+pub use password::{Password, PasswordError};
+pub use site::answer;
+pub use state::{Console, PAGES_MAX};
+
+/// Is in the addresses of style and script, so that browsers load them again after an upgrade.
+const VERSION: &str = env!("CARGO_PKG_VERSION");

@@ -1,0 +1,79 @@
+//! Asks the server, which runs in another thread and may be busy, stopped or without a majority.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::runtime::Handle;
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+
+use beanpole_admin::{Refused, Transport};
+use beanpole_protocol::admin::{Administrator, REQUEST_LIMIT, Reply, Request};
+
+/// How long a page waits for an answer.
+const ANSWER_LIMIT: Duration = Duration::from_secs(3);
+
+/// The most requests under way.
+const REQUESTS_MAX: usize = 16;
+
+/// Why there is no answer.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum Trouble {
+    /// It reads its log, waits to become a member, or ends.
+    #[error("The server is starting or shutting down.")]
+    Absent,
+    #[error("The server did not respond in time. The request may still take effect.")]
+    Late,
+    #[error("The server is busy with earlier requests.")]
+    Busy,
+    /// The reason is the server's.
+    #[error("{0}")]
+    Refused(String),
+}
+
+impl From<Refused> for Trouble {
+    fn from(Refused(reason): Refused) -> Self {
+        Self::Refused(reason)
+    }
+}
+
+/// The server of this process.
+pub(super) struct InProcess {
+    administrator: Mutex<Option<(Handle, Arc<dyn Administrator>)>>,
+    /// A request has its place until it has ended there, not until nobody waits for it.
+    places: Arc<Semaphore>,
+}
+
+impl InProcess {
+    pub(super) fn new() -> Self {
+        Self { administrator: Mutex::new(None), places: Arc::new(Semaphore::new(REQUESTS_MAX)) }
+    }
+
+    /// Sets who answers, in this runtime.
+    pub(super) fn connect(&self, administrator: Arc<dyn Administrator>) {
+        *self.administrator.lock() = Some((Handle::current(), administrator));
+    }
+}
+
+impl Transport for InProcess {
+    type Error = Trouble;
+
+    /// Asks in the runtime of the server, so that this thread only waits.
+    async fn send(&self, request: Request) -> Result<Reply, Trouble> {
+        // No page waits for a step of a bulk command, so it may take as long as the server allows.
+        let limit =
+            if matches!(request, Request::ChangeJobs(_)) { REQUEST_LIMIT } else { ANSWER_LIMIT };
+        let connected = self.administrator.lock().clone();
+        let (handle, administrator) = connected.ok_or(Trouble::Absent)?;
+        let place = Arc::clone(&self.places).try_acquire_owned().map_err(|_| Trouble::Busy)?;
+        let mut answering = handle.spawn(async move {
+            let reply = administrator.execute(request).await;
+            drop(place);
+            reply
+        });
+        let answer = timeout(limit, &mut answering).await;
+        answering.abort();
+        answer.map_err(|_| Trouble::Late)?.map_err(|_| Trouble::Absent)
+    }
+}

@@ -1,0 +1,57 @@
+//! Workers with what they hold, and the members of the cluster.
+
+use askama::Template;
+use hyper::StatusCode;
+
+use super::failure::Failure;
+use super::frame::Frame;
+use crate::member::Trouble;
+use crate::reply::{Answer, page};
+use crate::state::Visit;
+use crate::words;
+use beanpole_protocol::admin::{ClusterStatus, Contact, Role, WorkersPage};
+
+#[derive(Template)]
+#[template(path = "workers.html")]
+struct Workers {
+    frame: Frame,
+    found: WorkersPage,
+}
+
+#[derive(Template)]
+#[template(path = "members.html")]
+struct Members {
+    frame: Frame,
+    status: Result<ClusterStatus, Trouble>,
+}
+
+pub(crate) async fn workers(visit: &Visit) -> Result<Answer, Failure> {
+    let found = visit.console.member.workers().await?;
+    let frame = Frame::new(visit, "Workers", "/workers").live();
+    Ok(page(StatusCode::OK, &Workers { frame, found }))
+}
+
+pub(crate) async fn members(visit: &Visit) -> Result<Answer, Failure> {
+    let status = visit.console.member.status().await;
+    let frame = Frame::new(visit, "Members", "/members").live();
+    Ok(page(StatusCode::OK, &Members { frame, status }))
+}
+
+fn role(role: Role) -> &'static str {
+    match role {
+        Role::Leader => "leader",
+        Role::Follower => "follower",
+        Role::Learner => "learner",
+    }
+}
+
+/// How a member is heard, and the class of that word.
+fn contact(contact: Contact) -> (&'static str, &'static str) {
+    match contact {
+        // The status is that of the leader, so `Here` need not be the member of this console.
+        Contact::Here | Contact::Heard => ("reachable", "good"),
+        Contact::Silent => ("unreachable", "bad"),
+        Contact::Dead => ("dead", "bad"),
+        Contact::Unknown => ("unknown", "plain"),
+    }
+}

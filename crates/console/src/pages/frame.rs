@@ -1,0 +1,65 @@
+//! What is around each page: its title, the way to others, and who looks at it.
+
+use crate::state::Visit;
+
+/// The pages that can be reached from everywhere, with their addresses.
+pub(super) const TABS: [(&str, &str); 6] = [
+    ("Overview", "/"),
+    ("Tubes", "/tubes"),
+    ("Search", "/search"),
+    ("Workers", "/workers"),
+    ("Members", "/members"),
+    ("Log", "/log"),
+];
+
+pub(super) struct Frame {
+    pub(super) title: String,
+    /// The address of the tab that is open.
+    pub(super) tab: &'static str,
+    /// Who is logged in.
+    pub(super) name: Option<String>,
+    /// Is in each form that changes something.
+    pub(super) token: String,
+    pub(super) is_ready: bool,
+    /// What the server says of itself.
+    pub(super) phase: String,
+    /// The page that follows by itself, and after how many seconds.
+    pub(super) next: Option<(String, u32)>,
+    /// The page is loaded again and again, as long as nobody uses it.
+    pub(super) is_live: bool,
+}
+
+impl Frame {
+    pub(super) fn new(visit: &Visit, title: impl Into<String>, tab: &'static str) -> Self {
+        let health = visit.console.board.health();
+        let session = visit.session.as_ref();
+        Self {
+            title: title.into(),
+            tab,
+            name: session.map(|session| session.name.clone()),
+            token: session.map(|session| session.token.clone()).unwrap_or_default(),
+            is_ready: health.is_ready,
+            phase: health.text,
+            next: None,
+            is_live: false,
+        }
+    }
+
+    pub(super) fn live(self) -> Self {
+        Self { is_live: true, ..self }
+    }
+
+    pub(super) fn followed_by(self, next: Option<String>, seconds: u32) -> Self {
+        Self { next: next.map(|next| (next, seconds)), ..self }
+    }
+
+    /// The phase of the server in a word.
+    pub(super) fn word(&self) -> &str {
+        self.phase.split(':').next().unwrap_or_default()
+    }
+
+    /// Whether the visitor may change something.
+    pub(super) fn may_act(&self) -> bool {
+        self.name.is_some()
+    }
+}

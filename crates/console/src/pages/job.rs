@@ -1,0 +1,79 @@
+//! One job, with its body.
+
+use askama::Template;
+use hyper::StatusCode;
+
+use super::failure::Failure;
+use super::frame::Frame;
+use crate::body::{VIEWS, View};
+use crate::reply::{Answer, page};
+use crate::state::Visit;
+use crate::words;
+use beanpole_protocol::admin::{JobDetails, JobState};
+
+/// How much of a body is shown, bytes.
+const SHOWN_BYTES_MAX: u64 = 256 << 10;
+
+#[derive(Template)]
+#[template(path = "job.html")]
+struct Page {
+    frame: Frame,
+    details: JobDetails,
+    /// The views that are possible, with their pages, and whether they are chosen.
+    views: Vec<(&'static str, String, bool)>,
+    body: String,
+    is_cut: bool,
+}
+
+pub(crate) async fn show(visit: &Visit) -> Result<Answer, Failure> {
+    let id = visit.fields.id()?;
+    let details = visit.console.member.job(id, SHOWN_BYTES_MAX).await?;
+    let body = &details.body.0;
+    let (view, text) = match visit.fields.filled("view") {
+        None => View::best(body),
+        Some(_) => {
+            let view = visit.fields.choice("view", &VIEWS.map(|view| (view.name(), view)))?;
+            let text = view.of(body);
+            (view, text.unwrap_or_else(|| format!("The body is not valid {}.", view.label())))
+        }
+    };
+    let possible = VIEWS.into_iter().filter(|own| *own == view || own.of(body).is_some());
+    let views = possible.map(|own| {
+        let link = words::link("/job", [("id", &*id.to_string()), ("view", own.name())]);
+        (own.label(), link, own == view)
+    });
+    let shown = Page {
+        frame: Frame::new(visit, format!("Job {id}"), "/tubes"),
+        views: views.collect(),
+        body: text,
+        is_cut: (body.len() as u64) < details.job.bytes,
+        details,
+    };
+    Ok(page(StatusCode::OK, &shown))
+}
+
+impl Page {
+    fn state(&self) -> &'static str {
+        words::state(self.details.job.state)
+    }
+
+    fn figures(&self) -> Vec<(&'static str, String)> {
+        let job = &self.details.job;
+        let count = |number: u32| words::count(number);
+        let mut figures = vec![
+            ("Age", words::time(job.age)),
+            ("Priority", count(job.priority)),
+            ("TTR", words::time(job.ttr)),
+            ("Delay", words::time(job.delay)),
+            ("Reserves", count(job.reserves)),
+            ("Timeouts", count(job.timeouts)),
+            ("Releases", count(job.releases)),
+            ("Buries", count(job.buries)),
+            ("Kicks", count(job.kicks)),
+        ];
+        if job.state == JobState::Delayed {
+            figures.insert(0, ("Ready in", words::time(job.time_left)));
+        }
+        figures
+    }
+}

@@ -1,0 +1,158 @@
+//! Troubles first, and then how much there is to do.
+
+use askama::Template;
+use hyper::StatusCode;
+
+use super::failure::Failure;
+use super::frame::Frame;
+use crate::history::SPANS;
+use crate::member::Trouble;
+use crate::plot::{Plot, plots};
+use crate::reply::{Answer, page};
+use crate::state::Visit;
+use crate::trash::is_trash;
+use crate::words;
+use beanpole_protocol::admin::{
+    ClusterStatus, Contact, TubeSort, TubeStatus, TubesPage, TubesRequest,
+};
+
+/// How many tubes are named for each trouble, and in the table.
+const NAMED_MAX: usize = 3;
+const SHOWN_MAX: usize = 10;
+
+/// Jobs that have waited for so long are noticed if nobody takes them, seconds.
+const WAIT_NOTICED: u64 = 10;
+
+#[derive(Template)]
+#[template(path = "overview.html")]
+struct Page {
+    frame: Frame,
+    troubles: Vec<Problem>,
+    jobs: Vec<(&'static str, String, &'static str)>,
+    connections: Vec<(&'static str, String)>,
+    spans: [(&'static str, bool); SPANS.len()],
+    plots: Vec<Plot>,
+    tubes: Vec<TubeStatus>,
+}
+
+/// Something that an operator should look at.
+struct Problem {
+    is_bad: bool,
+    text: String,
+    /// Names of tubes or members with their pages.
+    links: Vec<(String, String)>,
+}
+
+pub(crate) async fn show(visit: &Visit) -> Result<Answer, Failure> {
+    let console = &visit.console;
+    let span = visit.fields.choice("span", &SPANS.map(|span| (span.name(), span)))?;
+    let sorted = |sort| console.member.tubes(TubesRequest { sort, ..TubesRequest::default() });
+    let (status, by_wait, by_buried, causes) = tokio::join!(
+        console.member.status(),
+        sorted(TubeSort::Wait),
+        sorted(TubeSort::Buried),
+        console.member.refusals()
+    );
+    let (puts, recent) = causes.unwrap_or_default();
+    let puts = puts
+        .iter()
+        .map(|it| format!("the {} is full: {} in {} s", it.reason, it.count, it.seconds));
+    let causes: Vec<_> = puts.chain(recent.iter().map(ToString::to_string)).collect();
+    let number = |name: &str, label: &str| words::known(console.board.number(name, label));
+    let samples = console.history.lock().samples(span, console.now());
+    let refused = console.history.lock().refused();
+    let mut tubes = by_wait.as_ref().map(|page| page.tubes.clone()).unwrap_or_default();
+    tubes.retain(|tube| tube.ready > 0 && !is_trash(&tube.name));
+    tubes.truncate(SHOWN_MAX);
+    let frame = Frame::new(visit, "Overview", "/").live();
+    let shown = Page {
+        troubles: troubles(&frame, status, &by_wait, &by_buried, refused, &causes),
+        frame,
+        jobs: vec![
+            ("Ready", number("jobs", "ready"), "/tubes?sort=ready"),
+            ("Reserved", number("jobs", "reserved"), "/workers"),
+            ("Delayed", number("jobs", "delayed"), "/search?state=delayed"),
+            ("Buried", number("jobs", "buried"), "/tubes?sort=buried"),
+        ],
+        connections: vec![
+            ("tubes", number("tubes", "")),
+            ("connections", number("connections", "")),
+            ("workers", number("connections_workers", "")),
+            ("waiting for a job", number("connections_waiting", "")),
+        ],
+        spans: SPANS.map(|one| (one.name(), one == span)),
+        plots: plots(&samples, span),
+        tubes,
+    };
+    Ok(page(StatusCode::OK, &shown))
+}
+
+fn troubles(
+    frame: &Frame,
+    status: Result<ClusterStatus, Trouble>,
+    by_wait: &Result<TubesPage, Trouble>,
+    by_buried: &Result<TubesPage, Trouble>,
+    refused: u64,
+    causes: &[String],
+) -> Vec<Problem> {
+    let mut troubles = Vec::new();
+    let mut add = |is_bad, text: String, links| troubles.push(Problem { is_bad, text, links });
+    if !frame.is_ready {
+        add(true, format!("Not serving clients. Server status: {}.", frame.phase), Vec::new());
+    }
+    let unanswered = [status.as_ref().err(), by_wait.as_ref().err()].into_iter().flatten().next();
+    if let Some(trouble) = unanswered {
+        add(true, format!("{trouble} Showing the last known values."), Vec::new());
+    }
+    let members = status.map(|status| status.members).unwrap_or_default();
+    for member in members {
+        if matches!(member.contact, Contact::Silent | Contact::Dead) {
+            let text = format!("Member {} at {} is unreachable.", member.id, member.address);
+            add(true, text, vec![("Members".to_owned(), "/members".to_owned())]);
+        }
+    }
+    if refused > 0 {
+        add(true, format!("{} refused in the last hour.", words::many(refused, "put")), Vec::new());
+    }
+    for cause in causes {
+        add(false, format!("Refused: {cause}."), Vec::new());
+    }
+    let waiting = by_wait.as_ref().map(|page| page.tubes.as_slice()).unwrap_or_default();
+    let of = |is_meant: fn(&TubeStatus) -> bool| waiting.iter().filter(move |it| is_meant(it));
+    let left: Vec<_> = of(|tube| {
+        !is_trash(&tube.name)
+            && tube.wait >= WAIT_NOTICED
+            && tube.pause == 0
+            && tube.waiting == 0
+            && tube.reserved == 0
+    })
+    .collect();
+    if !left.is_empty() {
+        let text = format!("Ready jobs but no active workers in {}.", tubes_of(left.len()));
+        add(false, text, named(&left));
+    }
+    let buried = by_buried.as_ref().map(|page| page.tubes.as_slice()).unwrap_or_default();
+    let buried: Vec<_> =
+        buried.iter().filter(|tube| tube.buried > 0 && !is_trash(&tube.name)).collect();
+    if !buried.is_empty() {
+        let jobs: u64 = buried.iter().map(|tube| tube.buried).sum();
+        let text = format!("{} buried in {}.", words::many(jobs, "job"), tubes_of(buried.len()));
+        add(false, text, named(&buried));
+    }
+    let paused: Vec<_> = of(|tube| tube.pause > 0).collect();
+    if !paused.is_empty() {
+        add(false, format!("{} paused with jobs waiting.", tubes_of(paused.len())), named(&paused));
+    }
+    troubles
+}
+
+/// The number of tubes of a page. A full page may have more behind it.
+fn tubes_of(count: usize) -> String {
+    let more = if count == beanpole_protocol::admin::PAGE_MAX { " or more" } else { "" };
+    format!("{}{more}", words::many(count, "tube"))
+}
+
+fn named(tubes: &[&TubeStatus]) -> Vec<(String, String)> {
+    let link = |tube: &&TubeStatus| (tube.name.clone(), words::tube_link(&tube.name));
+    tubes.iter().take(NAMED_MAX).map(link).collect()
+}

@@ -1,0 +1,69 @@
+//! Pauses of tubes, and their ends.
+
+use askama::Template;
+use hyper::StatusCode;
+
+use super::failure::Failure;
+use super::frame::Frame;
+use crate::reply::{Answer, page, see_other};
+use crate::state::Visit;
+use crate::words;
+use beanpole_protocol::admin::{PauseRequest, TubesRequest};
+use beanpole_protocol::format_seconds;
+
+/// How long a pause is if nobody says it, seconds.
+const PAUSE_DEFAULT: u32 = 3600;
+
+#[derive(Template)]
+#[template(path = "pause.html")]
+struct Question {
+    frame: Frame,
+    pattern: String,
+    tubes: u64,
+    is_end: bool,
+    duration: String,
+    back: String,
+}
+
+/// The page of the tube, or the list of all that match.
+fn back(pattern: &str) -> String {
+    match pattern.contains('*') {
+        true => words::link("/tubes", [("pattern", pattern)]),
+        false => words::tube_link(pattern),
+    }
+}
+
+/// All tubes if no pattern is typed.
+fn pattern(visit: &Visit) -> Result<String, Failure> {
+    let typed = visit.fields.pattern("tubes")?;
+    Ok(if typed.is_empty() { "*".to_owned() } else { typed })
+}
+
+pub(crate) async fn ask(visit: &Visit) -> Result<Answer, Failure> {
+    let pattern = pattern(visit)?;
+    let request = TubesRequest { pattern: pattern.clone(), ..TubesRequest::default() };
+    let tubes = visit.console.member.tubes(request).await?.matching;
+    let seconds = visit.fields.seconds("seconds", "Duration")?.unwrap_or(PAUSE_DEFAULT);
+    let shown = Question {
+        frame: Frame::new(visit, "Confirm", "/tubes"),
+        tubes,
+        is_end: seconds == 0,
+        duration: format_seconds(seconds),
+        back: back(&pattern),
+        pattern,
+    };
+    Ok(page(StatusCode::OK, &shown))
+}
+
+pub(crate) async fn set(visit: &Visit) -> Result<Answer, Failure> {
+    let tubes = pattern(visit)?;
+    let seconds = visit.fields.seconds("seconds", "Duration")?.unwrap_or(PAUSE_DEFAULT);
+    let what = match seconds {
+        0 => format!("resume {tubes}"),
+        _ => format!("pause {tubes} for {}", words::time(seconds)),
+    };
+    let back = back(&tubes);
+    visit.console.member.pause(PauseRequest { tubes, seconds }).await?;
+    visit.note(visit.action(what));
+    Ok(see_other(&back))
+}

@@ -1,0 +1,134 @@
+//! The form for a tube's rules. It changes only the edited fields, and only that tube unless confirmed.
+
+use std::collections::BTreeMap;
+
+use askama::Template;
+use hyper::StatusCode;
+
+use super::failure::Failure;
+use super::frame::Frame;
+use crate::fields::Fields;
+use crate::reply::{Answer, page, see_other};
+use crate::state::Visit;
+use crate::words;
+use beanpole_protocol::admin::{PatternRules, RulesChange, TubesRequest};
+use beanpole_protocol::canonical_rule;
+
+/// Key, label and example of each rule.
+const RULES: [(&str, &str, &str); 9] = [
+    ("max_failures", "Max failures per job", "3"),
+    ("failed_to", "Dead-letter tube", "failed.mail"),
+    ("retry_delays", "Retry backoff after a timeout", "10s,1m,10m"),
+    ("expire", "Expire ready jobs after", "7d"),
+    ("max_jobs", "Max jobs", "100000"),
+    ("max_reserved", "Max reserved jobs", "10"),
+    ("schedule", "Schedule (cron, UTC)", "30 3 * * 1"),
+    ("schedule_ttr", "Scheduled job TTR", "10m"),
+    ("schedule_body", "Scheduled job body", "report"),
+];
+
+/// Values by key. An empty value removes a rule.
+type Values = BTreeMap<String, String>;
+
+/// A rule as a field.
+pub(super) struct Rule {
+    pub(super) key: &'static str,
+    pub(super) label: &'static str,
+    pub(super) example: &'static str,
+    pub(super) value: String,
+}
+
+/// Asks before other tubes are affected.
+#[derive(Template)]
+#[template(path = "rules.html")]
+struct Confirmation<'a> {
+    frame: Frame,
+    change: RulesChange,
+    tubes: u64,
+    fields: &'a Fields,
+    back: String,
+}
+
+/// All rules that a tube can have, with the values in force.
+pub(super) fn rules_of(mut values: Values) -> Vec<Rule> {
+    let rule = |(key, label, example)| {
+        let value = values.remove(key).unwrap_or_default();
+        Rule { key, label, example, value }
+    };
+    RULES.map(rule).into()
+}
+
+pub(crate) async fn set(visit: &Visit) -> Result<Answer, Failure> {
+    let (fields, member) = (&visit.fields, &visit.console.member);
+    let (pattern, tube) = (fields.pattern("pattern")?, fields.tube("name")?);
+    let back = words::tube_link(&tube);
+    let mut change = RulesChange { pattern, values: edits(fields)? };
+    // A script has seen no page, so its request says everything.
+    let is_from_page = fields.original().is_some();
+    if is_from_page && (change.pattern != tube || !change.values.is_empty()) {
+        inherit(&mut change, &tube, &member.rules().await?)?;
+    }
+    if change.values.is_empty() {
+        return match change.pattern == tube {
+            true => Ok(see_other(&back)),
+            false => Err(Failure::Bad("Nothing was saved, because no rule was edited.".to_owned())),
+        };
+    }
+    if is_from_page && change.pattern != tube && fields.filled("confirmed").is_none() {
+        let request = TubesRequest { pattern: change.pattern.clone(), ..TubesRequest::default() };
+        let tubes = member.tubes(request).await?.matching;
+        let frame = Frame::new(visit, "Confirm", "/tubes");
+        return Ok(page(StatusCode::OK, &Confirmation { frame, change, tubes, fields, back }));
+    }
+    let values: Vec<_> =
+        change.values.iter().map(|(key, value)| format!("{key}={value:?}")).collect();
+    let what = format!("set rules for {}: {}", change.pattern, values.join(" "));
+    member.change_rules(change).await?;
+    visit.note(visit.action(what));
+    Ok(see_other(&back))
+}
+
+/// The edited fields, in the syntax that a leader of any release accepts.
+fn edits(fields: &Fields) -> Result<Values, Failure> {
+    let original = fields.original();
+    let mut values = Values::new();
+    for (key, ..) in RULES.into_iter().filter(|(key, ..)| fields.is_edited(key)) {
+        // Browsers send every line break as CR LF.
+        let typed = match &original {
+            Some(original) if !original.raw(key).contains("\r\n") => {
+                fields.raw(key).replace("\r\n", "\n")
+            }
+            _ => fields.raw(key).to_owned(),
+        };
+        let (_, value) =
+            canonical_rule(key, &typed).map_err(|error| Failure::Bad(error.to_string()))?;
+        values.insert(key.to_owned(), value);
+    }
+    Ok(values)
+}
+
+/// Only one pattern applies to a tube, so a new pattern starts with a copy of the rules that the page showed.
+fn inherit(change: &mut RulesChange, tube: &str, all: &[PatternRules]) -> Result<(), Failure> {
+    let exists = all.iter().any(|rules| rules.pattern == change.pattern);
+    let Some(inherited) = all.iter().find(|rules| !exists && rules.matches(tube)) else {
+        return Ok(());
+    };
+    for (key, value) in &inherited.values {
+        // A dead-letter tube that matches the pattern cannot be its own dead-letter tube.
+        if key != "failed_to" || *value != change.pattern {
+            change.values.entry(key.clone()).or_insert_with(|| value.clone());
+        }
+    }
+    if change.values.values().all(String::is_empty) {
+        let pattern = &inherited.pattern;
+        return Err(Failure::Bad(format!(
+            "Cannot remove all rules: those for {pattern} would still apply. Keep at least one rule, or \
+             enter {pattern} in \"Apply to\"."
+        )));
+    }
+    Ok(())
+}
+
+fn label(key: &str) -> &str {
+    RULES.iter().find(|(known, ..)| *known == key).map_or(key, |(_, label, _)| *label)
+}

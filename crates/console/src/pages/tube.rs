@@ -1,0 +1,112 @@
+//! One tube: its figures, rules and jobs.
+
+use askama::Template;
+use hyper::StatusCode;
+
+use super::failure::Failure;
+use super::frame::Frame;
+use super::rules::{Rule, rules_of};
+use crate::body;
+use crate::fields::{BadField, Fields};
+use crate::reply::{Answer, page};
+use crate::state::Visit;
+use crate::trash::{is_trash, untrashed};
+use crate::words;
+use beanpole_protocol::admin::{
+    JobSelection, JobSort, JobState, JobStatus, JobsRequest, TubeStatus,
+};
+
+pub(super) const STATES: [JobState; 4] =
+    [JobState::Ready, JobState::Reserved, JobState::Delayed, JobState::Buried];
+
+const SORTS: [(&str, JobSort); 4] = [
+    ("queue", JobSort::Queue),
+    ("id", JobSort::Id),
+    ("age", JobSort::Age),
+    ("priority", JobSort::Priority),
+];
+
+/// The most jobs for which other orders than that of the queue are offered: the server looks at all of them within
+/// the time for a page.
+const SORTED_JOBS_MAX: u64 = 200_000;
+
+#[derive(Template)]
+#[template(path = "tube.html")]
+struct Page {
+    frame: Frame,
+    tube: TubeStatus,
+    /// For a trash tube, where its jobs came from.
+    origin: Option<String>,
+    is_trash: bool,
+    /// The pattern whose rules are in force.
+    pattern: Option<String>,
+    rules: Vec<Rule>,
+    /// The states with their numbers of jobs, and whether they are chosen.
+    states: Vec<(&'static str, u64, bool)>,
+    /// The chosen state, and its number of jobs.
+    state: &'static str,
+    count: u64,
+    sorts: [(&'static str, bool); SORTS.len()],
+    jobs: Vec<JobStatus>,
+    first: Option<String>,
+    next: Option<String>,
+}
+
+impl Page {
+    fn original_rules(&self) -> String {
+        Fields::encode(self.rules.iter().map(|rule| (rule.key, rule.value.as_str())))
+    }
+
+    fn inherits_rules(&self) -> bool {
+        self.pattern.as_ref().is_some_and(|pattern| *pattern != self.tube.name)
+    }
+}
+
+/// The state in the field of that name, if there is one.
+pub(super) fn chosen_state(fields: &Fields) -> Result<Option<JobState>, BadField> {
+    let states = STATES.map(|state| (words::state(state), state));
+    fields.filled("state").map(|_| fields.choice("state", &states)).transpose()
+}
+
+pub(crate) async fn show(visit: &Visit) -> Result<Answer, Failure> {
+    let (fields, member) = (&visit.fields, &visit.console.member);
+    let name = fields.tube("name")?;
+    let tube = member.tube(&name).await?;
+    let counts = STATES.map(|state| tube.jobs(&[state]));
+    let (sort, after) = (fields.choice("sort", &SORTS)?, fields.filled("after"));
+    // Without a choice, the state in which something is wrong, or else the first with jobs in it.
+    let filled = [3, 0, 1, 2].into_iter().find(|at| counts[*at] > 0).unwrap_or(0);
+    let state = chosen_state(fields)?.unwrap_or(STATES[filled]);
+    let word = words::state(state);
+    let selection =
+        JobSelection { tubes: name.clone(), states: vec![state], ..JobSelection::default() };
+    let (jobs, rules) = tokio::try_join!(
+        member.jobs(JobsRequest { selection, sort, after: after.clone() }),
+        member.rules()
+    )?;
+    let rules = rules.into_iter().find(|rules| rules.matches(&name));
+    let (pattern, values) = rules.map(|rules| (rules.pattern, rules.values)).unzip();
+    let at = |after: &str| {
+        let sort = fields.text("sort");
+        words::link("/tube", [("name", &*name), ("state", word), ("sort", sort), ("after", after)])
+    };
+    let (first, next) = (after.map(|_| at("")), jobs.next.map(|next| at(&next)));
+    let states = STATES.into_iter().zip(counts);
+    let states = states.map(|(own, count)| (words::state(own), count, own == state));
+    let shown = Page {
+        frame: Frame::new(visit, name.as_str(), "/tubes"),
+        origin: untrashed(&name),
+        is_trash: is_trash(&name),
+        pattern,
+        rules: rules_of(values.unwrap_or_default()),
+        count: tube.jobs(&[state]),
+        states: states.collect(),
+        state: word,
+        sorts: SORTS.map(|(name, own)| (name, own == sort)),
+        jobs: jobs.jobs,
+        first,
+        next,
+        tube,
+    };
+    Ok(page(StatusCode::OK, &shown))
+}

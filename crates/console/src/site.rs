@@ -1,0 +1,191 @@
+//! Lets requests in, and finds their pages.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use http_body_util::{BodyExt, Limited};
+use hyper::body::Incoming;
+use hyper::http::request::Parts;
+use hyper::{Method, Request};
+use tokio::time::timeout;
+
+use super::cookies::Cookies;
+use super::fields::Fields;
+use super::guard::{Source, form_source, is_local, is_proxied};
+use super::member::Trouble;
+use super::pages::failure::Failure;
+use super::pages::{
+    act, cluster, files, job, log, login, overview, pause, put, rules, search, tube, tubes,
+};
+use super::reply::{Answer, refusal, see_other};
+use super::sessions::{Session, Sessions};
+use super::state::{Console, Visit};
+use super::words;
+
+/// The longest form, bytes, and the longest with the body of a job.
+const FORM_BYTES_MAX: usize = 64 << 10;
+const BODY_FORM_BYTES_MAX: usize = 4 << 20;
+
+/// How long a page may take: less than the port allows for a request.
+const PAGE_LIMIT: Duration = Duration::from_secs(4);
+
+const CROSS_ORIGIN: &str =
+    "cross-origin request denied: submit the form from the address where you logged in";
+
+/// Answers a request for a page. `is_encrypted` is true if it came by TLS.
+pub async fn answer(
+    console: &Arc<Console>,
+    request: Request<Incoming>,
+    from: IpAddr,
+    is_encrypted: bool,
+) -> Answer {
+    let Ok(_place) = console.pages.try_acquire() else {
+        return refusal("too many concurrent requests: reload the page");
+    };
+    let (head, body) = request.into_parts();
+    let is_form = match head.method {
+        Method::GET | Method::HEAD => false,
+        Method::POST => true,
+        _ => return refusal("only GET, HEAD and POST are allowed"),
+    };
+    let Some(sessions) = &console.sessions else {
+        if is_proxied(head.version, &head.headers) {
+            return refusal(
+                "access through a proxy (or by HTTP/1.0) requires a password: set --console-password",
+            );
+        }
+        if !is_local(from, &head.headers) {
+            return refusal(
+                "without a password (--console-password) the console is available only at \
+                 http://localhost",
+            );
+        }
+        return match is_form {
+            true => refusal("without a password (--console-password) the console is read-only"),
+            false => show(&Visit::new(console, &head, None, from)).await,
+        };
+    };
+    let cookies = Cookies::new(&head.headers, is_encrypted);
+    if !is_form {
+        let session = session(console, sessions, &cookies);
+        let visit = Visit::new(console, &head, session, from);
+        let is_open = files::find(head.uri.path()).is_some();
+        return match head.uri.path() {
+            "/login" => login::ask(visit.fields.raw("to"), &cookies),
+            _ if visit.session.is_some() || is_open => show(&visit).await,
+            _ => see_other(&words::link("/login", [("to", &*visit.address)])),
+        };
+    }
+    take_form(console, sessions, (&head, body), from, &cookies).await
+}
+
+/// Answers a form, if a page of the console has sent it.
+async fn take_form(
+    console: &Arc<Console>,
+    sessions: &Sessions,
+    (head, body): (&Parts, Incoming),
+    from: IpAddr,
+    cookies: &Cookies<'_>,
+) -> Answer {
+    let proxy_origin = match form_source(&head.headers) {
+        Source::Own => None,
+        Source::Unverified(origin) => Some(origin),
+        Source::Foreign => return refusal(CROSS_ORIGIN),
+    };
+    let path = head.uri.path();
+    if path == "/login" {
+        return match read(body, FORM_BYTES_MAX).await {
+            Some(fields) => {
+                login::begin(console, sessions, &fields, from, cookies, proxy_origin).await
+            }
+            None => refusal("the form is too large or incomplete"),
+        };
+    }
+    let Some(session) = session(console, sessions, cookies) else {
+        return refusal("your session has expired: log in and submit the form again");
+    };
+    if proxy_origin.is_some() && proxy_origin != session.proxy_origin.as_deref() {
+        return refusal(CROSS_ORIGIN);
+    }
+    let has_body = path == "/put";
+    let _room = match has_body {
+        true => match console.large_forms.try_acquire() {
+            Ok(room) => Some(room),
+            Err(_) => return refusal("too many concurrent uploads: submit the form again"),
+        },
+        false => None,
+    };
+    let length_max = if has_body { BODY_FORM_BYTES_MAX } else { FORM_BYTES_MAX };
+    let Some(fields) = read(body, length_max).await else {
+        return refusal("the form is too large or incomplete");
+    };
+    if !session.has_made(fields.raw("token")) {
+        return refusal("invalid CSRF token: go back, reload the page, and submit the form again");
+    }
+    if path == "/logout" {
+        return login::end(sessions, cookies);
+    }
+    let visit = Visit { fields, ..Visit::new(console, head, Some(session), from) };
+    change(&visit, path).await
+}
+
+/// Finds a page. What it shows changes nothing.
+async fn show(visit: &Visit) -> Answer {
+    let path = visit.path();
+    if let Some(file) = files::find(path) {
+        return file;
+    }
+    let may_act = visit.session.is_some();
+    let page = async {
+        match path {
+            "/" => overview::show(visit).await,
+            "/tubes" => tubes::show(visit).await,
+            "/tube" => tube::show(visit).await,
+            "/job" => job::show(visit).await,
+            "/search" => search::show(visit).await,
+            "/workers" => cluster::workers(visit).await,
+            "/members" => cluster::members(visit).await,
+            "/log" => log::show(visit),
+            "/act" | "/pause" | "/put" | "/change" if !may_act => Err(Failure::Forbidden(
+                "Without a password (--console-password) the console is read-only.".to_owned(),
+            )),
+            "/act" => act::ask(visit).await,
+            "/change" => act::show(visit),
+            "/pause" => pause::ask(visit).await,
+            "/put" => put::ask(visit).await,
+            _ => Err(Failure::Missing("This page does not exist.".to_owned())),
+        }
+    };
+    in_time(visit, page).await
+}
+
+/// Does what a form says.
+async fn change(visit: &Visit, path: &str) -> Answer {
+    let page = async {
+        match path {
+            "/act" => act::begin(visit).await,
+            "/stop" => act::stop(visit),
+            "/pause" => pause::set(visit).await,
+            "/put" => put::set(visit).await,
+            "/rules" => rules::set(visit).await,
+            _ => Err(Failure::Missing("This page does not exist.".to_owned())),
+        }
+    };
+    in_time(visit, page).await
+}
+
+async fn in_time(visit: &Visit, page: impl Future<Output = Result<Answer, Failure>>) -> Answer {
+    let page = timeout(PAGE_LIMIT, page).await.unwrap_or(Err(Failure::Trouble(Trouble::Late)));
+    page.unwrap_or_else(|failure| failure.answer(visit))
+}
+
+fn session(console: &Console, sessions: &Sessions, cookies: &Cookies<'_>) -> Option<Session> {
+    sessions.of(cookies.session.value?, console.now())
+}
+
+/// Reads a form; `None` if it is too long or breaks off.
+async fn read(body: Incoming, length_max: usize) -> Option<Fields> {
+    let bytes = Limited::new(body, length_max).collect().await.ok()?.to_bytes();
+    Some(Fields::read(&bytes))
+}

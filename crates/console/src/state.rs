@@ -1,0 +1,154 @@
+//! What all pages share.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use hyper::http::request::Parts;
+use hyper::http::uri::PathAndQuery;
+use parking_lot::Mutex;
+use tokio::sync::Semaphore;
+use tokio::time::{MissedTickBehavior, interval};
+
+use super::fields::Fields;
+use super::history::{Figures, History};
+use super::journal::{Action, Journal, Progress};
+use super::member::InProcess;
+use super::password::Password;
+use super::sessions::{Session, Sessions};
+use super::trash::is_trash;
+use beanpole_admin::Client;
+use beanpole_metrics::Board;
+use beanpole_protocol::admin::Administrator;
+use beanpole_system::clock::Clock;
+
+/// The most requests for pages at a time. The port has twice as many places, so the rest is for metrics.
+pub const PAGES_MAX: usize = 8;
+
+/// The most large forms at a time, for the memory.
+const LARGE_FORMS_MAX: usize = 2;
+
+/// The time between two looks at the figures for the plots.
+const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The longest wait is asked for once in so many looks, because the server goes through all tubes for it.
+const LOOKS_PER_WAIT: u64 = 10;
+
+/// The console of a server.
+pub struct Console {
+    pub(super) board: Arc<Board>,
+    pub(super) clock: Arc<dyn Clock>,
+    pub(super) member: Client<InProcess>,
+    /// `None`: there is no password, so everybody on this machine may look, and nobody may do more.
+    pub(super) sessions: Option<Sessions>,
+    pub(super) journal: Journal,
+    pub(super) history: Mutex<History>,
+    pub(super) pages: Semaphore,
+    pub(super) large_forms: Semaphore,
+}
+
+/// A request that was let in.
+pub(super) struct Visit {
+    pub(super) console: Arc<Console>,
+    /// `None`: the visitor may only look.
+    pub(super) session: Option<Session>,
+    pub(super) from: IpAddr,
+    pub(super) fields: Fields,
+    /// The path and query.
+    pub(super) address: String,
+}
+
+impl Console {
+    /// The console of a server that is not there yet. Without a password it is read-only.
+    pub fn new(board: Arc<Board>, clock: Arc<dyn Clock>, password: Option<Password>) -> Self {
+        Self {
+            board,
+            clock,
+            member: Client(InProcess::new()),
+            sessions: password.map(Sessions::new),
+            journal: Journal::default(),
+            history: Mutex::default(),
+            pages: Semaphore::new(PAGES_MAX),
+            large_forms: Semaphore::new(LARGE_FORMS_MAX),
+        }
+    }
+
+    /// Sets who answers from now on. To be called in the runtime in which he can.
+    pub fn connect(&self, administrator: Arc<dyn Administrator>) {
+        self.member.0.connect(administrator);
+    }
+
+    /// Collects the figures for the plots. Never completes.
+    pub async fn watch(self: Arc<Self>) {
+        let mut looks = interval(LOOK_INTERVAL);
+        looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut wait = 0;
+        for look in 0_u64.. {
+            looks.tick().await;
+            let Some(jobs) = self.board.number("jobs", "ready") else { continue };
+            if look.is_multiple_of(LOOKS_PER_WAIT) {
+                let waits = self.member.waits().await.unwrap_or_default().into_iter();
+                wait = waits
+                    .filter(|(tube, _)| !is_trash(tube))
+                    .map(|(_, wait)| wait)
+                    .max()
+                    .unwrap_or(0);
+            }
+            let number = |name, label| self.board.number(name, label).unwrap_or(0);
+            let figures = Figures {
+                puts: number("jobs_created", ""),
+                deletes: number("commands", "delete"),
+                refused: self.board.sum("puts_refused"),
+                ready: jobs,
+                wait,
+            };
+            self.history.lock().add(self.now(), figures);
+        }
+    }
+
+    /// Time since the boot of the machine.
+    pub(super) fn now(&self) -> Duration {
+        Duration::from_nanos(self.clock.boot_nanos())
+    }
+}
+
+impl Visit {
+    /// The visit of somebody who asks for a page.
+    pub(super) fn new(
+        console: &Arc<Console>,
+        head: &Parts,
+        session: Option<Session>,
+        from: IpAddr,
+    ) -> Self {
+        let fields = Fields::read(head.uri.query().unwrap_or_default().as_bytes());
+        let address = head.uri.path_and_query().map_or("/", PathAndQuery::as_str).to_owned();
+        Self { console: Arc::clone(console), session, from, fields, address }
+    }
+
+    pub(super) fn path(&self) -> &str {
+        self.address.split('?').next().unwrap_or_default()
+    }
+
+    /// Notes what this visitor has just done. Returns the number of the action.
+    pub(super) fn note(&self, action: Action) -> u64 {
+        self.console.journal.begin(action).expect("only what is under way needs room")
+    }
+
+    /// An action of this visitor, which is done.
+    pub(super) fn action(&self, what: String) -> Action {
+        let name = self.session.as_ref().map_or("", |session| session.name.as_str());
+        Action {
+            number: 0,
+            at: self.console.clock.wall_nanos() / 1_000_000_000,
+            name: name.to_owned(),
+            from: self.from,
+            what,
+            jobs: 0,
+            expected: 0,
+            progress: Progress::Done,
+            is_stopping: false,
+            undo: Vec::new(),
+            back: "/".to_owned(),
+        }
+    }
+}

@@ -1,0 +1,178 @@
+//! A checkpoint that can be sent. Keeps its file, its run files and the log after it while it is
+//! sent.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+
+use crate::cold::ColdRuns;
+use beanpole_runs::{Exchange, Held, RunUid};
+use beanpole_storage::checkpoint::{CheckpointInfo, Checkpoints};
+use beanpole_storage::error::{Fault, Part, StorageError};
+use beanpole_system::disk::DiskFile;
+
+/// The most bytes of a file in one message.
+pub(crate) const CHUNK_BYTES_MAX: usize = 256 << 10;
+
+/// How long the log after a checkpoint is kept once the checkpoint was sent. By then openraft has
+/// begun to send that log, and keeps it by itself.
+const KEPT_AFTERWARDS: Duration = Duration::from_secs(10);
+
+/// A checkpoint of this member. Its file is open, so it can be sent even after newer checkpoints
+/// have replaced it.
+pub struct SnapshotSource {
+    file: Arc<dyn DiskFile>,
+    info: CheckpointInfo,
+    runs: RunsToSend,
+    transfers: Arc<Transfers>,
+}
+
+/// The run files that a checkpoint lists.
+pub(crate) struct RunsToSend {
+    /// Keeps the files from being removed.
+    held: Held,
+    /// Reads them.
+    exchange: Exchange,
+}
+
+/// The checkpoints that are being sent.
+#[derive(Default)]
+pub(crate) struct Transfers {
+    /// The number of transfers by the last entry of their checkpoint.
+    running: Mutex<BTreeMap<u64, usize>>,
+    /// The newest checkpoint.
+    newest: Mutex<Weak<SnapshotSource>>,
+}
+
+/// Keeps the log after a checkpoint until it is dropped.
+pub(crate) struct LogGuard {
+    transfers: Arc<Transfers>,
+    index: u64,
+}
+
+impl RunsToSend {
+    /// The files `uids` of `cold`, all of which exist.
+    pub(crate) fn new(cold: &ColdRuns, uids: BTreeSet<RunUid>) -> Self {
+        cold.with(|set| Self { held: set.hold(uids), exchange: set.exchange() })
+    }
+}
+
+impl SnapshotSource {
+    /// Opens the file of a durable checkpoint.
+    ///
+    /// # Errors
+    ///
+    /// When the disk refuses.
+    pub(crate) fn open(
+        checkpoints: &Checkpoints,
+        info: CheckpointInfo,
+        transfers: &Arc<Transfers>,
+        runs: RunsToSend,
+    ) -> Result<Arc<Self>, StorageError> {
+        let file = checkpoints.file(info.head.applied_index)?;
+        let source = Arc::new(Self { file, info, runs, transfers: Arc::clone(transfers) });
+        transfers.opened(&source);
+        Ok(source)
+    }
+
+    /// A newer checkpoint of this member, if there is one.
+    pub(crate) fn newer(&self) -> Option<Arc<Self>> {
+        let newest = self.transfers.newest.lock().upgrade();
+        newest.filter(|newest| newest.index() > self.index())
+    }
+
+    /// The run files that the checkpoint lists.
+    pub fn runs(&self) -> &BTreeSet<RunUid> {
+        self.runs.held.uids()
+    }
+
+    fn index(&self) -> u64 {
+        self.info.head.applied_index
+    }
+
+    /// The head and the length of the checkpoint.
+    pub fn info(&self) -> &CheckpointInfo {
+        &self.info
+    }
+
+    /// Reads a chunk of the checkpoint at `offset`, shorter than [`CHUNK_BYTES_MAX`] only at the
+    /// end. Blocks.
+    pub(crate) fn read(&self, offset: u64) -> io::Result<Bytes> {
+        let left = self.info.file_bytes.saturating_sub(offset);
+        let length = usize::try_from(left).unwrap_or(usize::MAX).min(CHUNK_BYTES_MAX);
+        let mut bytes = vec![0; length];
+        self.file.read_exact_at(&mut bytes, offset)?;
+        self.file.forget_cached(offset..offset + length as u64);
+        Ok(bytes.into())
+    }
+
+    /// Reads a chunk at `offset` of a run file with `file_bytes`. Blocks.
+    ///
+    /// # Errors
+    ///
+    /// `Fault::Missing` also if the checkpoint does not list the file.
+    pub(crate) fn read_run(
+        &self,
+        uid: RunUid,
+        offset: u64,
+        file_bytes: u64,
+    ) -> Result<Bytes, StorageError> {
+        let RunsToSend { held, exchange } = &self.runs;
+        if !held.uids().contains(&uid) {
+            return Err(Part::Run.fault(format!("{uid:?}"), Fault::Missing));
+        }
+        let left = usize::try_from(file_bytes.saturating_sub(offset)).unwrap_or(usize::MAX);
+        exchange.read(uid, offset, left.min(CHUNK_BYTES_MAX))
+    }
+
+    /// Keeps the log after the checkpoint until the guard is dropped.
+    pub(crate) fn keep_log(&self) -> LogGuard {
+        self.transfers.keep(self.index())
+    }
+}
+
+impl LogGuard {
+    /// Keeps the log for [`KEPT_AFTERWARDS`] longer: the snapshot was installed.
+    pub(crate) fn drop_later(self) {
+        tokio::spawn(async move {
+            tokio::time::sleep(KEPT_AFTERWARDS).await;
+            drop(self);
+        });
+    }
+}
+
+impl Transfers {
+    /// The first entry that the receivers of checkpoints will need.
+    pub(crate) fn oldest_needed_index(&self) -> Option<u64> {
+        self.running.lock().first_key_value().map(|(index, _)| index + 1)
+    }
+
+    fn opened(&self, source: &Arc<SnapshotSource>) {
+        let mut newest = self.newest.lock();
+        let is_newer = newest.upgrade().is_none_or(|newest| newest.index() < source.index());
+        if is_newer {
+            *newest = Arc::downgrade(source);
+        }
+    }
+
+    fn keep(self: &Arc<Self>, index: u64) -> LogGuard {
+        *self.running.lock().entry(index).or_default() += 1;
+        LogGuard { transfers: Arc::clone(self), index }
+    }
+}
+
+impl Drop for LogGuard {
+    fn drop(&mut self) {
+        let mut running = self.transfers.running.lock();
+        if let Some(count) = running.get_mut(&self.index) {
+            *count -= 1;
+            if *count == 0 {
+                running.remove(&self.index);
+            }
+        }
+    }
+}

@@ -1,0 +1,153 @@
+//! Counts and logs why commands and connections of clients are refused. A reply such as `OUT_OF_MEMORY` has many
+//! possible causes, and the protocol cannot name them.
+//!
+//! A full disk and full memory are conditions with a start and an end, so the server's admission control reports those.
+
+use std::time::Duration;
+
+use beanpole_protocol::admin::RecentRefusals;
+use beanpole_protocol::{CommandName, Refusal, TubeName};
+use beanpole_system::clock::{Clock, SystemClock};
+use beanpole_system::throttle::Throttle;
+use parking_lot::Mutex;
+
+/// How long a cause is reported after its last refusal.
+const RECENT: Duration = Duration::from_hours(1);
+
+/// Why a client is refused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "`CAUSES` explains each")]
+pub enum Cause {
+    Draining,
+    MaxJobs,
+    JobSize,
+    KeyInUse,
+    Malformed,
+    Permission,
+    SessionsLimit,
+    TubesLimit,
+    WatchesLimit,
+    HeldLimit,
+    MaxReserved,
+    Connections,
+    Unavailable,
+    Authentication,
+    Tls,
+}
+
+/// Each cause, with its metric label and its explanation.
+const CAUSES: [(Cause, &str, &str); 15] = [
+    (Cause::Draining, "draining", "the server is draining"),
+    (Cause::MaxJobs, "max_jobs", "the tube has reached max_jobs"),
+    (Cause::JobSize, "job size", "the body exceeds the maximum job size (-z)"),
+    (Cause::KeyInUse, "key in use", "the idempotency key was used for another body or tube"),
+    (Cause::Malformed, "malformed", "unknown or malformed command"),
+    (Cause::Permission, "permission", "permission denied"),
+    (Cause::SessionsLimit, "sessions limit", "the cluster's limit on sessions is reached"),
+    (Cause::TubesLimit, "tubes limit", "the cluster's limit on tubes is reached"),
+    (Cause::WatchesLimit, "watches limit", "the cluster's limit on watches is reached"),
+    (Cause::HeldLimit, "held limit", "the cluster's limit on reserved jobs is reached"),
+    (Cause::MaxReserved, "max_reserved", "the tube has reached max_reserved"),
+    (Cause::Connections, "connections", "no memory for more connections (--memory)"),
+    (Cause::Unavailable, "unavailable", "this member has no quorum or is catching up"),
+    (Cause::Authentication, "authentication", "invalid token, or a token sent without TLS"),
+    (Cause::Tls, "tls", "the TLS handshake failed"),
+];
+
+/// The refusals of one process, by cause.
+#[derive(Debug)]
+pub struct RefusalCounters {
+    clock: SystemClock,
+    /// In the order of [`CAUSES`].
+    tallies: [Mutex<Tally>; CAUSES.len()],
+}
+
+#[derive(Debug, Default)]
+struct Tally {
+    total: u64,
+    puts: u64,
+    /// Boot time of the last refusal, in nanoseconds.
+    last_at: u64,
+    last_tube: Option<TubeName>,
+    log: Throttle,
+}
+
+impl Default for RefusalCounters {
+    fn default() -> Self {
+        Self { clock: SystemClock::new(None), tallies: Default::default() }
+    }
+}
+
+impl RefusalCounters {
+    /// Counts a refusal that the caller logs, because it knows more. `command` is `None` for a connection.
+    pub fn count(&self, cause: Cause, command: Option<CommandName>) {
+        let mut tally = self.tallies[cause as usize].lock();
+        tally.total += 1;
+        tally.puts += u64::from(command == Some(CommandName::Put));
+        tally.last_at = self.clock.boot_nanos();
+    }
+
+    /// Counts a refusal, and logs it at most once a second for each cause.
+    pub fn report(&self, cause: Cause, command: Option<CommandName>, tube: Option<TubeName>) {
+        self.count(cause, command);
+        let mut tally = self.tallies[cause as usize].lock();
+        if let Some(suppressed) = tally.log.due() {
+            let (_, reason, text) = CAUSES[cause as usize];
+            let what = command.map_or("request", |name| name.as_str());
+            let tube = tube.as_ref().map(TubeName::as_str);
+            tracing::info!(reason, tube, suppressed, "{what} refused: {text}");
+        }
+        tally.last_tube = tube;
+    }
+
+    /// Reports input that the decoder has rejected.
+    pub fn report_input(&self, refusal: Refusal) {
+        let cause = match refusal {
+            Refusal::JobTooBig => Cause::JobSize,
+            Refusal::BadFormat { .. } | Refusal::UnknownCommand | Refusal::ExpectedCrlf => {
+                Cause::Malformed
+            }
+            // Admission reports the lack of memory.
+            Refusal::OutOfMemory => return,
+        };
+        self.report(cause, refusal.counts(), None);
+    }
+
+    /// All refusals, by label. Zeros are included, so that Prometheus sees the first increase.
+    pub fn totals(&self) -> impl Iterator<Item = (&'static str, u64)> {
+        CAUSES.iter().map(|(cause, label, _)| (*label, self.tallies[*cause as usize].lock().total))
+    }
+
+    /// Refused puts, by label.
+    pub fn puts(&self) -> impl Iterator<Item = (&'static str, u64)> {
+        use Cause::{Draining, JobSize, KeyInUse, Malformed, MaxJobs, Permission, SessionsLimit};
+        let causes = [Draining, MaxJobs, JobSize, KeyInUse, Malformed, Permission, SessionsLimit];
+        causes.into_iter().map(|it| (CAUSES[it as usize].1, self.tallies[it as usize].lock().puts))
+    }
+
+    /// The causes of the last hour.
+    pub fn recent(&self) -> Vec<RecentRefusals> {
+        let now = self.clock.boot_nanos();
+        let recent = CAUSES.iter().filter_map(|(cause, label, text)| {
+            let tally = self.tallies[*cause as usize].lock();
+            let ago = Duration::from_nanos(now.saturating_sub(tally.last_at));
+            (tally.total > 0 && ago < RECENT).then(|| RecentRefusals {
+                reason: (*label).to_owned(),
+                text: (*text).to_owned(),
+                tube: tally.last_tube.as_ref().map(ToString::to_string),
+                total: tally.total,
+                seconds_ago: ago.as_secs(),
+            })
+        });
+        recent.collect()
+    }
+}
+
+// The table is indexed by cause.
+const _: () = {
+    let mut at = 0;
+    while at < CAUSES.len() {
+        assert!(CAUSES[at].0 as usize == at, "CAUSES is in the order of the variants");
+        at += 1;
+    }
+};

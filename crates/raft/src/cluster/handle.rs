@@ -1,0 +1,135 @@
+//! What the server needs to carry out an operator's requests about tubes and jobs.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use tokio::time::timeout;
+
+use super::Cluster;
+use super::delegate::Delegate;
+use super::membership::{CHANGE_LIMIT, PROPOSED_AGAIN_AFTER};
+use super::refusal::{LEADER_LIMIT, Refusal, until};
+use super::report::MemberFigures;
+use beanpole_member::early::Scope;
+use beanpole_protocol::admin::{Reply, Request};
+use beanpole_queue::{
+    Level, LogicalTime, OperatorAction, OperatorOutcome, Part, Precondition, Queue,
+};
+
+/// A running member, for operators' requests.
+#[derive(Clone)]
+pub struct Administration {
+    pub(crate) cluster: Arc<Cluster>,
+}
+
+impl Administration {
+    /// Answers a request about the cluster: its members, limits, memory and checkpoints.
+    pub async fn administer(&self, request: Request) -> Reply {
+        self.cluster.administer(request).await
+    }
+
+    /// What this member knows itself.
+    pub fn figures(&self) -> MemberFigures {
+        self.cluster.figures()
+    }
+
+    /// Waits until the applied state has all acknowledged changes, and the early ops of `scope`. Without a quorum, it
+    /// stays as it is.
+    pub async fn observe(&self, scope: Scope) {
+        self.cluster.observe(scope).await;
+    }
+
+    /// Reads the applied state, at the present time. Clients wait meanwhile.
+    pub fn read<R>(&self, read: impl FnOnce(&Queue, LogicalTime) -> R) -> R {
+        self.cluster
+            .replica
+            .with_state(|state| read(&state.queue, self.now().max(state.queue.now())))
+    }
+
+    /// The cluster's time.
+    pub fn now(&self) -> LogicalTime {
+        self.cluster.clock.now()
+    }
+
+    /// The time since 1970.
+    pub fn wall(&self) -> Duration {
+        self.cluster.clock.wall()
+    }
+
+    /// The level in the applied state.
+    pub fn level(&self) -> Level {
+        self.cluster.level()
+    }
+
+    /// Refuses a request of this level while a member that may lead runs an older version.
+    pub async fn require_members(&self, needed: Level) -> Result<(), Refusal> {
+        self.cluster.require_members(needed).await
+    }
+
+    /// Sets, once, who carries out changes of tubes and jobs while this member leads.
+    pub fn delegate_to(&self, delegate: Weak<dyn Delegate>) {
+        self.cluster.delegate.get_or_init(|| delegate);
+    }
+
+    /// Has the leader's [`Delegate`] carry out a change, and retries across a failover. Unless the request
+    /// `is_repeatable`, it is not sent again once a leader may have received it.
+    pub async fn ask_leader(
+        &self,
+        request: &Request,
+        is_repeatable: bool,
+    ) -> Result<Reply, Refusal> {
+        self.cluster.ask_leader_patiently(request, is_repeatable).await
+    }
+
+    /// Waits until this leader has applied the entries of earlier ones. Before that, it would miss jobs and tubes.
+    pub async fn require_applied(&self) -> Result<(), Refusal> {
+        until(LEADER_LIMIT, || self.cluster.inbox.is_open())
+            .await
+            .then_some(())
+            .ok_or(Refusal::Moved)
+    }
+
+    /// Has all members apply a change, and returns its outcome.
+    pub async fn operate(
+        &self,
+        action: OperatorAction,
+        precondition: Option<&Precondition>,
+    ) -> Result<OperatorOutcome, Refusal> {
+        let is_once = matches!(action, OperatorAction::Copy { .. } | OperatorAction::Put { .. });
+        let (number, mut outcome) = self.cluster.replica.operated().expect();
+        let mut part = Part::Operator { number, action: action.clone() };
+        // Level 2 is enough for a precondition too: the proposer checks it then.
+        self.cluster.require_level(&part)?;
+        if let Some(precondition) = precondition {
+            part =
+                Part::OperatorIf { number, action, precondition: Box::new(precondition.clone()) };
+        }
+        let changed = async {
+            // A new leader may not have taken over yet.
+            while until(LEADER_LIMIT, || self.cluster.inbox.push_own(part.clone())).await {
+                self.cluster.outbox.wake();
+                // It is lost if openraft refuses its entry, as without a majority.
+                let limit = if is_once { CHANGE_LIMIT } else { PROPOSED_AGAIN_AFTER };
+                match timeout(limit, &mut outcome).await {
+                    Ok(Ok(outcome)) => return Ok(outcome),
+                    Err(_) if !is_once => {}
+                    Ok(Err(_)) | Err(_) => return Err(Refusal::Uncertain),
+                }
+            }
+            Err(Refusal::Moved)
+        };
+        let refusal = if is_once { Refusal::Uncertain } else { Refusal::TimedOut("the change") };
+        timeout(CHANGE_LIMIT + LEADER_LIMIT, changed).await.unwrap_or(Err(refusal))
+    }
+
+    /// As the leader, proposes `part` until `is_done`. `what` names it if that takes too long.
+    pub async fn propose_until(
+        &self,
+        part: Part,
+        what: &'static str,
+        is_done: impl Fn() -> bool,
+    ) -> Result<(), Refusal> {
+        self.cluster.require_level(&part)?;
+        self.cluster.propose_until(part, what, is_done).await
+    }
+}

@@ -1,0 +1,10 @@
+//! Who may do what: names with tokens, and their rights by patterns of tubes.
+//!
+//! [`Names`] is the file that says it, and [`Access`] what a connection has of it. The server decides with
+//! that in `clearance`.
+
+mod names;
+mod rights;
+
+pub use names::{Access, Names, NamesError, hex, shown_hash};
+pub use rights::{Right, Rights, RightsError};

@@ -1,0 +1,357 @@
+//! The file with the names of clients, the hashes of their tokens, and their rights.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use parking_lot::RwLock;
+use sha2::{Digest, Sha256};
+use subtle::ConstantTimeEq;
+use tokio::sync::watch;
+
+use super::rights::{Right, Rights};
+use beanpole_protocol::{Credentials, TubeName, TubePattern};
+use beanpole_system::disk::read_small_file;
+use beanpole_system::text::decode;
+use beanpole_system::throttle::Throttle;
+
+/// The largest file, bytes.
+const FILE_BYTES_MAX: u64 = 1 << 20;
+
+/// Who has not said a name.
+const ANONYMOUS: &str = "anonymous";
+
+/// Stands for the hash of a name that is proved by the Unix socket.
+const UNIX: &str = "unix";
+
+/// What begins the hash of a token.
+const HASH: &str = "sha256:";
+
+/// The file cannot be used.
+#[derive(Debug, thiserror::Error)]
+#[error("{}{}: {why}", path.display(), if *line > 0 { format!(", line {line}") } else { String::new() })]
+pub struct NamesError {
+    /// The file.
+    pub path: PathBuf,
+    /// The line, from 1; 0 if it is about the whole file.
+    pub line: usize,
+    /// What is wrong.
+    pub why: String,
+}
+
+/// The names in a file, which can be read again.
+#[derive(Debug)]
+pub struct Names {
+    path: PathBuf,
+    entries: RwLock<BTreeMap<String, Entry>>,
+}
+
+#[derive(Clone, Debug)]
+struct Entry {
+    proof: Proof,
+    access: Arc<Access>,
+}
+
+/// What proves a name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Proof {
+    /// Nothing: it is [`ANONYMOUS`].
+    Nothing,
+    /// A connection to the Unix socket.
+    Socket,
+    /// A token with this hash.
+    Token([u8; 32]),
+}
+
+/// What somebody may do. It changes when the file does.
+#[derive(Debug)]
+pub struct Access {
+    name: String,
+    rights: RwLock<Rights>,
+    /// Changes when a right is lost.
+    losses: watch::Sender<()>,
+    refused: AtomicU64,
+    log: Throttle,
+}
+
+impl Names {
+    /// Reads the file.
+    ///
+    /// # Errors
+    ///
+    /// [`NamesError`].
+    pub fn open(path: &Path) -> Result<Self, NamesError> {
+        let read = read(path)?.into_iter();
+        let entries = read.map(|(name, (proof, rights))| {
+            let access = Access::new(&name, rights);
+            (name, Entry { proof, access })
+        });
+        Ok(Self { path: path.to_owned(), entries: RwLock::new(entries.collect()) })
+    }
+
+    /// Reads the file again. Returns whether anything has changed. Who loses a right, or whose token is not in the
+    /// file any more, is told to open connections by [`Access::losses`].
+    ///
+    /// # Errors
+    ///
+    /// [`NamesError`]: what was read before stays in force.
+    pub fn reload(&self) -> Result<bool, NamesError> {
+        let mut read = read(&self.path)?;
+        let mut entries = self.entries.write();
+        let mut has_changed = false;
+        entries.retain(|name, entry| {
+            let is_same = read.get(name).is_some_and(|(proof, _)| *proof == entry.proof);
+            let rights = if is_same { read.remove(name).map(|(_, rights)| rights) } else { None };
+            has_changed |= entry.access.change(rights.unwrap_or_default());
+            is_same
+        });
+        for (name, (proof, rights)) in read {
+            has_changed = true;
+            let access = Access::new(&name, rights);
+            entries.insert(name, Entry { proof, access });
+        }
+        Ok(has_changed)
+    }
+
+    /// What somebody may do who has not said a name.
+    pub fn of_stranger(&self, is_at_socket: bool) -> Arc<Access> {
+        let entries = self.entries.read();
+        let of_socket = entries.values().find(|entry| entry.proof == Proof::Socket);
+        let of_all = entries.get(ANONYMOUS).expect("it is always there");
+        Arc::clone(&of_socket.filter(|_| is_at_socket).unwrap_or(of_all).access)
+    }
+
+    /// What the owner of a token may do; `None` if the token is wrong.
+    pub fn of_token(&self, credentials: &Credentials) -> Option<Arc<Access>> {
+        let hash = hash(credentials.token());
+        let entries = self.entries.read();
+        let found = entries.get(credentials.name());
+        let Some(Entry { proof: Proof::Token(right), access }) = found else { return None };
+        bool::from(hash.ct_eq(right)).then(|| Arc::clone(access))
+    }
+
+    /// How many commands were refused, by name.
+    pub fn refused(&self) -> Vec<(String, u64)> {
+        let entries = self.entries.read();
+        let refused = |(name, entry): (&String, &Entry)| {
+            (name.clone(), entry.access.refused.load(Ordering::Relaxed))
+        };
+        entries.iter().map(refused).collect()
+    }
+}
+
+impl Access {
+    fn new(name: &str, rights: Rights) -> Arc<Self> {
+        Arc::new(Self {
+            name: name.to_owned(),
+            rights: RwLock::new(rights),
+            losses: watch::Sender::new(()),
+            refused: AtomicU64::new(0),
+            log: Throttle::default(),
+        })
+    }
+
+    fn change(&self, rights: Rights) -> bool {
+        let mut own = self.rights.write();
+        let old = std::mem::replace(&mut *own, rights);
+        if !own.include(&old) {
+            self.losses.send_replace(());
+        }
+        *own != old
+    }
+
+    /// The name.
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// Tells when a right is lost. The connections of this name have to end then: a command that was allowed
+    /// may still wait.
+    pub fn losses(&self) -> watch::Receiver<()> {
+        self.losses.subscribe()
+    }
+
+    /// Whether any of `rights` is there for this tube.
+    pub fn allows(&self, rights: &[Right], tube: &TubeName) -> bool {
+        self.rights.read().allow(rights, tube)
+    }
+
+    /// Whether any of `rights` applies to every tube.
+    pub(crate) fn allows_everywhere(&self, rights: &[Right]) -> bool {
+        self.rights.read().cover(rights, "*")
+    }
+
+    /// Up to `bytes_max` of the patterns of `rights`, including one that matches `tube`; `None` if none does.
+    pub(crate) fn scope(
+        &self,
+        rights: &[Right],
+        tube: &TubeName,
+        bytes_max: usize,
+    ) -> Option<Box<[TubePattern]>> {
+        self.rights.read().scope(rights, tube, bytes_max)
+    }
+
+    /// Whether any of `rights` is there for some tube.
+    pub fn has(&self, rights: &[Right]) -> bool {
+        self.rights.read().have(rights)
+    }
+
+    /// Counts a command that was refused, and logs it, at most one a second.
+    pub fn refuse(&self, what: &dyn fmt::Display) {
+        self.refused.fetch_add(1, Ordering::Relaxed);
+        if let Some(suppressed) = self.log.due() {
+            tracing::info!(name = self.name, suppressed, "permission denied: {what}");
+        }
+    }
+}
+
+/// The hash of a token as it is in the file.
+pub fn shown_hash(token: &str) -> String {
+    format!("{HASH}{}", hex(&hash(token)))
+}
+
+/// Two lowercase hexadecimal digits for each byte.
+pub fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+fn hash(token: &str) -> [u8; 32] {
+    Sha256::digest(token).into()
+}
+
+fn read(path: &Path) -> Result<BTreeMap<String, (Proof, Rights)>, NamesError> {
+    let failed = |line, why| NamesError { path: path.to_owned(), line, why };
+    let file =
+        read_small_file(path, FILE_BYTES_MAX).map_err(|error| failed(0, error.to_string()))?;
+    let text = decode(&file.bytes).map_err(|_| failed(0, "not valid UTF-8".to_owned()))?;
+    let mut entries = BTreeMap::new();
+    for (at, line) in text.lines().enumerate() {
+        let line = line.split('#').next().unwrap_or_default().trim();
+        if line.is_empty() {
+            continue;
+        }
+        let (name, entry) = entry(line).map_err(|why| failed(at + 1, why))?;
+        if entry.0 == Proof::Socket && entries.values().any(|(proof, _)| *proof == Proof::Socket) {
+            return Err(failed(
+                at + 1,
+                "the Unix socket stands for another name already".to_owned(),
+            ));
+        }
+        if entries.insert(name.clone(), entry).is_some() {
+            return Err(failed(at + 1, format!("{name} is there twice")));
+        }
+    }
+    entries.entry(ANONYMOUS.to_owned()).or_insert((Proof::Nothing, Rights::default()));
+    Ok(entries)
+}
+
+/// Reads `NAME: HASH RIGHT=PATTERN,.. ..`.
+fn entry(line: &str) -> Result<(String, (Proof, Rights)), String> {
+    let (name, rest) = line.split_once(':').ok_or("`NAME: HASH RIGHT=TUBE,..` is wanted")?;
+    let name = name.trim();
+    Credentials::new(format!("{name} x").as_bytes()).map_err(|_| format!("`{name}` is no name"))?;
+    let mut words = rest.split_whitespace().peekable();
+    let proof = match words.next_if(|word| !word.contains('=')) {
+        None if name == ANONYMOUS => Proof::Nothing,
+        Some(_) if name == ANONYMOUS => return Err(format!("{ANONYMOUS} has no token")),
+        Some(UNIX) => Proof::Socket,
+        Some(word) => Proof::Token(hash_of(word).ok_or_else(|| {
+            // The word is not shown: it may be the token itself.
+            format!("invalid token hash: create one with `beanpole token new {name}`")
+        })?),
+        None => return Err(format!("{name} has no hash: `beanpole token new {name}` makes one")),
+    };
+    let rights = Rights::read(words).map_err(|error| error.to_string())?;
+    Ok((name.to_owned(), (proof, rights)))
+}
+
+fn hash_of(word: &str) -> Option<[u8; 32]> {
+    let digits = word.strip_prefix(HASH)?;
+    let mut hash = [0; 32];
+    if digits.len() != 2 * hash.len() || !digits.is_ascii() {
+        return None;
+    }
+    for (at, byte) in hash.iter_mut().enumerate() {
+        *byte = u8::from_str_radix(&digits[2 * at..2 * at + 2], 16).ok()?;
+    }
+    Some(hash)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn names(text: &str) -> Result<Names, String> {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let path = dir.path().join("tokens");
+        std::fs::write(&path, text).expect("it can be written");
+        Names::open(&path).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn a_token_opens_what_its_line_says() {
+        let text = format!(
+            "\u{feff}# who may do what\r\nbilling: {} PUT=mail.*,a work=billing\r\nlocal: unix look=*\r\n",
+            shown_hash("3f9a")
+        );
+        let names = names(&text).expect("a good file");
+        let of =
+            |text: &str| names.of_token(&Credentials::new(text.as_bytes()).expect("two words"));
+        let billing = of("billing 3f9a").expect("its token");
+        let tube = |name: &str| TubeName::new(name.as_bytes()).expect("a name");
+        assert!(billing.allows(&[Right::Put], &tube("mail.eu")));
+        assert!(!billing.allows(&[Right::Work], &tube("mail.eu")));
+        for wrong in ["billing 3f9b", "local 3f9a", "anonymous 3f9a", "nobody 3f9a"] {
+            assert!(of(wrong).is_none(), "{wrong}");
+        }
+        assert!(names.of_stranger(true).has(&[Right::Look]));
+        assert!(!names.of_stranger(false).has(&[Right::Look]));
+    }
+
+    #[test]
+    fn a_bad_line_is_named() {
+        let hash = shown_hash("x");
+        for (text, words) in [
+            ("a".to_owned(), "line 1: `NAME: HASH"),
+            ("\na: put=*".to_owned(), "line 2: a has no hash"),
+            ("a: sha256:00 put=*".to_owned(), "line 1: invalid token hash"),
+            (format!("a: {hash} read=*"), "invalid permission `read=*`"),
+            (format!("a: {hash} put"), "invalid permission `put`"),
+            (format!("a: {hash} put=a b"), "invalid permission `b`"),
+            (format!("a: {hash} put=\u{e9}"), "is no pattern of tubes"),
+            (format!("a: {hash}\na: {hash}"), "line 2: a is there twice"),
+            (format!("anonymous: {hash}"), "anonymous has no token"),
+            ("a: unix\nb: unix".to_owned(), "the Unix socket stands for another name"),
+            ("a b: unix".to_owned(), "`a b` is no name"),
+        ] {
+            let error = names(&text).expect_err(&text);
+            assert!(error.contains(words), "{text}: {error}");
+        }
+    }
+
+    #[test]
+    fn who_is_taken_out_of_the_file_has_no_rights_any_more() {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let path = dir.path().join("tokens");
+        let write = |text: &str| std::fs::write(&path, text).expect("it can be written");
+        let line = |token, rights: &str| format!("a: {} {rights}\n", shown_hash(token));
+        write(&line("1", "put=*"));
+        let names = Names::open(&path).expect("a good file");
+        let first =
+            names.of_token(&Credentials::new(b"a 1").expect("two words")).expect("its token");
+        assert!(!names.reload().expect("a good file"), "nothing has changed");
+        write(&line("1", "put=* work=*"));
+        assert!(names.reload().expect("a good file"));
+        assert!(first.has(&[Right::Work]));
+        let losses = first.losses();
+        write("a: oops");
+        assert!(names.reload().is_err());
+        assert!(first.has(&[Right::Work]));
+        write(&line("2", "put=*"));
+        assert!(names.reload().expect("a good file"));
+        assert!(!first.has(&[Right::Put]), "the token was replaced");
+        assert!(losses.has_changed().expect("it is there"));
+    }
+}

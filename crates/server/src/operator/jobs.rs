@@ -1,0 +1,204 @@
+//! Tells operators about jobs, from this member's own copy, in slices, so that clients are served meanwhile.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use super::state::{Operator, SLICE_PAUSE};
+use beanpole_protocol::admin::{
+    JOB_BODY_PIECE_BYTES_MAX, JOB_START_BYTES_MAX, JobBody, JobDetails, JobRequest, JobSelection,
+    JobSort, JobStatus, JobsPage, JobsRequest, PAGE_MAX, Reply,
+};
+use beanpole_queue::{Job, JobId, JobStats, JobWalk, LogicalTime, Place, Queue, Take};
+use beanpole_raft::Refusal;
+
+/// How long one request looks at jobs. The next one goes on from there.
+pub(super) const WALK_LIMIT: Duration = Duration::from_millis(500);
+
+/// How long clients wait for a walk, and one step more. It is a time, because a step may be one job of a small tube,
+/// or many reads from the disk.
+const SLICE_LIMIT: Duration = Duration::from_millis(1);
+
+/// How long the sorting of a page may take. Each page looks at all selected jobs.
+const SORT_LIMIT: Duration = Duration::from_secs(30);
+
+/// So many bytes of bodies are read in one go, and one body more: they may be on the disk.
+const READ_BYTES_MAX: usize = 256 << 10;
+
+/// What it costs to find a job on the disk, as bytes that are read.
+const FOUND_BYTES: usize = 8 << 10;
+
+impl Operator {
+    /// Tells which jobs there are.
+    pub(super) async fn jobs(&self, request: &JobsRequest) -> Result<Reply, Refusal> {
+        let JobsRequest { selection, sort, after } = request;
+        let (ids, looked_at, next) = match sort {
+            JobSort::Queue => {
+                let mut walk = self.begin_walk(selection, after.as_deref())?;
+                let mut ids = Vec::new();
+                let take = |_: &Queue, id, _: &Job| {
+                    if ids.len() == PAGE_MAX {
+                        return Take::Full;
+                    }
+                    ids.push(id);
+                    Take::Taken
+                };
+                self.walk_on(&mut walk, WALK_LIMIT, take).await;
+                (ids, walk.looked_at(), walk.next())
+            }
+            sort => self.sorted_page(selection, *sort, after.as_deref()).await?,
+        };
+        Ok(Reply::Jobs(JobsPage { jobs: self.statuses(&ids).await, looked_at, next }))
+    }
+
+    /// Begins a walk, or goes on with one.
+    pub(super) fn begin_walk(
+        &self,
+        selection: &JobSelection,
+        after: Option<&str>,
+    ) -> Result<JobWalk, Refusal> {
+        let walk = self.member.read(|queue, _| JobWalk::new(selection, after, queue));
+        walk.map_err(|error| Refusal::Request(error.to_string()))
+    }
+
+    /// Walks on until the walk is over, `take` stops it, or its time is over.
+    pub(super) async fn walk_on(
+        &self,
+        walk: &mut JobWalk,
+        limit: Duration,
+        mut take: impl FnMut(&Queue, JobId, &Job) -> Take + Send,
+    ) {
+        let end = self.member.now().after(limit);
+        let mut slice = |queue: &Queue| {
+            let began = self.member.now();
+            while walk.step(queue, began.max(queue.now()), |id, job| take(queue, id, job)) {
+                if self.member.now().since(began) >= SLICE_LIMIT {
+                    return true;
+                }
+            }
+            false
+        };
+        while self.member.read(|queue, _| slice(queue)) && self.member.now() < end {
+            sleep(SLICE_PAUSE).await;
+        }
+    }
+
+    /// The first jobs behind a place in another order than that of the queue: it looks at all that match.
+    async fn sorted_page(
+        &self,
+        selection: &JobSelection,
+        sort: JobSort,
+        after: Option<&str>,
+    ) -> Result<(Vec<JobId>, u64, Option<String>), Refusal> {
+        let after = after.map(place_of).transpose()?;
+        let mut walk = self.begin_walk(selection, None)?;
+        let mut first: BTreeSet<Place> = BTreeSet::new();
+        let take = |_: &Queue, id, job: &Job| {
+            let place = job.place_by(id, sort);
+            if after.is_none_or(|after| place > after) {
+                first.insert(place);
+            }
+            // One more tells whether there is another page.
+            if first.len() > PAGE_MAX + 1 {
+                first.pop_last();
+            }
+            Take::Taken
+        };
+        self.walk_on(&mut walk, SORT_LIMIT, take).await;
+        if walk.next().is_some() {
+            return Err(Refusal::Request(format!(
+                "too many jobs to sort ({} scanned): select fewer, or list them in queue order",
+                walk.looked_at()
+            )));
+        }
+        let has_more = first.len() > PAGE_MAX;
+        let ids: Vec<JobId> = first.iter().take(PAGE_MAX).map(|(_, id)| *id).collect();
+        let last = first.iter().nth(PAGE_MAX - 1).filter(|_| has_more);
+        Ok((ids, walk.looked_at(), last.map(|(key, id)| format!("{key}:{}", id.0))))
+    }
+
+    /// How these jobs are, without those that are gone.
+    async fn statuses(&self, ids: &[JobId]) -> Vec<JobStatus> {
+        let (mut jobs, mut ids) = (Vec::new(), ids.iter().copied());
+        while ids.len() > 0 {
+            self.member.read(|queue, now| {
+                jobs.extend(next_statuses(queue, &mut ids, now));
+            });
+            sleep(SLICE_PAUSE).await;
+        }
+        jobs
+    }
+
+    /// Tells everything of one job.
+    pub(super) fn job(&self, request: JobRequest) -> Reply {
+        let details = self.member.read(|queue, now| {
+            let id = JobId(request.id);
+            let job = queue.find_job(id)?;
+            let (status, body) = job_status(queue, id, &job, now);
+            let holder = queue.holder(&job);
+            let connection = |id| queue.worker(id).and_then(|worker| worker.connection);
+            let offset = usize::try_from(request.offset).unwrap_or(usize::MAX).min(body.len());
+            let end = body.len().min(offset + JOB_BODY_PIECE_BYTES_MAX);
+            Some(JobDetails {
+                job: status,
+                holder: holder.map(|id| self.worker_name(id, connection(id))),
+                body: JobBody(body[offset..end].to_vec()),
+            })
+        });
+        match details {
+            Some(details) => Reply::Job(Box::new(details)),
+            None => Reply::refused(format!("there is no job {}", request.id)),
+        }
+    }
+}
+
+/// How the next of these jobs are, as many as may be read in one go.
+fn next_statuses(
+    queue: &Queue,
+    ids: &mut impl Iterator<Item = JobId>,
+    now: LogicalTime,
+) -> Vec<JobStatus> {
+    let (mut jobs, mut read) = (Vec::new(), 0);
+    while read < READ_BYTES_MAX
+        && let Some(id) = ids.next()
+    {
+        let Some(job) = queue.find_job(id) else { continue };
+        let (status, body) = job_status(queue, id, &job, now);
+        read += FOUND_BYTES + body.len();
+        jobs.push(status);
+    }
+    jobs
+}
+
+/// How a job is, and its body.
+fn job_status(queue: &Queue, id: JobId, job: &Job, now: LogicalTime) -> (JobStatus, bytes::Bytes) {
+    let body = queue.body(job.body());
+    let stats: JobStats = queue.stats_of_job(id, job, now);
+    let status = JobStatus {
+        id: id.0,
+        tube: stats.tube.into(),
+        state: job.state_name(),
+        priority: stats.pri,
+        age: stats.age,
+        delay: stats.delay,
+        ttr: stats.ttr,
+        time_left: stats.time_left,
+        reserves: stats.reserves,
+        timeouts: stats.timeouts,
+        releases: stats.releases,
+        buries: stats.buries,
+        kicks: stats.kicks,
+        bytes: body.len() as u64,
+        start: JobBody(body[..body.len().min(JOB_START_BYTES_MAX)].to_vec()),
+    };
+    (status, body)
+}
+
+/// Reads `next` of a sorted page.
+fn place_of(text: &str) -> Result<Place, Refusal> {
+    let place = text
+        .split_once(':')
+        .and_then(|(key, id)| Some((key.parse().ok()?, JobId(id.parse().ok()?))));
+    place.ok_or_else(|| Refusal::Request(format!("`{text}` is not `next` of a page in this order")))
+}

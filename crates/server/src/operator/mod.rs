@@ -1,0 +1,98 @@
+//! An operator's requests to a running server. Each arrives here, and those about the cluster go on to
+//! `beanpole_raft`.
+//!
+//! Lists (`tubes`, `jobs`) come from this member's own state. Changes (`changes`, `rules`) are sent to the leader, and
+//! arrive there through [`Delegate`]. `rule_checks` validates new rules.
+
+mod changes;
+mod jobs;
+mod rule_checks;
+mod rules;
+mod state;
+mod tubes;
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use futures_util::future::BoxFuture;
+
+use crate::hub::Hub;
+use beanpole_protocol::admin::{Administrator, RefusedPuts, Reply, Request};
+use beanpole_raft::{Administration, Delegate, Refusal, Scope};
+
+pub(crate) use state::Operator;
+
+impl Administrator for Operator {
+    fn execute(&self, request: Request) -> BoxFuture<'_, Reply> {
+        Box::pin(async move { self.answer(request).await.unwrap_or_else(Reply::from) })
+    }
+}
+
+impl Delegate for Operator {
+    fn change<'a>(&'a self, request: &'a Request) -> BoxFuture<'a, Result<Reply, Refusal>> {
+        Box::pin(async move {
+            match request {
+                Request::ChangeJobs(change) => self.change_jobs(change).await,
+                Request::Put(put) => self.put(put).await,
+                Request::ChangeRules(change) => self.change_rules(change).await,
+                Request::Pause(pause) => self.pause(pause).await,
+                _ => Err(Refusal::Request("this request cannot be sent to the leader".to_owned())),
+            }
+        })
+    }
+}
+
+impl Operator {
+    /// While the result exists, it also carries out the changes that other members pass on.
+    pub(crate) fn new(hub: Arc<Hub>, member: Administration) -> Arc<Self> {
+        let operator =
+            Arc::new(Self { hub, member, changing_rules: tokio::sync::Mutex::default() });
+        operator.member.delegate_to(Arc::downgrade(&operator) as _);
+        operator
+    }
+
+    async fn answer(&self, request: Request) -> Result<Reply, Refusal> {
+        match request {
+            Request::Tubes(_) | Request::Workers | Request::Pause(_) => {
+                self.member.observe(Scope::ALL).await
+            }
+            Request::Jobs(_) | Request::Job(_) | Request::Rules => {
+                self.member.observe(Scope::NOTHING).await
+            }
+            _ => {}
+        }
+        let job_size_max = self.hub.job_size_max();
+        Ok(match request {
+            Request::Refusals => self.refusals(),
+            Request::BackedUp { at_ms } => {
+                self.hub.local().backed_up_at_ms.fetch_max(at_ms, Ordering::Relaxed);
+                Reply::Done { text: "noted".to_owned() }
+            }
+            Request::Waits => self.longest_waits().await,
+            Request::Tubes(request) => self.tubes(&request).await?,
+            Request::Jobs(request) => self.jobs(&request).await?,
+            Request::Job(request) => self.job(request),
+            Request::Workers => self.workers().await,
+            Request::Rules => self.rules(),
+            Request::Put(put) if put.body.0.len() as u64 > u64::from(job_size_max) => {
+                Reply::refused(format!("the body is longer than {job_size_max} bytes (-z)"))
+            }
+            Request::ChangeJobs(_)
+            | Request::Put(_)
+            | Request::Pause(_)
+            | Request::ChangeRules(_) => self.ask_for_change(request).await?,
+            other => self.member.administer(other).await,
+        })
+    }
+
+    fn refusals(&self) -> Reply {
+        let now = self.hub.facts.uptime();
+        let spells = self.hub.admission().spells();
+        let puts = spells.map(|(reason, spell)| RefusedPuts {
+            reason: reason.to_owned(),
+            count: spell.count,
+            seconds: now.saturating_sub(spell.began).as_secs(),
+        });
+        Reply::Refusals { puts: puts.collect(), recent: self.hub.local().refusals.recent() }
+    }
+}

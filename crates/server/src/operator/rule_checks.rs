@@ -1,0 +1,188 @@
+//! Decides on changes of the rules of tubes, and tells them to operators.
+
+use beanpole_protocol::admin::{MESSAGE_BYTES_MAX, PatternRules, Reply, RulesChange};
+use beanpole_protocol::{InvalidTubePattern, RuleError, TubePattern, TubeRules};
+use beanpole_queue::{Queue, RULE_PATTERNS_MAX};
+
+use beanpole_member::schedule::{Schedule, ScheduleError};
+
+/// Why rules are refused.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum RulesError {
+    /// The pattern.
+    #[error(transparent)]
+    Pattern(#[from] InvalidTubePattern),
+    /// One of the values.
+    #[error(transparent)]
+    Rule(#[from] RuleError),
+    /// The schedule.
+    #[error(transparent)]
+    Schedule(#[from] ScheduleError),
+    /// This rule belongs to a schedule.
+    #[error("{0} has no effect without `schedule`: set both, or remove both")]
+    NoSchedule(&'static str),
+    /// A schedule for a pattern with `*`.
+    #[error("a schedule puts jobs into one tube, and `{0}` can match many: name the tube")]
+    ScheduleOfMany(TubePattern),
+    /// Failed jobs would stay.
+    #[error("failed_to: jobs of {0} cannot go to {0} itself: name another tube")]
+    FailedToItself(TubePattern),
+    /// Jobs would move between these tubes for ever.
+    #[error(
+        "failed_to would form a cycle ({0}), in which jobs move for ever: give one of these tubes rules of its own \
+         without failed_to first"
+    )]
+    Cycle(String),
+    /// There is no room for another pattern.
+    #[error("at most {RULE_PATTERNS_MAX} patterns can have rules")]
+    TooMany,
+    /// `Reply::Rules` would be too long.
+    #[error(
+        "all rules together would be longer than a message of the admin socket, {MESSAGE_BYTES_MAX} bytes: remove \
+         some, or shorten a `schedule_body`"
+    )]
+    TooLong,
+}
+
+/// The rules as an answer.
+pub(super) fn told<'a>(rules: impl Iterator<Item = (&'a TubePattern, &'a TubeRules)>) -> Reply {
+    let values = |rules: &TubeRules| {
+        rules.iter().map(|rule| (rule.key().to_owned(), rule.value())).collect()
+    };
+    let of_pattern = |(pattern, rules): (&TubePattern, &TubeRules)| PatternRules {
+        pattern: pattern.to_string(),
+        values: values(rules),
+    };
+    Reply::Rules { rules: rules.map(of_pattern).collect() }
+}
+
+/// The rules that the queue has for exactly this pattern.
+pub(super) fn rules_of(queue: &Queue, pattern: &TubePattern) -> TubeRules {
+    let found = queue.rules().find(|(known, _)| *known == pattern);
+    found.map(|(_, rules)| rules.clone()).unwrap_or_default()
+}
+
+/// All rules of a pattern after a change.
+///
+/// # Errors
+///
+/// [`RulesError`].
+pub(super) fn changed(
+    queue: &Queue,
+    change: &RulesChange,
+) -> Result<(TubePattern, TubeRules), RulesError> {
+    let pattern = TubePattern::new(&change.pattern)?;
+    let mut rules = rules_of(queue, &pattern);
+    for (key, value) in &change.values {
+        rules.change(key, value)?;
+    }
+    check(&pattern, &rules)?;
+    if let Some(tubes) = queue.new_cycle(&pattern, &rules) {
+        let names: Vec<_> = tubes.iter().chain(tubes.first()).map(ToString::to_string).collect();
+        return Err(RulesError::Cycle(names.join(" -> ")));
+    }
+    let others = || queue.rules().filter(|(known, _)| **known != pattern);
+    if !rules.is_empty() && others().count() >= RULE_PATTERNS_MAX {
+        return Err(RulesError::TooMany);
+    }
+    let reply = told(others().chain([(&pattern, &rules)]));
+    let length = serde_json::to_vec(&reply).map_or(usize::MAX, |message| message.len());
+    // One more for the end of the line.
+    if length as u64 >= MESSAGE_BYTES_MAX {
+        return Err(RulesError::TooLong);
+    }
+    Ok((pattern, rules))
+}
+
+/// Checks the rules of a pattern against each other.
+fn check(pattern: &TubePattern, rules: &TubeRules) -> Result<(), RulesError> {
+    match rules.schedule() {
+        Some(_) if pattern.name().is_none() => {
+            return Err(RulesError::ScheduleOfMany(pattern.clone()));
+        }
+        Some(text) => drop(Schedule::read(text)?),
+        None if rules.schedule_body().is_some() => {
+            return Err(RulesError::NoSchedule("schedule_body"));
+        }
+        None if rules.schedule_ttr().is_some() => {
+            return Err(RulesError::NoSchedule("schedule_ttr"));
+        }
+        None => {}
+    }
+    match rules.failed_to() {
+        Some(tube) if tube.as_str() == pattern.as_str() => {
+            Err(RulesError::FailedToItself(pattern.clone()))
+        }
+        _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use beanpole_queue::{Batch, LogicalTime, Nobody, Part};
+
+    fn change(pattern: &str, rules: &[(&str, &str)]) -> RulesChange {
+        let values = rules.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned()));
+        RulesChange { pattern: pattern.to_owned(), values: values.collect() }
+    }
+
+    fn apply(queue: &mut Queue, change: &RulesChange) -> Result<String, String> {
+        let (pattern, rules) = changed(queue, change).map_err(|error| error.to_string())?;
+        let text: Vec<_> = rules.iter().map(ToString::to_string).collect();
+        let parts = vec![Part::Rules { pattern, rules, minute: 1 }];
+        queue.apply(&Batch { now: LogicalTime(1), parts }, &mut Nobody);
+        Ok(text.join(" "))
+    }
+
+    #[test]
+    fn a_change_is_merged_into_the_rules_of_its_pattern() {
+        let mut queue = Queue::new();
+        for (pattern, rules, all) in [
+            ("mail", &[("max_failures", "3"), ("expire", "1h")][..], "max_failures=3 expire=1h"),
+            ("mail.*", &[("max_jobs", "9")], "max_jobs=9"),
+            ("mail", &[("max-failures", ""), ("failed_to", "odd")], "failed_to=odd expire=1h"),
+            ("mail", &[("failed_to", ""), ("expire", "")], ""),
+        ] {
+            assert_eq!(apply(&mut queue, &change(pattern, rules)).as_deref(), Ok(all), "{pattern}");
+        }
+        let patterns: Vec<_> = queue.rules().map(|(pattern, _)| pattern.as_str()).collect();
+        assert_eq!(patterns, ["mail.*"]);
+    }
+
+    #[test]
+    fn rules_that_do_not_fit_each_other_are_refused() {
+        for (pattern, rules, words) in [
+            ("a b", &[("expire", "1h")][..], "no pattern"),
+            ("mail", &[("sing", "1")], "unknown rule"),
+            ("mail", &[("schedule_body", "x")], "schedule_body has no effect"),
+            ("mail", &[("schedule_ttr", "9")], "schedule_ttr has no effect"),
+            ("mail.*", &[("schedule", "* * * * *")], "name the tube"),
+            ("mail", &[("schedule", "61 * * * *")], "out of bounds"),
+            ("mail", &[("failed_to", "mail")], "name another tube"),
+        ] {
+            let error = apply(&mut Queue::new(), &change(pattern, rules)).expect_err(words);
+            assert!(error.contains(words), "{error}");
+        }
+    }
+
+    #[test]
+    fn rules_have_room_for_so_many_patterns_and_bytes() {
+        let mut queue = Queue::new();
+        let set = |queue: &mut Queue, number: usize, key, value: &str| {
+            apply(queue, &change(&format!("tube{number}"), &[(key, value)]))
+        };
+        for number in 0..RULE_PATTERNS_MAX {
+            set(&mut queue, number, "max_jobs", "1").expect("there is room");
+        }
+        let error = set(&mut queue, RULE_PATTERNS_MAX, "max_jobs", "1").expect_err("too many");
+        assert!(error.contains("at most 256 patterns"), "{error}");
+        set(&mut queue, 7, "max_jobs", "2").expect("it is not a new one");
+
+        let body = "\u{1}".repeat(4096);
+        let rules = [("schedule", "* * * * *"), ("schedule_body", body.as_str())];
+        let mut long = |number| apply(&mut queue, &change(&format!("tube{number}"), &rules));
+        let refused = (0..10).find_map(|number| long(number).err()).expect("there is a bound");
+        assert!(refused.contains("all rules together"), "{refused}");
+    }
+}

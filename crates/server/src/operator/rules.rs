@@ -1,0 +1,45 @@
+//! Changes the rules of tubes. They are part of the queue's state, so a change goes through the log.
+
+use std::time::Duration;
+
+use super::rule_checks::{changed, rules_of, told};
+use super::state::Operator;
+use beanpole_member::schedule::minute_of;
+use beanpole_protocol::admin::{Reply, RulesChange};
+use beanpole_queue::Part;
+use beanpole_raft::{Refusal, until};
+
+/// How long new rules may take to reach all tubes. Twice this fits into the time limit of a request.
+const ROLLOUT_LIMIT: Duration = Duration::from_secs(25);
+
+impl Operator {
+    /// The rules in the applied state.
+    pub(super) fn rules(&self) -> Reply {
+        self.member.read(|queue, _| told(queue.rules()))
+    }
+
+    /// Changes the rules of a pattern, as the leader, and waits until that is applied.
+    pub(super) async fn change_rules(&self, change: &RulesChange) -> Result<Reply, Refusal> {
+        let _no_other_change = self.changing_rules.lock().await;
+        self.member.require_applied().await?;
+        self.rolled_out().await?;
+        let changed = self.member.read(|queue, _| changed(queue, change));
+        let (pattern, rules) = changed.map_err(|error| Refusal::Request(error.to_string()))?;
+        let (minute, _) = minute_of(self.member.wall());
+        let part = Part::Rules { pattern: pattern.clone(), rules: rules.clone(), minute };
+        let is_done = || self.member.read(|queue, _| rules_of(queue, &pattern) == rules);
+        self.member.propose_until(part, "the change of the rules", is_done).await?;
+        tracing::info!(target: "beanpole", %pattern, change = ?change.values, "rules changed");
+        self.rolled_out().await?;
+        Ok(self.rules())
+    }
+
+    /// Waits until all tubes have the latest rules.
+    async fn rolled_out(&self) -> Result<(), Refusal> {
+        let is_done = || self.member.read(|queue, _| !queue.is_rolling_out_rules());
+        until(ROLLOUT_LIMIT, is_done)
+            .await
+            .then_some(())
+            .ok_or(Refusal::TimedOut("the change of the rules"))
+    }
+}

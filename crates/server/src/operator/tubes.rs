@@ -1,0 +1,233 @@
+//! Tells operators about tubes and workers, from this member's own copy.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BinaryHeap};
+
+use tokio::time::sleep;
+
+use super::state::{Operator, SLICE_PAUSE};
+use beanpole_protocol::admin::{
+    HeldJob, MESSAGE_BYTES_MAX, PAGE_MAX, Reply, TubeSort, TubeStatus, TubesPage, TubesRequest,
+    WAITS_MAX, WorkerStatus, WorkersPage,
+};
+use beanpole_protocol::{TubeName, TubePattern};
+use beanpole_queue::{LogicalTime, Queue, SessionId, TubeId, TubeStats, Worker};
+use beanpole_raft::Refusal;
+
+/// How many tubes or sessions are read in one go, while clients wait.
+const SLICE: usize = 512;
+
+/// How many tubes are read in one go for metrics.
+const SLICE_TUBES: usize = 256;
+
+/// How many workers are told in one go.
+const WORKERS_SLICE: usize = 16;
+
+/// Room for workers in a message, bytes.
+const WORKERS_BYTES_MAX: usize = MESSAGE_BYTES_MAX as usize - 1024;
+
+/// The place of a tube in a list: the largest value first, then by name.
+type Rank = (Reverse<u64>, TubeName);
+
+impl Operator {
+    /// Tells how tubes are.
+    pub(super) async fn tubes(&self, request: &TubesRequest) -> Result<Reply, Refusal> {
+        let pattern = pattern_of(&request.pattern)?;
+        let after = request.after.as_deref().map(rank_of).transpose()?;
+        // Later pages by name look at their own tubes only, or a list of all would take quadratic time.
+        let (behind, most) = match (&after, request.sort) {
+            (Some((_, name)), TubeSort::Name) => (Some(name.clone()), PAGE_MAX + 1),
+            _ => (None, usize::MAX),
+        };
+        let mut matching = 0;
+        // One more than a page tells whether there is another.
+        let mut page: BTreeMap<Rank, TubeStats> = BTreeMap::new();
+        self.each_tube_named(&pattern, behind, most, |tube| {
+            matching += u64::from(after.is_none());
+            let rank = (Reverse(value_of(&tube, request.sort)), tube.name.clone());
+            let end = page.last_key_value().filter(|_| page.len() > PAGE_MAX);
+            if after.as_ref() < Some(&rank) && end.is_none_or(|(end, _)| rank < *end) {
+                page.insert(rank, tube);
+            }
+            if page.len() > PAGE_MAX + 1 {
+                page.pop_last();
+            }
+        })
+        .await;
+        let last = page.keys().nth(PAGE_MAX - 1).filter(|_| page.len() > PAGE_MAX);
+        let next = last.map(|(Reverse(value), name)| format!("{value}:{name}"));
+        let tubes = self.member.read(|queue, _| {
+            page.into_values().take(PAGE_MAX).map(|tube| status_of(queue, tube)).collect()
+        });
+        Ok(Reply::Tubes(TubesPage { tubes, matching, next }))
+    }
+
+    /// Calls `each` for at most `most` tubes that match, by name, behind one of them. Clients are served between
+    /// slices.
+    pub(super) async fn each_tube_named(
+        &self,
+        pattern: &TubePattern,
+        mut behind: Option<TubeName>,
+        mut most: usize,
+        mut each: impl FnMut(TubeStats) + Send,
+    ) {
+        let mut slice = |queue: &Queue, now| {
+            let tubes: Vec<_> = queue.tubes_named(pattern, behind.as_ref()).take(SLICE).collect();
+            let matching = tubes.iter().filter(|(name, _)| pattern.matches(name.as_str()));
+            for (_, id) in matching.take(most) {
+                each(queue.stats_of_tube(*id, now));
+                most -= 1;
+            }
+            behind = tubes.last().map(|(name, _)| (*name).clone());
+            tubes.len() == SLICE && most > 0
+        };
+        while self.member.read(&mut slice) {
+            sleep(SLICE_PAUSE).await;
+        }
+    }
+
+    /// Reads the statistics of all tubes in slices, so that clients are served meanwhile.
+    pub(crate) async fn each_tube(&self, mut slice: impl FnMut(&[(TubeId, TubeStats)])) {
+        let mut last = None;
+        loop {
+            let tubes: Vec<_> = self
+                .member
+                .read(|queue, now| queue.tubes_behind(last, now).take(SLICE_TUBES).collect());
+            let Some((id, _)) = tubes.last() else { return };
+            last = Some(*id);
+            slice(&tubes);
+            sleep(SLICE_PAUSE).await;
+        }
+    }
+
+    /// The tubes whose next ready job has waited longest.
+    pub(super) async fn longest_waits(&self) -> Reply {
+        let mut longest = BinaryHeap::new();
+        self.each_tube(|tubes| {
+            for (_, tube) in tubes {
+                let Some(wait) = tube.head_wait else { continue };
+                longest.push((Reverse(wait.as_secs()), tube.name.to_string()));
+                if longest.len() > WAITS_MAX {
+                    longest.pop();
+                }
+            }
+        })
+        .await;
+        let tubes = longest.into_iter().map(|(Reverse(wait), name)| (name, wait)).collect();
+        Reply::Waits { tubes }
+    }
+
+    /// Tells which connections reserve jobs: those that have held one for the longest time.
+    pub(super) async fn workers(&self) -> Reply {
+        let (mut longest, mut count, mut last) = (BTreeMap::new(), 0, None);
+        loop {
+            let sessions: Vec<_> = self
+                .member
+                .read(|queue, now| queue.workers_behind(last, now).take(SLICE).collect());
+            last = sessions.last().map(|(id, _)| *id);
+            for (id, held) in sessions.iter().filter_map(|(id, held)| Some((*id, (*held)?))) {
+                count += 1;
+                longest.insert((Reverse(held), id), ());
+                if longest.len() > PAGE_MAX {
+                    longest.pop_last();
+                }
+            }
+            if sessions.len() < SLICE {
+                break;
+            }
+            sleep(SLICE_PAUSE).await;
+        }
+        let ids: Vec<SessionId> = longest.into_keys().map(|(_, id)| id).collect();
+        let workers = self.statuses_of(&ids).await;
+        let left_out = count - workers.len() as u64;
+        Reply::Workers(WorkersPage { workers, left_out })
+    }
+
+    /// The first of these workers, as many as fit into a message.
+    async fn statuses_of(&self, ids: &[SessionId]) -> Vec<WorkerStatus> {
+        let (mut workers, mut bytes) = (Vec::new(), 0);
+        for ids in ids.chunks(WORKERS_SLICE) {
+            let found: Vec<_> = self.member.read(|queue, now| {
+                let found = ids.iter().filter_map(|id| Some((*id, queue.worker(*id)?)));
+                found.map(|(id, worker)| self.worker_status(id, worker, now)).collect()
+            });
+            for worker in found {
+                bytes += serde_json::to_vec(&worker).map_or(0, |json| json.len() + 1);
+                if bytes > WORKERS_BYTES_MAX {
+                    return workers;
+                }
+                workers.push(worker);
+            }
+            sleep(SLICE_PAUSE).await;
+        }
+        workers
+    }
+
+    fn worker_status(&self, id: SessionId, worker: Worker, now: LogicalTime) -> WorkerStatus {
+        let held = worker.held.into_iter().map(|(job, tube, deadline)| HeldJob {
+            id: job.0,
+            tube: tube.into(),
+            time_left: deadline.since(now).as_secs(),
+        });
+        WorkerStatus {
+            name: self.worker_name(id, worker.connection),
+            is_waiting: worker.is_waiting,
+            tubes: worker.tubes.into_iter().map(String::from).collect(),
+            held: held.collect(),
+            held_count: worker.held_count,
+        }
+    }
+
+    /// What people call a session: its connection, with the address if that is here.
+    pub(super) fn worker_name(&self, id: SessionId, connection: Option<SessionId>) -> String {
+        let Some(SessionId { member, incarnation, connection: number }) = connection else {
+            return format!("session {} without a connection", id.connection.0);
+        };
+        let ours = self.hub.session(number);
+        let is_here = (member, incarnation) == (ours.member, ours.incarnation);
+        let peer = self.hub.clients.find(number).filter(|_| is_here).map(|client| client.peer());
+        let from = peer.map_or(String::new(), |peer| format!(" from {peer}"));
+        format!("member {}, connection {}{from}", member.0, number.0)
+    }
+}
+
+/// The pattern of a request; an empty one matches all tubes.
+fn pattern_of(text: &str) -> Result<TubePattern, Refusal> {
+    let text = if text.is_empty() { "*" } else { text };
+    TubePattern::new(text).map_err(|error| Refusal::Request(error.to_string()))
+}
+
+/// Reads `next` of a page.
+fn rank_of(text: &str) -> Result<Rank, Refusal> {
+    let rank = text.split_once(':').and_then(|(value, name)| {
+        Some((Reverse(value.parse().ok()?), TubeName::new(name.as_bytes()).ok()?))
+    });
+    rank.ok_or_else(|| Refusal::Request(format!("`{text}` is not `next` of a page of tubes")))
+}
+
+fn value_of(tube: &TubeStats, sort: TubeSort) -> u64 {
+    match sort {
+        TubeSort::Name => 0,
+        TubeSort::Wait => tube.head_wait.map_or(0, |wait| wait.as_secs()),
+        TubeSort::Ready => tube.current_jobs_ready,
+        TubeSort::Buried => tube.current_jobs_buried,
+    }
+}
+
+fn status_of(queue: &Queue, stats: TubeStats) -> TubeStatus {
+    TubeStatus {
+        rules: queue.pattern_of(&stats.name).map(ToString::to_string),
+        wait: value_of(&stats, TubeSort::Wait),
+        name: stats.name.into(),
+        ready: stats.current_jobs_ready,
+        reserved: stats.current_jobs_reserved,
+        delayed: stats.current_jobs_delayed,
+        buried: stats.current_jobs_buried,
+        created: stats.total_jobs,
+        deleted: stats.cmd_delete,
+        using: stats.current_using,
+        watching: stats.current_watching,
+        waiting: stats.current_waiting,
+        pause: stats.pause_time_left,
+    }
+}

@@ -1,0 +1,94 @@
+//! The handle of a server that runs in the caller's tokio runtime.
+
+use std::sync::Arc;
+
+use tokio::task::JoinHandle;
+
+use super::control::{Control, Stage};
+use super::error::ServerError;
+use super::life::Life;
+use super::options::{Machine, Options};
+use super::ports::Ports;
+use beanpole_metrics::Board;
+use beanpole_protocol::admin::Administrator;
+
+/// A single server, or a member of a cluster. Dropping the handle stops it in the background.
+pub struct Server {
+    control: Arc<Control>,
+    board: Arc<Board>,
+    /// `None` when its result was taken.
+    task: Option<JoinHandle<Result<(), ServerError>>>,
+}
+
+impl Server {
+    /// Starts a server in the current runtime, which must have a single thread: reads rely on the order of its
+    /// tasks. Opening the data directory blocks that thread.
+    pub fn start(options: Options, machine: Machine, ports: Ports) -> Self {
+        let control = Arc::new(Control::default());
+        let board = Arc::new(Board::new(Arc::clone(&machine.clock)));
+        let life = Life::new(options, machine, Arc::clone(&control), Arc::clone(&board));
+        Self { control, board, task: Some(tokio::spawn(life.run(ports))) }
+    }
+
+    /// Answers an operator's requests at every stage, also while the server waits to become a member.
+    pub fn administrator(&self) -> Arc<dyn Administrator> {
+        Arc::clone(&self.control) as _
+    }
+
+    /// Has the server's phase, and its metrics if [`Options::posts_metrics`] is set.
+    pub fn board(&self) -> Arc<Board> {
+        Arc::clone(&self.board)
+    }
+
+    /// Completes when the server has opened its data directory, and votes. It never does if the start fails.
+    pub fn running(&self) -> impl Future<Output = ()> + use<> {
+        self.reached(Stage::Running)
+    }
+
+    /// Completes when the server first accepts clients. It never does if the start fails.
+    pub fn ready(&self) -> impl Future<Output = ()> + use<> {
+        self.reached(Stage::Ready)
+    }
+
+    /// Refuses all further puts. It has no effect while the server waits to become a member.
+    pub fn drain(&self) {
+        self.control.drain.notify_one();
+    }
+
+    /// Completes once, when the server has ended by itself. Cancel-safe.
+    pub async fn failed(&mut self) -> ServerError {
+        match self.ended().await {
+            Err(error) => error,
+            Ok(()) => std::future::pending().await,
+        }
+    }
+
+    /// Hands over the leadership, answers all accepted commands, and stops. Commands stay unanswered if a client
+    /// does not read its replies, or if there is no quorum.
+    ///
+    /// # Errors
+    ///
+    /// The server had ended by itself, and [`Self::failed`] has not reported that.
+    pub async fn stop(mut self) -> Result<(), ServerError> {
+        self.control.stop.notify_one();
+        self.ended().await
+    }
+
+    fn reached(&self, stage: Stage) -> impl Future<Output = ()> + use<> {
+        let control = Arc::clone(&self.control);
+        async move { drop(control.stage.subscribe().wait_for(|now| *now >= stage).await) }
+    }
+
+    async fn ended(&mut self) -> Result<(), ServerError> {
+        let Some(task) = &mut self.task else { return Ok(()) };
+        let ended = task.await;
+        self.task = None;
+        ended.unwrap_or_else(|panicked| Err(ServerError::Failed(panicked.to_string())))
+    }
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        self.control.stop.notify_one();
+    }
+}

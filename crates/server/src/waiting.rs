@@ -1,0 +1,104 @@
+//! A process with a `[cluster]` table and an empty data directory: it waits until it becomes a member.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::Notify;
+
+use super::control::Control;
+use crate::options::ClusterConfig;
+use beanpole_admin::AdminSocket;
+use beanpole_link::{DialError, MemberPort, Purpose, Us, dial};
+use beanpole_protocol::admin::{Administrator, ClusterStatus, PHASE_WAITING, Reply, Request};
+use beanpole_raft::first_member;
+use beanpole_storage::Owner;
+
+/// How long a future member may take to answer before a cluster is created.
+const DIAL_LIMIT: Duration = Duration::from_secs(5);
+
+/// Waits until an operator begins a cluster here, or another member adds this process. Returns `None` if the
+/// server is told to stop.
+pub(super) async fn member(
+    cluster: &ClusterConfig,
+    port: &MemberPort,
+    admin: Option<AdminSocket>,
+    control: &Control,
+) -> Option<Owner> {
+    let address = cluster.address.clone().unwrap_or_else(|| port.local_addr().to_string());
+    tracing::info!(
+        target: "beanpole",
+        "waiting: this process is no member yet. To begin a cluster: `beanpole cluster init` here. To join \
+         one: `beanpole cluster add {address}` at a member. If this was a member and lost its disk: \
+         `beanpole cluster replace ID {address}` at another"
+    );
+    let init = Arc::new(Notify::new());
+    let first = first_member();
+    let (secret, encryption) = (cluster.secret.clone(), port.encryption().clone());
+    let us = Us { cluster: first.cluster, member: first.member, secret, encryption };
+    let administrator = Arc::new(Waiting { init: Arc::clone(&init), us, address });
+    control.answer_with(Some(Arc::clone(&administrator) as _));
+    let begun = async {
+        match &admin {
+            Some(admin) => admin.run_until(administrator, init.notified()).await,
+            None => init.notified().await,
+        }
+    };
+    let owner = tokio::select! {
+        () = begun => Some(first),
+        owner = beanpole_raft::invited(port, &cluster.secret) => Some(owner),
+        () = control.stopped(|| {}) => None,
+    };
+    control.answer_with(None);
+    owner
+}
+
+/// Answers an operator's requests while the process waits.
+struct Waiting {
+    init: Arc<Notify>,
+    /// This process as the first member of the cluster that it would create.
+    us: Us,
+    address: String,
+}
+
+impl Waiting {
+    /// Creates a cluster, unless one of its future members may belong to another. This process could be a
+    /// member of that one which has lost its disk, and its clients would put jobs into a second queue.
+    async fn init(&self, addresses: Vec<String>) -> Reply {
+        for address in &addresses {
+            let Err(error) = dial(&self.us, 0, address, Purpose::Join, DIAL_LIMIT).await else {
+                continue;
+            };
+            let cause = match error {
+                DialError::WrongCluster { theirs, .. } => {
+                    format!("{address} already belongs to cluster {theirs:032x}")
+                }
+                error => format!("cannot reach {address}: {error}. All members must be running"),
+            };
+            return Reply::refused(format!(
+                "no cluster was created: {cause}. If this server was a member and has lost its data, \
+                 run `beanpole cluster replace ID {}` on another member",
+                self.address
+            ));
+        }
+        self.init.notify_one();
+        Reply::Done { text: "a cluster begins here".to_owned() }
+    }
+}
+
+impl Administrator for Waiting {
+    fn execute(&self, request: Request) -> Pin<Box<dyn Future<Output = Reply> + Send + '_>> {
+        let reply = match request {
+            Request::Init => return Box::pin(self.init(Vec::new())),
+            Request::InitWith { addresses } => return Box::pin(self.init(addresses)),
+            Request::Status => Reply::Status(ClusterStatus {
+                phase: PHASE_WAITING.to_owned(),
+                ..ClusterStatus::default()
+            }),
+            _ => {
+                Reply::refused("this node is not a member yet: run `init` to create a cluster here")
+            }
+        };
+        Box::pin(async move { reply })
+    }
+}

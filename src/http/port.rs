@@ -1,0 +1,284 @@
+//! The HTTP server.
+
+use std::convert::Infallible;
+use std::io;
+use std::net::{SocketAddr, TcpListener};
+use std::sync::Arc;
+use std::thread;
+use std::time::Duration;
+
+use http_body_util::Full;
+use hyper::body::{Bytes, Incoming};
+use hyper::header::{ACCEPT, ALLOW, CONTENT_TYPE, HeaderValue};
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper::{Method, Request, Response, StatusCode};
+use hyper_util::rt::TokioIo;
+use tokio::time::{sleep, timeout};
+
+use super::connections::{Connections, Slot};
+use crate::config::TlsConfig;
+use crate::reload;
+use beanpole_console::{self as console, Console};
+use beanpole_metrics::{Board, Family, Format, Selection};
+use beanpole_system::throttle::Throttle;
+use beanpole_tls::{Clients, FIRST_BYTE, Stream};
+
+/// The largest request, bytes.
+const REQUEST_BYTES_MAX: usize = 8 << 10;
+
+/// The time for a request, from its first byte to the end of the reply, and the time until that byte.
+const REQUEST_LIMIT: Duration = Duration::from_secs(5);
+
+/// The pause after a connection could not be accepted.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// Health checks. They reveal only the phase, and a kubelet has no client certificate, so they are
+/// exempt from `tls_only` and `tls_verify_clients`.
+const PROBE_PATHS: [&str; 2] = ["/livez", "/readyz"];
+
+/// The other paths that do not belong to the console.
+const METRICS_PATHS: [&str; 2] = ["/metrics", "/metrics/tubes"];
+
+/// What the port shows.
+struct Shown {
+    board: Arc<Board>,
+    tls: Option<TlsConfig>,
+    console: Option<Arc<Console>>,
+    denials: Throttle,
+}
+
+/// The port for metrics and health checks, which does not answer yet.
+#[derive(Debug)]
+pub struct MetricsPort {
+    listener: TcpListener,
+    address: SocketAddr,
+}
+
+impl MetricsPort {
+    /// Binds `address`, HOST:PORT.
+    ///
+    /// # Errors
+    ///
+    /// The error of the resolver or the kernel.
+    pub fn bind(address: &str) -> io::Result<Self> {
+        let listener = TcpListener::bind(address)?;
+        listener.set_nonblocking(true)?;
+        let address = listener.local_addr()?;
+        Ok(Self { listener, address })
+    }
+
+    /// The address that is bound, with the real port.
+    #[cfg(test)]
+    pub(crate) fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    /// Shows `board`, and the console if there is one, until the process ends, in a thread of its own.
+    ///
+    /// # Errors
+    ///
+    /// The kernel refuses a thread, or descriptors for its runtime.
+    pub fn start(
+        self,
+        board: Arc<Board>,
+        tls: Option<TlsConfig>,
+        console: Option<Arc<Console>>,
+    ) -> io::Result<()> {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let address = self.address;
+        let listener = {
+            let _entered = runtime.enter();
+            tokio::net::TcpListener::from_std(self.listener)?
+        };
+        let scheme = if tls.is_some() { "https" } else { "http" };
+        let has_console = console.is_some();
+        let shown = Arc::new(Shown { board, tls, console, denials: Throttle::default() });
+        let work = move || runtime.block_on(accept(&listener, &shown));
+        thread::Builder::new().name("metrics".to_owned()).spawn(work)?;
+        tracing::info!(target: "beanpole", "metrics are at {scheme}://{address}/metrics");
+        if has_console {
+            tracing::info!(target: "beanpole", "the console is at {scheme}://{address}/");
+        }
+        Ok(())
+    }
+}
+
+async fn accept(listener: &tokio::net::TcpListener, shown: &Arc<Shown>) {
+    if let Some(console) = &shown.console {
+        drop(tokio::spawn(Arc::clone(console).watch()));
+    }
+    let mut connections = Connections::new();
+    loop {
+        match listener.accept().await {
+            Ok((stream, peer)) => {
+                let shown = Arc::clone(shown);
+                let connection = |slot| async move {
+                    // Browsers connect before they have a request, whose reply must not be cut short for that.
+                    drop(timeout(REQUEST_LIMIT, stream.peek(&mut [0])).await?);
+                    timeout(REQUEST_LIMIT, serve(stream.into(), peer, &shown, &slot)).await
+                };
+                connections.spawn(connection).await;
+            }
+            Err(error) => {
+                tracing::debug!(%error, "cannot accept on the metrics port for now");
+                sleep(ACCEPT_PAUSE).await;
+            }
+        }
+    }
+}
+
+/// Answers one request. hyper itself refuses those that are too long or no HTTP.
+async fn serve(mut stream: Stream, peer: SocketAddr, shown: &Shown, slot: &Slot) {
+    let Shown { board, tls, console, denials } = shown;
+    if let Some(config) = tls
+        && let Err(error) = encrypt_if_asked(&mut stream, config).await
+    {
+        return config.tls.tell("TLS handshake failed on the HTTP port", peer, &error);
+    }
+    let denial = tls.as_ref().and_then(|config| denial(&stream, config));
+    let is_encrypted = stream.is_encrypted();
+    let answering = service_fn(async |request: Request<Incoming>| {
+        let is_probe = PROBE_PATHS.contains(&request.uri().path());
+        if !is_probe {
+            if let Some(why) = denial {
+                if let Some(suppressed) = denials.due() {
+                    tracing::warn!(address = %peer, suppressed, "HTTP request denied: {why}");
+                }
+                return Ok(plain(StatusCode::FORBIDDEN, why));
+            }
+            slot.acquire().await;
+        }
+        Ok::<_, Infallible>(match console {
+            Some(console) if !is_probe && !METRICS_PATHS.contains(&request.uri().path()) => {
+                console::answer(console, request, peer.ip(), is_encrypted).await
+            }
+            _ => answer(&request, board, tls.as_ref()).await,
+        })
+    });
+    let served = http1::Builder::new()
+        .keep_alive(false)
+        .max_buf_size(REQUEST_BYTES_MAX)
+        .serve_connection(TokioIo::new(stream), answering);
+    if let Err(error) = served.await {
+        tracing::debug!(%error, "a request for metrics failed");
+    }
+}
+
+/// Runs the TLS handshake if the client begins one.
+async fn encrypt_if_asked(stream: &mut Stream, config: &TlsConfig) -> io::Result<()> {
+    if stream.first_byte().await? != Some(FIRST_BYTE) {
+        return Ok(());
+    }
+    match config.clients {
+        Clients::All => config.accept(stream).await,
+        Clients::Certified => config.tls.accept_optional(stream).await,
+    }
+}
+
+/// Why this connection gets nothing but health checks, if that is so.
+fn denial(stream: &Stream, config: &TlsConfig) -> Option<&'static str> {
+    if stream.is_encrypted() {
+        let lacks_certificate =
+            config.clients == Clients::Certified && !stream.has_peer_certificate();
+        return lacks_certificate
+            .then_some("a client certificate is required (tls_verify_clients)");
+    }
+    // Local traffic, such as that of a reverse proxy, does not cross the network.
+    (config.insists() && !stream.is_from_here())
+        .then_some("HTTPS is required (tls_only or tls_verify_clients)")
+}
+
+async fn answer(
+    request: &Request<Incoming>,
+    board: &Board,
+    tls: Option<&TlsConfig>,
+) -> Response<Full<Bytes>> {
+    if !matches!(*request.method(), Method::GET | Method::HEAD) {
+        let mut reply = plain(StatusCode::METHOD_NOT_ALLOWED, "only GET and HEAD are allowed");
+        reply.headers_mut().insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
+        return reply;
+    }
+    match request.uri().path() {
+        "/metrics" => {
+            metrics(request, board.families().into_iter().chain(file_metrics(tls)).collect())
+        }
+        "/metrics/tubes" if board.has_tubes() => tubes(request, board).await,
+        "/livez" => plain(StatusCode::OK, &board.health().text),
+        "/readyz" => {
+            let health = board.health();
+            let status = match health.is_ready {
+                true => StatusCode::OK,
+                false => StatusCode::SERVICE_UNAVAILABLE,
+            };
+            plain(status, &health.text)
+        }
+        _ => plain(
+            StatusCode::NOT_FOUND,
+            "not found: try /metrics, /metrics/tubes (servers only), /livez or /readyz",
+        ),
+    }
+}
+
+/// The metrics of certificates and tokens. They are not on the board, because they are also needed while
+/// a member cannot join its cluster.
+fn file_metrics(config: Option<&TlsConfig>) -> Vec<Family> {
+    let mut families = Vec::new();
+    if let Some(TlsConfig { tls, .. }) = config
+        && let Some(left) = tls.seconds_left()
+    {
+        let help = "Time until this process's certificate chain expires; 0 if it has expired.";
+        let left = u64::try_from(left).unwrap_or(0);
+        families.push(Family::gauge("certificate_remaining_seconds", help, left));
+        let help = "0 if peers would reject the certificate in use.";
+        families.push(Family::gauge("certificate_valid", help, tls.is_valid()));
+    }
+    let failures = reload::failures();
+    if !failures.is_empty() {
+        let help = "1 if the files on disk were rejected and the previous ones are still in use.";
+        families.push(Family::gauges("reload_failed", help, "files", failures));
+    }
+    families
+}
+
+async fn tubes(request: &Request<Incoming>, board: &Board) -> Response<Full<Bytes>> {
+    let selection = match Selection::of(request.uri().query().unwrap_or_default()) {
+        Ok(selection) => selection,
+        Err(why) => return plain(StatusCode::BAD_REQUEST, &why),
+    };
+    let Some((copy, age)) = board.tubes().await else {
+        return plain(StatusCode::SERVICE_UNAVAILABLE, &board.health().text);
+    };
+    let age = Family::gauge(
+        "tube_figures_age_seconds",
+        "Time since the figures of tubes were copied.",
+        age,
+    );
+    let shown = selection.choose(&copy).await;
+    metrics(request, [age].into_iter().chain(shown.families()).collect())
+}
+
+fn metrics(request: &Request<Incoming>, families: Vec<Family>) -> Response<Full<Bytes>> {
+    let format = format(request.headers().get(ACCEPT));
+    reply(StatusCode::OK, format.content_type(), format.text(families))
+}
+
+/// OpenMetrics for those who ask for it, as Prometheus does.
+fn format(accept: Option<&HeaderValue>) -> Format {
+    let accept = accept.and_then(|accept| accept.to_str().ok()).unwrap_or_default();
+    match accept.contains("application/openmetrics-text") {
+        true => Format::OpenMetrics,
+        false => Format::Prometheus,
+    }
+}
+
+fn plain(status: StatusCode, line: &str) -> Response<Full<Bytes>> {
+    reply(status, "text/plain; charset=utf-8", format!("{line}\n"))
+}
+
+fn reply(status: StatusCode, content_type: &'static str, body: String) -> Response<Full<Bytes>> {
+    let mut reply = Response::new(Full::new(Bytes::from(body)));
+    *reply.status_mut() = status;
+    reply.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
+    reply
+}
