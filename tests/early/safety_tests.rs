@@ -1,7 +1,27 @@
 //! Early replies are visible at other members, and survive the loss of the leader that held their ops.
 
+use std::time::Duration;
+
 use super::habits::{expect, put};
-use crate::support::{Client, Cluster, agent_before, alone, cluster_of, run_to_end, tube_command};
+use crate::support::{
+    Client, Cluster, PATIENCE, agent_before, alone, cluster_of, now, run_to_end, tube_command,
+};
+
+/// How long a read waits for the commit of an early op.
+const READ_WAIT: Duration = Duration::from_millis(250);
+
+/// Checks that a read has the expected text, or lacks it. Only a read that has used up its wait may be repeated.
+#[track_caller]
+fn observe(mut read: impl FnMut() -> String, text: &str, is_there: bool) {
+    let deadline = now() + PATIENCE;
+    loop {
+        let (started, reply) = (now(), read());
+        if reply.contains(text) == is_there {
+            return;
+        }
+        assert!(now() - started >= READ_WAIT && now() < deadline, "{text:?}: {reply}");
+    }
+}
 
 #[test]
 fn other_members_and_operators_see_an_early_reply_at_once() {
@@ -10,14 +30,14 @@ fn other_members_and_operators_see_an_early_reply_at_once() {
     for (writer, reader) in [(0, 1), (1, 2), (2, 0)] {
         let (mut worker, mut monitor) = (cluster.client(writer), cluster.client(reader));
         expect(&mut worker, "watch a", "WATCHING 2");
-        let stats = expect(&mut monitor, "stats-tube a", "OK ");
-        assert!(stats.contains("current-watching: 1\n"), "{stats}");
+        observe(|| expect(&mut monitor, "stats-tube a", ""), "current-watching: 1\n", true);
         expect(&mut worker, "ignore a", "WATCHING 1");
-        assert!(!expect(&mut monitor, "list-tubes", "OK ").contains("- a\n"));
+        observe(|| expect(&mut monitor, "list-tubes", "OK "), "- a\n", false);
         expect(&mut worker, &format!("use used{writer}"), "USING ");
-        let listed =
-            run_to_end(&mut tube_command(&cluster.data(reader), &["list"])).expect("it ends");
-        assert!(listed.stdout.contains(&format!("used{writer}")), "{listed:?}");
+        let list = || {
+            run_to_end(&mut tube_command(&cluster.data(reader), &["list"])).expect("it ends").stdout
+        };
+        observe(list, &format!("used{writer}"), true);
     }
 }
 
@@ -33,7 +53,36 @@ fn a_tube_that_passes_between_members_keeps_its_pause_only_while_somebody_has_it
     assert!(expect(&mut monitor, "stats-tube a", "OK ").contains("\npause: 600\n"));
     expect(&mut second, "ignore a", "WATCHING 1");
     expect(&mut first, "watch a", "WATCHING 2");
-    assert!(expect(&mut monitor, "stats-tube a", "OK ").contains("\npause: 0\n"));
+    observe(|| expect(&mut monitor, "stats-tube a", ""), "\npause: 0\n", true);
+}
+
+#[test]
+fn a_pause_survives_a_failover_while_its_tube_passes_between_members() {
+    let _alone = alone();
+    let mut cluster = cluster_of(3);
+    let leader = cluster.leader();
+    let [one, other] = [1, 2].map(|step| (leader + step) % 3);
+    // The members resend their early ops in some order, so one of two opposite handovers would be reordered.
+    let mut clients = Vec::new();
+    for (tube, from, to) in [("a", one, other), ("b", other, one)] {
+        let (mut first, mut second) = (cluster.client(from), cluster.client(to));
+        expect(&mut first, &format!("watch {tube}"), "WATCHING 2");
+        expect(&mut second, &format!("pause-tube {tube} 600"), "PAUSED");
+        clients.push((tube, first, second));
+    }
+    for (tube, _, second) in &mut clients {
+        expect(second, &format!("watch {tube}"), "WATCHING 2");
+    }
+    for (tube, first, _) in &mut clients {
+        expect(first, &format!("ignore {tube}"), "WATCHING 1");
+    }
+    cluster.kill(leader);
+    // Each put is committed behind the early ops of its member.
+    clients.iter_mut().for_each(|(_, first, _)| drop(put(first)));
+    for (tube, _, second) in &mut clients {
+        let stats = expect(second, &format!("stats-tube {tube}"), "OK ");
+        assert!(stats.contains("\npause: 600\n"), "{stats}");
+    }
 }
 
 #[test]
@@ -64,7 +113,7 @@ fn lose_early_ops(fail: impl FnOnce(&mut Cluster, usize)) {
         expect(client, "ignore default", "WATCHING 1");
     }
     fail(&mut cluster, leader);
-    expect(&mut clients[12], "stats-tube own12", "OK ");
+    observe(|| expect(&mut clients[12], "stats-tube own12", ""), "OK ", true);
     for (at, client) in clients.iter_mut().enumerate() {
         let id = put(client);
         expect(client, "reserve-with-timeout 0", &format!("RESERVED {id} "));

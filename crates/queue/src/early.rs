@@ -74,6 +74,14 @@ impl Queue {
         })
     }
 
+    /// True if `action` gives its session a tube with a client's pause, which ends when nobody has the tube. Such an
+    /// action must be committed: after a failover, another connection's early `ignore` could overtake it.
+    pub fn takes_paused_tube(&self, action: &Action) -> bool {
+        let (Action::Use { tube } | Action::Watch { tube }) = action else { return false };
+        let tube = self.tube_ids.get(tube).map(|id| self.tube(*id));
+        tube.is_some_and(|tube| tube.is_paused() && !tube.facts.has_operator_pause())
+    }
+
     /// True if the session of a connection has a reserved job.
     pub fn holds_jobs(&self, connection: SessionId) -> bool {
         self.sessions.get(&self.session_of(connection)).is_some_and(|it| !it.reserved.is_empty())

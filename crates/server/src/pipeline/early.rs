@@ -32,7 +32,7 @@ impl Pipeline {
         action: &Action,
         (queue, session): (&Queue, SessionId),
     ) -> Option<Op> {
-        if self.early.unapplied >= EARLY_REPLIES_MAX {
+        if self.early.unapplied >= EARLY_REPLIES_MAX || queue.takes_paused_tube(action) {
             return None;
         }
         let mut tubes = match &self.early.tubes {
