@@ -39,6 +39,8 @@ pub(super) struct Worker {
     watches: usize,
     /// Most workers are quick. Otherwise few jobs would be finished.
     is_quick: bool,
+    /// Like a Laravel worker, it polls one tube after the other, and watches only that one.
+    polls_in_turn: bool,
     /// Reserved jobs that are not finished. The time to run of some may be over.
     held: Vec<Job>,
     /// Jobs that it leaves alone until their time to run is over, and when it uses them again.
@@ -48,7 +50,8 @@ pub(super) struct Worker {
 impl Worker {
     pub(super) fn new(random: &mut Random) -> Self {
         let watches = 1 + random.index(WATCHED_MAX);
-        Self { watches, is_quick: !random.once_in(3), held: Vec::new(), overslept: Vec::new() }
+        let (is_quick, polls_in_turn) = (!random.once_in(3), random.once_in(3));
+        Self { watches, is_quick, polls_in_turn, held: Vec::new(), overslept: Vec::new() }
     }
 
     /// Does something random with a new job.
@@ -142,7 +145,10 @@ impl Work for Worker {
         if is_enough || !self.held.is_empty() && hand.random.once_in(10) {
             self.end_one(hand)?;
         }
-        let timeout = hand.random.pick(&[0, 0, 1, 1, 2, 3]);
+        if self.polls_in_turn {
+            watch_only_one(hand)?;
+        }
+        let timeout = if self.polls_in_turn { 0 } else { hand.random.pick(&[0, 0, 1, 1, 2, 3]) };
         match hand.reserve(timeout)? {
             (_, Some(job)) => self.deal_with(hand, job),
             (Reply::DeadlineSoon, None) => {
@@ -166,6 +172,17 @@ impl Work for Worker {
         }
         Ok(())
     }
+}
+
+/// Watches any tube, and ignores all others.
+fn watch_only_one(hand: &mut Hand<'_>) -> Result<(), Ended> {
+    let tube = hand.any_tube();
+    let name = hand.tube_name(tube);
+    hand.ask(Command::Watch { tube: name.clone() })?;
+    for tube in hand.connection.watched().to_vec().into_iter().filter(|tube| *tube != name) {
+        hand.ask(Command::Ignore { tube })?;
+    }
+    Ok(())
 }
 
 /// Holds a job for longer than a change of leader takes, then finishes it.
