@@ -74,9 +74,10 @@ fn a_rolled_back_member_does_not_help_to_elect_a_leader() {
     let snapshot = snapshot(&mut cluster);
     cluster.kill(1);
     put(&cluster, 2);
-    // A member probes the others as it starts, so this one learns how far the third has come.
     cluster.restart(1);
     put(&cluster, 1);
+    // The evidence comes from probes, two a second, and no interface shows when one has been answered.
+    std::thread::sleep(std::time::Duration::from_millis(1500));
     cluster.kill(2);
     cluster.kill(0);
     start_from(&mut cluster, 2, snapshot.path());

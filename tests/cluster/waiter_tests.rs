@@ -21,7 +21,7 @@ fn expect_no_delivery_after_killing(victim: usize) {
     cluster.kill(victim);
     if victim != 0 {
         // A round trip through the leader, which has then read the ends of the links.
-        producer.ask("use default").expect("the member answers");
+        producer.ask("stats-job 1").expect("the member answers");
     }
     assert_eq!(producer.put("0 0 60", b"x").expect("the member answers"), "INSERTED 1");
     let stats = producer.ask("stats-job 1").expect("the member answers");

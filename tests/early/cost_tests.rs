@@ -26,7 +26,7 @@ fn cluster(members: u8) -> (Cluster, tempfile::NamedTempFile) {
         .expect("it starts");
     for member in 0..members.into() {
         cluster.wait_for("a level", PATIENCE, |it| {
-            it.status(member).is_ok_and(|it| it.level > Some(1))
+            it.status(member).is_ok_and(|it| it.level >= Some(3))
         });
     }
     (cluster, tokens)

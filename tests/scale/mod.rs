@@ -16,6 +16,9 @@ use scenario::BUDGET_MIB;
 /// Ten times the jobs may take this many times the CPU time.
 const RATIO_MAX: f64 = 15.0;
 
+/// How long a client may wait for a read meanwhile.
+const WAIT_MAX: Duration = Duration::from_millis(50);
+
 /// A shorter time counts as this one: the kernel reports CPU time in steps of 10 ms.
 const CPU_MIN: Duration = Duration::from_millis(50);
 
@@ -35,16 +38,20 @@ fn bulk_work_scales_linearly_within_the_memory_budget() {
         let ratio = large.cpu.div_duration_f64(small.cpu.max(CPU_MIN));
         let peak = small.peak_bytes.max(large.peak_bytes).div_ceil(1 << 20);
         let wait = small.longest_wait.max(large.longest_wait);
+        let is_slow = wait > Some(WAIT_MAX);
         let wait = wait.map_or("-".to_owned(), |wait| wait.as_millis().to_string());
         let (small, large) = (small.cpu.as_secs_f64(), large.cpu.as_secs_f64());
         table += &format!(
             "| {step:28} | {small:6.2} | {large:6.2} | {ratio:5.1} | {peak:4} | {wait:>5} |\n"
         );
-        if ratio > RATIO_MAX || peak > BUDGET_MIB {
+        if ratio > RATIO_MAX || peak > BUDGET_MIB || is_slow {
             failed.push(step);
         }
     }
     // The output of `eprintln!` is hidden if the test passes.
     writeln!(std::io::stderr(), "\n{table}").expect("stderr is open");
-    assert!(failed.is_empty(), "over {RATIO_MAX} times the CPU time, or the budget: {failed:?}");
+    assert!(
+        failed.is_empty(),
+        "over {RATIO_MAX} times the CPU time, the budget, or {WAIT_MAX:?}: {failed:?}"
+    );
 }

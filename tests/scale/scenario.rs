@@ -30,13 +30,15 @@ pub(super) fn run(jobs: u64) -> Vec<(String, Cost)> {
     let scratch = tempfile::tempdir().expect("a temporary directory");
     let mut scenario = Scenario { dir: scratch.path(), jobs, costs: Vec::new() };
     let mut server = scenario.start("data");
-    fill(&mut server.connect(), jobs);
+    fill(&mut server.connect(), jobs, TUBES);
     scenario.command("backup -b data --to backup", 0);
     scenario.in_many_tubes(&mut server);
     server.kill();
     scenario.disaster_recovery();
     let mut server = scenario.start("restored");
     scenario.between_tubes(&mut server);
+    server.kill();
+    scenario.rules_for_many_tubes();
     scenario.costs
 }
 
@@ -61,6 +63,18 @@ impl Scenario<'_> {
         let expire = "set t* expire=1s failed_to=old -b restored";
         self.bulk(server, expire, ("stats-tube old", "ready", jobs));
         self.bulk(server, "move old --to new --yes -b restored", ("stats-tube new", "ready", jobs));
+    }
+
+    /// Sets a rule for one tube per 12 jobs: 83,333 tubes need most of the default limit, and a larger budget.
+    fn rules_for_many_tubes(&mut self) {
+        let tubes = self.jobs / 12;
+        let options = ServerOptions { data: Some(self.dir.join("tubes")), ..Default::default() };
+        let mut server = Server::start(Target::Beanpole, options);
+        fill(&mut server.connect(), tubes, tubes);
+        self.bulk(&mut server, "set * max_failures=3 -b tubes", ("stats", "ready", tubes));
+        let (name, cost) = self.costs.last_mut().expect("it was just measured");
+        name.push_str(": many tubes");
+        cost.peak_bytes = 0;
     }
 
     fn disaster_recovery(&mut self) {
@@ -120,13 +134,13 @@ impl Scenario<'_> {
     }
 }
 
-/// Puts jobs with random priorities into all tubes in turn.
-fn fill(client: &mut Client, jobs: u64) {
+/// Puts jobs with random priorities into this many tubes in turn.
+fn fill(client: &mut Client, jobs: u64, tubes: u64) {
     let mut random = Random::new(1);
     for first in (0..jobs).step_by(PIPELINED as usize) {
         let numbers = first..jobs.min(first + PIPELINED);
         let put = |number: u64| {
-            let (tube, priority) = (number % TUBES, random.within(0..PRIORITIES));
+            let (tube, priority) = (number % tubes, random.within(0..PRIORITIES));
             format!("use t{tube}\r\nput {priority} 0 60 {BODY_BYTES}\r\n{number:0BODY_BYTES$}\r\n")
         };
         let puts: String = numbers.clone().map(put).collect();

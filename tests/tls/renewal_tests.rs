@@ -39,6 +39,7 @@ fn cluster(members: u8) -> Cluster {
 
 #[test]
 fn failover_works_after_a_renewal_without_client_auth() {
+    let _alone = crate::support::alone();
     if !has("openssl") {
         return;
     }

@@ -10,7 +10,7 @@ use beanpole_protocol::admin::{
 use flate2::read::GzDecoder;
 
 use super::{ask, change, of, put_all, reason};
-use crate::support::{Client, Server, ServerOptions, Target, cluster_of};
+use crate::support::{Client, Server, ServerOptions, Target, alone, cluster_of};
 
 fn server(data: &Path) -> Server {
     Server::start(
@@ -63,6 +63,7 @@ fn clear_spares_kicked_jobs_at_level_2_too() {
 
 #[test]
 fn a_job_that_is_buried_during_a_command_is_not_changed_again_by_the_next_leader() {
+    let _alone = alone();
     let mut cluster = cluster_of(3);
     let leader = cluster.leader();
     let follower = cluster.follower_beside(leader);

@@ -55,7 +55,7 @@ const FAULTS: [(&str, &[Series]); 12] = [
 const ONE_SAMPLE: [&str; 4] = ["CertificateInvalid", "PutsRefused", "JobsTimeOut", "StandsStill"];
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "long: .ci/run alerts"]
 fn alerts_fire_for_faults_only_at_every_scrape_interval() {
     promtool("5s", &[5, 15, 30, 45, 60].map(scenario));
 }
