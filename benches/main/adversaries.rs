@@ -1,0 +1,5 @@
+//! Runs [`beanpole_benches::adversaries`].
+
+fn main() -> std::process::ExitCode {
+    beanpole_benches::adversaries::main()
+}

@@ -1,0 +1,19 @@
+//! The benchmarks of beanpole. Each public module is one benchmark, and `main` has its entry point:
+//!
+//! ```text
+//! cargo bench -p beanpole-benches --bench NAME -- --help
+//! ```
+//!
+//! Servers run as processes, started by [`beanpole_chaos::testbed`]. No code of the server is linked, so
+//! that a bug there cannot hide itself. The unit tests check that the benchmarks notice a faulty server.
+//! They need no server.
+
+pub mod adversaries;
+pub mod agent;
+pub mod backlog;
+mod bulk;
+mod common;
+pub mod failover;
+pub mod refill;
+pub mod side_by_side;
+pub mod size;
