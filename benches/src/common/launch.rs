@@ -10,7 +10,7 @@ use std::{
 use beanpole_chaos::program::{Build, program};
 use clap::Parser;
 
-use super::Fallible;
+use super::{Fallible, floor};
 
 /// The exit status that test drivers treat as "skipped".
 const EXIT_SKIPPED: u8 = 77;
@@ -35,6 +35,9 @@ impl Ending {
 
 /// Calls `bench` with the parsed options, and with the arguments as typed.
 pub(crate) fn run<O: Parser>(bench: fn(&O, &[String]) -> Fallible<Ending>) -> ExitCode {
+    if let Some(status) = floor::serve_if_asked() {
+        return status;
+    }
     let name = O::command().get_name().to_owned();
     let mut arguments: Vec<String> = env::args().collect();
     // `cargo test --all-targets` also runs benchmarks, but only `cargo bench` adds this argument.

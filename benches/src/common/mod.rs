@@ -2,6 +2,7 @@
 
 pub(crate) mod client;
 pub(crate) mod clock;
+pub(crate) mod floor;
 pub(crate) mod footprint;
 pub(crate) mod launch;
 pub(crate) mod machine;
@@ -9,6 +10,7 @@ pub(crate) mod member;
 pub(crate) mod section;
 pub(crate) mod server;
 pub(crate) mod socket;
+pub(crate) mod spread;
 pub(crate) mod watch;
 pub(crate) mod wire;
 

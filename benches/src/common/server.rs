@@ -10,14 +10,14 @@ use std::{
 };
 
 use beanpole_chaos::testbed::{
-    self, Certificates, Cluster, ClusterOptions, Program, ServerOptions, Transport,
+    self, Certificates, Cluster, ClusterOptions, Process, Program, ServerOptions, Transport,
 };
 use clap::ValueEnum;
 use tempfile::TempDir;
 use thiserror::Error;
 
 use super::{
-    Fallible,
+    Fallible, floor,
     footprint::Bounds,
     launch::beanpole,
     socket::{self, Tls},
@@ -42,6 +42,14 @@ pub(crate) enum ServerKind {
     BeanpoleTls,
     /// Three members of beanpole, all on this machine, synced on two before every reply.
     BeanpoleThree,
+    /// The same, with all clients at the leader.
+    BeanpoleLeader,
+    /// The least work for a durable put, in one process. It serves no other command.
+    #[value(skip)]
+    FloorOne,
+    /// The same, with two followers.
+    #[value(skip)]
+    FloorThree,
 }
 
 impl ServerKind {
@@ -54,6 +62,9 @@ impl ServerKind {
             Self::Beanpole => "beanpole",
             Self::BeanpoleTls => "beanpole, TLS",
             Self::BeanpoleThree => "3 members",
+            Self::BeanpoleLeader => "3 members, at the leader",
+            Self::FloorOne => "floor of 1",
+            Self::FloorThree => "floor of 3",
         }
     }
 
@@ -62,7 +73,11 @@ impl ServerKind {
         if self.is_beanstalkd() { Path::new("beanstalkd") } else { beanpole() }
     }
 
-    fn is_beanstalkd(self) -> bool {
+    pub(crate) fn is_floor(self) -> bool {
+        matches!(self, Self::FloorOne | Self::FloorThree)
+    }
+
+    pub(crate) fn is_beanstalkd(self) -> bool {
         matches!(self, Self::Beanstalkd | Self::BeanstalkdF0)
     }
 
@@ -99,7 +114,10 @@ pub(crate) struct Server {
 enum Processes {
     /// A server, and the directory for its data.
     One(Box<testbed::Server>, #[expect(dead_code, reason = "it is only held")] TempDir),
-    Three(Box<Cluster>),
+    /// A cluster, and the members that get clients.
+    Three(Box<Cluster>, Vec<usize>),
+    /// The processes of a floor, the leader's address, and the directory for their data.
+    Floor(Vec<Process>, SocketAddr, #[expect(dead_code, reason = "it is only held")] TempDir),
 }
 
 impl Server {
@@ -132,7 +150,9 @@ impl Server {
         flags: &[&str],
     ) -> Result<Self, ServerError> {
         let started = match kind {
-            ServerKind::BeanpoleThree => Self::three(program, kind),
+            ServerKind::BeanpoleThree | ServerKind::BeanpoleLeader => Self::three(program, kind),
+            ServerKind::FloorOne => Self::floor(kind, 0),
+            ServerKind::FloorThree => Self::floor(kind, 2),
             _ => Self::one(program, kind, flags),
         };
         started.map_err(|error| ServerError::NotStarted { kind, why: error.to_string() })
@@ -153,7 +173,10 @@ impl Server {
                 let port = server.port().expect("it listens on TCP");
                 SocketAddr::from((Ipv4Addr::LOCALHOST, port))
             }
-            Processes::Three(cluster) => cluster.address(connection % cluster.member_count()),
+            Processes::Three(cluster, members) => {
+                cluster.address(members[connection % members.len()])
+            }
+            Processes::Floor(_, address, _) => *address,
         }
     }
 
@@ -212,7 +235,8 @@ impl Server {
                 let log = server.log();
                 log[log.floor_char_boundary(log.len().saturating_sub(LOG_TAIL_BYTES))..].to_owned()
             }
-            Processes::Three(cluster) => cluster.logs(),
+            Processes::Three(cluster, _) => cluster.logs(),
+            Processes::Floor(..) => String::new(),
         }
     }
 
@@ -237,14 +261,25 @@ impl Server {
     }
 
     fn three(program: &Path, kind: ServerKind) -> Fallible<Self> {
-        let cluster = Cluster::try_start(cluster_options(program)?)?;
-        Ok(Self { kind, processes: Processes::Three(Box::new(cluster)), tls: None })
+        let mut cluster = Cluster::try_start(cluster_options(program)?)?;
+        let members = match kind {
+            ServerKind::BeanpoleLeader => vec![cluster.leader()],
+            _ => (0..cluster.member_count()).collect(),
+        };
+        Ok(Self { kind, processes: Processes::Three(Box::new(cluster), members), tls: None })
+    }
+
+    fn floor(kind: ServerKind, followers: usize) -> Fallible<Self> {
+        let home = TempDir::new_in(bench_dir()?)?;
+        let (processes, address) = floor::start(home.path(), followers)?;
+        Ok(Self { kind, processes: Processes::Floor(processes, address, home), tls: None })
     }
 
     fn pids(&self) -> Vec<u32> {
         match &self.processes {
             Processes::One(server, _) => vec![server.pid()],
-            Processes::Three(cluster) => {
+            Processes::Floor(processes, ..) => processes.iter().map(Process::pid).collect(),
+            Processes::Three(cluster, _) => {
                 (0..cluster.member_count()).map(|member| cluster.pid(member)).collect()
             }
         }

@@ -1,10 +1,10 @@
-//! Compares the speed of Debian's beanstalkd and beanpole, with the same load on the same machine.
+//! Compares the speed of beanpole with beanstalkd, with the floor (`--floor`), or with another build
+//! (`--before`), under the same load.
 //!
-//! Each cell runs with a new server. The servers take turns in each cell, for several rounds, so that a ratio
-//! compares measurements of the same time. A wrong reply fails the bench, and so does a job that is not put,
-//! reserved and deleted exactly once. The exit status is 77 if beanstalkd is not installed.
+//! Each measurement has a new server. The servers take turns, in reverse order in every other round, so that
+//! a ratio compares measurements of the same time. A wrong reply fails the benchmark, and so does a job that
+//! is not put, reserved and deleted exactly once. The exit status is 77 if a server is not installed.
 
-mod aims;
 mod batch;
 mod cell;
 mod connection;
@@ -22,6 +22,7 @@ use std::{
     error::Error,
     io::{self, Write},
     net::TcpStream,
+    path::Path,
     process::ExitCode,
 };
 
@@ -47,24 +48,39 @@ pub fn main() -> ExitCode {
 }
 
 fn compare(options: &Options, arguments: &[String]) -> Fallible<Ending> {
-    if let Some(missing) = options.servers.iter().find(|&&kind| !server::is_installed(kind)) {
+    let (cells, servers) = (options.cells(), options.servers());
+    if let Some(missing) = servers.iter().find(|&&kind| !server::is_installed(kind)) {
         return Ok(Ending::Skipped(format!("{} is not installed", missing.label())));
     }
-    let cells = options.cells();
-    let mut report = Report::default();
+    let mut contenders = Vec::new();
+    for &kind in &servers {
+        let before = options.before.as_deref().filter(|_| !kind.is_beanstalkd());
+        contenders.extend(before.map(|program| (kind, Some(program))));
+        contenders.push((kind, None));
+    }
+    let (mut report, mut report_before) = (Report::default(), Report::default());
     for turn in turns(&cells) {
-        for round in 1..=options.rounds {
-            for &kind in &options.servers {
-                for (cell, measure) in take_turn(kind, &turn, options.times())? {
-                    eprintln!("{}", report::progress(cell, kind, round, &measure));
+        for round in 1..=options.rounds() {
+            for &(kind, before) in &contenders {
+                let program = before.unwrap_or(kind.program());
+                let (report, mark) = match before {
+                    Some(_) => (&mut report_before, "  (before)"),
+                    None => (&mut report, ""),
+                };
+                for (cell, measure) in take_turn(program, kind, &turn, options.times())? {
+                    eprintln!("{}{mark}", report::progress(cell, kind, round, &measure));
                     report.add(cell, kind, measure);
                 }
             }
+            contenders.reverse();
         }
     }
-    let head = machine::report_head("side_by_side", arguments, &options.servers);
-    let tables = report.to_markdown(&cells, &options.servers);
-    write!(io::stdout(), "{head}{tables}")?;
+    let mut text = machine::report_head("side_by_side", arguments, &servers);
+    text += &report.to_markdown(&cells, &servers);
+    if options.before.is_some() {
+        text += &report.cpu_against(&report_before);
+    }
+    write!(io::stdout(), "{text}")?;
     Ok(Ending::Passed)
 }
 
@@ -86,8 +102,13 @@ fn turns(cells: &[Cell]) -> Vec<Vec<Cell>> {
 }
 
 /// Runs the cells one after the other with a new server, and then checks how many jobs are left.
-fn take_turn(kind: ServerKind, cells: &[Cell], times: Times) -> Fallible<Vec<(Cell, Measure)>> {
-    let server = Server::start(kind)?;
+fn take_turn(
+    program: &Path,
+    kind: ServerKind,
+    cells: &[Cell],
+    times: Times,
+) -> Fallible<Vec<(Cell, Measure)>> {
+    let server = Server::start_program(program, kind, &[])?;
     let mut ledger = Ledger::default();
     let mut measures = Vec::new();
     for &cell in cells {
@@ -107,6 +128,10 @@ fn take_turn(kind: ServerKind, cells: &[Cell], times: Times) -> Fallible<Vec<(Ce
         let measure = measure.map_err(|error| context(&error))?;
         ledger.check_settled().map_err(|error| context(&error))?;
         measures.push((cell, measure));
+    }
+    if kind.is_floor() {
+        // It has no queue whose jobs could be counted.
+        return Ok(measures);
     }
     let body_bytes =
         cells.iter().map(|cell| cell.shape.body_bytes as u64).max().unwrap_or_default();

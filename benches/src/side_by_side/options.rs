@@ -1,6 +1,6 @@
 //! The command line: which cells, which servers, how long.
 
-use std::time::Duration;
+use std::{path::PathBuf, time::Duration};
 
 use clap::Parser;
 
@@ -17,6 +17,7 @@ const VISITORS_MAX: usize = 16;
 const BODIES: [usize; 2] = [256, 4096];
 /// Connections and depth of the cells that `--quick` keeps, with the smaller body.
 const QUICK: [(usize, usize); 5] = [(1, 1), (16, 1), (128, 1), (1000, 1), (16, 32)];
+const FLOOR_CONNECTIONS: [usize; 4] = [1, 4, 16, 128];
 const QUICK_SECONDS: f64 = 0.7;
 const SECONDS: f64 = 1.5;
 const ROUNDS_MAX: i64 = 100;
@@ -28,9 +29,15 @@ pub(crate) struct Options {
     /// Only 256-byte bodies, five shapes, short cells.
     #[arg(long)]
     quick: bool,
-    /// Measurements of each cell on each server.
-    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=ROUNDS_MAX))]
-    pub(crate) rounds: u32,
+    /// Compare puts of 256 bytes with the floor, the least work that a durable put takes.
+    #[arg(long, conflicts_with_all = ["workload", "servers", "before", "quick"])]
+    floor: bool,
+    /// Compare the CPU time per command with another build of beanpole, at this absolute path.
+    #[arg(long)]
+    pub(crate) before: Option<PathBuf>,
+    /// Measurements of each cell on each server [default: 3, with --floor 7, with --before 15].
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=ROUNDS_MAX))]
+    rounds: Option<u32>,
     /// Seconds measured for each cell, without its warm-up [default: 1.5, with --quick 0.7].
     #[arg(long, value_parser = seconds)]
     seconds: Option<Duration>,
@@ -46,16 +53,39 @@ pub(crate) struct Options {
     /// Only these body sizes, in bytes.
     #[arg(long, value_delimiter = ',', value_parser = positive)]
     body: Vec<usize>,
-    /// Only these servers.
-    #[arg(
-        long,
-        value_delimiter = ',',
-        default_value = "beanstalkd,beanstalkd-f0,beanpole-b,beanpole,beanpole-three"
-    )]
-    pub(crate) servers: Vec<ServerKind>,
+    /// Only these servers [default: beanstalkd,beanstalkd-f0,beanpole-b,beanpole,beanpole-three; with
+    /// --before beanpole-b,beanpole-three].
+    #[arg(long, value_delimiter = ',')]
+    servers: Vec<ServerKind>,
 }
 
 impl Options {
+    pub(crate) fn rounds(&self) -> u32 {
+        self.rounds.unwrap_or(match (self.floor, &self.before) {
+            (true, _) => 7,
+            (_, Some(_)) => 15,
+            _ => 3,
+        })
+    }
+
+    pub(crate) fn servers(&self) -> Vec<ServerKind> {
+        use ServerKind as Kind;
+        match (self.floor, &self.before) {
+            _ if !self.servers.is_empty() => self.servers.clone(),
+            (true, _) => {
+                vec![Kind::FloorOne, Kind::BeanpoleB, Kind::FloorThree, Kind::BeanpoleLeader]
+            }
+            (_, Some(_)) => vec![Kind::BeanpoleB, Kind::BeanpoleThree],
+            _ => vec![
+                Kind::Beanstalkd,
+                Kind::BeanstalkdF0,
+                Kind::BeanpoleB,
+                Kind::Beanpole,
+                Kind::BeanpoleThree,
+            ],
+        }
+    }
+
     /// How long each cell runs.
     pub(crate) fn times(&self) -> Times {
         let default = if self.quick { QUICK_SECONDS } else { SECONDS };
@@ -67,7 +97,8 @@ impl Options {
     pub(crate) fn cells(&self) -> Vec<Cell> {
         let mut cells = Vec::new();
         for workload in [Workload::Put, Workload::Drain, Workload::Cycle, Workload::Visits] {
-            if self.workload.is_empty() || self.workload.contains(&workload) {
+            let is_default = self.workload.is_empty() && (!self.floor || workload == Workload::Put);
+            if is_default || self.workload.contains(&workload) {
                 let shapes = self.shapes().into_iter();
                 let shapes =
                     shapes.filter(|&shape| workload != Workload::Visits || self.visits(shape));
@@ -89,11 +120,13 @@ impl Options {
         };
         // Explicit numbers override `--quick`.
         let all = !self.connections.is_empty() || !self.depth.is_empty() || !self.quick;
-        let bodies = if self.quick { &BODIES[..1] } else { &BODIES[..] };
+        let (connections, depths) =
+            if self.floor { (FLOOR_CONNECTIONS, &DEPTHS[..1]) } else { (CONNECTIONS, &DEPTHS[..]) };
+        let bodies = if self.quick || self.floor { &BODIES[..1] } else { &BODIES[..] };
         let mut shapes = Vec::new();
         for body_bytes in asked(&self.body, bodies) {
-            for depth in asked(&self.depth, &DEPTHS) {
-                let connections = asked(&self.connections, &CONNECTIONS).into_iter();
+            for depth in asked(&self.depth, depths) {
+                let connections = asked(&self.connections, &connections).into_iter();
                 shapes.extend(
                     connections
                         .filter(|&connections| all || QUICK.contains(&(connections, depth)))

@@ -1,14 +1,24 @@
-//! Writes the measurements as two Markdown tables: the figures of each server, and ratios with their aims.
+//! Writes the measurements as Markdown tables: the figures of each server, and the ratios between servers.
 
-use std::{collections::BTreeMap, fmt::Write, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 
 use super::{
-    aims::Pair,
     cell::{Cell, Workload},
     load::Measure,
 };
-use crate::common::server::ServerKind;
+use crate::common::{server::ServerKind, spread::Spread};
 
+/// The servers whose rates are compared, and the goal for the ratio if there is one.
+const PAIRS: [(ServerKind, ServerKind, Option<f64>); 8] = [
+    (ServerKind::BeanpoleB, ServerKind::FloorOne, Some(0.85)),
+    (ServerKind::BeanpoleLeader, ServerKind::FloorThree, Some(0.7)),
+    (ServerKind::BeanpoleB, ServerKind::BeanstalkdF0, None),
+    (ServerKind::BeanpoleB, ServerKind::Beanstalkd, None),
+    (ServerKind::Beanpole, ServerKind::Beanstalkd, None),
+    (ServerKind::BeanpoleTls, ServerKind::Beanpole, None),
+    (ServerKind::BeanpoleThree, ServerKind::BeanstalkdF0, None),
+    (ServerKind::BeanpoleThree, ServerKind::Beanstalkd, None),
+];
 /// If the generator used more than this part of a processor, it has limited the server.
 const BUSY_GENERATOR: f64 = 0.95;
 
@@ -31,19 +41,20 @@ impl Report {
             cells.iter().partition(|cell| cell.workload == Workload::Visits);
         self.figures(&mut text, COMMANDS_HEAD, &commands, servers);
         self.figures(&mut text, VISITS_HEAD, &visits, servers);
-        text.push_str(RATIOS_HEAD);
-        line(&mut text, ratios_head());
-        let mut tally = [Tally::default(); Pair::ALL.len()];
-        for &cell in cells {
-            self.ratios_row(&mut text, cell, &mut tally);
-        }
-        for (pair, tally) in Pair::ALL.into_iter().zip(tally) {
-            let (ours, theirs) = pair.servers();
-            let Tally { met, aims } = tally;
-            line(
-                &mut text,
-                format!("\n{} / {}: {met} of {aims} aims met", ours.label(), theirs.label()),
-            );
+        self.ratios(&mut text, cells);
+        text
+    }
+
+    /// A table that compares the CPU time per command with that of another build.
+    pub(crate) fn cpu_against(&self, before: &Self) -> String {
+        let mut text = String::from(CPU_HEAD);
+        for (key @ (cell, server), old) in &before.measures {
+            let new = &self.measures[key];
+            let [old_us, new_us] = [old, new].map(|it| Spread::of(it.iter().map(cpu_us)).median);
+            let (workload, shape, server) = (cell.workload, cell.shape, server.label());
+            let (cpu, rates) = (ratio(new, old, cpu_us), ratio(new, old, rate));
+            let figures = format!("{old_us:.2} | {new_us:.2} | {cpu:.3} | {rates:.2}");
+            line(&mut text, format!("| {workload} | {shape} | {server} | {figures} |"));
         }
         text
     }
@@ -60,30 +71,27 @@ impl Report {
         }
     }
 
-    fn ratios_row(&self, text: &mut String, cell: Cell, tally: &mut [Tally; Pair::ALL.len()]) {
-        let mut row = format!("| {} | {} |", cell.workload, cell.shape);
-        for (pair, tally) in Pair::ALL.into_iter().zip(tally) {
-            let ratio = self.ratios(cell, pair);
-            let verdict = match (ratio, pair.aim(cell)) {
-                (None, _) => String::from("-"),
-                (Some(ratio), None) => format!("{ratio:.2}"),
-                (Some(ratio), Some(aim)) => {
-                    tally.count(ratio.median >= aim);
-                    judged(ratio, aim)
-                }
-            };
-            write!(row, " {verdict} |").expect("a String takes what it is given");
+    /// A table with a column for each pair that was measured, unless there is none.
+    fn ratios(&self, text: &mut String, cells: &[Cell]) {
+        let has = |kind| self.measures.keys().any(|&(_, server)| server == kind);
+        let pairs: Vec<_> = PAIRS.iter().filter(|pair| has(pair.0) && has(pair.1)).collect();
+        if pairs.is_empty() {
+            return;
         }
-        line(text, row);
-    }
-
-    /// The ratios of commands per second in each round.
-    fn ratios(&self, cell: Cell, pair: Pair) -> Option<Spread> {
-        let (ours, theirs) = pair.servers();
-        let ours = self.measures.get(&(cell, ours))?;
-        let theirs = self.measures.get(&(cell, theirs))?;
-        let ratios = ours.iter().zip(theirs).map(|(ours, theirs)| rate(ours) / rate(theirs));
-        Some(Spread::of(ratios))
+        let names = pairs.iter().map(|pair| format!(" {} / {} |", pair.0.label(), pair.1.label()));
+        text.push_str(RATIOS_HEAD);
+        line(text, format!("| workload | connections x depth, body |{}", String::from_iter(names)));
+        line(text, format!("|{}", "---|".repeat(2 + pairs.len())));
+        for &cell in cells {
+            let of = |server| &self.measures[&(cell, server)];
+            let ratios = pairs.iter().map(|&&(ours, theirs, goal)| {
+                format!(" {} |", judged(ratio(of(ours), of(theirs), rate), goal))
+            });
+            line(
+                text,
+                format!("| {} | {} |{}", cell.workload, cell.shape, String::from_iter(ratios)),
+            );
+        }
     }
 }
 
@@ -111,63 +119,21 @@ from sending a put until a worker has the job.
 
 const RATIOS_HEAD: &str = "
 Ratios of commands (for visits, of jobs) per second: median of the ratios of each round
-[least-most], and the aim.
+[least-most].
 
 ";
 
-/// The head of the table of ratios: a column for each pair.
-fn ratios_head() -> String {
-    let column = |pair: Pair| {
-        let (ours, theirs) = pair.servers();
-        format!(" {} / {} |", ours.label(), theirs.label())
-    };
-    let columns: String = Pair::ALL.into_iter().map(column).collect();
-    let rule = "---|".repeat(Pair::ALL.len());
-    format!("| workload | connections x depth, body |{columns}\n|---|---|{rule}")
-}
+const CPU_HEAD: &str = "
+CPU time of all server processes per command (for visits, per job), before and with this build. Ratios
+are this build / before: the median of the ratios of each round [least-most].
 
-#[derive(Clone, Copy, Default)]
-struct Tally {
-    met: u32,
-    aims: u32,
-}
+| workload | connections x depth, body | server | before, us | this build, us | CPU ratio | rate ratio |
+|---|---|---|---|---|---|---|
+";
 
-impl Tally {
-    fn count(&mut self, met: bool) {
-        self.aims += 1;
-        self.met += u32::from(met);
-    }
-}
-
-/// The median, minimum and maximum of some values.
-#[derive(Clone, Copy)]
-struct Spread {
-    median: f64,
-    least: f64,
-    most: f64,
-}
-
-impl Spread {
-    fn of(values: impl Iterator<Item = f64>) -> Self {
-        let mut values: Vec<f64> = values.collect();
-        values.sort_by(f64::total_cmp);
-        let (least, most) = (values[0], values[values.len() - 1]);
-        let middle = values.len() / 2;
-        let median = if values.len().is_multiple_of(2) {
-            f64::midpoint(values[middle - 1], values[middle])
-        } else {
-            values[middle]
-        };
-        Self { median, least, most }
-    }
-}
-
-impl std::fmt::Display for Spread {
-    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let digits = out.precision().unwrap_or_default();
-        let Self { median, least, most } = self;
-        write!(out, "{median:.digits$} [{least:.digits$}-{most:.digits$}]")
-    }
+/// The ratios of a figure, round by round.
+fn ratio(ours: &[Measure], theirs: &[Measure], figure: fn(&Measure) -> f64) -> Spread {
+    Spread::of(ours.iter().zip(theirs).map(|(ours, theirs)| figure(ours) / figure(theirs)))
 }
 
 fn figures_row(text: &mut String, cell: Cell, server: ServerKind, measures: &[Measure]) {
@@ -187,7 +153,7 @@ fn figures_row(text: &mut String, cell: Cell, server: ServerKind, measures: &[Me
             server.label(),
             over(rate),
             latencies.join(" | "),
-            over(|measure| measure.server_cpu.as_secs_f64() * 1e6 / commands(measure)).median,
+            over(cpu_us).median,
             over(|measure| measure.server_cpu.div_duration_f64(measure.elapsed)).median,
             over(|measure| measure.server_resident_bytes as f64 / 1048576.0).median,
             generator.median * 100.0,
@@ -195,19 +161,19 @@ fn figures_row(text: &mut String, cell: Cell, server: ServerKind, measures: &[Me
     );
 }
 
-fn judged(ratio: Spread, aim: f64) -> String {
-    if ratio.median >= aim {
-        return format!("{ratio:.2}, aim {aim} met");
+fn judged(ratio: Spread, goal: Option<f64>) -> String {
+    match goal {
+        None => format!("{ratio:.2}"),
+        Some(goal) if ratio.median >= goal => format!("{ratio:.2}, goal {goal:.2} met"),
+        Some(goal) => format!("{ratio:.2}, goal {goal:.2} **missed**"),
     }
-    let missing = (1.0 - ratio.median / aim) * 100.0;
-    format!("{ratio:.2}, aim {aim} **missed by {missing:.0}%**")
 }
 
 /// The line that shows the progress after a measurement.
 pub(crate) fn progress(cell: Cell, server: ServerKind, round: u32, measure: &Measure) -> String {
     let latencies = latencies(std::slice::from_ref(measure));
     format!(
-        "round {round}  {:<18}  {:<26}  {:<17}  {:>9.0}/s  p50 {:.3} ms  p99 {:.3} ms  {:.1} s",
+        "round {round}  {:<18}  {:<26}  {:<24}  {:>9.0}/s  p50 {:.3} ms  p99 {:.3} ms  {:.1} s",
         cell.workload,
         cell.shape.to_string(),
         server.label(),
@@ -216,6 +182,11 @@ pub(crate) fn progress(cell: Cell, server: ServerKind, round: u32, measure: &Mea
         latencies[1],
         measure.elapsed.as_secs_f64(),
     )
+}
+
+/// The server's CPU time per command, microseconds.
+fn cpu_us(measure: &Measure) -> f64 {
+    measure.server_cpu.as_secs_f64() * 1e6 / commands(measure)
 }
 
 fn rate(measure: &Measure) -> f64 {
