@@ -17,6 +17,7 @@ mod process;
 mod random;
 mod resolver;
 mod server;
+mod slow_disk;
 mod tokens;
 
 pub use agent::{AGENT_CERTIFICATE, Agent};
@@ -35,4 +36,5 @@ pub use process::Process;
 pub use random::Random;
 pub use resolver::DnsAnswer;
 pub use server::{Program, Server, ServerOptions, Transport, free_port, ready_port};
+pub use slow_disk::slow_fsync;
 pub use tokens::Tokens;

@@ -57,11 +57,19 @@ pub enum Transport {
 /// A running server. Killed with SIGKILL when dropped.
 #[derive(Debug)]
 pub struct Server {
-    program: Program,
-    options: ServerOptions,
+    setup: Setup,
     process: Process,
     address: Address,
     scratch: TempDir,
+}
+
+/// What each start of a server needs.
+#[derive(Debug)]
+struct Setup {
+    program: Program,
+    options: ServerOptions,
+    /// A library for `LD_PRELOAD`.
+    preload: Option<PathBuf>,
 }
 
 #[derive(Debug)]
@@ -94,10 +102,23 @@ impl Server {
     ///
     /// It does not start. The error has its output.
     pub fn try_start(program: impl Into<Program>, options: ServerOptions) -> Result<Self, String> {
-        let program = program.into();
+        Self::preloading(program, options, None)
+    }
+
+    /// Like [`Self::try_start`], with a library such as [`slow_fsync`](super::slow_fsync) in `LD_PRELOAD`.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::try_start`].
+    pub fn preloading(
+        program: impl Into<Program>,
+        options: ServerOptions,
+        preload: Option<PathBuf>,
+    ) -> Result<Self, String> {
+        let setup = Setup { program: program.into(), options, preload };
         let scratch = tempfile::tempdir().map_err(|error| error.to_string())?;
-        let (process, address) = launch(&program, &options, scratch.path())?;
-        Ok(Self { program, options, process, address, scratch })
+        let (process, address) = launch(&setup, scratch.path())?;
+        Ok(Self { setup, process, address, scratch })
     }
 
     /// Starts a server without a data directory.
@@ -126,7 +147,7 @@ impl Server {
     /// As [`Self::try_start`].
     pub fn try_restart(&mut self) -> Result<(), String> {
         self.kill();
-        let started = launch(&self.program, &self.options, self.scratch.path())?;
+        let started = launch(&self.setup, self.scratch.path())?;
         (self.process, self.address) = started;
         Ok(())
     }
@@ -224,24 +245,20 @@ pub fn free_port() -> u16 {
 }
 
 /// Starts the process.
-fn launch(
-    program: &Program,
-    options: &ServerOptions,
-    scratch: &Path,
-) -> Result<(Process, Address), String> {
-    match (program, options.transport) {
+fn launch(setup: &Setup, scratch: &Path) -> Result<(Process, Address), String> {
+    match (&setup.program, setup.options.transport) {
         (Program::Beanpole(_), Transport::Any | Transport::Tcp) => {
-            let mut process = spawn(program, options, scratch, &["-l", "127.0.0.1", "-p", "0"])?;
+            let mut process = spawn(setup, scratch, &["-l", "127.0.0.1", "-p", "0"])?;
             let port = wait_for(&mut process, scratch, || ready_port(&read_log(scratch)))?;
             Ok((process, Address::Port(port)))
         }
-        (_, Transport::Port(port)) => launch_on(port, program, options, scratch),
+        (_, Transport::Port(port)) => launch_on(port, setup, scratch),
         (Program::Beanstalkd(_), Transport::Tcp) => {
             // Another process may take the port meanwhile. Then the server ends at once.
             let mut attempts = PORT_ATTEMPTS_MAX;
             loop {
                 attempts -= 1;
-                let launched = launch_on(free_port(), program, options, scratch);
+                let launched = launch_on(free_port(), setup, scratch);
                 if launched.is_ok() || attempts == 0 {
                     return launched;
                 }
@@ -250,21 +267,16 @@ fn launch(
         (Program::Beanstalkd(_), Transport::Any) | (_, Transport::Unix) => {
             let socket = scratch.join("socket");
             let address = format!("unix:{}", socket.display());
-            let process = spawn(program, options, scratch, &["-l", &address])?;
+            let process = spawn(setup, scratch, &["-l", &address])?;
             Ok((process, Address::Socket(socket)))
         }
     }
 }
 
 /// Starts the process on this port, and waits until it answers there, and not another server.
-fn launch_on(
-    port: u16,
-    program: &Program,
-    options: &ServerOptions,
-    scratch: &Path,
-) -> Result<(Process, Address), String> {
+fn launch_on(port: u16, setup: &Setup, scratch: &Path) -> Result<(Process, Address), String> {
     let flags = ["-l", "127.0.0.1", "-p", &port.to_string()];
-    let mut process = spawn(program, options, scratch, &flags)?;
+    let mut process = spawn(setup, scratch, &flags)?;
     let pid = format!("\npid: {}\n", process.pid());
     wait_for(&mut process, scratch, || {
         let stats = Client::tcp(port).and_then(|mut client| client.ask("stats"));
@@ -273,14 +285,10 @@ fn launch_on(
     Ok((process, Address::Port(port)))
 }
 
-fn spawn(
-    program: &Program,
-    options: &ServerOptions,
-    scratch: &Path,
-    address: &[&str],
-) -> Result<Process, String> {
+fn spawn(setup: &Setup, scratch: &Path, address: &[&str]) -> Result<Process, String> {
+    let Setup { program, options, preload } = setup;
     let mut command = Command::new(program.path());
-    command.args(address);
+    command.args(address).envs(preload.iter().map(|library| ("LD_PRELOAD", library)));
     if let Some(data) = &options.data {
         command.arg("-b").arg(data);
     }

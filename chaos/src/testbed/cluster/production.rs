@@ -7,12 +7,14 @@ use std::fs;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::{self, Command};
+use std::time::Duration;
 
 use super::network::{Network, can_have_cables};
 use crate::testbed::resolver::{DnsAnswer, Resolver};
-use crate::testbed::{Tokens, owner, run};
+use crate::testbed::{Tokens, owner, run, slow_fsync};
 
 const DNS_PORT: u16 = 53;
+const FSYNC: Duration = Duration::from_millis(2);
 
 /// The services and files around the members.
 #[derive(Debug)]
@@ -59,7 +61,7 @@ impl Production {
             mount_in_etc(home, "nsswitch.conf", "hosts: files dns\n")?;
         }
         let tokens = Tokens::create(program, home).map_err(|error| format!("tokens: {error}"))?;
-        Ok(Self { tokens, router, resolver, slow_fsync: build_slow_fsync(home)? })
+        Ok(Self { tokens, router, resolver, slow_fsync: slow_fsync(home, FSYNC)? })
     }
 
     /// Sets how the resolver answers queries for a member's name.
@@ -81,29 +83,4 @@ fn mount_in_etc(home: &Path, name: &str, text: &str) -> Result<(), String> {
     let file = home.join(name);
     fs::write(&file, text).map_err(|error| format!("{name}: {error}"))?;
     run(Command::new("mount").args(["-n", "--bind"]).arg(file).arg(Path::new("/etc").join(name)))
-}
-
-/// strace could delay the calls too, but it costs much CPU, and the disk faults need to attach it.
-fn build_slow_fsync(dir: &Path) -> Result<PathBuf, String> {
-    let (source, library) = (dir.join("slow_fsync.c"), dir.join("slow_fsync.so"));
-    fs::write(&source, include_str!("slow_fsync.c")).map_err(|error| error.to_string())?;
-    run(Command::new("cc").args(["-shared", "-fPIC", "-o"]).arg(&library).arg(source))?;
-    Ok(library)
-}
-
-#[cfg(test)]
-mod tests {
-    use std::time::Duration;
-
-    use super::*;
-    use crate::clock::now;
-
-    #[test]
-    fn the_preloaded_library_makes_each_fsync_take_two_milliseconds() {
-        let dir = tempfile::tempdir().unwrap();
-        let library = build_slow_fsync(dir.path()).unwrap();
-        let began = now();
-        run(Command::new("sync").env("LD_PRELOAD", &library).args([&library; 100])).unwrap();
-        assert!(now() - began >= Duration::from_millis(200));
-    }
 }

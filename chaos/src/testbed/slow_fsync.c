@@ -1,4 +1,4 @@
-/* Preloaded into members: every fsync takes at least 2 ms, as on network block storage.
+/* Preloaded into servers: every fsync takes at least FSYNC_NS, as on network block storage.
  * It uses system calls directly, because libfaketime may be preloaded too. */
 #include <errno.h>
 #include <sys/syscall.h>
@@ -8,7 +8,7 @@
 static int slow(long call, int fd) {
     struct timespec end;
     syscall(SYS_clock_gettime, CLOCK_MONOTONIC, &end);
-    end.tv_nsec += 2000000;
+    end.tv_nsec += FSYNC_NS;
     end.tv_sec += end.tv_nsec / 1000000000;
     end.tv_nsec %= 1000000000;
     int result = syscall(call, fd), error = errno;
