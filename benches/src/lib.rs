@@ -14,6 +14,7 @@ pub mod backlog;
 mod bulk;
 mod common;
 pub mod failover;
+pub mod frameworks;
 pub mod refill;
 pub mod side_by_side;
 pub mod size;

@@ -1,0 +1,115 @@
+//! Measures the jobs per second of real Laravel and Symfony workers, with a 2 ms fsync.
+//!
+//! The applications are those of `tests/frameworks`. They reach three members through an agent, with TLS and
+//! a token, or beanstalkd directly. Each measurement has new servers and a backlog of jobs that do no work.
+//! The exit status is 1 if a worker exits or a job runs twice, and 77 if a prerequisite is missing.
+
+mod application;
+mod queue;
+mod workers;
+
+use std::{
+    io::{self, Write},
+    path::{Path, PathBuf},
+    process::ExitCode,
+    time::Duration,
+};
+
+use beanpole_chaos::program::released;
+use clap::Parser;
+use tempfile::TempDir;
+
+use self::{
+    application::{Application, Framework},
+    queue::Queue,
+};
+use crate::common::{
+    Fallible,
+    launch::{self, Ending},
+    machine,
+    server::{self, ServerKind},
+    spread::Spread,
+};
+
+const TABLE_HEAD: &str = "
+Jobs per second, and the ratios of each round: median [least-most].
+
+| framework | workers | beanstalkd -b -f0 | released | this build | / beanstalkd | / released |
+|---|---|---|---|---|---|---|
+";
+
+/// Compares Laravel and Symfony workers on beanstalkd, the released beanpole and this build.
+#[derive(Debug, Parser)]
+#[command(name = "frameworks")]
+struct Options {
+    /// Only these frameworks.
+    #[arg(long, value_delimiter = ',', default_value = "laravel,symfony")]
+    only: Vec<Framework>,
+    /// Numbers of workers.
+    #[arg(long, value_delimiter = ',', default_value = "1,16", value_parser = clap::value_parser!(u8).range(1..))]
+    workers: Vec<u8>,
+    /// Measurements of each server.
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..))]
+    rounds: u8,
+    /// Seconds of each measurement.
+    #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u8).range(1..=60))]
+    seconds: u8,
+    /// The absolute path of the released server [default: built from its commit].
+    #[arg(long)]
+    released: Option<PathBuf>,
+}
+
+/// Runs the benchmark with the arguments of this process.
+pub fn main() -> ExitCode {
+    launch::run(compare)
+}
+
+fn compare(options: &Options, arguments: &[String]) -> Fallible<Ending> {
+    if !server::is_installed(ServerKind::BeanstalkdF0) {
+        return Ok(Ending::Skipped("beanstalkd is not installed".to_owned()));
+    }
+    if let Some(missing) = options.only.iter().find(|framework| !framework.is_installed()) {
+        return Ok(Ending::Skipped(format!("{missing:?} is not installed")));
+    }
+    let old = match released(options.released.as_deref())? {
+        Ok(old) => old,
+        Err(why) => return Ok(Ending::Skipped(why)),
+    };
+    let kinds = [ServerKind::BeanstalkdF0, ServerKind::BeanpoleThree];
+    write!(io::stdout(), "{}{TABLE_HEAD}", machine::report_head("frameworks", arguments, &kinds))?;
+    for &framework in &options.only {
+        for &workers in &options.workers {
+            let mut rounds = Vec::new();
+            for round in 1..=options.rounds {
+                let rate = |beanpole| measure(beanpole, framework, workers, options.seconds);
+                let rates = [rate(None)?, rate(Some(&old))?, rate(Some(launch::beanpole()))?];
+                eprintln!("round {round}  {framework:?} x {workers}  {rates:.0?}");
+                rounds.push(rates);
+            }
+            writeln!(io::stdout(), "| {framework:?} | {workers} | {} |", figures(&rounds))?;
+        }
+    }
+    Ok(Ending::Passed)
+}
+
+/// Jobs per second with this beanpole, or with beanstalkd for `None`.
+fn measure(
+    beanpole: Option<&Path>,
+    framework: Framework,
+    workers: u8,
+    seconds: u8,
+) -> Fallible<f64> {
+    let dir = TempDir::new_in(server::bench_dir()?)?;
+    let queue = match beanpole {
+        Some(program) => Queue::cluster(program, dir.path())?,
+        None => Queue::beanstalkd(dir.path())?,
+    };
+    let application = Application::install(framework, dir.path().join("app"), queue.address())?;
+    workers::rate(&application, &queue, workers, Duration::from_secs(seconds.into()))
+}
+
+fn figures(rounds: &[[f64; 3]]) -> String {
+    let rate = |server: usize| Spread::of(rounds.iter().map(|rates| rates[server]));
+    let ratio = |other: usize| Spread::of(rounds.iter().map(|rates| rates[2] / rates[other]));
+    format!("{:.0} | {:.0} | {:.0} | {:.2} | {:.2}", rate(0), rate(1), rate(2), ratio(0), ratio(1))
+}
