@@ -84,14 +84,14 @@ pub fn run(arguments: &AgentArguments, metrics: Option<OsString>) -> Result<(), 
 async fn serve(arguments: &AgentArguments, metrics: Option<String>) -> Result<(), AgentError> {
     let options = Options { lease: arguments.lease(), ..Options::default() };
     let mut signals = Signals::new(&[SignalKind::terminate(), SignalKind::interrupt()])
-        .map_err(|source| AgentError::System { what: "catch signals", source })?;
+        .map_err(|source| AgentError::System { what: "install signal handlers", source })?;
     let listen = |source| AgentError::Listen { address: arguments.listen.clone(), source };
     let listener = TcpListener::bind(&arguments.listen).await.map_err(listen)?;
     let address = listener.local_addr().map_err(listen)?;
     let tls = arguments.tls_files().map(Tls::open).transpose()?.map(Arc::new);
     tls.iter().flat_map(|tls| tls.warnings()).for_each(|text| tracing::warn!("{text}"));
     reload::start(tls.as_ref(), None)
-        .map_err(|source| AgentError::System { what: "catch signals", source })?;
+        .map_err(|source| AgentError::System { what: "install signal handlers", source })?;
     let mut security = Security::default();
     if let Some(tls) = &tls {
         security = security.tls(Arc::clone(tls));

@@ -29,7 +29,7 @@ pub fn start(verbosity: u8, format: LogFormat) {
 /// Logs a panic. The hook of the standard library writes to stderr directly, and would wait for its reader.
 fn tell_of_panic(info: &PanicHookInfo<'_>) {
     let thread = std::thread::current();
-    let name = thread.name().unwrap_or("without a name");
+    let name = thread.name().unwrap_or("unnamed");
     let backtrace = Backtrace::capture();
     match backtrace.status() {
         BacktraceStatus::Captured => {

@@ -53,7 +53,7 @@ pub(crate) fn start(tls: Option<&Arc<Tls>>, names: Option<&Arc<Names>>) -> io::R
     }
     if let Some(names) = names.cloned() {
         let reload = move || names.reload().map_err(|error| error.to_string());
-        all.push(Watched::new("tokens", "tokens and rights", Arc::new(reload)));
+        all.push(Watched::new("tokens", "tokens and permissions", Arc::new(reload)));
     }
     drop(tokio::spawn(watch(all, hangups)));
     Ok(())
@@ -89,12 +89,12 @@ impl Watched {
         let Ok(read) = spawn_blocking(move || reload()).await else { return };
         FAILED.lock().insert(self.label, read.is_err());
         match &read {
-            Ok(true) => tracing::info!(target: "beanpole", "the new {what} are in use"),
+            Ok(true) => tracing::info!(target: "beanpole", "reloaded the {what}"),
             Ok(false) if is_asked => tracing::info!("the {what} have not changed"),
             Ok(false) => {}
             Err(error) if !is_asked && *error == self.last_error => {}
             Err(error) => {
-                tracing::warn!(target: "beanpole", "the {what} stay as they were: {error}");
+                tracing::warn!(target: "beanpole", "cannot reload the {what}, keeping the previous ones: {error}");
             }
         }
         self.last_error = read.err().unwrap_or_default();

@@ -25,7 +25,7 @@ pub struct Credentials {
 
 /// These bytes are no name with a token.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
-#[error("a name, a space and a token are wanted, each 1 to 100 bytes of A-Za-z0-9-+/;.$_()")]
+#[error("invalid credentials: expected `NAME TOKEN`, each 1 to 100 bytes of A-Za-z0-9-+/;.$_()")]
 pub struct InvalidCredentials;
 
 impl Credentials {

@@ -13,7 +13,7 @@ pub struct PutKey(Box<str>);
 
 /// These bytes are not a valid key.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
-#[error("not a key: 1 to 200 bytes of A-Za-z0-9-+/;.$_()")]
+#[error("invalid idempotency key: expected 1 to 200 bytes of A-Za-z0-9-+/;.$_()")]
 pub struct InvalidPutKey;
 
 impl PutKey {

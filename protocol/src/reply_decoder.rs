@@ -32,7 +32,7 @@ pub enum ReplyDecodeError {
     #[error("a reply line is longer than {LINE_BYTES_MAX} bytes")]
     LineTooLong,
     /// No server of this protocol sends such a line.
-    #[error("not a reply: {line:?}")]
+    #[error("invalid reply: {line:?}")]
     NotAReply {
         /// The line without its CR LF. Bytes that are not UTF-8 are replaced.
         line: String,

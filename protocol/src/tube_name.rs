@@ -15,7 +15,7 @@ pub struct TubeName(Box<str>);
 
 /// These bytes are not a valid name.
 #[derive(Clone, Debug, thiserror::Error, PartialEq, Eq)]
-#[error("not a tube name: 1 to 200 bytes of A-Za-z0-9-+/;.$_(), the first not '-'")]
+#[error("invalid tube name: expected 1 to 200 bytes of A-Za-z0-9-+/;.$_(), not starting with '-'")]
 pub struct InvalidTubeName;
 
 impl TubeName {

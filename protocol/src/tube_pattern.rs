@@ -14,7 +14,7 @@ pub struct TubePattern(Box<str>);
 
 /// No tube can match the text.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("`{0}` is no pattern of tubes: a name is wanted, in which `*` stands for any characters")]
+#[error("invalid tube pattern `{0}`: expected a tube name, in which `*` is a wildcard")]
 pub struct InvalidTubePattern(pub String);
 
 impl TubePattern {

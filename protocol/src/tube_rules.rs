@@ -347,7 +347,7 @@ mod tests {
             ("max=3", "expected max_failures, dead_letter"),
             ("max_failures=0", "from 1 to 1000000"),
             ("max_failures=+3", "invalid max_failures `+3`"),
-            ("failed_to=a b", "not a tube name"),
+            ("failed_to=a b", "invalid tube name"),
             ("retry_delays=10s,,1m", "such as 90s"),
             ("retry_delays=1,1,1,1,1,1,1,1,1,1,1,1,1,1,1,1,1", "at most 16"),
             ("expire=0", "minimum duration is 1s"),

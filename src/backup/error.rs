@@ -17,7 +17,7 @@ pub enum BackupError {
     #[error(transparent)]
     Config(#[from] ConfigError),
     /// No data directory is given.
-    #[error("which server? Give --config FILE or --data-dir DIR, or set BEANPOLE_DATA_DIR")]
+    #[error("no server specified: pass --config FILE or --data-dir DIR, or set BEANPOLE_DATA_DIR")]
     NoDirectory,
     /// The member does not answer.
     #[error(transparent)]
@@ -47,7 +47,7 @@ pub enum BackupError {
     #[error(transparent)]
     Open(#[from] OpenError),
     /// The directory for the backup has files.
-    #[error("{} is not empty: give a new directory", .0.display())]
+    #[error("{} is not empty: choose a new directory", .0.display())]
     NotEmpty(PathBuf),
     /// The backup cannot be written.
     #[error("cannot {action} {}: {source}", path.display())]
@@ -84,7 +84,7 @@ pub enum BackupError {
         found: u32,
     },
     /// The id of the cluster cannot be read.
-    #[error("{0:?} is not the id of a cluster")]
+    #[error("invalid cluster id {0:?}")]
     Cluster(String),
 }
 

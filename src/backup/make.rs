@@ -89,5 +89,5 @@ async fn open_checkpoint(
             Err(error) => return Err(error.into()),
         }
     }
-    Err(BackupError::Refused("no checkpoint was made".to_owned()))
+    Err(BackupError::Refused("no checkpoint was created".to_owned()))
 }

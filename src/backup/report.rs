@@ -55,9 +55,9 @@ fn missing(salvaged: &Salvaged<'_>, since: Option<&str>) -> Vec<String> {
     ]);
     if salvaged.certain_to.is_none() {
         lines.push("other jobs in damaged parts".to_owned());
-        lines.push("Those whose put is still in the log are there, with new ids.".to_owned());
+        lines.push("Jobs whose put is still in the log were recovered with new ids.".to_owned());
     } else {
-        lines.extend(since.map(|since| format!("perhaps jobs that were put {since}")));
+        lines.extend(since.map(|since| format!("possibly jobs that were put {since}")));
     }
     lines
 }
@@ -65,7 +65,7 @@ fn missing(salvaged: &Salvaged<'_>, since: Option<&str>) -> Vec<String> {
 fn returning(salvaged: &Salvaged<'_>, since: Option<&str>) -> Vec<String> {
     let Salvaged { uncertain, doubts: Doubts { buried, limited_puts, .. }, .. } = salvaged;
     let new = format!(
-        "Of {uncertain} jobs it is not known whether they were deleted, refused or sent twice. They have new ids."
+        "{uncertain} recovered jobs may have been deleted, refused or sent twice. They have new ids."
     );
     let limited = format!("{limited_puts} of these may have been refused by max_jobs.");
     let kept = format!(
@@ -74,7 +74,7 @@ fn returning(salvaged: &Salvaged<'_>, since: Option<&str>) -> Vec<String> {
         buried.len(),
         named(buried.iter())
     );
-    let deleted = since.map(|since| format!("those that were deleted {since}"));
+    let deleted = since.map(|since| format!("jobs that were deleted {since}"));
     let counted = nonzero([(*uncertain, new), (*limited_puts, limited), (buried.len(), kept)]);
     deleted.into_iter().chain(counted).collect()
 }

@@ -40,7 +40,7 @@ pub struct AgentArguments {
     #[arg(long = "tls-ca", visible_alias = "tls-authority", value_name = "FILE", value_parser = path_parser())]
     pub tls_authority: Option<PathBuf>,
 
-    /// The certificate of this agent, if the members ask for one
+    /// The certificate of this agent, for mutual TLS
     #[arg(long, value_name = "FILE", value_parser = path_parser(), requires_all = ["tls_authority", "tls_key"])]
     pub tls_certificate: Option<PathBuf>,
 

@@ -11,9 +11,10 @@ use crate::config::{path_parser, read_dialled};
 #[command(
     name = "beanpole import",
     bin_name = "beanpole import",
-    about = "Import the jobs of a beanstalkd that is stopped",
+    about = "Import the jobs of a stopped beanstalkd",
     long_about = None,
-    after_help = "The jobs are as beanstalkd itself would have them after a restart. Its directory is only read."
+    after_help = "Jobs get the state that they would have after a restart of beanstalkd. Its directory is \
+         not modified."
 )]
 pub struct ImportArguments {
     /// beanstalkd's binlog directory (its flag -b)

@@ -9,10 +9,10 @@ use beanpole_protocol::TubeName;
 #[command(
     name = "beanpole move",
     bin_name = "beanpole move",
-    about = "Move the jobs of one server to another while clients work",
+    about = "Move jobs from one server to another without downtime",
     long_about = None,
-    after_help = "Either of them may be a beanstalkd 1.12 or newer. Jobs that workers have reserved stay: run it \
-                  again when they are done."
+    after_help = "Either server may be beanstalkd 1.12 or newer. Reserved jobs are skipped: run the command \
+         again when the workers have finished."
 )]
 pub struct MoveArguments {
     /// The source server, or unix:PATH

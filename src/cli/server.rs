@@ -22,7 +22,7 @@ const OTHER_COMMANDS: &str = "Other commands, each with a --help of its own:
   beanpole restore   Restore a backup into a new data directory
   beanpole recover   Salvage jobs from a corrupt data directory
   beanpole import    Import the jobs of beanstalkd
-  beanpole move      Move the jobs of one server to another while clients work
+  beanpole move      Move jobs from one server to another without downtime
   beanpole token     Create client tokens with permissions
   beanpole health    Check the health of the local server";
 
@@ -30,7 +30,7 @@ const OTHER_COMMANDS: &str = "Other commands, each with a --help of its own:
 #[derive(Debug, Parser)]
 #[command(
     name = "beanpole",
-    about = "A durable work queue that beanstalkd clients use unchanged",
+    about = "A durable, Raft-replicated work queue, compatible with beanstalkd clients",
     disable_help_flag = true,
     disable_version_flag = true,
     args_override_self = true,
@@ -53,7 +53,7 @@ pub struct Arguments {
     #[command(flatten)]
     pub(crate) extras: Extras,
 
-    /// Be killed when the process PID, which started this one, ends
+    /// Exit when the parent process PID exits
     #[arg(long, value_name = "PID", hide = true)]
     pub end_with_parent: Option<i32>,
 

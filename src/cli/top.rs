@@ -14,11 +14,11 @@ use crate::config::path_parser;
     bin_name = "beanpole top",
     about = "Monitor a server: problems, rates and tubes",
     long_about = None,
-    after_help = "It reads `stats`, so that it works with beanstalkd too. The members of a cluster are shown \
-                  if the data directory of one is known."
+    after_help = "Uses `stats`, so it also works with beanstalkd. Pass --config or --data-dir to show the \
+         members of a cluster too."
 )]
 pub struct TopArguments {
-    /// Where the server listens, or unix:PATH
+    /// The server's client address, or unix:PATH
     #[arg(value_name = "HOST:PORT", default_value = "127.0.0.1:11300")]
     pub address: String,
 

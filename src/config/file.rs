@@ -115,8 +115,8 @@ fn syntax_fault(text: &str, error: &toml::de::Error) -> Fault {
     let shown = line_shown(text, line);
     let is_alone = shown.parse::<Table>().is_err();
     let why = match corrected(&shown).filter(|_| is_alone) {
-        Some(better) => format!("{shown:?} cannot be read; write {better}"),
-        None => format!("{shown:?} cannot be read: {}", error.message().replace('\n', ", ")),
+        Some(better) => format!("cannot parse {shown:?}; write {better}"),
+        None => format!("cannot parse {shown:?}: {}", error.message().replace('\n', ", ")),
     };
     (line, why)
 }
@@ -204,7 +204,7 @@ mod tests {
             (b"must_exist = True", 1, "write must_exist = true"),
             ("listen = “::1”".as_bytes(), 1, "write listen = \"::1\""),
             (b"port = 1\nport=2 # x", 2, "duplicate key"),
-            (b"port: 1", 1, "\"port: 1\" cannot be read: "),
+            (b"port: 1", 1, "cannot parse \"port: 1\": "),
             (b"port = 1\n# f\xFCr", 2, "is not UTF-8: save the file as UTF-8"),
             (b"data_dir = '/srv/b\xFCcher'", 1, "data_dir = '/srv/b\u{FFFD}cher'"),
             (b"\xFF\xFEp", 1, "invalid UTF-16"),

@@ -174,7 +174,7 @@ pub struct Settings {
     #[arg(short, long, value_name = "BYTES", value_parser = read_size, help_heading = "Storage")]
     pub segment_size_max: Option<u64>,
 
-    /// The memory budget, in bytes or with K, M or G (default: a quarter of the machine)
+    /// The memory budget, in bytes or with K, M or G (default: 25% of RAM)
     #[arg(long, value_name = "BYTES", value_parser = read_size, help_heading = "Limits")]
     pub memory: Option<u64>,
 
@@ -183,8 +183,8 @@ pub struct Settings {
     #[arg(long, value_name = "BYTES", value_parser = read_size, help_heading = "Limits")]
     pub disk_free_min: Option<u64>,
 
-    /// Write a checkpoint when the log since the last one has BYTES, also with K, M or G (default 256M), and
-    /// is 8 times as large as the last checkpoint. Less: shorter starts, more writing
+    /// Write a checkpoint when the log has grown by BYTES, also with K, M or G (default 256M), and
+    /// is 8 times as large as the last checkpoint. Lower values shorten startup but write more
     #[arg(long, value_name = "BYTES", value_parser = read_size, help_heading = "Storage")]
     pub checkpoint_log_min: Option<u64>,
 

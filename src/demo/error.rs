@@ -20,13 +20,13 @@ pub enum DemoError {
         source: io::Error,
     },
     /// Another demo runs there.
-    #[error("another demo runs in {}", .0.display())]
+    #[error("another demo is running in {}: stop it, or choose another --dir", .0.display())]
     InUse(PathBuf),
     /// The path cannot be written into a configuration file.
     #[error("{} is not UTF-8", .0.display())]
     NotUtf8(PathBuf),
     /// The next two port numbers do not exist.
-    #[error("port {0} has no two ports after it")]
+    #[error("port {0} is too high: the demo needs three consecutive ports")]
     PortRange(u16),
     /// The port at which a member is known to the others is in use.
     #[error(
@@ -51,7 +51,7 @@ pub enum DemoError {
     #[error(transparent)]
     Config(#[from] ConfigError),
     /// A member ended before there was a cluster.
-    #[error("member {number} has ended ({status}); the end of {}:\n{tail}", log.display())]
+    #[error("member {number} exited ({status}); last lines of {}:\n{tail}", log.display())]
     Ended {
         /// Its place, from 1.
         number: u64,

@@ -33,14 +33,14 @@ pub(super) async fn form(
         Some(contact) => contact,
         None => {
             let first = waiting.remove(0);
-            request(first, &Request::Init, "begin a cluster").await?;
+            request(first, &Request::Init, "create a cluster").await?;
             first
         }
     };
     for place in waiting {
         until(contact, "serving", &mut check, |status| status.phase == PHASE_SERVING).await?;
         let add = Request::Add { address: place.member_address() };
-        request(contact, &add, &format!("take in member {}", place.number)).await?;
+        request(contact, &add, &format!("add member {}", place.number)).await?;
     }
     let mut ids = Vec::new();
     for place in places {
@@ -187,7 +187,7 @@ mod tests {
         // This member is none of the three, and keeps the first of them from beginning a cluster.
         cluster.lock().push("elsewhere".to_owned());
         let error = form(&places, || Ok(())).await.unwrap_err().to_string();
-        assert_eq!(error, "cannot begin a cluster: Init makes no sense here");
+        assert_eq!(error, "cannot create a cluster: Init makes no sense here");
         let ended = || Err(DemoError::InUse(dir.path().to_owned()));
         assert!(matches!(form(&places, ended).await, Err(DemoError::InUse(_))));
     }

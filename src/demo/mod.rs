@@ -67,7 +67,7 @@ pub fn run(arguments: &DemoArguments) -> Result<(), DemoError> {
             result = show(&layout, &mut processes) => result,
             () = signals.next() => Ok(()),
         };
-        tell("ending: each member answers what is under way");
+        tell("shutting down: each member finishes its in-flight commands");
         process::stop(&mut processes).await;
         screen::finish();
         remove_list(&layout.dir)?;
@@ -80,7 +80,7 @@ async fn show(layout: &Layout, processes: &mut Vec<Process>) -> Result<(), DemoE
     for place in &layout.places {
         processes.push(Process::start(place)?);
     }
-    tell(&format!("three members start in {}", layout.dir.display()));
+    tell(&format!("starting three members in {}", layout.dir.display()));
     let mut check = || processes.iter_mut().try_for_each(Process::check);
     let ids = formation::form(&layout.places, &mut check).await?;
     formation::serving(&layout.places, &mut check).await?;
@@ -122,10 +122,11 @@ fn introduce(listed: &[Listed<'_>]) {
     let config = shell_word(config);
     let program = shell_word(&program());
     tell(
-        "Kill one (kill -9 PID) and watch. Ctrl-C ends those that the demo has started. Elsewhere:",
+        "Kill one (kill -9 PID) to see a failover. Ctrl-C stops the members that the demo started. \
+         In another terminal:",
     );
     tell(&format!("  {program} --config {config}                 # starts member {id} again"));
-    tell(&format!("  {program} cluster status --config {config}  # shows what it knows"));
+    tell(&format!("  {program} cluster status --config {config}  # shows the cluster status"));
 }
 
 /// The program, as it can be called from any directory.

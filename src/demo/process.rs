@@ -42,7 +42,7 @@ impl Process {
         }
         let log = create_output_file(&place.log).map_err(|source| failed("create", source))?;
         let program =
-            std::env::current_exe().map_err(|source| failed("find the program of", source))?;
+            std::env::current_exe().map_err(|source| failed("find the executable of", source))?;
         let mut command = Command::new(program);
         command.arg("--config").arg(&place.config);
         command.arg("--end-with-parent").arg(std::process::id().to_string());
@@ -116,7 +116,7 @@ pub(super) async fn stop(processes: &mut Vec<Process>) {
         tokio::time::sleep(END_PAUSE).await;
     }
     for process in processes.drain(..) {
-        tell(&format!("member {} does not end: killed", process.place.number));
+        tell(&format!("member {} did not stop in time: killed", process.place.number));
     }
 }
 
@@ -129,7 +129,7 @@ pub fn end_with_parent(parent: i32) -> io::Result<()> {
     // A frozen process would not handle SIGTERM.
     set_parent_process_death_signal(Some(Signal::KILL))?;
     if getppid().map(Pid::as_raw_pid) != Some(parent) {
-        let text = format!("process {parent}, which started this one, has ended");
+        let text = format!("the parent process {parent} has exited");
         return Err(io::Error::new(io::ErrorKind::NotFound, text));
     }
     Ok(())

@@ -18,7 +18,7 @@ pub(super) fn tell(line: &str) {
 }
 
 fn tell_of_lost(lost: u64) {
-    tell(&format!("{lost} lines are missing, counted since the start: they found no reader"));
+    tell(&format!("{lost} lines were dropped since startup, because the output was blocked"));
 }
 
 /// Waits until all lines are written, but not for long.

@@ -76,8 +76,8 @@ impl Watcher {
         let leader = leader(&seen);
         if self.leader.replace(leader) != Some(leader) {
             lines.push(match leader.id {
-                Some(id) => format!("member {id} leads (term {})", leader.term),
-                None => "nobody leads".to_owned(),
+                Some(id) => format!("member {id} is the leader (term {})", leader.term),
+                None => "no leader".to_owned(),
             });
         }
         let jobs = jobs(&seen, leader);
@@ -94,8 +94,8 @@ impl Watcher {
 fn condition(state: &State) -> String {
     match state {
         State::Answers(status) => format!("is {}", status.phase),
-        State::Silent => "does not answer".to_owned(),
-        State::Ended(how) => format!("has ended ({how})"),
+        State::Silent => "is unreachable".to_owned(),
+        State::Ended(how) => format!("has exited ({how})"),
     }
 }
 
@@ -161,18 +161,18 @@ mod tests {
         let first = watcher.changes(all(0));
         let serving = |id| format!("member {id} is serving");
         assert_eq!(first[..3], [1, 2, 3].map(serving));
-        assert_eq!(first[3..], ["member 1 leads (term 1)", "jobs: 0"]);
+        assert_eq!(first[3..], ["member 1 is the leader (term 1)", "jobs: 0"]);
         assert!(watcher.changes(all(0)).is_empty());
 
         // The others still follow the one that is gone.
         let gone =
             watcher.changes(seen([killed(), answers(1, Some(1), 0), answers(1, Some(1), 0)]));
-        assert_eq!(gone, ["member 1 has ended (signal: 9 (SIGKILL))", "nobody leads"]);
+        assert_eq!(gone, ["member 1 has exited (signal: 9 (SIGKILL))", "no leader"]);
         let electing =
             watcher.changes(seen([killed(), answers(2, None, 0), answers(1, Some(1), 0)]));
         assert!(electing.is_empty(), "{electing:?}");
         let new = watcher.changes(seen([killed(), answers(2, Some(3), 0), answers(2, Some(3), 0)]));
-        assert_eq!(new, ["member 3 leads (term 2)"]);
+        assert_eq!(new, ["member 3 is the leader (term 2)"]);
         let back = watcher.changes(seen([(); 3].map(|()| answers(2, Some(3), 0))));
         assert_eq!(back, ["member 1 is serving"]);
     }
@@ -194,6 +194,6 @@ mod tests {
         watcher.changes(all);
         let lines =
             watcher.changes(seen([State::Silent, answers(2, Some(2), 4), answers(2, Some(2), 4)]));
-        assert_eq!(lines, ["member 1 does not answer", "member 2 leads (term 2)"]);
+        assert_eq!(lines, ["member 1 is unreachable", "member 2 is the leader (term 2)"]);
     }
 }

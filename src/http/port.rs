@@ -249,11 +249,7 @@ async fn tubes(request: &Request<Incoming>, board: &Board) -> Response<Full<Byte
     let Some((copy, age)) = board.tubes().await else {
         return plain(StatusCode::SERVICE_UNAVAILABLE, &board.health().text);
     };
-    let age = Family::gauge(
-        "tube_figures_age_seconds",
-        "Time since the figures of tubes were copied.",
-        age,
-    );
+    let age = Family::gauge("tube_figures_age_seconds", "Age of the per-tube metrics.", age);
     let shown = selection.choose(&copy).await;
     metrics(request, [age].into_iter().chain(shown.families()).collect())
 }

@@ -69,7 +69,7 @@ pub fn run(arguments: &ImportArguments, out: &mut dyn Write) -> Result<(), Impor
         }
         (None, Some(address)) => {
             let count = server::put(address, &log, &survey, &summary, &clock)?;
-            format!("put {count} jobs, and {} were there before", survey.jobs() - count)
+            format!("put {count} jobs; {} were already imported", survey.jobs() - count)
         }
         (None, None) => unreachable!("the command line has one of them"),
     };

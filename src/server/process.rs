@@ -14,7 +14,7 @@ use beanpole_server::{BindError, Server, ServerError};
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
     /// No such user.
-    #[error("there is no user {0}")]
+    #[error("unknown user {0}")]
     NoSuchUser(String),
     /// The process cannot become this user.
     #[error("cannot become user {user}: {source}")]

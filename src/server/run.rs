@@ -52,7 +52,8 @@ pub(crate) fn run_with(config: Config, extras: &Extras) -> Result<(), RunError> 
 }
 
 async fn serve(config: Config, extras: &Extras) -> Result<(), RunError> {
-    let signals = ServerSignals::new(&config).map_err(RunError::cannot("catch signals"))?;
+    let signals =
+        ServerSignals::new(&config).map_err(RunError::cannot("install signal handlers"))?;
     let options = options(&config, extras);
     let ports = Ports::bind(&options, inherited()?).await?;
     let metrics = metrics_port(&config)?;

@@ -182,7 +182,8 @@ impl View<'_> {
                 of("current-jobs-buried")
             ),
             format!(
-                "a second: {} put, {reserves} reserve, {} reserve-with-timeout, {} delete, {} timeouts",
+                "per second: {} put, {reserves} reserve, {} reserve-with-timeout, {} delete, {} \
+                 timeouts",
                 rate("cmd-put"),
                 rate("cmd-reserve-with-timeout"),
                 rate("cmd-delete"),
@@ -251,7 +252,7 @@ fn row(name: &str, numbers: impl Iterator<Item = String>, width: usize) -> Strin
 
 fn footer(choice: &Choice) -> String {
     match choice.is_typing {
-        true => format!("tubes with: {}_   (Enter)", choice.filter),
+        true => format!("filter: {}_   (Enter)", choice.filter),
         false => "n name r ready s reserved d delayed b buried w watching l wait  / filter  q quit"
             .to_owned(),
     }
@@ -298,7 +299,7 @@ mod tests {
         assert!(text[1].starts_with("nobody watches mailxxx"), "{text:?}");
         assert_eq!(text[2], "buried jobs: 1");
         assert_eq!(text[3], "jobs: 7 ready, 0 reserved, 0 delayed, 1 buried");
-        assert!(text[4].starts_with("a second: 100 put, 0 reserve,"), "{text:?}");
+        assert!(text[4].starts_with("per second: 100 put, 0 reserve,"), "{text:?}");
         assert!(text[6].starts_with("TUBE ") && text[6].contains("*WAIT"), "{text:?}");
         assert!(text[7].starts_with("mailxxx") && text[7].contains(".."), "{text:?}");
         assert!(text[8].starts_with("tube-06 "), "{text:?}");

@@ -63,7 +63,7 @@ impl Scene {
         fs::write(&draft, text.replace(from, to)).expect("it is writable");
         fs::rename(draft, self.tokens.path()).expect("it is writable");
         self.server.signal(Signal::HUP).expect("it runs");
-        wait_for_log(|| self.server.log(), "the new tokens and rights are in use");
+        wait_for_log(|| self.server.log(), "reloaded the tokens and permissions");
     }
 
     fn stat(&mut self, command: &str, key: &str) -> String {

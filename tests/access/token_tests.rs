@@ -33,7 +33,7 @@ fn a_wrong_token_is_answered_slowly_and_a_stranger_has_the_rights_of_anonymous()
     file.push_str("anonymous: look=*\n");
     fs::write(tokens.path(), file).expect("it can be written");
     server.signal(Signal::HUP).expect("it runs");
-    wait_for_log(|| server.log(), "the new tokens and rights are in use");
+    wait_for_log(|| server.log(), "reloaded the tokens and permissions");
     assert!(
         late.ask("stats").expect("a reply").starts_with("OK "),
         "it holds for open connections"

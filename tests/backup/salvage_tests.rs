@@ -168,12 +168,12 @@ fn jobs_are_recovered_from_each_kind_of_damage() {
     for (damage, lost, returned, said) in [
         (Missing("identity"), "", None, "identity is missing"),
         (Byte("identity", 20), "", None, "identity is damaged"),
-        (Missing("wal/hard"), "", None, "neither slot can be read"),
-        (Text("wal", "new 1"), "new 1", None, "cannot be read, and all up to"),
+        (Missing("wal/hard"), "", None, "both copies of the Raft state"),
+        (Text("wal", "new 1"), "new 1", None, "is unreadable, although all records"),
         (Missing("wal/log-2"), "", None, "segment 2 is missing"),
-        (Byte("wal/log-2", 78), "", None, "its head cannot be read"),
+        (Byte("wal/log-2", 78), "", None, "has an unreadable header"),
         (Missing("wal/log-1"), "new", Some("deleted"), "segment 1 is missing"),
-        (Text("checkpoints", "old 1"), "", None, "its block 0 is not valid"),
+        (Text("checkpoints", "old 1"), "", None, "invalid block 0"),
         (Missing("checkpoints"), "", None, "checkpoints is missing"),
     ] {
         let (report, mut found) = recover(&data, damage);
@@ -210,7 +210,7 @@ fn a_damaged_run_file_costs_only_the_jobs_in_it_and_the_report_counts_them() {
     }
     // The first block of each checkpoint has the names of the tubes, and the first jobs that are in memory.
     let (report, found) = recover(&data, Text("checkpoints", "cold 1 "));
-    assert!(report.contains("its block 0 is not valid"), "{report}");
+    assert!(report.contains("invalid block 0"), "{report}");
     assert!((COLD_JOBS - 2..COLD_JOBS).contains(&found.len()), "{}: {report}", found.len());
 }
 

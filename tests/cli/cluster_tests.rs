@@ -161,7 +161,7 @@ fn errors_for_frozen_and_missing_members_differ() {
     let socket = UnixListener::bind(scratch.path().join("admin.sock")).expect("a short path");
     let ended = cluster(&format!("status --data-dir {}", scratch.path().display()));
     assert_eq!(ended.code, Some(69), "{}", ended.stderr);
-    assert!(ended.stderr.contains("frozen or hangs"), "{}", ended.stderr);
+    assert!(ended.stderr.contains("is unresponsive"), "{}", ended.stderr);
     drop(socket);
 }
 

@@ -146,5 +146,5 @@ fn beanpole_ends_with_its_parent_when_told_to() {
 fn beanpole_does_not_start_when_its_parent_has_ended() {
     let ended = run(Target::Beanpole, &["-p", "0", "--end-with-parent", "2147483647"]);
     assert_eq!(ended.code, Some(1), "{}", ended.stderr);
-    assert!(ended.stderr.contains("has ended"), "{}", ended.stderr);
+    assert!(ended.stderr.contains("has exited"), "{}", ended.stderr);
 }

@@ -20,7 +20,7 @@ fn rules_are_refused_as_a_whole_and_outlive_a_restart() {
     assert_eq!((ended.code, ended.stdout.as_str()), (Some(0), expected), "{}", ended.stderr);
     for (change, words) in [
         (&["max_jobs=2", "schedule=* * * * *"][..], "name the tube"),
-        (&["max_jobs=2", "failed_to=m*"], "not a tube name"),
+        (&["max_jobs=2", "failed_to=m*"], "invalid tube name"),
         (&["max_jobs=2", "max_jobs=3"], "twice"),
     ] {
         let ended = tube(&data, &[&["set", "m*"], change].concat());

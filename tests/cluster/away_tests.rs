@@ -10,7 +10,7 @@ const AWAY: Duration = Duration::from_secs(5);
 /// The least number of writes that the member must have missed.
 const WRITES_MISSED: u64 = 500;
 /// Parts of the log lines of the leader and the member about a snapshot.
-const OF_SNAPSHOTS: [&str; 2] = ["sending a snapshot", "a snapshot is offered"];
+const OF_SNAPSHOTS: [&str; 2] = ["sending a snapshot", "receiving a snapshot"];
 
 #[test]
 #[ignore = "long: .ci/run long"]

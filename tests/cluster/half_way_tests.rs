@@ -102,7 +102,7 @@ fn a_newcomer_that_loses_its_disk_while_it_joins_harms_nobody() {
         let newcomer = cluster.newcomer();
         let address = member_address(&cluster, newcomer).to_string();
         let asked = command(&cluster, 0, &["add", &address]);
-        let joins = format!("a member joins member={id}");
+        let joins = format!("a member is joining member={id}");
         cluster.wait_for("the newcomer to join", PATIENCE, |it| it.log(0).contains(&joins));
         cluster.kill(newcomer);
         cluster.lose_disk(newcomer);
@@ -199,7 +199,7 @@ fn a_replacement_can_be_requested_again_after_the_leader_has_failed() {
     let words = ["replace", &id.to_string(), &address.to_string()];
     let first = command(&cluster, other, &words);
     cluster.wait_for("the members to change", PATIENCE, |it| {
-        it.log(leader).contains("the members change change=ReplaceAllVoters")
+        it.log(leader).contains("changing the membership change=ReplaceAllVoters")
     });
     cluster.kill(leader);
     first.join().expect("it does not panic");

@@ -91,16 +91,16 @@ fn each_member_says_who_leads_and_the_last_one_that_nobody_does() {
     let next = cluster.follower_beside(0);
     let (id, last) = (cluster.id(next), 3 - next);
     for member in 0..3 {
-        let is_told = |it: &mut Cluster| it.log(member).contains(" leads now term=");
+        let is_told = |it: &mut Cluster| it.log(member).contains(" is now the leader term=");
         cluster.wait_for("a word on the first leader", PATIENCE, is_told);
     }
     for newcomer in 1..3 {
-        let log = wait_for_log(|| cluster.log(newcomer), "joins cluster");
+        let log = wait_for_log(|| cluster.log(newcomer), "joining cluster");
         assert!(!log.contains("rejected a connection to the member port"), "{log}");
     }
     lead(&mut cluster, next);
     for member in 0..3 {
-        let words = format!(" member {id} leads now term=");
+        let words = format!(" member {id} is now the leader term=");
         cluster.wait_for("a word on the next one", PATIENCE, |it| it.log(member).contains(&words));
     }
     // On a busy machine, there may have been no leader for a moment before.

@@ -14,7 +14,7 @@ const SECOND: u32 = 4_000_000_002;
 const LAST: u32 = 4_000_000_003;
 const EXPELLED: i32 = 78;
 const EXPULSION: &str = "this member's state differs from that of two others, which agree";
-const REPORT: &str = "the states of members differ";
+const REPORT: &str = "the members' states have diverged";
 /// Within this time, members have compared their states twice.
 const COMPARED_AFTER: Duration = Duration::from_millis(2500);
 

@@ -47,7 +47,7 @@ fn the_number_of_jobs_and_a_killed_leader_are_reported() {
     let killed = members.iter().find(|member| member.id == leader).expect("it is one of them");
     let pid = Pid::from_raw(killed.pid).expect("it is not 0");
     kill_process(pid, Signal::KILL).expect("it runs");
-    demo.wait_for_words(&format!("member {leader} has ended (signal: 9 (SIGKILL))"));
+    demo.wait_for_words(&format!("member {leader} has exited (signal: 9 (SIGKILL))"));
     let new = demo.wait_for_leader(Some(leader));
     assert_ne!(new, leader);
     assert_eq!(client.put("0 0 60", b"x").expect("it answers"), "INSERTED 2");
@@ -120,7 +120,7 @@ fn commands_that_are_printed_work_when_they_are_copied() {
     demo.wait_for_leader(None);
     let killed = three(&demo)[0].clone();
     kill_process(Pid::from_raw(killed.pid).expect("it is not 0"), Signal::KILL).expect("it runs");
-    demo.wait_for_words(&format!("member {} has ended", killed.id));
+    demo.wait_for_words(&format!("member {} has exited", killed.id));
     let output = demo.output();
     let printed =
         |end: &str| output.lines().find(|line| line.ends_with(end)).expect("it is printed");
@@ -134,7 +134,7 @@ fn commands_that_are_printed_work_when_they_are_copied() {
     let mut member = copied(&start).stderr(Stdio::null()).spawn().expect("there is a shell");
     let deadline = now() + PATIENCE;
     let status = loop {
-        let asked = copied(printed("what it knows")).output().expect("there is a shell");
+        let asked = copied(printed("the cluster status")).output().expect("there is a shell");
         if asked.status.success() || now() > deadline {
             break asked;
         }

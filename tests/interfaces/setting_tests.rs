@@ -78,7 +78,7 @@ const OTHER_FLAGS: [(&str, i32, &str); 8] = [
     ("-c --check-config", 0, "-c and -n have no effect"),
     ("-n --check-config", 0, "-c and -n have no effect"),
     ("--config SCRATCH/none", 5, "SCRATCH/none"),
-    ("--end-with-parent 2147483647", 1, "has ended"),
+    ("--end-with-parent 2147483647", 1, "has exited"),
 ];
 
 /// Other words for true and false in a variable.

@@ -94,7 +94,7 @@ fn level_rises_when_all_members_know_it_and_no_older_version_can_start_then() {
         });
         assert_eq!(format_of(&cluster.data(member)), NEWEST, "member {member}");
     }
-    wait_for_log(|| cluster.log(0), "no older beanpole can use this data directory");
+    wait_for_log(|| cluster.log(0), "can no longer use this data directory");
     let tubes = cluster.client(1).ask("list-tubes").expect("the member serves");
     assert!(tubes.contains("tube-1"), "{tubes}");
 }

@@ -131,7 +131,7 @@ fn jobs_that_fit_neither_memory_nor_disk_are_not_lost() {
         let mut client = server.connect();
         let mut last = 0;
         empty(&mut client, &mut last, HOT_JOBS / 3);
-        wait_for_log(|| server.log(), "no room for run files");
+        wait_for_log(|| server.log(), "not enough disk space for run files");
         server.kill();
         disk.fill();
         server.restart();

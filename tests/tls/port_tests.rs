@@ -64,7 +64,7 @@ fn clients_without_a_good_certificate_are_refused_with_the_reason_in_the_log() {
     assert_ne!(ask(Some("stolen")), "");
     certificates.revoke("stolen").expect("it is there");
     server.signal(Signal::HUP).expect("it runs");
-    wait_for_log(|| server.log(), "the new certificates are in use");
+    wait_for_log(|| server.log(), "reloaded the certificates");
     // The log line is rate-limited, so the client retries until it appears.
     let retry = || {
         assert_eq!(ask(Some("stolen")), "");

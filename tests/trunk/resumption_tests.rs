@@ -311,7 +311,7 @@ fn sessions_and_keys_go_on_at_a_member_that_was_given_a_snapshot() {
     }
     cluster.restart(away);
     cluster.wait_in_step();
-    wait_for_log(|| cluster.log(away), "a snapshot is offered");
+    wait_for_log(|| cluster.log(away), "receiving a snapshot");
     // The member with the snapshot must now answer alone for the old log.
     cluster.kill(leader);
     before.check(&mut trunk_to(&cluster, away), &mut cluster.client(away));

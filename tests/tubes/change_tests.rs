@@ -92,10 +92,13 @@ fn job_is_read_mended_and_put_back() {
         let (tube, body) = ("mail".to_owned(), JobBody(body.to_vec()));
         ask(dir, &Request::Put(PutRequest { tube, priority: 5, delay: 0, ttr: 60, body, replaces }))
     };
-    assert_eq!(reason(put(&[0; 65_536], Some(1))), "the body is longer than 65535 bytes (-z)");
+    assert_eq!(
+        reason(put(&[0; 65_536], Some(1))),
+        "the body exceeds the maximum job size of 65535 bytes (-z)"
+    );
     assert_eq!(put(&found, Some(1)), Reply::Inserted { id: 2 });
     assert_eq!(client.ask("peek 1").expect("answered"), "NOT_FOUND");
-    let why = "job 1 is reserved or gone, so nothing was put in its place";
+    let why = "job 1 is reserved or no longer exists, so it was not replaced";
     assert_eq!(reason(put(&found, Some(1))), why);
 
     assert_eq!(reserved.ask("watch mail").expect("answered"), "WATCHING 2");

@@ -76,9 +76,9 @@ fn tubes_come_by_name_or_with_the_largest_first() {
         assert_eq!(names[0], expected);
         assert_eq!(names.iter().collect::<BTreeSet<_>>().len(), 250);
     }
-    assert!(reason(tubes("a b", TubeSort::Name, None)).contains("is no pattern of tubes"));
+    assert!(reason(tubes("a b", TubeSort::Name, None)).contains("invalid tube pattern"));
     assert_eq!(
         reason(tubes("", TubeSort::Name, Some("x".into()))),
-        "`x` is not `next` of a page of tubes"
+        "invalid cursor `x`: expected the `next` value of a page of tubes"
     );
 }

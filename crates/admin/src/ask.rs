@@ -32,14 +32,14 @@ pub enum AskError {
         source: io::Error,
     },
     /// The queue of the socket is full, because nobody accepts connections.
-    #[error("{} accepts no more connections: its process is frozen or hangs", path.display())]
+    #[error("{} accepts no more connections: the server is unresponsive. Check its process and its disk", path.display())]
     Stuck {
         /// The socket.
         path: PathBuf,
     },
     /// The member did not answer in time.
     #[error(
-        "no answer on {} within {} ms: its process is frozen or hangs",
+        "no answer on {} within {} ms: the server is unresponsive. Check its process and its disk",
         path.display(),
         limit.as_millis()
     )]

@@ -120,8 +120,7 @@ fn remove_stale(path: &Path) -> io::Result<()> {
 /// The error for a path that does not fit into the address of a Unix socket.
 pub(super) fn too_long(path: &Path) -> io::Error {
     let text = format!(
-        "{} is {} bytes long, and the path of a Unix socket at most 107: choose a shorter data \
-         directory",
+        "the socket path {} is {} bytes long, but the maximum is 107: choose a shorter data directory",
         path.display(),
         path.as_os_str().len()
     );
@@ -174,13 +173,22 @@ fn is_logged(request: &Request) -> bool {
     }
 }
 
+/// The request as one line of JSON, with the size of a job's body instead of the body.
+fn logged(request: &Request) -> String {
+    let mut json = serde_json::to_value(request).unwrap_or_default();
+    if let (Request::Put(put), Some(body)) = (request, json.get_mut("body")) {
+        *body = serde_json::Value::String(format!("{:?}", put.body));
+    }
+    json.to_string()
+}
+
 async fn answer(line: &[u8], administrator: &dyn Administrator) -> Reply {
     let request: Request = match serde_json::from_slice(line) {
         Ok(request) => request,
-        Err(error) => return Reply::refused(format!("not understood: {error}")),
+        Err(error) => return Reply::refused(format!("invalid request: {error}")),
     };
     if is_logged(&request) {
-        tracing::info!(?request, "asked by an operator");
+        tracing::info!(request = %logged(&request), "admin request");
     }
     match timeout(REQUEST_LIMIT, administrator.execute(request)).await {
         Ok(reply) => reply,
@@ -197,7 +205,8 @@ async fn answer(line: &[u8], administrator: &dyn Administrator) -> Reply {
 
 fn not_a_line(line: &[u8]) -> Reply {
     let reason = format!(
-        "a request is one line of at most {MESSAGE_BYTES_MAX} bytes; {} came without its end",
+        "invalid request: expected one line of at most {MESSAGE_BYTES_MAX} bytes, got {} bytes \
+         without a newline",
         line.len()
     );
     Reply::refused(reason)

@@ -34,10 +34,10 @@ const JOB_SIZE_MAX_DEFAULT: u32 = 65_535;
 #[derive(Debug, thiserror::Error)]
 pub(super) enum End {
     /// The library has left.
-    #[error("it has left")]
+    #[error("the client disconnected")]
     Left,
     /// The agent ends.
-    #[error("the agent ends")]
+    #[error("the agent is shutting down")]
     Stopped,
     /// The socket has failed.
     #[error(transparent)]

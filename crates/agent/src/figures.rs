@@ -59,7 +59,7 @@ impl Figures {
         let gone = self.libraries.gone.load(Ordering::Relaxed);
         let accepted = self.libraries.accepted.load(Ordering::Relaxed);
         let families = vec![
-            Family::gauge("connections", "Connections of libraries.", accepted - gone),
+            Family::gauge("connections", "Open client connections.", accepted - gone),
             Family::counter("connections_accepted", "Connections accepted.", accepted),
             Family::counters(
                 "refusals",
@@ -67,8 +67,13 @@ impl Figures {
                 "reason",
                 self.libraries.refusals.totals(),
             ),
-            Family::gauges("member_reached", "1 if a member is reached.", "member", reached),
-            Family::gauges("member_sessions", "Sessions at a member.", "member", sessions),
+            Family::gauges(
+                "member_reached",
+                "1 if the agent is connected to the member.",
+                "member",
+                reached,
+            ),
+            Family::gauges("member_sessions", "Sessions, by member.", "member", sessions),
             Family::counter(
                 "dial_failures",
                 "Failed attempts to connect to a member.",
@@ -79,11 +84,7 @@ impl Figures {
                 "Failed lookups of member names.",
                 failed_lookups(),
             ),
-            Family::counter(
-                "members_lost",
-                "How often a connection to a member ended.",
-                self.client.losses(),
-            ),
+            Family::counter("members_lost", "Disconnections from a member.", self.client.losses()),
         ];
         (phase, families)
     }

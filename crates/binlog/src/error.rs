@@ -7,13 +7,14 @@ use std::path::{Path, PathBuf};
 #[derive(Debug, thiserror::Error)]
 pub enum LogError {
     /// There are no files of beanstalkd.
-    #[error("{} has no log of beanstalkd (binlog.1, ..): give the directory of its flag -b", .0.display())]
+    #[error("{} contains no beanstalkd binlog (binlog.1, ..): pass the directory that beanstalkd uses with -b", .0.display())]
     NoLog(PathBuf),
     /// beanstalkd runs there.
     #[error("{} is in use by beanstalkd: stop it first", .0.display())]
     InUse(PathBuf),
     /// This is hardly a log.
-    #[error("{} and the files before it have more than {most} damaged places", path.display())]
+    #[error("the binlog up to {} is damaged in more than {most} places: check the disk, and that this \
+         is a beanstalkd binlog", path.display())]
     TooDamaged {
         /// The file that is read.
         path: PathBuf,
@@ -21,7 +22,8 @@ pub enum LogError {
         most: usize,
     },
     /// The log has changed since it was surveyed.
-    #[error("{}: the record at byte {offset} has changed since it was read first", path.display())]
+    #[error("{}: the record at byte {offset} changed during the import: stop the process that writes \
+         to it, or import a copy", path.display())]
     Changed {
         /// The file.
         path: PathBuf,

@@ -103,18 +103,18 @@ impl Layout {
         let at = &self.offsets;
         let id = u64_at(bytes, 0);
         if !(1..=ID_MAX).contains(&id) {
-            return Err("a job has an impossible id");
+            return Err("invalid job id");
         }
         let state = match bytes[at.state] {
             0 => State::Deleted,
             1 | 2 => State::Ready,
             3 => State::Buried,
             4 => State::Delayed,
-            _ => return Err("a job has an unknown state"),
+            _ => return Err("unknown job state"),
         };
         let body_bytes = u32_at(bytes, at.body);
         if !(2..=i32::MAX as u32).contains(&body_bytes) {
-            return Err("a body has an impossible length");
+            return Err("invalid body length");
         }
         let ttr = match self.time(bytes, at.ttr) {
             OLD_TTR_MIN_NANOS => Some(1),

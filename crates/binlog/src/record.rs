@@ -52,18 +52,18 @@ impl Record {
         let name_from = offset + layout.prefix_bytes as u64;
         let prefix = window.at(offset, layout.prefix_bytes)?;
         if prefix.len() < layout.prefix_bytes {
-            return misfit("a record is cut off", name_from);
+            return misfit("truncated record", name_from);
         }
         let name_bytes = prefix.iter().rev().fold(0, |number, byte| number << 8 | u64::from(*byte));
         if name_bytes > TUBE_NAME_LENGTH_MAX as u64 {
-            return misfit("the name of a tube has an impossible length", name_from);
+            return misfit("invalid tube name length", name_from);
         }
         let facts_from = name_from + name_bytes;
         let head_end = facts_from + layout.facts_bytes as u64;
         let length = usize::try_from(head_end - name_from).expect("a head is short");
         let head = window.at(name_from, length)?;
         if head.len() < length {
-            return misfit("a record is cut off", head_end);
+            return misfit("truncated record", head_end);
         }
         let (name, facts) = head.split_at(length - layout.facts_bytes);
         let facts = match layout.facts(facts) {
@@ -74,10 +74,10 @@ impl Record {
             return Ok(Ok(Self { facts, name: name_from..name_from, end: head_end }));
         }
         if TubeName::new(name).is_err() {
-            return misfit("a tube has an impossible name", head_end);
+            return misfit("invalid tube name", head_end);
         }
         if facts.state == State::Deleted {
-            return misfit("a new job is deleted", head_end);
+            return misfit("a new job has the state deleted", head_end);
         }
         let end = head_end + u64::from(facts.body_bytes);
         if window.at(end - 2, 2)? != b"\r\n" {

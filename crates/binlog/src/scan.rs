@@ -13,7 +13,7 @@ const WINDOW_BYTES: usize = 1 << 20;
 
 /// A part of the log that holds no record.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{}: {length} bytes from byte {offset} on: {why}", path.display())]
+#[error("{}: {length} bytes at offset {offset}: {why}", path.display())]
 pub struct Span {
     /// The file.
     pub path: PathBuf,
@@ -91,13 +91,13 @@ impl<'a> Scan<'a> {
             }
             Kind::Unused => {}
             Kind::Unknown(version) => {
-                let why = format!("the version {version} is unknown");
+                let why = format!("unsupported binlog version {version}");
                 return Ok(Some(file.span(0, file.length, why)));
             }
         }
         let before = self.position.checked_sub(2).map(|before| self.log.files[before].number);
         let is_gap = before.is_some_and(|before| before + 1 != file.number);
-        Ok(is_gap.then(|| file.span(0, 0, "files before this one are missing".to_owned())))
+        Ok(is_gap.then(|| file.span(0, 0, "earlier binlog files are missing".to_owned())))
     }
 }
 

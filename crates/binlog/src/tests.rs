@@ -159,7 +159,7 @@ fn damage_is_named_and_what_is_behind_it_is_read() {
         let [span] = &survey.damage[..] else { panic!("{damaged}: {:?}", survey.damage) };
         assert_eq!((span.offset, span.length), (from as u64, (to - from) as u64), "{damaged}");
         let begin = format!(
-            "{}: {} bytes from byte {from} on: ",
+            "{}: {} bytes at offset {from}: ",
             dir.path().join("binlog.1").display(),
             to - from
         );

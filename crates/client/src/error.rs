@@ -12,7 +12,9 @@ pub enum End {
     #[error("the session's lease has expired, or a permission was revoked")]
     Lapsed,
     /// It could not begin, or no member had room to carry it on: a limit of the cluster is reached.
-    #[error("no member accepts the session: a limit is reached")]
+    #[error(
+        "no member accepts the session: a cluster limit is reached. See `beanpole cluster limits`"
+    )]
     Refused,
     /// For as long as [`Options::patience`](super::Options::patience), no member could be reached.
     #[error("no member can be reached")]
@@ -56,10 +58,10 @@ pub enum ClientError {
     #[error("the server is out of capacity")]
     OutOfMemory,
     /// The command is `quit`: a session is ended by closing it.
-    #[error("a session is not ended by `quit`")]
+    #[error("`quit` is not supported in a session: close the session instead")]
     Quit,
     /// A reply that the command cannot have.
-    #[error("`{command}` was answered {reply:?}")]
+    #[error("unexpected reply to `{command}`: {reply:?}")]
     UnexpectedReply {
         /// What was asked for.
         command: CommandName,
@@ -67,6 +69,6 @@ pub enum ClientError {
         reply: String,
     },
     /// A reply that is none.
-    #[error("a reply cannot be read")]
+    #[error("cannot parse the server's reply")]
     UnreadableReply(#[from] ReplyDecodeError),
 }

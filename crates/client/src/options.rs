@@ -26,7 +26,7 @@ pub struct Options {
 #[derive(Clone, Debug, thiserror::Error, PartialEq, Eq)]
 pub enum OptionsError {
     /// Too few members, or too many.
-    #[error("{count} members, but a client needs 1 to {MEMBERS_MAX}")]
+    #[error("invalid number of members, {count}: expected 1 to {MEMBERS_MAX}")]
     Members {
         /// How many there are.
         count: usize,
@@ -38,7 +38,7 @@ pub enum OptionsError {
         lease: Duration,
     },
     /// A time is too short.
-    #[error("{name} is {time:?}, but at least {time_min:?}")]
+    #[error("invalid {name} {time:?}: the minimum is {time_min:?}")]
     TooShort {
         /// Which.
         name: &'static str,

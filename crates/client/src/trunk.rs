@@ -50,7 +50,7 @@ const LIMITS_WITHOUT_OTHERS: u32 = 10;
 pub(super) enum TrunkEnd {
     #[error("the member closed the connection")]
     Left,
-    #[error("it failed: {0}")]
+    #[error("connection error: {0}")]
     Io(#[from] io::Error),
     #[error("invalid frame from the member: {0}")]
     Frame(#[from] FrameError),

@@ -85,13 +85,16 @@ impl Default for CheckpointLimits {
 pub(crate) enum NoCheckpoint {
     #[error(transparent)]
     Storage(#[from] StorageError),
-    #[error("the disk is too slow: {copies} records changed ahead of it, {limit} are allowed")]
+    #[error(
+        "the disk is too slow: {copies} records changed before they were written, and the limit is \
+         {limit}"
+    )]
     TooManyCopies { copies: usize, limit: usize },
-    #[error("there is no room for run files that it would list")]
+    #[error("not enough disk space for its run files")]
     NoRoomForRuns,
-    #[error("the log waits for room")]
+    #[error("log writes are blocked because the disk is full")]
     LogWaits,
-    #[error("a snapshot of another member has taken the place of the state")]
+    #[error("a snapshot from another member replaced the local state")]
     Superseded,
 }
 
@@ -299,7 +302,9 @@ impl Checkpointer {
     /// space. So the checkpoint has them, and they need space only once, and only if they are not
     /// deleted by then.
     async fn recall(&self, state: &SharedState) {
-        tracing::warn!("no room for run files: the jobs in them come into the checkpoint");
+        tracing::warn!(
+            "not enough disk space for run files: their jobs are written to the checkpoint instead"
+        );
         loop {
             {
                 let queue = &mut state.lock().queue;
@@ -406,7 +411,7 @@ impl Checkpointer {
         self.kept.drain(..surplus);
         self.kept.push(KeptCheckpoint { applied_ops, ..KeptCheckpoint::found(info) });
         if let Err(error) = self.listed.forget_removed(&self.checkpoints, &self.cold) {
-            tracing::warn!("run files may stay for longer: {}", Chain(&error));
+            tracing::warn!("removal of unused run files may be delayed: {}", Chain(&error));
         }
         let (index, bytes) = (info.head.applied_index, info.file_bytes);
         let made = CheckpointMade { index, at: self.clock.wall_nanos(), jobs, bytes, millis };

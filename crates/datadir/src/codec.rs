@@ -55,11 +55,11 @@ impl TryFrom<Unchecked> for Membership {
     fn try_from(read: Unchecked) -> Result<Self, Self::Error> {
         let Unchecked { at, voters, addresses } = read;
         if voters.iter().any(BTreeSet::is_empty) {
-            return Err("a set of voters that is empty");
+            return Err("the set of voters is empty");
         }
         match voters.iter().flatten().all(|voter| addresses.contains_key(voter)) {
             true => Ok(Self { at, voters, addresses }),
-            false => Err("a voter without an address"),
+            false => Err("a voter has no address"),
         }
     }
 }

@@ -275,7 +275,7 @@ pub(crate) fn pointer(at: ColdBody) -> BodyPointer {
 /// a member that skipped it would differ from the others.
 pub(crate) fn or_abort<T>(result: Result<T, StorageError>) -> T {
     result.unwrap_or_else(|error| {
-        tracing::error!("a cold job cannot be read, ending at once: {}", Chain(&error));
+        tracing::error!("cannot read a job from disk, aborting: {}", Chain(&error));
         beanpole_system::stderr::abort();
     })
 }

@@ -79,7 +79,7 @@ impl Compaction {
         let now = (self.now)();
         self.cold.with(|set| {
             for error in set.write_sealed() {
-                tracing::error!("a run could not be written yet: {}", Chain(&error));
+                tracing::error!("cannot write a run file, retrying: {}", Chain(&error));
             }
             self.scheduler.advance(set, now);
         });
@@ -119,7 +119,7 @@ impl Scheduler {
                 self.failed(now);
                 let pause = self.pause;
                 tracing::warn!(
-                    "runs could not be compacted, again in {pause:?}: {}",
+                    "cannot compact run files, retrying in {pause:?}: {}",
                     Chain(&error)
                 );
             }

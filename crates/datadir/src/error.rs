@@ -54,10 +54,10 @@ pub enum OpenError {
         checkpoint: u64,
     },
     /// The list of run files in a checkpoint is not valid.
-    #[error("the list of run files in a checkpoint is not valid")]
+    #[error("a checkpoint has an invalid list of run files")]
     RunState,
     /// A part of the directory is missing.
-    #[error("{} is missing: this directory had it", .0.display())]
+    #[error("{} is missing from the data directory: put it back, or restore a backup", .0.display())]
     Missing(PathBuf),
     /// A thread could not be started.
     #[error("cannot start a thread: {0}")]

@@ -67,7 +67,7 @@ enum HistoryError {
     Decode(#[from] codec::DecodeError),
     #[error("the database panicked")]
     Panicked,
-    #[error("cannot remove what is there")]
+    #[error("cannot remove the existing file")]
     Remove(#[from] std::io::Error),
 }
 

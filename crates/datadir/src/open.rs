@@ -415,14 +415,13 @@ impl Opening {
         let Owner { cluster, member } = owner;
         let dir = self.dir.display();
         if member == FIRST_MEMBER {
-            tracing::warn!(target: "beanpole", %dir, "a new queue begins in this directory");
+            tracing::warn!(target: "beanpole", %dir, "the data directory is empty: creating a new queue");
             return;
         }
         tracing::info!(
             target: "beanpole",
             %dir,
-            "this process joins cluster {cluster:032x} as member {member}, and fetches its jobs from \
-             the others"
+            "joining cluster {cluster:032x} as member {member}, and replicating its jobs"
         );
     }
 
@@ -518,7 +517,10 @@ impl Opening {
     ) -> History {
         let torn_bytes = recovered.torn_bytes;
         if torn_bytes > 0 {
-            tracing::warn!(bytes = torn_bytes, "the log ended in a write that was cut off");
+            tracing::warn!(
+                bytes = torn_bytes,
+                "discarded an incomplete write at the end of the log"
+            );
         }
         let start = Start {
             incarnation,
@@ -554,6 +556,6 @@ fn refuse_gap(recovered: &Recovered, chosen: Option<&CheckpointInfo>) -> Result<
 /// Ends the process because the log has failed: nothing may be acknowledged, and no destructor may
 /// write.
 fn end_process(error: StorageError) {
-    tracing::error!("the log has failed, ending at once: {}", Chain(&error));
+    tracing::error!("the write-ahead log has failed, aborting: {}", Chain(&error));
     beanpole_system::stderr::abort();
 }

@@ -76,7 +76,7 @@ impl FoundState {
             return Ok(Self { checkpoint: None, cold, listed, runs });
         };
         for damaged in &choice.damaged {
-            tracing::error!("{damaged}: the one before it is used");
+            tracing::error!("{damaged}: falling back to the previous checkpoint");
         }
         let index = choice.chosen.head.applied_index;
         for older in checkpoints.list()?.into_iter().filter(|other| *other < index) {
@@ -331,5 +331,5 @@ impl Iterator for Records {
 
 fn next_record(reader: &mut CheckpointReader) -> Result<Option<CheckpointRecord>, OpenError> {
     let Some(bytes) = reader.next_record()? else { return Ok(None) };
-    Ok(Some(codec::decode("record of a checkpoint", bytes)?))
+    Ok(Some(codec::decode("checkpoint record", bytes)?))
 }

@@ -113,7 +113,7 @@ pub(super) async fn dial_socket(
                 };
                 match plain {
                     Some(link) => {
-                        let what = "a member is reached only without TLS";
+                        let what = "TLS to a member failed: connected without TLS";
                         tls.inspect(|tls| tls.tell(what, address, &error));
                         Ok(link)
                     }

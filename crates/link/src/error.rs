@@ -61,7 +61,7 @@ pub enum DialError {
     #[error("timed out")]
     TimedOut,
     /// The other side closed the connection in the middle of the handshake.
-    #[error("closed in the middle of the handshake")]
+    #[error("connection closed during the handshake")]
     Closed,
     /// The connection failed.
     #[error("{0}")]

@@ -54,7 +54,7 @@ pub(super) enum Rejection {
     WrongMember { member: u64, asked: u64 },
     #[error("member {member} expected a member here, but this node has not joined a cluster")]
     NotAMemberYet { member: u64 },
-    #[error("member {member} wants something unknown: purpose {purpose}")]
+    #[error("member {member} requested the unknown connection type {purpose}: upgrade this member")]
     UnknownPurpose { member: u64, purpose: u8 },
     #[error("the peer disconnected during the handshake")]
     Left,

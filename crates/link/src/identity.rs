@@ -20,7 +20,9 @@ pub struct Secret {
 
 /// A secret is too short.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the secret has {found} bytes without white space at its ends, and needs at least {min}")]
+#[error(
+    "the secret is too short: {found} bytes without surrounding white space, and the minimum is {min}"
+)]
 pub struct SecretError {
     /// Its length, bytes.
     pub found: usize,

@@ -151,7 +151,7 @@ impl MemberPort {
                 Err(error) if is_of_one_connection(&error) => {}
                 Err(error) => {
                     if !std::mem::replace(&mut is_logged, true) {
-                        tracing::warn!(%error, "cannot accept connections of members for now");
+                        tracing::warn!(%error, "cannot accept connections on the member port, retrying");
                     }
                     tokio::time::sleep(ACCEPT_PAUSE).await;
                 }

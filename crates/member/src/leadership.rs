@@ -49,7 +49,7 @@ impl Leadership {
     pub fn observe(&self, tick: u64, leader: Option<Leader>) {
         match self.changed(tick, leader) {
             Logged::Leads(Leader { member, term }) => {
-                tracing::info!(target: "beanpole", term, "member {member} leads now");
+                tracing::info!(target: "beanpole", term, "member {member} is now the leader");
             }
             Logged::Nobody => {
                 let millis = NOBODY_AFTER.as_millis();

@@ -19,7 +19,7 @@ const LATE: u64 = 30_000_000;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ScheduleError {
     /// It cannot be read.
-    #[error("schedule: `{text}` is none: {reason}")]
+    #[error("invalid cron expression `{text}`: {reason}")]
     Unreadable {
         /// The text.
         text: String,
@@ -27,7 +27,7 @@ pub enum ScheduleError {
         reason: String,
     },
     /// There is no such day.
-    #[error("schedule: `{0}` names a day that no month has")]
+    #[error("invalid cron expression `{0}`: this date never occurs")]
     Never(String),
 }
 
@@ -51,7 +51,7 @@ impl Schedule {
         let mut words = text.split(|char: char| !char.is_ascii_alphabetic());
         if text.contains(['@', '#', '?', '+']) || !words.all(is_name) {
             return Err(unreadable(
-                "numbers, *, lists, ranges, steps and names like MON and JAN are possible",
+                "expected numbers, *, lists, ranges, steps, or names such as MON and JAN",
             ));
         }
         let parser =
@@ -146,11 +146,11 @@ mod tests {
             ("61 * * * *", "out of bounds"),
             ("* * * *", "5 fields"),
             ("* * * * * *", "5 fields"),
-            ("@hourly", "are possible"),
-            ("0 0 L * *", "are possible"),
-            ("0 0 * * MON#2", "are possible"),
-            ("0 0 30 2 *", "no month has"),
-            ("a b c d e", "are possible"),
+            ("@hourly", "expected numbers"),
+            ("0 0 L * *", "expected numbers"),
+            ("0 0 * * MON#2", "expected numbers"),
+            ("0 0 30 2 *", "never occurs"),
+            ("a b c d e", "expected numbers"),
         ] {
             let error = Schedule::read(bad).expect_err(bad).to_string();
             assert!(error.contains(words) && error.contains(bad), "{error}");

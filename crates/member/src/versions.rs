@@ -24,8 +24,8 @@ pub const FIRST_VERSION: &str = "0.1.0";
 /// A member is too old for the level of its cluster.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{who} runs beanpole {version}, which does not know level {level} of this cluster: start there the \
-     version that the other members run"
+    "{who} runs beanpole {version}, which does not support the cluster's level {level}: upgrade it \
+     to the version of the other members"
 )]
 pub struct TooOld {
     who: String,

@@ -160,15 +160,15 @@ impl Board {
         let posted = Arc::clone(&self.posted.lock());
         let age = posted.figures.as_ref().map_or(Duration::ZERO, |figures| self.age(figures));
         if age >= STILL_MAX {
-            let text = format!("stuck: the server has done nothing for {} s", age.as_secs());
+            let text = format!("stuck: the server has made no progress for {} s", age.as_secs());
             return Health { is_ready: false, text };
         }
         let meaning = match posted.phase.as_str() {
-            PHASE_WAITING => ": this process is no member of a cluster yet",
-            PHASE_REPLAYING => ": reading the log, or waiting for a leader",
-            PHASE_NO_MAJORITY => ": this member is not part of a majority",
+            PHASE_WAITING => ": this node has not joined a cluster yet",
+            PHASE_REPLAYING => ": replaying the log, or waiting for a leader",
+            PHASE_NO_MAJORITY => ": this member has no quorum",
             PHASE_NO_MEMBER => ": none of the members can be reached",
-            PHASE_ENDING => ": answering what is under way",
+            PHASE_ENDING => ": finishing in-flight commands",
             _ => "",
         };
         let text = format!("{}{meaning}", posted.phase);
@@ -182,7 +182,7 @@ impl Board {
         if let Some(figures) = &posted.figures {
             families.push(Family::gauge(
                 "figures_age_seconds",
-                "Time since the figures of the server were copied, which it does every second.",
+                "Age of the server's metrics, which are refreshed every second.",
                 self.age(figures),
             ));
             families.extend(figures.families.iter().cloned());
@@ -207,23 +207,23 @@ impl Board {
         vec![
             Family::gauges(
                 "build_info",
-                "1, with the release of beanpole.",
+                "Always 1, labelled with the beanpole version.",
                 "version",
                 [(env!("CARGO_PKG_VERSION"), true)],
             ),
             Family::gauge(
                 "process_start_time_seconds",
-                "When the process started, since 1970.",
+                "Start time of the process, as a Unix timestamp.",
                 self.started,
             ),
             Family::counter(
                 "process_cpu_seconds",
-                "Processor time used, in user and in system mode.",
+                "User and system CPU time used.",
                 processor_time(),
             ),
             Family::gauge(
                 "process_resident_memory_bytes",
-                "Memory of the process, as the kernel counts it.",
+                "Resident memory of the process.",
                 resident_bytes().unwrap_or_default(),
             ),
             Family::gauge(

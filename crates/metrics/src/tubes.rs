@@ -55,9 +55,14 @@ impl Selection {
             let place = match name {
                 "tube" => &mut selection.tube,
                 "group" => &mut selection.group,
-                _ => return Err(format!("there are tube=REGEX and group=REGEX, but no {name}")),
+                _ => {
+                    return Err(format!(
+                        "unknown parameter {name}: expected tube=REGEX or group=REGEX"
+                    ));
+                }
             };
-            let text = percent_decoded(value).ok_or_else(|| format!("{name}: a % is misplaced"))?;
+            let text = percent_decoded(value)
+                .ok_or_else(|| format!("{name}: invalid percent-encoding"))?;
             // Names of tubes are ASCII.
             let regex = RegexBuilder::new(&text).unicode(false).size_limit(REGEX_BYTES_MAX).build();
             let regex = regex.map_err(|error| format!("{name}: {error}"))?;
@@ -123,7 +128,7 @@ impl<'a> Shown<'a> {
         let mut families = vec![
             Family::gauge(
                 "tubes_left_out",
-                "Tubes or groups that were chosen and are not shown.",
+                "Matching tubes or groups that were omitted because of the limit.",
                 self.left_out,
             ),
             self.jobs(),
@@ -132,7 +137,7 @@ impl<'a> Shown<'a> {
             self.gauges("tube_waiting", "Connections that wait for a job.", |it| it.waiting),
             Family::gauges(
                 "tube_pause_seconds",
-                "How long the tube stays paused.",
+                "Remaining pause time of the tube.",
                 "tube",
                 self.tubes.iter().map(|(name, it)| (name.clone(), it.pause)),
             ),
@@ -276,9 +281,9 @@ mod tests {
         for (query, part) in [
             ("tube=(", "unclosed group"),
             ("group=a{9999}{999}", "size limit"),
-            ("tube=%2", "misplaced"),
-            ("tube=%+1", "misplaced"),
-            ("tube=%ff", "misplaced"),
+            ("tube=%2", "percent-encoding"),
+            ("tube=%+1", "percent-encoding"),
+            ("tube=%ff", "percent-encoding"),
             ("tubes=a", "no tubes"),
             ("tube=a&tube=b", "twice"),
         ] {

@@ -80,7 +80,7 @@ impl Backup {
         let mut header = self.header.ok_or(RestoreError::NoHeader)?;
         let next_job = header.next.job.checked_add(SKIPPED_JOBS);
         header.next.job =
-            next_job.ok_or(contradiction(Item::Header, "has a number that is too large"))?;
+            next_job.ok_or(contradiction(Item::Header, "has a number out of range"))?;
         let stays = |(id, tube): &(&TubeId, &BackupTube)| {
             **id == TubeId::DEFAULT || self.has_jobs(**id, tube) || tube.facts.has_operator_pause()
         };

@@ -112,7 +112,7 @@ impl<'a> Loading<'a> {
     pub(super) fn end(self, queue: &mut Queue) -> Result<(), RestoreError> {
         for (id, shelves) in self.evicted {
             let tube = queue.tubes.change(&id);
-            let missing = contradiction(Item::Tube(id), "has jobs and is not there");
+            let missing = contradiction(Item::Tube(id), "has jobs but does not exist");
             tube.ok_or(missing)?.cold.add_all(&shelves);
         }
         Ok(())

@@ -105,13 +105,13 @@ impl Queue {
             Record::Key(id, facts) => (Item::Key(id), self.keys.insert(id, facts)),
             Record::Level(level) => {
                 require(level <= Level::NEWEST, Item::Level, "is of a newer version")?;
-                require(level > Level::FIRST, Item::Level, "goes without saying")?;
+                require(level > Level::FIRST, Item::Level, "has a redundant record")?;
                 (Item::Level, std::mem::replace(&mut self.level, level) == Level::FIRST)
             }
             Record::Rollout(rollout) => (Item::Rules, self.rollout.replace(rollout).is_none()),
             Record::Rules(pattern, facts) => {
                 let item = Item::Rules;
-                require(!facts.rules.is_empty(), item, "are none")?;
+                require(!facts.rules.is_empty(), item, "are empty")?;
                 let new = self.rule_book.get(&pattern).is_none();
                 require(self.rule_book.set(&pattern, Some(facts)), item, "are too many")?;
                 (item, new)
@@ -126,18 +126,18 @@ impl Queue {
             let item = Item::Tube(*id);
             let TubeFacts { name, place, pause, total_jobs, deletes, pauses } = &tube.facts;
             let is_sound = [total_jobs, deletes, pauses].into_iter().all(is_plausible);
-            require(id.0 < self.next.tube, item, "was not given out yet")?;
+            require(id.0 < self.next.tube, item, "has an id that was never allocated")?;
             require(is_sound, item, "has a counter that is too large")?;
             self.tables.add_name(tube);
             let new = self.tube_ids.insert(name.clone(), *id).is_none();
-            require(new, item, "has the name of another")?;
+            require(new, item, "has a duplicate name")?;
             let place = usize::try_from(*place).ok().and_then(|place| order.get_mut(place));
             let earlier = place.map(|place| place.replace(*id));
-            require(earlier == Some(None), item, "has no place of its own")?;
+            require(earlier == Some(None), item, "has an invalid or duplicate position")?;
             if let Some(pause) = pause {
                 self.deadlines.add(pause.until, Timer::Pause(*id));
             }
-            require(tube.cold.is_plausible(), item, "has cold jobs that cannot be")?;
+            require(tube.cold.is_plausible(), item, "has an invalid count of jobs on disk")?;
         }
         // There are as many tubes as places, and no two share one: so every place is filled.
         self.tube_order = order.into_iter().flatten().collect();
@@ -154,9 +154,13 @@ impl Queue {
             }
             if let Hearing::Returning { from, before } = member.facts.hearing {
                 let plausible = from <= before && before <= self.next.wait;
-                require(plausible, item, "has waiters to look at that did not begin to wait")?;
+                require(plausible, item, "refers to waiting clients that do not exist")?;
                 let over = member.facts.state != MemberState::Living;
-                require(over || returning.contains(id), item, "returns for ever")?;
+                require(
+                    over || returning.contains(id),
+                    item,
+                    "has an unfinished release that cannot complete",
+                )?;
             }
         }
         Ok(())
@@ -177,27 +181,32 @@ impl Queue {
                     member.add(facts);
                 }
             }
-            require(home != Home::LeftOver, item, "is left over")?;
+            require(home != Home::LeftOver, item, "is orphaned")?;
             if facts.closing {
-                require(facts.has_let_go(), item, "is closing but has not let go")?;
+                require(facts.has_let_go(), item, "is closing but still holds resources")?;
                 let ends = home == Home::Ending || closings.contains(id);
-                require(ends, item, "is closing for ever")?;
+                require(ends, item, "has an unfinished close that cannot complete")?;
                 continue;
             }
-            require(facts.lease.is_some() == id.is_leased(), item, "has a lease that is not its")?;
+            require(facts.lease.is_some() == id.is_leased(), item, "has a mismatched lease")?;
             if let Some(lease) = &facts.lease {
                 self.leases.derive(*id, lease, &mut self.deadlines)?;
-                require(id.connection.0 < self.next.session, item, "was not given out yet")?;
+                require(
+                    id.connection.0 < self.next.session,
+                    item,
+                    "has an id that was never allocated",
+                )?;
                 self.tables.add_kept(lease.kept.len());
             }
             let distinct: BTreeSet<_> = facts.watched.iter().collect();
             require(!distinct.is_empty(), item, "watches nothing")?;
             require(distinct.len() == facts.watched.len(), item, "watches a tube twice")?;
             let used = self.tubes.change(&facts.used);
-            used.ok_or(contradiction(item, "uses a tube that is not there"))?.using += 1;
+            used.ok_or(contradiction(item, "uses a tube that does not exist"))?.using += 1;
             for tube in &facts.watched {
                 let tube = self.tubes.change(tube);
-                tube.ok_or(contradiction(item, "watches a tube that is not there"))?.watching += 1;
+                tube.ok_or(contradiction(item, "watches a tube that does not exist"))?.watching +=
+                    1;
             }
             let counted = facts.watched.iter().filter(|tube| **tube != TubeId::DEFAULT);
             self.watches += counted.count() as u64;
@@ -231,15 +240,15 @@ impl Queue {
             let item = Item::Job(*id);
             check_job(&self.next, *id, job)?;
             let tube = self.tubes.change(&job.tube);
-            let tube = tube.ok_or(contradiction(item, "is in a tube that is not there"))?;
+            let tube = tube.ok_or(contradiction(item, "is in a tube that does not exist"))?;
             match job.state {
                 JobState::Ready { .. } | JobState::Delayed { .. } => {}
                 JobState::Reserved { by, .. } => {
-                    require(self.sessions.contains(&by), item, "is held by nobody")?;
+                    require(self.sessions.contains(&by), item, "is reserved by no session")?;
                 }
                 JobState::Buried { sequence } => {
                     let alone = !tube.buried.contains_key(&sequence);
-                    require(alone, item, "was buried together with another")?;
+                    require(alone, item, "has a duplicate burial sequence number")?;
                 }
             }
             self.job_counts.add_bytes(job);
@@ -264,13 +273,17 @@ impl Queue {
             let (sequence, until) = match session.facts.blocked_by {
                 BlockedBy::Nothing => continue,
                 BlockedBy::Kick => {
-                    require(kicking.contains(id), item, "waits for a kick that is not there")?;
+                    require(kicking.contains(id), item, "refers to a kick that does not exist")?;
                     continue;
                 }
                 BlockedBy::Reserve { sequence, until } => (sequence, until),
             };
-            require(sequence < self.next.wait, item, "has not begun to wait yet")?;
-            require(sequences.insert(sequence), item, "began to wait together with another")?;
+            require(
+                sequence < self.next.wait,
+                item,
+                "has a wait sequence number that was never allocated",
+            )?;
+            require(sequences.insert(sequence), item, "has a duplicate wait sequence number")?;
             self.tables.add_wait();
             if let Some(until) = until {
                 self.deadlines.add(until, Timer::WaitOver(*id));
@@ -294,7 +307,7 @@ impl Queue {
     fn check_continuations(&mut self) -> Result<(), RestoreError> {
         for (id, continuation) in self.continuations.iter() {
             let item = Item::Continuation(id.0);
-            require(id.0 < self.next.continuation, item, "was not given out yet")?;
+            require(id.0 < self.next.continuation, item, "has an id that was never allocated")?;
             match continuation {
                 Continuation::EndIncarnations { member, last }
                 | Continuation::DetachIncarnations { member, last } => {
@@ -330,9 +343,17 @@ impl Queue {
         for (hash, facts) in self.keys.iter() {
             let item = Item::Key(*hash);
             let alone = self.key_order.insert(facts.sequence, *hash).is_none();
-            require(alone, item, "came together with another")?;
-            require(facts.sequence < self.next.key, item, "did not come yet")?;
-            require(facts.job.0 < self.next.job, item, "is of a job that was not given out yet")?;
+            require(alone, item, "has a duplicate sequence number")?;
+            require(
+                facts.sequence < self.next.key,
+                item,
+                "has a sequence number that was never allocated",
+            )?;
+            require(
+                facts.job.0 < self.next.job,
+                item,
+                "refers to a job id that was never allocated",
+            )?;
         }
         require(self.keys.len() <= KEYS_MAX, Item::Header, "remembers too many keys")
     }
@@ -347,7 +368,7 @@ impl Queue {
     fn check_tubes(&self) -> Result<(), RestoreError> {
         for (id, tube) in self.tubes.iter() {
             let item = Item::Tube(*id);
-            require(*id == TubeId::DEFAULT || !tube.is_unused(), item, "is there for nothing")?;
+            require(*id == TubeId::DEFAULT || !tube.is_unused(), item, "is unreferenced")?;
             let idle = tube.first(Order::Ready).is_none() || self.first_waiter(*id).is_none();
             let excused = !tube.hands_out() || !self.has_room();
             require(excused || idle, item, "has ready jobs and waiters")?;
@@ -456,7 +477,7 @@ impl Leases {
     ) -> Result<(), RestoreError> {
         let item = Item::Session(id);
         let first = self.by_token.insert(lease.token, id).is_none();
-        require(first, item, "has the token of another")?;
+        require(first, item, "has a duplicate token")?;
         match lease.state {
             SessionState::Attached(connection) => {
                 let alone = self.by_connection.insert(connection, id).is_none();
@@ -466,14 +487,18 @@ impl Leases {
         }
         let numbers = lease.kept.iter().map(|(number, _)| *number).chain(lease.waiting);
         let rising = numbers.clone().zip(numbers.clone().skip(1)).all(|(one, next)| one < next);
-        require(rising, item, "keeps outcomes that are not in order")?;
+        require(rising, item, "has stored replies that are out of order")?;
         let greatest = numbers.last().unwrap_or_default();
-        require(greatest <= lease.last && lease.last <= NUMBER_MAX, item, "keeps what is to come")?;
-        require(lease.kept.len() <= KEPT_OUTCOMES_MAX, item, "keeps too many outcomes")
+        require(
+            greatest <= lease.last && lease.last <= NUMBER_MAX,
+            item,
+            "has a stored reply to a future command",
+        )?;
+        require(lease.kept.len() <= KEPT_OUTCOMES_MAX, item, "has too many stored replies")
     }
 }
 
 fn check_numbers(header: &Header) -> Result<(), RestoreError> {
     let plausible = header.next.all().iter().chain(&header.totals.all()).all(is_plausible);
-    require(plausible, Item::Header, "has a number that is too large")
+    require(plausible, Item::Header, "has a number out of range")
 }

@@ -51,10 +51,14 @@ pub enum Item {
 /// Checks a job as far as the header is enough for it.
 pub(super) fn check_job(next: &NextNumbers, id: JobId, job: &Job) -> Result<(), RestoreError> {
     let item = Item::Job(id);
-    require((1..next.job).contains(&id.0), item, "was not given out yet")?;
-    require(job.ttr > 0, item, "has no time to run")?;
+    require((1..next.job).contains(&id.0), item, "has an id that was never allocated")?;
+    require(job.ttr > 0, item, "has a TTR of 0")?;
     match job.state {
-        JobState::Buried { sequence } => require(sequence < next.bury, item, "was not buried yet"),
+        JobState::Buried { sequence } => require(
+            sequence < next.bury,
+            item,
+            "has a burial sequence number that was never allocated",
+        ),
         _ => Ok(()),
     }
 }

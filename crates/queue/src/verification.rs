@@ -47,7 +47,9 @@ impl Queue {
         for (id, job) in cold {
             check_job(&next, id, &job)?;
             require(ids.insert(id.0), Item::Job(id), "is recorded twice")?;
-            let at = job.shelf(id).ok_or(contradiction(Item::Job(id), "is reserved and cold"))?;
+            let at = job
+                .shelf(id)
+                .ok_or(contradiction(Item::Job(id), "is reserved but not in memory"))?;
             tubes.entry(job.tube).or_default()[1].add(&job, at);
         }
         tubes.into_iter().try_for_each(|(id, [recorded, found])| {

@@ -62,9 +62,9 @@ enum Position {
 pub enum WalkError {
     #[error(transparent)]
     Pattern(#[from] InvalidTubePattern),
-    #[error("`{0}` is no place to go on from: `next` of the page before is wanted")]
+    #[error("invalid cursor `{0}`: expected the `next` value of the previous page")]
     Position(String),
-    #[error("{0} ids are too many: {PAGE_MAX} at most")]
+    #[error("too many ids ({0}): the maximum is {PAGE_MAX}")]
     Ids(usize),
 }
 

@@ -147,7 +147,7 @@ impl LogStore {
         let Some(wal) = &self.shared.wal else { return Ok(()) };
         let (done, synced) = oneshot::channel();
         wal.sync(Box::new(move || _ = done.send(())));
-        synced.await.map_err(|_| io::Error::other("the log thread has ended"))
+        synced.await.map_err(|_| io::Error::other("the log writer thread has stopped"))
     }
 
     /// Notes that entries up to `index` are applied, and can be dropped from memory.
@@ -315,7 +315,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             let (done, synced) = oneshot::channel();
             let bytes = Bytes::from(codec::bytes(&encoding::plain_vote(vote)));
             wal.save_vote(bytes, Box::new(move || _ = done.send(())));
-            synced.await.map_err(|_| io::Error::other("the log thread has ended"))?;
+            synced.await.map_err(|_| io::Error::other("the log writer thread has stopped"))?;
         }
         self.shared.state.lock().vote = Some(*vote);
         Ok(())

@@ -53,7 +53,7 @@ pub enum StartError {
     #[error(transparent)]
     Open(#[from] OpenError),
     /// openraft refused to start.
-    #[error("the log could not be started: {0}")]
+    #[error("cannot start the Raft log: {0}")]
     Raft(String),
     /// The directory belongs to a member of a cluster, and there is no `[cluster]` table.
     #[error(
@@ -320,7 +320,9 @@ impl Node {
     pub async fn hand_over(&self) {
         let handed = tokio::time::timeout(HAND_OVER_LIMIT, self.cluster.hand_over_any());
         if !handed.await.unwrap_or(false) {
-            tracing::warn!("no other member leads yet: the others will elect one");
+            tracing::warn!(
+                "leadership was not transferred before shutdown: the other members will elect a leader"
+            );
         }
     }
 
@@ -430,12 +432,12 @@ async fn log_failed(
 ) -> String {
     tokio::select! {
         ended = proposer => match ended {
-            Ok(Ok(())) => "the proposer has ended".to_owned(),
+            Ok(Ok(())) => "the Raft proposer task has stopped".to_owned(),
             Ok(Err(stopped)) => stopped.to_string(),
             Err(panicked) => panicked.to_string(),
         },
         (ended, _, _) = tasks => match ended {
-            Ok(()) => "a task of the log has ended".to_owned(),
+            Ok(()) => "a Raft task has stopped".to_owned(),
             Err(panicked) => panicked.to_string(),
         },
         reason = stopped(raft) => reason,

@@ -115,7 +115,7 @@ impl Proposer {
             if let Some(leader) = leading(&self.raft) {
                 return Ok(leader);
             }
-            metrics.changed().await.map_err(|_| Stopped("openraft has ended".to_owned()))?;
+            metrics.changed().await.map_err(|_| Stopped("Raft has shut down".to_owned()))?;
         }
     }
 

@@ -328,7 +328,7 @@ impl Replica {
                     // The cluster took this member for dead, or has removed it.
                     if is_ended && self.end_incarnation() {
                         tracing::warn!(
-                            "the cluster declared this member dead: its clients are closed"
+                            "the cluster declared this member dead: closing client connections"
                         );
                     }
                 }
@@ -374,9 +374,9 @@ impl Replica {
         self.digests.lock().clear();
         if was_open || self.is_open_in(&state.queue) {
             tracing::warn!(
-                applied = ?state.applied,
+                applied = state.applied.map(|id| id.index),
                 installed = state.snapshot_installed,
-                "a snapshot replaced the local state: clients are closed"
+                "a snapshot replaced the local state: closing client connections"
             );
             // The outcomes of this incarnation's ops will never be seen here.
             self.end_incarnation();

@@ -73,12 +73,12 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         data: SnapshotData,
     ) -> Result<(), io::Error> {
         let SnapshotData::Loaded(loaded) = data else {
-            return Err(refuse(format!("{meta} was not received")));
+            return Err(refuse(format!("snapshot {meta} was not received")));
         };
         let described = loaded.source.info().head.applied_index;
         match plain_meta(meta).filter(|plain| plain.applied.index == described) {
             Some(plain) => self.replica.install(plain, loaded),
-            None => Err(refuse(format!("{meta} is not of the checkpoint {described}"))),
+            None => Err(refuse(format!("snapshot {meta} does not match checkpoint {described}"))),
         }
     }
 

@@ -162,7 +162,7 @@ impl Files {
         let mut bytes = vec![0; length];
         let open = self.open(uid)?;
         open.file.read_exact_at(&mut bytes, offset).map_err(|error| match error.kind() {
-            ErrorKind::UnexpectedEof => self.damaged(uid, offset, "it ends too early"),
+            ErrorKind::UnexpectedEof => self.damaged(uid, offset, "the file is truncated"),
             _ => Part::Run.fault(self.path(uid), Fault::Io { action: "read", source: error }),
         })?;
         Ok(bytes)
@@ -170,7 +170,7 @@ impl Files {
 
     /// Reads a body. It is damaged if it reaches beyond `bodies_end`.
     pub(super) fn body(&self, at: &BodyPointer, bodies_end: u64) -> Result<Bytes, StorageError> {
-        let damaged = || self.damaged(at.file, at.offset, "a body is not valid");
+        let damaged = || self.damaged(at.file, at.offset, "invalid job body");
         let end = at.offset.checked_add(u64::from(at.length));
         if end.is_none_or(|end| end > bodies_end) {
             return Err(damaged());

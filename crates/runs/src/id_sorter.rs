@@ -142,7 +142,7 @@ impl IdSorter {
         let mut bytes = vec![0; PAGE_BYTES];
         file.read_exact_at(&mut bytes, page_at(number)).context(Part::Run, "read", &path)?;
         let page = pages::decode_id_page((self.uid, page_at(number)), &bytes);
-        let damaged = Part::Run.damaged(path, page_at(number), "a page of ids is not valid");
+        let damaged = Part::Run.damaged(path, page_at(number), "invalid id index page");
         page.map(|(_, entries)| entries).ok_or(damaged)
     }
 

@@ -41,23 +41,23 @@ impl RunFile {
         let open = files.open(uid)?;
         let length = open.file.length().context(Part::Run, "measure", &files.path(uid))?;
         if length != file_bytes || length < (HEAD_BYTES + FOOT_BYTES) as u64 {
-            return Err(files.damaged(uid, length, "it ends too early"));
+            return Err(files.damaged(uid, length, "the file is truncated"));
         }
         let foot = files.read(uid, foot_at, FOOT_BYTES)?;
         let foot = Foot::decode(foot.as_slice().try_into().expect("read with that length"));
-        let foot = foot.ok_or_else(|| files.damaged(uid, foot_at, "its foot is not valid"))?;
+        let foot = foot.ok_or_else(|| files.damaged(uid, foot_at, "invalid footer"))?;
         check_foot(files, uid, &foot)?;
         if foot.file_bytes != file_bytes || foot.crc() != foot_crc {
-            return Err(files.damaged(uid, foot_at, "its foot is not valid"));
+            return Err(files.damaged(uid, foot_at, "invalid footer"));
         }
         let head = files.read(uid, 0, HEAD_BYTES)?;
         if !format::is_head_of(head.as_slice().try_into().expect("read with that length"), uid) {
-            return Err(files.damaged(uid, 0, "its head is not valid"));
+            return Err(files.damaged(uid, 0, "invalid header"));
         }
         let mut summary = Summary::default();
         if content == Content::All {
             let bytes = files.read(uid, foot.summary_at, foot.summary_bytes() as usize)?;
-            let damaged = || files.damaged(uid, foot.summary_at, "its summary is not valid");
+            let damaged = || files.damaged(uid, foot.summary_at, "invalid summary");
             summary = Summary::decode(&bytes, &foot).ok_or_else(damaged)?;
         }
         Ok(Self { files: files.clone(), foot, summary })
@@ -123,7 +123,7 @@ impl RunFile {
         let found = ids.binary_search_by_key(&id, |(id, _)| *id);
         let ordinal = found.ok().map(|position| ids[position].1);
         if ordinal.is_some_and(|ordinal| ordinal >= self.foot.records) {
-            return Err(self.damaged(self.id_page_at(number), "a page of ids is not valid"));
+            return Err(self.damaged(self.id_page_at(number), "invalid id index page"));
         }
         Ok(ordinal)
     }
@@ -169,11 +169,7 @@ impl RunFile {
             progress.fetch_add(length, Ordering::Relaxed);
         }
         let is_whole = hasher.finalize() == self.foot.file_crc;
-        if is_whole {
-            Ok(())
-        } else {
-            Err(self.damaged(0, "its bytes are not those that were written"))
-        }
+        if is_whole { Ok(()) } else { Err(self.damaged(0, "checksum mismatch")) }
     }
 
     /// Reads all pages and blocks, and checks their checksums.
@@ -200,7 +196,7 @@ impl RunFile {
 
     /// Reads a block without the cache.
     pub(super) fn read_block(&self, entry: &BlockEntry) -> Result<Block, StorageError> {
-        let damaged = || self.damaged(entry.offset, "a block is not valid");
+        let damaged = || self.damaged(entry.offset, "invalid block");
         if entry.length as usize > BLOCK_BYTES_MAX {
             return Err(damaged());
         }
@@ -215,8 +211,7 @@ impl RunFile {
             None => Some(self.uid()),
             Some(position) => self.summary.references.get(position as usize).copied(),
         };
-        let file =
-            file.ok_or_else(|| self.damaged(self.foot.bodies_end, "a block is not valid"))?;
+        let file = file.ok_or_else(|| self.damaged(self.foot.bodies_end, "invalid block"))?;
         let body =
             BodyPointer { file, offset: record.offset, length: record.length, crc: record.crc };
         Ok(Stored { place: record.place, facts: record.facts, body })
@@ -225,7 +220,7 @@ impl RunFile {
     fn position(&self, block: &Block, ordinal: u32) -> Result<usize, StorageError> {
         let position = ordinal.checked_sub(block.first).map(|position| position as usize);
         let position = position.filter(|position| *position < block.count());
-        position.ok_or_else(|| self.damaged(self.foot.index_at, "a page of places is not valid"))
+        position.ok_or_else(|| self.damaged(self.foot.index_at, "invalid position index page"))
     }
 
     fn block(&self, entry: &BlockEntry) -> Result<Arc<Block>, StorageError> {
@@ -248,7 +243,7 @@ impl RunFile {
         let page = pages::decode_index_page(key, &bytes);
         let page = page.filter(|(found, _)| *found as usize == number);
         let (_, entries) =
-            page.ok_or_else(|| self.damaged(offset, "a page of places is not valid"))?;
+            page.ok_or_else(|| self.damaged(offset, "invalid position index page"))?;
         let page = Arc::new(entries);
         self.files.cache(key, Page::Index(page.clone()));
         Ok(page)
@@ -263,8 +258,7 @@ impl RunFile {
         let bytes = self.files.read(self.uid(), offset, PAGE_BYTES)?;
         let page = pages::decode_id_page(key, &bytes);
         let page = page.filter(|(found, _)| *found as usize == number);
-        let (_, entries) =
-            page.ok_or_else(|| self.damaged(offset, "a page of ids is not valid"))?;
+        let (_, entries) = page.ok_or_else(|| self.damaged(offset, "invalid id index page"))?;
         let page = Arc::new(entries);
         self.files.cache(key, Page::Ids(page.clone()));
         Ok(page)
@@ -298,11 +292,7 @@ fn check_foot(files: &Files, uid: RunUid, foot: &Foot) -> Result<(), StorageErro
         return Err(Part::Run.foreign(file, expected, found));
     }
     if foot.uid != uid {
-        return Err(files.damaged(
-            uid,
-            foot.file_bytes - FOOT_BYTES as u64,
-            "its foot is not valid",
-        ));
+        return Err(files.damaged(uid, foot.file_bytes - FOOT_BYTES as u64, "invalid footer"));
     }
     Ok(())
 }

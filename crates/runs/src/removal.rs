@@ -49,7 +49,7 @@ impl Job for Remove {
             match self.files.remove(uid) {
                 Ok(()) => state.removed.push(uid),
                 Err(error) => {
-                    tracing::warn!("a run file that nobody needs stays: {}", Chain(&error));
+                    tracing::warn!("cannot remove an unused run file: {}", Chain(&error));
                 }
             }
         }

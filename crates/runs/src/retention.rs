@@ -180,7 +180,7 @@ impl RunSet {
         };
         if tombstones.records() != run.records {
             let foot_at = state.file_bytes - format::FOOT_BYTES as u64;
-            return Err(self.files.damaged(state.uid, foot_at, "its foot is not valid"));
+            return Err(self.files.damaged(state.uid, foot_at, "invalid footer"));
         }
         self.add(run, state.live, Some(tombstones));
         Ok(())

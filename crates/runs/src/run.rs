@@ -159,7 +159,7 @@ impl Run {
         match self.data() {
             Data::Sealed(sealed) => {
                 let body = sealed.body(at).filter(|body| body.len() == at.length as usize);
-                body.ok_or_else(|| files.damaged(self.uid, at.offset, "a body is not valid"))
+                body.ok_or_else(|| files.damaged(self.uid, at.offset, "invalid job body"))
             }
             Data::File(file) => file.body(at),
         }

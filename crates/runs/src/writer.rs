@@ -172,7 +172,7 @@ impl<S: Source> RunWriter<S> {
         let position = self.position();
         let area = &mut self.records;
         if area.last >= Some(record.place) {
-            return Err(self.files.damaged(self.uid, position, "an id is there twice"));
+            return Err(self.files.damaged(self.uid, position, "duplicate job id"));
         }
         let ordinal = area.count;
         area.put(self.uid, record);
@@ -205,7 +205,7 @@ impl<S: Source> RunWriter<S> {
         let before = self.id_ranges.last().map(|(_, last)| *last);
         let is_double = entries.windows(2).any(|pair| pair[0].0 == pair[1].0);
         if is_double || before == Some(first) {
-            return Err(self.files.damaged(self.uid, self.position(), "an id is there twice"));
+            return Err(self.files.damaged(self.uid, self.position(), "duplicate job id"));
         }
         let number = u32::try_from(self.id_ranges.len()).expect("fewer pages than records");
         let page = pages::id_page((self.uid, self.position()), number, entries);

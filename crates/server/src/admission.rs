@@ -170,7 +170,8 @@ impl Admission {
             false => tracing::warn!(
                 used = limit - self.memory.jobs_room(),
                 limit,
-                "there is no memory for more jobs, and none can be written out: puts are refused"
+                "job memory is full, and no jobs can be evicted to disk: puts are refused. Add \
+                 workers, or raise --memory"
             ),
         }
     }
@@ -182,7 +183,8 @@ impl Admission {
             tracing::warn!(
                 used,
                 limit,
-                "connections take up all the memory for them: puts with large bodies are refused"
+                "connection memory is full: puts with large bodies are refused. Close clients, or \
+                 raise --memory"
             );
         }
     }
@@ -194,8 +196,8 @@ impl Admission {
             tracing::warn!(
                 free,
                 kept,
-                "the disk is too full for more jobs: puts are refused. What is left is for checkpoints \
-                 and all other commands"
+                "the disk is nearly full: puts are refused, and other commands still work. Free \
+                 disk space"
             );
         }
     }
@@ -240,13 +242,13 @@ impl Admission {
         let has_memory = self.memory.jobs_room() >= self.memory.jobs_limit() / RESUME_PART;
         let can_connect = !self.memory.connections.is_over();
         for (refusals, has_room, what) in [
-            (&self.without_memory, has_memory, "there is memory for jobs again"),
-            (&self.without_connection_memory, can_connect, "there is memory for connections again"),
+            (&self.without_memory, has_memory, "job memory is available again"),
+            (&self.without_connection_memory, can_connect, "connection memory is available again"),
             (&self.without_disk, facts.storage.has_room(), "disk space is available again"),
         ] {
             if let Some(spell) = refusals.end(facts.uptime(), has_room) {
                 let (refused, seconds) = (spell.count, spell.duration().as_secs());
-                tracing::info!(refused, seconds, "{what}: puts are taken");
+                tracing::info!(refused, seconds, "{what}: puts are accepted");
             }
         }
     }

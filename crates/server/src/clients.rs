@@ -174,7 +174,10 @@ impl Clients {
         let count = clients.saturating_sub(self.channels.load(Ordering::Relaxed));
         let is_crowded = (count + 1) * CONNECTION_BYTES > self.memory.connections.limit;
         if is_crowded && !self.is_crowd_logged.swap(true, Ordering::Relaxed) {
-            tracing::warn!(count, "there is no memory for more connections: they are closed");
+            tracing::warn!(
+                count,
+                "no memory for more connections: new ones are closed. Raise --memory"
+            );
         }
         if !is_crowded {
             self.is_crowd_logged.store(false, Ordering::Relaxed);

@@ -110,7 +110,8 @@ impl Door {
                 tracing::warn!(
                     target: "beanpole",
                     closes,
-                    "this member is not part of a majority, or has stepped out: its clients are closed, or wait"
+                    "this member has no quorum or cannot serve: client connections are closed or \
+                     blocked until it recovers"
                 );
                 if closes {
                     self.hub.turn_away(true);
@@ -123,7 +124,7 @@ impl Door {
             }
             LeaseState::Valid => {
                 if self.ports.iter().any(|port| port.accepting.is_none()) {
-                    tracing::info!(target: "beanpole", "part of a majority again: clients are let in");
+                    tracing::info!(target: "beanpole", "quorum restored: accepting clients again");
                     self.open_again().await?;
                 }
                 self.hub.speak_again();
@@ -138,7 +139,7 @@ impl Door {
         for _ in 0..RETRIES_MAX {
             match self.open() {
                 Ok(()) => return Ok(()),
-                Err(error) => tracing::warn!(%error, "cannot listen to clients yet"),
+                Err(error) => tracing::warn!(%error, "cannot bind the client address, retrying"),
             }
             tokio::time::sleep(RETRY).await;
         }

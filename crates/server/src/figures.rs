@@ -54,23 +54,19 @@ fn of_server(hub: &Hub, queue: &Counters) -> Vec<Family> {
         Family::gauges("jobs", "Jobs, by state.", "state", jobs),
         Family::gauge(
             "jobs_urgent",
-            "Ready jobs of a priority below 1024.",
+            "Ready jobs with a priority below 1024.",
             all.current_jobs_urgent,
         ),
         Family::counter("jobs_created", "Jobs that were put.", all.total_jobs),
-        Family::counter("job_timeouts", "Reservations that ran out.", all.job_timeouts),
-        Family::gauge(
-            "job_size_max_bytes",
-            "The largest body of a job.",
-            u64::from(hub.job_size_max()),
-        ),
+        Family::counter("job_timeouts", "Reservations whose TTR expired.", all.job_timeouts),
+        Family::gauge("job_size_max_bytes", "Maximum job size.", u64::from(hub.job_size_max())),
         Family::counters("commands", "Commands, by name.", "command", commands),
         Family::gauge("tubes", "Tubes.", all.current_tubes),
-        Family::gauge("connections", "Connections of clients.", connections),
+        Family::gauge("connections", "Open client connections.", connections),
         Family::gauge("connections_producers", "Connections that have put a job.", producers),
         Family::gauge(
             "connections_workers",
-            "Connections that have reserved.",
+            "Connections that have issued a reserve.",
             all.current_workers,
         ),
         Family::gauge(
@@ -81,15 +77,19 @@ fn of_server(hub: &Hub, queue: &Counters) -> Vec<Family> {
         Family::counter("connections_accepted", "Connections accepted by this member.", accepted),
         Family::histograms(
             "command_seconds",
-            "From reading a command to its reply, at this member.",
+            "Command latency at this member, from request to reply.",
             "command",
             local.command_times().map(|(name, times)| (name.to_string(), times)),
         ),
-        Family::gauge("keeps_up", "0 if commands wait for the disk or others.", hub.keeps_up()),
+        Family::gauge(
+            "keeps_up",
+            "0 if commands are blocked on the disk or on replication.",
+            hub.keeps_up(),
+        ),
         Family::gauge("draining", "1 if this member refuses all puts.", hub.is_draining()),
         Family::counters(
             "commands_forbidden",
-            "Commands that were refused because a right is missing, by name.",
+            "Commands refused for lack of permission, by client name.",
             "name",
             hub.greeter.as_ref().map(Greeter::refused).unwrap_or_default(),
         ),
@@ -107,12 +107,17 @@ fn of_member(hub: &Hub, figures: &MemberFigures) -> Vec<Family> {
         .filter(|member| member.contact != Contact::Unknown)
         .map(|member| (member.id.to_string(), member.contact == Contact::Heard));
     let mut families = vec![
-        Family::gauge("leader", "1 if this member leads.", leads),
-        Family::counter("leader_changes", "How often a member began to lead.", *leader_changes),
-        Family::gauge("raft_term", "The term of Raft.", status.term),
-        Family::gauges("member_lag_entries", "Entries that a member lacks.", "member", lag),
-        Family::gauges("member_in_step", "1 if a member is in step.", "member", in_step),
-        Family::gauges("member_heard", "1 if a member is heard.", "member", heard),
+        Family::gauge("leader", "1 if this member is the leader.", leads),
+        Family::counter("leader_changes", "Leader changes seen by this member.", *leader_changes),
+        Family::gauge("raft_term", "Current Raft term.", status.term),
+        Family::gauges(
+            "member_lag_entries",
+            "Replication lag of a member, in log entries.",
+            "member",
+            lag,
+        ),
+        Family::gauges("member_in_step", "1 if a member is caught up.", "member", in_step),
+        Family::gauges("member_heard", "1 if a member is reachable.", "member", heard),
         Family::counters(
             "peer_failures",
             "Failures to reach another member, by cause.",
@@ -120,8 +125,16 @@ fn of_member(hub: &Hub, figures: &MemberFigures) -> Vec<Family> {
             figures.peer_failures.clone(),
         ),
         Family::counter("dns_lookup_failures", "Failed lookups of member names.", failed_lookups()),
-        Family::histogram("job_wait_seconds", "From ready to reserved.", jobs_waited.clone()),
-        Family::histogram("job_run_seconds", "From reserved to deleted.", jobs_held.clone()),
+        Family::histogram(
+            "job_wait_seconds",
+            "Time that jobs wait, from ready to reserved.",
+            jobs_waited.clone(),
+        ),
+        Family::histogram(
+            "job_run_seconds",
+            "Time that jobs run, from reserved to deleted.",
+            jobs_held.clone(),
+        ),
     ];
     families.extend(of_refusals(hub));
     families.extend(of_memory(&hub.memory));
@@ -169,14 +182,14 @@ fn of_disk(hub: &Hub) -> Vec<Family> {
     let log = storage.log_figures();
     let segments = log.current_segment + 1 - log.oldest_segment;
     let backed_up = Duration::from_millis(hub.local().backed_up_at_ms.load(Ordering::Relaxed));
-    let help = "When the last backup was complete, since 1970.";
+    let help = "Completion time of the last backup, as a Unix timestamp.";
     let backup = Family::gauge("last_backup_time_seconds", help, backed_up);
     let mut families = vec![
-        Family::gauge("disk_free_bytes", "Free room on the disk.", free),
-        Family::gauge("disk_kept_bytes", "With less free room, puts are refused.", kept),
+        Family::gauge("disk_free_bytes", "Free disk space.", free),
+        Family::gauge("disk_kept_bytes", "Free disk space below which puts are refused.", kept),
         Family::gauge("log_segments", "Files of the write-ahead log.", segments),
         Family::counter("log_records_written", "Records written to the log.", log.records_written),
-        Family::histogram("log_sync_seconds", "How long syncs of the log take.", sync_times),
+        Family::histogram("log_sync_seconds", "Fsync latency of the write-ahead log.", sync_times),
     ];
     // Who makes no backups here is not to be told that the last one is old.
     families.extend((!backed_up.is_zero()).then_some(backup));

@@ -76,7 +76,7 @@ impl Greeter {
             true => "invalid token",
             false => "the token was sent without TLS and may be compromised: rotate it",
         };
-        tracing::warn!(address = stream.peer(), untold, "a client is refused: {why}");
+        tracing::warn!(address = stream.peer(), untold, "client authentication failed: {why}");
     }
 }
 

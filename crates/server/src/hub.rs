@@ -211,7 +211,7 @@ impl Hub {
 
     /// Refuses all further puts.
     pub(super) fn drain(&self) {
-        tracing::info!("draining: no more jobs are taken");
+        tracing::info!("draining: new jobs are refused");
         self.draining.store(true, Ordering::Relaxed);
     }
 

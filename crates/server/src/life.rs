@@ -119,7 +119,7 @@ impl Life {
             .map_err(OpenError::from)
             .map_err(StartError::from)?;
         self.board.enter(PHASE_WAITING);
-        disk.create_dir(dir).map_err(ServerError::cannot("make the data directory"))?;
+        disk.create_dir(dir).map_err(ServerError::cannot("create the data directory"))?;
         self.write_port_file(&ports.plain);
         let port = ports.members.as_ref().expect("a member has a port for the others");
         Ok(waiting::member(cluster, port, self.admin_socket()?, &self.control).await)
@@ -173,7 +173,8 @@ impl Life {
         let durability = match &options.data_dir {
             None => {
                 tracing::warn!(
-                    "no data directory (-b): jobs are kept in memory only and end with the process"
+                    "no data directory (-b): jobs are kept in memory only, and are lost when the \
+                     process exits"
                 );
                 Durability::Memory
             }
@@ -202,7 +203,7 @@ impl Life {
         let address = cluster.address.clone().unwrap_or_else(|| port.local_addr().to_string());
         let client_address =
             cluster.client_address.clone().unwrap_or_else(|| clients.name().to_owned());
-        tracing::info!(target: "beanpole", "members reach this one at {address}");
+        tracing::info!(target: "beanpole", "advertised member address: {address}");
         ClusterOptions {
             port,
             address,
@@ -253,8 +254,8 @@ async fn until_ready(node: &mut Node) -> Result<(), ServerError> {
             () = tokio::time::sleep(pause) => {
                 tracing::warn!(
                     target: "beanpole",
-                    "not serving yet: reading the log, or waiting for a leader. Is a majority of the \
-                     members running?"
+                    "not serving yet: replaying the log, or waiting for a leader. Check that a \
+                     majority of the members is running"
                 );
                 pause = READY_WARNING_AFTER * 6;
             }

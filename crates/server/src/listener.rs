@@ -185,7 +185,7 @@ impl Listener {
                 Err(error) if is_of_one_client(&error) => {}
                 Err(error) => {
                     if !std::mem::replace(&mut is_logged, true) {
-                        tracing::warn!(%error, "cannot accept connections for now");
+                        tracing::warn!(%error, "cannot accept connections, retrying");
                     }
                     tokio::time::sleep(ACCEPT_PAUSE).await;
                 }
@@ -227,7 +227,7 @@ fn is_of_one_client(error: &io::Error) -> bool {
 
 fn inherit(socket: Socket) -> Result<Bound, BindError> {
     if !socket.is_listener().map_err(BindError::Inherited)? {
-        return Err(BindError::Inherited(io::Error::other("it does not listen")));
+        return Err(BindError::Inherited(io::Error::other("not a listening socket")));
     }
     let bound = Bound::over(socket, true).map_err(BindError::Inherited)?;
     tracing::warn!(name = bound.name, "using the inherited socket: -l and -p are ignored");
@@ -271,9 +271,9 @@ fn bind_unix(path: &Path) -> Result<Bound, BindError> {
         match has_server(path) {
             true => tracing::warn!(
                 %name,
-                "replacing the Unix socket of a server that still runs: it gets no new clients"
+                "replacing the Unix socket of a running server, which gets no new clients"
             ),
-            false => tracing::info!(%name, "replacing the Unix socket of a server that has ended"),
+            false => tracing::info!(%name, "replacing a stale Unix socket"),
         }
         rustix::fs::unlink(path).map_err(|error| failed(error.into()))?;
     }
@@ -317,7 +317,7 @@ mod tests {
             drop(client);
             let refused = tokio::net::TcpStream::connect(address).await;
             assert_eq!(
-                refused.expect_err("it does not listen").kind(),
+                refused.expect_err("not a listening socket").kind(),
                 io::ErrorKind::ConnectionRefused
             );
         }

@@ -94,7 +94,7 @@ async fn encrypt(stream: &mut Stream, config: &TlsConfig, refusals: &RefusalCoun
         if Failure::is_cause_of(error) {
             refusals.count(Cause::Tls, None);
         }
-        config.tls.tell("a client is refused at the port with TLS", address, error);
+        config.tls.tell("TLS handshake failed on the client port", address, error);
     }
     matches!(encrypted, Ok(Ok(())))
 }

@@ -65,7 +65,7 @@ impl Slots {
                 target: "beanpole",
                 open_files = open_files::limit(),
                 reserved = slots.reserved,
-                "there is room for {room} connections: raise the limit of open files (ulimit -n)"
+                "the open file limit allows only {room} connections: raise it (ulimit -n)"
             );
         }
         slots
@@ -85,7 +85,8 @@ impl Slots {
             if !self.is_logged.swap(true, Ordering::Relaxed) {
                 tracing::warn!(
                     room,
-                    "cannot accept connections for now: there are no file descriptors for more"
+                    "cannot accept connections: out of file descriptors. Raise the open file limit \
+                     (ulimit -n)"
                 );
             }
             self.freed.notified().await;

@@ -28,9 +28,9 @@ pub(super) async fn member(
     let address = cluster.address.clone().unwrap_or_else(|| port.local_addr().to_string());
     tracing::info!(
         target: "beanpole",
-        "waiting: this process is no member yet. To begin a cluster: `beanpole cluster init` here. To join \
-         one: `beanpole cluster add {address}` at a member. If this was a member and lost its disk: \
-         `beanpole cluster replace ID {address}` at another"
+        "waiting: this node has not joined a cluster. To create one, run `beanpole cluster init` \
+         here. To join one, run `beanpole cluster add {address}` on a member. If this was a member \
+         and lost its disk, run `beanpole cluster replace ID {address}` on another member"
     );
     let init = Arc::new(Notify::new());
     let first = first_member();
@@ -82,7 +82,7 @@ impl Waiting {
             ));
         }
         self.init.notify_one();
-        Reply::Done { text: "a cluster begins here".to_owned() }
+        Reply::Done { text: "created a new cluster".to_owned() }
     }
 }
 

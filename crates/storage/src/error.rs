@@ -184,14 +184,17 @@ impl Display for StorageError {
         };
         match &self.fault {
             Fault::Io { action, .. } => write!(f, "cannot {action} {path}"),
-            Fault::NoRoom { action } => write!(f, "no room to {action} {path}"),
+            Fault::NoRoom { action } => write!(f, "not enough free space to {action} {path}"),
             Fault::Full { needed_bytes } => {
                 write!(f, "not enough free space for {needed_bytes} bytes in {path}")
             }
             Fault::Damaged { offset, why } => {
                 write!(f, "{kind}{path} is damaged at byte {offset}: {why}")
             }
-            Fault::Missing if self.part == Part::Log => write!(f, "there is no log in {path}"),
+            Fault::Missing if self.part == Part::Log => write!(
+                f,
+                "the write-ahead log is missing in {path}: put it back, or restore a backup"
+            ),
             Fault::Missing => write!(f, "{kind}{path} is missing"),
             Fault::UnknownVersion { found, known } => write!(
                 f,
@@ -209,8 +212,8 @@ impl Display for StorageError {
             ),
             Fault::OfBeanstalkd => write!(
                 f,
-                "{path} has the log of beanstalkd: import its jobs into a new directory with `beanpole import \
-                 --from {path} --data-dir DIR`, and start there"
+                "{path} contains a beanstalkd binlog: import its jobs into a new directory with \
+                 `beanpole import --from {path} --data-dir DIR`, and start there"
             ),
             Fault::NotEmpty => {
                 write!(f, "{path} already contains server data: choose another directory")
@@ -226,7 +229,7 @@ impl Display for StorageError {
                 part.display()
             ),
             Fault::Purged { from, first } => {
-                write!(f, "entry {from} was purged: the first one is {first}")
+                write!(f, "log entry {from} was purged: the oldest one is {first}")
             }
             Fault::NoWriter => write!(f, "the writer thread of {path} has stopped"),
         }

@@ -260,7 +260,7 @@ fn write_in_place(disk: &dyn Disk, path: &Path, bytes: &[u8; FILE_BYTES]) -> io:
 }
 
 fn damaged(file: PathBuf) -> StorageError {
-    Part::Directory.damaged(file, 0, "it is not valid")
+    Part::Directory.damaged(file, 0, "invalid contents")
 }
 
 fn encode(identity: &Identity) -> [u8; FILE_BYTES] {

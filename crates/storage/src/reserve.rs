@@ -120,7 +120,7 @@ impl Reserve {
                 Err(error) if is_full(&error) => {}
                 Err(error) => {
                     let path = reserve.path.display();
-                    tracing::warn!(%path, %error, "cannot fill the reserve");
+                    tracing::warn!(%path, %error, "cannot allocate the disk space reserve");
                 }
             }
         });
@@ -135,7 +135,7 @@ impl Reserve {
         match cut {
             Ok(()) => state.held_bytes = state.wanted_bytes,
             Err(error) => {
-                tracing::warn!(path = %self.path.display(), %error, "cannot cut the reserve");
+                tracing::warn!(path = %self.path.display(), %error, "cannot shrink the disk space reserve");
             }
         }
     }

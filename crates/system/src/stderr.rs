@@ -36,7 +36,7 @@ fn tell_of_lost(lost: u64) {
     tracing::warn!(
         target: "beanpole",
         lost,
-        "lines of this log are missing, counted since the start: who reads it was too slow, or could \
-         not be written to"
+        "log lines were dropped because stderr was blocked or not writable; the count is since \
+         startup"
     );
 }

@@ -7,13 +7,13 @@ use crate::line::LINE_BYTES_MAX;
 #[derive(Clone, Debug, thiserror::Error, PartialEq, Eq)]
 pub enum FrameError {
     /// A line is too long.
-    #[error("the line of a frame is longer than {LINE_BYTES_MAX} bytes")]
+    #[error("a frame header is longer than {LINE_BYTES_MAX} bytes")]
     LineTooLong,
     /// A line begins with an unknown word.
-    #[error("a line begins like no frame")]
+    #[error("unknown frame type")]
     UnknownWord,
     /// The arguments are too few or too many, or one is out of its range.
-    #[error("a malformed frame `{word}`")]
+    #[error("malformed frame `{word}`")]
     Malformed {
         /// The word of the frame.
         word: &'static str,

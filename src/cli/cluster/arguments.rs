@@ -108,7 +108,7 @@ pub enum ClusterCommand {
         /// Reserved jobs
         #[arg(long, value_name = "N", value_parser = limit())]
         held: Option<u64>,
-        /// Connections that have sent a command which changes something
+        /// Sessions: connections that have sent a write command
         #[arg(long, value_name = "N", value_parser = limit())]
         sessions: Option<u64>,
     },

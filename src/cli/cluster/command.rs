@@ -17,7 +17,7 @@ pub enum CommandError {
     #[error(transparent)]
     Config(#[from] ConfigError),
     /// No data directory is given.
-    #[error("which member? Give --config FILE or --data-dir DIR, or set BEANPOLE_DATA_DIR")]
+    #[error("no member specified: pass --config FILE or --data-dir DIR, or set BEANPOLE_DATA_DIR")]
     NoDirectory,
     /// The member does not answer.
     #[error(transparent)]

@@ -76,19 +76,19 @@ fn outlook_text(status: &ClusterStatus) -> String {
     if let Some(seconds) = status.level_rises_in_seconds {
         let minutes = seconds.div_ceil(60);
         return format!(
-            "\nlevel {next} comes in {minutes} min: until then this server can go back to an older beanpole"
+            "\nlevel {next} is activated in {minutes} min: until then this server can be downgraded"
         );
     }
     let holds_back = |HoldsBack { member, version }: &HoldsBack| match version {
         Some(version) => format!("member {member} (runs {version})"),
-        None => format!("member {member} (not heard)"),
+        None => format!("member {member} (unreachable)"),
     };
     let members: Vec<_> = status.level_held_back_by.iter().map(holds_back).collect();
     match members.join(", ") {
         nobody if nobody.is_empty() => String::new(),
-        members => format!(
-            "\nlevel {next} waits for {members}: until then each member can go back to an older beanpole"
-        ),
+        members => {
+            format!("\nlevel {next} waits for {members}: until then each member can be downgraded")
+        }
     }
 }
 
@@ -112,8 +112,8 @@ fn misfit_text(LimitsMemory { bytes_max, room, enough }: &LimitsMemory) -> Strin
     let advice = tables_advice(*bytes_max, *room, *enough);
     let (bytes_max, room) = (mebibytes(*bytes_max), mebibytes(*room));
     format!(
-        "\nWARNING: they allow {bytes_max} MiB, and the memory budget of the member that answers has room \
-         for {room} MiB:\n{advice}"
+        "\nWARNING: these limits allow {bytes_max} MiB, but this member's memory budget provides \
+         only {room} MiB:\n{advice}"
     )
 }
 
@@ -126,7 +126,7 @@ fn memory_text(memory: &MemoryStatus) -> String {
     let rows: Vec<_> = std::iter::once(["OF", "LIMIT (MiB)", "USED (MiB)"].map(str::to_owned))
         .chain(shares.iter().map(|share| row(&share.name, share.limit, share.used)))
         .chain([
-            row("all that is counted", sum(|share| share.limit), sum(|share| share.used)),
+            row("total tracked", sum(|share| share.limit), sum(|share| share.used)),
             row("the process", *budget, *resident),
         ])
         .collect();
@@ -272,8 +272,8 @@ leader 1, term 7, jobs 12, level 1
 ID  ROLE     CONTACT  ADDRESS         CLIENTS            MATCHED  LAG  VERSION
 1   leader   heard    10.0.0.1:11400  one.example:11300  1000     -    0.1.0
 2*  learner  here     10.0.0.2:11400  -                  2000     -    0.1.0
-level 2 waits for member 2 (runs 0.1.0), member 3 (not heard): until then each member can go back to \
-an older beanpole";
+level 2 waits for member 2 (runs 0.1.0), member 3 (unreachable): until then each member can be \
+downgraded";
         assert_eq!(text(&Reply::Status(status)), expected);
     }
 
@@ -286,8 +286,7 @@ an older beanpole";
         };
         let text = text(&Reply::Status(status));
         let last = text.lines().last();
-        let expected =
-            "level 2 comes in 60 min: until then this server can go back to an older beanpole";
+        let expected = "level 2 is activated in 60 min: until then this server can be downgraded";
         assert_eq!(last, Some(expected), "{text}");
     }
 
@@ -348,11 +347,11 @@ an older beanpole";
             resident: 100 << 20,
             shares: vec![share("hot jobs", 50 << 20, 25 << 20), share("log", 10 << 20, 1 << 19)],
         };
-        let expected = "OF                   LIMIT (MiB)  USED (MiB)\n\
-                        hot jobs             50.0         25.0\n\
-                        log                  10.0         0.5\n\
-                        all that is counted  60.0         25.5\n\
-                        the process          192.0        100.0";
+        let expected = "OF             LIMIT (MiB)  USED (MiB)\n\
+                        hot jobs       50.0         25.0\n\
+                        log            10.0         0.5\n\
+                        total tracked  60.0         25.5\n\
+                        the process    192.0        100.0";
         assert_eq!(text(&Reply::Memory(memory)), expected);
     }
 
@@ -406,8 +405,8 @@ sessions  100000  12";
         let memory = LimitsMemory { bytes_max: 100 << 20, room: 50 << 20, enough: (189 << 20) + 1 };
         let misfit = text(&Reply::Limits(LimitsStatus { memory, ..limits }));
         assert!(misfit.starts_with(expected), "{misfit}");
-        let warning = "\nWARNING: they allow 100.0 MiB, and the memory budget of the member that answers \
-                       has room for 50.0 MiB:\n--memory 190M would be enough, or 50 percent of each limit";
+        let warning = "\nWARNING: these limits allow 100.0 MiB, but this member's memory budget \
+                       provides only 50.0 MiB:\n--memory 190M would be enough, or 50 percent of each limit";
         assert!(misfit.ends_with(warning), "{misfit}");
         let memory = LimitsMemory { bytes_max: 1 << 50, room: 50 << 20, enough: 1 << 51 };
         let misfit = text(&Reply::Limits(LimitsStatus { memory, ..limits }));

@@ -202,7 +202,7 @@ fn one_connection_may_send_several_requests_also_invalid_ones() {
     assert!(lines[0].contains("done"), "{text}");
     assert!(lines[1].contains("refused") && lines[1].contains("sing"), "{text}");
     assert!(lines[2].contains("check"), "{text}");
-    assert!(lines[3].contains("without its end"), "{text}");
+    assert!(lines[3].contains("without a newline"), "{text}");
 }
 
 #[test]

@@ -163,7 +163,7 @@ pub enum TubeCommand {
         #[arg(value_name = "KEY=VALUE", required = true, value_parser = read_rule)]
         rules: Vec<(&'static str, String)>,
     },
-    /// Show rules: all, those of a pattern, or those in force for a tube
+    /// Show rules: all, those of a pattern, or those that apply to a tube
     Show {
         /// The pattern or the tube
         #[arg(value_name = "PATTERN|TUBE", value_parser = TubePattern::new)]

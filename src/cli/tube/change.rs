@@ -38,14 +38,14 @@ pub(super) async fn change(
         }
         say(&format!("{count} will be {done}. Continue? [y/N] "));
         if !is_yes(&mut stdin().lock()) {
-            return Err(RequestError::Refused("not confirmed, and nothing has changed".to_owned()));
+            return Err(RequestError::Refused("not confirmed: nothing was changed".to_owned()));
         }
     }
     let mut changed = JobsChanged::default();
     let ended = steps(member, selection, change, &mut changed).await;
     member.progress.end();
     if ended.is_err() && changed.jobs > 0 {
-        say(&format!("jobs {done} before this ended: {}\n", changed.jobs));
+        say(&format!("jobs {done} before the interruption: {}\n", changed.jobs));
     }
     ended.map(|()| changed)
 }

@@ -156,12 +156,12 @@ fn read_body(typed: &OsStr) -> Result<JobBody, RequestError> {
     if typed == "-" {
         body.clear();
         let read = stdin().lock().take(BODY_BYTES_MAX as u64 + 1).read_to_end(&mut body);
-        read.map_err(|error| RequestError::Refused(format!("the body cannot be read: {error}")))?;
+        read.map_err(|error| RequestError::Refused(format!("cannot read the body: {error}")))?;
     }
     match body.len() {
         0..=BODY_BYTES_MAX => Ok(JobBody(body)),
         _ => Err(RequestError::Refused(format!(
-            "the body is longer than {BODY_BYTES_MAX} bytes: put it through the port for clients"
+            "the body is longer than {BODY_BYTES_MAX} bytes: put it with a client library instead"
         ))),
     }
 }

@@ -28,7 +28,7 @@ impl Member {
         limit: usize,
     ) -> Result<JobsPage, RequestError> {
         let request = JobsRequest { selection, sort, after: None };
-        let progress = |jobs| self.progress.tell(|| format!("jobs looked at: {jobs}"));
+        let progress = |jobs| self.progress.tell(|| format!("jobs scanned: {jobs}"));
         let jobs = self.client.first_jobs(request, limit, progress).await?;
         self.progress.end();
         Ok(jobs)

@@ -47,10 +47,10 @@ pub(super) fn rules(of: &TubePattern, reply: &Reply) -> String {
     match (reply, of.name()) {
         (Reply::Rules { rules }, None) if rules.is_empty() => format!("no rules are set for {of}"),
         (Reply::Rules { rules }, Some(tube)) => match rules.first() {
-            None => format!("no rules are in force for {tube}"),
+            None => format!("no rules apply to {tube}"),
             Some(first) => {
                 let pattern = user_text(&first.pattern);
-                format!("in force for {tube}: the rules of {pattern}\n{}", text(reply))
+                format!("effective rules for {tube}, from {pattern}\n{}", text(reply))
             }
         },
         _ => text(reply),

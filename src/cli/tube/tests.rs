@@ -285,9 +285,9 @@ fn rules_are_shown_with_the_pattern_in_force() {
     let member = Member::start();
     let table = "PATTERN  RULE    VALUE\nm*       expire  1h\n";
     let (_, shown) = member.command(&["show", "mx"]);
-    assert_eq!(shown, format!("in force for mx: the rules of m*\n{table}"));
+    assert_eq!(shown, format!("effective rules for mx, from m*\n{table}"));
     assert_eq!(member.command(&["show", "m*"]).1, table);
-    assert_eq!(member.command(&["show", "x"]).1, "no rules are in force for x\n");
+    assert_eq!(member.command(&["show", "x"]).1, "no rules apply to x\n");
     assert_eq!(member.command(&["show"]).1.lines().count(), 3);
 }
 
@@ -295,10 +295,10 @@ fn rules_are_shown_with_the_pattern_in_force() {
 fn bad_arguments_say_what_is_wanted() {
     for (words, expected) in [
         ("clear", "<PATTERN>"),
-        ("clear a,b", "no pattern of tubes"),
+        ("clear a,b", "invalid tube pattern"),
         ("clear --id x", "invalid digit"),
         ("move a", "--to"),
-        ("move a --to b*", "not a tube name"),
+        ("move a --to b*", "invalid tube name"),
         ("jobs a --state new", "ready, reserved, delayed, buried"),
         ("jobs a --older-than 3x", "such as 90s"),
         ("jobs a --sort size", "queue, id, age, priority"),

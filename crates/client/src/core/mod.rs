@@ -118,7 +118,7 @@ pub enum Breach {
         number: u64,
     },
     /// Commands were carried out that were never sent.
-    #[error("command {last} was carried out, but {sent} is the last that was sent")]
+    #[error("command {last} was acknowledged, but the last one sent is {sent}")]
     FromTheFuture {
         /// The member's.
         last: u64,

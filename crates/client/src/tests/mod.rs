@@ -349,7 +349,7 @@ async fn bad_options_are_refused_with_both_numbers() {
     let error = refused(1, Options { lease, ..good.clone() });
     assert_eq!(error.to_string(), "invalid lease 999ms: expected 1000 to 60000 ms");
     let error = refused(1, Options { patience: lease, ..good.clone() });
-    assert_eq!(error.to_string(), "patience is 999ms, but at least 1s");
+    assert_eq!(error.to_string(), "invalid patience 999ms: the minimum is 1s");
     let error = refused(1, Options { ping_limit: Duration::ZERO, ..good.clone() });
     assert!(matches!(error, OptionsError::TooShort { name: "ping_limit", .. }));
     let error = refused(1, Options { dial_timeout: Duration::ZERO, ..good });

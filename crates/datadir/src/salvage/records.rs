@@ -119,9 +119,9 @@ impl Salvage {
         });
         files.flat_map(|file| -> Box<dyn Iterator<Item = Result<CheckpointRecord, OpenError>>> {
             match file {
-                Ok(records) => Box::new(
-                    records.map(|bytes| Ok(codec::decode("record of a checkpoint", &bytes?)?)),
-                ),
+                Ok(records) => {
+                    Box::new(records.map(|bytes| Ok(codec::decode("checkpoint record", &bytes?)?)))
+                }
                 Err(error) => Box::new(std::iter::once(Err(error.into()))),
             }
         })
@@ -198,7 +198,7 @@ impl Salvaged<'_> {
         let records = self.all(&progress)?;
         let records = records.filter_map(|record| record.map(Record::for_new_queue).transpose());
         let check = std::iter::once_with(move || {
-            let why = "the disk reads it differently each time";
+            let why = "repeated reads return different data";
             let is_same = progress.borrow().jobs == self.jobs();
             (!is_same).then(|| Err(Part::Directory.damaged(&self.salvage.dir, 0, why).into()))
         });

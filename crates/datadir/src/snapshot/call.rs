@@ -25,5 +25,5 @@ pub trait Call: Send {
 
 /// The other member did not answer.
 #[derive(Debug, thiserror::Error)]
-#[error("the link to the other member has failed")]
+#[error("the connection to the other member failed")]
 pub struct CallError(#[from] pub io::Error);

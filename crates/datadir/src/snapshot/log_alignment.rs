@@ -28,7 +28,11 @@ pub(crate) fn align_log(
     if agrees(wal, recovered, applied)? {
         return Ok(());
     }
-    tracing::warn!(checkpoint = applied.index, last = ?recovered.last, "the log follows a checkpoint");
+    tracing::warn!(
+        checkpoint = applied.index,
+        last = recovered.last.map(|id| id.index),
+        "the log is behind the checkpoint or conflicts with it: continuing from the checkpoint"
+    );
     // All of the log: entries after the checkpoint's end follow one that was never committed.
     wal.truncate_after(recovered.purged);
     wal.purge(applied);

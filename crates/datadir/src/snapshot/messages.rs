@@ -15,10 +15,10 @@ const VERSION: u8 = 1;
 #[derive(Debug, thiserror::Error)]
 pub enum MessageError {
     /// The message has no bytes.
-    #[error("an empty message")]
+    #[error("empty message")]
     Empty,
     /// The other member uses another version of the messages.
-    #[error("a message of version {found}, this is version {VERSION}")]
+    #[error("unsupported message version {found}: expected {VERSION}")]
     UnknownVersion {
         /// The version.
         found: u8,

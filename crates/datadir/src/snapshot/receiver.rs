@@ -68,7 +68,7 @@ impl Receiver {
             Err(error) => Err(error.into()),
         };
         response.unwrap_or_else(|refusal| {
-            tracing::warn!("a snapshot is refused: {}", Chain(&refusal));
+            tracing::warn!("rejected a snapshot: {}", Chain(&refusal));
             Response::Answer(messages::refused(&Chain(&refusal)))
         })
     }
@@ -94,7 +94,7 @@ impl Receiver {
             }
         };
         self.accepted = number;
-        tracing::info!(transfer = number, bytes, "a snapshot is offered");
+        tracing::info!(transfer = number, bytes, "receiving a snapshot");
         Ok(answer(&Answer::Have { transfer: number, bytes }))
     }
 
@@ -225,7 +225,7 @@ impl Receiver {
     async fn discard(&mut self) {
         let Some(current) = self.current.take() else { return };
         if let Err(error) = tokio::task::spawn_blocking(move || current.discard()).await {
-            tracing::warn!(%error, "a part of a received snapshot may be left");
+            tracing::warn!(%error, "cannot remove a partly received snapshot");
         }
     }
 }

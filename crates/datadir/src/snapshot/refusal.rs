@@ -13,15 +13,21 @@ pub(super) const ROOM_LEFT_BYTES: u64 = 16 << 20;
 pub(super) enum Refusal {
     #[error(transparent)]
     Message(#[from] MessageError),
-    #[error("the snapshot is of cluster {offered:032x}, this member is of {ours:032x}")]
+    #[error("the snapshot belongs to cluster {offered:032x}, this member to {ours:032x}")]
     ForeignCluster { offered: u128, ours: u128 },
-    #[error("no snapshot has {file_bytes} bytes and {meta_bytes} of description")]
+    #[error("invalid snapshot size: {file_bytes} bytes of data and {meta_bytes} of metadata")]
     Size { file_bytes: u64, meta_bytes: usize },
-    #[error("the snapshot's description is not valid")]
+    #[error("invalid snapshot metadata")]
     Meta(#[source] DecodeError),
-    #[error("the snapshot named {named} is of entry {described}")]
+    #[error("the snapshot is named {named}, but its metadata says log entry {described}")]
     Misnamed { named: u64, described: u64 },
-    #[error("the snapshot ({offered:?}) contradicts what has been applied here ({applied:?})")]
+    #[error(
+        "the snapshot (entry {}, term {}) contradicts the applied state (entry {}, term {})",
+        .offered.index,
+        .offered.term,
+        .applied.index,
+        .applied.term
+    )]
     Contradiction { offered: EntryId, applied: EntryId },
     #[error("another snapshot is being loaded")]
     Busy,
@@ -30,26 +36,26 @@ pub(super) enum Refusal {
          reserve of {ROOM_LEFT_BYTES}"
     )]
     NoRoom { needed: u64, free: u64 },
-    #[error("this transfer was ended by another one")]
+    #[error("this transfer was superseded by another one")]
     Superseded,
-    #[error("a chunk of {length} bytes at {offset}, when {expected} bytes are there")]
+    #[error("unexpected chunk of {length} bytes at offset {offset}: expected offset {expected}")]
     Misplaced { offset: u64, length: usize, expected: u64 },
     #[error("the chunk at {offset} was corrupted in transit")]
     ChunkDamaged { offset: u64 },
-    #[error("only {taken} of {file_bytes} bytes are there")]
+    #[error("incomplete snapshot: received {taken} of {file_bytes} bytes")]
     Incomplete { taken: u64, file_bytes: u64 },
-    #[error("the vote is not valid")]
+    #[error("invalid Raft vote")]
     Vote(#[source] DecodeError),
-    #[error("the snapshot is newer than the vote of its sender, or that leads nobody")]
+    #[error("the sender is not a leader, or its term is older than the snapshot")]
     VoteTooOld,
-    #[error("the file is not the one that was offered")]
+    #[error("the received file does not match the announced snapshot")]
     NotAsOffered,
     #[error(transparent)]
     Storage(#[from] StorageError),
-    #[error("a chunk of a file that was not asked for")]
+    #[error("received a chunk of a file that was not requested")]
     NotWanted,
     #[error("the snapshot cannot be loaded")]
     Load(#[from] OpenError),
-    #[error("loading has ended without a result")]
+    #[error("loading the snapshot was interrupted")]
     Task(#[from] tokio::task::JoinError),
 }

@@ -38,19 +38,19 @@ const ROUNDS_MAX: u32 = 16;
 #[derive(Debug, thiserror::Error)]
 pub enum SendError {
     /// openraft no longer needs the transfer.
-    #[error("the transfer was given up")]
+    #[error("the transfer was cancelled")]
     Cancelled,
     /// The other member does not answer.
     #[error(transparent)]
     Call(#[from] CallError),
     /// The other member refuses the snapshot.
-    #[error("the other member refuses the snapshot: {why}")]
+    #[error("the other member rejected the snapshot: {why}")]
     Refused {
         /// Its reason.
         why: String,
     },
     /// An answer cannot be read.
-    #[error("the other member answers with {0}")]
+    #[error("unexpected response from the other member: {0}")]
     Message(#[from] MessageError),
     /// An answer does not fit the request.
     #[error("unexpected response to {asked}")]
@@ -118,7 +118,10 @@ impl<C: Call> Transfer<'_, C> {
                 return Ok(answer);
             };
             rounds += 1;
-            tracing::info!(index = newer.info().head.applied_index, "a newer snapshot follows");
+            tracing::info!(
+                index = newer.info().head.applied_index,
+                "superseded by a newer snapshot"
+            );
             self.source = newer;
         }
     }
@@ -161,7 +164,7 @@ impl<C: Call> Transfer<'_, C> {
                     continue;
                 }
                 Answer::Wanted { run, file_bytes, bytes } => (run, file_bytes, bytes),
-                _ => return Err(SendError::OutOfPlace { asked: "what is next" }),
+                _ => return Err(SendError::OutOfPlace { asked: "the progress request" }),
             };
             progress = Progress::default();
             let part = move |source: &SnapshotSource, offset| {
@@ -183,7 +186,7 @@ impl<C: Call> Transfer<'_, C> {
         };
         match self.ask(&Request::Offer(offer)).await? {
             Answer::Have { transfer, bytes } => Ok((transfer, bytes)),
-            _ => Err(SendError::OutOfPlace { asked: "an offer" }),
+            _ => Err(SendError::OutOfPlace { asked: "the snapshot offer" }),
         }
     }
 
@@ -222,7 +225,7 @@ impl<C: Call> Transfer<'_, C> {
                     return Ok(codec::decode("vote", &answer).map_err(MessageError::from)?);
                 }
                 Answer::Working { progress: now } => progress.update(now)?,
-                _ => return Err(SendError::OutOfPlace { asked: "the end" }),
+                _ => return Err(SendError::OutOfPlace { asked: "the end of the transfer" }),
             }
         }
     }

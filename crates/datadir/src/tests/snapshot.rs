@@ -172,11 +172,11 @@ async fn another_cluster_and_nonsense_are_refused_with_a_reason() {
     link.receiver = Receiver::new(context, Arc::clone(&to.store.state));
     let refused = link.transfer(&from.source()).await.unwrap_err();
     assert!(
-        matches!(&refused, SendError::Refused { why } if why.contains("of cluster")),
+        matches!(&refused, SendError::Refused { why } if why.contains("belongs to cluster")),
         "{refused}"
     );
-    assert!(refusal(&to, Vec::new()).await.contains("an empty message"));
-    assert!(refusal(&to, vec![9, 0]).await.contains("a message of version 9"));
+    assert!(refusal(&to, Vec::new()).await.contains("empty message"));
+    assert!(refusal(&to, vec![9, 0]).await.contains("unsupported message version 9"));
     assert!(refusal(&to, vec![1, 0, 5]).await.contains("malformed"));
     let mut random = 5_u64;
     let mut byte = || {
@@ -196,7 +196,7 @@ async fn another_cluster_and_nonsense_are_refused_with_a_reason() {
     let runs = RunsToSend::new(cold, BTreeSet::new());
     let source = SnapshotSource::open(checkpoints, bad, transfers, runs);
     let refused = to.link().transfer(&source.unwrap()).await.unwrap_err().to_string();
-    assert!(refused.contains("description is not valid"), "{refused}");
+    assert!(refused.contains("invalid snapshot metadata"), "{refused}");
     assert_eq!(incoming(&before), [""; 0]);
     assert_eq!(to.applied(), applied);
 }

@@ -172,7 +172,9 @@ fn level_never_falls() {
 #[test]
 fn level_of_a_newer_version_is_refused_in_a_checkpoint() {
     let newer = Level(Level::NEWEST.0 + 1);
-    for (level, rule) in [(newer, "is of a newer version"), (Level::FIRST, "goes without saying")] {
+    for (level, rule) in
+        [(newer, "is of a newer version"), (Level::FIRST, "has a redundant record")]
+    {
         let records =
             Player::new().queue.records().chain([Record::Level(level)]).collect::<Vec<_>>();
         let refused = Queue::restore(records.into_iter(), Box::new(ColdInMemory::default()));

@@ -151,10 +151,10 @@ fn wrong_selections_are_refused() {
         let refusal = refusal(&all, Some(after));
         assert_eq!(
             refusal,
-            format!("`{after}` is no place to go on from: `next` of the page before is wanted")
+            format!("invalid cursor `{after}`: expected the `next` value of the previous page")
         );
     }
-    assert!(refusal(&of_tubes("a b", &[]), None).contains("is no pattern of tubes"));
+    assert!(refusal(&of_tubes("a b", &[]), None).contains("invalid tube pattern"));
     let many = JobSelection { ids: (1..=101).collect(), ..all };
-    assert_eq!(refusal(&many, None), "101 ids are too many: 100 at most");
+    assert_eq!(refusal(&many, None), "too many ids (101): the maximum is 100");
 }

@@ -47,7 +47,9 @@ impl Cluster {
             | Request::Pause(_)
             | Request::ChangeRules(_)
             | Request::Refusals
-            | Request::BackedUp { .. } => return Reply::refused("this request is for the server"),
+            | Request::BackedUp { .. } => {
+                return Reply::refused("this request is not a cluster operation");
+            }
             Request::Limits(change) if change.is_empty() => {
                 return Reply::Limits(self.limits_status());
             }
@@ -70,7 +72,7 @@ impl Cluster {
 
     fn init_refusal(&self) -> &'static str {
         match self.meets_others() {
-            true => "this member is part of a cluster already",
+            true => "this member already belongs to a cluster",
             false => {
                 "this server is already initialized: give it a [cluster] table (listen, \
                  secret_file), restart it, and `add` the others"

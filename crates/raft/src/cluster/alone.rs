@@ -73,10 +73,13 @@ impl Cluster {
     fn other_missing(&self, (other, address): &(u64, String)) -> Refusal {
         let way_on = match self.roster_in_force().is_first(self.member()) {
             true => {
-                format!("`remove {other}` here lets this member go on alone: it has everything")
+                format!(
+                    "run `remove {other}` here to continue with this member alone, which has all \
+                     committed writes"
+                )
             }
             false => format!(
-                "start a process with an empty data directory at {address}, and `replace {other} \
+                "start a node with an empty data directory at {address}, and run `replace {other} \
                  {address}` here"
             ),
         };
@@ -97,16 +100,16 @@ impl Cluster {
         let deadline = self.lease.tick() + 2 * ticks(lease);
         while self.silence().await.is_some_and(|silence| silence < lease) {
             if self.lease.tick() > deadline {
-                return Err(Refusal::TimedOut("the end of the other member's lease"));
+                return Err(Refusal::TimedOut("waiting for the other member's lease to expire"));
             }
             tokio::time::sleep(POLL).await;
         }
-        tracing::warn!(target: "beanpole", lost, "this member goes on alone, and has everything");
+        tracing::warn!(target: "beanpole", lost, "this member continues as the only voter, with all committed writes");
         let request = self.sole_voter_entry(lost).await?;
         self.raft.append_entries(request).await.map_err(refused)?;
         match until(CHANGE_LIMIT, || self.leads_a_majority()).await {
             true => self.wait_until_removed(&[lost].into()).await,
-            false => Err(Refusal::TimedOut("the election of this member alone")),
+            false => Err(Refusal::TimedOut("electing this member as the only voter")),
         }
     }
 

@@ -125,7 +125,7 @@ async fn read_appends(
         };
         cluster.follow(&request, now);
         if let Err(error) = cluster.mark_for(&request.entries).await {
-            tracing::error!("entries cannot be taken: {}", Chain(&error));
+            tracing::error!("cannot accept log entries: {}", Chain(&error));
             return Ok(());
         }
         if cluster.has_withdrawn() || requests.send(request).await.is_err() {
@@ -217,7 +217,7 @@ async fn answer_snapshot(cluster: Arc<Cluster>, frame: Frame) -> (u8, Vec<u8>) {
     cluster.lease.note_snapshot();
     let mut receiver = cluster.receiver.lock().await;
     let Some(receiver) = receiver.as_mut() else {
-        let why = "a member without a data directory takes no snapshot";
+        let why = "cannot accept a snapshot without a data directory";
         return (kind::SNAPSHOT, snapshot::refused(&why));
     };
     let answer = match receiver.handle(frame.body).await {
@@ -256,7 +256,8 @@ async fn control(cluster: &Arc<Cluster>, member: u64, frame: &Frame) -> Result<V
         kind::READ_INDEX => {
             // Members before 0.3.0 send no scope.
             let scope = messages::read(&frame.body).unwrap_or(Scope::NOTHING);
-            let answer = cluster.own_read_index(scope).await.ok_or("this member does not lead")?;
+            let answer =
+                cluster.own_read_index(scope).await.ok_or("this member is not the leader")?;
             cluster.replica.awaited().note(member, answer.index);
             Ok(messages::bytes(&answer))
         }
@@ -291,7 +292,7 @@ async fn control(cluster: &Arc<Cluster>, member: u64, frame: &Frame) -> Result<V
         }
         kind::ADMIN => {
             let reply = cluster.serve_admin(&frame.body).await;
-            Ok(reply.ok_or("a request that this version does not know")?)
+            Ok(reply.ok_or("this version does not support the request")?)
         }
         other => Err(unknown(other)),
     }

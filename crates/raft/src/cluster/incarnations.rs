@@ -34,7 +34,10 @@ async fn begin(cluster: &Cluster, known: Incarnation) {
             Ok(incarnation) => return cluster.replica.begin_incarnation(Incarnation(incarnation)),
             // Clients are closed until the next incarnation.
             Err(error) => {
-                tracing::error!("this member cannot begin anew for now: {}", Chain(&error));
+                tracing::error!(
+                    "this member cannot resume serving clients yet, retrying: {}",
+                    Chain(&error)
+                );
                 tokio::time::sleep(RETRY).await;
             }
         }

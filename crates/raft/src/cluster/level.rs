@@ -47,8 +47,8 @@ const TRIAL: Duration = Duration::from_secs(60 * 60);
 #[derive(Debug, thiserror::Error)]
 pub(super) enum MarkError {
     #[error(
-        "the cluster is at level {asked}, and this beanpole knows {known} at most: start here the version \
-         that the other members run",
+        "the cluster is at level {asked}, but this beanpole supports at most {known}: upgrade it \
+         to the version of the other members",
         known = Level::NEWEST.0
     )]
     Unknown { asked: u32 },
@@ -108,7 +108,7 @@ pub(super) async fn run(cluster: Arc<Cluster>) {
             if let Err(error) = cluster.raise_level(next).await
                 && !matches!(error, Refusal::Busy | Refusal::Moved)
             {
-                let why = format!("level {} is not in force yet: {error}", next.0);
+                let why = format!("level {} is not active yet: {error}", next.0);
                 if logged != why {
                     tracing::warn!("{why}");
                     logged = why;
@@ -186,9 +186,9 @@ impl Cluster {
         }
         let way_on = match self.level_outlook() {
             (held_back_by, _) if !held_back_by.is_empty() => named(&held_back_by),
-            (_, Some(left)) => format!(
-                "it comes into force in {left} s, and until then this server can go back to the version before"
-            ),
+            (_, Some(left)) => {
+                format!("it is activated in {left} s, and until then this server can be downgraded")
+            }
             (_, None) => "try again in a moment".to_owned(),
         };
         Err(Refusal::LevelTooLow { needed: needed.0, way_on })
@@ -263,7 +263,8 @@ impl Cluster {
         if marked.expect("marking a directory does not panic")? {
             tracing::info!(
                 target: "beanpole",
-                "all members know level {}: from here on no older beanpole can use this data directory",
+                "all members support level {}: older versions of beanpole can no longer use this \
+                 data directory",
                 level.0
             );
         }
@@ -411,8 +412,8 @@ mod tests {
         assert_eq!(check("0.2.0"), Ok(()));
         assert_eq!(
             check("0.1.0").expect_err("it is too old").to_string(),
-            "member 3 runs beanpole 0.1.0, which does not know level 2 of this cluster: start there the \
-             version that the other members run"
+            "member 3 runs beanpole 0.1.0, which does not support the cluster's level 2: upgrade \
+             it to the version of the other members"
         );
     }
 }

@@ -38,12 +38,13 @@ impl Cluster {
         if let Some(limit) = change.too_large() {
             return Err(Refusal::LimitTooLarge(limit));
         }
-        self.propose_until(Part::Limits { change }, "the change of the limits", || {
+        self.propose_until(Part::Limits { change }, "changing the limits", || {
             let (limits, _) = self.limits();
             change.of(limits) == limits
         })
         .await?;
-        tracing::info!(target: "beanpole", ?change, "limits changed");
+        let LimitsChange { tubes, watches, reserved_jobs: held, sessions } = change;
+        tracing::info!(target: "beanpole", tubes, watches, held, sessions, "limits changed");
         self.warn_of_limits();
         Ok(())
     }

@@ -29,7 +29,7 @@ impl Cluster {
     pub(super) async fn add(&self, address: &str) -> Result<String, Refusal> {
         let newcomer = self.admit(address).await?;
         self.give_vote(address, newcomer, self.members_at(address)).await?;
-        Ok(format!("{address} is member {newcomer}, and votes"))
+        Ok(format!("{address} is member {newcomer}, and is a voter"))
     }
 
     pub(super) async fn remove(&self, member: u64) -> Result<String, Refusal> {
@@ -40,12 +40,11 @@ impl Cluster {
             false if self.is_known(member) => self.wait_until_removed(&[member].into()).await?,
             false => return Err(Refusal::Unknown(member)),
         }
-        Ok(format!("member {member} is removed for good"))
+        Ok(format!("member {member} was permanently removed"))
     }
 
     pub(super) async fn replace(&self, member: u64, address: &str) -> Result<String, Refusal> {
-        let done =
-            |newcomer| format!("{address} is member {newcomer}, in the place of member {member}");
+        let done = |newcomer| format!("{address} is member {newcomer}, replacing member {member}");
         if !self.is_member(member) {
             // The operator may repeat a request that was carried out.
             let is_done = |newcomer: &u64| self.is_known(member) && self.votes(*newcomer);
@@ -106,7 +105,9 @@ impl Cluster {
         let Ok(_lock) = self.changing.try_lock() else { return };
         let Some(step) = self.roster().left_over(|member| self.is_in_step(member)) else { return };
         match self.take_step(step.clone()).await {
-            Ok(()) => tracing::info!(target: "beanpole", ?step, "finished a change of members"),
+            Ok(()) => {
+                tracing::info!(target: "beanpole", "completed an interrupted membership change")
+            }
             Err(why) => tracing::debug!(?step, "a change of members is not finished yet: {why}"),
         }
     }
@@ -130,11 +131,11 @@ impl Cluster {
             self.hand_over(None).await?;
             return Err(Refusal::Moved);
         }
-        tracing::info!(target: "beanpole", %change, "the members change");
+        tracing::info!(target: "beanpole", %change, "changing the membership");
         gone.iter().for_each(|member| self.failure_detector.set_leaving(*member, true));
         let changed = match self.wait_until_idle(&gone).await {
             true => self.write(change).await,
-            false => Err(Refusal::TimedOut("the end of its clients' connections")),
+            false => Err(Refusal::TimedOut("closing the member's client connections")),
         };
         gone.iter().for_each(|member| self.failure_detector.set_leaving(*member, false));
         changed?;
@@ -169,7 +170,7 @@ impl Cluster {
             }
         };
         let written = tokio::time::timeout(CHANGE_LIMIT, written).await;
-        written.unwrap_or(Err(Refusal::TimedOut("the change of the membership")))
+        written.unwrap_or(Err(Refusal::TimedOut("the membership change")))
     }
 
     /// Waits until the log has recorded that the members in `gone` are removed.
@@ -183,7 +184,7 @@ impl Cluster {
         };
         match until(CHANGE_LIMIT, || gone.iter().all(is_out)).await {
             true => Ok(()),
-            false => Err(Refusal::TimedOut("the end of its sessions")),
+            false => Err(Refusal::TimedOut("closing the member's sessions")),
         }
     }
 
@@ -195,7 +196,9 @@ impl Cluster {
     pub(super) async fn hand_over(&self, to: Option<u64>) -> Result<String, Refusal> {
         let to = match to {
             Some(to) if !self.votes(to) => return Err(Refusal::Unknown(to)),
-            Some(to) if to == self.member() => return Ok(format!("member {to} leads already")),
+            Some(to) if to == self.member() => {
+                return Ok(format!("member {to} is already the leader"));
+            }
             Some(to) => {
                 // A new leader may not have heard it yet.
                 match self.comes_in_step(to, LEADER_LIMIT, || !self.leads()).await {
@@ -216,10 +219,10 @@ impl Cluster {
             .map_err(|fatal| Refusal::Log(fatal.to_string()))?;
         let led = until(CHANGE_LIMIT, || self.other_leader().is_some()).await;
         if !led {
-            return Err(Refusal::TimedOut("the change of leader"));
+            return Err(Refusal::TimedOut("the leadership transfer"));
         }
         let leader = self.other_leader().map_or(to, |(leader, _)| leader);
-        Ok(format!("member {leader} leads"))
+        Ok(format!("member {leader} is the leader"))
     }
 
     /// Proposes `part`, again if need be, until `is_done`. The refusal says that `what` was not

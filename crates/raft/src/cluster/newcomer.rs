@@ -56,7 +56,7 @@ impl Cluster {
         let mut caller = Caller::new(link);
         self.check_newcomer(&mut caller, address).await?;
         let member = self.next_member();
-        self.propose_until(Part::Enrol { member }, "its number", || {
+        self.propose_until(Part::Enrol { member }, "assigning the member id", || {
             self.replica.with_state(|state| state.queue.member(member).is_some())
         })
         .await?;
@@ -65,7 +65,7 @@ impl Cluster {
             .call(kind::WELCOME, &welcome, JOIN_LIMIT)
             .await
             .map_err(|source| Refusal::Welcome { address: address.to_owned(), source })?;
-        tracing::info!(target: "beanpole", member = member.0, address, "a member joins");
+        tracing::info!(target: "beanpole", member = member.0, address, "a member is joining");
         Ok(member.0)
     }
 
@@ -92,11 +92,12 @@ impl Cluster {
                 Refusal::Away { address, member }
             }
             Some(matched) => {
-                let progress = format!("has {matched} of {} entries", self.log.last_index());
+                let progress =
+                    format!("has replicated {matched} of {} log entries", self.log.last_index());
                 Refusal::CatchingUp { address, member, progress }
             }
             None => {
-                let progress = "is being sent a copy of all jobs".to_owned();
+                let progress = "is receiving a snapshot".to_owned();
                 Refusal::CatchingUp { address, member, progress }
             }
         }

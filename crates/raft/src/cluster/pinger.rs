@@ -202,7 +202,10 @@ impl Pinging {
             }
         }
         if pong.differs {
-            cluster.fail("this member's state differs from that of two others, which agree");
+            cluster.fail(
+                "this member's state differs from that of two others, which agree: keep its data \
+                 directory, report this, and replace the member",
+            );
         }
         // A removal that came to nothing may be asked for again.
         let was_leaving = std::mem::replace(&mut self.is_leaving, pong.removed);
@@ -217,7 +220,7 @@ async fn leave(
     reader: &mut LinkReader,
     writer: &mut LinkWriter,
 ) -> Result<(), ContactError> {
-    tracing::warn!(target: "beanpole", "this member is being removed: its clients are closed");
+    tracing::warn!(target: "beanpole", "this member is being removed: closing client connections");
     cluster.lease.revoke();
     cluster.host.close_all();
     tokio::task::yield_now().await;

@@ -166,11 +166,14 @@ impl Ticker {
             return;
         }
         if !std::mem::replace(&mut self.has_logged_difference, true) {
-            tracing::error!(target: "beanpole", ?differing, "the states of members differ");
+            tracing::error!(target: "beanpole", ?differing, "the members' states have diverged");
         }
         if cluster.failure_detector.agreeing_against(&differing, own) >= cluster.agreement_needed()
         {
-            cluster.fail("this member's state differs from that of two others, which agree");
+            cluster.fail(
+                "this member's state differs from that of two others, which agree: keep its data \
+                 directory, report this, and replace the member",
+            );
         }
     }
 }
@@ -270,7 +273,7 @@ impl Cluster {
         let node = openraft::BasicNode::new(address);
         let change = openraft::ChangeMembers::SetNodes([(self.member(), node)].into());
         if let Err(error) = self.raft.change_membership(change, true).await {
-            tracing::warn!(%error, "the address of this member could not be changed yet");
+            tracing::warn!(%error, "cannot update this member's address yet");
         }
     }
 

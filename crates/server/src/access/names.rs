@@ -236,11 +236,11 @@ fn read(path: &Path) -> Result<BTreeMap<String, (Proof, Rights)>, NamesError> {
         if entry.0 == Proof::Socket && entries.values().any(|(proof, _)| *proof == Proof::Socket) {
             return Err(failed(
                 at + 1,
-                "the Unix socket stands for another name already".to_owned(),
+                "the Unix socket is already assigned to another name".to_owned(),
             ));
         }
         if entries.insert(name.clone(), entry).is_some() {
-            return Err(failed(at + 1, format!("{name} is there twice")));
+            return Err(failed(at + 1, format!("duplicate name {name}")));
         }
     }
     entries.entry(ANONYMOUS.to_owned()).or_insert((Proof::Nothing, Rights::default()));
@@ -249,19 +249,25 @@ fn read(path: &Path) -> Result<BTreeMap<String, (Proof, Rights)>, NamesError> {
 
 /// Reads `NAME: HASH RIGHT=PATTERN,.. ..`.
 fn entry(line: &str) -> Result<(String, (Proof, Rights)), String> {
-    let (name, rest) = line.split_once(':').ok_or("`NAME: HASH RIGHT=TUBE,..` is wanted")?;
+    let (name, rest) =
+        line.split_once(':').ok_or("invalid line: expected `NAME: HASH PERMISSION=TUBE,..`")?;
     let name = name.trim();
-    Credentials::new(format!("{name} x").as_bytes()).map_err(|_| format!("`{name}` is no name"))?;
+    Credentials::new(format!("{name} x").as_bytes())
+        .map_err(|_| format!("invalid name `{name}`: expected letters, digits and -+/;.$_()"))?;
     let mut words = rest.split_whitespace().peekable();
     let proof = match words.next_if(|word| !word.contains('=')) {
         None if name == ANONYMOUS => Proof::Nothing,
-        Some(_) if name == ANONYMOUS => return Err(format!("{ANONYMOUS} has no token")),
+        Some(_) if name == ANONYMOUS => return Err(format!("{ANONYMOUS} cannot have a token")),
         Some(UNIX) => Proof::Socket,
         Some(word) => Proof::Token(hash_of(word).ok_or_else(|| {
             // The word is not shown: it may be the token itself.
             format!("invalid token hash: create one with `beanpole token new {name}`")
         })?),
-        None => return Err(format!("{name} has no hash: `beanpole token new {name}` makes one")),
+        None => {
+            return Err(format!(
+                "{name} has no token hash: create one with `beanpole token new {name}`"
+            ));
+        }
     };
     let rights = Rights::read(words).map_err(|error| error.to_string())?;
     Ok((name.to_owned(), (proof, rights)))
@@ -314,17 +320,17 @@ mod tests {
     fn a_bad_line_is_named() {
         let hash = shown_hash("x");
         for (text, words) in [
-            ("a".to_owned(), "line 1: `NAME: HASH"),
-            ("\na: put=*".to_owned(), "line 2: a has no hash"),
+            ("a".to_owned(), "line 1: invalid line: expected `NAME: HASH"),
+            ("\na: put=*".to_owned(), "line 2: a has no token hash"),
             ("a: sha256:00 put=*".to_owned(), "line 1: invalid token hash"),
             (format!("a: {hash} read=*"), "invalid permission `read=*`"),
             (format!("a: {hash} put"), "invalid permission `put`"),
             (format!("a: {hash} put=a b"), "invalid permission `b`"),
-            (format!("a: {hash} put=\u{e9}"), "is no pattern of tubes"),
-            (format!("a: {hash}\na: {hash}"), "line 2: a is there twice"),
-            (format!("anonymous: {hash}"), "anonymous has no token"),
-            ("a: unix\nb: unix".to_owned(), "the Unix socket stands for another name"),
-            ("a b: unix".to_owned(), "`a b` is no name"),
+            (format!("a: {hash} put=\u{e9}"), "invalid tube pattern"),
+            (format!("a: {hash}\na: {hash}"), "line 2: duplicate name a"),
+            (format!("anonymous: {hash}"), "anonymous cannot have a token"),
+            ("a: unix\nb: unix".to_owned(), "the Unix socket is already assigned"),
+            ("a b: unix".to_owned(), "invalid name `a b`"),
         ] {
             let error = names(&text).expect_err(&text);
             assert!(error.contains(words), "{text}: {error}");

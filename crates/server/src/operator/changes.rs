@@ -164,7 +164,7 @@ impl Operator {
             (OperatorOutcome { lacks_room: true, .. }, _) => Err(tube_limit(&tube)),
             (OperatorOutcome { inserted: Some(job), .. }, _) => Ok(Reply::Inserted { id: job.0 }),
             (_, replaced) => Err(Refusal::Request(format!(
-                "job {} is reserved or gone, so nothing was put in its place",
+                "job {} is reserved or no longer exists, so it was not replaced",
                 replaced.unwrap_or_default()
             ))),
         }
@@ -175,7 +175,7 @@ impl Operator {
         let bytes: u64 = bodies.iter().map(|bytes| JOB_BYTES + bytes).sum();
         let memory = &self.hub.memory;
         if !until(MEMORY_LIMIT, || memory.jobs_room() >= bytes && !memory.is_pressed()).await {
-            return Err(no_capacity("the memory for them is used up"));
+            return Err(no_capacity("job memory is full"));
         }
         match bodies.iter().all(|bytes| self.hub.facts.storage.admits(*bytes as usize)) {
             true => Ok(()),

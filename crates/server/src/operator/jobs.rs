@@ -200,5 +200,9 @@ fn place_of(text: &str) -> Result<Place, Refusal> {
     let place = text
         .split_once(':')
         .and_then(|(key, id)| Some((key.parse().ok()?, JobId(id.parse().ok()?))));
-    place.ok_or_else(|| Refusal::Request(format!("`{text}` is not `next` of a page in this order")))
+    place.ok_or_else(|| {
+        Refusal::Request(format!(
+            "invalid cursor `{text}`: expected the `next` value of a page with the same sort order"
+        ))
+    })
 }

@@ -75,7 +75,9 @@ impl Operator {
             Request::Workers => self.workers().await,
             Request::Rules => self.rules(),
             Request::Put(put) if put.body.0.len() as u64 > u64::from(job_size_max) => {
-                Reply::refused(format!("the body is longer than {job_size_max} bytes (-z)"))
+                Reply::refused(format!(
+                    "the body exceeds the maximum job size of {job_size_max} bytes (-z)"
+                ))
             }
             Request::ChangeJobs(_)
             | Request::Put(_)

@@ -38,8 +38,8 @@ pub(super) enum RulesError {
     TooMany,
     /// `Reply::Rules` would be too long.
     #[error(
-        "all rules together would be longer than a message of the admin socket, {MESSAGE_BYTES_MAX} bytes: remove \
-         some, or shorten a `schedule_body`"
+        "the rules would exceed {MESSAGE_BYTES_MAX} bytes in total: remove some, or shorten a \
+         `schedule_body`"
     )]
     TooLong,
 }
@@ -153,7 +153,7 @@ mod tests {
     #[test]
     fn rules_that_do_not_fit_each_other_are_refused() {
         for (pattern, rules, words) in [
-            ("a b", &[("expire", "1h")][..], "no pattern"),
+            ("a b", &[("expire", "1h")][..], "invalid tube pattern"),
             ("mail", &[("sing", "1")], "unknown rule"),
             ("mail", &[("schedule_body", "x")], "schedule_body has no effect"),
             ("mail", &[("schedule_ttr", "9")], "schedule_ttr has no effect"),
@@ -183,6 +183,6 @@ mod tests {
         let rules = [("schedule", "* * * * *"), ("schedule_body", body.as_str())];
         let mut long = |number| apply(&mut queue, &change(&format!("tube{number}"), &rules));
         let refused = (0..10).find_map(|number| long(number).err()).expect("there is a bound");
-        assert!(refused.contains("all rules together"), "{refused}");
+        assert!(refused.contains("the rules would exceed"), "{refused}");
     }
 }

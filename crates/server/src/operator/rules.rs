@@ -28,8 +28,10 @@ impl Operator {
         let (minute, _) = minute_of(self.member.wall());
         let part = Part::Rules { pattern: pattern.clone(), rules: rules.clone(), minute };
         let is_done = || self.member.read(|queue, _| rules_of(queue, &pattern) == rules);
-        self.member.propose_until(part, "the change of the rules", is_done).await?;
-        tracing::info!(target: "beanpole", %pattern, change = ?change.values, "rules changed");
+        self.member.propose_until(part, "changing the rules", is_done).await?;
+        let values: Vec<String> =
+            change.values.iter().map(|(key, value)| format!("{key}={value:?}")).collect();
+        tracing::info!(target: "beanpole", %pattern, "rules changed: {}", values.join(" "));
         self.rolled_out().await?;
         Ok(self.rules())
     }
@@ -40,6 +42,6 @@ impl Operator {
         until(ROLLOUT_LIMIT, is_done)
             .await
             .then_some(())
-            .ok_or(Refusal::TimedOut("the change of the rules"))
+            .ok_or(Refusal::TimedOut("changing the rules"))
     }
 }

@@ -202,7 +202,11 @@ fn rank_of(text: &str) -> Result<Rank, Refusal> {
     let rank = text.split_once(':').and_then(|(value, name)| {
         Some((Reverse(value.parse().ok()?), TubeName::new(name.as_bytes()).ok()?))
     });
-    rank.ok_or_else(|| Refusal::Request(format!("`{text}` is not `next` of a page of tubes")))
+    rank.ok_or_else(|| {
+        Refusal::Request(format!(
+            "invalid cursor `{text}`: expected the `next` value of a page of tubes"
+        ))
+    })
 }
 
 fn value_of(tube: &TubeStats, sort: TubeSort) -> u64 {

@@ -47,13 +47,15 @@ pub(super) enum Breach {
     #[error("channel {0} is in use")]
     InUse(u32),
     /// A number did not rise.
-    #[error("command {number} of channel {channel} comes after {last}")]
+    #[error(
+        "command {number} of channel {channel} is out of sequence: the previous one was {last}"
+    )]
     Number { channel: u32, number: u64, last: u64 },
     /// It has sent too many commands before it could know whether there is a session.
     #[error("too many commands before channel {0} has a session")]
     Early(u32),
     /// A payload is not exactly one command, or is one that sessions do not have.
-    #[error("what command {number} of channel {channel} says is not one command")]
+    #[error("the payload of command {number} on channel {channel} is not exactly one command")]
     Payload { channel: u32, number: u64 },
 }
 

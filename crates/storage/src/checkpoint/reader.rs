@@ -58,15 +58,15 @@ impl CheckpointReader {
             return Err(Part::Checkpoint.foreign(path, cluster, found));
         }
         if head.applied_index != index {
-            return Err(damaged(0, "its head is not valid"));
+            return Err(damaged(0, "invalid header"));
         }
         let offset = (HEAD_BYTES + head.meta.len()) as u64;
         let before = file_bytes.checked_sub(FOOT_BYTES as u64).filter(|before| *before >= offset);
-        let before = before.ok_or_else(|| damaged(file_bytes, "it ends too early"))?;
+        let before = before.ok_or_else(|| damaged(file_bytes, "the file is truncated"))?;
         let mut bytes = [0; FOOT_BYTES];
         file.read_exact_at(&mut bytes, before).context(Part::Checkpoint, "read", path)?;
         let foot = Foot::decode(&bytes).filter(|foot| foot.before == before);
-        let foot = foot.ok_or_else(|| damaged(before, "its foot is not valid"))?;
+        let foot = foot.ok_or_else(|| damaged(before, "invalid footer"))?;
         let (records, file_crc) = (foot.records, foot.file_crc);
         Ok(Self {
             file,
@@ -180,7 +180,7 @@ impl CheckpointReader {
         if found == self.foot || planted::is(Bug::CheckpointCrcIgnored) {
             return Ok(());
         }
-        Err(Part::Checkpoint.damaged(&self.path, self.foot.before, "its foot is not valid"))
+        Err(Part::Checkpoint.damaged(&self.path, self.foot.before, "invalid footer"))
     }
 
     /// Reads the part of the block from `at` on.
@@ -194,7 +194,7 @@ impl CheckpointReader {
     }
 
     fn bad_block(&self, number: u64) -> StorageError {
-        let why = format!("its block {number} is not valid");
+        let why = format!("invalid block {number}");
         Part::Checkpoint.damaged(&self.path, self.offset, why)
     }
 }
@@ -259,23 +259,23 @@ fn read_head(
     let mut bytes = [0; HEAD_BYTES];
     match file.read_exact_at(&mut bytes, 0) {
         Err(error) if error.kind() == ErrorKind::UnexpectedEof => {
-            return Err(damaged("it ends too early"));
+            return Err(damaged("the file is truncated"));
         }
         read => read.context(Part::Checkpoint, "read", path)?,
     }
-    let head = Head::decode(&bytes).ok_or_else(|| damaged("its head is not valid"))?;
+    let head = Head::decode(&bytes).ok_or_else(|| damaged("invalid header"))?;
     if head.version != VERSION {
         let (found, known) = (head.version, VERSION);
         return Err(Part::Checkpoint.fault(path, Fault::UnknownVersion { found, known }));
     }
     if ((HEAD_BYTES + head.meta_bytes) as u64) > file_bytes {
-        return Err(damaged("it ends too early"));
+        return Err(damaged("the file is truncated"));
     }
     let mut meta = vec![0; head.meta_bytes];
     file.read_exact_at(&mut meta, HEAD_BYTES as u64).context(Part::Checkpoint, "read", path)?;
     let mut hasher = Hasher::new();
     hasher.update(&bytes);
     hasher.update(&meta);
-    let head = head.with_meta(meta).ok_or_else(|| damaged("its head is not valid"))?;
+    let head = head.with_meta(meta).ok_or_else(|| damaged("invalid header"))?;
     Ok((head, hasher))
 }

@@ -32,7 +32,7 @@ pub type OnFinished = Box<dyn FnOnce(Result<CheckpointInfo, StorageError>) + Sen
 
 /// The record was refused, because the background writer has to catch up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-#[error("the background writer has enough to do")]
+#[error("the background writer is busy")]
 pub struct NoRoom;
 
 /// A checkpoint that is being written. Dropping this removes it.

@@ -140,7 +140,7 @@ fn encode(owner: Owner, generation: u64, state: &HardState) -> [u8; SLOT_BYTES] 
 
 /// The error when no slot is valid, or the file is missing although there are segments.
 pub(super) fn unreadable(path: PathBuf) -> StorageError {
-    Part::Log.damaged(path, 0, "neither slot can be read")
+    Part::Log.damaged(path, 0, "both copies of the Raft state are missing or unreadable")
 }
 
 fn decode(slot: &[u8; SLOT_BYTES], path: &Path) -> Result<Option<Slot>, StorageError> {

@@ -162,5 +162,5 @@ impl Batch {
 
 /// The error when a record that was written or read before cannot be read.
 pub(super) fn lost_record(path: &Path, offset: u64) -> StorageError {
-    Part::Log.damaged(path, offset, "the record that was written here cannot be read")
+    Part::Log.damaged(path, offset, "unreadable record")
 }

@@ -34,7 +34,7 @@ pub(super) fn recover(shared: &Arc<Shared>) -> Result<(Writer, Recovered), Stora
     let mut replay = replay(&survey, &chain, &hard)?;
     fill_index(shared, &survey, &chain, &mut replay)?;
     // The log is valid. Nothing was changed before this line.
-    shared.reserve.load().context(Part::Log, "look for a reserve in", &shared.dir)?;
+    shared.reserve.load().context(Part::Log, "look for the disk space reserve in", &shared.dir)?;
     survey.take_spares(shared)?;
     let next_number = survey.next_number;
     let old = chain.pop();
@@ -326,7 +326,7 @@ impl Copy<'_> {
             offset,
             bytes,
             kept = %path.display(),
-            "the end of the log was cut short, as by a power failure; it was never acknowledged"
+            "discarded a torn, unacknowledged write at the end of the log"
         );
         let rest = found.file_bytes.saturating_sub(offset);
         let mut tail = vec![0; bytes.max(4096).min(rest).min(TORN_BYTES_MAX) as usize];
@@ -336,7 +336,7 @@ impl Copy<'_> {
             file.sync_all()
         });
         if let Err(error) = kept {
-            tracing::warn!(path = %path.display(), %error, "cannot keep the torn end of the log");
+            tracing::warn!(path = %path.display(), %error, "cannot save a copy of the torn end of the log");
         }
     }
 }

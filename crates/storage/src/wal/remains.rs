@@ -197,7 +197,7 @@ impl Remnants<'_> {
         if header.sequence > expected {
             self.gap = true;
             let last = header.sequence - 1;
-            let why = format!("the records before it are lost, from {expected} to {last}");
+            let why = format!("the preceding records {expected} to {last} are lost");
             self.damage.push(Part::Log.damaged(&file.path, at, why));
         }
         self.sequence = Some(header.sequence + 1);

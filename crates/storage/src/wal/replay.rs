@@ -208,15 +208,17 @@ impl Replay {
 
 /// The damage when a synced record cannot be read.
 fn unreadable(sequence: u64, synced_upto: u64) -> String {
-    format!("record {sequence} cannot be read, and all up to {synced_upto} had been synced")
+    format!(
+        "record {sequence} is unreadable, although all records up to {synced_upto} were fsynced"
+    )
 }
 
 /// The damage when a valid record does not follow the record before it.
 fn out_of_order(expected: u64, found: u64) -> String {
-    format!("record {found} follows where {expected} should, or does not continue the chain")
+    format!("expected record {expected}, found record {found} or a broken checksum chain")
 }
 
 /// The damage when an entry does not follow the entry before it.
 fn misplaced(expected: u64, found: u64) -> String {
-    format!("entry {found} follows where {expected} should")
+    format!("expected log entry {expected}, found {found}")
 }

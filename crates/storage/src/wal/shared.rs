@@ -182,7 +182,7 @@ impl Shared {
         };
         for spare in surplus {
             if let Err(error) = self.remove_later(spare.path) {
-                tracing::warn!(%error, "a file of the log that is not needed stays");
+                tracing::warn!(%error, "cannot remove an unused log file");
             }
         }
     }
@@ -221,7 +221,7 @@ impl Shared {
             match draft.and_then(|mut draft| draft.rename(&path)) {
                 Ok(file) => return Ok(Some(Spare { path, bytes, is_filled: true, file })),
                 Err(error) if is_full(&error) => {}
-                Err(error) => return Err(error).context(Part::Log, "fill with zeros", &path),
+                Err(error) => return Err(error).context(Part::Log, "zero-fill", &path),
             }
         }
         self.full.store(true, Ordering::Relaxed);
@@ -307,7 +307,7 @@ impl Shared {
             Err(source) => {
                 drop(spares);
                 self.queue.fail();
-                let fault = Fault::Io { action: "fill with zeros", source };
+                let fault = Fault::Io { action: "zero-fill", source };
                 (self.fatal)(Part::Log.fault(path, fault));
             }
         }

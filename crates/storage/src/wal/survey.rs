@@ -83,7 +83,7 @@ impl Survey {
         shared: &Shared,
     ) -> Result<Vec<u64>, StorageError> {
         let missing = |number| {
-            let why = format!("segment {number} is missing or its head cannot be read");
+            let why = format!("segment {number} is missing or has an unreadable header");
             Part::Log.damaged(shared.dir.join(segment::name(number)), 0, why)
         };
         let (mut active, mut first) = (state.active, state.first);

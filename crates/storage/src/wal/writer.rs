@@ -381,7 +381,7 @@ impl Writer {
         match ended.fill_rest(self.at.offset) {
             // The segment just stays unfilled.
             Err(error) if is_full(&error) => {}
-            filled => filled.context(Part::Log, "fill with zeros", &ended.path)?,
+            filled => filled.context(Part::Log, "zero-fill", &ended.path)?,
         }
         self.begin_segment(spare)?;
         Ok(Room::Taken)

@@ -189,7 +189,10 @@ fn damage_is_told_from_a_torn_tail_by_what_survives_behind_it() {
         damaged.edit(&path, |bytes| bytes[record_at(index) + 80] ^= 1);
         let refused = recover_all(&damaged);
         let refused = refused.expect_err("it had been synced").to_string();
-        let why = format!("record {} cannot be read, and all up to 9 had been synced", index + 1);
+        let why = format!(
+            "record {} is unreadable, although all records up to 9 were fsynced",
+            index + 1
+        );
         assert!(refused.ends_with(&why), "{refused}");
     }
     // There is no proof yet that the last group was synced. Only here damage is taken for a torn
@@ -209,7 +212,7 @@ fn a_record_of_another_history_does_not_fit_into_the_chain() {
     disk.edit(&path, |bytes| bytes[range.clone()].copy_from_slice(&foreign[range]));
     let refused = recover_all(&disk);
     let refused = refused.expect_err("it does not follow").to_string();
-    assert!(refused.contains("follows where 4 should"), "{refused}");
+    assert!(refused.contains("expected record 4,"), "{refused}");
 }
 
 #[test]
