@@ -15,6 +15,7 @@ use beanpole_chaos::testbed::{
 
 use crate::common::{
     Fallible,
+    launch::beanpole,
     server::{ServerKind, cluster_options},
 };
 
@@ -40,7 +41,8 @@ impl Queue {
     /// Starts three members with mutual TLS and tokens, and an agent. The token files go into `dir`.
     pub(super) fn cluster(program: &Path, dir: &Path) -> Fallible<Self> {
         let (tokens, token) = (dir.join("tokens"), dir.join("app.token"));
-        let mut create = Command::new(program);
+        // The released server has no `token new --tokens`.
+        let mut create = Command::new(beanpole());
         create.args(["token", "new", "app", "--allow", "put=mail.*", "--allow", "work=mail.*"]);
         testbed::run(create.arg("--tokens").arg(&tokens).stdout(File::create(&token)?))?;
         fs::set_permissions(&token, Permissions::from_mode(0o600))?;
