@@ -98,7 +98,7 @@ fn limits_text(limits: &LimitsStatus) -> String {
         [name.to_owned(), limit.to_string(), used.to_string()]
     };
     let limits = [("tubes", tubes), ("watches", watches), ("held", held), ("sessions", sessions)];
-    let rows: Vec<_> = std::iter::once(["OF", "LIMIT", "USED"].map(str::to_owned))
+    let rows: Vec<_> = std::iter::once(["NAME", "LIMIT", "USED"].map(str::to_owned))
         .chain(limits.into_iter().map(row))
         .collect();
     aligned(&rows) + &misfit_text(memory)
@@ -123,7 +123,7 @@ fn memory_text(memory: &MemoryStatus) -> String {
     let MemoryStatus { budget, resident, shares } = memory;
     let row = |name: &str, limit, used| [name.to_owned(), mebibytes(limit), mebibytes(used)];
     let sum = |of: fn(&ShareStatus) -> u64| shares.iter().map(of).sum();
-    let rows: Vec<_> = std::iter::once(["OF", "LIMIT (MiB)", "USED (MiB)"].map(str::to_owned))
+    let rows: Vec<_> = std::iter::once(["SHARE", "LIMIT (MiB)", "USED (MiB)"].map(str::to_owned))
         .chain(shares.iter().map(|share| row(&share.name, share.limit, share.used)))
         .chain([
             row("total tracked", sum(|share| share.limit), sum(|share| share.used)),
@@ -347,7 +347,7 @@ downgraded";
             resident: 100 << 20,
             shares: vec![share("hot jobs", 50 << 20, 25 << 20), share("log", 10 << 20, 1 << 19)],
         };
-        let expected = "OF             LIMIT (MiB)  USED (MiB)\n\
+        let expected = "SHARE          LIMIT (MiB)  USED (MiB)\n\
                         hot jobs       50.0         25.0\n\
                         log            10.0         0.5\n\
                         total tracked  60.0         25.5\n\
@@ -396,7 +396,7 @@ CHECKPOINT  AT (UTC)             JOBS  MIB  SECONDS
             memory: LimitsMemory { bytes_max: 50 << 20, room: 50 << 20, enough: 90 << 20 },
         };
         let expected = "\
-OF        LIMIT   USED
+NAME      LIMIT   USED
 tubes     100000  3
 watches   0       0
 held      5       7

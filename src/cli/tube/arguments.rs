@@ -141,7 +141,7 @@ pub enum TubeCommand {
     },
     /// Pause tubes, so that workers get no jobs from them
     Pause {
-        /// The tubes; only existing ones are paused
+        /// The tubes; a pattern with `*` pauses only existing ones
         #[arg(value_name = "PATTERN", value_parser = TubePattern::new)]
         tubes: TubePattern,
         /// For how long (default: until `resume`)

@@ -139,11 +139,13 @@ impl Operator {
             }
             changed += outcome.changed;
         }
+        let (tubes, are, were) =
+            if changed == 1 { ("tube", "is", "was") } else { ("tubes", "are", "were") };
         Ok(Reply::Done {
             text: match seconds {
-                0 => format!("{changed} paused tubes were resumed"),
-                &u32::MAX => format!("{changed} tubes are paused until they are resumed"),
-                _ => format!("{changed} tubes are paused for {seconds} s"),
+                0 => format!("{changed} paused {tubes} {were} resumed"),
+                &u32::MAX => format!("{changed} {tubes} {are} paused until resumed"),
+                _ => format!("{changed} {tubes} {are} paused for {seconds} s"),
             },
         })
     }
