@@ -121,6 +121,10 @@ impl Fake {
                 self.changes.lock().push(Request::ChangeJobs(change));
                 Reply::JobsChanged(JobsChanged { jobs: jobs.len() as u64, looked_at: 2, next })
             }
+            change @ Request::ChangeRules(_) => {
+                self.changes.lock().push(change);
+                Reply::Rules { rules: vec![rules("m*")] }
+            }
             other => {
                 self.changes.lock().push(other);
                 Reply::Inserted { id: 12 }
@@ -274,7 +278,8 @@ fn what_is_typed_is_what_is_asked() {
         ),
     ] {
         let (is_done, said) = member.command(words);
-        assert_eq!((is_done, said.as_str()), (true, "inserted: 12\n"), "{words:?}");
+        let shown = if words[0] == "set" { said.contains("m*") } else { said == "inserted: 12\n" };
+        assert!(is_done && shown, "{words:?}: {said}");
         let request = member.fake.changes.lock().pop().expect("it was asked");
         assert_eq!(serde_json::to_string(&request).expect("it is JSON"), asked);
     }
