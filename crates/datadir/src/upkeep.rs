@@ -120,7 +120,7 @@ async fn keep_log_short<H: Host>(
                 host.checkpoint_made(purge).await;
             }
             Err(error) => {
-                tracing::error!("cannot write a checkpoint: {}", Chain(&error));
+                tracing::error!("no checkpoint could be made: {}", Chain(&error));
                 tokio::time::sleep(PAUSE).await;
             }
         }

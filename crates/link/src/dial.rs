@@ -113,7 +113,7 @@ pub(super) async fn dial_socket(
                 };
                 match plain {
                     Some(link) => {
-                        let what = "TLS to a member failed: connected without TLS";
+                        let what = "TLS handshake failed: a member is reached only without TLS";
                         tls.inspect(|tls| tls.tell(what, address, &error));
                         Ok(link)
                     }

@@ -36,7 +36,7 @@ fn tell_of_lost(lost: u64) {
     tracing::warn!(
         target: "beanpole",
         lost,
-        "log lines were dropped because stderr was blocked or not writable; the count is since \
+        "lines of this log are missing because stderr was blocked or not writable; the count is since \
          startup"
     );
 }
