@@ -90,5 +90,8 @@ async fn serve_one(
     if let Err(error) = stream.set_nodelay(true) {
         return error.into();
     }
-    connection::serve(&Socket::Tcp(stream), client, ends, stops, refusals).await
+    let socket = Socket::Tcp(stream);
+    let end = connection::serve(&socket, client, ends, stops, refusals).await;
+    socket.end_output();
+    end
 }

@@ -77,6 +77,13 @@ impl Drop for Port {
     }
 }
 
+impl Drop for Door {
+    /// The process may go on without the server, and its clients must not wait for it.
+    fn drop(&mut self) {
+        self.hub.close_all();
+    }
+}
+
 impl Door {
     /// Begins to accept clients.
     pub(super) fn open(&mut self) -> Result<(), BindError> {

@@ -83,7 +83,10 @@ impl Server {
         let Some(task) = &mut self.task else { return Ok(()) };
         let ended = task.await;
         self.task = None;
-        ended.unwrap_or_else(|panicked| Err(ServerError::Failed(panicked.to_string())))
+        ended.unwrap_or_else(|error| match error.try_into_panic() {
+            Ok(panic) => std::panic::resume_unwind(panic),
+            Err(cancelled) => Err(ServerError::Failed(cancelled.to_string())),
+        })
     }
 }
 

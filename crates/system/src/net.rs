@@ -127,6 +127,12 @@ impl Socket {
         Ok(())
     }
 
+    /// Ends the output. The other side then reads all of it and its end, even if some input stays unread.
+    pub fn end_output(&self) {
+        // It fails if the other side has already ended the connection.
+        let _ = rustix::net::shutdown(self, rustix::net::Shutdown::Write);
+    }
+
     /// Writes what the socket takes, without waiting.
     ///
     /// # Errors
