@@ -3,14 +3,16 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use beanpole_chaos::testbed::SyncFault;
+use beanpole_chaos::testbed::{SyncFault, slow_fsync};
 
 use super::habits::{expect, laravel_round, put, web_request};
 use crate::support::{
-    Client, Cluster, ClusterOptions, PATIENCE, agent_before, alone, cluster_options, now,
+    Client, Cluster, ClusterOptions, PATIENCE, Server, ServerOptions, Target, Transport,
+    agent_before, alone, cluster_options, now,
 };
 
 const ROUNDS: u32 = 20;
+const FSYNC: Duration = Duration::from_millis(20);
 
 /// Each habit, with the commits that it needs.
 const HABITS: [(&str, u32); 4] =
@@ -107,9 +109,17 @@ fn idle_workers_and_a_monitor_of_other_tubes_cause_few_entries() {
 #[test]
 #[ignore = "long: .ci/run fsyncs"]
 fn fsyncs_that_a_lone_client_waits_for() {
-    const FSYNC: Duration = Duration::from_millis(20);
     let _alone = alone();
     eprintln!("| | {} |", HABITS.map(|(habit, _)| habit).join(" | "));
+    if Target::Beanstalkd.program().is_some() {
+        let data = tempfile::tempdir().expect("a temporary directory");
+        let library = slow_fsync(data.path(), FSYNC).expect("there is a C compiler");
+        let (flags, data) = (vec!["-f0".to_owned()], Some(data.path().to_owned()));
+        let options = ServerOptions { flags, data, transport: Transport::Tcp };
+        let server =
+            Server::preloading(Target::Beanstalkd, options, Some(library)).expect("it starts");
+        print_waits("beanstalkd -b -f0", server.address().parse().expect("it listens on TCP"));
+    }
     let mut missed = Vec::new();
     for (setup, members) in [("one member", 1), ("three members", 3), ("through the agent", 3)] {
         let (mut cluster, _tokens) = cluster(members);
@@ -118,15 +128,21 @@ fn fsyncs_that_a_lone_client_waits_for() {
         }
         let agent = setup.contains("agent").then(|| agent_before(&cluster));
         let last = cluster.address(usize::from(members) - 1);
-        let waited = measure_habits(agent.as_ref().map_or(last, |it| it.address()), |work| {
-            let started = now();
-            work();
-            (now() - started).div_duration_f64(FSYNC * ROUNDS)
-        });
-        eprintln!("| {setup} | {} |", waited.map(|it| format!("{it:.1}")).join(" | "));
+        let waited = print_waits(setup, agent.as_ref().map_or(last, |it| it.address()));
         let over =
             HABITS.into_iter().zip(waited).filter(|((_, goal), it)| *it >= f64::from(goal + 1));
         missed.extend(over.map(|((habit, _), _)| (setup, habit)));
     }
     assert_eq!(missed, []);
+}
+
+/// Prints and returns how many fsyncs each habit waits for.
+fn print_waits(setup: &str, address: SocketAddr) -> [f64; 4] {
+    let waited = measure_habits(address, |work| {
+        let started = now();
+        work();
+        (now() - started).div_duration_f64(FSYNC * ROUNDS)
+    });
+    eprintln!("| {setup} | {} |", waited.map(|it| format!("{it:.1}")).join(" | "));
+    waited
 }
