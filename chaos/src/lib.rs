@@ -3,7 +3,8 @@
 //! `testbed` starts members, with networks, disks and memory limits of their own. `faults` break them.
 //! `workload` has clients that only speak the protocol, and `history` records what they sent and received.
 //! `operations` adds an operator, and a client with narrow permissions.
-//! `invariants` check the history against the promises Q1 to Q21, and `report` shows the result. `runs`
+//! `invariants` check the history against the promises Q1 to Q21, and `report` shows the result, or
+//! `summary` for a test or a benchmark. `runs`
 //! combine all that, in `namespaces` that the kernel removes with the run. Nothing here uses code of the
 //! server, so that a mistake there cannot hide itself.
 
@@ -19,5 +20,6 @@ pub mod program;
 pub mod progress;
 pub mod report;
 pub mod runs;
+pub mod summary;
 pub mod testbed;
 pub mod workload;

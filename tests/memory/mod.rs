@@ -12,7 +12,7 @@ use crate::support::{Client, PATIENCE, Server, ServerOptions, Target};
 const FLOOR: &str = "96M";
 
 /// The most memory of a server with that budget, without its code, bytes. A debug build needs some 20 MiB
-/// more than a release build, which `benches/backlog` tests.
+/// more than a release build, which `benches/src/backlog` tests.
 const PEAK_BYTES_MAX: u64 = 108 << 20;
 
 fn server(data: Option<&Path>, budget: &str) -> Server {

@@ -1,5 +1,5 @@
-//! What all integration tests share: the programs under test, the verdict on a load, and a clock. Servers,
-//! clusters, disks and clients are from `beanpole_chaos::testbed`. The benches use this, too.
+//! What all integration tests share: the programs under test, and a clock. Servers,
+//! clusters, disks and clients are from `beanpole_chaos::testbed`.
 //!
 //! Nothing here uses code of the server, so that a mistake there cannot hide itself.
 
@@ -11,10 +11,10 @@ mod log;
 mod missing;
 mod server;
 mod time;
-mod verdict;
 
 pub(crate) use agent::{agent_before, agent_before_one};
 pub(crate) use alone::alone;
+pub(crate) use beanpole_chaos::summary::{Verdict, longest_gap, slowest_write};
 pub(crate) use beanpole_chaos::testbed::{
     Agent, Certificates, Client, Cluster, ClusterOptions, LoopDisk, MemoryGroup, PATIENCE, Process,
     Random, Server, ServerOptions, Transport, Way, can_worsen, free_port,
@@ -26,4 +26,3 @@ pub(crate) use log::wait_for_log;
 pub(crate) use missing::{left_out, number_from_environment};
 pub(crate) use server::{Ended, Target, run_to_end};
 pub(crate) use time::now;
-pub(crate) use verdict::{Verdict, longest_gap, slowest_write};

@@ -9,7 +9,6 @@ mod fault;
 mod options;
 mod report;
 mod round;
-mod verdict;
 
 use std::{
     io::{self, Write},

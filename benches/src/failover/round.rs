@@ -3,15 +3,13 @@
 
 use std::{thread, time::Duration};
 
+use beanpole_chaos::summary::{Verdict, longest_gap};
 use beanpole_chaos::{
     testbed::Cluster,
     workload::{Load, Traffic},
 };
 
-use super::{
-    fault::{Fault, Role},
-    verdict::{Verdict, longest_gap},
-};
+use super::fault::{Fault, Role};
 
 /// How long the load runs before the fault, to measure the gaps without one.
 const BEFORE: Duration = Duration::from_millis(700);

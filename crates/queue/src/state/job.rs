@@ -58,7 +58,7 @@ pub struct ColdBody {
 }
 
 /// The memory for a job and its places in the indexes, without its body, bytes. An upper estimate,
-/// measured by `benches/size`.
+/// measured by `benches/src/size`.
 pub(crate) const JOB_BYTES: u64 = 320;
 
 /// The shortest body of a reserved job that is evicted, bytes. What goes with a shorter one on the disk

@@ -3,27 +3,27 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use beanpole_chaos::clock::Moment;
-use beanpole_chaos::history::{Command, History, Outcome, Record, Reply};
-use beanpole_chaos::invariants;
+use crate::clock::Moment;
+use crate::history::{Command, History, Outcome, Record, Reply};
+use crate::invariants;
 
 /// The most problems that are described. All are counted.
 const DESCRIBED_MAX: usize = 10;
 
 /// The problems in a history.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Verdict {
-    /// How often each promise of `beanpole_chaos::invariants` was broken, by its name.
-    pub(crate) broken: BTreeMap<&'static str, u64>,
+pub struct Verdict {
+    /// How often each promise of [`invariants`] was broken, by its name.
+    pub broken: BTreeMap<&'static str, u64>,
     /// The number of errors that clients got.
-    pub(crate) troubles: usize,
+    pub troubles: usize,
     /// The first of both, as text.
-    pub(crate) described: Vec<String>,
+    pub described: Vec<String>,
 }
 
 impl Verdict {
     /// Checks all promises for a history.
-    pub(crate) fn of(history: &History) -> Self {
+    pub fn of(history: &History) -> Self {
         let mut verdict = Self::default();
         for (invariant, finding) in invariants::judge(history) {
             if finding.broken > 0 {
@@ -41,13 +41,13 @@ impl Verdict {
     }
 
     /// Whether there are no problems.
-    pub(crate) fn is_clean(&self) -> bool {
+    pub fn is_clean(&self) -> bool {
         self.broken.is_empty() && self.troubles == 0
     }
 }
 
 /// The longest time without an acknowledged write between two moments, over all clients.
-pub(crate) fn longest_gap(history: &History, from: Moment, to: Moment) -> Duration {
+pub fn longest_gap(history: &History, from: Moment, to: Moment) -> Duration {
     let within = |at: &Moment| (from..to).contains(at);
     let ended = writes(history).map(|record| record.returned).filter(within);
     let mut moments: Vec<Moment> = ended.chain([from, to]).collect();
@@ -56,7 +56,7 @@ pub(crate) fn longest_gap(history: &History, from: Moment, to: Moment) -> Durati
 }
 
 /// The latency of the slowest write that ended between two moments, over all clients.
-pub(crate) fn slowest_write(history: &History, from: Moment, to: Moment) -> Duration {
+pub fn slowest_write(history: &History, from: Moment, to: Moment) -> Duration {
     let ended = writes(history).filter(|record| (from..to).contains(&record.returned));
     ended.map(|record| record.returned.since(record.invoked)).max().unwrap_or_default()
 }
