@@ -145,12 +145,12 @@ fn serve(
         return end(EXIT_FAILED, &error);
     }
     logging::start(loaded.config.verbosity, loaded.config.log_format);
-    notice.iter().for_each(|notice| tracing::warn!("{notice}"));
-    loaded.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+    notice.iter().for_each(|notice| tracing::warn!(target: "beanpole", "{notice}"));
+    loaded.warnings.iter().for_each(|warning| tracing::warn!(target: "beanpole", "{warning}"));
     match server::run_with(loaded.config, &extras) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            tracing::error!("{}", Chain(&error));
+            tracing::error!(target: "beanpole", "{}", Chain(&error));
             ExitCode::from(exit_status(&error))
         }
     }
