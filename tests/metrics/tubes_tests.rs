@@ -51,7 +51,9 @@ fn tubes_show_what_is_in_them_and_how_long_the_next_job_has_waited() {
 fn a_bad_choice_of_tubes_is_refused_with_the_reason() {
     let server = Server::with_flags(Target::Beanpole, &FLAGS);
     let port = port(&server.log()).expect("the log names the port");
-    for (query, reason) in [("tube=(", "unclosed group"), ("group=%zz", "%"), ("name=a", "name")] {
+    for (query, reason) in
+        [("tube=(", "unclosed group"), ("group=%zz", "percent-encoding"), ("name=a", "name")]
+    {
         let refused = get(port, &format!("/metrics/tubes?{query}"));
         assert_eq!((refused.status, refused.body.contains(reason)), (400, true), "{refused:?}");
     }

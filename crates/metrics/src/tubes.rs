@@ -284,7 +284,7 @@ mod tests {
             ("tube=%2", "percent-encoding"),
             ("tube=%+1", "percent-encoding"),
             ("tube=%ff", "percent-encoding"),
-            ("tubes=a", "no tubes"),
+            ("tubes=a", "unknown parameter tubes"),
             ("tube=a&tube=b", "twice"),
         ] {
             let error = Selection::of(query).expect_err(query);

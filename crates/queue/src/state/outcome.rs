@@ -23,7 +23,7 @@ pub enum Outcome {
         /// Its body.
         body: Body,
     },
-    /// The session is blocked (see [`Turn`](super::Turn)): its turn is one higher now, and the reply
+    /// The session is blocked (see [`Turn`]): its turn is one higher now, and the reply
     /// follows.
     Waiting,
     /// The op came behind one that waits. Nothing has happened, and it has to be sent again.
