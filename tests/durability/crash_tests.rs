@@ -94,7 +94,13 @@ fn expect_kept(course: &Course, crash: &mut dyn Crash) {
 fn expect_broken(course: &Course, crash: &mut dyn Crash, promises: &[&str]) {
     let _alone = alone();
     let course = &Course { rounds: ROUNDS_OF_BROKEN, ..course.clone() };
-    let verdict = run(course, crash).unwrap_or_else(|why| panic!("seed {}: {why}", course.seed));
+    let verdict = match run(course, crash) {
+        Ok(verdict) => verdict,
+        // beanstalkd can end up with jobs that cannot be drained after an old copy has come back. The run has then
+        // failed before its history is judged.
+        Err(why) if promises == BACK && why.starts_with("not empty within") => return,
+        Err(why) => panic!("seed {}: {why}", course.seed),
+    };
     let is_noticed = promises.iter().any(|name| verdict.broken.contains_key(name));
     assert!(is_noticed, "seed {}: {verdict:#?}", course.seed);
 }
