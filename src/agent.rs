@@ -5,7 +5,6 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use tokio::net::TcpListener;
 use tokio::signal::unix::SignalKind;
 
 use crate::cli::AgentArguments;
@@ -18,6 +17,7 @@ use beanpole_client::{Client, Credentials, Options, OptionsError, Security};
 use beanpole_metrics::Board;
 use beanpole_system::clock::SystemClock;
 use beanpole_system::disk::read_small_file;
+use beanpole_system::listener::Listener;
 use beanpole_system::open_files;
 use beanpole_system::text::decode;
 use beanpole_tls::{FileError, Tls};
@@ -86,8 +86,7 @@ async fn serve(arguments: &AgentArguments, metrics: Option<String>) -> Result<()
     let mut signals = Signals::new(&[SignalKind::terminate(), SignalKind::interrupt()])
         .map_err(|source| AgentError::System { what: "install signal handlers", source })?;
     let listen = |source| AgentError::Listen { address: arguments.listen.clone(), source };
-    let listener = TcpListener::bind(&arguments.listen).await.map_err(listen)?;
-    let address = listener.local_addr().map_err(listen)?;
+    let (listener, address) = Listener::bind(&arguments.listen).await.map_err(listen)?;
     let tls = arguments.tls_files().map(Tls::open).transpose()?.map(Arc::new);
     tls.iter().flat_map(|tls| tls.warnings()).for_each(|text| tracing::warn!("{text}"));
     reload::start(tls.as_ref(), None)

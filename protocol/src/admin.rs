@@ -305,6 +305,9 @@ pub struct ClusterStatus {
     /// Of each of these sets a majority is needed. There are several only while voters change.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub voters: Vec<BTreeSet<u64>>,
+    /// Whether the newest configuration in the log is a joint one: a change of voters lacks its second entry.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_joint: bool,
 }
 
 /// A member that does not know the next level, as far as the leader was told.

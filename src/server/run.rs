@@ -84,6 +84,7 @@ fn options(config: &Config, extras: &Extras) -> Options {
         segment_size_max: config.segment_size_max,
         segment_size_typed: config.segment_size_typed,
         memory: config.memory,
+        hot_bytes_max: None,
         disk_free_min: config.disk_free_min,
         checkpoints: CheckpointLimits {
             log_bytes_min: config.checkpoint_log_min,

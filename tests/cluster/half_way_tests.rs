@@ -199,7 +199,7 @@ fn a_replacement_can_be_requested_again_after_the_leader_has_failed() {
     let words = ["replace", &id.to_string(), &address.to_string()];
     let first = command(&cluster, other, &words);
     cluster.wait_for("the members to change", PATIENCE, |it| {
-        it.log(leader).contains("changing the membership change=ReplaceAllVoters")
+        it.log(leader).contains("changing the membership: the voters")
     });
     cluster.kill(leader);
     first.join().expect("it does not panic");

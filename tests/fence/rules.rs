@@ -39,6 +39,30 @@ pub(super) const RULES: &[Rule] = &[
             "rustix::time",
         ],
     },
+    Rule {
+        says: "code that the simulation runs gets tasks, threads and sockets from crates/system",
+        within: &[
+            "crates/agent/",
+            "crates/client/",
+            "crates/datadir/",
+            "crates/link/",
+            "crates/member/",
+            "crates/raft/",
+            "crates/runs/",
+            "crates/server/",
+            "crates/storage/",
+        ],
+        except: &["crates/server/src/listener.rs"],
+        names: &[
+            "std::thread::Builder",
+            "std::thread::sleep",
+            "std::thread::spawn",
+            "tokio::net",
+            "tokio::spawn",
+            "tokio::task::spawn",
+            "tokio::task::spawn_blocking",
+        ],
+    },
 ];
 
 impl Rule {

@@ -124,6 +124,18 @@ impl History {
         Ok(history)
     }
 
+    /// The history of lines that are in memory.
+    ///
+    /// # Errors
+    ///
+    /// The first line is no head of this format, or a later one is a head.
+    pub fn of(lines: Vec<Line>) -> Result<Self, HistoryError> {
+        let mut history = Self::default();
+        (1..).zip(lines).try_for_each(|(number, line)| history.take(number, line))?;
+        history.sort();
+        Ok(history)
+    }
+
     /// Sorts everything by time, as [`crate::invariants`] expect it.
     pub fn sort(&mut self) {
         self.records.sort_by_key(|record| (record.invoked, record.returned));

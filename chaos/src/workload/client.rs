@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::connection::{Connection, Ended, Place};
-use super::hand::{Hand, Next, Work};
+use super::hand::Hand;
 use super::kinds::Kind;
 use super::shared::{KeyedPut, Shared};
 use crate::testbed::Random;
@@ -16,8 +16,6 @@ const BACKOFF_MIN: Duration = Duration::from_millis(10);
 const BACKOFF_MAX: Duration = Duration::from_millis(500);
 /// How long a client stays with another member than its own, in milliseconds.
 const AWAY_MILLISECONDS: std::ops::Range<u32> = 3_000..8_000;
-/// After one step in this many, a client closes its connection without a reason.
-const LEAVES_ONCE_IN: u64 = 2_000;
 
 /// A client between two connections.
 pub(super) struct Client {
@@ -43,24 +41,24 @@ impl Client {
     }
 
     /// Works until the run is over, then finishes its jobs and closes its connection.
-    pub(super) fn run(mut self) {
+    pub(super) async fn run(mut self) {
         let mut failures = 0;
         while !self.shared.is_stopping() {
-            match self.connect() {
+            match self.connect().await {
                 Ok(connection) => {
-                    let is_of_use = self.work(connection);
+                    let is_of_use = self.work(connection).await;
                     failures = if is_of_use { 0 } else { failures + 1 };
                 }
                 Err(Ended) => failures += 1,
             }
             if failures > 0 {
                 self.member += 1;
-                self.back_off(failures);
+                self.back_off(failures).await;
             }
         }
     }
 
-    fn connect(&mut self) -> Result<Connection, Ended> {
+    async fn connect(&mut self) -> Result<Connection, Ended> {
         let (address, members) = self.shared.address(self.member);
         self.member %= members;
         self.connections += 1;
@@ -71,15 +69,15 @@ impl Client {
             member: self.shared.options.members_behind.map_or(member, u32::from),
         };
         Connection::open(place, address, self.shared.options.reply_limit, &self.shared.recorder)
+            .await
     }
 
     /// Works on one connection until it ends. Returns false if the client did not close it.
-    fn work(&mut self, mut connection: Connection) -> bool {
+    async fn work(&mut self, mut connection: Connection) -> bool {
         let (_, members) = self.shared.address(0);
         let home = usize::try_from(self.number).expect("a number fits") % members;
         let stays = Duration::from_millis(self.random.within_u32(AWAY_MILLISECONDS).into());
         let began = self.shared.recorder.now();
-        let mut work = self.kind.new_work(&mut self.random);
         let mut hand = Hand {
             shared: &self.shared,
             random: &mut self.random,
@@ -90,7 +88,7 @@ impl Client {
         };
         let is_long_away =
             || self.member != home && self.shared.recorder.now().since(began) > stays;
-        match spend(&mut hand, work.as_mut(), &is_long_away) {
+        match self.kind.work(&mut hand, &is_long_away).await {
             Ok(()) => {
                 connection.close();
                 self.member = if self.kind.is_visitor() { self.member + 1 } else { home };
@@ -101,28 +99,10 @@ impl Client {
     }
 
     /// Sleeps before the next attempt, for a random time, so that clients do not connect all at once.
-    fn back_off(&mut self, failures: u32) {
+    async fn back_off(&mut self, failures: u32) {
         let doubled = BACKOFF_MIN * (1 << failures.min(8));
         let limit = u32::try_from(doubled.min(BACKOFF_MAX).as_micros()).expect("under a minute");
         let pause = self.random.within_u32(limit / 2..limit + 1);
-        self.shared.sleep(Duration::from_micros(pause.into()));
+        self.shared.sleep(Duration::from_micros(pause.into())).await;
     }
-}
-
-/// Does steps of a kind of work until the run is over or the client leaves.
-fn spend(
-    hand: &mut Hand<'_>,
-    work: &mut dyn Work,
-    is_long_away: &dyn Fn() -> bool,
-) -> Result<(), Ended> {
-    work.prepare(hand)?;
-    while !hand.shared.is_stopping() {
-        if work.step(hand)? == Next::Leave || is_long_away() {
-            return Ok(());
-        }
-        if hand.random.once_in(LEAVES_ONCE_IN) {
-            break;
-        }
-    }
-    work.finish(hand)
 }

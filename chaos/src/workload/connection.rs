@@ -4,24 +4,23 @@
 //! arrive later. Only a command that was not sent has [`Outcome::NoEffect`]. A wrong reply ends the
 //! connection, because the bytes after it could belong to any command.
 
-use std::io::{self, Read, Write};
-use std::net::{Shutdown, SocketAddr, TcpStream};
+use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use rustix::event::{PollFd, PollFlags, Timespec, poll};
-
-use crate::clock::{self, Moment};
+use crate::clock::Moment;
 use crate::history::{Command, Outcome, Record, Reply};
 
 use super::encode::bytes_of;
+use super::host::Wire;
 use super::reply::{Parsed, Watched, parse, shown};
 use super::tally::Recorder;
 
 /// How long connecting may take: a partitioned member does not answer.
 const CONNECT_LIMIT: Duration = Duration::from_secs(2);
 /// The most that one read takes.
-const READ_BYTES: usize = 64 * 1024;
+const READ_BYTES: usize = 16 * 1024;
 const FIRST_TUBE: &str = "default";
 
 /// The connection has ended, and that was recorded. The client may connect to another member.
@@ -43,7 +42,8 @@ pub(super) struct Place {
 #[derive(Debug)]
 pub(super) struct Connection {
     place: Place,
-    stream: TcpStream,
+    stream: Box<dyn Wire>,
+    buffer: Vec<u8>,
     unread: Vec<u8>,
     /// The tubes that the member has acknowledged.
     used: String,
@@ -58,14 +58,14 @@ pub(super) struct Connection {
 
 impl Connection {
     /// Connects. A reply may come up to `reply_limit` later than the command allows.
-    pub(super) fn open(
+    pub(super) async fn open(
         place: Place,
         address: SocketAddr,
         reply_limit: Duration,
         recorder: &Arc<Recorder>,
     ) -> Result<Self, Ended> {
         let invoked = recorder.now();
-        let connected = connect(address);
+        let connected = recorder.host.connect(address, CONNECT_LIMIT).await;
         let returned = recorder.now();
         let outcome = match &connected {
             Ok(_) => Outcome::Replied(Reply::Done),
@@ -77,6 +77,7 @@ impl Connection {
         Ok(Self {
             place,
             stream: connected.map_err(|_| Ended)?,
+            buffer: vec![0; READ_BYTES],
             unread: Vec::new(),
             used: FIRST_TUBE.to_owned(),
             watched: vec![FIRST_TUBE.to_owned()],
@@ -84,6 +85,10 @@ impl Connection {
             reply_limit,
             recorder: Arc::clone(recorder),
         })
+    }
+
+    pub(super) fn now(&self) -> Moment {
+        self.recorder.now()
     }
 
     /// The tube for puts, kicks and peeks.
@@ -105,8 +110,8 @@ impl Connection {
     /// # Panics
     ///
     /// The protocol has no such command.
-    pub(super) fn ask(&mut self, command: Command) -> Result<Reply, Ended> {
-        Ok(self.ask_all(vec![command])?.remove(0))
+    pub(super) async fn ask(&mut self, command: Command) -> Result<Reply, Ended> {
+        Ok(self.ask_all(vec![command]).await?.remove(0))
     }
 
     /// Sends all commands in one write, and waits for the replies. Only the last one may change the watched
@@ -119,17 +124,20 @@ impl Connection {
     /// # Panics
     ///
     /// As [`Self::ask`].
-    pub(super) fn ask_all(&mut self, commands: Vec<Command>) -> Result<Vec<Reply>, Ended> {
-        if self.unread.is_empty() && self.receive(clock::now()).is_err() {
+    pub(super) async fn ask_all(&mut self, commands: Vec<Command>) -> Result<Vec<Reply>, Ended> {
+        if self.unread.is_empty() && self.receive(self.recorder.now()).await.is_err() {
             return Err(self.end());
         }
         let invoked = self.recorder.now();
-        let deadline = clock::now() + self.reply_limit;
+        let deadline = invoked.after(self.reply_limit);
         // The outcome of all commands after the first that failed.
-        let mut wrong = self.send_all(&commands, deadline).err();
+        let mut wrong = self.send_all(&commands, deadline).await.err();
         let mut replies = Vec::with_capacity(commands.len());
         for command in commands {
-            let outcome = wrong.clone().unwrap_or_else(|| self.reply_to(&command, deadline));
+            let outcome = match &wrong {
+                Some(outcome) => outcome.clone(),
+                None => self.reply_to(&command, deadline).await,
+            };
             match &outcome {
                 Outcome::Replied(Reply::Illegal { .. }) => {
                     self.last_seen = invoked;
@@ -152,8 +160,7 @@ impl Connection {
     /// Closes the connection, after all replies were read.
     pub(super) fn close(self) {
         let invoked = self.recorder.now();
-        // This fails if the member has closed it already.
-        drop(self.stream.shutdown(Shutdown::Both));
+        self.stream.close();
         drop(self.stream);
         let times = (invoked, self.recorder.now());
         let done = Outcome::Replied(Reply::Done);
@@ -163,7 +170,7 @@ impl Connection {
     /// Records that the connection has ended.
     fn end(&self) -> Ended {
         // When a frozen member goes on, it must get no further bytes on this connection.
-        drop(self.stream.shutdown(Shutdown::Both));
+        self.stream.close();
         let times = (self.last_seen, self.recorder.now());
         let done = Outcome::Replied(Reply::Done);
         self.recorder.write(record(self.place, times, Command::Broken, done));
@@ -171,22 +178,22 @@ impl Connection {
     }
 
     /// Sends commands. Returns their outcome if that fails.
-    fn send_all(&mut self, commands: &[Command], deadline: Instant) -> Result<(), Outcome> {
+    async fn send_all(&mut self, commands: &[Command], deadline: Moment) -> Result<(), Outcome> {
         if !self.unread.is_empty() {
             let text = format!("not asked for: {}", shown(&self.unread));
             return Err(Outcome::Replied(Reply::Illegal { text }));
         }
         let bytes_of = |command| bytes_of(command).expect("a command of the protocol");
         let bytes: Vec<u8> = commands.iter().flat_map(bytes_of).collect();
-        self.send(&bytes, deadline).map_err(|(sent, error)| {
+        self.send(&bytes, deadline).await.map_err(|(sent, error)| {
             let why = format!("{sent} of {} bytes sent: {error}", bytes.len());
             if sent == 0 { Outcome::NoEffect { why } } else { Outcome::Unknown { why } }
         })
     }
 
     /// Reads the reply to a command.
-    fn reply_to(&mut self, command: &Command, deadline: Instant) -> Outcome {
-        let deadline = deadline + waiting_time(command);
+    async fn reply_to(&mut self, command: &Command, deadline: Moment) -> Outcome {
+        let deadline = deadline.after(waiting_time(command));
         loop {
             if let Parsed::Whole(reply, length) =
                 parse(command, self.watches(command), &self.unread)
@@ -194,7 +201,7 @@ impl Connection {
                 self.unread.drain(..length);
                 return Outcome::Replied(reply);
             }
-            let why = match self.receive(deadline) {
+            let why = match self.receive(deadline).await {
                 Ok(true) => continue,
                 Ok(false) => "no reply in time".to_owned(),
                 Err(error) => error.to_string(),
@@ -227,7 +234,7 @@ impl Connection {
     }
 
     /// Sends all bytes. If that fails, returns how many were sent.
-    fn send(&mut self, bytes: &[u8], deadline: Instant) -> Result<(), (usize, io::Error)> {
+    async fn send(&mut self, bytes: &[u8], deadline: Moment) -> Result<(), (usize, io::Error)> {
         let mut sent = 0;
         while sent < bytes.len() {
             match self.stream.write(&bytes[sent..]) {
@@ -235,7 +242,7 @@ impl Connection {
                 Ok(count) => sent += count,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    match self.wait(PollFlags::OUT, deadline) {
+                    match self.wait(false, deadline).await {
                         Ok(true) => {}
                         Ok(false) => return Err((sent, io::ErrorKind::TimedOut.into())),
                         Err(error) => return Err((sent, error)),
@@ -248,18 +255,17 @@ impl Connection {
     }
 
     /// Receives what has arrived, or arrives before `deadline`. Returns false if nothing does.
-    fn receive(&mut self, deadline: Instant) -> io::Result<bool> {
-        let mut buffer = [0; READ_BYTES];
+    async fn receive(&mut self, deadline: Moment) -> io::Result<bool> {
         loop {
-            match self.stream.read(&mut buffer) {
+            match self.stream.read(&mut self.buffer) {
                 Ok(0) => return Err(io::Error::other("closed by the member")),
                 Ok(count) => {
-                    self.unread.extend_from_slice(&buffer[..count]);
+                    self.unread.extend_from_slice(&self.buffer[..count]);
                     return Ok(true);
                 }
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    if !self.wait(PollFlags::IN, deadline)? {
+                    if !self.wait(true, deadline).await? {
                         return Ok(false);
                     }
                 }
@@ -269,28 +275,10 @@ impl Connection {
     }
 
     /// Waits until the socket is ready. Returns false if it is not before `deadline`.
-    fn wait(&self, flags: PollFlags, deadline: Instant) -> io::Result<bool> {
-        loop {
-            let left = deadline.saturating_duration_since(clock::now());
-            if left.is_zero() {
-                return Ok(false);
-            }
-            let timeout = Timespec::try_from(left).map_err(io::Error::other)?;
-            match poll(&mut [PollFd::new(&self.stream, flags)], Some(&timeout)) {
-                Ok(0) => return Ok(false),
-                Ok(_) => return Ok(true),
-                Err(rustix::io::Errno::INTR) => {}
-                Err(error) => return Err(error.into()),
-            }
-        }
+    async fn wait(&self, reads: bool, deadline: Moment) -> io::Result<bool> {
+        let left = deadline.since(self.recorder.now());
+        if left.is_zero() { Ok(false) } else { self.stream.wait(reads, left).await }
     }
-}
-
-fn connect(address: SocketAddr) -> io::Result<TcpStream> {
-    let stream = TcpStream::connect_timeout(&address, CONNECT_LIMIT)?;
-    stream.set_nodelay(true)?;
-    stream.set_nonblocking(true)?;
-    Ok(stream)
 }
 
 /// Whether the connection was refused, so that no member has noticed it.

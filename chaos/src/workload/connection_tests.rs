@@ -6,6 +6,7 @@ use std::thread;
 
 use super::super::body::body_bytes;
 use super::super::fake::{Act, FakeServer, read, send};
+use super::super::host::complete;
 use super::*;
 use crate::clock::Clock;
 use crate::history::{Body, Line};
@@ -18,7 +19,7 @@ fn connect_to(script: Vec<Act>) -> (FakeServer, Connection, Receiver<Line>) {
     let server = FakeServer::start(vec![script]);
     let (sender, receiver) = sync_channel(100);
     let recorder = Arc::new(Recorder::new(Clock::start(), sender));
-    let connection = Connection::open(PLACE, server.address, LIMIT, &recorder).unwrap();
+    let connection = complete(Connection::open(PLACE, server.address, LIMIT, &recorder)).unwrap();
     (server, connection, receiver)
 }
 
@@ -62,8 +63,8 @@ fn every_command_is_a_record_with_its_reply() {
         Act::Send(reserved),
         Act::Read(Vec::new()),
     ]);
-    assert_eq!(connection.ask(put(body)), Ok(Reply::Inserted { id: 7 }));
-    assert_eq!(connection.ask(reserve()), Ok(Reply::Reserved { id: 7, body }));
+    assert_eq!(complete(connection.ask(put(body))), Ok(Reply::Inserted { id: 7 }));
+    assert_eq!(complete(connection.ask(reserve())), Ok(Reply::Reserved { id: 7, body }));
     connection.close();
     drop(server);
     let records = records(&receiver);
@@ -88,8 +89,8 @@ fn reply_in_pieces_is_one_reply() {
         send("DELETED\r\n"),
     ]);
     let body = Body { key: 0xabc, bytes: 20, is_intact: true };
-    assert_eq!(connection.ask(reserve()), Ok(Reply::Reserved { id: 7, body }));
-    assert_eq!(connection.ask(Command::Delete { id: 7 }), Ok(Reply::Deleted));
+    assert_eq!(complete(connection.ask(reserve())), Ok(Reply::Reserved { id: 7, body }));
+    assert_eq!(complete(connection.ask(Command::Delete { id: 7 })), Ok(Reply::Deleted));
 }
 
 #[test]
@@ -103,8 +104,8 @@ fn reply_that_is_cut_off_is_unknown_and_ends_the_connection() {
             Act::Pause,
             end,
         ]);
-        assert_eq!(connection.ask(Command::Touch { id: 6 }), Ok(Reply::Touched));
-        assert_eq!(connection.ask(Command::Delete { id: 7 }), Err(Ended));
+        assert_eq!(complete(connection.ask(Command::Touch { id: 6 })), Ok(Reply::Touched));
+        assert_eq!(complete(connection.ask(Command::Delete { id: 7 })), Err(Ended));
         let records = records(&receiver);
         let [_connect, touch, delete, broken] = records.as_slice() else {
             panic!("other records: {records:?}")
@@ -121,7 +122,7 @@ fn frozen_member_is_given_up_after_the_limit() {
     let (_server, mut connection, receiver) =
         connect_to(vec![read("reserve-with-timeout 1\r\n"), Act::Freeze]);
     let command = Command::Reserve { tubes: Vec::new(), timeout: Some(1) };
-    assert_eq!(connection.ask(command), Err(Ended));
+    assert_eq!(complete(connection.ask(command)), Err(Ended));
     let records = records(&receiver);
     let [connect, reserve, broken] = records.as_slice() else {
         panic!("other records: {records:?}")
@@ -135,7 +136,7 @@ fn frozen_member_is_given_up_after_the_limit() {
 fn wrong_reply_is_illegal_and_ends_the_connection() {
     let (_server, mut connection, receiver) =
         connect_to(vec![read("delete 7\r\n"), send("RELEASED\r\n")]);
-    assert_eq!(connection.ask(Command::Delete { id: 7 }), Err(Ended));
+    assert_eq!(complete(connection.ask(Command::Delete { id: 7 })), Err(Ended));
     let records = records(&receiver);
     let illegal = Outcome::Replied(Reply::Illegal { text: "RELEASED\r\n".to_owned() });
     assert_eq!(records[1].outcome, illegal);
@@ -146,8 +147,8 @@ fn wrong_reply_is_illegal_and_ends_the_connection() {
 fn reply_that_nobody_asked_for_is_illegal() {
     let (_server, mut connection, receiver) =
         connect_to(vec![read("delete 7\r\n"), send("DELETED\r\nDELETED\r\n"), Act::Freeze]);
-    assert_eq!(connection.ask(Command::Delete { id: 7 }), Ok(Reply::Deleted));
-    assert_eq!(connection.ask(Command::Delete { id: 8 }), Err(Ended));
+    assert_eq!(complete(connection.ask(Command::Delete { id: 7 })), Ok(Reply::Deleted));
+    assert_eq!(complete(connection.ask(Command::Delete { id: 8 })), Err(Ended));
     let records = records(&receiver);
     assert!(matches!(records[2].outcome, Outcome::Replied(Reply::Illegal { .. })));
 }
@@ -160,14 +161,14 @@ fn other_bytes_than_were_put_are_noticed() {
     let (_server, mut connection, _receiver) =
         connect_to(vec![read("peek 7\r\n"), Act::Send(found)]);
     let body = Body { key: 0xabc, bytes: 20, is_intact: false };
-    assert_eq!(connection.ask(Command::Peek { id: 7 }), Ok(Reply::Found { id: 7, body }));
+    assert_eq!(complete(connection.ask(Command::Peek { id: 7 })), Ok(Reply::Found { id: 7, body }));
 }
 
 #[test]
 fn member_that_has_closed_is_asked_nothing() {
     let (server, mut connection, receiver) = connect_to(Vec::new());
     drop(server);
-    assert_eq!(connection.ask(Command::Delete { id: 7 }), Err(Ended));
+    assert_eq!(complete(connection.ask(Command::Delete { id: 7 })), Err(Ended));
     assert_eq!(commands(&records(&receiver)), [&Command::Connect, &Command::Broken]);
 }
 
@@ -178,7 +179,7 @@ fn refused_connection_has_no_effect() {
     drop(listener);
     let (sender, receiver) = sync_channel(100);
     let recorder = Arc::new(Recorder::new(Clock::start(), sender));
-    assert!(Connection::open(PLACE, address, LIMIT, &recorder).is_err());
+    assert!(complete(Connection::open(PLACE, address, LIMIT, &recorder)).is_err());
     let records = records(&receiver);
     assert_eq!(commands(&records), [&Command::Connect]);
     assert!(matches!(records[0].outcome, Outcome::NoEffect { .. }));
@@ -188,7 +189,7 @@ fn refused_connection_has_no_effect() {
 fn large_put_that_nobody_reads_is_unknown() {
     let (_server, mut connection, receiver) = connect_to(vec![Act::Freeze]);
     let body = Body { key: 1, bytes: 32 * 1024 * 1024, is_intact: true };
-    assert_eq!(connection.ask(put(body)), Err(Ended));
+    assert_eq!(complete(connection.ask(put(body))), Err(Ended));
     let outcome = &records(&receiver)[1].outcome;
     assert!(matches!(outcome, Outcome::Unknown { why } if !why.starts_with("0 of")), "{outcome:?}");
 }
@@ -209,11 +210,11 @@ fn watched_and_used_tubes_are_those_that_were_acknowledged() {
         send("OUT_OF_MEMORY\r\n"),
     ]);
     let default = "default".to_owned();
-    assert_eq!(connection.ask(Command::Watch { tube: tube() }), Ok(Reply::Watching));
-    assert_eq!(connection.ask(Command::Watch { tube: tube() }), Ok(Reply::Watching));
-    assert_eq!(connection.ask(Command::Ignore { tube: default }), Ok(Reply::Watching));
-    assert_eq!(connection.ask(Command::Ignore { tube: tube() }), Ok(Reply::NotIgnored));
-    assert_eq!(connection.ask(Command::Use { tube: tube() }), Ok(Reply::OutOfMemory));
+    assert_eq!(complete(connection.ask(Command::Watch { tube: tube() })), Ok(Reply::Watching));
+    assert_eq!(complete(connection.ask(Command::Watch { tube: tube() })), Ok(Reply::Watching));
+    assert_eq!(complete(connection.ask(Command::Ignore { tube: default })), Ok(Reply::Watching));
+    assert_eq!(complete(connection.ask(Command::Ignore { tube: tube() })), Ok(Reply::NotIgnored));
+    assert_eq!(complete(connection.ask(Command::Use { tube: tube() })), Ok(Reply::OutOfMemory));
     assert_eq!((connection.used(), connection.watched()), ("default", [tube()].as_slice()));
 }
 
@@ -224,8 +225,8 @@ fn full_channel_holds_back_the_client() {
     let recorder = Arc::new(Recorder::new(Clock::start(), sender));
     let address = server.address;
     let client = thread::spawn(move || {
-        let mut connection = Connection::open(PLACE, address, LIMIT, &recorder).unwrap();
-        connection.ask(Command::Delete { id: 7 }).unwrap();
+        let mut connection = complete(Connection::open(PLACE, address, LIMIT, &recorder)).unwrap();
+        complete(connection.ask(Command::Delete { id: 7 })).unwrap();
         (connection, recorder)
     });
     let first = receiver.recv().unwrap();

@@ -5,16 +5,16 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::mpsc::SyncSender;
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use thiserror::Error;
 
-use crate::clock::{self, Clock};
+use crate::clock::{Clock, Moment};
 use crate::history::{Command, Line, Reply};
 
 use super::REPLY_LIMIT;
 use super::connection::{Connection, Ended, Place};
+use super::host::{Host, complete};
 use super::tally::Recorder;
 
 /// How long it may take to read the statistics of one member.
@@ -114,17 +114,31 @@ pub fn look(
     clock: Clock,
     lines: &SyncSender<Line>,
 ) -> Result<(), DrainError> {
-    let mut visitor = Visitor::new(clock, lines);
+    complete(look_on(Arc::new(clock), addresses, tubes, lines))
+}
+
+/// Like [`look`], on any host.
+///
+/// # Errors
+///
+/// As [`look`].
+pub async fn look_on(
+    host: Arc<dyn Host>,
+    addresses: &[SocketAddr],
+    tubes: &[String],
+    lines: &SyncSender<Line>,
+) -> Result<(), DrainError> {
+    let mut visitor = Visitor::new(&host, lines);
     let mut silent = None;
     for (place, &address) in addresses.iter().enumerate() {
-        let deadline = clock::now() + LOOK_LIMIT;
-        while visitor.look_at(place, address, tubes).is_err() {
+        let deadline = host.now().after(LOOK_LIMIT);
+        while visitor.look_at(place, address, tubes).await.is_err() {
             visitor.check_history()?;
-            if clock::now() >= deadline {
+            if host.now() >= deadline {
                 silent.get_or_insert(DrainError::NoAnswer { place, address, limit: LOOK_LIMIT });
                 break;
             }
-            thread::sleep(RETRY_AFTER);
+            host.sleep(RETRY_AFTER).await;
         }
     }
     visitor.check_history()?;
@@ -144,19 +158,37 @@ pub fn drain(
     lines: &SyncSender<Line>,
     limit: Duration,
 ) -> Result<DrainFigures, DrainError> {
-    let (began, mut figures) = (clock::now(), DrainFigures::default());
-    let deadline = began + limit;
-    let mut visitor = Visitor::new(clock, lines);
+    complete(drain_on(Arc::new(clock), addresses, tubes, lines, limit))
+}
+
+/// Like [`drain`], on any host.
+///
+/// # Errors
+///
+/// As [`drain`].
+pub async fn drain_on(
+    host: Arc<dyn Host>,
+    addresses: &[SocketAddr],
+    tubes: &[String],
+    lines: &SyncSender<Line>,
+    limit: Duration,
+) -> Result<DrainFigures, DrainError> {
+    let (began, mut figures) = (host.now(), DrainFigures::default());
+    let deadline = began.after(limit);
+    let mut visitor = Visitor::new(&host, lines);
     for (place, &address) in addresses.iter().enumerate().cycle() {
         let ended = visitor
-            .visit(place, address, |connection| empty(connection, tubes, deadline, &mut figures));
-        figures.duration = clock::now() - began;
+            .visit(place, address, async |connection| {
+                empty(connection, tubes, deadline, &mut figures).await
+            })
+            .await;
+        figures.duration = host.now().since(began);
         figures.connections = visitor.connections;
         visitor.check_history()?;
         match ended {
             Ok(()) if figures.left.is_some_and(|left| left.is_empty()) => return Ok(figures),
-            _ if clock::now() >= deadline => break,
-            _ => thread::sleep(RETRY_AFTER),
+            _ if host.now() >= deadline => break,
+            _ => host.sleep(RETRY_AFTER).await,
         }
     }
     Err(DrainError::NotEmpty { limit, figures })
@@ -184,8 +216,8 @@ struct Visitor {
 }
 
 impl Visitor {
-    fn new(clock: Clock, lines: &SyncSender<Line>) -> Self {
-        let recorder = Arc::new(Recorder::new(clock, lines.clone()));
+    fn new(host: &Arc<dyn Host>, lines: &SyncSender<Line>) -> Self {
+        let recorder = Arc::new(Recorder::on(Arc::clone(host), lines.clone()));
         Self { recorder, client: next_client(), connections: 0 }
     }
 
@@ -193,40 +225,41 @@ impl Visitor {
         if self.recorder.is_gone() { Err(DrainError::HistoryGone) } else { Ok(()) }
     }
 
-    fn connect(&mut self, member: usize, address: SocketAddr) -> Result<Connection, Ended> {
+    async fn connect(&mut self, member: usize, address: SocketAddr) -> Result<Connection, Ended> {
         self.connections += 1;
         let place = Place {
             client: self.client,
             connection: self.connections,
             member: u32::try_from(member).expect("few members"),
         };
-        Connection::open(place, address, REPLY_LIMIT, &self.recorder)
+        Connection::open(place, address, REPLY_LIMIT, &self.recorder).await
     }
 
     /// Reads all statistics of one member.
-    fn look_at(
+    async fn look_at(
         &mut self,
         place: usize,
         address: SocketAddr,
         tubes: &[String],
     ) -> Result<(), Stopped> {
-        self.visit(place, address, |connection| {
-            if !matches!(connection.ask(Command::Stats)?, Reply::Stats { .. }) {
+        self.visit(place, address, async |connection| {
+            if !matches!(connection.ask(Command::Stats).await?, Reply::Stats { .. }) {
                 return Err(Stopped::NoFigures);
             }
-            jobs_in(connection, tubes).map(drop)
+            jobs_in(connection, tubes).await.map(drop)
         })
+        .await
     }
 
     /// Calls `work` with a new connection, and closes that unless it has ended.
-    fn visit(
+    async fn visit(
         &mut self,
         place: usize,
         address: SocketAddr,
-        work: impl FnOnce(&mut Connection) -> Result<(), Stopped>,
+        work: impl AsyncFnOnce(&mut Connection) -> Result<(), Stopped>,
     ) -> Result<(), Stopped> {
-        let mut connection = self.connect(place, address)?;
-        let result = work(&mut connection);
+        let mut connection = self.connect(place, address).await?;
+        let result = work(&mut connection).await;
         if !matches!(result, Err(Stopped::Ended)) {
             connection.close();
         }
@@ -235,40 +268,40 @@ impl Visitor {
 }
 
 /// Empties all tubes. Updates `figures`, also with the jobs that are left.
-fn empty(
+async fn empty(
     connection: &mut Connection,
     tubes: &[String],
-    deadline: Instant,
+    deadline: Moment,
     figures: &mut DrainFigures,
 ) -> Result<(), Stopped> {
     for tube in tubes {
-        connection.ask(Command::Watch { tube: tube.clone() })?;
+        connection.ask(Command::Watch { tube: tube.clone() }).await?;
     }
     loop {
-        let left = jobs_in(connection, tubes)?;
+        let left = jobs_in(connection, tubes).await?;
         figures.left = Some(left);
-        if left.is_empty() || clock::now() >= deadline {
+        if left.is_empty() || connection.now() >= deadline {
             return Ok(());
         }
         if left.buried > 0 {
-            figures.kicked += kick_buried(connection, tubes)?;
+            figures.kicked += kick_buried(connection, tubes).await?;
         }
-        take_ready(connection, deadline, figures)?;
+        take_ready(connection, deadline, figures).await?;
     }
 }
 
 /// How many jobs there are in all tubes.
-fn jobs_in(connection: &mut Connection, tubes: &[String]) -> Result<JobCounts, Stopped> {
+async fn jobs_in(connection: &mut Connection, tubes: &[String]) -> Result<JobCounts, Stopped> {
     let mut jobs = JobCounts::default();
     for tube in tubes {
-        jobs.add(jobs_of(connection, tube)?);
+        jobs.add(jobs_of(connection, tube).await?);
     }
     Ok(jobs)
 }
 
 /// How many jobs there are in a tube. A tube that does not exist has none.
-fn jobs_of(connection: &mut Connection, tube: &str) -> Result<JobCounts, Stopped> {
-    let values = match connection.ask(Command::StatsTube { tube: tube.to_owned() })? {
+async fn jobs_of(connection: &mut Connection, tube: &str) -> Result<JobCounts, Stopped> {
+    let values = match connection.ask(Command::StatsTube { tube: tube.to_owned() }).await? {
         Reply::Stats { values } => values,
         Reply::NotFound => return Ok(JobCounts::default()),
         _ => return Err(Stopped::NoFigures),
@@ -286,15 +319,15 @@ fn jobs_of(connection: &mut Connection, tube: &str) -> Result<JobCounts, Stopped
 }
 
 /// Kicks as many jobs of each tube as are buried. A kick of a tube without buried jobs would take delayed ones.
-fn kick_buried(connection: &mut Connection, tubes: &[String]) -> Result<u64, Stopped> {
+async fn kick_buried(connection: &mut Connection, tubes: &[String]) -> Result<u64, Stopped> {
     let mut kicked = 0;
     for tube in tubes {
-        let bound = jobs_of(connection, tube)?.buried;
+        let bound = jobs_of(connection, tube).await?.buried;
         if bound == 0 {
             continue;
         }
-        connection.ask(Command::Use { tube: tube.clone() })?;
-        let reply = connection.ask(Command::Kick { tube: tube.clone(), bound })?;
+        connection.ask(Command::Use { tube: tube.clone() }).await?;
+        let reply = connection.ask(Command::Kick { tube: tube.clone(), bound }).await?;
         if let Reply::Kicked { count: Some(count) } = reply {
             kicked += count;
         }
@@ -303,19 +336,19 @@ fn kick_buried(connection: &mut Connection, tubes: &[String]) -> Result<u64, Sto
 }
 
 /// Waits up to a second for a job, then reserves and deletes all that are ready.
-fn take_ready(
+async fn take_ready(
     connection: &mut Connection,
-    deadline: Instant,
+    deadline: Moment,
     figures: &mut DrainFigures,
 ) -> Result<(), Stopped> {
     let mut timeout = RESERVE_SECONDS;
-    while clock::now() < deadline {
+    while connection.now() < deadline {
         let tubes = connection.watched().to_vec();
         let reserve = Command::Reserve { tubes, timeout: Some(timeout) };
         timeout = 0;
-        let Reply::Reserved { id, .. } = connection.ask(reserve)? else { break };
+        let Reply::Reserved { id, .. } = connection.ask(reserve).await? else { break };
         figures.reserved += 1;
-        if connection.ask(Command::Delete { id })? == Reply::Deleted {
+        if connection.ask(Command::Delete { id }).await? == Reply::Deleted {
             figures.deleted += 1;
         }
     }

@@ -3,6 +3,7 @@
 use std::io::{self, Write};
 use std::net::Ipv4Addr;
 use std::sync::mpsc::sync_channel;
+use std::thread;
 
 use super::super::fake::{FakeServer, read, send};
 use super::super::{StopFigures, Workload, WorkloadOptions, tube_names};

@@ -13,11 +13,12 @@ use super::body::new_key;
 use super::connection::{Connection, Ended, Place};
 use super::drain::next_client;
 use super::hand::any_priority;
+use super::host::{Host, complete};
 use super::tally::Recorder;
 use crate::testbed::Random;
 
 /// The number of connections that put jobs.
-const CONNECTIONS: u32 = 8;
+pub const FILL_PARTS: u32 = 8;
 /// Times to run. Some are shorter than a slow worker needs, so that it has to touch its job. None is so long
 /// that a lost job would not be ready again before the end of a run.
 const TTR_SECONDS: [u32; 4] = [1, 2, 3, 20];
@@ -44,30 +45,40 @@ pub fn fill(
     lines: &SyncSender<Line>,
 ) -> u32 {
     thread::scope(|scope| {
-        let share = |part: u32| {
-            let member = usize::try_from(part).expect("a few") % addresses.len();
-            let recorder = Arc::new(Recorder::new(clock, lines.clone()));
-            let jobs = backlog.jobs / CONNECTIONS + u32::from(part < backlog.jobs % CONNECTIONS);
-            let address = addresses[member];
+        let share = |part| {
             scope.spawn(move || {
-                let mut taken = 0;
-                let place = Place {
-                    client: next_client(),
-                    connection: 1,
-                    member: u32::try_from(member).expect("few members"),
-                };
-                match put_all(backlog, jobs, place, address, &recorder, &mut taken) {
-                    // If a connection ends, the rest of its jobs is left out.
-                    Ok(()) | Err(Ended) => taken,
-                }
+                complete(fill_part(Arc::new(clock), backlog, part, addresses, lines))
             })
         };
-        let threads: Vec<_> = (0..CONNECTIONS).map(share).collect();
+        let threads: Vec<_> = (0..FILL_PARTS).map(share).collect();
         threads.into_iter().map(|thread| thread.join().unwrap_or_default()).sum()
     })
 }
 
-fn put_all(
+/// Puts one of the [`FILL_PARTS`] of a backlog, on any host. Returns how many jobs were accepted.
+pub async fn fill_part(
+    host: Arc<dyn Host>,
+    backlog: &Backlog,
+    part: u32,
+    addresses: &[SocketAddr],
+    lines: &SyncSender<Line>,
+) -> u32 {
+    let member = usize::try_from(part).expect("a few") % addresses.len();
+    let recorder = Arc::new(Recorder::on(host, lines.clone()));
+    let jobs = backlog.jobs / FILL_PARTS + u32::from(part < backlog.jobs % FILL_PARTS);
+    let place = Place {
+        client: next_client(),
+        connection: 1,
+        member: u32::try_from(member).expect("few members"),
+    };
+    let mut taken = 0;
+    match put_all(backlog, jobs, place, addresses[member], &recorder, &mut taken).await {
+        // If a connection ends, the rest of its jobs is left out.
+        Ok(()) | Err(Ended) => taken,
+    }
+}
+
+async fn put_all(
     backlog: &Backlog,
     jobs: u32,
     place: Place,
@@ -77,18 +88,20 @@ fn put_all(
 ) -> Result<(), Ended> {
     let (client, (tube, name)) = (place.client, &backlog.tube);
     let mut random = Random::new(backlog.seed ^ u64::from(client));
-    let mut connection = Connection::open(place, address, REPLY_LIMIT, recorder)?;
-    connection.ask(Command::Use { tube: name.clone() })?;
+    let mut connection = Connection::open(place, address, REPLY_LIMIT, recorder).await?;
+    connection.ask(Command::Use { tube: name.clone() }).await?;
     for count in 1..=jobs {
         let key = new_key(client, *tube, count);
-        let reply = connection.ask(Command::Put {
-            tube: name.clone(),
-            priority: any_priority(&mut random),
-            delay: 0,
-            ttr: random.pick(&TTR_SECONDS),
-            body: Body { key, bytes: backlog.bytes, is_intact: true },
-            under: None,
-        })?;
+        let reply = connection
+            .ask(Command::Put {
+                tube: name.clone(),
+                priority: any_priority(&mut random),
+                delay: 0,
+                ttr: random.pick(&TTR_SECONDS),
+                body: Body { key, bytes: backlog.bytes, is_intact: true },
+                under: None,
+            })
+            .await?;
         *taken += u32::from(matches!(reply, Reply::Inserted { .. }));
     }
     connection.close();

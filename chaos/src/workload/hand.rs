@@ -25,13 +25,13 @@ pub(super) enum Next {
 /// What a client does on one connection.
 pub(super) trait Work {
     /// The first commands on a connection.
-    fn prepare(&mut self, hand: &mut Hand<'_>) -> Result<(), Ended>;
+    async fn prepare(&mut self, hand: &mut Hand<'_>) -> Result<(), Ended>;
 
     /// A few commands.
-    fn step(&mut self, hand: &mut Hand<'_>) -> Result<Next, Ended>;
+    async fn step(&mut self, hand: &mut Hand<'_>) -> Result<Next, Ended>;
 
     /// Finishes its jobs before the connection is closed.
-    fn finish(&mut self, _hand: &mut Hand<'_>) -> Result<(), Ended> {
+    async fn finish(&mut self, _hand: &mut Hand<'_>) -> Result<(), Ended> {
         Ok(())
     }
 }
@@ -50,23 +50,23 @@ pub(super) struct Hand<'a> {
 impl Hand<'_> {
     /// Sends a command as soon as the rate limit allows, and shares what the reply says about jobs with all
     /// clients.
-    pub(super) fn ask(&mut self, command: Command) -> Result<Reply, Ended> {
-        self.shared.wait_for_slot();
-        let reply = self.connection.ask(command.clone())?;
+    pub(super) async fn ask(&mut self, command: Command) -> Result<Reply, Ended> {
+        self.shared.wait_for_slot().await;
+        let reply = self.connection.ask(command.clone()).await?;
         self.shared.learn(&command, &reply);
         Ok(reply)
     }
 
     /// Sends a command as soon as the rate limit allows.
-    pub(super) fn ask_unshared(&mut self, command: Command) -> Result<Reply, Ended> {
-        self.shared.wait_for_slot();
-        self.connection.ask(command)
+    pub(super) async fn ask_unshared(&mut self, command: Command) -> Result<Reply, Ended> {
+        self.shared.wait_for_slot().await;
+        self.connection.ask(command).await
     }
 
     /// Sleeps for a random time, or until the run is over.
-    pub(super) fn pause(&mut self, milliseconds: std::ops::Range<u32>) {
+    pub(super) async fn pause(&mut self, milliseconds: std::ops::Range<u32>) {
         let pause = self.random.within_u32(milliseconds);
-        self.shared.sleep(Duration::from_millis(pause.into()));
+        self.shared.sleep(Duration::from_millis(pause.into())).await;
     }
 
     /// The index of a random tube.
@@ -79,9 +79,9 @@ impl Hand<'_> {
     }
 
     /// Uses a tube. Returns false if the member refuses that for lack of memory.
-    pub(super) fn use_tube(&mut self, tube: usize) -> Result<bool, Ended> {
+    pub(super) async fn use_tube(&mut self, tube: usize) -> Result<bool, Ended> {
         if self.connection.used() != self.shared.options.tubes[tube] {
-            self.ask(Command::Use { tube: self.tube_name(tube) })?;
+            self.ask(Command::Use { tube: self.tube_name(tube) }).await?;
         }
         Ok(self.connection.used() == self.shared.options.tubes[tube])
     }
@@ -95,7 +95,7 @@ impl Hand<'_> {
     }
 
     /// Puts a new job into the tube in use, whose index is `tube`.
-    pub(super) fn put(
+    pub(super) async fn put(
         &mut self,
         tube: usize,
         (priority, delay, ttr): (u32, u32, u32),
@@ -104,13 +104,13 @@ impl Hand<'_> {
         let body = self.new_body(tube, bytes);
         // The last `use` may have been refused, so that another tube is in use.
         let tube = self.connection.used().to_owned();
-        self.ask(Command::Put { tube, priority, delay, ttr, body, under: None })
+        self.ask(Command::Put { tube, priority, delay, ttr, body, under: None }).await
     }
 
     /// Reserves a job from the watched tubes. Its body contains its tube.
-    pub(super) fn reserve(&mut self, timeout: u32) -> Result<(Reply, Option<Job>), Ended> {
+    pub(super) async fn reserve(&mut self, timeout: u32) -> Result<(Reply, Option<Job>), Ended> {
         let tubes = self.connection.watched().to_vec();
-        let reply = self.ask(Command::Reserve { tubes, timeout: Some(timeout) })?;
+        let reply = self.ask(Command::Reserve { tubes, timeout: Some(timeout) }).await?;
         let job = match &reply {
             Reply::Reserved { id, body } => Some(Job { id: *id, tube: self.tube_in(body) }),
             _ => None,
@@ -119,15 +119,15 @@ impl Hand<'_> {
     }
 
     /// The time to run of a job, seconds. `None` if the job does not exist.
-    pub(super) fn time_to_run(&mut self, job: Job) -> Result<Option<u32>, Ended> {
-        let reply = self.ask(Command::StatsJob { id: job.id })?;
+    pub(super) async fn time_to_run(&mut self, job: Job) -> Result<Option<u32>, Ended> {
+        let reply = self.ask(Command::StatsJob { id: job.id }).await?;
         let Reply::Stats { values } = reply else { return Ok(None) };
         Ok(values.get("ttr").and_then(|seconds| seconds.parse().ok()))
     }
 
     /// Deletes a job.
-    pub(super) fn delete(&mut self, job: Job) -> Result<Reply, Ended> {
-        let reply = self.ask(Command::Delete { id: job.id })?;
+    pub(super) async fn delete(&mut self, job: Job) -> Result<Reply, Ended> {
+        let reply = self.ask(Command::Delete { id: job.id }).await?;
         if reply == Reply::Deleted {
             self.shared.learn_deleted(job);
         }
@@ -135,15 +135,15 @@ impl Hand<'_> {
     }
 
     /// Releases a job with a random priority.
-    pub(super) fn release(&mut self, job: Job, delay: u32) -> Result<Reply, Ended> {
+    pub(super) async fn release(&mut self, job: Job, delay: u32) -> Result<Reply, Ended> {
         let priority = any_priority(self.random);
-        self.ask(Command::Release { id: job.id, priority, delay })
+        self.ask(Command::Release { id: job.id, priority, delay }).await
     }
 
     /// Buries a job with a random priority.
-    pub(super) fn bury(&mut self, job: Job) -> Result<Reply, Ended> {
+    pub(super) async fn bury(&mut self, job: Job) -> Result<Reply, Ended> {
         let priority = any_priority(self.random);
-        let reply = self.ask(Command::Bury { id: job.id, priority })?;
+        let reply = self.ask(Command::Bury { id: job.id, priority }).await?;
         if matches!(reply, Reply::Buried { .. }) {
             self.shared.learn_buried(job);
         }
@@ -151,8 +151,8 @@ impl Hand<'_> {
     }
 
     /// Reserves a job by its id.
-    pub(super) fn reserve_job(&mut self, job: Job) -> Result<Reply, Ended> {
-        self.ask(Command::ReserveJob { id: job.id })
+    pub(super) async fn reserve_job(&mut self, job: Job) -> Result<Reply, Ended> {
+        self.ask(Command::ReserveJob { id: job.id }).await
     }
 
     /// The index of the tube in a body. A damaged body may name a tube that does not exist.

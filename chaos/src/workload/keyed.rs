@@ -18,7 +18,7 @@ const LONG_ONCE_IN: u64 = 10;
 
 impl Hand<'_> {
     /// Puts a new job as [`Hand::put`] does, with a key of its own.
-    pub(super) fn put_with_key(
+    pub(super) async fn put_with_key(
         &mut self,
         tube: usize,
         attributes: (u32, u32, u32),
@@ -32,34 +32,35 @@ impl Hand<'_> {
         let under = Some(key.clone());
         let name = self.tube_name(tube);
         let put = Command::Put { tube: name, priority, delay, ttr, body, under };
-        self.send_until_answered(KeyedPut { key, tube, put })
+        self.send_until_answered(KeyedPut { key, tube, put }).await
     }
 
     /// Sends the put again that got no reply on the last connection, if there is one.
-    pub(super) fn put_what_was_lost(&mut self) -> Result<(), Ended> {
-        self.unanswered.take().map_or(Ok(()), |lost| self.send_until_answered(lost).map(drop))
+    pub(super) async fn put_what_was_lost(&mut self) -> Result<(), Ended> {
+        let Some(lost) = self.unanswered.take() else { return Ok(()) };
+        self.send_until_answered(lost).await.map(drop)
     }
 
     /// Sends an answered put again, which must only get the same reply.
-    pub(super) fn put_again(&mut self) -> Result<(), Ended> {
+    pub(super) async fn put_again(&mut self) -> Result<(), Ended> {
         let Some(known) = self.shared.pick_keyed(self.random) else { return Ok(()) };
-        self.send(&known, Self::ask_unshared).map(drop)
+        self.send(&known, Self::ask_unshared).await.map(drop)
     }
 
     /// Puts another body with the key of an answered put, which the member has to refuse.
-    pub(super) fn put_another_with_its_key(&mut self) -> Result<(), Ended> {
+    pub(super) async fn put_another_with_its_key(&mut self) -> Result<(), Ended> {
         let Some(mut known) = self.shared.pick_keyed(self.random) else { return Ok(()) };
         let other = self.new_body(known.tube, body::BODY_BYTES_MIN);
         if let Command::Put { body, .. } = &mut known.put {
             *body = other;
         }
-        self.send(&known, Self::ask_unshared).map(drop)
+        self.send(&known, Self::ask_unshared).await.map(drop)
     }
 
     /// Sends a put, and remembers it until it is answered.
-    fn send_until_answered(&mut self, put: KeyedPut) -> Result<Reply, Ended> {
+    async fn send_until_answered(&mut self, put: KeyedPut) -> Result<Reply, Ended> {
         *self.unanswered = Some(put.clone());
-        let reply = self.send(&put, Self::ask)?;
+        let reply = self.send(&put, Self::ask).await?;
         *self.unanswered = None;
         if matches!(reply, Reply::Inserted { .. }) {
             self.shared.learn_keyed(put);
@@ -68,15 +69,15 @@ impl Hand<'_> {
     }
 
     /// Sends the key and the put, unless the tube or the key is refused.
-    fn send(
+    async fn send(
         &mut self,
         keyed: &KeyedPut,
-        ask: fn(&mut Self, Command) -> Result<Reply, Ended>,
+        ask: impl AsyncFnOnce(&mut Self, Command) -> Result<Reply, Ended>,
     ) -> Result<Reply, Ended> {
-        if !self.use_tube(keyed.tube)? {
+        if !self.use_tube(keyed.tube).await? {
             return Ok(Reply::OutOfMemory);
         }
-        let reply = self.ask(Command::Key { key: keyed.key.clone() })?;
-        if reply == Reply::Keyed { ask(self, keyed.put.clone()) } else { Ok(reply) }
+        let reply = self.ask(Command::Key { key: keyed.key.clone() }).await?;
+        if reply == Reply::Keyed { ask(self, keyed.put.clone()).await } else { Ok(reply) }
     }
 }

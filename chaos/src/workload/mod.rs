@@ -1,6 +1,7 @@
 //! Clients that speak the protocol, send random commands, and record the replies.
 //!
-//! Each client has a thread, and at any time one connection and one command. `kinds` has what the kinds of
+//! Each client has at any time one connection and one command, on a real or a simulated `host`.
+//! `kinds` has what the kinds of
 //! clients do, `hand` the commands that they share, `client` the choice of a member, and only `connection`
 //! decides about the outcome of a command. The seed determines what each client does next, but not the order
 //! in which members get the commands. So a seed repeats a run roughly, and not step by step.
@@ -15,6 +16,7 @@ mod drain;
 mod encode;
 mod fill;
 mod hand;
+mod host;
 mod keyed;
 mod kinds;
 mod options;
@@ -43,8 +45,9 @@ use self::tally::Recorder;
 use crate::testbed::Random;
 
 pub use self::body::{BODY_BYTES_MIN, body_bytes, read_body};
-pub use self::drain::{DrainError, DrainFigures, JobCounts, drain, look};
-pub use self::fill::{Backlog, fill};
+pub use self::drain::{DrainError, DrainFigures, JobCounts, drain, drain_on, look, look_on};
+pub use self::fill::{Backlog, FILL_PARTS, fill, fill_part};
+pub use self::host::{Host, Wait, Wire};
 pub use self::options::{BACKLOG_MAX, REPLY_LIMIT, TUBES_MAX, WorkloadOptions, tube_names};
 pub use self::tally::{Latency, Progress, Totals};
 pub(crate) use self::tally::{latency_of, may_wait};
@@ -76,18 +79,34 @@ impl Workload {
     ///
     /// There are no addresses, no tubes, more than [`TUBES_MAX`] tubes, or no threads left.
     pub fn start(options: WorkloadOptions, clock: Clock, lines: SyncSender<Line>) -> Self {
+        let (mut workload, clients) = Self::prepare(options, Recorder::new(clock, lines));
+        let start = |client: Client| thread::spawn(|| host::complete(client.run()));
+        workload.threads = clients.into_iter().map(start).collect();
+        workload
+    }
+
+    /// Like [`Self::start`], on any host. The caller runs the clients, and waits for them after [`Self::stop`].
+    pub fn on(
+        host: Arc<dyn Host>,
+        options: WorkloadOptions,
+        lines: SyncSender<Line>,
+    ) -> (Self, Vec<impl Future<Output = ()>>) {
+        let (workload, clients) = Self::prepare(options, Recorder::on(host, lines));
+        (workload, clients.into_iter().map(Client::run).collect())
+    }
+
+    fn prepare(options: WorkloadOptions, recorder: Recorder) -> (Self, Vec<Client>) {
         assert!(!options.addresses.is_empty(), "a workload needs a member");
         let tubes = options.tubes.len();
         assert!((1..=TUBES_MAX).contains(&tubes), "{tubes} tubes are none or too many");
         let mut random = Random::new(options.seed);
         let members = options.members_behind.map_or(options.addresses.len(), usize::from);
         let kinds = Kind::of_all(options.clients, members, &mut random);
-        let recorder = Arc::new(Recorder::new(clock, lines));
-        let shared = Arc::new(Shared::new(options, recorder));
+        let shared = Arc::new(Shared::new(options, Arc::new(recorder)));
         let clients = (0..).zip(kinds);
         let clients = clients.map(|(number, kind)| Client::new(Arc::clone(&shared), number, kind));
-        let threads = clients.map(|client| thread::spawn(|| client.run())).collect();
-        Self { shared, threads }
+        let clients = clients.collect();
+        (Self { shared, threads: Vec::new() }, clients)
     }
 
     /// The counts since the last call, or since the start.

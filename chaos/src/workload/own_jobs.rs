@@ -60,51 +60,51 @@ impl OwnJobs {
     }
 
     /// Sends the first commands on a new connection.
-    pub(super) fn begin(&mut self, connection: &mut Connection) -> Result<(), Ended> {
-        connection.ask(Command::Use { tube: Self::tube(self.number) })?;
-        self.look(connection)
+    pub(super) async fn begin(&mut self, connection: &mut Connection) -> Result<(), Ended> {
+        connection.ask(Command::Use { tube: Self::tube(self.number) }).await?;
+        self.look(connection).await
     }
 
     /// A command for one of the jobs, or new jobs.
-    pub(super) fn step(&mut self, connection: &mut Connection) -> Result<(), Ended> {
+    pub(super) async fn step(&mut self, connection: &mut Connection) -> Result<(), Ended> {
         if self.jobs.is_empty() || self.jobs.len() < JOBS_MAX && self.random.once_in(3) {
-            return self.put(connection);
+            return self.put(connection).await;
         }
         let place = self.random.index(self.jobs.len());
         let (command, state) = self.next_command(self.jobs[place]);
-        match connection.ask(command)? {
+        match connection.ask(command).await? {
             Reply::Deleted => drop(self.jobs.swap_remove(place)),
             Reply::Reserved { .. }
             | Reply::Released
             | Reply::Buried { .. }
             | Reply::Kicked { .. } => self.jobs[place].state = state,
-            _ => self.look(connection)?,
+            _ => self.look(connection).await?,
         }
         Ok(())
     }
 
     /// Reads and deletes all jobs. Then makes unknown ones ready, so that another client can take them out.
-    pub(super) fn end(&mut self, connection: &mut Connection) -> Result<(), Ended> {
+    pub(super) async fn end(&mut self, connection: &mut Connection) -> Result<(), Ended> {
         for jobs in self.jobs.chunks(JOBS_AT_ONCE) {
             let last = |&Job { id, .. }: &Job| {
                 [Command::Peek { id }, Command::StatsJob { id }, Command::Delete { id }]
             };
-            connection.ask_all(jobs.iter().flat_map(last).collect())?;
+            connection.ask_all(jobs.iter().flat_map(last).collect()).await?;
         }
         // The first kick moves buried jobs, if there are any, and the second delayed ones.
         for _ in 0..2 {
             let tube = Self::tube(self.number);
-            connection.ask(Command::Kick { tube, bound: u64::from(u32::MAX) })?;
+            connection.ask(Command::Kick { tube, bound: u64::from(u32::MAX) }).await?;
         }
         Ok(())
     }
 
     /// Reads the states of the jobs.
-    fn look(&mut self, connection: &mut Connection) -> Result<(), Ended> {
+    async fn look(&mut self, connection: &mut Connection) -> Result<(), Ended> {
         let mut found = Vec::with_capacity(self.jobs.len());
         for jobs in self.jobs.chunks(JOBS_AT_ONCE) {
             let looks = jobs.iter().map(|job| Command::StatsJob { id: job.id });
-            let replies = connection.ask_all(looks.collect())?;
+            let replies = connection.ask_all(looks.collect()).await?;
             for (job, reply) in jobs.iter().zip(replies) {
                 let state = match &reply {
                     Reply::NotFound => continue,
@@ -125,10 +125,10 @@ impl OwnJobs {
         Ok(())
     }
 
-    fn put(&mut self, connection: &mut Connection) -> Result<(), Ended> {
+    async fn put(&mut self, connection: &mut Connection) -> Result<(), Ended> {
         let count = self.random.within_u32(1..PUTS_MAX + 1);
         let puts: Vec<(Command, State)> = (0..count).map(|_| self.next_put()).collect();
-        let replies = connection.ask_all(puts.iter().map(|(put, _)| put.clone()).collect())?;
+        let replies = connection.ask_all(puts.iter().map(|(put, _)| put.clone()).collect()).await?;
         for (reply, (_, state)) in replies.iter().zip(puts) {
             if let Reply::Inserted { id } = reply {
                 self.jobs.push(Job { id: *id, state });

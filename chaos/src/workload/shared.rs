@@ -4,7 +4,6 @@ use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::thread;
 use std::time::Duration;
 
 use crate::clock::Moment;
@@ -99,17 +98,17 @@ impl Shared {
     }
 
     /// Sleeps, or returns early when the run is over.
-    pub(super) fn sleep(&self, duration: Duration) {
+    pub(super) async fn sleep(&self, duration: Duration) {
         let mut left = duration;
         while !left.is_zero() && !self.is_stopping() {
             let nap = left.min(SLEEP_MAX);
-            thread::sleep(nap);
+            self.recorder.host.sleep(nap).await;
             left -= nap;
         }
     }
 
     /// Waits until one more command may be sent.
-    pub(super) fn wait_for_slot(&self) {
+    pub(super) async fn wait_for_slot(&self) {
         let interval = 1_000_000_000 / u64::from(self.options.commands_per_second_max.max(1));
         let now = self.recorder.now();
         // Unused slots are lost, so that no burst follows a pause.
@@ -118,7 +117,7 @@ impl Shared {
             .next_slot
             .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |next| Some(slot_after(next)))
             .expect("there is always a next slot");
-        thread::sleep(Moment(next).since(now));
+        self.recorder.host.sleep(Moment(next).since(now)).await;
     }
 
     /// Whether a tube has its most jobs for now. Tubes take turns: one with many jobs tests their order, and
@@ -221,7 +220,9 @@ fn remember<T>(notes: &mut VecDeque<T>, most: usize, note: T) {
 mod tests {
     use std::net::Ipv4Addr;
     use std::sync::mpsc::sync_channel;
+    use std::thread;
 
+    use super::super::host::complete;
     use super::*;
     use crate::clock::Clock;
 
@@ -240,7 +241,7 @@ mod tests {
         let began = shared.recorder.now();
         thread::scope(|scope| {
             for _ in 0..4 {
-                scope.spawn(|| (0..25).for_each(|_| shared.wait_for_slot()));
+                scope.spawn(|| (0..25).for_each(|_| complete(shared.wait_for_slot())));
             }
         });
         let took = shared.recorder.now().since(began);

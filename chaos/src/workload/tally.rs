@@ -1,11 +1,12 @@
 //! Passes on the records of clients, and counts them, to show the progress of a run.
 
 use std::sync::mpsc::SyncSender;
-use std::sync::{Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use hdrhistogram::Histogram;
 
+use super::host::Host;
 use crate::clock::{Clock, Moment};
 use crate::history::{Command, Line, Outcome, Record, Reply};
 
@@ -74,7 +75,7 @@ pub struct Totals {
 /// Counts records, and passes them on.
 #[derive(Debug)]
 pub(super) struct Recorder {
-    clock: Clock,
+    pub(super) host: Arc<dyn Host>,
     lines: SyncSender<Line>,
     counts: Mutex<Counts>,
 }
@@ -90,17 +91,22 @@ struct Counts {
 impl Recorder {
     /// Sends records to `lines`. Clients wait while it is full.
     pub(super) fn new(clock: Clock, lines: SyncSender<Line>) -> Self {
+        Self::on(Arc::new(clock), lines)
+    }
+
+    /// Like [`Self::new`], for clients on any host.
+    pub(super) fn on(host: Arc<dyn Host>, lines: SyncSender<Line>) -> Self {
         let counts = Counts {
-            since: clock.now(),
+            since: host.now(),
             interval: Progress::default(),
             latencies: empty_histogram(),
             totals: Totals::default(),
         };
-        Self { clock, lines, counts: Mutex::new(counts) }
+        Self { host, lines, counts: Mutex::new(counts) }
     }
 
     pub(super) fn now(&self) -> Moment {
-        self.clock.now()
+        self.host.now()
     }
 
     /// Counts a record, and passes it on.
@@ -119,7 +125,7 @@ impl Recorder {
 
     /// The counts since the last call.
     pub(super) fn look(&self) -> Progress {
-        let now = self.clock.now();
+        let now = self.host.now();
         let mut counts = self.counts();
         let quantile = |of: f64| Duration::from_micros(counts.latencies.value_at_quantile(of));
         let max = Duration::from_micros(counts.latencies.max());

@@ -14,6 +14,7 @@ use crate::testbed::PATIENCE;
 use super::body::{BODY_BYTES_MIN, new_key};
 use super::connection::{Connection, Ended, Place};
 use super::drain::drain;
+use super::host::complete;
 use super::own_jobs::OwnJobs;
 use super::tally::Recorder;
 
@@ -110,7 +111,7 @@ impl Traffic {
             connections: 0,
         };
         let clients = (0..load.connections).map(client);
-        let threads = clients.map(|client| thread::spawn(|| client.run())).collect();
+        let threads = clients.map(|client| thread::spawn(|| complete(client.run()))).collect();
         Self { stop: Stop(stop), load: load.clone(), clock, recorder, threads, lines, records }
     }
 
@@ -187,11 +188,15 @@ struct Client {
 }
 
 impl Client {
-    fn run(mut self) {
+    async fn run(mut self) {
         match self.load.work {
             Work::PassOn { depth } => {
                 while !self.is_over() {
-                    let worked = self.connect().and_then(|it| self.pass_on(it, depth));
+                    let worked = async {
+                        let it = self.connect().await?;
+                        self.pass_on(it, depth).await
+                    }
+                    .await;
                     self.pause_if(worked.is_err());
                 }
             }
@@ -200,7 +205,11 @@ impl Client {
                 let mut attempts = ATTEMPTS_TO_END;
                 // The client has to take out its jobs, even if it has no connection when the load ends.
                 while attempts > 0 {
-                    let worked = self.connect().and_then(|it| self.work_on(it, &mut jobs));
+                    let worked = async {
+                        let it = self.connect().await?;
+                        self.work_on(it, &mut jobs).await
+                    }
+                    .await;
                     if worked.is_ok() {
                         return;
                     }
@@ -217,42 +226,42 @@ impl Client {
         }
     }
 
-    fn work_on(&self, mut connection: Connection, jobs: &mut OwnJobs) -> Result<(), Ended> {
-        jobs.begin(&mut connection)?;
+    async fn work_on(&self, mut connection: Connection, jobs: &mut OwnJobs) -> Result<(), Ended> {
+        jobs.begin(&mut connection).await?;
         while !self.is_over() {
-            jobs.step(&mut connection)?;
+            jobs.step(&mut connection).await?;
         }
-        jobs.end(&mut connection)?;
+        jobs.end(&mut connection).await?;
         connection.close();
         Ok(())
     }
 
-    fn connect(&mut self) -> Result<Connection, Ended> {
+    async fn connect(&mut self) -> Result<Connection, Ended> {
         let members = u32::try_from(self.load.addresses.len()).expect("few members");
         let member = (self.number + self.connections) % members;
         self.connections += 1;
         let place = Place { client: self.number, connection: self.connections, member };
         let address = self.load.addresses[usize::try_from(member).expect("a small number")];
-        Connection::open(place, address, PATIENCE, &self.recorder)
+        Connection::open(place, address, PATIENCE, &self.recorder).await
     }
 
     /// Works until the load is over, or until a reply is not that of a healthy server.
-    fn pass_on(&mut self, mut connection: Connection, depth: usize) -> Result<(), Ended> {
+    async fn pass_on(&mut self, mut connection: Connection, depth: usize) -> Result<(), Ended> {
         let tube = || SHARED_TUBE.to_owned();
-        connection.ask(Command::Use { tube: tube() })?;
-        connection.ask(Command::Watch { tube: tube() })?;
-        connection.ask(Command::Ignore { tube: "default".to_owned() })?;
+        connection.ask(Command::Use { tube: tube() }).await?;
+        connection.ask(Command::Watch { tube: tube() }).await?;
+        connection.ask(Command::Ignore { tube: "default".to_owned() }).await?;
         while !self.is_over() {
             let puts = (0..depth).map(|_| self.next_put()).collect();
-            let put = connection.ask_all(puts)?;
+            let put = connection.ask_all(puts).await?;
             let reserve = Command::Reserve { tubes: vec![tube()], timeout: None };
             let deletes = match put.iter().all(|reply| matches!(reply, Reply::Inserted { .. })) {
-                true => connection.ask_all(vec![reserve; depth])?,
+                true => connection.ask_all(vec![reserve; depth]).await?,
                 false => Vec::new(),
             };
             let deletes: Vec<_> = deletes.iter().filter_map(delete).collect();
             let is_healthy = deletes.len() == depth;
-            let deleted = connection.ask_all(deletes)?;
+            let deleted = connection.ask_all(deletes).await?;
             if !is_healthy || deleted.iter().any(|reply| *reply != Reply::Deleted) {
                 connection.close();
                 return Err(Ended);

@@ -1,10 +1,10 @@
 //! Accepts the connections of client libraries.
 
+use std::net::Shutdown;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, watch};
 
 use super::connection;
@@ -12,7 +12,9 @@ use super::ends::Ends;
 use super::figures::Libraries;
 use beanpole_client::Client;
 use beanpole_metrics::RefusalCounters;
+use beanpole_system::listener::Listener;
 use beanpole_system::net::Socket;
+use beanpole_system::task;
 
 /// The most connections at a time.
 const CONNECTIONS_MAX: usize = 20_000;
@@ -26,7 +28,7 @@ const STOP_MAX: Duration = Duration::from_secs(5);
 /// Serves client libraries through `client` until `stop` completes. Then it closes all sessions, so that their
 /// reserved jobs are ready again at once.
 pub async fn serve(
-    listener: TcpListener,
+    listener: Listener,
     client: Client,
     libraries: Arc<Libraries>,
     stop: impl Future<Output = ()>,
@@ -46,7 +48,7 @@ pub async fn serve(
 }
 
 async fn accept(
-    listener: &TcpListener,
+    listener: &Listener,
     (client, ends): (&Client, &Arc<Ends>),
     (slots, libraries): (&Arc<Semaphore>, &Arc<Libraries>),
     stops: &watch::Receiver<bool>,
@@ -54,13 +56,13 @@ async fn accept(
     loop {
         let slot = Arc::clone(slots).acquire_owned().await.expect("the semaphore is never closed");
         match listener.accept().await {
-            Ok((stream, peer)) => {
+            Ok((socket, peer)) => {
                 tracing::debug!(%peer, "connected");
                 let libraries = Arc::clone(libraries);
                 libraries.accepted.fetch_add(1, Ordering::Relaxed);
                 let (client, ends, stops) = (client.clone(), Arc::clone(ends), stops.clone());
-                tokio::spawn(async move {
-                    let end = serve_one(stream, client, ends, stops, &libraries.refusals).await;
+                task::spawn(async move {
+                    let end = serve_one(socket, client, ends, stops, &libraries.refusals).await;
                     if matches!(end, connection::End::Session(_))
                         && let Some(suppressed) = libraries.lost_log.due()
                     {
@@ -80,18 +82,13 @@ async fn accept(
 }
 
 async fn serve_one(
-    stream: TcpStream,
+    socket: Socket,
     client: Client,
     ends: Arc<Ends>,
     stops: watch::Receiver<bool>,
     refusals: &RefusalCounters,
 ) -> connection::End {
-    // Replies are small, and the library waits for them.
-    if let Err(error) = stream.set_nodelay(true) {
-        return error.into();
-    }
-    let socket = Socket::Tcp(stream);
     let end = connection::serve(&socket, client, ends, stops, refusals).await;
-    socket.end_output();
+    socket.shutdown(Shutdown::Write);
     end
 }

@@ -21,6 +21,7 @@ use super::state::{Detached, Members, Roster, SharedSession, Trunk};
 use super::trunk::dial;
 use beanpole_system::endpoint::Endpoint;
 use beanpole_system::random;
+use beanpole_system::task;
 
 /// The most sessions that one member is asked to carry at a time.
 const ASKING_MAX: usize = 256;
@@ -44,8 +45,8 @@ pub(super) struct Tasks {
 impl Tasks {
     /// Starts the tasks: one for each connection, and one that watches them all.
     pub(super) fn start(members: Arc<Members>) -> Self {
-        let keepers = (0..members.count()).map(|at| tokio::spawn(Arc::clone(&members).keep(at)));
-        let watch = tokio::spawn(Arc::clone(&members).watch());
+        let keepers = (0..members.count()).map(|at| task::spawn(Arc::clone(&members).keep(at)));
+        let watch = task::spawn(Arc::clone(&members).watch());
         let handles = keepers.chain([watch]).map(|task| task.abort_handle()).collect();
         Self { members, handles }
     }

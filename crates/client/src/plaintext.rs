@@ -2,8 +2,6 @@
 
 use std::ops::Deref;
 
-use tokio::net::TcpStream;
-
 use beanpole_system::net::Socket;
 
 #[derive(Debug)]
@@ -19,9 +17,9 @@ impl Stream {
     }
 }
 
-impl From<TcpStream> for Stream {
-    fn from(socket: TcpStream) -> Self {
-        Self(Socket::Tcp(socket))
+impl From<Socket> for Stream {
+    fn from(socket: Socket) -> Self {
+        Self(socket)
     }
 }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use beanpole_protocol::trunk::{ChannelNumber, ClientFrame, MemberFrame, Token};
 use beanpole_system::clock::{Clock as _, SystemClock};
+use beanpole_system::task;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, oneshot};
@@ -209,7 +210,7 @@ impl SharedSession {
             }
             Ok(Event::PutOff { millis }) => {
                 let pause = Duration::from_millis(u64::from(millis));
-                tokio::spawn(Arc::clone(self).resend_after(pause, Arc::clone(trunk), channel));
+                task::spawn(Arc::clone(self).resend_after(pause, Arc::clone(trunk), channel));
             }
             Ok(Event::Refused) => {
                 trunk.note_refusal();
@@ -258,7 +259,7 @@ impl SharedSession {
             self.end_with(state, End::Refused);
         } else if is_wanted {
             let (session, members) = (Arc::clone(self), Arc::clone(members));
-            tokio::spawn(async move {
+            task::spawn(async move {
                 sleep(retry_pause()).await;
                 members.carry(session);
             });

@@ -3,7 +3,7 @@
 //! Locks: that of a session may be held when one of a connection is taken, never the other way round.
 //! That of the members is taken alone.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize};
 
@@ -91,7 +91,7 @@ pub(super) struct Output {
 /// The sessions that a connection carries.
 #[derive(Debug, Default)]
 pub(super) struct Channels {
-    pub(super) by_number: HashMap<ChannelNumber, Arc<SharedSession>>,
+    pub(super) by_number: BTreeMap<ChannelNumber, Arc<SharedSession>>,
     /// No number is used twice, so that a late frame does not reach another session.
     pub(super) last: u32,
     pub(super) is_closed: bool,

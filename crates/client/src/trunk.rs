@@ -156,7 +156,7 @@ impl Trunk {
         let mut channels = self.channels.lock();
         channels.is_closed = true;
         self.sessions.store(0, Ordering::Relaxed);
-        let orphans = channels.by_number.drain().map(|(_, session)| session).collect();
+        let orphans = std::mem::take(&mut channels.by_number).into_values().collect();
         drop(channels);
         self.output.lock().waiting.clear();
         orphans

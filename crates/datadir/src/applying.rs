@@ -1,6 +1,7 @@
 //! Applies a log entry to the state, and estimates what replaying it would cost.
 
 use beanpole_queue::{Batch, Observer, Part};
+use beanpole_system::simulated::{Event, observe, world};
 
 use crate::state::State;
 
@@ -21,6 +22,7 @@ impl State {
         let _guard = AbortOnPanic(index);
         let (page_reads, hot_bytes) = (self.page_reads(), self.queue.hot_bytes());
         let bulk_work = self.queue.apply(batch, observer);
+        observe(|| Event::Applied { index, digest: self.queue.running_digest() });
         let ops = batch.parts.iter().map(|part| match part {
             Part::Ops { ops, .. } => ops.len() as u64,
             _ => 0,
@@ -39,7 +41,8 @@ impl State {
 
 impl Drop for AbortOnPanic {
     fn drop(&mut self) {
-        if std::thread::panicking() {
+        // In the simulation, a real panic has ended the run, and an abort unwinds.
+        if std::thread::panicking() && world().is_none() {
             tracing::error!("{}", crate::error::OpenError::Apply { index: self.0 });
             beanpole_system::stderr::abort();
         }

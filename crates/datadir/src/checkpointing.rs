@@ -18,6 +18,8 @@ use beanpole_storage::reserve::Reserve;
 use beanpole_storage::wal::Wal;
 use beanpole_system::chain::Chain;
 use beanpole_system::clock::Clock;
+use beanpole_system::simulated::reached;
+use beanpole_system::task;
 use tokio::sync::{Notify, oneshot};
 
 use crate::codec::{self, SnapshotMeta};
@@ -416,7 +418,8 @@ impl Checkpointer {
         let (index, bytes) = (info.head.applied_index, info.file_bytes);
         let made = CheckpointMade { index, at: self.clock.wall_nanos(), jobs, bytes, millis };
         let history = Arc::clone(&self.history);
-        drop(tokio::task::spawn_blocking(move || history.checkpoint(&made)).await);
+        reached("checkpoint written");
+        drop(task::blocking(move || history.checkpoint(&made)).await);
         self.ask_for_reserve();
     }
 

@@ -13,6 +13,7 @@ use beanpole_runs::{self as runs, BodyPointer, Found, Group, RunSet, RunUid};
 use beanpole_storage::error::StorageError;
 use beanpole_system::chain::Chain;
 use beanpole_system::memory::Memory;
+use beanpole_system::simulated::reached;
 
 /// One eviction moves this part of the memory for hot jobs to one run file.
 const EVICTED_SHARE: u64 = 8;
@@ -80,6 +81,7 @@ impl Evictor {
         let worth_it = if self.memory.jobs_room() > 0 { evicted_bytes } else { least };
         let is_worth_it = queue.evictable_bytes() >= worth_it;
         if is_much && is_worth_it && self.may_seal(evicted_bytes) {
+            reached("jobs evicted");
             self.memory.sealed.add(queue.evict(evicted_bytes, least));
             self.writes.waiting = self.runs.with(|set| set.sealed_runs());
         }

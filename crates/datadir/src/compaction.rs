@@ -16,6 +16,7 @@ use beanpole_storage::Now;
 use beanpole_storage::background::{Background, BackgroundHandle, Pace};
 use beanpole_system::chain::Chain;
 use beanpole_system::memory::Memory;
+use beanpole_system::simulated::reached;
 
 /// The longest time between two rounds of upkeep.
 const INTERVAL: Duration = Duration::from_millis(100);
@@ -112,7 +113,10 @@ impl Scheduler {
     fn advance(&mut self, set: &mut RunSet, now: Duration) {
         match set.finish_compaction() {
             Ok(false) => {}
-            Ok(true) => self.pause = Duration::ZERO,
+            Ok(true) => {
+                reached("run files compacted");
+                self.pause = Duration::ZERO;
+            }
             // An entry will need what cannot be read now.
             Err(error) if error.is_damage() => or_abort(Err(error)),
             Err(error) => {

@@ -23,6 +23,7 @@ use beanpole_system::chain::Chain;
 use beanpole_system::clock::Clock;
 use beanpole_system::disk::Disk;
 use beanpole_system::memory::Memory;
+use beanpole_system::simulated::reached;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -517,6 +518,7 @@ impl Opening {
     ) -> History {
         let torn_bytes = recovered.torn_bytes;
         if torn_bytes > 0 {
+            reached("torn log tail");
             tracing::warn!(
                 bytes = torn_bytes,
                 "discarded an incomplete write at the end of the log"

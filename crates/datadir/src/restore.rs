@@ -308,7 +308,7 @@ pub(crate) fn verify_queue(
 /// Waits until another run may wait to be written.
 pub(crate) fn wait_for_writer(cold: &ColdRuns) -> Result<(), StorageError> {
     while cold.with(RunSet::press_writer)? >= ColdRuns::RESTORED_RUNS_MAX {
-        std::thread::sleep(WRITER_INTERVAL);
+        beanpole_system::worker::pause(WRITER_INTERVAL);
     }
     Ok(())
 }

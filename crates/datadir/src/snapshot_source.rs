@@ -14,6 +14,7 @@ use beanpole_runs::{Exchange, Held, RunUid};
 use beanpole_storage::checkpoint::{CheckpointInfo, Checkpoints};
 use beanpole_storage::error::{Fault, Part, StorageError};
 use beanpole_system::disk::DiskFile;
+use beanpole_system::task;
 
 /// The most bytes of a file in one message.
 pub(crate) const CHUNK_BYTES_MAX: usize = 256 << 10;
@@ -138,7 +139,7 @@ impl SnapshotSource {
 impl LogGuard {
     /// Keeps the log for [`KEPT_AFTERWARDS`] longer: the snapshot was installed.
     pub(crate) fn drop_later(self) {
-        tokio::spawn(async move {
+        task::spawn(async move {
             tokio::time::sleep(KEPT_AFTERWARDS).await;
             drop(self);
         });

@@ -7,7 +7,6 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use parking_lot::Mutex;
-use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
 use super::error::{DialError, RejectReason};
@@ -15,6 +14,8 @@ use super::handshake::introduce;
 use super::identity::{Purpose, Us};
 use super::stream::{Link, prepare};
 use beanpole_system::endpoint::{Endpoint, Unreached};
+use beanpole_system::net::Socket;
+use beanpole_system::process::PerProcess;
 use beanpole_tls::Stream;
 
 /// The most names whose addresses are cached. The least recently dialled is dropped first.
@@ -32,7 +33,7 @@ const ROUNDS: u32 = 5;
 const REFUSED_PAUSE: Duration = Duration::from_millis(200);
 
 /// The most recently dialled is last.
-static ENDPOINTS: Mutex<Vec<Endpoint>> = Mutex::new(Vec::new());
+static ENDPOINTS: PerProcess<Mutex<Vec<Endpoint>>> = PerProcess::new(Mutex::default);
 
 /// Connects to `address` (host and port), authenticates both sides, and checks that the other is
 /// `target` of our cluster; 0 stands for a process that is to join it.
@@ -73,7 +74,7 @@ pub async fn dial(
 
 /// The cached addresses of `address`.
 pub(super) fn endpoint(address: &str) -> Endpoint {
-    let mut endpoints = ENDPOINTS.lock();
+    let mut endpoints = ENDPOINTS.get().lock();
     let known = endpoints.iter().rposition(|endpoint| endpoint.name() == address);
     let endpoint = known.map_or_else(|| Endpoint::new(address), |index| endpoints.remove(index));
     if endpoints.len() == ENDPOINTS_MAX {
@@ -131,10 +132,10 @@ pub(super) async fn dial_socket(
 
 /// Connects to `socket`. Attempts start in turn and all continue until the end: so a lost packet
 /// does not delay the others, and a slow network has the whole `limit`.
-async fn connect(socket: SocketAddr, limit: Duration) -> Result<TcpStream, DialError> {
+async fn connect(socket: SocketAddr, limit: Duration) -> Result<Socket, DialError> {
     let mut attempts = FuturesUnordered::new();
     for _ in 0..ROUNDS {
-        attempts.push(TcpStream::connect(socket));
+        attempts.push(Socket::connect(socket));
         let Ok(Some(connected)) = timeout(limit / ROUNDS, attempts.next()).await else { continue };
         let stream = connected.map_err(|error| match error.kind() {
             io::ErrorKind::ConnectionRefused => DialError::Refused,

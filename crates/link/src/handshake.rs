@@ -5,7 +5,6 @@
 //! memory.
 
 use std::io;
-use std::sync::LazyLock;
 
 use hmac::Mac;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
@@ -13,6 +12,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use super::encryption::Encrypt;
 use super::error::{DialError, RejectReason, is_end};
 use super::identity::{Purpose, Secret, Us};
+use beanpole_system::process::PerProcess;
 use beanpole_tls::{Encryption, Failure, Tls};
 
 /// The version of the handshake and of the frames. Other versions are refused.
@@ -32,7 +32,7 @@ const ANSWER_BYTES: usize = 26;
 const HAS_PROCESS: u8 = 2;
 
 /// The random id of this process.
-static PROCESS: LazyLock<u64> = LazyLock::new(beanpole_system::random::number);
+static PROCESS: PerProcess<u64> = PerProcess::new(beanpole_system::random::number);
 
 const DIALLER_LABEL: &[u8] = b"beanpole link, dialler";
 const ACCEPTOR_LABEL: &[u8] = b"beanpole link, acceptor";
@@ -275,7 +275,7 @@ fn greeting(version: u16, offers_tls: bool, has_process: bool) -> [u8; GREETING_
     beanpole_system::random::fill(&mut bytes[8..]);
     if has_process {
         bytes[6] |= HAS_PROCESS;
-        bytes[8..16].copy_from_slice(&PROCESS.to_le_bytes());
+        bytes[8..16].copy_from_slice(&PROCESS.get().to_le_bytes());
     }
     bytes
 }

@@ -20,6 +20,7 @@ use super::failures::Failures;
 use super::frame::Frame;
 use super::identity::{Purpose, Us};
 use super::stream::Link;
+use beanpole_system::task;
 
 /// The most requests without an answer on one link; as many more may wait to be sent.
 const REQUESTS_MAX: usize = 64;
@@ -127,7 +128,7 @@ impl LinkPool {
         if !endpoint.needs_address() {
             return;
         }
-        drop(tokio::spawn(async move {
+        drop(task::spawn(async move {
             let (at, limit) = ((endpoint.name(), socket), dialer.limits.dial);
             if dial_socket(&dialer.us, member, at, Purpose::Heartbeat, limit).await.is_ok() {
                 endpoint.remember(socket);
@@ -155,7 +156,7 @@ impl LinkPool {
         let (requests, waiting) = mpsc::channel(REQUESTS_MAX);
         let (dialer, address) = (Arc::clone(&self.0.dialer), address.to_owned());
         let link = PooledLink { address: address.clone(), requests: requests.clone() };
-        drop(tokio::spawn(async move { dialer.serve(member, &address, purpose, waiting).await }));
+        drop(task::spawn(async move { dialer.serve(member, &address, purpose, waiting).await }));
         links.insert(key, link);
         requests
     }

@@ -6,7 +6,6 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::timeout;
 
@@ -15,6 +14,9 @@ use super::handshake::{Acceptor, Admitted, Rejection, admit};
 use super::identity::{Peer, Secret, Us};
 use super::refusals::Refusals;
 use super::stream::{Link, prepare};
+use beanpole_system::listener::Listener;
+use beanpole_system::net::Socket;
+use beanpole_system::task;
 use beanpole_tls::{Encryption, Stream};
 
 /// The most handshakes at the same time. When there are so many, the oldest is aborted: that of a
@@ -35,7 +37,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// The port where other members dial. Dropping it closes the port.
 #[derive(Debug)]
 pub struct MemberPort {
-    listener: TcpListener,
+    listener: Listener,
     address: SocketAddr,
     handshake_max: Duration,
     refusals: Refusals,
@@ -55,8 +57,7 @@ impl MemberPort {
     }
 
     pub(super) async fn bind_with(address: &str, handshake_max: Duration) -> io::Result<Self> {
-        let listener = TcpListener::bind(address).await?;
-        let address = listener.local_addr()?;
+        let (listener, address) = Listener::bind(address).await?;
         Ok(Self {
             listener,
             address,
@@ -142,7 +143,7 @@ impl MemberPort {
         }
     }
 
-    async fn accept(&self) -> (TcpStream, SocketAddr) {
+    async fn accept(&self) -> (Socket, SocketAddr) {
         // So that one line is logged, and not one for each attempt: it may go on for hours.
         let mut is_logged = false;
         loop {
@@ -186,7 +187,7 @@ impl Handshakes {
         handshake: impl Future<Output = Outcome> + Send + 'static,
     ) {
         self.by_age.retain(|(_, task)| !task.is_finished());
-        self.by_age.push_back((address, self.tasks.spawn(handshake)));
+        self.by_age.push_back((address, task::spawn_in(&mut self.tasks, handshake)));
     }
 
     fn are_too_many(&self) -> bool {
@@ -204,7 +205,7 @@ impl Handshakes {
 }
 
 async fn handshake(
-    stream: TcpStream,
+    stream: Socket,
     address: SocketAddr,
     acceptor: Arc<Acceptor>,
     limit: Duration,

@@ -9,13 +9,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use socket2::{SockRef, TcpKeepalive};
 use tokio::io::Interest;
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::error::LinkError;
 use super::frame::{FRAME_BYTES_MAX, Frame, FrameDecoder, write_frame};
+use beanpole_system::net::Socket;
 use beanpole_tls::Stream;
 
 /// The most that a writer may hold when the next frame is fed to it, bytes. Only a faulty caller
@@ -239,11 +238,8 @@ impl Drop for LinkWriter {
 
 /// Sets the socket options of all connections between members. The kernel chooses the sizes of its
 /// buffers itself.
-pub(super) fn prepare(stream: &TcpStream) -> io::Result<()> {
-    stream.set_nodelay(true)?;
-    let socket = SockRef::from(stream);
-    socket.set_tcp_user_timeout(Some(UNACKNOWLEDGED_MAX))?;
-    socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE))
+pub(super) fn prepare(socket: &Socket) -> io::Result<()> {
+    socket.limit_silence(UNACKNOWLEDGED_MAX, KEEPALIVE)
 }
 
 fn end(stream: &Stream, is_closed_here: &AtomicBool) {

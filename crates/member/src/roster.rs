@@ -6,6 +6,7 @@
 //! its vote leaves the cluster in the same step.
 
 use std::collections::BTreeSet;
+use std::fmt;
 
 /// Members, by their numbers.
 pub type Members = BTreeSet<u64>;
@@ -47,6 +48,18 @@ impl Step {
                 voters.iter().filter(|voter| keeps_up(**voter)).count() > voters.len() / 2
             }
             Self::Leave(_) => true,
+        }
+    }
+}
+
+impl fmt::Display for Step {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Vote(voters) => {
+                let voters: Vec<String> = voters.iter().map(u64::to_string).collect();
+                write!(out, "the voters will be {}", voters.join(", "))
+            }
+            Self::Leave(member) => write!(out, "learner {member} is removed"),
         }
     }
 }
@@ -96,6 +109,12 @@ impl Roster {
     /// has everything that was ever acknowledged. This holds for each of two voters.
     pub fn is_indispensable(&self, member: u64) -> bool {
         self.voters.iter().all(|set| set.contains(&member) && set.len() <= 2)
+    }
+
+    /// The other voter of the newest set that consists of `member` and one other.
+    pub fn partner_of(&self, member: u64) -> Option<u64> {
+        let pairs = self.voters.iter().rev().filter(|set| set.len() == 2 && set.contains(&member));
+        pairs.flatten().copied().find(|voter| *voter != member)
     }
 
     /// True if `member` has joined before all other voters: numbers only grow.

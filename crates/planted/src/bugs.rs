@@ -103,7 +103,7 @@ bugs! {
     LeaseIgnored, "lease-ignored", "Q12",
         "a leader that is cut off takes itself for the leader, and answers reads";
     Diverges, "diverges", "Q13",
-        "what a bury does depends on the number of the process";
+        "what a bury does depends on the address of the queue in memory";
     NoElections, "no-elections", "Q14",
         "nobody asks for an election";
     CloseForgotten, "close-forgotten", "Q14, Q9",

@@ -187,7 +187,7 @@ impl Queue {
             return Reply::Buried;
         }
         if planted::is(Bug::Diverges) {
-            self.next.bury += u64::from(std::process::id());
+            self.next.bury += (std::ptr::from_ref(self).addr() >> 4) as u64 % 65_521;
         }
         let sequence = self.next.bury;
         self.next.bury += 1;

@@ -26,6 +26,7 @@ use beanpole_datadir::{LogFound, codec};
 use beanpole_member::clock::LogicalClock;
 use beanpole_queue::Action;
 use beanpole_storage::wal::Wal;
+use beanpole_system::simulated::{Event, observe};
 
 /// The most memory for recent entries that could be dropped, bytes.
 const RECENT_BYTES_MAX: u64 = 8 << 20;
@@ -294,7 +295,12 @@ impl RaftLogReader<TypeConfig> for LogStore {
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {
-        Ok(self.shared.state.lock().vote)
+        let vote = self.shared.state.lock().vote;
+        observe(|| {
+            let leader = vote.map(|vote| vote.leader_id);
+            leader.map_or(Event::FoundVote(0, 0), |it| Event::FoundVote(it.term, it.node_id))
+        });
+        Ok(vote)
     }
 }
 
@@ -317,6 +323,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             wal.save_vote(bytes, Box::new(move || _ = done.send(())));
             synced.await.map_err(|_| io::Error::other("the log writer thread has stopped"))?;
         }
+        observe(|| Event::Voted(vote.leader_id.term, vote.leader_id.node_id));
         self.shared.state.lock().vote = Some(*vote);
         Ok(())
     }

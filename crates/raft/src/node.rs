@@ -35,6 +35,7 @@ use beanpole_planted::{self as planted, Bug};
 use beanpole_queue::{Counters, Incarnation, MemberId};
 use beanpole_system::clock::Clock;
 use beanpole_system::memory::Memory;
+use beanpole_system::task;
 use beanpole_tls::Encryption;
 
 /// How long a leader that shuts down waits for another to take over.
@@ -271,10 +272,10 @@ impl Node {
             grace_millis: u32::try_from(dead_after).unwrap_or(u32::MAX),
         };
         let mut tasks = cluster.run(port);
-        tasks.push(tokio::spawn(reading));
-        tasks.push(tokio::spawn(note_long_life(Arc::clone(&cluster.store))));
-        tasks.push(tokio::spawn(upkeep.run(log)));
-        Self { cluster, proposer: tokio::spawn(proposer.run()), tasks }
+        tasks.push(task::spawn(reading));
+        tasks.push(task::spawn(note_long_life(Arc::clone(&cluster.store))));
+        tasks.push(task::spawn(upkeep.run(log)));
+        Self { cluster, proposer: task::spawn(proposer.run()), tasks }
     }
 
     /// Completes when clients can be served: everything acknowledged before is applied, the log has
@@ -339,7 +340,7 @@ impl Node {
             tracing::warn!(%error, "the log did not stop cleanly");
         }
         let store = Arc::clone(&self.cluster.store);
-        drop(tokio::task::spawn_blocking(move || store.stopped()).await);
+        drop(task::blocking(move || store.stopped()).await);
     }
 
     fn abort_tasks(&self) {
@@ -357,7 +358,7 @@ impl Drop for Node {
 /// Notes that this start was no crash loop once it has lasted for [`SHORT_LIFE`]. Never completes.
 async fn note_long_life(store: Arc<Store>) {
     tokio::time::sleep(SHORT_LIFE).await;
-    drop(tokio::task::spawn_blocking(move || store.has_lasted()).await);
+    drop(task::blocking(move || store.has_lasted()).await);
     std::future::pending().await
 }
 

@@ -30,6 +30,7 @@ use beanpole_queue::{
 };
 use beanpole_system::histogram::{Histogram, HistogramFigures, JOB_TIMES};
 use beanpole_system::memory::Memory;
+use beanpole_system::task;
 
 /// The deadline if the queue needs another entry at once, for work that was too long for one.
 const DEADLINE_NOW: u64 = 0;
@@ -384,7 +385,7 @@ impl Replica {
         drop(state);
         self.applied_more.notify_waiters();
         // Dropping a large state takes a while.
-        drop(tokio::task::spawn_blocking(move || drop(replaced)));
+        drop(task::blocking(move || drop(replaced)));
         Ok(())
     }
 

@@ -10,6 +10,10 @@ use std::time::Duration;
 use futures_util::future::{Either, Ready, ready};
 use openraft::async_runtime::AsyncRuntime;
 use openraft::{Instant, TokioRuntime};
+use rand::SeedableRng;
+use rand::rngs::SmallRng;
+
+use beanpole_system::{random, task};
 
 /// Shorter sleeps end at once.
 const SLEEP_MIN: Duration = Duration::from_micros(100);
@@ -27,7 +31,7 @@ impl AsyncRuntime for Runtime {
     type Instant = <TokioRuntime as AsyncRuntime>::Instant;
     type TimeoutError = <TokioRuntime as AsyncRuntime>::TimeoutError;
     type Timeout<R, T: Future<Output = R> + Send> = <TokioRuntime as AsyncRuntime>::Timeout<R, T>;
-    type ThreadLocalRng = <TokioRuntime as AsyncRuntime>::ThreadLocalRng;
+    type ThreadLocalRng = SmallRng;
     type Mpsc = <TokioRuntime as AsyncRuntime>::Mpsc;
     type Watch = <TokioRuntime as AsyncRuntime>::Watch;
     type Oneshot = <TokioRuntime as AsyncRuntime>::Oneshot;
@@ -38,7 +42,7 @@ impl AsyncRuntime for Runtime {
         T: Future + Send + 'static,
         T::Output: Send + 'static,
     {
-        TokioRuntime::spawn(future)
+        task::spawn(future)
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {
@@ -74,7 +78,7 @@ impl AsyncRuntime for Runtime {
     }
 
     fn thread_rng() -> Self::ThreadLocalRng {
-        TokioRuntime::thread_rng()
+        SmallRng::seed_from_u64(random::number())
     }
 
     fn new(threads: usize) -> Self {

@@ -1,6 +1,6 @@
 //! The connections of a member, and the memory that they may use.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -58,7 +58,7 @@ pub(super) struct Clients {
     memory: Arc<Memory>,
     /// The longest reply, bytes.
     reply_bytes: u64,
-    by_number: Mutex<HashMap<ConnectionNumber, Arc<dyn Client>>>,
+    by_number: Mutex<BTreeMap<ConnectionNumber, Arc<dyn Client>>>,
     /// Clients with replies to send after the batch that is being applied.
     touched: Mutex<Vec<Arc<dyn Client>>>,
     next: AtomicU64,

@@ -6,9 +6,10 @@ use std::time::Duration;
 use tokio::task::JoinHandle;
 
 use super::hub::Hub;
-use super::listener::{BindError, Bound};
+use super::listener::{self, BindError, Bound};
 use crate::options::TlsConfig;
 use beanpole_raft::{Lease, LeaseState, SessionHost as _};
+use beanpole_system::task;
 
 /// The pause before another attempt to listen.
 const RETRY: Duration = Duration::from_millis(100);
@@ -52,8 +53,8 @@ impl Port {
     fn open(&mut self, hub: &Arc<Hub>) -> Result<(), BindError> {
         if self.accepting.is_none() {
             let listener = self.bound.listen()?;
-            let accepting = listener.run(Arc::clone(hub), self.tls.clone());
-            self.accepting = Some(tokio::spawn(accepting));
+            let accepting = listener::run(listener, Arc::clone(hub), self.tls.clone());
+            self.accepting = Some(task::spawn(accepting));
         }
         Ok(())
     }

@@ -9,6 +9,7 @@ use crate::options::Options;
 use beanpole_raft::StorageGauges;
 use beanpole_system::clock::Clock;
 use beanpole_system::random;
+use beanpole_system::simulated::world;
 
 /// The release of beanpole, as `stats` shows it.
 pub(super) const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -32,8 +33,11 @@ pub(super) struct MemberFacts {
     started_boot_nanos: u64,
 }
 
-/// From uname(2).
+/// From uname(2) and getpid(2).
+#[derive(Default)]
 pub(super) struct Host {
+    /// The id of the process.
+    pub pid: u32,
     /// The name of the machine.
     pub name: String,
     /// The version of its system.
@@ -42,15 +46,23 @@ pub(super) struct Host {
     pub platform: String,
 }
 
-impl MemberFacts {
-    /// The facts of a process that has just started.
-    pub(super) fn new(options: &Options, storage: StorageGauges, clock: Arc<dyn Clock>) -> Self {
+impl Host {
+    fn of_process() -> Self {
         let uname = rustix::system::uname();
-        let host = Host {
+        Self {
+            pid: std::process::id(),
             name: uname.nodename().to_string_lossy().into_owned(),
             os: uname.version().to_string_lossy().into_owned(),
             platform: uname.machine().to_string_lossy().into_owned(),
-        };
+        }
+    }
+}
+
+impl MemberFacts {
+    /// The facts of a process that has just started.
+    pub(super) fn new(options: &Options, storage: StorageGauges, clock: Arc<dyn Clock>) -> Self {
+        // The length of a reply must not differ between two simulations of one seed.
+        let host = if world().is_none() { Host::of_process() } else { Host::default() };
         let started_boot_nanos = clock.boot_nanos();
         let id = id_of(random::number());
         let Options { job_size_max, segment_size_typed, quotes_names, .. } = *options;
@@ -73,7 +85,8 @@ impl MemberFacts {
 
     /// The processor time used so far, in user and in system mode, as `seconds.microseconds`.
     pub(super) fn processor_times(&self) -> (String, String) {
-        let Ok(usage) = getrusage(UsageWho::RUSAGE_SELF) else { return ("0".into(), "0".into()) };
+        let usage = getrusage(UsageWho::RUSAGE_SELF).ok().filter(|_| world().is_none());
+        let Some(usage) = usage else { return ("0".into(), "0".into()) };
         let text =
             |time: nix::sys::time::TimeVal| format!("{}.{:06}", time.tv_sec(), time.tv_usec());
         (text(usage.user_time()), text(usage.system_time()))

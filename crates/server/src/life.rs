@@ -28,6 +28,7 @@ use beanpole_raft::{
 use beanpole_storage::{Owner, identity};
 use beanpole_system::disk::replace_file;
 use beanpole_system::memory::Memory;
+use beanpole_system::task;
 
 /// How long a clean stop waits for another leader, and for the last replies.
 const STOP_MAX: Duration = Duration::from_secs(5);
@@ -78,7 +79,7 @@ impl Life {
         let hub = Arc::new(Hub::new(&opened, facts, memory, slots, names));
         let starting = opened.start(Arc::clone(&hub) as _);
         let gate = Arc::clone(&hub);
-        self.tasks.spawn(async move { gate.admit().await });
+        task::spawn_in(&mut self.tasks, async move { gate.admit().await });
         let mut node = tokio::select! {
             node = starting => node?,
             () = self.control.stopped(|| hub.drain()) => return Ok(()),
@@ -86,7 +87,7 @@ impl Life {
         let operator = Operator::new(Arc::clone(&hub), node.administration());
         self.control.answer_with(Some(Arc::clone(&operator) as _));
         if let Some(admin) = admin {
-            self.tasks.spawn(admin.run(Arc::clone(&operator) as _));
+            task::spawn_in(&mut self.tasks, admin.run(Arc::clone(&operator) as _));
         }
         self.control.stage.send_replace(Stage::Running);
         tokio::select! {
@@ -96,7 +97,7 @@ impl Life {
         node.warn_of_limits();
         if hub.recovers(short_lives) {
             let careful = Arc::clone(&hub);
-            self.tasks.spawn(async move { careful.recover().await });
+            task::spawn_in(&mut self.tasks, async move { careful.recover().await });
         }
         hub.count_from(node.counters());
         let closes = self.options.cluster.as_ref().is_some_and(|it| it.close_without_majority);
@@ -135,13 +136,11 @@ impl Life {
         let mut posting = JoinSet::new();
         if self.options.posts_metrics {
             let (board, hub, lease) = (&self.board, &door.hub, Arc::clone(&door.lease));
-            posting.spawn(keep_copied(Arc::clone(board), operator));
-            posting.spawn(keep_posted(
-                Arc::clone(board),
-                Arc::clone(hub),
-                node.administration(),
-                lease,
-            ));
+            task::spawn_in(&mut posting, keep_copied(Arc::clone(board), operator));
+            task::spawn_in(
+                &mut posting,
+                keep_posted(Arc::clone(board), Arc::clone(hub), node.administration(), lease),
+            );
         }
         tracing::info!(target: "beanpole", "ready, listening on {}", door.names());
         self.control.stage.send_replace(Stage::Ready);
@@ -192,7 +191,9 @@ impl Life {
             clock: Arc::clone(&self.machine.clock),
             newcomer,
             checkpoints: options.checkpoints,
-            hot_bytes_max: memory.has_cold().then_some(memory.hot.limit / 8 * 7),
+            hot_bytes_max: memory
+                .has_cold()
+                .then(|| options.hot_bytes_max.unwrap_or(memory.hot.limit / 8 * 7)),
             memory: Arc::clone(memory),
         }
     }

@@ -10,13 +10,16 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use socket2::{Domain, SockAddr, SockRef, Socket, Type};
+use socket2::{Domain, SockAddr, Socket, Type};
 use tokio::net::{TcpListener, UnixListener};
 
 use super::hub::Hub;
 use super::serving::serve;
 use crate::options::{Address, TlsConfig};
-use beanpole_tls::Stream;
+use beanpole_system::listener::Listener;
+use beanpole_system::net;
+use beanpole_system::simulated::{Port, world};
+use beanpole_system::task;
 
 /// The most connections that wait to be accepted (as in beanstalkd).
 const BACKLOG: i32 = 1024;
@@ -59,10 +62,16 @@ pub enum BindError {
 /// A bound socket. It does not accept connections yet, unless it is inherited.
 #[derive(Debug)]
 pub(super) struct Bound {
-    socket: Socket,
+    socket: Holder,
     is_inherited: bool,
     address: SockAddr,
     name: String,
+}
+
+#[derive(Debug)]
+enum Holder {
+    Kernel(Socket),
+    Simulation(Arc<dyn Port>),
 }
 
 impl Bound {
@@ -95,7 +104,7 @@ impl Bound {
     fn over(socket: Socket, is_inherited: bool) -> io::Result<Self> {
         let address = socket.local_addr()?;
         let name = name_of(&address);
-        Ok(Self { socket, is_inherited, address, name })
+        Ok(Self { socket: Holder::Kernel(socket), is_inherited, address, name })
     }
 
     /// Whether it belongs to the service manager.
@@ -128,10 +137,17 @@ impl Bound {
     }
 
     fn try_listen(&self) -> io::Result<Listener> {
+        let socket = match &self.socket {
+            Holder::Kernel(socket) => socket,
+            Holder::Simulation(port) => {
+                port.set_listening(true);
+                return Ok(Listener::Simulated(Arc::clone(port)));
+            }
+        };
         if !self.is_inherited {
-            self.socket.listen(BACKLOG)?;
+            socket.listen(BACKLOG)?;
         }
-        let socket = self.socket.try_clone()?;
+        let socket = socket.try_clone()?;
         socket.set_nonblocking(true)?;
         if socket.domain()? == Domain::UNIX {
             return UnixListener::from_std(socket.into()).map(Listener::Unix);
@@ -145,73 +161,62 @@ impl Bound {
     ///
     /// What the kernel says.
     pub(super) fn stop(&self) -> io::Result<()> {
-        self.socket.shutdown(Shutdown::Both)?;
+        let socket = match &self.socket {
+            Holder::Kernel(socket) => socket,
+            Holder::Simulation(port) => {
+                port.set_listening(false);
+                return Ok(());
+            }
+        };
+        socket.shutdown(Shutdown::Both)?;
         if self.port().is_none() {
             return Ok(());
         }
         // The shutdown unbinds a port that the kernel has chosen. Any other is still bound.
-        match self.socket.bind(&self.address) {
+        match socket.bind(&self.address) {
             Err(error) if error.kind() == io::ErrorKind::InvalidInput => Ok(()),
             bound => bound,
         }
     }
 }
 
-/// A socket that accepts connections.
-#[derive(Debug)]
-pub(super) enum Listener {
-    /// Over TCP.
-    Tcp(TcpListener),
-    /// Over a Unix socket.
-    Unix(UnixListener),
+/// Accepts clients, and serves each in a task of its own. Never completes.
+pub(super) async fn run(listener: Listener, hub: Arc<Hub>, tls: Option<TlsConfig>) {
+    // Many attempts in a row fail for the same reason: only the first is logged.
+    let mut is_logged = false;
+    loop {
+        let slot = hub.slots.take().await;
+        match accept(&listener).await {
+            Ok(socket) => {
+                is_logged = false;
+                let (hub, tls) = (Arc::clone(&hub), tls.clone());
+                drop(task::spawn(async move {
+                    serve(hub, socket.into(), tls.as_ref()).await;
+                    drop(slot);
+                }));
+            }
+            Err(error) if is_of_one_client(&error) => {}
+            Err(error) => {
+                if !std::mem::replace(&mut is_logged, true) {
+                    tracing::warn!(%error, "cannot accept connections, retrying");
+                }
+                tokio::time::sleep(ACCEPT_PAUSE).await;
+            }
+        }
+    }
 }
 
-impl Listener {
-    /// Accepts clients, and serves each in a task of its own. Never completes.
-    pub(super) async fn run(self, hub: Arc<Hub>, tls: Option<TlsConfig>) {
-        // Many attempts in a row fail for the same reason: only the first is logged.
-        let mut is_logged = false;
-        loop {
-            let slot = hub.slots.take().await;
-            match self.accept().await {
-                Ok(stream) => {
-                    is_logged = false;
-                    let (hub, tls) = (Arc::clone(&hub), tls.clone());
-                    drop(tokio::spawn(async move {
-                        serve(hub, stream, tls.as_ref()).await;
-                        drop(slot);
-                    }));
-                }
-                Err(error) if is_of_one_client(&error) => {}
-                Err(error) => {
-                    if !std::mem::replace(&mut is_logged, true) {
-                        tracing::warn!(%error, "cannot accept connections, retrying");
-                    }
-                    tokio::time::sleep(ACCEPT_PAUSE).await;
-                }
-            }
+async fn accept(listener: &Listener) -> io::Result<net::Socket> {
+    let (socket, _) = listener.accept().await?;
+    if let Some(options) = socket.options() {
+        options.set_send_buffer_size(SOCKET_BUFFER_BYTES)?;
+        // On a Unix socket, the client's own buffer limits the other direction.
+        if matches!(listener, Listener::Tcp(_)) {
+            options.set_recv_buffer_size(SOCKET_BUFFER_BYTES)?;
+            options.set_keepalive(true)?;
         }
     }
-
-    async fn accept(&self) -> io::Result<Stream> {
-        match self {
-            Self::Tcp(listener) => {
-                let (stream, _) = listener.accept().await?;
-                stream.set_nodelay(true)?;
-                let socket = SockRef::from(&stream);
-                socket.set_keepalive(true)?;
-                socket.set_send_buffer_size(SOCKET_BUFFER_BYTES)?;
-                socket.set_recv_buffer_size(SOCKET_BUFFER_BYTES)?;
-                Ok(stream.into())
-            }
-            Self::Unix(listener) => {
-                let (stream, _) = listener.accept().await?;
-                // The client's own buffer limits the other direction.
-                SockRef::from(&stream).set_send_buffer_size(SOCKET_BUFFER_BYTES)?;
-                Ok(stream.into())
-            }
-        }
-    }
+    Ok(socket)
 }
 
 /// True if only the new connection has failed, and not the listening socket.
@@ -235,6 +240,13 @@ fn inherit(socket: Socket) -> Result<Bound, BindError> {
 }
 
 fn bind_tcp(host: &str, port: u16) -> Result<Bound, BindError> {
+    if let Some(world) = world() {
+        let name = format!("{host}:{port}");
+        let failed = |source| BindError::Bind { address: name.clone(), source };
+        let port = world.bind(&name).map_err(failed)?;
+        let address = port.address().into();
+        return Ok(Bound { socket: Holder::Simulation(port), is_inherited: false, address, name });
+    }
     let mut refused = None;
     for address in addresses(host, port)? {
         match bind_one(address) {
@@ -341,8 +353,9 @@ mod tests {
         let bound = bind_unix(&path).expect("it is free");
         let listener = bound.listen().expect("it listens");
         let _client = tokio::net::UnixStream::connect(&path).await.expect("it connects");
-        let stream = listener.accept().await.expect("there is one");
-        let bytes = SockRef::from(&stream).send_buffer_size().expect("the kernel tells");
+        let socket = accept(&listener).await.expect("there is one");
+        let bytes =
+            socket.options().expect("it is real").send_buffer_size().expect("the kernel tells");
         assert_eq!(bytes, 2 * SOCKET_BUFFER_BYTES, "Linux doubles the size for its bookkeeping");
     }
 

@@ -34,6 +34,8 @@ pub struct Options {
     pub segment_size_typed: u64,
     /// The memory budget, bytes.
     pub memory: u64,
+    /// The memory for jobs that are not in run files, bytes. `None`: their share of the budget.
+    pub hot_bytes_max: Option<u64>,
     /// Puts leave this much free space on the disk, beside that for checkpoints, bytes.
     pub disk_free_min: u64,
     /// When checkpoints are written.

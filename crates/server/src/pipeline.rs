@@ -32,6 +32,7 @@ use super::wire::Wire;
 use beanpole_planted::{self as planted, Bug};
 use beanpole_queue::{Action, ConnectionNumber, Numbered, Op, Outcome, Turn};
 use beanpole_raft::Ask;
+use beanpole_system::simulated::reached;
 
 /// The most unanswered commands of one connection.
 pub(super) const PENDING_MAX: usize = 256;
@@ -482,6 +483,7 @@ impl Pipeline {
         });
         let op = sent.expect("an op that comes back as deferred was sent");
         assert!(op.action.is_some(), "the action of an op after one that may wait is kept");
+        reached("op deferred");
         self.counts.set_stage(op, Stage::Deferred);
     }
 

@@ -207,7 +207,7 @@ fn member_lines(yaml: &mut Yaml, context: &ReadContext<'_>) {
     let facts = context.facts;
     let log = facts.storage.log_figures();
     let (user_time, system_time) = facts.processor_times();
-    yaml.line("pid", std::process::id())
+    yaml.line("pid", facts.host.pid)
         .quoted("version", VERSION)
         .line("rusage-utime", user_time)
         .line("rusage-stime", system_time)

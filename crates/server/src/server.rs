@@ -11,6 +11,7 @@ use super::options::{Machine, Options};
 use super::ports::Ports;
 use beanpole_metrics::Board;
 use beanpole_protocol::admin::Administrator;
+use beanpole_system::task;
 
 /// A single server, or a member of a cluster. Dropping the handle stops it in the background.
 pub struct Server {
@@ -27,7 +28,7 @@ impl Server {
         let control = Arc::new(Control::default());
         let board = Arc::new(Board::new(Arc::clone(&machine.clock)));
         let life = Life::new(options, machine, Arc::clone(&control), Arc::clone(&board));
-        Self { control, board, task: Some(tokio::spawn(life.run(ports))) }
+        Self { control, board, task: Some(task::spawn(life.run(ports))) }
     }
 
     /// Answers an operator's requests at every stage, also while the server waits to become a member.

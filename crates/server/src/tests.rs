@@ -41,6 +41,7 @@ fn options(is_member: bool) -> Options {
         segment_size_max: 1 << 20,
         segment_size_typed: 1 << 20,
         memory: 1 << 30,
+        hot_bytes_max: None,
         disk_free_min: 8 << 20,
         checkpoints: CheckpointLimits { log_bytes_min: 1 << 20, replay_ops_max: 10_000 },
         quotes_names: true,

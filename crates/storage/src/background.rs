@@ -11,13 +11,13 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use parking_lot::{Condvar, Mutex};
+use parking_lot::Mutex;
 
 use beanpole_system::disk::{Disk, DiskFile};
 use beanpole_system::draft::DraftFile;
+use beanpole_system::worker::{Signal, Worker, disk_time};
 
 /// Monotonic time since some fixed moment. This crate reads no clock itself.
 pub type Now = Arc<dyn Fn() -> Duration + Send + Sync>;
@@ -93,7 +93,7 @@ pub enum Lane {
 /// Owns the thread. Dropping this ends the thread after its current step; waiting jobs are dropped.
 pub struct Background {
     handle: BackgroundHandle,
-    thread: Option<JoinHandle<()>>,
+    thread: Option<Worker>,
 }
 
 /// Submits jobs to the background writer. Clones share it.
@@ -104,7 +104,7 @@ pub struct BackgroundHandle {
 
 struct Shared {
     queue: Mutex<Queue>,
-    changed: Condvar,
+    changed: Signal,
     rate_bytes_per_second: AtomicU64,
 }
 
@@ -127,13 +127,11 @@ impl Background {
         assert!(options.rate_bytes_per_second > 0, "the rate is at least one byte per second");
         let shared = Arc::new(Shared {
             queue: Mutex::default(),
-            changed: Condvar::new(),
+            changed: Signal::default(),
             rate_bytes_per_second: AtomicU64::new(options.rate_bytes_per_second),
         });
         let handle = BackgroundHandle { shared: shared.clone() };
-        let thread = thread::Builder::new()
-            .name("background".to_owned())
-            .spawn(move || run(&shared, &options.now))?;
+        let thread = Worker::start("background", async move { run(&shared, &options.now).await })?;
         Ok(Self { handle, thread: Some(thread) })
     }
 
@@ -146,10 +144,9 @@ impl Background {
 impl Drop for Background {
     fn drop(&mut self) {
         self.handle.shared.queue.lock().stopped = true;
-        self.handle.shared.changed.notify_all();
+        self.handle.shared.changed.notify();
         if let Some(thread) = self.thread.take() {
-            // The panic hook has already reported a panic of the thread.
-            let _ = thread.join();
+            thread.join();
         }
     }
 }
@@ -185,7 +182,7 @@ impl BackgroundHandle {
         }
         waiting.push_back(job);
         drop(queue);
-        self.shared.changed.notify_all();
+        self.shared.changed.notify();
         Ok(())
     }
 
@@ -216,9 +213,10 @@ impl Queue {
     }
 }
 
-fn run(shared: &Shared, now: &Now) {
+async fn run(shared: &Shared, now: &Now) {
     let mut not_before = Duration::ZERO;
-    while let Some((lane, mut job)) = next_job(shared, now, not_before) {
+    while let Some((lane, mut job)) = next_job(shared, now, not_before).await {
+        disk_time().await;
         let (bytes, rest) = match job.step() {
             Step::More { bytes } => (bytes, Some(job)),
             Step::Finished { bytes } => (bytes, None),
@@ -232,23 +230,28 @@ fn run(shared: &Shared, now: &Now) {
 }
 
 /// Waits until `not_before`, and for a job. `None` when the thread must end.
-fn next_job(shared: &Shared, now: &Now, not_before: Duration) -> Option<(Lane, Box<dyn Job>)> {
-    let mut queue = shared.queue.lock();
+async fn next_job(
+    shared: &Shared,
+    now: &Now,
+    not_before: Duration,
+) -> Option<(Lane, Box<dyn Job>)> {
+    let mut is_due = false;
     loop {
-        if queue.stopped {
-            for lane in [Lane::Log, Lane::Bulk, Lane::Compaction] {
-                queue.lane(lane).clear();
-            }
-            return None;
-        }
         let early = not_before.saturating_sub(now());
-        if !early.is_zero() {
-            shared.changed.wait_for(&mut queue, early);
-        } else if let Some(job) = queue.take() {
-            return Some(job);
-        } else {
-            shared.changed.wait(&mut queue);
+        is_due |= early.is_zero();
+        {
+            let mut queue = shared.queue.lock();
+            if queue.stopped {
+                for lane in [Lane::Log, Lane::Bulk, Lane::Compaction] {
+                    queue.lane(lane).clear();
+                }
+                return None;
+            }
+            if is_due && let Some(job) = queue.take() {
+                return Some(job);
+            }
         }
+        is_due |= !shared.changed.wait((!is_due).then_some(early)).await;
     }
 }
 
@@ -377,7 +380,7 @@ mod tests {
             queue.bulk.push_back(job("bulk two", 1));
             queue.log.push_back(job("log", 2));
         }
-        background.handle.shared.changed.notify_all();
+        background.handle.shared.changed.notify();
         let order: Vec<_> = heard.iter().take(8).collect();
         let turns = [["log", "bulk one", "compaction"], ["log", "bulk one", "compaction"]].concat();
         assert_eq!(order, [&turns[..], &["bulk two", "compaction"]].concat());

@@ -8,6 +8,8 @@ use std::time::SystemTime;
 use beanpole_planted::{self as planted, Bug};
 use rustix::time::{ClockId, clock_gettime};
 
+use crate::simulated::{World, world};
+
 /// The clocks of a machine, in nanoseconds.
 pub trait Clock: Send + Sync + Debug {
     /// Time since the machine booted, including suspensions. Never goes back.
@@ -38,7 +40,7 @@ impl Clock for SystemClock {
     fn boot_nanos(&self) -> u64 {
         match planted::is(Bug::WallClock) {
             true => self.wall_nanos(),
-            false => read(ClockId::Boottime),
+            false => world().map_or_else(|| read(ClockId::Boottime), World::boot_nanos),
         }
     }
 
@@ -46,6 +48,9 @@ impl Clock for SystemClock {
     /// with libfaketime.
     #[expect(clippy::disallowed_methods, reason = "this is the only reader of time")]
     fn wall_nanos(&self) -> u64 {
+        if let Some(world) = world() {
+            return world.wall_nanos();
+        }
         let time = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
         u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
     }

@@ -163,6 +163,10 @@ impl Endpoint {
             return;
         }
         let inner = Arc::clone(&self.0);
+        if let Some(world) = crate::simulated::world() {
+            let lookup = world.resolve(&inner.name);
+            return drop(crate::task::spawn(async move { inner.finish_lookup(lookup.await) }));
+        }
         let thread = std::thread::Builder::new().name("resolver".to_owned());
         let spawned = thread.spawn(move || {
             let resolver = inner.resolver.as_ref().expect("only names are resolved");

@@ -1,6 +1,6 @@
 //! Access to the machine: disk, memory, clocks, sockets, DNS, random numbers and output.
 //!
-//! Only this crate calls the system for them, so that tests can replace the disk and the clock.
+//! Only this crate calls the system for them, so that tests and the [simulation](simulated) can replace them.
 //! Begin with [`disk`] and [`memory`].
 
 pub mod bytes_at;
@@ -12,10 +12,15 @@ pub mod draft;
 pub mod endpoint;
 pub mod histogram;
 pub mod lines;
+pub mod listener;
 pub mod memory;
 pub mod net;
 pub mod open_files;
+pub mod process;
 pub mod random;
+pub mod simulated;
 pub mod stderr;
+pub mod task;
 pub mod text;
 pub mod throttle;
+pub mod worker;

@@ -2,13 +2,18 @@
 //! take a shared reference, so that replies can be written while a task waits for input.
 
 use std::cell::RefCell;
+use std::future::poll_fn;
 use std::io::{self, IoSlice, Read, Write};
-use std::os::fd::{AsFd, BorrowedFd};
+use std::net::{Shutdown, SocketAddr};
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use bytes::BufMut;
+use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{Interest, Ready};
 use tokio::net::{TcpStream, UnixStream};
+
+use crate::simulated::{Connection, world};
 
 /// The most that one read takes, bytes.
 pub const READ_BYTES_MAX: usize = 64 << 10;
@@ -28,6 +33,8 @@ pub enum Socket {
     Tcp(TcpStream),
     /// Over a Unix socket.
     Unix(UnixStream),
+    /// In the simulation.
+    Simulated(Box<dyn Connection>),
 }
 
 /// Appends to `buffer` what `read` reads: at most `bytes_max`, and at most [`READ_BYTES_MAX`].
@@ -48,6 +55,85 @@ pub fn append_read(
 }
 
 impl Socket {
+    /// Connects over TCP.
+    ///
+    /// # Errors
+    ///
+    /// The connection is refused, or there is no route.
+    pub async fn connect(address: SocketAddr) -> io::Result<Self> {
+        match world() {
+            None => Self::without_delay(TcpStream::connect(address).await?),
+            Some(world) => world.connect(address).await.map(Self::Simulated),
+        }
+    }
+
+    /// Messages are small, and the other side waits for them.
+    pub(crate) fn without_delay(stream: TcpStream) -> io::Result<Self> {
+        stream.set_nodelay(true)?;
+        Ok(Self::Tcp(stream))
+    }
+
+    /// For options of the kernel; `None` in the simulation.
+    pub fn options(&self) -> Option<SockRef<'_>> {
+        match self {
+            Self::Tcp(socket) => Some(socket.into()),
+            Self::Unix(socket) => Some(socket.into()),
+            Self::Simulated(_) => None,
+        }
+    }
+
+    /// Ends the connection when the other machine acknowledges nothing for `limit`. An idle connection is probed at
+    /// `interval`.
+    ///
+    /// # Errors
+    ///
+    /// The error of the socket.
+    pub fn limit_silence(&self, limit: Duration, interval: Duration) -> io::Result<()> {
+        if let Self::Simulated(connection) = self {
+            connection.limit_silence(limit);
+        }
+        let Some(socket) = self.options() else { return Ok(()) };
+        socket.set_tcp_user_timeout(Some(limit))?;
+        socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(interval).with_interval(interval))
+    }
+
+    /// The address of this side; `None` for a Unix socket.
+    pub fn local_address(&self) -> Option<SocketAddr> {
+        match self {
+            Self::Tcp(socket) => socket.local_addr().ok(),
+            Self::Unix(_) => None,
+            Self::Simulated(connection) => Some(connection.local_address()),
+        }
+    }
+
+    /// The address of the other side; `None` for a Unix socket, and after a reset.
+    pub fn peer_address(&self) -> Option<SocketAddr> {
+        match self {
+            Self::Tcp(socket) => socket.peer_addr().ok(),
+            Self::Unix(_) => None,
+            Self::Simulated(connection) => Some(connection.peer_address()),
+        }
+    }
+
+    /// The first byte that has arrived, which stays there; `None` at the end of the input.
+    ///
+    /// # Errors
+    ///
+    /// The error of the socket, or `Unsupported` for a Unix socket.
+    pub async fn first_byte(&self) -> io::Result<Option<u8>> {
+        match self {
+            Self::Tcp(socket) => {
+                let mut first = [0];
+                Ok((socket.peek(&mut first).await? > 0).then_some(first[0]))
+            }
+            Self::Unix(_) => Err(io::ErrorKind::Unsupported.into()),
+            Self::Simulated(connection) => {
+                self.ready(Interest::READABLE).await?;
+                connection.try_peek()
+            }
+        }
+    }
+
     /// Reads without waiting. `Ok(0)` is the end of the input.
     ///
     /// A read that does not fill `buffer` has emptied the socket. tokio is told that it would block, so that
@@ -59,10 +145,11 @@ impl Socket {
     /// `WouldBlock`, or the error of the socket.
     pub fn try_read(&self, buffer: &mut [u8]) -> io::Result<usize> {
         let mut taken = None;
-        let read = || {
+        let mut read = || {
             let count = match self {
                 Self::Tcp(socket) => rustix::io::read(socket, &mut *buffer)?,
                 Self::Unix(socket) => rustix::io::read(socket, &mut *buffer)?,
+                Self::Simulated(connection) => connection.try_read(buffer)?,
             };
             taken = Some(count);
             match count > 0 && count < buffer.len() {
@@ -73,6 +160,7 @@ impl Socket {
         let outcome = match self {
             Self::Tcp(socket) => socket.try_io(Interest::READABLE, read),
             Self::Unix(socket) => socket.try_io(Interest::READABLE, read),
+            Self::Simulated(_) => read(),
         };
         taken.map_or(outcome, Ok)
     }
@@ -85,10 +173,11 @@ impl Socket {
     pub fn try_read_buf(&self, buffer: &mut impl BufMut) -> io::Result<usize> {
         // What is long goes straight to its place.
         if buffer.chunk_mut().len() > READ_BYTES_MAX {
-            return match self {
-                Self::Tcp(socket) => socket.try_read_buf(buffer),
-                Self::Unix(socket) => socket.try_read_buf(buffer),
-            };
+            match self {
+                Self::Tcp(socket) => return socket.try_read_buf(buffer),
+                Self::Unix(socket) => return socket.try_read_buf(buffer),
+                Self::Simulated(_) => {}
+            }
         }
         let room = buffer.remaining_mut();
         append_read(buffer, room, |scratch| self.try_read(scratch))
@@ -127,10 +216,14 @@ impl Socket {
         Ok(())
     }
 
-    /// Ends the output. The other side then reads all of it and its end, even if some input stays unread.
-    pub fn end_output(&self) {
+    /// Ends the output, the input or both. After the first, the other side reads all of it and its end, even if some
+    /// input stays unread.
+    pub fn shutdown(&self, how: Shutdown) {
+        if let Self::Simulated(connection) = self {
+            connection.shutdown(how);
+        }
         // It fails if the other side has already ended the connection.
-        let _ = rustix::net::shutdown(self, rustix::net::Shutdown::Write);
+        let _ = self.options().map(|socket| socket.shutdown(how));
     }
 
     /// Writes what the socket takes, without waiting.
@@ -142,6 +235,7 @@ impl Socket {
         match self {
             Self::Tcp(socket) => socket.try_write(bytes),
             Self::Unix(socket) => socket.try_write(bytes),
+            Self::Simulated(connection) => connection.try_write(bytes),
         }
     }
 
@@ -154,6 +248,7 @@ impl Socket {
         let ready = match self {
             Self::Tcp(socket) => socket.ready(interest).await?,
             Self::Unix(socket) => socket.ready(interest).await?,
+            Self::Simulated(it) => poll_fn(|context| it.poll_ready(context, interest)).await?,
         };
         match ready.is_error() {
             true => Err(self.error()),
@@ -162,11 +257,8 @@ impl Socket {
     }
 
     fn error(&self) -> io::Error {
-        let error = match self {
-            Self::Tcp(socket) => socket.take_error(),
-            Self::Unix(socket) => socket.take_error(),
-        };
-        error.unwrap_or_else(Some).unwrap_or_else(|| io::ErrorKind::ConnectionReset.into())
+        let error = self.options().and_then(|socket| socket.take_error().unwrap_or_else(Some));
+        error.unwrap_or_else(|| io::ErrorKind::ConnectionReset.into())
     }
 
     /// Polls whether the socket is ready for a read, or else for a write.
@@ -176,6 +268,10 @@ impl Socket {
             (Self::Tcp(socket), false) => socket.poll_write_ready(context),
             (Self::Unix(socket), true) => socket.poll_read_ready(context),
             (Self::Unix(socket), false) => socket.poll_write_ready(context),
+            (Self::Simulated(connection), _) => {
+                let interest = if reads { Interest::READABLE } else { Interest::WRITABLE };
+                connection.poll_ready(context, interest).map_ok(drop)
+            }
         }
     }
 }
@@ -196,19 +292,12 @@ impl Write for &Socket {
         match self {
             Socket::Tcp(socket) => socket.try_write_vectored(parts),
             Socket::Unix(socket) => socket.try_write_vectored(parts),
+            Socket::Simulated(connection) => connection
+                .try_write(parts.iter().find(|part| !part.is_empty()).map_or(&[], |it| it)),
         }
     }
 
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
-    }
-}
-
-impl AsFd for Socket {
-    fn as_fd(&self) -> BorrowedFd<'_> {
-        match self {
-            Self::Tcp(socket) => socket.as_fd(),
-            Self::Unix(socket) => socket.as_fd(),
-        }
     }
 }

@@ -13,5 +13,8 @@ pub fn raise_limit() {
 
 /// The soft limit.
 pub fn limit() -> u64 {
+    if crate::simulated::world().is_some() {
+        return u64::MAX;
+    }
     getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
 }

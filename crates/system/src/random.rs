@@ -1,4 +1,4 @@
-//! Random numbers, always from the kernel.
+//! Random numbers, from the kernel.
 
 use rustix::rand::{GetRandomFlags, getrandom};
 
@@ -12,6 +12,9 @@ const BYTES_MAX: usize = 256;
 /// When there are more than 256.
 pub fn fill(bytes: &mut [u8]) {
     assert!(bytes.len() <= BYTES_MAX, "{} random bytes at once", bytes.len());
+    if let Some(world) = crate::simulated::world() {
+        return world.fill(bytes);
+    }
     let filled = getrandom(&mut *bytes, GetRandomFlags::empty());
     assert_eq!(filled, Ok(bytes.len()), "the kernel always has random bytes");
 }

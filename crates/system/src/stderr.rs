@@ -28,6 +28,9 @@ pub fn finish() {
 
 /// Ends the process without destructors, after its last lines are written.
 pub fn abort() -> ! {
+    if let Some(world) = crate::simulated::world() {
+        world.abort();
+    }
     finish();
     std::process::abort();
 }

@@ -2,17 +2,15 @@
 //! [`Stream::ready`] waits.
 
 use std::io;
-use std::net::Shutdown;
-use std::os::fd::{AsFd, BorrowedFd};
+use std::net::{Shutdown, SocketAddr};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use bytes::{BufMut, BytesMut};
 use parking_lot::Mutex;
 use rustls::Connection;
-use socket2::{SockAddr, SockRef};
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf, Ready};
-use tokio::net::{TcpStream, UnixStream};
+use tokio::net::TcpStream;
 
 use super::session::{Session, UNSENT_BYTES_MAX};
 use beanpole_system::net::{self, Socket};
@@ -34,9 +32,9 @@ impl From<TcpStream> for Stream {
     }
 }
 
-impl From<UnixStream> for Stream {
-    fn from(socket: UnixStream) -> Self {
-        Self { socket: Socket::Unix(socket), session: None }
+impl From<Socket> for Stream {
+    fn from(socket: Socket) -> Self {
+        Self { socket, session: None }
     }
 }
 
@@ -72,16 +70,14 @@ impl Stream {
 
     /// Whether the other side is on this machine.
     pub fn is_from_here(&self) -> bool {
-        let socket = SockRef::from(self);
-        let ip =
-            |address: io::Result<SockAddr>| Some(address.ok()?.as_socket()?.ip().to_canonical());
-        let (here, there) = (ip(socket.local_addr()), ip(socket.peer_addr()));
+        let ip = |address: Option<SocketAddr>| Some(address?.ip().to_canonical());
+        let (here, there) = (ip(self.socket.local_address()), ip(self.socket.peer_address()));
         self.is_local_socket() || there.is_some_and(|it| it.is_loopback()) || there == here
     }
 
     /// The address of the other side, for the log.
     pub fn peer(&self) -> String {
-        let address = SockRef::from(self).peer_addr().ok().and_then(|address| address.as_socket());
+        let address = self.socket.peer_address();
         address.map_or_else(|| "unknown".to_owned(), |address| address.to_string())
     }
 
@@ -91,12 +87,7 @@ impl Stream {
     ///
     /// The error of the socket.
     pub async fn first_byte(&self) -> io::Result<Option<u8>> {
-        let Socket::Tcp(socket) = &self.socket else {
-            return Err(io::ErrorKind::Unsupported.into());
-        };
-        let mut first = [0];
-        let count = socket.peek(&mut first).await?;
-        Ok(first.first().copied().filter(|_| count > 0))
+        self.socket.first_byte().await
     }
 
     /// Goes on with TLS, once both sides have agreed on it.
@@ -249,20 +240,13 @@ impl Stream {
         if how != Shutdown::Read {
             self.end_output();
         }
-        // It fails if the other side has already ended the connection.
-        let _ = SockRef::from(self).shutdown(how);
+        self.socket.shutdown(how);
     }
 }
 
 impl Drop for Stream {
     fn drop(&mut self) {
         self.end_output();
-    }
-}
-
-impl AsFd for Stream {
-    fn as_fd(&self) -> BorrowedFd<'_> {
-        self.socket.as_fd()
     }
 }
 

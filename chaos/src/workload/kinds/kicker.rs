@@ -13,30 +13,30 @@ const PAUSE: std::ops::Range<u32> = 30..200;
 pub(super) struct Kicker;
 
 impl Work for Kicker {
-    fn prepare(&mut self, _hand: &mut Hand<'_>) -> Result<(), Ended> {
+    async fn prepare(&mut self, _hand: &mut Hand<'_>) -> Result<(), Ended> {
         Ok(())
     }
 
-    fn step(&mut self, hand: &mut Hand<'_>) -> Result<Next, Ended> {
+    async fn step(&mut self, hand: &mut Hand<'_>) -> Result<Next, Ended> {
         match hand.random.within_u32(0..10) {
             0..4 => {
                 if let Some(job) = hand.shared.take_buried() {
-                    hand.ask(Command::KickJob { id: job.id })?;
+                    hand.ask(Command::KickJob { id: job.id }).await?;
                 }
             }
             4..6 => {
                 let tube = hand.any_tube();
-                hand.use_tube(tube)?;
-                hand.ask(Command::PeekBuried { tube: hand.tube_name(tube) })?;
+                hand.use_tube(tube).await?;
+                hand.ask(Command::PeekBuried { tube: hand.tube_name(tube) }).await?;
             }
             _ => {
                 let tube = hand.any_tube();
-                hand.use_tube(tube)?;
+                hand.use_tube(tube).await?;
                 let bound = hand.random.within_u32(1..20).into();
-                hand.ask(Command::Kick { tube: hand.tube_name(tube), bound })?;
+                hand.ask(Command::Kick { tube: hand.tube_name(tube), bound }).await?;
             }
         }
-        hand.pause(PAUSE);
+        hand.pause(PAUSE).await;
         Ok(Next::Stay)
     }
 }

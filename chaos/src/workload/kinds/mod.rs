@@ -8,8 +8,12 @@ mod reader;
 mod visitor;
 mod worker;
 
-use super::hand::Work;
+use super::connection::Ended;
+use super::hand::{Hand, Next, Work};
 use crate::testbed::Random;
+
+/// After one step in this many, a client closes its connection without a reason.
+const LEAVES_ONCE_IN: u64 = 2_000;
 
 /// The kind of a client, which does not change during a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,17 +72,21 @@ impl Kind {
         }
     }
 
-    /// The work of such a client on a new connection.
-    pub(super) fn new_work(self, random: &mut Random) -> Box<dyn Work> {
+    /// Does the work of such a client on a new connection.
+    pub(super) async fn work(
+        self,
+        hand: &mut Hand<'_>,
+        is_long_away: &dyn Fn() -> bool,
+    ) -> Result<(), Ended> {
         match self {
-            Self::Producer => Box::new(producer::Producer::default()),
-            Self::Worker => Box::new(worker::Worker::new(random)),
-            Self::Kicker => Box::new(kicker::Kicker),
-            Self::Reader => Box::new(reader::Reader),
-            Self::Pauser => Box::new(pauser::Pauser),
-            Self::Picker => Box::new(picker::Picker),
-            Self::Request => Box::new(visitor::Request::default()),
-            Self::Errand => Box::new(visitor::Errand),
+            Self::Producer => spend(producer::Producer::default(), hand, is_long_away).await,
+            Self::Worker => spend(worker::Worker::new(hand.random), hand, is_long_away).await,
+            Self::Kicker => spend(kicker::Kicker, hand, is_long_away).await,
+            Self::Reader => spend(reader::Reader, hand, is_long_away).await,
+            Self::Pauser => spend(pauser::Pauser, hand, is_long_away).await,
+            Self::Picker => spend(picker::Picker, hand, is_long_away).await,
+            Self::Request => spend(visitor::Request::default(), hand, is_long_away).await,
+            Self::Errand => spend(visitor::Errand, hand, is_long_away).await,
         }
     }
 
@@ -86,6 +94,24 @@ impl Kind {
     pub(super) fn is_visitor(self) -> bool {
         matches!(self, Self::Request | Self::Errand)
     }
+}
+
+/// Does steps of a kind of work until the run is over or the client leaves.
+async fn spend(
+    mut work: impl Work,
+    hand: &mut Hand<'_>,
+    is_long_away: &dyn Fn() -> bool,
+) -> Result<(), Ended> {
+    work.prepare(hand).await?;
+    while !hand.shared.is_stopping() {
+        if work.step(hand).await? == Next::Leave || is_long_away() {
+            return Ok(());
+        }
+        if hand.random.once_in(LEAVES_ONCE_IN) {
+            break;
+        }
+    }
+    work.finish(hand).await
 }
 
 #[cfg(test)]

@@ -15,15 +15,15 @@ const SECONDS: u32 = 1;
 pub(super) struct Pauser;
 
 impl Work for Pauser {
-    fn prepare(&mut self, _hand: &mut Hand<'_>) -> Result<(), Ended> {
+    async fn prepare(&mut self, _hand: &mut Hand<'_>) -> Result<(), Ended> {
         Ok(())
     }
 
-    fn step(&mut self, hand: &mut Hand<'_>) -> Result<Next, Ended> {
-        hand.pause(PAUSE);
+    async fn step(&mut self, hand: &mut Hand<'_>) -> Result<Next, Ended> {
+        hand.pause(PAUSE).await;
         if !hand.shared.is_stopping() {
             let tube = hand.any_tube();
-            hand.ask(Command::PauseTube { tube: hand.tube_name(tube), seconds: SECONDS })?;
+            hand.ask(Command::PauseTube { tube: hand.tube_name(tube), seconds: SECONDS }).await?;
         }
         Ok(Next::Stay)
     }

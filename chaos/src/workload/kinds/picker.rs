@@ -16,19 +16,19 @@ const HOLD: std::ops::Range<u32> = 0..50;
 pub(super) struct Picker;
 
 impl Work for Picker {
-    fn prepare(&mut self, _hand: &mut Hand<'_>) -> Result<(), Ended> {
+    async fn prepare(&mut self, _hand: &mut Hand<'_>) -> Result<(), Ended> {
         Ok(())
     }
 
-    fn step(&mut self, hand: &mut Hand<'_>) -> Result<Next, Ended> {
+    async fn step(&mut self, hand: &mut Hand<'_>) -> Result<Next, Ended> {
         if let Some(job) = pick(hand) {
             if hand.random.once_in(4) {
-                hand.delete(job)?;
+                hand.delete(job).await?;
             } else {
-                take(hand, job)?;
+                take(hand, job).await?;
             }
         }
-        hand.pause(PAUSE);
+        hand.pause(PAUSE).await;
         Ok(Next::Stay)
     }
 }
@@ -40,18 +40,18 @@ fn pick(hand: &mut Hand<'_>) -> Option<Job> {
 }
 
 /// Reserves a job, and finishes it.
-fn take(hand: &mut Hand<'_>, job: Job) -> Result<(), Ended> {
-    if !matches!(hand.reserve_job(job)?, Reply::Reserved { .. }) {
+async fn take(hand: &mut Hand<'_>, job: Job) -> Result<(), Ended> {
+    if !matches!(hand.reserve_job(job).await?, Reply::Reserved { .. }) {
         return Ok(());
     }
-    hand.pause(HOLD);
+    hand.pause(HOLD).await;
     match hand.random.within_u32(0..10) {
-        0..4 => hand.delete(job)?,
-        4..6 => hand.release(job, 0)?,
-        6 => hand.release(job, 1)?,
-        7 => hand.bury(job)?,
+        0..4 => hand.delete(job).await?,
+        4..6 => hand.release(job, 0).await?,
+        6 => hand.release(job, 1).await?,
+        7 => hand.bury(job).await?,
         // The client does nothing more with the job, until its time to run ends.
-        _ => hand.ask(Command::StatsJob { id: job.id })?,
+        _ => hand.ask(Command::StatsJob { id: job.id }).await?,
     };
     Ok(())
 }

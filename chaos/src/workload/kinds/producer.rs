@@ -33,57 +33,60 @@ pub(super) struct Producer {
 }
 
 impl Work for Producer {
-    fn prepare(&mut self, _hand: &mut Hand<'_>) -> Result<(), Ended> {
+    async fn prepare(&mut self, _hand: &mut Hand<'_>) -> Result<(), Ended> {
         self.left = 0;
         Ok(())
     }
 
-    fn step(&mut self, hand: &mut Hand<'_>) -> Result<Next, Ended> {
+    async fn step(&mut self, hand: &mut Hand<'_>) -> Result<Next, Ended> {
         if hand.shared.options.has_keys {
-            repeat(hand)?;
+            repeat(hand).await?;
         }
         if self.left == 0 || hand.shared.is_full(self.tube) {
             let tube = hand.any_tube();
             if hand.shared.is_full(tube) {
-                return wait_for_room(hand, tube);
+                return wait_for_room(hand, tube).await;
             }
             *self = Self { tube, left: hand.random.within_u32(1..20) };
         }
         self.left -= 1;
         let attributes = any_attributes(hand.random);
         let bytes = any_bytes(hand.random);
-        hand.use_tube(self.tube)?;
+        hand.use_tube(self.tube).await?;
         let has_key = hand.shared.options.has_keys && hand.random.once_in(KEYED_ONCE_IN);
-        let put = if has_key { Hand::put_with_key } else { Hand::put };
-        match put(hand, self.tube, attributes, bytes)? {
+        let reply = match has_key {
+            true => hand.put_with_key(self.tube, attributes, bytes).await?,
+            false => hand.put(self.tube, attributes, bytes).await?,
+        };
+        match reply {
             Reply::OutOfMemory | Reply::Draining | Reply::InternalError => {
-                hand.pause(PAUSE_WHEN_FULL);
+                hand.pause(PAUSE_WHEN_FULL).await;
             }
-            _ => hand.pause(PAUSE),
+            _ => hand.pause(PAUSE).await,
         }
         Ok(Next::Stay)
     }
 }
 
 /// Sends puts with keys that were sent before.
-fn repeat(hand: &mut Hand<'_>) -> Result<(), Ended> {
-    hand.put_what_was_lost()?;
+async fn repeat(hand: &mut Hand<'_>) -> Result<(), Ended> {
+    hand.put_what_was_lost().await?;
     if hand.random.once_in(AGAIN_ONCE_IN) {
-        hand.put_again()?;
+        hand.put_again().await?;
     }
     if hand.random.once_in(ANOTHER_ONCE_IN) {
-        hand.put_another_with_its_key()?;
+        hand.put_another_with_its_key().await?;
     }
     Ok(())
 }
 
 /// Waits. Sometimes reads the statistics of the tube, because unanswered commands may have made its count too
 /// high.
-fn wait_for_room(hand: &mut Hand<'_>, tube: usize) -> Result<Next, Ended> {
+async fn wait_for_room(hand: &mut Hand<'_>, tube: usize) -> Result<Next, Ended> {
     if hand.random.once_in(8) {
-        hand.ask(Command::StatsTube { tube: hand.tube_name(tube) })?;
+        hand.ask(Command::StatsTube { tube: hand.tube_name(tube) }).await?;
     }
-    hand.pause(PAUSE_WHEN_FULL);
+    hand.pause(PAUSE_WHEN_FULL).await;
     Ok(Next::Stay)
 }
 

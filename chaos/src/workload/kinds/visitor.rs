@@ -16,13 +16,13 @@ const GIVES_UP_ONCE_IN: u64 = 10;
 pub(super) struct Request(Producer);
 
 impl Work for Request {
-    fn prepare(&mut self, hand: &mut Hand<'_>) -> Result<(), Ended> {
-        self.0.prepare(hand)
+    async fn prepare(&mut self, hand: &mut Hand<'_>) -> Result<(), Ended> {
+        self.0.prepare(hand).await
     }
 
-    fn step(&mut self, hand: &mut Hand<'_>) -> Result<Next, Ended> {
+    async fn step(&mut self, hand: &mut Hand<'_>) -> Result<Next, Ended> {
         let puts = *hand.puts;
-        self.0.step(hand)?;
+        self.0.step(hand).await?;
         Ok(if *hand.puts == puts { Next::Stay } else { Next::Leave })
     }
 }
@@ -32,17 +32,17 @@ impl Work for Request {
 pub(super) struct Errand;
 
 impl Work for Errand {
-    fn prepare(&mut self, hand: &mut Hand<'_>) -> Result<(), Ended> {
+    async fn prepare(&mut self, hand: &mut Hand<'_>) -> Result<(), Ended> {
         let tube = hand.any_tube();
-        hand.ask(Command::Watch { tube: hand.tube_name(tube) })?;
+        hand.ask(Command::Watch { tube: hand.tube_name(tube) }).await?;
         Ok(())
     }
 
-    fn step(&mut self, hand: &mut Hand<'_>) -> Result<Next, Ended> {
-        if let (_, Some(job)) = hand.reserve(TIMEOUT)? {
-            hand.ask(Command::StatsJob { id: job.id })?;
+    async fn step(&mut self, hand: &mut Hand<'_>) -> Result<Next, Ended> {
+        if let (_, Some(job)) = hand.reserve(TIMEOUT).await? {
+            hand.ask(Command::StatsJob { id: job.id }).await?;
             if !hand.random.once_in(GIVES_UP_ONCE_IN) {
-                hand.delete(job)?;
+                hand.delete(job).await?;
             }
         }
         Ok(Next::Leave)

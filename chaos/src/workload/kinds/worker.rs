@@ -55,44 +55,46 @@ impl Worker {
     }
 
     /// Does something random with a new job.
-    fn deal_with(&mut self, hand: &mut Hand<'_>, job: Job) -> Result<Next, Ended> {
+    async fn deal_with(&mut self, hand: &mut Hand<'_>, job: Job) -> Result<Next, Ended> {
         // The worker may have reserved an overslept job again.
         self.overslept.retain(|(overslept, _)| *overslept != job);
         let may_sleep = self.overslept.len() < OVERSLEPT_JOBS_MAX;
-        if may_sleep && hand.random.once_in(5) && self.oversleep(hand, job)? {
+        if may_sleep && hand.random.once_in(5) && self.oversleep(hand, job).await? {
             return Ok(Next::Stay);
         }
         let quick = if self.is_quick { 100 } else { 30 };
         if hand.random.within_u32(0..100) >= quick {
-            return deal_slowly_with(hand, job).map(|()| Next::Stay);
+            return deal_slowly_with(hand, job).await.map(|()| Next::Stay);
         }
         match hand.random.within_u32(0..200) {
             0..150 => {
-                hand.pause(SHORT);
-                hand.delete(job)?;
+                hand.pause(SHORT).await;
+                hand.delete(job).await?;
             }
             150..172 => {
                 let delay = hand.random.pick(&[0, 0, 1, 2]);
-                hand.release(job, delay)?;
+                hand.release(job, delay).await?;
             }
-            172..185 => drop(hand.bury(job)?),
+            172..185 => drop(hand.bury(job).await?),
             185..189 => {
-                hand.ask(Command::StatsJob { id: job.id })?;
-                hand.delete(job)?;
+                hand.ask(Command::StatsJob { id: job.id }).await?;
+                hand.delete(job).await?;
             }
             // The worker goes on with other jobs, and may forget this one.
             189..199 => self.held.push(job),
             // A worker with an overslept job mostly stays connected, so that the checks see what happens to
             // that job.
-            _ if !self.overslept.is_empty() && !hand.random.once_in(3) => drop(hand.delete(job)?),
+            _ if !self.overslept.is_empty() && !hand.random.once_in(3) => {
+                drop(hand.delete(job).await?)
+            }
             _ => return Ok(Next::Leave),
         }
         Ok(Next::Stay)
     }
 
     /// Leaves a job alone until long after its time to run, if that is short. Returns whether it does.
-    fn oversleep(&mut self, hand: &mut Hand<'_>, job: Job) -> Result<bool, Ended> {
-        let Some(ttr) = hand.time_to_run(job)?.filter(|&ttr| ttr <= OVERSLEPT_TTR_MAX) else {
+    async fn oversleep(&mut self, hand: &mut Hand<'_>, job: Job) -> Result<bool, Ended> {
+        let Some(ttr) = hand.time_to_run(job).await?.filter(|&ttr| ttr <= OVERSLEPT_TTR_MAX) else {
             return Ok(false);
         };
         let after = hand.random.within_u32(OVERSLEPT);
@@ -102,105 +104,105 @@ impl Worker {
     }
 
     /// Sends a command for an overslept job that only its holder may use.
-    fn wake_up(&mut self, hand: &mut Hand<'_>) -> Result<(), Ended> {
+    async fn wake_up(&mut self, hand: &mut Hand<'_>) -> Result<(), Ended> {
         let now = hand.shared.recorder.now();
         let due = self.overslept.iter().position(|(_, until)| *until <= now);
         let Some((job, _)) = due.map(|place| self.overslept.swap_remove(place)) else {
             return Ok(());
         };
         match hand.random.within_u32(0..3) {
-            0 => hand.ask(Command::Touch { id: job.id })?,
-            1 => hand.release(job, 0)?,
-            _ => hand.bury(job)?,
+            0 => hand.ask(Command::Touch { id: job.id }).await?,
+            1 => hand.release(job, 0).await?,
+            _ => hand.bury(job).await?,
         };
         Ok(())
     }
 
     /// Finishes one of the jobs that it may still hold.
-    fn end_one(&mut self, hand: &mut Hand<'_>) -> Result<(), Ended> {
+    async fn end_one(&mut self, hand: &mut Hand<'_>) -> Result<(), Ended> {
         let job = self.held.swap_remove(hand.random.index(self.held.len()));
         match hand.random.within_u32(0..10) {
-            0..6 => hand.delete(job)?,
-            6..8 => hand.release(job, 0)?,
-            8 => hand.bury(job)?,
-            _ => hand.ask(Command::Touch { id: job.id })?,
+            0..6 => hand.delete(job).await?,
+            6..8 => hand.release(job, 0).await?,
+            8 => hand.bury(job).await?,
+            _ => hand.ask(Command::Touch { id: job.id }).await?,
         };
         Ok(())
     }
 }
 
 impl Work for Worker {
-    fn prepare(&mut self, hand: &mut Hand<'_>) -> Result<(), Ended> {
+    async fn prepare(&mut self, hand: &mut Hand<'_>) -> Result<(), Ended> {
         for _ in 0..self.watches {
             let tube = hand.any_tube();
-            hand.ask(Command::Watch { tube: hand.tube_name(tube) })?;
+            hand.ask(Command::Watch { tube: hand.tube_name(tube) }).await?;
         }
-        hand.ask(Command::Ignore { tube: "default".to_owned() })?;
+        hand.ask(Command::Ignore { tube: "default".to_owned() }).await?;
         Ok(())
     }
 
-    fn step(&mut self, hand: &mut Hand<'_>) -> Result<Next, Ended> {
-        self.wake_up(hand)?;
+    async fn step(&mut self, hand: &mut Hand<'_>) -> Result<Next, Ended> {
+        self.wake_up(hand).await?;
         let is_enough = self.held.len() >= HELD_MAX;
         if is_enough || !self.held.is_empty() && hand.random.once_in(10) {
-            self.end_one(hand)?;
+            self.end_one(hand).await?;
         }
         if self.polls_in_turn {
-            watch_only_one(hand)?;
+            watch_only_one(hand).await?;
         }
         let timeout = if self.polls_in_turn { 0 } else { hand.random.pick(&[0, 0, 1, 1, 2, 3]) };
-        match hand.reserve(timeout)? {
-            (_, Some(job)) => self.deal_with(hand, job),
+        match hand.reserve(timeout).await? {
+            (_, Some(job)) => self.deal_with(hand, job).await,
             (Reply::DeadlineSoon, None) => {
                 if !self.held.is_empty() && hand.random.once_in(2) {
-                    self.end_one(hand)?;
+                    self.end_one(hand).await?;
                 } else {
-                    hand.pause(DEADLINE_PAUSE);
+                    hand.pause(DEADLINE_PAUSE).await;
                 }
                 Ok(Next::Stay)
             }
             (_, None) => {
-                hand.pause(AFTER_NOTHING);
+                hand.pause(AFTER_NOTHING).await;
                 Ok(Next::Stay)
             }
         }
     }
 
-    fn finish(&mut self, hand: &mut Hand<'_>) -> Result<(), Ended> {
+    async fn finish(&mut self, hand: &mut Hand<'_>) -> Result<(), Ended> {
         while !self.held.is_empty() {
-            self.end_one(hand)?;
+            self.end_one(hand).await?;
         }
         Ok(())
     }
 }
 
 /// Watches any tube, and ignores all others.
-fn watch_only_one(hand: &mut Hand<'_>) -> Result<(), Ended> {
+async fn watch_only_one(hand: &mut Hand<'_>) -> Result<(), Ended> {
     let tube = hand.any_tube();
     let name = hand.tube_name(tube);
-    hand.ask(Command::Watch { tube: name.clone() })?;
+    hand.ask(Command::Watch { tube: name.clone() }).await?;
     for tube in hand.connection.watched().to_vec().into_iter().filter(|tube| *tube != name) {
-        hand.ask(Command::Ignore { tube })?;
+        hand.ask(Command::Ignore { tube }).await?;
     }
     Ok(())
 }
 
 /// Holds a job for longer than a change of leader takes, then finishes it.
-fn deal_slowly_with(hand: &mut Hand<'_>, job: Job) -> Result<(), Ended> {
+async fn deal_slowly_with(hand: &mut Hand<'_>, job: Job) -> Result<(), Ended> {
     if hand.random.once_in(3) {
-        hand.pause(LONG);
+        hand.pause(LONG).await;
     } else {
         for _ in 0..hand.random.within_u32(1..5) {
-            hand.pause(BETWEEN_TOUCHES);
-            if hand.ask(Command::Touch { id: job.id })? == Reply::NotFound {
+            hand.pause(BETWEEN_TOUCHES).await;
+            if hand.ask(Command::Touch { id: job.id }).await? == Reply::NotFound {
                 return Ok(());
             }
         }
     }
     if hand.random.once_in(4) {
-        hand.release(job, 0)?
+        hand.release(job, 0).await?
     } else {
-        hand.delete(job)?
+        hand.delete(job).await?
     };
     Ok(())
 }

@@ -12,15 +12,13 @@ use beanpole_protocol::{
     AUTHORIZED, Command, Credentials, DENIED, Reply, ReplyDecodeError, ReplyDecoder,
 };
 use bytes::BytesMut;
-use rustix::net::sockopt::set_socket_send_buffer_size;
 #[cfg(feature = "tls")]
 use tokio::io::AsyncWriteExt;
-use tokio::net::TcpStream;
 
 use super::super::security::Security;
 use crate::Stream;
 use beanpole_system::endpoint::{Endpoint, Unreached};
-use beanpole_system::net::ALERT_BYTE;
+use beanpole_system::net::{ALERT_BYTE, Socket};
 
 /// What the kernel may hold that is not through, bytes; it takes twice that. Pings wait behind it,
 /// and what it takes says that the member is there: with megabytes, it would say so too rarely.
@@ -112,9 +110,8 @@ async fn dial_socket(
     is_handshaking: &AtomicBool,
 ) -> Result<Dialled, DialError> {
     let connect = async || {
-        let stream = TcpStream::connect(socket).await?;
-        stream.set_nodelay(true)?;
-        set_socket_send_buffer_size(&stream, UNSENT_BYTES_MAX).map_err(io::Error::from)?;
+        let stream = Socket::connect(socket).await?;
+        stream.options().map_or(Ok(()), |it| it.set_send_buffer_size(UNSENT_BYTES_MAX))?;
         is_handshaking.store(true, Ordering::Relaxed);
         let secured = security.secure(stream.into(), address).await;
         is_handshaking.store(false, Ordering::Relaxed);

@@ -4,7 +4,6 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use std::thread;
 
 use beanpole_queue::{Nobody, Queue};
 use beanpole_runs::RunSet;
@@ -12,6 +11,7 @@ use beanpole_storage::error::{Context, Part, StorageError};
 use beanpole_storage::wal::EntryId;
 use beanpole_storage::wal::remains::{Content, Remnant};
 use beanpole_system::memory::Memory;
+use beanpole_system::worker;
 
 use super::survey::{Base, Salvage};
 use crate::codec::{self, SnapshotMeta};
@@ -122,7 +122,7 @@ fn compact(set: &mut RunSet, compacted_at: &mut u64) -> Result<(), StorageError>
     while let Some(plan) = set.plan_compaction().filter(|plan| !plan.moves_bodies()) {
         assert!(set.compact(plan), "the background writer has no other compaction");
         while !set.finish_compaction()? && set.is_compacting() {
-            thread::sleep(WRITER_INTERVAL);
+            worker::pause(WRITER_INTERVAL);
         }
     }
     // This removes only temporary files: the damaged directory is read-only.

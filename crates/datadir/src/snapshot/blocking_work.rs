@@ -7,6 +7,7 @@ use std::time::Duration;
 use tokio::task::JoinHandle;
 
 use super::refusal::Refusal;
+use beanpole_system::task;
 
 /// How long the sender waits for an answer while the receiver works.
 pub(super) const WORKING_LIMIT: Duration = Duration::from_secs(1);
@@ -23,7 +24,7 @@ impl<T: Send + 'static> BlockingWork<T> {
     ) -> Self {
         let progress = Arc::<AtomicU64>::default();
         let counter = Arc::clone(&progress);
-        Self { task: tokio::task::spawn_blocking(move || work(&counter)), progress }
+        Self { task: task::blocking(move || work(&counter)), progress }
     }
 
     /// Waits for the result. If that takes longer than [`WORKING_LIMIT`], returns the progress as

@@ -19,6 +19,7 @@ use crate::state::SharedState;
 use beanpole_runs::{RunId, RunUid};
 use beanpole_storage::checkpoint::{FILE_BYTES_MIN, Incoming, META_BYTES_MAX};
 use beanpole_system::chain::Chain;
+use beanpole_system::task;
 
 /// Answers the senders of snapshots. A member has one receiver for all links.
 pub struct Receiver {
@@ -129,7 +130,7 @@ impl Receiver {
 
     async fn begin(&self, offer: &Offer) -> Result<Incoming, Refusal> {
         let (checkpoints, id) = (self.context.checkpoints.clone(), offer.id());
-        let begun = tokio::task::spawn_blocking(move || {
+        let begun = task::blocking(move || {
             let incoming = checkpoints.incoming(id)?;
             let needed = id.file_bytes - incoming.length();
             // If the file system does not tell its free space, a full disk shows by a failed write.
@@ -224,7 +225,7 @@ impl Receiver {
     /// cannot be written.
     async fn discard(&mut self) {
         let Some(current) = self.current.take() else { return };
-        if let Err(error) = tokio::task::spawn_blocking(move || current.discard()).await {
+        if let Err(error) = task::blocking(move || current.discard()).await {
             tracing::warn!(%error, "cannot remove a partly received snapshot");
         }
     }

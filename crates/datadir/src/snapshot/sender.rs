@@ -17,6 +17,7 @@ use super::messages::{self, Answer, Chunk, MessageError, Offer, Request};
 use crate::snapshot_source::CHUNK_BYTES_MAX;
 use crate::snapshot_source::{LogGuard, SnapshotSource};
 use beanpole_runs::RunUid;
+use beanpole_system::task;
 
 /// How many answers in a row may show no progress.
 const STANDSTILLS_MAX: u128 = PROGRESS_LIMIT.as_millis() / WORKING_LIMIT.as_millis();
@@ -284,7 +285,7 @@ async fn is_outdated(source: &SnapshotSource) {
 async fn read<E: std::error::Error + Send + Sync + 'static>(
     part: impl FnOnce() -> Result<Bytes, E> + Send + 'static,
 ) -> Result<Bytes, SendError> {
-    let read = tokio::task::spawn_blocking(part).await;
+    let read = task::blocking(part).await;
     let read = read.map_err(io::Error::other);
     read.and_then(|part| part.map_err(io::Error::other)).map_err(SendError::Read)
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use beanpole_runs::{Arriving, RunId, RunUid};
 use beanpole_storage::checkpoint::Incoming;
+use beanpole_system::task;
 
 use super::blocking_work::BlockingWork;
 use super::incoming_file::IncomingFile;
@@ -201,7 +202,7 @@ async fn next_file(checkpoint: Box<ReceivedCheckpoint>) -> Result<Stage, Refusal
         return Ok(Stage::Complete(checkpoint));
     };
     let exchange = checkpoint.exchange.clone();
-    let begun = tokio::task::spawn_blocking(move || exchange.begin(id));
+    let begun = task::blocking(move || exchange.begin(id));
     Ok(Stage::Run(IncomingFile::new(begun.await??), checkpoint))
 }
 

@@ -16,6 +16,7 @@ use beanpole_link::{Caller, Purpose};
 use beanpole_member::early::Scope;
 use beanpole_protocol::admin::{LimitsRequest, REQUEST_LIMIT, Reply, Request};
 use beanpole_queue::LimitsChange;
+use beanpole_system::task;
 
 /// How long the leader may take to tell the status of the cluster.
 const STATUS_LIMIT: Duration = Duration::from_secs(1);
@@ -165,7 +166,7 @@ impl Cluster {
     /// Carries out a change as the leader, and finishes it even if the caller gives up.
     async fn change(self: &Arc<Self>, request: &Request) -> Result<Reply, Refusal> {
         let (cluster, request) = (Arc::clone(self), request.clone());
-        let changed = tokio::spawn(async move { cluster.change_members(&request).await });
+        let changed = task::spawn(async move { cluster.change_members(&request).await });
         changed.await.expect("a change does not panic and is not aborted")
     }
 

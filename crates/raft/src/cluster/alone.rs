@@ -5,6 +5,10 @@
 //! they cannot reach each other. Therefore only the first of the two may do so, or one that finds
 //! an empty process at the other's address.
 //!
+//! The same holds while two voters become three, as long as the third has only the joint
+//! configuration. With the final one it may have committed entries with the lost member, but then
+//! it can be elected, and nobody has to continue alone.
+//!
 //! Raft has no such step. To openraft it looks like an entry from a leader that does not exist, in
 //! a term in which no member can have been elected: that would have needed this member's vote.
 
@@ -20,12 +24,15 @@ use super::super::encoding;
 use super::super::types::{Entry, Membership, Payload, TypeConfig, Vote};
 use super::Cluster;
 use super::membership::CHANGE_LIMIT;
+use super::messages::kind;
+use super::queries::ask_frame;
 use super::refusal::{POLL, Refusal, until};
 use beanpole_link::{self as link, Purpose};
 use beanpole_member::lease::ticks;
 use beanpole_member::roster::Members;
 use beanpole_protocol::admin::{Reply, Request};
 use beanpole_storage::wal::EntryId;
+use beanpole_system::simulated::reached;
 
 /// No member has this number.
 const NOBODY: u64 = 0;
@@ -45,22 +52,31 @@ impl Cluster {
         let voters = roster.all_voters();
         let others = self.others().into_iter().filter(|(member, _)| voters.contains(member));
         let others: Vec<(u64, String)> = others.collect();
-        let (Some(other), true) = (others.last(), roster.is_indispensable(self.member())) else {
+        let partner = roster.partner_of(self.member());
+        let Some(other) = others.iter().find(|(member, _)| Some(*member) == partner) else {
             return Err(refusal);
         };
+        let is_indispensable = roster.is_indispensable(self.member());
         let is_lost = |(other, other_address): &&(u64, String)| match request {
             Request::Remove { member } | Request::Replace { member, .. } => member == other,
             Request::Add { address } => address == other_address,
             _ => false,
         };
-        let Some((lost, address)) = others.iter().find(is_lost) else {
+        let may_be_lost = |it: &&(u64, String)| is_indispensable || *it == other;
+        let Some((lost, address)) = others.iter().filter(may_be_lost).find(is_lost) else {
             return Err(self.other_missing(other));
         };
         // `add` does not say that the other member is lost.
         let is_said_lost = !matches!(request, Request::Add { .. });
-        let is_first = roster.is_first(self.member());
+        let is_first = is_indispensable && roster.is_first(self.member());
         if !(is_said_lost && is_first || self.is_empty_at(address).await) {
             return Err(self.other_missing(&(*lost, address.clone())));
+        }
+        // Only now that the lost member is known to be empty can the others get no more entries.
+        for third in others.iter().filter(|(member, _)| !is_indispensable && member != lost) {
+            if !self.is_needed_by(third).await {
+                return Err(refusal);
+            }
         }
         self.go_on_without(*lost).await?;
         let rest = match request {
@@ -71,7 +87,9 @@ impl Cluster {
     }
 
     fn other_missing(&self, (other, address): &(u64, String)) -> Refusal {
-        let way_on = match self.roster_in_force().is_first(self.member()) {
+        let roster = self.roster_in_force();
+        let way_on = match roster.is_indispensable(self.member()) && roster.is_first(self.member())
+        {
             true => {
                 format!(
                     "run `remove {other}` here to continue with this member alone, which has all \
@@ -92,6 +110,22 @@ impl Cluster {
         link::dial(&self.us, NOBODY, address, Purpose::Join, DIAL_LIMIT).await.is_ok()
     }
 
+    /// True if `third` answers, and its newest configuration has no majority without this member.
+    async fn is_needed_by(&self, (third, address): &(u64, String)) -> bool {
+        let body = serde_json::to_vec(&Request::Status).unwrap_or_default();
+        let answer = ask_frame(self, (*third, address), kind::ADMIN, &body, DIAL_LIMIT).await;
+        let Some(Ok(Reply::Status(status))) = answer.map(|it| serde_json::from_slice(&it.body))
+        else {
+            return false;
+        };
+        let is_pair = |set: &Members| set.len() <= 2 && set.contains(&self.member());
+        // After the final entry, the status still lists the old set until it learns of the commit.
+        match status.is_joint {
+            true => status.voters.iter().any(is_pair),
+            false => status.voters.last().is_some_and(is_pair),
+        }
+    }
+
     /// Makes this member the only voter and removes `lost`. Only allowed if every majority needs
     /// this member.
     async fn go_on_without(&self, lost: u64) -> Result<(), Refusal> {
@@ -104,6 +138,7 @@ impl Cluster {
             }
             tokio::time::sleep(POLL).await;
         }
+        reached("last of two voters continued");
         tracing::warn!(target: "beanpole", lost, "this member continues as the only voter, with all committed writes");
         let request = self.sole_voter_entry(lost).await?;
         self.raft.append_entries(request).await.map_err(refused)?;

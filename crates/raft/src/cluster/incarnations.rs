@@ -8,6 +8,7 @@ use super::super::reads::confirmed;
 use super::Cluster;
 use beanpole_queue::Incarnation;
 use beanpole_system::chain::Chain;
+use beanpole_system::task;
 
 /// How long to wait after the disk has refused the new number.
 const RETRY: Duration = Duration::from_millis(500);
@@ -29,7 +30,7 @@ async fn begin(cluster: &Cluster, known: Incarnation) {
     loop {
         let store = Arc::clone(&cluster.store);
         // Off the runtime: the disk may hang.
-        let begun = tokio::task::spawn_blocking(move || store.begin_incarnation(known.0)).await;
+        let begun = task::blocking(move || store.begin_incarnation(known.0)).await;
         match begun.expect("raising a number does not panic") {
             Ok(incarnation) => return cluster.replica.begin_incarnation(Incarnation(incarnation)),
             // Clients are closed until the next incarnation.

@@ -25,6 +25,7 @@ use beanpole_protocol::admin::{Contact, HoldsBack};
 use beanpole_queue::{Level, Part};
 use beanpole_storage::error::StorageError;
 use beanpole_storage::identity;
+use beanpole_system::task;
 
 const _: () = assert!(identity::FORMAT_NEWEST == Level::NEWEST.0, "a format for each level");
 
@@ -259,7 +260,7 @@ impl Cluster {
             return Err(MarkError::Unknown { asked: level.0 });
         }
         let store = Arc::clone(&self.store);
-        let marked = tokio::task::spawn_blocking(move || store.raise_level(level)).await;
+        let marked = task::blocking(move || store.raise_level(level)).await;
         if marked.expect("marking a directory does not panic")? {
             tracing::info!(
                 target: "beanpole",

@@ -16,6 +16,7 @@ use super::refusal::{LEADER_LIMIT, POLL, Refusal, until};
 use beanpole_member::lease::ticks;
 use beanpole_member::roster::{Change, Members, Roster, Step};
 use beanpole_queue::{MemberId, Part};
+use beanpole_system::simulated::reached;
 
 /// How long one entry, or a change of leader, may take.
 pub(super) const CHANGE_LIMIT: Duration = Duration::from_secs(5);
@@ -106,6 +107,7 @@ impl Cluster {
         let Some(step) = self.roster().left_over(|member| self.is_in_step(member)) else { return };
         match self.take_step(step.clone()).await {
             Ok(()) => {
+                reached("interrupted membership change completed");
                 tracing::info!(target: "beanpole", "completed an interrupted membership change")
             }
             Err(why) => tracing::debug!(?step, "a change of members is not finished yet: {why}"),
@@ -116,6 +118,7 @@ impl Cluster {
     /// these have reserved are released with the change. The ticker has the log record the removal.
     async fn take_step(&self, step: Step) -> Result<(), Refusal> {
         self.require_majority_after(&step).await?;
+        let what = step.to_string();
         let (change, gone) = match step {
             Step::Vote(voters) => {
                 let gone = &self.roster().all_voters() - &voters;
@@ -131,7 +134,7 @@ impl Cluster {
             self.hand_over(None).await?;
             return Err(Refusal::Moved);
         }
-        tracing::info!(target: "beanpole", %change, "changing the membership");
+        tracing::info!(target: "beanpole", "changing the membership: {what}");
         gone.iter().for_each(|member| self.failure_detector.set_leaving(*member, true));
         let changed = match self.wait_until_idle(&gone).await {
             true => self.write(change).await,

@@ -60,34 +60,35 @@ pub use report::MemberFigures;
 pub(super) use shared::{Cluster, Parts};
 
 use beanpole_link::MemberPort;
+use beanpole_system::task;
 
 impl Cluster {
     /// Starts the tasks of a member, and serves the others at `port` if there is one.
     pub(super) fn run(self: &Arc<Self>, port: Option<MemberPort>) -> Vec<JoinHandle<()>> {
         let mut tasks = vec![
-            tokio::spawn(ticker::run(Arc::clone(self))),
-            tokio::spawn(ticker::catch_up(Arc::clone(self))),
-            tokio::spawn(pinger::run(Arc::clone(self))),
-            tokio::spawn(pinger::notice_removal(Arc::clone(self))),
-            tokio::spawn(forwarder::run(Arc::clone(self))),
-            tokio::spawn(incarnations::run(Arc::clone(self))),
-            tokio::spawn(level::run(Arc::clone(self))),
-            tokio::spawn(schedules::run(Arc::clone(self))),
+            task::spawn(ticker::run(Arc::clone(self))),
+            task::spawn(ticker::catch_up(Arc::clone(self))),
+            task::spawn(pinger::run(Arc::clone(self))),
+            task::spawn(pinger::notice_removal(Arc::clone(self))),
+            task::spawn(forwarder::run(Arc::clone(self))),
+            task::spawn(incarnations::run(Arc::clone(self))),
+            task::spawn(level::run(Arc::clone(self))),
+            task::spawn(schedules::run(Arc::clone(self))),
         ];
         if let Some(port) = port {
             self.bound.get_or_init(|| port.local_addr());
             self.check_own_directory();
-            tasks.push(tokio::spawn(probes::exit_after_rollback(Arc::clone(self))));
-            tasks.push(tokio::spawn(probes::run(Arc::clone(self))));
+            tasks.push(task::spawn(probes::exit_after_rollback(Arc::clone(self))));
+            tasks.push(task::spawn(probes::run(Arc::clone(self))));
             let cluster = Arc::clone(self);
             // The links end with the port's task.
             let links = Mutex::new(JoinSet::new());
             let welcome = move |peer, link| {
                 let mut links = links.lock();
                 while links.try_join_next().is_some() {}
-                links.spawn(inbound::serve(Arc::clone(&cluster), peer, link));
+                task::spawn_in(&mut links, inbound::serve(Arc::clone(&cluster), peer, link));
             };
-            tasks.push(tokio::spawn(port.run(Arc::clone(&self.us), Arc::new(welcome))));
+            tasks.push(task::spawn(port.run(Arc::clone(&self.us), Arc::new(welcome))));
         }
         tasks
     }

@@ -31,6 +31,7 @@ use beanpole_link::{DialError, Frame, Link, LinkError, LinkPool, LinkReader, Lin
 use beanpole_member::awaited_commits::AwaitedCommits;
 use beanpole_member::clock::LogicalClock;
 use beanpole_member::rollbacks::Rollbacks;
+use beanpole_system::simulated::reached;
 
 /// How long to wait before a member that could not be dialled is dialled again.
 const DIAL_PAUSE: Duration = Duration::from_millis(50);
@@ -241,6 +242,7 @@ impl RaftNetworkV2<TypeConfig> for MemberClient {
         let mut link = SnapshotLink { reader, writer, throttle, asked: 0, answered: 0 };
         let answer = snapshot::send(&source, vote, &mut link, cancel).await;
         let vote = answer.map_err(|error| unreachable(&error))?;
+        reached("snapshot installed");
         tracing::info!(member = self.target, "the snapshot is installed");
         if let Some(last) = last.filter(|_| vote.term == term) {
             self.network.rollbacks.acknowledged(self.target, term, last.index);

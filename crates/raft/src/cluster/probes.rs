@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use openraft::async_runtime::WatchReceiver as _;
-use tokio::task::{AbortHandle, JoinSet, spawn_blocking};
+use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 
 use super::Cluster;
@@ -21,6 +21,7 @@ use beanpole_link::{Peer, Purpose};
 use beanpole_member::lease::ticks;
 use beanpole_member::rollbacks;
 use beanpole_system::chain::Chain;
+use beanpole_system::task;
 
 /// The time between two probes of a member.
 const INTERVAL: Duration = Duration::from_millis(500);
@@ -39,7 +40,7 @@ pub(super) async fn run(cluster: Arc<Cluster>) {
         while tasks.try_join_next().is_some() {}
         for other in others {
             let start = |other: &(u64, String)| {
-                tasks.spawn(keep_probing(Arc::clone(&cluster), other.clone()))
+                task::spawn_in(&mut tasks, keep_probing(Arc::clone(&cluster), other.clone()))
             };
             probed.entry(other).or_insert_with_key(start);
         }
@@ -65,7 +66,7 @@ pub(super) async fn exit_after_rollback(cluster: Arc<Cluster>) {
     cluster.rolled_back.notified().await;
     // The others forget at their next restart, and a supervisor may start this process again.
     let store = Arc::clone(&cluster.store);
-    if let Ok(Err(error)) = spawn_blocking(move || store.mark_rolled_back()).await {
+    if let Ok(Err(error)) = task::blocking(move || store.mark_rolled_back()).await {
         tracing::error!("cannot mark the data directory as rolled back: {}", Chain(&error));
     }
     // A last probe lets the others show the cause in their status.

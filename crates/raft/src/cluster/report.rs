@@ -18,6 +18,7 @@ use beanpole_protocol::admin::{
 use beanpole_queue::{Counters, Limits};
 use beanpole_system::histogram::HistogramFigures;
 use beanpole_system::memory::ShareFigures;
+use beanpole_system::task;
 
 /// A member that lacks so many entries is not in step. Used only if the leader's release does not
 /// tell `is_in_step`.
@@ -129,6 +130,7 @@ impl Cluster {
             level_rises_in_seconds,
             members,
             voters: self.roster_in_force().voters,
+            is_joint: self.roster().voters.len() > 1,
         }
     }
 
@@ -201,7 +203,7 @@ impl Cluster {
         let Some(history) = self.store.history() else {
             return Reply::refused("a server without a data directory (-b) has no history");
         };
-        let read = tokio::task::spawn_blocking(move || history.read()).await;
+        let read = task::blocking(move || history.read()).await;
         let (starts, checkpoints) = read.unwrap_or_default();
         let millis = |nanos: u64| nanos / 1_000_000;
         let start = |it: Start| StartStatus {

@@ -16,6 +16,7 @@ use beanpole_member::leadership::Leader;
 use beanpole_member::lease::{TICK, ticks};
 use beanpole_planted::{self as planted, Bug};
 use beanpole_queue::{Incarnation, MemberId, Part};
+use beanpole_system::task;
 
 /// The least time between two attempts to hand over the lead because of the disk.
 const HAND_OVER_PAUSE: Duration = Duration::from_millis(300);
@@ -123,7 +124,7 @@ impl Ticker {
         if tick.is_multiple_of(CHECK_TICKS) {
             self.compare_digests();
             let cluster = Arc::clone(&cluster);
-            drop(tokio::spawn(async move {
+            drop(task::spawn(async move {
                 cluster.correct_address().await;
                 cluster.finish_left_over().await;
             }));

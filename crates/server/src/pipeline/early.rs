@@ -8,6 +8,7 @@ use std::sync::Arc;
 use beanpole_protocol::CommandName;
 use beanpole_protocol::trunk::EARLY_REPLIES_MAX;
 use beanpole_queue::{Action, EarlyAction, Op, Queue, SessionId, SessionTubes, Wait};
+use beanpole_system::simulated::reached;
 
 use super::super::counters::LocalCounters;
 use super::pending::{Pending, PendingOp, Stage};
@@ -52,6 +53,7 @@ impl Pipeline {
         let Some(predicted) = self.early.predicted.take() else { return Vec::new() };
         let (tubes, reply) = *predicted;
         self.early.tubes = Some(Arc::new(tubes));
+        reached("early reply");
         self.early.unapplied += 1;
         self.answered(&reply, local);
         self.send_deferred()

@@ -1,6 +1,6 @@
 //! The state of a trunk under its lock: the channels, and the output.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -30,6 +30,7 @@ use beanpole_queue::{
     TokenHash, Turn,
 };
 use beanpole_raft::Ask;
+use beanpole_system::simulated::reached;
 
 /// The most channels of one trunk.
 const CHANNELS_MAX: usize = 64 << 10;
@@ -62,11 +63,11 @@ pub(super) enum Breach {
 /// What a trunk's task shares with the thread that applies the log.
 pub(super) struct TrunkState {
     hub: Arc<Hub>,
-    channels: HashMap<ConnectionNumber, Channel>,
+    channels: BTreeMap<ConnectionNumber, Channel>,
     /// How many replies with bodies may come for all channels.
     bodies: usize,
     /// The channels by the numbers that the client gave them.
-    numbers: HashMap<ChannelNumber, ConnectionNumber>,
+    numbers: BTreeMap<ChannelNumber, ConnectionNumber>,
     output: BytesMut,
     /// The permits for the lists in the output.
     lists: Vec<ListPass>,
@@ -93,9 +94,9 @@ impl TrunkState {
         Reply::Trunk { member: hub.member(), job_size_max: hub.job_size_max() }.encode(&mut output);
         Self {
             hub,
-            channels: HashMap::new(),
+            channels: BTreeMap::new(),
             bodies: 0,
-            numbers: HashMap::new(),
+            numbers: BTreeMap::new(),
             output,
             lists: Vec::new(),
             touched: false,
@@ -429,6 +430,7 @@ impl TrunkState {
         if !is_new {
             let line = |(number, kept): &(u64, KeptOutcome)| (*number, kept.line());
             let kept = kept.iter().map(line).collect();
+            reached("session moved");
             self.push(&MemberFrame::Resumed { channel, last, waiting, kept });
             return Ok(());
         }

@@ -15,7 +15,6 @@
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::thread::JoinHandle;
 
 use bytes::Bytes;
 
@@ -25,6 +24,7 @@ use super::background::BackgroundHandle;
 use crate::error::StorageError;
 use beanpole_system::disk::Disk;
 use beanpole_system::histogram::HistogramFigures;
+use beanpole_system::worker::Worker;
 
 mod hard;
 mod index;
@@ -52,7 +52,7 @@ pub use self::types::{
 /// The log. Dropping it writes and syncs what is waiting, unless the disk is full.
 pub struct Wal {
     shared: Arc<Shared>,
-    thread: Option<JoinHandle<()>>,
+    thread: Option<Worker>,
 }
 
 impl Wal {
@@ -186,8 +186,7 @@ impl Drop for Wal {
     fn drop(&mut self) {
         self.shared.queue.stop();
         if let Some(thread) = self.thread.take() {
-            // The thread reports its own panic as fatal.
-            let _ = thread.join();
+            thread.join();
         }
     }
 }

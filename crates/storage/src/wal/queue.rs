@@ -8,6 +8,7 @@ use parking_lot::{Condvar, Mutex};
 
 use super::types::next_after;
 use super::{Done, EntryId, Payload, QUEUE_OPS_MAX};
+use beanpole_system::worker::Signal;
 
 /// An operation on the log.
 pub(super) enum Op {
@@ -32,7 +33,7 @@ pub(super) enum Wake {
 #[derive(Default)]
 pub(super) struct Queue {
     state: Mutex<State>,
-    changed: Condvar,
+    changed: Signal,
     has_room: Condvar,
 }
 
@@ -80,7 +81,7 @@ impl Queue {
         state.ops.push(op);
         drop(state);
         if was_empty {
-            self.changed.notify_one();
+            self.changed.notify();
         }
     }
 
@@ -95,13 +96,13 @@ impl Queue {
     /// Wakes the log thread without an operation.
     pub(super) fn nudge(&self) {
         self.state.lock().nudged = true;
-        self.changed.notify_one();
+        self.changed.notify();
     }
 
     /// Tells the log thread to end when the queue is empty. Nothing may be pushed afterwards.
     pub(super) fn stop(&self) {
         self.state.lock().stopped = true;
-        self.changed.notify_one();
+        self.changed.notify();
     }
 
     /// Drops all operations, waiting and future ones.
@@ -121,44 +122,58 @@ impl Queue {
 
     /// Waits for operations, at most for `wait_max`. Moves all into `ops`, which must be empty, and
     /// takes the note.
-    pub(super) fn take(
+    pub(super) async fn take(
         &self,
         ops: &mut Vec<Op>,
         note: &mut Option<Bytes>,
         wait_max: Option<Duration>,
     ) -> Wake {
-        let mut state = self.state.lock();
         let mut is_late = false;
-        while state.ops.is_empty() {
-            if state.stopped {
-                return Wake::Stop;
+        loop {
+            if let Some(wake) = self.try_take(ops, note, is_late) {
+                return wake;
             }
-            if std::mem::take(&mut state.nudged) || is_late {
-                return Wake::Nothing;
-            }
-            match wait_max {
-                None => self.changed.wait(&mut state),
-                Some(wait) => is_late = self.changed.wait_for(&mut state, wait).timed_out(),
-            }
+            is_late = !self.changed.wait(wait_max).await;
+        }
+    }
+
+    fn try_take(&self, ops: &mut Vec<Op>, note: &mut Option<Bytes>, is_late: bool) -> Option<Wake> {
+        let mut state = self.state.lock();
+        if state.ops.is_empty() {
+            return match state.stopped {
+                true => Some(Wake::Stop),
+                false => (std::mem::take(&mut state.nudged) || is_late).then_some(Wake::Nothing),
+            };
         }
         std::mem::swap(&mut state.ops, ops);
         *note = state.note.take();
-        let was_full = ops.len() >= QUEUE_OPS_MAX;
         drop(state);
-        if was_full {
+        if ops.len() >= QUEUE_OPS_MAX {
             self.has_room.notify_all();
         }
-        Wake::Ops
+        Some(Wake::Ops)
     }
 
     /// Waits for [`nudge`](Self::nudge) or [`stop`](Self::stop), at most for `wait_max`. Takes no
     /// operations.
-    pub(super) fn wait_for_nudge(&self, wait_max: Duration) {
-        let mut state = self.state.lock();
-        if !state.stopped && !state.nudged {
-            self.changed.wait_for(&mut state, wait_max);
+    pub(super) async fn wait_for_nudge(&self, wait_max: Duration) {
+        if !self.take_nudge() {
+            self.changed.wait(Some(wait_max)).await;
+            self.take_nudge();
         }
-        state.nudged = false;
+    }
+
+    /// Like [`Self::wait_for_nudge`], for copy-on-write file systems, which are not simulated.
+    pub(super) fn block_for_nudge(&self, wait_max: Duration) {
+        if !self.take_nudge() {
+            self.changed.wait_blocking(Some(wait_max));
+            self.take_nudge();
+        }
+    }
+
+    fn take_nudge(&self) -> bool {
+        let mut state = self.state.lock();
+        std::mem::take(&mut state.nudged) || state.stopped
     }
 }
 

@@ -164,7 +164,7 @@ impl Shared {
         self.full.store(true, Ordering::Relaxed);
         self.stalled.store(true, Ordering::Relaxed);
         if !self.give_up_reserve() {
-            self.queue.wait_for_nudge(ROOM_RETRY_EVERY);
+            self.queue.block_for_nudge(ROOM_RETRY_EVERY);
         }
     }
 

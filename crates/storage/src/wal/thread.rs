@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -13,6 +12,8 @@ use super::writer::{Room, Writer};
 use super::{Done, SyncPolicy};
 use crate::error::{Context, Fault, Part, StorageError};
 use beanpole_planted::{self as planted, Bug};
+use beanpole_system::simulated::reached;
+use beanpole_system::worker::{Signal, Worker, disk_time};
 
 /// When the log is idle for so long, a mark is written, which proves that the last group was
 /// synced.
@@ -26,12 +27,12 @@ const FLOOR_EVERY: Duration = Duration::from_secs(1);
 const PASSING_UNSYNCED_MAX: Duration = Duration::from_millis(100);
 
 /// Starts the thread that writes with `writer`.
-pub(super) fn start(shared: Arc<Shared>, writer: Writer) -> Result<JoinHandle<()>, StorageError> {
+pub(super) fn start(shared: Arc<Shared>, writer: Writer) -> Result<Worker, StorageError> {
     let dir = shared.dir.clone();
-    let run = move || {
+    let run = async move {
         let mut log = Log::new(shared.clone(), writer);
         let mut guard = PanicGuard { shared: &shared, is_armed: true };
-        let result = log.run();
+        let result = log.run().await;
         guard.is_armed = false;
         if let Err(error) = result {
             shared.queue.fail();
@@ -42,7 +43,7 @@ pub(super) fn start(shared: Arc<Shared>, writer: Writer) -> Result<JoinHandle<()
             }
         }
     };
-    let spawned = thread::Builder::new().name("log".to_owned()).spawn(run);
+    let spawned = Worker::start("log", run);
     spawned.context(Part::Log, "start a thread for", &dir)
 }
 
@@ -105,19 +106,19 @@ impl Log {
         }
     }
 
-    fn run(&mut self) -> Result<(), StorageError> {
+    async fn run(&mut self) -> Result<(), StorageError> {
         let (mut ops, mut note) = (Vec::new(), None);
         loop {
-            match self.shared.queue.take(&mut ops, &mut note, self.wait_max()) {
+            match self.shared.queue.take(&mut ops, &mut note, self.wait_max()).await {
                 Wake::Ops => {
-                    if !self.write_group(&mut ops, note.take())? {
+                    if !self.write_group(&mut ops, note.take()).await? {
                         return Ok(());
                     }
                 }
                 Wake::Nothing => {}
                 Wake::Stop => return self.finish(),
             }
-            self.catch_up()?;
+            self.catch_up().await?;
         }
     }
 
@@ -142,32 +143,32 @@ impl Log {
     }
 
     /// Returns false if the log was closed while it waited for free space.
-    fn write_group(
+    async fn write_group(
         &mut self,
         ops: &mut Vec<Op>,
         note: Option<Bytes>,
     ) -> Result<bool, StorageError> {
         self.is_marked = false;
         if let Some(note) = note
-            && !self.until_room(|writer| writer.push_note(&note))?
+            && !self.until_room(|writer| writer.push_note(&note)).await?
         {
             return Ok(false);
         }
         for op in ops.drain(..) {
             self.ticket += 1;
-            if !self.write_op(op)? {
+            if !self.write_op(op).await? {
                 return Ok(false);
             }
         }
-        self.finish_group(self.ticket)?;
+        self.finish_group(self.ticket).await?;
         Ok(true)
     }
 
-    fn write_op(&mut self, op: Op) -> Result<bool, StorageError> {
+    async fn write_op(&mut self, op: Op) -> Result<bool, StorageError> {
         match op {
             Op::Append { entries, done } => {
                 for (id, payload) in &entries {
-                    if !self.until_room(|writer| writer.push_entry(*id, &**payload))? {
+                    if !self.until_room(|writer| writer.push_entry(*id, &**payload)).await? {
                         return Ok(false);
                     }
                     self.group.is_lasting |= payload.is_lasting();
@@ -175,7 +176,7 @@ impl Log {
                 self.dones.push(done);
             }
             Op::Vote { vote, done } => {
-                if !self.until_room(|writer| writer.push_vote(&vote))? {
+                if !self.until_room(|writer| writer.push_vote(&vote)).await? {
                     return Ok(false);
                 }
                 self.group.has_vote = true;
@@ -186,13 +187,13 @@ impl Log {
                 self.dones.push(done);
             }
             Op::Truncate { last } => {
-                if !self.until_room(|writer| writer.push_truncate(last))? {
+                if !self.until_room(|writer| writer.push_truncate(last)).await? {
                     return Ok(false);
                 }
                 self.group.is_lasting = true;
             }
             Op::Purge { upto } => {
-                if !self.until_room(|writer| writer.push_purge(upto))? {
+                if !self.until_room(|writer| writer.push_purge(upto)).await? {
                     return Ok(false);
                 }
                 (self.group.has_purge, self.group.is_lasting) = (true, true);
@@ -203,18 +204,19 @@ impl Log {
 
     /// Pushes a record, and waits for free space if the disk is full. Returns false if the log was
     /// closed meanwhile.
-    fn until_room(
+    async fn until_room(
         &mut self,
         mut push: impl FnMut(&mut Writer) -> Result<Room, StorageError>,
     ) -> Result<bool, StorageError> {
         while push(&mut self.writer)? == Room::Missing {
             // The operations before this one need not wait.
-            self.finish_group(self.ticket.saturating_sub(1))?;
+            self.finish_group(self.ticket.saturating_sub(1)).await?;
             if self.shared.queue.is_stopped() {
                 return Ok(false);
             }
+            reached("log waited for disk space");
             self.shared.stalled.store(true, Ordering::Relaxed);
-            self.shared.queue.wait_for_nudge(ROOM_RETRY_EVERY);
+            self.shared.queue.wait_for_nudge(ROOM_RETRY_EVERY).await;
             // A purge that waits behind this record cannot be written yet, but the segments that it
             // frees can be recycled.
             self.writer.recycle()?;
@@ -224,10 +226,10 @@ impl Log {
     }
 
     /// Makes the group durable and calls its callbacks.
-    fn finish_group(&mut self, ticket: u64) -> Result<(), StorageError> {
+    async fn finish_group(&mut self, ticket: u64) -> Result<(), StorageError> {
         if planted::is(Bug::AckBeforeWrite) {
             self.dones.drain(..).for_each(|done| done());
-            thread::sleep(Duration::from_millis(50));
+            Signal::default().wait(Some(Duration::from_millis(50))).await;
         }
         self.writer.write()?;
         self.writer.update_index(ticket);
@@ -237,7 +239,7 @@ impl Log {
         }
         let is_awaited = group.is_lasting && self.sync_policy() == SyncPolicy::Always;
         if group.has_vote || group.must_sync || is_awaited || self.is_sync_due() {
-            self.sync()?;
+            self.sync().await?;
         }
         if group.has_vote {
             // If a lost vote went unnoticed, this member could vote twice in a term. The floor
@@ -274,17 +276,17 @@ impl Log {
     }
 
     /// Does other work that is due.
-    fn catch_up(&mut self) -> Result<(), StorageError> {
+    async fn catch_up(&mut self) -> Result<(), StorageError> {
         self.writer.prepare_next();
         if !self.writer.is_synced() {
             if self.is_sync_due() {
-                self.sync()?;
+                self.sync().await?;
             }
             return Ok(());
         }
         let now = (self.shared.options.now)();
         if !self.is_marked && now >= self.synced_at + IDLE_MARK_AFTER {
-            self.mark()?;
+            self.mark().await?;
         }
         if self.writer.is_floor_behind() && now >= self.floor_at + FLOOR_EVERY {
             self.raise_floor()?;
@@ -292,16 +294,19 @@ impl Log {
         Ok(())
     }
 
-    fn mark(&mut self) -> Result<(), StorageError> {
+    async fn mark(&mut self) -> Result<(), StorageError> {
         self.is_marked = true;
         self.writer.push_mark()?;
         self.writer.write()?;
         self.writer.update_index(self.ticket);
-        self.sync()
+        self.sync().await
     }
 
-    fn sync(&mut self) -> Result<(), StorageError> {
+    async fn sync(&mut self) -> Result<(), StorageError> {
         let begun = (self.shared.options.now)();
+        if !self.writer.is_synced() {
+            disk_time().await;
+        }
         self.writer.sync()?;
         (self.synced_at, self.unsynced_since) = ((self.shared.options.now)(), None);
         self.shared.sync_times.add(self.synced_at.saturating_sub(begun));

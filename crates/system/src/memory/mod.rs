@@ -254,7 +254,10 @@ impl Memory {
     /// Measures the resident memory of the process, for [`squeeze`](Self::squeeze). Returns it,
     /// bytes.
     pub fn measure(&self) -> u64 {
-        let resident = resident_bytes().unwrap_or_default();
+        let resident = match crate::simulated::world() {
+            None => resident_bytes().unwrap_or_default(),
+            Some(world) => world.resident_bytes(),
+        };
         self.overrun.store(resident.saturating_sub(self.budget), Ordering::Relaxed);
         resident
     }

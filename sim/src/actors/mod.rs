@@ -1,0 +1,105 @@
+//! Operators and scripted clients that work beside the workload during faults.
+//!
+//! Each has tubes of its own, so it knows the right replies. A round that loses its connection proves nothing, and
+//! the next one begins with new tubes.
+
+mod backup;
+mod bulk;
+mod pipeliner;
+mod rules;
+mod tenant;
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::sync::mpsc::SyncSender;
+
+use anyhow::{Context, Result};
+use beanpole_chaos::history::Line;
+use futures_util::future::try_join_all;
+use tokio::task::{JoinHandle, spawn_local};
+
+pub use self::rules::set_rules;
+pub use self::tenant::TokensFile;
+use crate::client::is_interruption;
+use crate::cluster::Cluster;
+use crate::plan::Plan;
+use crate::world::{observer, sleep, within};
+
+/// The machines beside those of members.
+pub const AGENT: usize = 8;
+const TENANT_AGENT: usize = 9;
+const RESTORED: usize = 10;
+
+pub fn need_agent(plan: &Plan) -> bool {
+    plan.has_bulk || plan.has_rules || plan.has_tokens
+}
+
+pub struct Actors {
+    is_over: Rc<Cell<bool>>,
+    tasks: Vec<JoinHandle<Result<()>>>,
+    cluster: Rc<Cluster>,
+    schedule: Option<rules::Schedule>,
+}
+
+impl Actors {
+    pub async fn start(
+        plan: &Plan,
+        cluster: &Rc<Cluster>,
+        tokens: Option<TokensFile>,
+        lines: &SyncSender<Line>,
+    ) -> Result<Self> {
+        let (is_over, tasks) = Default::default();
+        let mut actors = Self { is_over, tasks, cluster: Rc::clone(cluster), schedule: None };
+        if plan.has_schedule {
+            actors.schedule = Some(rules::Schedule::set(cluster).await?);
+        }
+        if plan.has_bulk {
+            actors.repeat("bulk round", bulk::round);
+        }
+        if plan.has_rules {
+            actors.repeat("rules round", rules::round);
+        }
+        if plan.has_pipeliner {
+            actors.repeat("pipelined round", pipeliner::round);
+        }
+        if let Some(file) = tokens {
+            cluster.start_agent(TENANT_AGENT, Some(tenant::CREDENTIALS)).await?;
+            let round = async move |it: &Cluster, round| tenant::round(it, &file, round).await;
+            actors.repeat("revocation round", round);
+        }
+        if plan.has_backup {
+            let delay = within(1_000..plan.fault_millis);
+            actors.tasks.push(spawn_local(backup::run(Rc::clone(cluster), delay, lines.clone())));
+        }
+        Ok(actors)
+    }
+
+    fn repeat(
+        &mut self,
+        name: &'static str,
+        round: impl AsyncFn(&Cluster, u32) -> Result<()> + 'static,
+    ) {
+        let (cluster, is_over) = (Rc::clone(&self.cluster), Rc::clone(&self.is_over));
+        self.tasks.push(spawn_local(async move {
+            for number in (0..).take_while(|_| !is_over.get()) {
+                match round(&cluster, number).await {
+                    Ok(()) => observer::count(name),
+                    Err(error) if is_interruption(&error) => tracing::info!("{name}: {error:#}"),
+                    Err(error) => observer::report(format!("{name} {number}: {error:#}")),
+                }
+                sleep(within(50..600)).await;
+            }
+            Ok(())
+        }));
+    }
+
+    /// Lets each complete its round.
+    pub async fn finish(self) -> Result<()> {
+        self.is_over.set(true);
+        try_join_all(self.tasks).await?.into_iter().collect::<Result<()>>()?;
+        match self.schedule {
+            Some(schedule) => schedule.check(&self.cluster).await.context("the schedule"),
+            None => Ok(()),
+        }
+    }
+}

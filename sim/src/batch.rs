@@ -1,0 +1,163 @@
+//! Runs many seeds, each in a process of its own, because statics and task ids would outlive a run.
+
+use std::collections::BTreeMap;
+use std::ops::{ControlFlow, RangeInclusive};
+use std::process::{Command, Stdio};
+use std::thread;
+
+use beanpole_chaos::clock;
+use beanpole_planted::Bug;
+use parking_lot::Mutex;
+
+use crate::scenarios::Scenario;
+use crate::single::Outcome;
+
+/// A batch of at least this many seeds must take every path of [`COVERAGE`].
+const COVERAGE_SEEDS_MIN: usize = 200;
+
+const COVERAGE: [&str; 21] = [
+    "backup restored",
+    "bulk round",
+    "checkpoint written",
+    "crash between two disk writes",
+    "damaged file refused",
+    "early reply",
+    "interrupted membership change completed",
+    "jobs evicted",
+    "joint configuration",
+    "link timed out",
+    "log waited for disk space",
+    "lookup failed",
+    "member replaced",
+    "op deferred",
+    "pipelined round",
+    "revocation round",
+    "rules round",
+    "run files compacted",
+    "session moved",
+    "snapshot installed",
+    "torn log tail",
+];
+
+/// A run that takes longer in real time hangs, seconds.
+const RUN_LIMIT: &str = "300";
+
+/// Runs `sim/run ARGUMENTS` in a child process.
+fn child(arguments: &str) -> Outcome {
+    // The program may be rebuilt while a batch runs.
+    let program = format!("/proc/{}/exe", std::process::id());
+    let mut command = Command::new("timeout");
+    command.args([RUN_LIMIT, &program, "--json"]).args(arguments.split(' ')).stdin(Stdio::null());
+    match command.output() {
+        Ok(output) => serde_json::from_slice(&output.stdout).unwrap_or_else(|_| {
+            Outcome::failed(format!(
+                "{}: {}",
+                output.status,
+                String::from_utf8_lossy(&output.stderr)
+            ))
+        }),
+        Err(error) => Outcome::failed(format!("cannot start a process: {error}")),
+    }
+}
+
+/// Calls `work` for each item on all cores, until it breaks.
+fn parallel<T>(items: impl Iterator<Item = T> + Send, work: impl Fn(T) -> ControlFlow<()> + Sync) {
+    let items = Mutex::new(Some(items));
+    let next = || items.lock().as_mut()?.next();
+    let drain = || {
+        while let Some(item) = next() {
+            if work(item).is_break() {
+                *items.lock() = None;
+            }
+        }
+    };
+    let cores = thread::available_parallelism().map_or(1, usize::from);
+    thread::scope(|scope| (0..cores).for_each(|_| drop(scope.spawn(drain))));
+}
+
+#[derive(Default)]
+struct Totals {
+    runs: usize,
+    failed: usize,
+    simulated_millis: u64,
+    commands: usize,
+    counts: BTreeMap<String, u64>,
+}
+
+fn run_all(runs: impl Iterator<Item = String> + Send, is_twice: bool) -> Totals {
+    let (totals, began) = (Mutex::new(Totals::default()), clock::now());
+    parallel(runs, |arguments| {
+        let mut outcome = child(&arguments);
+        if is_twice && child(&arguments).trace != outcome.trace {
+            outcome.problems.push("a second run had another trace".to_owned());
+        }
+        let mut totals = totals.lock();
+        if let Some(problem) = outcome.problems.first() {
+            println!("FAILED: sim/run {arguments}\n  {problem}");
+            totals.failed += 1;
+        }
+        totals.runs += 1;
+        totals.simulated_millis += outcome.simulated_millis;
+        totals.commands += outcome.commands;
+        for (path, count) in outcome.counts {
+            *totals.counts.entry(path).or_default() += count;
+        }
+        ControlFlow::Continue(())
+    });
+    let (totals, seconds) = (totals.into_inner(), (clock::now() - began).as_secs_f64());
+    println!(
+        "{} of {} runs passed{} in {seconds:.0} s ({:.0} an hour): {} simulated seconds, {} commands",
+        totals.runs - totals.failed,
+        totals.runs,
+        if is_twice { ", each twice with the same trace," } else { "" },
+        totals.runs as f64 * 3_600.0 / seconds,
+        totals.simulated_millis / 1_000,
+        totals.commands,
+    );
+    totals
+}
+
+pub fn seeds(seeds: RangeInclusive<u64>, is_twice: bool) -> bool {
+    let totals = run_all(seeds.map(|seed| seed.to_string()), is_twice);
+    totals.counts.iter().for_each(|(path, count)| println!("{count:>10}  {path}"));
+    let missed: Vec<_> =
+        COVERAGE.into_iter().filter(|it| !totals.counts.contains_key(*it)).collect();
+    if !missed.is_empty() {
+        println!("never reached: {}", missed.join(", "));
+    }
+    totals.failed == 0 && (missed.is_empty() || totals.runs < COVERAGE_SEEDS_MIN)
+}
+
+pub fn scenarios(scenarios: &[Scenario], seeds: &RangeInclusive<u64>, bug: Option<&str>) -> bool {
+    let bug = bug.map(|bug| format!(" --bug {bug}")).unwrap_or_default();
+    let runs = scenarios.iter().flat_map(|scenario| {
+        let bug = &bug;
+        seeds.clone().map(move |seed| format!("{seed} --scenario {}{bug}", scenario.name))
+    });
+    run_all(runs, false).failed == 0
+}
+
+/// Runs seeds with each planted bug until one fails.
+pub fn planted(seeds: &RangeInclusive<u64>, only: Option<&str>) -> bool {
+    // Memory is not simulated.
+    let bugs = Bug::ALL.into_iter().filter(|bug| *bug != Bug::MemoryUnbounded).map(Bug::name);
+    let mut is_each_caught = true;
+    for bug in bugs.filter(|bug| only.is_none_or(|only| only == *bug)) {
+        let caught = Mutex::new(BTreeMap::new());
+        parallel(seeds.clone(), |seed| {
+            let problem = child(&format!("{seed} --bug {bug}")).problems.into_iter().next();
+            let Some(problem) = problem else { return ControlFlow::Continue(()) };
+            caught.lock().insert(seed, problem);
+            ControlFlow::Break(())
+        });
+        let first = caught.into_inner().pop_first();
+        is_each_caught &= first.is_some();
+        match first {
+            Some((seed, problem)) => {
+                println!("{bug}: seed {seed}: {:.120}", problem.replace('\n', " "))
+            }
+            None => println!("{bug}: NOT CAUGHT"),
+        }
+    }
+    is_each_caught
+}

@@ -1,0 +1,75 @@
+//! What a seed chooses before its run: the cluster, its features, and the kinds of faults.
+
+use beanpole_raft::CheckpointLimits;
+
+use crate::cluster::Setup;
+use crate::faults::Kind;
+use crate::world::{once_in, pick, within};
+
+#[derive(Debug)]
+pub struct Plan {
+    pub setup: Setup,
+    /// The cluster begins with one member, and the others are added during faults.
+    pub grows: bool,
+    pub via_agent: bool,
+    pub commands_per_second: u32,
+    /// Jobs that are put before the clients begin.
+    pub backlog: u32,
+    pub has_keys: bool,
+    pub has_bulk: bool,
+    pub has_rules: bool,
+    pub has_schedule: bool,
+    pub has_tokens: bool,
+    pub has_backup: bool,
+    pub has_pipeliner: bool,
+    /// Few kinds at a time reach deeper than all of them. Some seeds have none, because the checks of delays and
+    /// TTRs are lenient around a fault.
+    pub faults: Vec<Kind>,
+    pub fault_millis: u64,
+}
+
+impl Plan {
+    pub fn draw() -> Self {
+        let members = pick(&[1, 1, 1, 3, 3, 3, 3, 3, 3, 5]);
+        let setup = Setup {
+            has_dns: members > 1 && once_in(3),
+            latency_millis: pick(&[(0, 0), (0, 1), (0, 2), (1, 5)]),
+            fsync_millis: pick(&[0, 1, 1, 2])..pick(&[3, 4, 12]),
+            hot_bytes_max: pick(&[None, Some(16 << 10), Some(64 << 10)]),
+            checkpoints: CheckpointLimits {
+                log_bytes_min: pick(&[32 << 10, 128 << 10, 64 << 20]),
+                replay_ops_max: pick(&[200, 1_000, 100_000]),
+            },
+            ..Setup::of(members)
+        };
+        let faults = if once_in(12) { Vec::new() } else { faults(&setup) };
+        Self {
+            grows: members > 1 && once_in(8),
+            via_agent: members > 1 && once_in(3),
+            commands_per_second: pick(&[100, 150, 300]),
+            backlog: pick(&[0, 40, 120]),
+            has_keys: !once_in(3),
+            has_bulk: once_in(4),
+            has_rules: once_in(4),
+            has_schedule: once_in(4) && !faults.contains(&Kind::ClockJump),
+            has_tokens: once_in(4),
+            has_backup: once_in(4),
+            has_pipeliner: once_in(3),
+            fault_millis: within(3_000..8_000),
+            faults,
+            setup,
+        }
+    }
+}
+
+fn faults(setup: &Setup) -> Vec<Kind> {
+    let mut all = Kind::OF_ANY_SERVER.to_vec();
+    if setup.members > 1 {
+        all.extend(Kind::OF_CLUSTERS);
+    }
+    let mut kinds: Vec<Kind> = (0..within(1..6)).map(|_| pick(&all)).collect();
+    if setup.has_dns {
+        kinds.push(pick(&Kind::OF_DNS));
+    }
+    kinds
+}

@@ -1,0 +1,118 @@
+//! Partitions, in both directions and in one.
+
+use anyhow::{Result, ensure};
+
+use super::clients::{Keeper, lead, put, roles, serve, term, three, waiter, work};
+use crate::cluster::{Cluster, Setup};
+use crate::world::{millis, network, pick, sleep, within};
+
+fn cut(is_meant: impl Fn(usize, usize) -> bool) {
+    network::change(is_meant, |way| way.is_cut = true);
+}
+
+fn between(one: usize, other: usize) -> impl Fn(usize, usize) -> bool {
+    move |from, to| [from, to] == [one, other] || [from, to] == [other, one]
+}
+
+pub(super) async fn an_isolated_member_closes_its_clients_until_it_is_back() -> Result<()> {
+    let cluster = three().await?;
+    let [leader, follower, _] = roles(&cluster).await?;
+    for member in [follower, leader] {
+        let mut waiter = waiter(&cluster, member, "idle").await?;
+        let began = millis();
+        cut(|from, to| from == member || to == member);
+        ensure!(waiter.reply().await.is_err());
+        let after = millis() - began;
+        ensure!((1_000..3_000).contains(&after), "closed after {after} ms, with a lease of 2 s");
+        ensure!(cluster.client(member).await.is_err(), "it accepts clients without a quorum");
+        let id = put(&cluster, (member + 1) % 3, "meanwhile", "0 0 100").await?;
+        network::heal();
+        cluster.until_all_serve().await?;
+        cluster.client(member).await?.expect(&format!("delete {id}"), "DELETED").await?;
+    }
+    Ok(())
+}
+
+pub(super) async fn clients_of_others_do_not_notice_a_one_way_cut() -> Result<()> {
+    let cluster = three().await?;
+    for (role, is_deaf) in [(0, false), (0, true), (1, false), (1, true)] {
+        let member = roles(&cluster).await?[role];
+        let others = cluster.others(member);
+        let keeper = Keeper::at(&cluster, pick(&others)).await?;
+        let fault = async {
+            sleep(within(10..200)).await;
+            cut(|from, to| member == if is_deaf { to } else { from });
+            sleep(3_500).await;
+            network::heal();
+            cluster.until_all_serve().await
+        };
+        tokio::try_join!(work(&cluster, &others, 5_000), fault)?;
+        keeper.check(&cluster).await?;
+    }
+    Ok(())
+}
+
+pub(super) async fn a_cut_between_two_members_causes_no_election() -> Result<()> {
+    let cluster = three().await?;
+    let [leader, deceived, other] = roles(&cluster).await?;
+    let before = term(&cluster, leader).await?;
+    cut(between(deceived, other));
+    work(&cluster, &cluster.members(), 4_000).await?;
+    network::heal();
+    // A firewall makes the leader look dead to one follower, which must not vote against it later.
+    network::change(between(leader, deceived), |way| way.is_refusing = true);
+    sleep(1_000).await;
+    network::heal();
+    sleep(1_500).await;
+    cut(between(leader, other));
+    work(&cluster, &[leader, deceived], 3_000).await?;
+    ensure!(term(&cluster, leader).await? == before, "there was an election");
+    Ok(())
+}
+
+/// Only the leader writes that a member is heard again, so this one has to write it about itself.
+pub(super) async fn a_silent_member_that_becomes_leader_serves_its_waiting_clients() -> Result<()> {
+    let cluster = three().await?;
+    for caught_up in [0, 40, 100] {
+        let [leader, silent, third] = roles(&cluster).await?;
+        let tube = format!("passed-over-{caught_up}");
+        let mut waiter = waiter(&cluster, silent, &tube).await?;
+        cluster.set_frozen(silent, true);
+        sleep(within(400..600)).await;
+        cluster.set_frozen(silent, false);
+        sleep(caught_up).await;
+        // The third member must not win the election.
+        cluster.set_frozen(third, true);
+        cluster.kill(leader);
+        sleep(400).await;
+        cluster.set_frozen(third, false);
+        lead(&cluster, silent).await?;
+        serve(&cluster, third, &tube, &mut waiter).await?;
+        cluster.spawn(leader);
+        cluster.until_all_serve().await?;
+    }
+    Ok(())
+}
+
+pub(super) async fn the_clock_of_a_deposed_leader_is_not_followed() -> Result<()> {
+    let cluster = three().await?;
+    let [deposed, other, _] = roles(&cluster).await?;
+    cut(|from, to| from == deposed || to == deposed);
+    sleep(5_000).await;
+    let mut waiter = waiter(&cluster, other, "delayed").await?;
+    let began = millis();
+    put(&cluster, other, "delayed", "0 2 1000").await?;
+    network::heal();
+    waiter.reserved().await?;
+    let after = millis() - began;
+    ensure!((2_000..2_500).contains(&after), "a delay of 2 s ended after {after} ms");
+    Ok(())
+}
+
+pub(super) async fn members_60_ms_apart_keep_their_leader() -> Result<()> {
+    let cluster = Cluster::start(Setup { latency_millis: (29, 32), ..Setup::of(3) }, 3).await?;
+    let before = term(&cluster, 0).await?;
+    work(&cluster, &cluster.members(), 10_000).await?;
+    ensure!(term(&cluster, 0).await? == before, "there was an election");
+    Ok(())
+}

@@ -1,0 +1,99 @@
+//! Killed members: their reservations, their waiters, and their starts.
+
+use anyhow::{Context, Result, ensure};
+use beanpole_protocol::admin::{PHASE_NO_MAJORITY, Reply, Request};
+
+use super::clients::{holder, lead, put, roles, three, waiter};
+use crate::world::{millis, sleep};
+
+pub(super) async fn reservations_of_a_dead_member_come_back_once_after_two_seconds() -> Result<()> {
+    let cluster = three().await?;
+    for (role, is_back_at_once) in [(0, false), (1, false), (1, true)] {
+        let member = roles(&cluster).await?[role];
+        let mut holders = Vec::new();
+        for _ in 0..5 {
+            holders.push(holder(&cluster, member, "default", 1_000).await?);
+        }
+        let mut collector = cluster.client((member + 1) % 3).await?;
+        let died = millis();
+        cluster.kill(member);
+        if is_back_at_once {
+            cluster.spawn(member);
+        }
+        for _ in &holders {
+            collector.expect("reserve", "RESERVED").await?;
+            let after = millis() - died;
+            ensure!((1_900..3_500).contains(&after), "a job came back after {after} ms");
+        }
+        collector.expect("reserve-with-timeout 3", "TIMED_OUT").await?;
+        for (_, id) in &holders {
+            collector.expect(&format!("delete {id}"), "DELETED").await?;
+        }
+        cluster.spawn(member);
+        cluster.until_all_serve().await?;
+    }
+    Ok(())
+}
+
+pub(super) async fn a_waiter_of_a_dead_member_gets_nothing() -> Result<()> {
+    let cluster = three().await?;
+    let [leader, follower, _] = roles(&cluster).await?;
+    let _lost = waiter(&cluster, follower, "jobs").await?;
+    let mut second = waiter(&cluster, leader, "jobs").await?;
+    cluster.kill(follower);
+    sleep(50).await;
+    super::clients::serve(&cluster, leader, "jobs", &mut second).await
+}
+
+pub(super) async fn members_start_in_every_order_and_two_are_enough() -> Result<()> {
+    let cluster = three().await?;
+    let mut jobs = vec![put(&cluster, 0, "kept", "0 0 1000").await?];
+    for [first, second, third] in [[0, 1, 2], [0, 2, 1], [1, 0, 2], [1, 2, 0], [2, 0, 1], [2, 1, 0]]
+    {
+        cluster.members().into_iter().for_each(|member| cluster.kill(member));
+        for (starting, serving) in [(&[first, second][..], second), (&[third], third)] {
+            starting.iter().for_each(|member| cluster.spawn(*member));
+            cluster.until_serving(serving).await?;
+            let mut client = cluster.client(serving).await?;
+            for job in &jobs {
+                client.expect(&format!("peek {job}"), "FOUND").await?;
+            }
+            jobs.push(client.put("0 0 1000", "x").await?);
+        }
+    }
+    Ok(())
+}
+
+pub(super) async fn one_of_three_alone_serves_nobody() -> Result<()> {
+    let cluster = three().await?;
+    for alone in cluster.members() {
+        cluster.members().into_iter().for_each(|member| cluster.kill(member));
+        cluster.spawn(alone);
+        sleep(3_000).await;
+        ensure!(cluster.client(alone).await.is_err(), "member {alone} accepts clients");
+        ensure!(cluster.status(alone).await.context("no status")?.phase == PHASE_NO_MAJORITY);
+        let check = cluster.ask(alone, Request::Check).await;
+        ensure!(matches!(check, Some(Reply::Check { can_stop: false, .. })), "{check:?}");
+        cluster.spawn((alone + 1) % 3);
+        cluster.until_serving(alone).await?;
+    }
+    Ok(())
+}
+
+pub(super) async fn a_later_leader_is_not_ahead_after_a_long_election() -> Result<()> {
+    let cluster = three().await?;
+    let [leader, survivor, next] = roles(&cluster).await?;
+    [leader, next].into_iter().for_each(|member| cluster.kill(member));
+    sleep(5_000).await;
+    [leader, next].into_iter().for_each(|member| cluster.spawn(member));
+    cluster.until_all_serve().await?;
+    let mut waiter = waiter(&cluster, survivor, "delayed").await?;
+    let began = millis();
+    put(&cluster, next, "delayed", "0 3 60").await?;
+    for member in [next, leader, survivor] {
+        lead(&cluster, member).await?;
+    }
+    waiter.reserved().await?;
+    ensure!(millis() - began >= 3_000, "a delay of 3 s ended after {} ms", millis() - began);
+    Ok(())
+}

@@ -1,0 +1,57 @@
+//! Changes of membership that are interrupted.
+
+use anyhow::{Result, ensure};
+use beanpole_protocol::admin::Request;
+
+use super::clients::{lead, put};
+use crate::cluster::{Cluster, Setup};
+use crate::world::{network, observer, pick, sleep, within};
+
+/// The joint configuration needs both old voters, so the two survivors cannot elect a leader unless one of them has
+/// the second entry. `replace` must bring the cluster back either way, with every acknowledged job.
+pub(super) async fn the_leader_loses_its_disk_while_two_voters_become_three() -> Result<()> {
+    let cluster = Cluster::start(Setup { latency_millis: (2, 5), ..Setup::of(3) }, 2).await?;
+    let (leader, newcomer) = (pick(&[0, 1]), 2);
+    let survivor = 1 - leader;
+    lead(&cluster, leader).await?;
+    let id = cluster.id(leader).await?;
+    let mut jobs = vec![put(&cluster, leader, "kept", "0 0 60").await?];
+    cluster.spawn(newcomer);
+    cluster.until_waiting(newcomer).await?;
+    let add = cluster.ask(leader, Request::Add { address: cluster.member_address(newcomer) });
+    let producer = async {
+        while let Ok(id) = put(&cluster, leader, "kept", "0 0 60").await {
+            jobs.push(id);
+        }
+    };
+    let loss = async {
+        while cluster.status(leader).await.is_none_or(|status| status.voters.len() < 2) {
+            sleep(1).await;
+        }
+        sleep(within(0..12)).await;
+        // The leader and the newcomer may complete the change, and commit jobs that the survivor lacks.
+        network::change(|from, to| (from, to) == (leader, survivor), |way| way.is_cut = true);
+        sleep(pick(&[0, 0, 100])).await;
+        cluster.end(leader, crate::world::Ending::PowerLoss);
+        cluster.lose_disk(leader);
+        network::heal();
+        cluster.spawn(leader);
+        network::reset(leader);
+    };
+    tokio::join!(add, producer, loss);
+    sleep(3_000).await;
+    if cluster.leader_now().await.is_none() {
+        observer::count("no leader in a joint configuration");
+    }
+    let replace = Request::Replace { member: id, address: cluster.member_address(leader) };
+    cluster.order(survivor, replace).await?;
+    cluster.until_all_serve().await?;
+    let mut client = cluster.client(newcomer).await?;
+    for job in jobs {
+        client.expect(&format!("delete {job}"), "DELETED").await?;
+    }
+    sleep(3_000).await;
+    let voters = cluster.status(survivor).await.unwrap_or_default().voters;
+    ensure!(matches!(&voters[..], [set] if set.len() == 3), "the voters are {voters:?}");
+    Ok(())
+}

@@ -1,0 +1,56 @@
+//! Scripts for known cases. Any change of the code gives a seed another meaning, so a bug is kept here, not as a seed.
+//! The seed of a scenario chooses only its timing.
+
+mod clients;
+mod cuts;
+mod deaths;
+mod freezes;
+mod membership;
+mod outages;
+mod sockets;
+
+use std::pin::Pin;
+
+use anyhow::Result;
+
+pub struct Scenario {
+    pub name: &'static str,
+    pub run: fn() -> Pin<Box<dyn Future<Output = Result<()>>>>,
+}
+
+macro_rules! scenarios {
+    ($($module:ident: $($name:ident),+;)+) => {
+        vec![$($(Scenario { name: stringify!($name), run: || Box::pin($module::$name()) }),+),+]
+    };
+}
+
+pub fn all() -> Vec<Scenario> {
+    scenarios! {
+        cuts:
+            an_isolated_member_closes_its_clients_until_it_is_back,
+            clients_of_others_do_not_notice_a_one_way_cut,
+            a_cut_between_two_members_causes_no_election,
+            a_silent_member_that_becomes_leader_serves_its_waiting_clients,
+            the_clock_of_a_deposed_leader_is_not_followed,
+            members_60_ms_apart_keep_their_leader;
+        deaths:
+            reservations_of_a_dead_member_come_back_once_after_two_seconds,
+            a_waiter_of_a_dead_member_gets_nothing,
+            members_start_in_every_order_and_two_are_enough,
+            one_of_three_alone_serves_nobody,
+            a_later_leader_is_not_ahead_after_a_long_election;
+        freezes:
+            jobs_of_a_frozen_member_are_ready_after_their_ttr,
+            waiters_of_a_frozen_member_get_no_jobs_but_keep_their_place,
+            a_member_that_was_frozen_for_long_keeps_its_clients,
+            a_pause_of_all_members_keeps_connections_and_reservations;
+        membership:
+            the_leader_loses_its_disk_while_two_voters_become_three;
+        outages:
+            an_outage_longer_than_the_ttr_buries_nothing,
+            a_lost_quorum_longer_than_the_ttr_buries_nothing,
+            a_rolling_restart_under_load_buries_nothing;
+        sockets:
+            simulated_sockets_behave_as_those_of_linux;
+    }
+}

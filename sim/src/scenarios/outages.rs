@@ -1,0 +1,60 @@
+//! What happens to servers is no failure of a job.
+
+use anyhow::{Result, ensure};
+
+use super::clients::{holder, roles, three};
+use crate::actors::{AGENT, set_rules};
+use crate::cluster::{Cluster, Setup, until};
+use crate::world::sleep;
+
+async fn expect_ready(cluster: &Cluster, id: u64) -> Result<()> {
+    let state = async || {
+        let mut client = cluster.client(0).await.ok()?;
+        let state = client.stats(&format!("stats-job {id}"), &["state"]).await.ok()?;
+        state.filter(|state| state != "reserved")
+    };
+    let state = until("the end of a reservation", state).await?;
+    ensure!(state == "ready", "job {id} is {state}");
+    Ok(())
+}
+
+pub(super) async fn an_outage_longer_than_the_ttr_buries_nothing() -> Result<()> {
+    let cluster = Cluster::start(Setup::of(1), 1).await?;
+    set_rules(&cluster, "*", &["max_failures=1"]).await?;
+    let (_holder, id) = holder(&cluster, 0, "default", 3).await?;
+    cluster.kill(0);
+    sleep(4_000).await;
+    cluster.spawn(0);
+    expect_ready(&cluster, id).await
+}
+
+pub(super) async fn a_lost_quorum_longer_than_the_ttr_buries_nothing() -> Result<()> {
+    let cluster = three().await?;
+    set_rules(&cluster, "*", &["max_failures=1"]).await?;
+    let [leader, others @ ..] = roles(&cluster).await?;
+    let (_holder, id) = holder(&cluster, leader, "default", 3).await?;
+    others.iter().for_each(|member| cluster.set_frozen(*member, true));
+    sleep(5_000).await;
+    others.iter().for_each(|member| cluster.set_frozen(*member, false));
+    expect_ready(&cluster, id).await
+}
+
+pub(super) async fn a_rolling_restart_under_load_buries_nothing() -> Result<()> {
+    let cluster = three().await?;
+    set_rules(&cluster, "*", &["max_failures=1"]).await?;
+    cluster.start_agent(AGENT, None).await?;
+    let (mut behind_agent, kept) = holder(&cluster, AGENT, "default", 600).await?;
+    for member in cluster.members() {
+        let (_holder, id) = holder(&cluster, member, "default", 600).await?;
+        cluster.terminate(member).await?;
+        cluster.spawn(member);
+        cluster.until_all_serve().await?;
+        expect_ready(&cluster, id).await?;
+    }
+    let (mut closed, id) = holder(&cluster, 0, "default", 600).await?;
+    cluster.others(0).into_iter().for_each(|member| cluster.kill(member));
+    ensure!(closed.reply().await.is_err(), "a member without a quorum closes its clients");
+    cluster.others(0).into_iter().for_each(|member| cluster.spawn(member));
+    expect_ready(&cluster, id).await?;
+    behind_agent.expect(&format!("touch {kept}"), "TOUCHED").await
+}
