@@ -11,7 +11,7 @@ use crate::cli::health::{self, HealthArguments, HealthError};
 use crate::cli::{
     AgentArguments, Arguments, BackupArguments, EXIT_USAGE, Invocation, TopArguments, UsageError,
 };
-use crate::cli::{SalvageArguments, pages, tube};
+use crate::cli::{SalvageArguments, help_or_error, pages, tube};
 use crate::config::{Loaded, LogFormat};
 use crate::demo;
 use crate::import;
@@ -52,7 +52,11 @@ fn invoke() -> ExitCode {
         Ok(bug) => bug,
         Err(unknown) => return end(EXIT_USAGE, &unknown),
     };
-    let invocation = Invocation::read(std::env::args_os());
+    let invocation = match tube::CommandLine::read(std::env::args_os()) {
+        Some(Ok(line)) => return manage_tubes(&line, end),
+        Some(Err(error)) => help_or_error(&error),
+        None => Invocation::read(std::env::args_os()),
+    };
     if invocation.as_ref().is_ok_and(Invocation::copies_jobs) {
         // Only the user may read the bodies of jobs.
         rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o077));
@@ -60,10 +64,7 @@ fn invoke() -> ExitCode {
     match invocation {
         Ok(Invocation::Serve(arguments)) => serve(&arguments, bug, end),
         Ok(Invocation::Cluster(arguments)) => manage(arguments, end),
-        Ok(Invocation::Tube(arguments)) => {
-            let data_dir = std::env::var_os("BEANPOLE_DATA_DIR");
-            answered(tube::run(&arguments, data_dir, &mut std::io::stdout().lock()), end)
-        }
+        Ok(Invocation::Tube(arguments)) => manage_tubes(&(&arguments).into(), end),
         Ok(Invocation::Demo(arguments)) => match demo::run(&arguments) {
             Ok(()) => ExitCode::SUCCESS,
             Err(error) => end(EXIT_FAILED, &Chain(&error)),
@@ -232,6 +233,14 @@ fn manage(
             answered(cluster::run(&arguments, data_dir, &mut std::io::stdout().lock()), end)
         }
     }
+}
+
+fn manage_tubes(
+    line: &tube::CommandLine,
+    end: impl Fn(u8, &dyn std::fmt::Display) -> ExitCode,
+) -> ExitCode {
+    let data_dir = std::env::var_os("BEANPOLE_DATA_DIR");
+    answered(tube::run_line(line, data_dir, &mut std::io::stdout().lock()), end)
 }
 
 /// The exit status for what a member has answered.

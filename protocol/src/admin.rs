@@ -1,6 +1,7 @@
 //! What an operator may ask of a running member, and what it answers: one line of JSON each way over the
 //! Unix socket [`SOCKET_NAME`] in the member's data directory.
 
+mod failed;
 #[cfg(test)]
 mod tests;
 mod tubes;
@@ -12,11 +13,15 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::failed::{
+    FailedGroup, FailedSelection, FailedSummary, FailureReason, FailureStatus, TRASH_PREFIX,
+};
 pub use self::tubes::{
-    HeldJob, JOB_BODY_PIECE_BYTES_MAX, JOB_START_BYTES_MAX, JobBody, JobChange, JobChangeRequest,
-    JobDetails, JobRequest, JobSelection, JobSort, JobState, JobStatus, JobsChanged, JobsPage,
-    JobsRequest, PAGE_MAX, PatternRules, PauseRequest, PutRequest, RulesChange, TubeSort,
-    TubeStatus, TubesPage, TubesRequest, WorkerStatus, WorkersPage,
+    BodyMatch, HeldJob, JOB_BODY_PIECE_BYTES_MAX, JOB_START_BYTES_MAX, JobBody, JobChange,
+    JobChangeRequest, JobDetails, JobRequest, JobSelection, JobSort, JobState, JobStatus,
+    JobsChanged, JobsPage, JobsRequest, PAGE_MAX, PatternRules, PauseRequest, PutRequest,
+    RulesChange, ScheduleStatus, TubeSort, TubeStatus, TubesPage, TubesRequest, WorkerStatus,
+    WorkersPage,
 };
 
 /// The name of the socket in the data directory.
@@ -107,6 +112,12 @@ pub enum Request {
         /// The member addresses that will be added, HOST:PORT.
         addresses: Vec<String>,
     },
+    /// Count the failed jobs.
+    Failed(FailedSelection),
+    /// List the schedules with their last and next runs.
+    Schedules,
+    /// Report the memory and disk usage of all reachable members.
+    Usage,
 }
 
 /// Which checkpoint is wanted.
@@ -203,6 +214,18 @@ pub enum Reply {
     Rules {
         /// In the order in which patterns win.
         rules: Vec<PatternRules>,
+    },
+    /// The numbers of failed jobs.
+    Failed(FailedSummary),
+    /// The schedules.
+    Schedules {
+        /// In order of their tubes.
+        schedules: Vec<ScheduleStatus>,
+    },
+    /// Memory and disk usage.
+    Usage {
+        /// The members that have answered.
+        members: Vec<MemberUsage>,
     },
     /// It is not done.
     Refused {
@@ -347,6 +370,21 @@ pub struct MemoryStatus {
     pub resident: u64,
     /// What it counts itself, each with a limit.
     pub shares: Vec<ShareStatus>,
+}
+
+/// The memory and disk usage of one member, bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
+pub struct MemberUsage {
+    /// Its id.
+    pub member: u64,
+    /// The resident memory of its process.
+    pub memory_resident: u64,
+    /// Its memory budget.
+    pub memory_budget: u64,
+    /// Its free disk space; `None` without a data directory.
+    pub disk_free: Option<u64>,
+    /// Whether it refuses puts for lack of disk space.
+    pub is_disk_full: bool,
 }
 
 /// A share of the budget.

@@ -39,4 +39,7 @@ pub use reply_decoder::{REPLY_BODY_BYTES_MAX, ReplyDecodeError, ReplyDecoder};
 pub use request::{Refusal, Request};
 pub use tube_name::{InvalidTubeName, TUBE_NAME_LENGTH_MAX, TubeName};
 pub use tube_pattern::{InvalidTubePattern, TubePattern};
-pub use tube_rules::{RuleError, TubeRule, TubeRules, canonical_rule, known_key};
+pub use tube_rules::{
+    RuleError, SCHEDULED_PRIORITY, SCHEDULED_TTR_DEFAULT, TubeRule, TubeRules, canonical_rule,
+    known_key,
+};

@@ -65,6 +65,24 @@ impl TubePattern {
         rest.ends_with(last)
     }
 
+    /// Whether every tube matches that matches `other`.
+    pub fn covers(&self, other: &Self) -> bool {
+        // Only a `*` of this pattern can match a `*` of the other.
+        self.matches(other.as_str())
+    }
+
+    /// Whether some tube matches both patterns.
+    pub fn overlaps(&self, other: &Self) -> bool {
+        let (Some((_, end)), Some((_, other_end))) =
+            (self.0.rsplit_once('*'), other.0.rsplit_once('*'))
+        else {
+            return self.covers(other) || other.covers(self);
+        };
+        let (start, other_start) = (self.prefix(), other.prefix());
+        (start.starts_with(other_start) || other_start.starts_with(start))
+            && (end.ends_with(other_end) || other_end.ends_with(end))
+    }
+
     /// The order in which patterns win if several match a tube, the first one first: a name before all others,
     /// then the most fixed characters, then the order of their bytes.
     pub fn precedence(&self) -> impl Ord + use<> {

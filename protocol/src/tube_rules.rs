@@ -9,7 +9,16 @@ use serde::{Deserialize, Serialize};
 use crate::duration::{DurationError, format_seconds, parse_seconds};
 use crate::tube_name::{InvalidTubeName, TubeName};
 
-/// The most delays in `retry_delays`.
+/// The priority of jobs that a schedule puts: the first that is not urgent.
+pub const SCHEDULED_PRIORITY: u32 = 1024;
+
+/// The TTR of such jobs without `schedule_ttr`, seconds.
+pub const SCHEDULED_TTR_DEFAULT: u32 = 60;
+
+/// The longest `schedule_zone`, bytes.
+const ZONE_BYTES_MAX: usize = 64;
+
+/// The most delays in `retry_delays` and `backoff`.
 const RETRY_DELAYS_MAX: usize = 16;
 
 /// The longest `schedule_body`, bytes.
@@ -33,16 +42,20 @@ pub enum TubeRule {
     MaxJobs(u64),
     /// With so many reserved jobs of the tube, workers wait.
     MaxReserved(u64),
-    /// When a job is put, as five fields of cron in UTC.
+    /// When a job is put, as five fields of cron.
     Schedule(String),
     /// The body of that job.
     ScheduleBody(String),
     /// Its time to run.
     ScheduleTtr(u32),
+    /// As `RetryDelays`, but also after a worker has disconnected.
+    Backoff(Vec<u32>),
+    /// The IANA time zone of the schedule; UTC without it.
+    ScheduleZone(String),
 }
 
 /// The keys of the rules, in their order.
-const KEYS: [&str; 9] = [
+const KEYS: [&str; 11] = [
     "max_failures",
     "failed_to",
     "retry_delays",
@@ -52,6 +65,8 @@ const KEYS: [&str; 9] = [
     "schedule",
     "schedule_body",
     "schedule_ttr",
+    "backoff",
+    "schedule_zone",
 ];
 
 /// The shorthands of cron. They are expanded when parsed, because 0.2.0 can only run five fields.
@@ -97,8 +112,11 @@ pub enum RuleError {
     #[error("invalid {0}: the minimum duration is 1s; `{0}=` removes the rule")]
     Zero(&'static str),
     /// There are too many delays.
-    #[error("invalid retry_delays: expected at most {RETRY_DELAYS_MAX} durations")]
-    Delays,
+    #[error("invalid {0}: expected at most {RETRY_DELAYS_MAX} durations")]
+    Delays(&'static str),
+    /// The value cannot be the name of a time zone.
+    #[error("invalid schedule_zone `{0}`: expected an IANA time zone such as Europe/Berlin")]
+    Zone(String),
     /// The value is not a tube.
     #[error("invalid dead-letter tube: {0}")]
     Tube(#[from] InvalidTubeName),
@@ -127,14 +145,8 @@ impl TubeRule {
                 Self::MaxFailures(u32::try_from(count(key, typed, 1, 1_000_000)?).expect("it fits"))
             }
             "failed_to" => Self::FailedTo(TubeName::new(typed.as_bytes())?),
-            "retry_delays" => {
-                let delays: Vec<u32> =
-                    typed.split(',').map(|one| seconds(key, one)).collect::<Result<_, _>>()?;
-                if delays.len() > RETRY_DELAYS_MAX {
-                    return Err(RuleError::Delays);
-                }
-                Self::RetryDelays(delays)
-            }
+            "retry_delays" => Self::RetryDelays(delays(key, typed)?),
+            "backoff" => Self::Backoff(delays(key, typed)?),
             "expire" => Self::Expire(seconds(key, typed)?),
             "max_jobs" => Self::MaxJobs(count(key, typed, 0, COUNT_MAX)?),
             "max_reserved" => Self::MaxReserved(count(key, typed, 1, COUNT_MAX)?),
@@ -143,6 +155,7 @@ impl TubeRule {
                 return Err(RuleError::Body);
             }
             "schedule_body" => Self::ScheduleBody(value.to_owned()),
+            "schedule_zone" => Self::ScheduleZone(zone(typed)?),
             _ => Self::ScheduleTtr(seconds(key, typed)?),
         })
     }
@@ -157,12 +170,14 @@ impl TubeRule {
         match self {
             Self::MaxFailures(count) => count.to_string(),
             Self::FailedTo(tube) => tube.to_string(),
-            Self::RetryDelays(delays) => {
+            Self::RetryDelays(delays) | Self::Backoff(delays) => {
                 delays.iter().map(|delay| format_seconds(*delay)).collect::<Vec<_>>().join(",")
             }
             Self::Expire(seconds) | Self::ScheduleTtr(seconds) => format_seconds(*seconds),
             Self::MaxJobs(count) | Self::MaxReserved(count) => count.to_string(),
-            Self::Schedule(text) | Self::ScheduleBody(text) => text.clone(),
+            Self::Schedule(text) | Self::ScheduleBody(text) | Self::ScheduleZone(text) => {
+                text.clone()
+            }
         }
     }
 
@@ -177,6 +192,8 @@ impl TubeRule {
             Self::Schedule(_) => 6,
             Self::ScheduleBody(_) => 7,
             Self::ScheduleTtr(_) => 8,
+            Self::Backoff(_) => 9,
+            Self::ScheduleZone(_) => 10,
         }
     }
 }
@@ -225,6 +242,10 @@ impl TubeRules {
         schedule_body: ScheduleBody(String);
         /// See [`TubeRule::ScheduleTtr`].
         schedule_ttr: ScheduleTtr(u32);
+        /// See [`TubeRule::Backoff`].
+        backoff: Backoff(Vec<u32>);
+        /// See [`TubeRule::ScheduleZone`].
+        schedule_zone: ScheduleZone(String);
     }
 
     /// Adds a rule in the place of the one with the same key.
@@ -299,6 +320,21 @@ fn seconds(key: &'static str, typed: &str) -> Result<u32, RuleError> {
     }
 }
 
+fn delays(key: &'static str, typed: &str) -> Result<Vec<u32>, RuleError> {
+    let delays: Vec<u32> =
+        typed.split(',').map(|one| seconds(key, one)).collect::<Result<_, _>>()?;
+    if delays.len() > RETRY_DELAYS_MAX { Err(RuleError::Delays(key)) } else { Ok(delays) }
+}
+
+/// Checks only the form of the name. The leader looks it up.
+fn zone(typed: &str) -> Result<String, RuleError> {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"/_+-".contains(&byte);
+    match typed.len() <= ZONE_BYTES_MAX && typed.bytes().all(is_allowed) {
+        true => Ok(typed.to_owned()),
+        false => Err(RuleError::Zone(typed.to_owned())),
+    }
+}
+
 fn schedule(typed: &str) -> Result<String, RuleError> {
     let shorthand = SCHEDULE_SHORTHANDS.iter().find(|(name, _)| name.eq_ignore_ascii_case(typed));
     let fields: Vec<_> = shorthand.map_or(typed, |(_, fields)| fields).split_whitespace().collect();
@@ -334,6 +370,8 @@ mod tests {
             ("schedule= */5  * * * mon ", "schedule=*/5 * * * mon"),
             ("schedule_body={\"a\": 1} ", "schedule_body={\"a\": 1} "),
             ("schedule_ttr=2h", "schedule_ttr=2h"),
+            ("backoff=10s,60", "backoff=10s,1m"),
+            ("schedule-zone= Etc/GMT+1", "schedule_zone=Etc/GMT+1"),
         ] {
             let rule = read(typed).expect(typed);
             assert_eq!(rule.to_string(), written);
@@ -350,6 +388,8 @@ mod tests {
             ("failed_to=a b", "invalid tube name"),
             ("retry_delays=10s,,1m", "such as 90s"),
             ("retry_delays=1,1,1,1,1,1,1,1,1,1,1,1,1,1,1,1,1", "at most 16"),
+            ("backoff=1,1,1,1,1,1,1,1,1,1,1,1,1,1,1,1,1", "invalid backoff"),
+            ("schedule_zone=../passwd", "IANA time zone"),
             ("expire=0", "minimum duration is 1s"),
             ("expire=1M", "M is ambiguous"),
             ("schedule=@reboot", "five fields"),

@@ -130,15 +130,17 @@ fn command<T: Parser>(
     words: &[OsString],
     invocation: impl Fn(T) -> Invocation,
 ) -> Result<Invocation, UsageError> {
-    match T::try_parse_from(words) {
-        Ok(read) => Ok(invocation(read)),
-        Err(error) if error.use_stderr() => {
-            let text = error.to_string();
-            let text = text.strip_prefix("error: ").unwrap_or(&text);
-            Err(UsageError::OfCommand(text.trim_end().to_owned()))
-        }
-        Err(help) => Ok(Invocation::Help(help.to_string())),
+    T::try_parse_from(words).map(invocation).or_else(|error| help_or_error(&error))
+}
+
+/// Separates a request for help from a usage error: clap returns both as errors.
+pub(crate) fn help_or_error(error: &clap::Error) -> Result<Invocation, UsageError> {
+    let text = error.to_string();
+    if !error.use_stderr() {
+        return Ok(Invocation::Help(text));
     }
+    let text = text.strip_prefix("error: ").unwrap_or(&text);
+    Err(UsageError::OfCommand(text.trim_end().to_owned()))
 }
 
 #[cfg(test)]

@@ -12,7 +12,7 @@ use crate::access::token::TokenArguments;
 
 use super::cluster::ClusterArguments;
 use super::health::HealthArguments;
-use super::tube::TubeArguments;
+use super::tube::CommandLine;
 use super::{
     AgentArguments, Arguments, BackupArguments, DemoArguments, ImportArguments, MoveArguments,
     RestoreArguments, SalvageArguments, TopArguments,
@@ -52,7 +52,7 @@ fn program() -> Command {
         TopArguments::command().name("top"),
         AgentArguments::command().name("agent"),
         ClusterArguments::command().name("cluster"),
-        TubeArguments::command().name("tube"),
+        CommandLine::definition().name("tube"),
         BackupArguments::command().name("backup"),
         RestoreArguments::command().name("restore"),
         SalvageArguments::command().name("recover"),

@@ -131,7 +131,7 @@ const scenarios = {
     await reach(link(page, "$(alert(1))"), "Enter");
     await page.getByRole("heading", { name: "$(alert(1))" }).waitFor();
     await reach(page.getByRole("checkbox", { name: /^Job/ }), "Space");
-    await reach(page.getByRole("form", { name: "Selected jobs" }).getByText("Delete"), "Enter");
+    await reach(page.getByRole("form", { name: "Jobs" }).getByText("Delete"), "Enter");
     await page.getByText("The jobs are moved to a trash").waitFor();
     await reach(button(page, "Delete"), "Enter");
     await page.getByText("Done: 1 job").waitFor();
@@ -168,6 +168,7 @@ const scenarios = {
     await visit("overview", button(page, "Live"));
     await visit("workers", link(page, "Workers"));
     await visit("members", link(page, "Members"));
+    await visit("buried", link(page, /^Failed$/));
     await link(page, "Search").click();
     await page.getByLabel("Body contains").fill("amount");
     await visit("search", button(page, "Search"));
@@ -194,6 +195,36 @@ const scenarios = {
     await page.getByRole("textbox", { name: "Name" }).fill(markup);
     await visit("refusal", button(page, "Show"));
     assert((await page.getByRole("alert").innerText()).includes(markup));
+  },
+
+  /** Laravel's jobs in `mail.send` and Symfony's in `video.encode` have crashed their workers, two of each. */
+  async retry(page) {
+    await logIn(page);
+    await link(page, /^Failed$/).click();
+    await inspect(page, "failed");
+    const rows = (/** @type {string} */ name) => page.getByRole("table", { name }).getByRole("row");
+    for (const [tube, name] of [["mail.send", "SendMail"], ["video.encode", "App\\Message\\SendMail"]]) {
+      const group = await rows("Groups").filter({ hasText: tube }).innerText();
+      assert.match(group, /worker disconnected\s+failed\s+2\s/);
+      const jobs = await rows("Jobs").filter({ hasText: tube }).allInnerTexts();
+      assert.strictEqual(jobs.length, 2);
+      for (const job of jobs) assert(job.includes(`\t${name}\t`) && /ago\s+3\s+127\.0\.0\.1:/.test(job), job);
+    }
+    await rows("Jobs").getByRole("rowheader").getByRole("link").first().click();
+    await page.getByText("after 3 attempts").waitFor();
+    await inspect(page, "failed-job");
+    await link(page, /^failed$/).click();
+    await page.getByRole("columnheader", { name: "Class" }).waitFor();
+    await inspect(page, "dead-letters");
+    await link(page, "Schedules").click();
+    await button(page, "Run now").waitFor();
+    await inspect(page, "schedules");
+    await tell("fix the cause");
+    await link(page, /^Failed$/).click();
+    await button(page, "Retry all 4").click();
+    await page.getByText("Done: 4 jobs").waitFor();
+    await link(page, "Back").click();
+    await page.getByText("No failed jobs.").waitFor();
   },
 
   /** Many tubes, one of which, `mail`, has half of all jobs. The last of all jobs has a script. */

@@ -24,7 +24,7 @@ const ODD_TUBE: &str = "$(alert(1));lt;/../+x_";
 const JOBS: u64 = 50_000;
 
 /// Chromium, driven by a scenario of the script.
-struct Person {
+pub(crate) struct Person {
     process: Child,
     input: ChildStdin,
     lines: BufReader<ChildStdout>,
@@ -32,7 +32,7 @@ struct Person {
 
 impl Person {
     /// `None` if there is no browser here, or nothing to drive it with.
-    fn start(scenario: &str, port: u16) -> Option<Self> {
+    pub(crate) fn start(scenario: &str, port: u16) -> Option<Self> {
         let probe = Command::new("node")
             .args(["-e", "require('playwright-core'); require('axe-core')"])
             .output();
@@ -62,17 +62,17 @@ impl Person {
     }
 
     /// Waits until the person has come so far.
-    fn wait_for(&mut self, line: &str) {
+    pub(crate) fn wait_for(&mut self, line: &str) {
         let mut said = String::new();
         self.lines.read_line(&mut said).expect("it writes text");
         assert_eq!(said.trim_end(), line, "the script has failed: see above");
     }
 
-    fn go_on(&mut self) {
+    pub(crate) fn go_on(&mut self) {
         writeln!(self.input, "done").expect("it reads");
     }
 
-    fn finish(mut self) {
+    pub(crate) fn finish(mut self) {
         let status = self.process.wait().expect("it is our child");
         assert!(status.success(), "the script has failed: see above");
     }

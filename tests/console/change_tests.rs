@@ -9,7 +9,12 @@ use crate::support::{PATIENCE, now};
 
 /// Sends a form for a change of jobs, and returns the page that says that it is done.
 pub(super) fn act(visitor: &Visitor, form: &str) -> String {
-    let begun = visitor.post("/act", form);
+    submit(visitor, "/act", form)
+}
+
+/// The same for a form with another address.
+pub(super) fn submit(visitor: &Visitor, path: &str, form: &str) -> String {
+    let begun = visitor.post(path, form);
     let address = begun.head.lines().find_map(|line| line.strip_prefix("location: "));
     let deadline = now() + PATIENCE;
     loop {
@@ -32,6 +37,17 @@ fn a_state_that_a_change_leaves_alone_does_not_stand_for_all() {
     assert!(peek().starts_with("FOUND"));
     act(&ann, "do=purge&tube=mail&state=ready");
     assert_eq!(peek(), "NOT_FOUND");
+}
+
+#[test]
+fn the_scope_of_the_action_row_decides_between_selected_and_all_jobs() {
+    let dir = tempfile::tempdir().expect("a temporary directory can be made");
+    let (mut server, port) = guarded(dir.path());
+    (0..3).for_each(|_| drop(put(&mut server, "mail", b"hello").expect("it is served")));
+    let (ann, form) = (Visitor::new(port), "do=bury&tube=mail&state=ready");
+    assert_eq!(ann.post("/act", &format!("{form}&scope=selected")).status, 400);
+    assert!(act(&ann, &format!("{form}&scope=selected&job=1")).contains("Done: 1 job"));
+    assert!(act(&ann, &format!("{form}&scope=all&job=2")).contains("Done: 2 jobs"));
 }
 
 #[test]

@@ -5,11 +5,13 @@ mod change_tests;
 mod form;
 mod form_tests;
 mod guard_tests;
+mod page_tests;
 mod proxy_tests;
 
 use std::path::Path;
 use std::{fs, io};
 
+pub(crate) use self::browser_tests::Person;
 use crate::metrics::{Answer, port, send};
 use crate::support::{Server, ServerOptions, Target};
 
@@ -17,7 +19,7 @@ use crate::support::{Server, ServerOptions, Target};
 const PASSWORD: &str = "a bean is 7 pods";
 
 /// Flags for a console that asks for [`PASSWORD`], which is put into `dir`.
-fn flags(dir: &Path) -> Vec<String> {
+pub(crate) fn flags(dir: &Path) -> Vec<String> {
     let file = dir.join("password");
     fs::write(&file, format!("{PASSWORD}\n")).expect("the directory is writable");
     let file = file.to_str().expect("it is ASCII");
@@ -29,7 +31,7 @@ pub(crate) fn guarded(dir: &Path) -> (Server, u16) {
     start(ServerOptions { flags: flags(dir), ..Default::default() })
 }
 
-fn start(options: ServerOptions) -> (Server, u16) {
+pub(crate) fn start(options: ServerOptions) -> (Server, u16) {
     let server = Server::start(Target::Beanpole, options);
     let port = port(&server.log()).expect("the log names the port");
     (server, port)

@@ -175,7 +175,7 @@ impl Deployment {
 }
 
 /// One shell command. It replaces the shell, so that signals reach it.
-fn shell(dir: &Path, line: &str) -> Command {
+pub(super) fn shell(dir: &Path, line: &str) -> Command {
     let line = line
         .strip_prefix("beanpole ")
         .map_or_else(|| line.to_owned(), |rest| format!("\"$0\" {rest}"));
@@ -187,7 +187,7 @@ fn shell(dir: &Path, line: &str) -> Command {
     command
 }
 
-fn succeed(command: &mut Command) -> String {
+pub(super) fn succeed(command: &mut Command) -> String {
     let output = command.output().expect("it starts");
     assert!(output.status.success(), "{command:?}: {output:?}");
     String::from_utf8_lossy(&output.stdout).into_owned()

@@ -1,5 +1,7 @@
-//! Real Laravel and Symfony applications, configured from docs/CLIENTS.md, while members and the agent restart.
+//! Real Laravel and Symfony applications, configured from docs/CLIENTS.md, while members and the agent restart,
+//! and while their jobs crash.
 
 mod application;
 mod deployment;
 mod restart_tests;
+mod retry_tests;

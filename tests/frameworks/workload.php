@@ -27,6 +27,10 @@ function perform(string $name, callable $dispatch): void
     if ($kind === 'poison') {
         posix_kill(getmypid(), SIGKILL);
     }
+    if ($kind === 'broken' && !file_exists('fixed')) {
+        record('crashed', "$name " . hrtime(true));
+        posix_kill(getmypid(), SIGKILL);
+    }
     if ($kind === 'hold') {
         // A worker that has dispatched a job has sent `use`, which changes how pheanstalk reconnects.
         $dispatch("child-$name");

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::Left;
 use crate::support::{
@@ -66,6 +66,44 @@ fn a_server_upgraded_from_format_2_keeps_its_tools_while_it_can_be_downgraded() 
     }
     assert_eq!(status(&data)["level"], 2);
     assert_eq!(format_of(&data), 2);
+}
+
+#[test]
+fn dead_letters_of_format_2_have_an_unknown_origin_and_can_be_retried_after_the_upgrade() {
+    let tube = |data: &Path, line: &str| {
+        let arguments: Vec<_> = line.split(' ').collect();
+        run_to_end(&mut tube_command(data, &arguments)).expect("it ends")
+    };
+    let left = Left::of_format(2, "rules");
+    let (server, data) = (left.server(), left.data(1));
+    let failed: Value =
+        serde_json::from_str(&tube(&data, "failed failed --json").stdout).expect("JSON");
+    for (at, id) in [1, 11].into_iter().enumerate() {
+        let job = &failed["jobs"][at];
+        let found = json!([job["id"], job["failure"]["origin"], job["failure"]["reason"]]);
+        assert_eq!(found, json!([id, null, "unknown"]), "{failed}");
+    }
+    for line in ["retry * --yes", "set x backoff=1s", "set x schedule=@daily schedule_zone=UTC"] {
+        let refused = tube(&data, line);
+        assert!(refused.stdout.contains("level 3") && refused.code == Some(1), "{refused:?}");
+    }
+    assert_eq!(format_of(&data), 2);
+    drop(server);
+
+    // With a second member, the level rises at once.
+    let mut cluster =
+        Cluster::waiting(ClusterOptions { members: 2, ..cluster_options() }).expect("it starts");
+    cluster.kill(0);
+    fs::remove_dir_all(cluster.data(0)).expect("a process was there");
+    fs::rename(Left::of_format(2, "rules").data(1), cluster.data(0)).expect("both are temporary");
+    cluster.restart(0);
+    cluster.add(0, 1).unwrap_or_else(|why| panic!("{why}\n{}", cluster.logs()));
+    cluster.wait_for("the level to rise", PATIENCE, |it| status(&it.data(0))["level"] == NEWEST);
+    let buried = tube(&cluster.data(0), "retry * --yes");
+    assert_eq!(buried.stdout, "jobs retried: 4\n");
+    assert!(buried.stderr.contains("unknown origin are skipped"), "{buried:?}");
+    let unknown = tube(&cluster.data(0), "retry * --unknown-to early --yes");
+    assert_eq!(unknown.stdout, "jobs retried: 2\n");
 }
 
 #[test]

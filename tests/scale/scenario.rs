@@ -135,7 +135,7 @@ impl Scenario<'_> {
 }
 
 /// Puts jobs with random priorities into this many tubes in turn.
-fn fill(client: &mut Client, jobs: u64, tubes: u64) {
+pub(super) fn fill(client: &mut Client, jobs: u64, tubes: u64) {
     let mut random = Random::new(1);
     for first in (0..jobs).step_by(PIPELINED as usize) {
         let numbers = first..jobs.min(first + PIPELINED);
@@ -152,7 +152,7 @@ fn fill(client: &mut Client, jobs: u64, tubes: u64) {
     }
 }
 
-fn has_jobs(client: &mut Client, stats: &str, state: &str, count: u64) -> bool {
+pub(super) fn has_jobs(client: &mut Client, stats: &str, state: &str, count: u64) -> bool {
     let reply = client.ask(stats).expect("the server answers");
     reply.contains(&format!("\ncurrent-jobs-{state}: {count}\n"))
 }

@@ -2,6 +2,7 @@
 
 mod change_tests;
 mod concurrent_tests;
+mod failed_tests;
 mod page_tests;
 
 use std::io::{BufRead, BufReader, Write};
@@ -66,7 +67,7 @@ fn change(data: &Path, selection: &JobSelection, change: &JobChange) -> u64 {
     let (mut changed, mut after) = (0, None);
     loop {
         let (selection, change) = (selection.clone(), change.clone());
-        let request = JobChangeRequest { selection, change, after };
+        let request = JobChangeRequest { selection, change, after, limit: None };
         let step = match ask(data, &Request::ChangeJobs(request)) {
             Reply::JobsChanged(step) => step,
             other => panic!("nothing is changed: {other:?}"),

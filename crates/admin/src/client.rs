@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use super::ask::{AskError, ask, ask_within};
 use beanpole_protocol::admin::{
-    ClusterStatus, JobChangeRequest, JobDetails, JobRequest, JobsChanged, JobsPage, JobsRequest,
-    PatternRules, PauseRequest, PutRequest, RecentRefusals, RefusedPuts, Reply, Request,
-    RulesChange, TubeStatus, TubesPage, TubesRequest, WorkersPage,
+    ClusterStatus, FailedSelection, FailedSummary, JobChangeRequest, JobDetails, JobRequest,
+    JobsChanged, JobsPage, JobsRequest, MemberUsage, PatternRules, PauseRequest, PutRequest,
+    RecentRefusals, RefusedPuts, Reply, Request, RulesChange, ScheduleStatus, TubeStatus,
+    TubesPage, TubesRequest, WorkersPage,
 };
 
 /// The member has refused a request, for this reason.
@@ -104,6 +105,13 @@ impl<T: Transport> Client<T> {
             Request::Refusals, Reply::Refusals { puts, recent } => (puts, recent);
         /// The tubes whose next jobs have waited longest, with these times in seconds.
         waits() -> BTreeMap<String, u64>: Request::Waits, Reply::Waits { tubes } => tubes;
+        /// The numbers of failed jobs.
+        failed(selection: FailedSelection) -> FailedSummary:
+            Request::Failed(selection), Reply::Failed(summary) => summary;
+        /// The schedules with their last and next runs.
+        schedules() -> Vec<ScheduleStatus>: Request::Schedules, Reply::Schedules { schedules } => schedules;
+        /// The memory and disk usage of the members that answer.
+        usage() -> Vec<MemberUsage>: Request::Usage, Reply::Usage { members } => members;
         /// One step of a bulk command.
         change(step: JobChangeRequest) -> JobsChanged:
             Request::ChangeJobs(step), Reply::JobsChanged(changed) => changed;

@@ -85,7 +85,12 @@ impl Group {
             ids: self.ids.clone(),
             ..JobSelection::default()
         };
-        JobChangeRequest { selection, change: verb.change(&self.tube, to), after: None }
+        JobChangeRequest {
+            selection,
+            change: verb.change(&self.tube, to),
+            after: None,
+            limit: None,
+        }
     }
 
     /// The tube to which the change moves the jobs, if it does.

@@ -2,6 +2,7 @@
 
 use std::str::FromStr;
 
+use beanpole_protocol::admin::PAGE_MAX;
 use beanpole_protocol::{TubeName, TubePattern, parse_seconds};
 
 /// Names and values, in their order.
@@ -81,6 +82,16 @@ impl Fields {
     /// The id of a job.
     pub(super) fn id(&self) -> Result<u64, BadField> {
         self.number("id")?.ok_or_else(|| BadField("The `id` parameter is missing.".to_owned()))
+    }
+
+    /// The ids of the selected jobs.
+    pub(super) fn jobs(&self) -> Result<Vec<u64>, BadField> {
+        let ids = self.all("job").map(str::parse).collect::<Result<Vec<u64>, _>>();
+        let ids = ids.map_err(|_| BadField("Invalid job ID: expected a number.".to_owned()))?;
+        match ids.len() {
+            0..=PAGE_MAX => Ok(ids),
+            _ => Err(BadField(format!("Too many jobs: select at most {PAGE_MAX}."))),
+        }
     }
 
     /// The name of a tube.

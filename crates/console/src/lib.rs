@@ -3,7 +3,7 @@
 //! It is served by the port for metrics, in the thread of that port. All that it shows and does are requests of the
 //! admin socket, which `member` sends to the runtime of the server. `site` lets requests in and finds their page in
 //! `pages`, and `guard` and `sessions` say who may look and act. `change` makes changes of many jobs, `journal`
-//! remembers who made them, and `history` has the figures for the plots.
+//! remembers who made them, and `history` and `tube_histories` have the figures for the plots.
 //!
 //! Names and bodies are from strangers. Only templates write HTML, and they escape all that is put into them.
 
@@ -23,6 +23,7 @@ mod sessions;
 mod site;
 mod state;
 mod trash;
+mod tube_histories;
 mod words;
 
 pub use password::{Password, PasswordError};

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use super::history::{Sample, Span};
+use super::history::{SPANS, Sample, Span};
 use super::words;
 
 /// The picture without the room for labels.
@@ -11,6 +11,22 @@ const HEIGHT: f64 = 100.0;
 
 /// Samples that are farther apart than this part of the span have a gap between them.
 const GAP: f64 = 0.01;
+
+/// The plots of a page, with the choice of their span.
+pub(super) struct Graphs {
+    pub(super) plots: Vec<Plot>,
+    pub(super) span: Span,
+    /// The name and the address of each span.
+    pub(super) spans: [(&'static str, String); SPANS.len()],
+}
+
+impl Graphs {
+    /// `address` is that of the page, ready for another field.
+    pub(super) fn new(samples: &[Sample], span: Span, address: &str) -> Self {
+        let spans = SPANS.map(|span| (span.name(), format!("{address}span={}", span.name())));
+        Self { plots: plots(samples, span), span, spans }
+    }
+}
 
 pub(super) struct Plot {
     pub(super) title: &'static str,
@@ -37,7 +53,7 @@ type Value = fn(&Sample) -> f64;
 type Scale = (fn(f64) -> String, fn(f64) -> f64);
 
 /// The plots of a span.
-pub(super) fn plots(samples: &[Sample], span: Span) -> Vec<Plot> {
+fn plots(samples: &[Sample], span: Span) -> Vec<Plot> {
     let plot = |title, values: &[(&'static str, Value)], scale| {
         Plot::of(samples, span, title, values, scale)
     };

@@ -16,7 +16,8 @@ use super::guard::{Source, form_source, is_local, is_proxied};
 use super::member::Trouble;
 use super::pages::failure::Failure;
 use super::pages::{
-    act, cluster, files, job, log, login, overview, pause, put, rules, search, tube, tubes,
+    act, cluster, failed, files, job, log, login, overview, pause, put, rules, schedules, search,
+    tube, tubes,
 };
 use super::reply::{Answer, refusal, see_other};
 use super::sessions::{Session, Sessions};
@@ -144,6 +145,8 @@ async fn show(visit: &Visit) -> Answer {
             "/tube" => tube::show(visit).await,
             "/job" => job::show(visit).await,
             "/search" => search::show(visit).await,
+            "/failed" => failed::show(visit).await,
+            "/schedules" => schedules::show(visit).await,
             "/workers" => cluster::workers(visit).await,
             "/members" => cluster::members(visit).await,
             "/log" => log::show(visit),
@@ -165,6 +168,8 @@ async fn change(visit: &Visit, path: &str) -> Answer {
     let page = async {
         match path {
             "/act" => act::begin(visit).await,
+            "/retry" => failed::retry(visit).await,
+            "/run" => schedules::run_now(visit).await,
             "/stop" => act::stop(visit),
             "/pause" => pause::set(visit).await,
             "/put" => put::set(visit).await,

@@ -17,9 +17,10 @@ use super::member::InProcess;
 use super::password::Password;
 use super::sessions::{Session, Sessions};
 use super::trash::is_trash;
+use super::tube_histories::TubeHistories;
 use beanpole_admin::Client;
 use beanpole_metrics::Board;
-use beanpole_protocol::admin::Administrator;
+use beanpole_protocol::admin::{Administrator, TubeSort, TubesRequest};
 use beanpole_system::clock::Clock;
 
 /// The most requests for pages at a time. The port has twice as many places, so the rest is for metrics.
@@ -34,6 +35,9 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 /// The longest wait is asked for once in so many looks, because the server goes through all tubes for it.
 const LOOKS_PER_WAIT: u64 = 10;
 
+/// The time between two samples of the tubes that have plots.
+const TUBE_LOOK_INTERVAL: Duration = Duration::from_secs(10);
+
 /// The console of a server.
 pub struct Console {
     pub(super) board: Arc<Board>,
@@ -43,6 +47,7 @@ pub struct Console {
     pub(super) sessions: Option<Sessions>,
     pub(super) journal: Journal,
     pub(super) history: Mutex<History>,
+    pub(super) tube_histories: Mutex<TubeHistories>,
     pub(super) pages: Semaphore,
     pub(super) large_forms: Semaphore,
 }
@@ -68,6 +73,7 @@ impl Console {
             sessions: password.map(Sessions::new),
             journal: Journal::default(),
             history: Mutex::default(),
+            tube_histories: Mutex::default(),
             pages: Semaphore::new(PAGES_MAX),
             large_forms: Semaphore::new(LARGE_FORMS_MAX),
         }
@@ -80,6 +86,32 @@ impl Console {
 
     /// Collects the figures for the plots. Never completes.
     pub async fn watch(self: Arc<Self>) {
+        tokio::join!(self.watch_server(), self.watch_tubes());
+    }
+
+    async fn watch_tubes(&self) {
+        let mut looks = interval(TUBE_LOOK_INTERVAL);
+        looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            looks.tick().await;
+            let mut tubes = Vec::new();
+            // This goes through all tubes, so it ends when enough are tracked.
+            if self.tube_histories.lock().has_room() {
+                let busiest = TubesRequest { sort: TubeSort::Ready, ..TubesRequest::default() };
+                tubes = self.member.tubes(busiest).await.unwrap_or_default().tubes;
+            }
+            let mut others = self.tube_histories.lock().names();
+            others.retain(|name| tubes.iter().all(|tube| tube.name != *name));
+            for name in others {
+                let Ok(tube) = self.member.tube(&name).await else { break };
+                tubes.push(tube);
+            }
+            let mut histories = self.tube_histories.lock();
+            tubes.iter().for_each(|tube| histories.add(tube, self.now()));
+        }
+    }
+
+    async fn watch_server(&self) {
         let mut looks = interval(LOOK_INTERVAL);
         looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut wait = 0;

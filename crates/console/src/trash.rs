@@ -1,9 +1,7 @@
 //! The tubes for jobs that were deleted in the console.
 
 use beanpole_protocol::TUBE_NAME_LENGTH_MAX;
-
-/// The names of tubes for deleted jobs begin with this.
-const TRASH: &str = "trash.";
+use beanpole_protocol::admin::TRASH_PREFIX as TRASH;
 
 /// The tube for the jobs that are deleted from this one.
 pub(super) fn trash_of(tube: &str) -> String {

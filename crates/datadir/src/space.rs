@@ -190,6 +190,11 @@ impl StorageGauges {
         !wal.is_full() && self.space.take(needed)
     }
 
+    /// False without a data directory.
+    pub fn has_disk(&self) -> bool {
+        self.wal.is_some()
+    }
+
     /// True if there is any space for new jobs.
     pub fn has_room(&self) -> bool {
         self.wal.as_ref().is_none_or(|wal| !wal.is_full() && self.space.left_bytes() > 0)

@@ -26,13 +26,15 @@ pub fn is_passing(batch: &Batch, queue: &Queue, oldest: Option<LogicalTime>) -> 
         && !may_use_rules(batch, queue, oldest)
 }
 
-/// True if a rule of a tube may act when `batch` is applied, and bury a job or move it to another tube.
+/// True if a rule of a tube may act when `batch` is applied, and bury or delay a job, or move it to another tube.
 fn may_use_rules(batch: &Batch, queue: &Queue, oldest: Option<LogicalTime>) -> bool {
     // An entry in flight may bring forward a job that is too old already.
     let may_expire = || oldest.is_some() && queue.has_rule(|rules| rules.expire().is_some());
     let leaves = |part: &Part| matches!(part, Part::Ops { ops, .. } if ops.iter().any(|op| op.action == Action::Leave));
-    let may_fail =
-        || queue.has_rule(|rules| rules.max_failures().is_some()) && batch.parts.iter().any(leaves);
+    let may_fail = || {
+        queue.has_rule(|rules| rules.max_failures().is_some() || rules.backoff().is_some())
+            && batch.parts.iter().any(leaves)
+    };
     may_expire() || may_fail()
 }
 
@@ -53,6 +55,7 @@ fn ends_with_session(op: &Op) -> bool {
         | Action::Ignore { .. }
         | Action::Early(EarlyAction::Use { .. } | EarlyAction::Watch { .. })
         | Action::Early(EarlyAction::Ignore { .. } | EarlyAction::Close)
+        | Action::Identify(_)
         | Action::StopWaiting
         | Action::Close
         | Action::Leave => op.numbered.is_none(),

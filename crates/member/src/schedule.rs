@@ -1,19 +1,30 @@
 //! When the schedules of tubes put jobs. A *turn* is such a time, in minutes since 1970.
+//!
+//! Only the leader evaluates a schedule, and the log has the resulting turn. So members with different time zone
+//! databases cannot diverge.
 
 use std::time::Duration;
 
-use beanpole_protocol::TubeName;
+use beanpole_protocol::admin::ScheduleStatus;
+use beanpole_protocol::{TubeName, TubeRules};
 use beanpole_queue::{Part, Queue};
-use chrono::{DateTime, Utc};
 use croner::Cron;
 use croner::errors::CronError;
-use croner::parser::{CronParser, Seconds, Year};
+use croner::parser::{CronParser, FixedTimeRule, Seconds, Year};
+use jiff::tz::TimeZone;
+use jiff::{Timestamp, ZonedDateTime};
 
 /// The length of a minute, seconds.
 const MINUTE: u64 = 60;
 
 /// A time at which every day has been that exists: 2027-01-15.
 const LATE: u64 = 30_000_000;
+
+/// How many runs [`Schedule::status`] predicts.
+const NEXT_RUNS: usize = 3;
+
+/// The zone of a schedule without `schedule_zone`. It needs no database.
+const UTC: &str = "UTC";
 
 /// A text is no schedule.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -29,19 +40,64 @@ pub enum ScheduleError {
     /// There is no such day.
     #[error("invalid cron expression `{0}`: this date never occurs")]
     Never(String),
+    /// The time zone database has no such zone.
+    #[error(
+        "unknown time zone `{0}`: expected an IANA name such as Europe/Berlin, and tzdata must be installed on \
+         every member"
+    )]
+    Zone(String),
 }
 
-/// Five fields of cron, in UTC. If both the day of the month and the weekday are restricted, either is enough.
+/// Five fields of cron in a time zone. If both the day of the month and the weekday are restricted, either is enough.
+///
+/// At a daylight saving change, a schedule with fixed minutes and hours runs once: a skipped time right after the gap,
+/// and a repeated time at its first occurrence. With `*` or a step in either field, it follows the local clock.
 #[derive(Clone, Debug)]
-pub struct Schedule(Cron);
+pub struct Schedule {
+    cron: Cron,
+    zone: TimeZone,
+}
 
 impl Schedule {
-    /// Reads a schedule.
+    /// The schedule of these rules, if they have one.
     ///
     /// # Errors
     ///
     /// [`ScheduleError`].
-    pub fn read(text: &str) -> Result<Self, ScheduleError> {
+    pub fn of(rules: &TubeRules) -> Option<Result<Self, ScheduleError>> {
+        Some(Self::read(rules.schedule()?, zone_name(rules)))
+    }
+
+    /// The runs of the schedule in these rules, if they have one, when the wall clock shows `wall`.
+    pub fn status(
+        queue: &Queue,
+        tube: &TubeName,
+        rules: &TubeRules,
+        wall: Duration,
+    ) -> Option<ScheduleStatus> {
+        let (name, zone) = (tube.to_string(), zone_name(rules).to_owned());
+        let status = ScheduleStatus { tube: name, zone, ..ScheduleStatus::default() };
+        let Ok(schedule) = Self::of(rules)? else { return Some(status) };
+        // After the clock was set back, nothing runs until the last turn has passed again.
+        let after = minute_of(wall).0.max(queue.last_turn(tube).unwrap_or(0));
+        let turns = std::iter::successors(Some(after), |turn| schedule.next_turn(*turn));
+        let turns: Vec<u64> = turns.skip(1).take(NEXT_RUNS).collect();
+        Some(ScheduleStatus {
+            last_run: queue.last_run(tube).and_then(|turn| schedule.local_text(turn)),
+            next_runs: turns.iter().filter_map(|turn| schedule.local_text(*turn)).collect(),
+            next_in: turns.first().map(|turn| (turn * MINUTE).saturating_sub(wall.as_secs())),
+            ..status
+        })
+    }
+
+    fn read(text: &str, zone: &str) -> Result<Self, ScheduleError> {
+        let zone = match zone {
+            UTC => TimeZone::UTC,
+            name => TimeZone::get(name)
+                .ok()
+                .filter(|zone| !zone.is_unknown())
+                .ok_or_else(|| ScheduleError::Zone(name.to_owned()))?,
+        };
         let unreadable = |reason: &str| {
             let reason = reason.trim_end_matches('.').to_owned();
             ScheduleError::Unreadable { text: text.to_owned(), reason }
@@ -54,14 +110,18 @@ impl Schedule {
                 "expected numbers, *, lists, ranges, steps, or names such as MON and JAN",
             ));
         }
-        let parser =
-            CronParser::builder().seconds(Seconds::Disallowed).year(Year::Disallowed).build();
-        let schedule = parser.parse(text).map(Self).map_err(|error| match error {
-            CronError::InvalidPattern(reason)
-            | CronError::IllegalCharacters(reason)
-            | CronError::ComponentError(reason) => unreadable(&reason),
-            other => unreadable(&other.to_string()),
-        })?;
+        let parser = CronParser::builder()
+            .seconds(Seconds::Disallowed)
+            .year(Year::Disallowed)
+            .fixed_time_rule(FixedTimeRule::NoWildcard)
+            .build();
+        let schedule =
+            parser.parse(text).map(|cron| Self { cron, zone }).map_err(|error| match error {
+                CronError::InvalidPattern(reason)
+                | CronError::IllegalCharacters(reason)
+                | CronError::ComponentError(reason) => unreadable(&reason),
+                other => unreadable(&other.to_string()),
+            })?;
         match schedule.last_turn(LATE) {
             Some(_) => Ok(schedule),
             None => Err(ScheduleError::Never(text.to_owned())),
@@ -70,11 +130,42 @@ impl Schedule {
 
     /// The last turn that is not after `minute`.
     fn last_turn(&self, minute: u64) -> Option<u64> {
-        let seconds = i64::try_from(minute.checked_mul(MINUTE)?).ok()?;
-        let time = DateTime::<Utc>::from_timestamp(seconds, 0)?;
-        let turn = self.0.find_previous_occurrence(&time, true).ok()?;
-        u64::try_from(turn.timestamp()).ok().map(|seconds| seconds / MINUTE)
+        turn_at(&self.cron.find_previous_occurrence(&self.local(minute)?, true).ok()?)
     }
+
+    /// The first turn after `minute`.
+    fn next_turn(&self, minute: u64) -> Option<u64> {
+        turn_at(&self.cron.find_next_occurrence(&self.local(minute)?, false).ok()?)
+    }
+
+    fn local(&self, minute: u64) -> Option<ZonedDateTime> {
+        let seconds = i64::try_from(minute.checked_mul(MINUTE)?).ok()?;
+        Some(ZonedDateTime::new(Timestamp::from_second(seconds).ok()?, self.zone.clone()))
+    }
+
+    /// Formatted here, because `strftime` would be the largest part of the library in the program.
+    fn local_text(&self, minute: u64) -> Option<String> {
+        let time = self.local(minute)?;
+        let (date, offset) = (
+            format!("{}-{:02}-{:02}", time.year(), time.month(), time.day()),
+            time.offset().seconds() / 60,
+        );
+        let (sign, hours, minutes) =
+            (if offset < 0 { '-' } else { '+' }, offset.abs() / 60, offset.abs() % 60);
+        Some(format!(
+            "{date} {:02}:{:02} {sign}{hours:02}:{minutes:02}",
+            time.hour(),
+            time.minute()
+        ))
+    }
+}
+
+fn zone_name(rules: &TubeRules) -> &str {
+    rules.schedule_zone().map_or(UTC, String::as_str)
+}
+
+fn turn_at(time: &ZonedDateTime) -> Option<u64> {
+    u64::try_from(time.timestamp().as_second()).ok().map(|seconds| seconds / MINUTE)
 }
 
 /// The minute of a wall clock that shows `wall`, and the time until the next one begins.
@@ -86,32 +177,31 @@ pub fn minute_of(wall: Duration) -> (u64, Duration) {
 /// What the leader has to propose at `minute` of the wall clock: for each schedule the latest turn, if the queue does
 /// not know it yet. Earlier ones that were missed are left out.
 pub fn turns_due(queue: &Queue, minute: u64) -> Vec<Part> {
-    let due = |tube: TubeName, text: &str| {
-        let turn = Schedule::read(text).ok()?.last_turn(minute)?;
+    let due = |tube: TubeName, rules: &TubeRules| {
+        let warn = |error: &ScheduleError| tracing::warn!(target: "beanpole", %tube, "cannot run a schedule: {error}");
+        let turn = Schedule::of(rules)?.inspect_err(warn).ok()?.last_turn(minute)?;
         let is_new = queue.last_turn(&tube).is_some_and(|last| last < turn);
         is_new.then_some(Part::Scheduled { tube, minute: turn })
     };
-    let schedules =
-        queue.rules().filter_map(|(pattern, rules)| Some((pattern.name()?, rules.schedule()?)));
-    schedules.filter_map(|(tube, text)| due(tube, text)).collect()
+    queue.rules().filter_map(|(pattern, rules)| due(pattern.name()?, rules)).collect()
 }
 
 #[cfg(test)]
 mod tests {
-    use beanpole_protocol::{TubePattern, TubeRules};
-    use beanpole_queue::{Batch, LogicalTime, Nobody};
+    use beanpole_protocol::TubePattern;
+    use beanpole_queue::{Batch, Level, LogicalTime, Nobody};
 
     use super::*;
 
     /// The minute of a time like `2028-02-29 12:00`.
     fn minute(text: &str) -> u64 {
-        let time = DateTime::parse_from_rfc3339(&format!("{}:00Z", text.replace(' ', "T")));
-        u64::try_from(time.expect(text).timestamp()).expect("it is after 1970") / 60
+        let time: Timestamp = format!("{text}:00Z").parse().expect(text);
+        u64::try_from(time.as_second()).expect("it is after 1970") / 60
     }
 
     fn text(minute: u64) -> String {
-        let time = DateTime::from_timestamp(i64::try_from(minute * 60).expect("it fits"), 0);
-        time.expect("it is a time").format("%F %R").to_string()
+        let time = Timestamp::from_second(i64::try_from(minute * 60).expect("it fits"));
+        time.expect("it is a time").strftime("%F %R").to_string()
     }
 
     #[test]
@@ -135,7 +225,7 @@ mod tests {
             ("0 0 * * 7", "2026-12-24 12:01", "2026-12-20 00:00"),
             ("0 0 * * sun", "2026-12-24 12:01", "2026-12-20 00:00"),
         ] {
-            let last = Schedule::read(schedule).expect(schedule).last_turn(minute(now));
+            let last = Schedule::read(schedule, UTC).expect(schedule).last_turn(minute(now));
             assert_eq!(last.map(text).as_deref(), Some(turn), "{schedule} at {now}");
         }
     }
@@ -152,15 +242,21 @@ mod tests {
             ("0 0 30 2 *", "never occurs"),
             ("a b c d e", "expected numbers"),
         ] {
-            let error = Schedule::read(bad).expect_err(bad).to_string();
+            let error = Schedule::read(bad, UTC).expect_err(bad).to_string();
             assert!(error.contains(words) && error.contains(bad), "{error}");
         }
     }
 
     /// A queue whose tube `report` has a schedule since `now`.
     fn queue(schedule: &str, now: &str) -> Queue {
+        queue_in("", schedule, now)
+    }
+
+    fn queue_in(zone: &str, schedule: &str, now: &str) -> Queue {
         let mut queue = Queue::new();
+        apply(&mut queue, vec![Part::Level { level: Level(3) }]);
         let mut rules = TubeRules::default();
+        rules.change("schedule_zone", zone).expect(zone);
         rules.change("schedule", schedule).expect(schedule);
         let pattern = TubePattern::new("report").expect("it is a name");
         let minute = minute(now);
@@ -199,6 +295,68 @@ mod tests {
             "2026-12-24 12:21",
         ];
         assert_eq!(turns(&mut queue, &times), ["2026-12-24 12:10", "2026-12-24 12:20"]);
+    }
+
+    fn status(queue: &Queue, now: &str) -> ScheduleStatus {
+        let (pattern, rules) = queue.rules().next().expect("it has rules");
+        let (tube, wall) =
+            (pattern.name().expect("a name"), Duration::from_secs(minute(now) * MINUTE));
+        Schedule::status(queue, &tube, rules, wall).expect("it has a schedule")
+    }
+
+    /// In Berlin, 02:00 to 03:00 is skipped on 28 March 2027 and repeated on 31 October.
+    #[test]
+    fn predicted_and_actual_runs_agree_across_daylight_saving_changes() {
+        for (schedule, start, expected) in [
+            (
+                "30 2 * * *",
+                "2027-03-27 00:00",
+                ["03-27 02:30 +01:00", "03-28 03:00 +02:00", "03-29 02:30 +02:00"],
+            ),
+            (
+                "30 2 * * *",
+                "2027-10-30 00:00",
+                ["10-30 02:30 +02:00", "10-31 02:30 +02:00", "11-01 02:30 +01:00"],
+            ),
+            (
+                "30 2,14 * * *",
+                "2027-10-30 23:00",
+                ["10-31 02:30 +02:00", "10-31 14:30 +01:00", "11-01 02:30 +01:00"],
+            ),
+            (
+                "30 * * * *",
+                "2027-03-28 00:00",
+                ["03-28 01:30 +01:00", "03-28 03:30 +02:00", "03-28 04:30 +02:00"],
+            ),
+            (
+                "30 * * * *",
+                "2027-10-31 00:00",
+                ["10-31 02:30 +02:00", "10-31 02:30 +01:00", "10-31 03:30 +01:00"],
+            ),
+        ] {
+            let expected = expected.map(|run| format!("2027-{run}"));
+            let mut queue = queue_in("Europe/Berlin", schedule, start);
+            let predicted = status(&queue, start);
+            assert_eq!(
+                (predicted.last_run, predicted.next_runs),
+                (None, expected.to_vec()),
+                "{schedule}"
+            );
+            let mut runs = Vec::new();
+            for now in (minute(start)..).step_by(10).take(3 * 24 * 6).map(text) {
+                if runs.len() < NEXT_RUNS && !turns(&mut queue, &[&now]).is_empty() {
+                    runs.extend(status(&queue, &now).last_run);
+                }
+            }
+            assert_eq!(runs, expected, "{schedule}");
+        }
+    }
+
+    #[test]
+    fn a_schedule_in_an_unknown_zone_does_not_run() {
+        let mut queue = queue_in("Mars/Olympus", "* * * * *", "2026-12-24 12:00");
+        assert!(turns(&mut queue, &["2026-12-24 12:05"]).is_empty());
+        assert!(status(&queue, "2026-12-24 12:05").next_runs.is_empty());
     }
 
     #[test]

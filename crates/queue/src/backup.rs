@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 
 use crate::ids::{LogicalTime, TubeId};
+use crate::level::Level;
 use crate::rules::{Item, RestoreError, contradiction};
 use crate::state::{ColdShelves, Header, Job, Lengths, Record, TubeFacts};
 
@@ -22,6 +23,7 @@ pub struct Backup {
     /// Hot jobs by tube.
     jobs: BTreeMap<TubeId, u64>,
     keys: u64,
+    /// The rules, and what they depend on.
     rules: Vec<Record>,
 }
 
@@ -42,11 +44,15 @@ impl Backup {
             }
             Record::Job(_, job) => *self.jobs.entry(job.tube).or_default() += 1,
             Record::Key(..) => self.keys += 1,
-            Record::Rules(..) => self.rules.push(record.clone()),
+            Record::Rules(..) | Record::LastRun(..) => self.rules.push(record.clone()),
+            // Jobs can expire before the new queue raises its level, and would get no failure record.
+            Record::Level(level) if *level >= Level(3) => self.rules.push(record.clone()),
             Record::Member(..)
             | Record::Session(..)
             | Record::Continuation(..)
             | Record::Rollout(_)
+            | Record::Peer(..)
+            | Record::Failed(..)
             | Record::Level(_) => {}
         }
     }

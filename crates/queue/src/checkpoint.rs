@@ -19,7 +19,11 @@ const RECORD_BYTES: u64 = 128;
 impl Queue {
     /// Estimates the size of a checkpoint of the present state, bytes.
     pub fn checkpoint_bytes(&self) -> u64 {
-        let records = self.sessions.len() + self.tubes.len() + self.keys.len();
+        let records = self.sessions.len()
+            + self.peers.len()
+            + self.tubes.len()
+            + self.keys.len()
+            + self.failure_counts.0.len();
         self.job_counts.hot_bytes + records as u64 * RECORD_BYTES
     }
 
@@ -35,11 +39,14 @@ impl Queue {
             header.lengths.jobs -= self.job_counts.reserved;
         }
         let head = [Record::Header(header)].into_iter().chain(self.level_record());
-        let head = head.chain(self.rule_records()).collect();
+        let failed =
+            self.failure_counts.0.iter().map(|(group, jobs)| Record::Failed(group.clone(), *jobs));
+        let head = head.chain(self.rule_records()).chain(failed).collect();
         self.checkpoint = Some(Checkpoint { head });
         self.members.freeze();
         self.tubes.freeze();
         self.sessions.freeze();
+        self.peers.freeze();
         self.jobs.freeze();
         self.continuations.freeze();
         self.keys.freeze();
@@ -64,6 +71,7 @@ impl Queue {
         let over = self.members.slice(left, |id, facts| out.push(Record::Member(id, facts)))
             && self.tubes.slice(left, |id, (facts, cold)| out.push(Record::Tube(id, facts, cold)))
             && self.sessions.slice(left, |id, facts| out.push(Record::Session(id, facts)))
+            && self.peers.slice(left, |id, peer| out.push(Record::Peer(id, peer)))
             && self.continuations.slice(left, |id, continuation| {
                 out.push(Record::Continuation(id, Kept(continuation)));
             })
@@ -85,6 +93,7 @@ impl Queue {
         self.members.thaw();
         self.tubes.thaw();
         self.sessions.thaw();
+        self.peers.thaw();
         self.jobs.thaw();
         self.continuations.thaw();
         self.keys.thaw();
@@ -97,6 +106,7 @@ impl Queue {
         self.members.copies_waiting()
             + self.tubes.copies_waiting()
             + self.sessions.copies_waiting()
+            + self.peers.copies_waiting()
             + self.jobs.copies_waiting()
             + self.continuations.copies_waiting()
             + self.keys.copies_waiting()
@@ -128,6 +138,7 @@ impl Queue {
             .chain(members)
             .chain(tubes)
             .chain(sessions)
+            .chain(self.peers.iter().map(|(id, peer)| Record::Peer(*id, peer.clone())))
             .chain(continuations)
             .chain(self.keys.iter().map(|(id, facts)| Record::Key(*id, *facts)))
             .chain(jobs)
@@ -142,7 +153,12 @@ impl Queue {
     fn rule_records(&self) -> impl Iterator<Item = Record> {
         let facts = self.rule_book.iter().cloned();
         let rules = facts.map(|(pattern, facts)| Record::Rules(pattern, facts));
-        rules.chain(self.rollout.clone().map(Record::Rollout))
+        let runs = self
+            .rule_book
+            .last_runs
+            .iter()
+            .map(|(tube, minute)| Record::LastRun(tube.clone(), *minute));
+        rules.chain(self.rollout.clone().map(Record::Rollout)).chain(runs)
     }
 
     pub(super) fn header(&self) -> Header {

@@ -71,7 +71,11 @@ impl Queue {
         };
         let body = Body::Here(new.body.clone());
         let (priority, delay, created) = (new.priority, new.delay, self.clock);
-        self.insert_job(job, Job { tube, priority, delay, ttr, created, state, tallies, body });
+        let failure = None;
+        self.insert_job(
+            job,
+            Job { tube, priority, delay, ttr, created, state, tallies, body, failure },
+        );
         job
     }
 

@@ -11,7 +11,7 @@ use crate::leased::Attach;
 use crate::level::Level;
 use crate::log::{Action, Batch, Op, Part, Turn};
 use crate::state::outcome::{OperatorOutcome, Outcome};
-use crate::state::{Body, JobTime, Queue};
+use crate::state::{Body, FailureEvent, JobTime, Queue};
 use crate::tube_rules::EndedBy;
 use crate::work::{WORK_QUOTA_JOBS, Work};
 
@@ -61,6 +61,7 @@ impl Queue {
             self.apply_part(part, &mut work, observer);
             self.tell(&mut work, observer);
         }
+        self.failure_events.drain(..).for_each(|event| observer.failed(&event));
         self.running_digest.end_batch(self.clock, &self.next, &self.totals);
         quota + bulk_share - work.moves_left
     }
@@ -151,7 +152,10 @@ impl Queue {
                 incarnation: run.incarnation,
                 connection: op.connection,
             };
-            observer.before_op(self, id);
+            // That op is not one of the connection's commands, so it does not order its reads.
+            if !matches!(op.action, Action::Identify(_)) {
+                observer.before_op(self, id);
+            }
             self.apply_op(id, op, work);
             self.tell(work, observer);
         }
@@ -224,6 +228,7 @@ impl Queue {
                 }
                 return;
             }
+            Action::Identify(ref peer) => return self.identify(id, peer),
             Action::Detach => return self.detach(connection),
             Action::Early(ref early) => return self.apply_early(connection, op, early, work),
             Action::CancelledOpen => return work.outcomes.push((connection, Outcome::Detached)),
@@ -306,6 +311,7 @@ impl Queue {
             | Action::Leave
             | Action::Attach { .. }
             | Action::Early(_)
+            | Action::Identify(_)
             | Action::CancelledOpen
             | Action::Detach => unreachable!("`apply_op` handles these"),
         })
@@ -332,6 +338,9 @@ pub trait Observer {
 
     /// A job of any client was reserved or deleted.
     fn time(&mut self, _: JobTime) {}
+
+    /// The rules of a tube have counted a failure of a job.
+    fn failed(&mut self, _: &FailureEvent) {}
 
     /// The change of an operator with this number was made.
     fn operated(&mut self, _number: u64, _: OperatorOutcome) {}

@@ -96,7 +96,8 @@ impl Queue {
         let tube = *self.tube_ids.get(&tube).expect("the tubes of all jobs were given");
         let tallies = Tallies { reserves, timeouts, releases, buries, kicks };
         let body = Body::Here(body);
-        let mut job = Job { tube, priority, delay, ttr, created, state, tallies, body };
+        let mut job =
+            Job { tube, priority, delay, ttr, created, state, tallies, body, failure: None };
         if matches!(state, JobState::Ready { .. }) {
             job.set_ready(self.clock);
         }

@@ -10,8 +10,8 @@ use beanpole_planted::{self as planted, Bug};
 
 use crate::ids::{JobId, LogicalTime, SessionId, TubeId};
 use crate::state::{
-    Body, Deadlines, Job, JobCounts, JobState, Order, Place, Queue, Session, Table, Timer, Tube,
-    URGENT_BELOW,
+    Body, Deadlines, Failure, FailureCounts, Job, JobCounts, JobState, Order, Place, Queue,
+    Session, Table, Timer, Tube, URGENT_BELOW,
 };
 
 /// The indexes that know where a job is.
@@ -56,7 +56,23 @@ impl Queue {
         self.tube(tube).first(Order::Buried)
     }
 
-    /// Adds a new job, and lists it by its state.
+    /// Replaces the failure record of a hot job, and returns the old one. The new one is dropped if the job is back
+    /// in service in its original tube.
+    pub(super) fn set_failure(
+        &mut self,
+        id: JobId,
+        failure: Option<Box<Failure>>,
+    ) -> Option<Box<Failure>> {
+        let job = self.jobs.change(&id).expect("a job that changes is hot");
+        self.job_counts.remove_bytes(job);
+        self.failure_counts.leave(job);
+        let old = std::mem::replace(&mut job.failure, failure);
+        self.failure_counts.enter(job, self.tubes.get(&job.tube).expect("a job's tube exists"));
+        self.job_counts.add_bytes(job);
+        old
+    }
+
+    /// Adds a new job, which has no failure record, and lists it by its state.
     pub(super) fn insert_job(&mut self, id: JobId, job: Job) {
         let (tube, priority, state) = (job.tube, job.priority, job.state);
         self.job_counts.add_bytes(&job);
@@ -69,8 +85,8 @@ impl Queue {
     pub(super) fn move_job(&mut self, id: JobId, to: JobState) -> &mut Job {
         let job = self.jobs.change(&id).expect("a job that is moved exists");
         self.job_counts.remove_bytes(job);
+        self.failure_counts.leave(job);
         let from = std::mem::replace(&mut job.state, to);
-        self.job_counts.add_bytes(job);
         let mut places = Places {
             id: job.tube,
             tube: self.tubes.change(&job.tube).expect("a job's tube exists"),
@@ -79,6 +95,8 @@ impl Queue {
             deadlines: &mut self.deadlines,
             counts: &mut self.job_counts,
         };
+        self.failure_counts.enter(job, places.tube);
+        places.counts.add_bytes(job);
         places.leave(id, job.priority, from);
         places.enter(id, job.priority, to);
         self.contended.look(job.tube, places.tube);
@@ -94,6 +112,7 @@ impl Queue {
         self.places(job.tube).leave(id, job.priority, job.state);
         self.look_at_tube(job.tube);
         self.job_counts.remove_bytes(&job);
+        self.failure_counts.leave(&job);
         if let Body::Cold(at) = job.body {
             self.cold.let_go(at);
         }
@@ -106,6 +125,7 @@ impl Queue {
     /// Nobody gets it by this: the caller calls `make_ready` for a ready one.
     pub(super) fn change_tube(&mut self, id: JobId, to: TubeId) {
         self.load(id);
+        let failure = self.set_failure(id, None);
         let Job { tube: from, priority, state, .. } = *self.job(id);
         self.places(from).leave(id, priority, state);
         self.look_at_tube(from);
@@ -113,6 +133,7 @@ impl Queue {
         let job = self.job_mut(id);
         (job.tube, job.created, job.tallies.timeouts) = (to, now, 0);
         self.places(to).enter(id, priority, state);
+        self.set_failure(id, failure);
         self.tube_mut(to).facts.total_jobs += 1;
         self.look_at_tube(to);
         self.drop_if_unused(from);
@@ -126,6 +147,27 @@ impl Queue {
             sessions: &mut self.sessions,
             deadlines: &mut self.deadlines,
             counts: &mut self.job_counts,
+        }
+    }
+}
+
+impl FailureCounts {
+    /// Counts a job after a change. Its record ends here if it is in its original tube and not buried.
+    #[inline]
+    fn enter(&mut self, job: &mut Job, tube: &Tube) {
+        let Some(failure) = &job.failure else { return };
+        if failure.origin == tube.facts.name && !matches!(job.state, JobState::Buried { .. }) {
+            job.failure = None;
+        } else if let Some(group) = job.failure_group() {
+            self.add(group);
+        }
+    }
+
+    /// Stops counting a job before a change.
+    #[inline]
+    fn leave(&mut self, job: &Job) {
+        if let Some(group) = job.failure_group() {
+            self.remove(group);
         }
     }
 }

@@ -14,6 +14,7 @@
 //! | `member`, `hearing`, `session`, `leased`, `release_order`, `tube` | how these come and go |
 //! | `listing`, `walk` | tubes, workers and selected jobs, page by page |
 //! | `tube_rules`, `operator` | what tubes do by themselves, and what operators do with them |
+//! | `failed` | which jobs count as failed, and their retry |
 //! | `rollout`, `precondition` | how new rules reach many tubes; which jobs a bulk command may still change |
 //! | `limits`, `tables` | limits of the above, and the memory that they take up |
 //! | `jobs`, `cold`, `recall` | the indexes over jobs, and those that are not in memory |
@@ -33,6 +34,7 @@ mod deadline;
 mod digest;
 mod dispatch;
 mod early;
+mod failed;
 mod founding;
 mod hearing;
 mod invariants;
@@ -70,7 +72,9 @@ mod work;
 pub use backup::Backup;
 pub use dispatch::{Nobody, Observer};
 pub use early::SessionTubes;
+pub use failed::FailedFilter;
 pub use founding::{FoundingJob, FoundingNumbers, FoundingPlace, founding_records};
+pub use ops::peer::Peer;
 pub use ops::precondition::{CommandStart, Precondition};
 use ops::{ids, level, log};
 
@@ -93,8 +97,8 @@ pub use rules::{Item, RestoreError};
 pub use scope::SessionScope;
 pub use state::outcome::{Attachment, KeptOutcome, OperatorOutcome, Outcome};
 pub use state::{
-    Body, ColdBody, ColdInMemory, ColdJobs, Job, JobTime, KEPT_OUTCOMES_MAX, Order, Place, Queue,
-    RULE_PATTERNS_MAX, Record, Shelf,
+    Body, ColdBody, ColdInMemory, ColdJobs, Failure, FailureCause, FailureEvent, Fate, Job,
+    JobTime, KEPT_OUTCOMES_MAX, Order, Place, Queue, RULE_PATTERNS_MAX, Record, Shelf,
 };
 pub use tables::table_bytes_max;
 pub use walk::{JobWalk, Take, WalkError};

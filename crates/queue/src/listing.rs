@@ -7,6 +7,7 @@ use std::time::Duration;
 use beanpole_protocol::{TubeName, TubePattern};
 
 use crate::ids::{JobId, LogicalTime, SessionId, TubeId};
+use crate::ops::peer::Peer;
 use crate::reads::TubeStats;
 use crate::state::{BlockedBy, Job, JobState, Order, Place, Queue, Session, Shelf, Tube};
 
@@ -21,6 +22,8 @@ const WORKER_LIST_MAX: usize = 10;
 pub struct Worker {
     /// Its connection; `None` while a leased session has none.
     pub connection: Option<SessionId>,
+    /// Who it is, if it has said so.
+    pub peer: Option<Peer>,
     /// Whether it waits for a job.
     pub is_waiting: bool,
     /// Some of the tubes that it watches.
@@ -105,6 +108,7 @@ impl Queue {
         let held = session.reserved.iter().take(WORKER_LIST_MAX);
         Some(Worker {
             connection: self.connection_of(id),
+            peer: self.peers.get(&id).map(|peer| Peer::clone(peer)),
             is_waiting: matches!(session.facts.blocked_by, BlockedBy::Reserve { .. }),
             tubes: session.facts.watched.iter().take(WORKER_LIST_MAX).map(|id| name(*id)).collect(),
             held: held.map(|(deadline, id)| (*id, name(self.job(*id).tube), *deadline)).collect(),

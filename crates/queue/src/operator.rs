@@ -36,6 +36,9 @@ impl Queue {
                 let new = NewJob { priority: *priority, delay: *delay, ttr: *ttr, body };
                 self.in_tube(tube, |queue, tube| queue.replace(*replaces, &new, tube, work))
             }
+            OperatorAction::Retry { jobs, unknown_to } => {
+                self.retry_each(jobs, unknown_to.as_ref(), work)
+            }
             OperatorAction::Pause { tubes, seconds } => self.pause_tubes(tubes, *seconds, work),
         };
         self.running_digest.add_operated(&outcome);
@@ -63,6 +66,21 @@ impl Queue {
             }
         }
         outcome
+    }
+
+    fn retry_each(
+        &mut self,
+        jobs: &[JobId],
+        unknown_to: Option<&TubeName>,
+        work: &mut Work,
+    ) -> OperatorOutcome {
+        let mut lacks_room = false;
+        let outcome = self.for_each(jobs, work, |queue, id, job, work| {
+            let retried = queue.retry((id, &job), unknown_to, work);
+            lacks_room |= retried.is_err();
+            retried.unwrap_or(false)
+        });
+        OperatorOutcome { lacks_room, ..outcome }
     }
 
     /// A job that nobody holds.
@@ -111,7 +129,7 @@ impl Queue {
         };
         let body = Body::Here(self.body(&job.body));
         let (id, created, tallies) = (self.new_job(tube), self.clock, Tallies::default());
-        self.insert_job(id, Job { tube, created, state, tallies, body, ..job });
+        self.insert_job(id, Job { tube, created, state, tallies, body, failure: None, ..job });
         if matches!(state, JobState::Ready { .. }) {
             self.make_ready(id, work);
         }
@@ -128,8 +146,13 @@ impl Queue {
         if replaced.is_some_and(|id| self.loose(id).is_none()) {
             return OperatorOutcome { looked_at: 1, ..OperatorOutcome::default() };
         }
-        let inserted = Some(self.put_into(tube, new, work));
+        let job = self.put_into(tube, new, work);
+        let inserted = Some(job);
         if let Some(id) = replaced {
+            // An edited dead letter must still find its way back.
+            self.load(id);
+            let failure = self.set_failure(id, None);
+            self.set_failure(job, failure);
             self.delete_loose(id);
         }
         OperatorOutcome { looked_at: 1, changed: 1, inserted, lacks_room: false }

@@ -62,6 +62,7 @@ impl Queue {
         match action {
             OperatorAction::Kick { .. }
             | OperatorAction::Bury { .. }
+            | OperatorAction::Retry { .. }
             | OperatorAction::Copy { .. } => is_later(job.created) || was_requeued,
             OperatorAction::Move { .. } => is_later(job.created),
             OperatorAction::Delete { .. }

@@ -17,7 +17,7 @@ impl Queue {
 
     /// Brings the bodies of reserved jobs that are in these files into memory.
     pub fn recall_bodies(&mut self, files: &BTreeSet<u128>) {
-        let is_there = |body: &Body| matches!(body, Body::Cold(at) if files.contains(&at.file));
+        let is_there = |body: &Body| matches!(body, Body::Cold(at) if files.contains(&{ at.file }));
         let chosen: Vec<JobId> =
             self.jobs.iter().filter(|(_, job)| is_there(job.body())).map(|(id, _)| *id).collect();
         for id in chosen {

@@ -269,6 +269,7 @@ impl Remains {
             OperatorAction::Delete { .. }
             | OperatorAction::Kick { .. }
             | OperatorAction::Bury { .. }
+            | OperatorAction::Retry { .. }
             | OperatorAction::Move { .. } => Vec::new(),
         }
     }
@@ -347,7 +348,8 @@ impl Remains {
             seconds => JobState::Delayed { until: after(now, seconds) },
         };
         let (tallies, body) = (Tallies::default(), Body::Here(body.clone()));
-        let job = Job { tube, priority, delay, ttr, created: now, state, tallies, body };
+        let job =
+            Job { tube, priority, delay, ttr, created: now, state, tallies, body, failure: None };
         (self.new_job(), Some(job))
     }
 
@@ -357,7 +359,8 @@ impl Remains {
             JobState::Delayed { .. } => job.state,
             _ => JobState::Ready { since: None },
         };
-        let mut copy = Job { tube, created: now, state, tallies: Tallies::default(), ..job };
+        let mut copy =
+            Job { tube, created: now, state, tallies: Tallies::default(), failure: None, ..job };
         if matches!(state, JobState::Ready { .. }) {
             copy.set_ready(now);
         }

@@ -17,9 +17,9 @@ use crate::rules::{
     Item, NUMBER_MAX, RestoreError, check_job, contradiction, is_plausible, require,
 };
 use crate::state::{
-    BlockedBy, ColdJobs, Continuation, Deadlines, Header, Hearing, JobState, KEPT_OUTCOMES_MAX,
-    Kept, Lease, Leases, Member, MemberFacts, MemberState, Order, Queue, Record, Session,
-    SessionState, Timer, Tube, TubeFacts, Waiter,
+    BlockedBy, ColdJobs, Continuation, Deadlines, FailureCounts, Header, Hearing, JobState,
+    KEPT_OUTCOMES_MAX, Kept, Lease, Leases, Member, MemberFacts, MemberState, Order, Queue, Record,
+    Session, SessionState, Timer, Tube, TubeFacts, Waiter,
 };
 
 impl Queue {
@@ -60,7 +60,13 @@ impl Queue {
         queue.limits = header.limits;
         queue.cold = cold;
         let mut loading = Loading::new(limit);
+        let mut counted = FailureCounts::default();
         for record in records {
+            if let Record::Job(_, job) = &record
+                && let Some(group) = job.failure_group()
+            {
+                counted.add(group);
+            }
             loading.look_at(&queue, &record)?;
             queue.add_record(record)?;
             loading.evict(&mut queue)?;
@@ -76,6 +82,7 @@ impl Queue {
         queue.derive_members()?;
         queue.derive_sessions()?;
         queue.derive_cold();
+        queue.derive_failures(counted)?;
         queue.derive_jobs()?;
         queue.derive_waits()?;
         queue.check_continuations()?;
@@ -107,6 +114,19 @@ impl Queue {
                 require(level <= Level::NEWEST, Item::Level, "is of a newer version")?;
                 require(level > Level::FIRST, Item::Level, "has a redundant record")?;
                 (Item::Level, std::mem::replace(&mut self.level, level) == Level::FIRST)
+            }
+            Record::Peer(id, peer) => (Item::Session(id), self.peers.insert(id, peer)),
+            Record::Failed(group, jobs) => {
+                let item = Item::Tube(group.tube);
+                require(
+                    jobs > 0 && is_plausible(&jobs),
+                    item,
+                    "has an invalid count of failed jobs",
+                )?;
+                (item, self.failure_counts.0.insert(group, jobs).is_none())
+            }
+            Record::LastRun(tube, minute) => {
+                (Item::Rules, self.rule_book.last_runs.insert(tube, minute).is_none())
             }
             Record::Rollout(rollout) => (Item::Rules, self.rollout.replace(rollout).is_none()),
             Record::Rules(pattern, facts) => {
@@ -167,6 +187,13 @@ impl Queue {
     }
 
     fn derive_sessions(&mut self) -> Result<(), RestoreError> {
+        for (id, _) in self.peers.iter() {
+            require(
+                self.sessions.contains(id),
+                Item::Session(*id),
+                "has a worker but does not exist",
+            )?;
+        }
         let closings = self.sessions_being_ended();
         let ending = self.incarnations_being_ended();
         for (id, session) in self.sessions.iter() {
@@ -233,6 +260,20 @@ impl Queue {
                 self.cold_heads.insert(id, self.clock);
             }
         }
+    }
+
+    /// `counted` has the jobs among the records. These are all jobs if the records have no counts, as in a backup.
+    fn derive_failures(&mut self, counted: FailureCounts) -> Result<(), RestoreError> {
+        if self.failure_counts.0.is_empty() {
+            self.failure_counts = counted;
+        }
+        self.failure_counts.0.keys().try_for_each(|group| {
+            require(
+                self.tubes.contains(&group.tube),
+                Item::Tube(group.tube),
+                "has failed jobs but does not exist",
+            )
+        })
     }
 
     fn derive_jobs(&mut self) -> Result<(), RestoreError> {

@@ -1,9 +1,12 @@
 //! Sessions: how they begin and end, and which tubes they use and watch.
 
+use std::sync::Arc;
+
 use beanpole_protocol::{Reply, TubeName};
 
 use crate::ids::{SessionId, TubeId};
 use crate::log::Turn;
+use crate::ops::peer::Peer;
 use crate::state::{BlockedBy, Continuation, Lease, Member, Queue, Session, SessionFacts};
 use crate::tube_rules::EndedBy;
 use crate::work::Work;
@@ -55,6 +58,15 @@ impl Queue {
         if !self.session(id).facts.worker {
             self.session_mut(id).facts.worker = true;
             self.home_mut(id).workers += 1;
+        }
+    }
+
+    /// Notes who the worker of a session is. The op before may have failed to open the session.
+    pub(super) fn identify(&mut self, id: SessionId, peer: &Peer) {
+        if self.sessions.contains(&id) {
+            // A leased session is identified again at each member that it moves to.
+            self.peers.remove(&id);
+            self.peers.insert(id, Arc::new(peer.clone()));
         }
     }
 
@@ -176,6 +188,7 @@ impl Queue {
         }
         self.forget_release_order(id);
         self.sessions.remove(&id);
+        self.peers.remove(&id);
         true
     }
 }

@@ -21,6 +21,12 @@ const COLD_HEAD_BYTES: u64 = 32;
 /// A session that watches one tube.
 const SESSION_BYTES: u64 = 290;
 
+/// The identity of a worker, with a name of ordinary length.
+const PEER_BYTES: u64 = 170;
+
+/// The count of a group of failed jobs, with the longest name of its origin.
+const FAILURE_GROUP_BYTES: u64 = 290;
+
 /// The lease of a session, with its places by token and by connection, and room for a few outcomes.
 const LEASE_BYTES: u64 = 480;
 
@@ -52,7 +58,7 @@ pub fn table_bytes_max(limits: &Limits) -> u64 {
     let watch = WATCH_BYTES + WAITER_BYTES;
     // Half of the sessions may be leased.
     let lease = LEASE_BYTES + KEPT_OUTCOMES_MAX as u64 * KEPT_BYTES;
-    let session = SESSION_BYTES + WAIT_BYTES + FIRST_JOB_BYTES + lease / 2;
+    let session = SESSION_BYTES + PEER_BYTES + WAIT_BYTES + FIRST_JOB_BYTES + lease / 2;
     let each = [tube, watch, JOB_BYTES, session];
     limits.all().into_iter().zip(each).map(|(count, each)| count.min(LIMIT_MAX) * each).sum()
 }
@@ -67,6 +73,8 @@ impl Queue {
             + counts.names_bytes
             + sessions * SESSION_BYTES
             + watches.saturating_sub(sessions) * WATCH_BYTES
+            + self.peers.len() as u64 * PEER_BYTES
+            + self.failure_counts.0.len() as u64 * FAILURE_GROUP_BYTES
             + self.leased_sessions() * LEASE_BYTES
             + counts.kept_outcomes * KEPT_BYTES
             + self.keys.len() as u64 * KEY_BYTES

@@ -30,6 +30,7 @@ mod cold;
 mod commands;
 mod early;
 mod expiry;
+mod failed;
 mod golden;
 mod keys;
 mod leased;

@@ -9,20 +9,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use beanpole_protocol::{TubeName, TubePattern, TubeRules};
+use beanpole_protocol::{
+    SCHEDULED_PRIORITY, SCHEDULED_TTR_DEFAULT, TubeName, TubePattern, TubeRules,
+};
 use bytes::Bytes;
 
 use crate::commands::NewJob;
 use crate::ids::{JobId, LogicalTime, SessionId, TubeId};
 use crate::level::Level;
-use crate::state::{JobState, Order, PatternFacts, Queue, Timer, tally};
+use crate::state::{
+    Failure, FailureCause, FailureEvent, Fate, JobState, Order, PatternFacts, Queue, Timer, tally,
+};
 use crate::work::Work;
-
-/// The priority of jobs that a schedule puts: the first that is not urgent.
-const SCHEDULED_PRIORITY: u32 = 1024;
-
-/// The time to run of such jobs, seconds, if no rule says it.
-const SCHEDULED_TTR: u32 = 60;
 
 /// Who has ended a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,6 +48,11 @@ impl Queue {
         (pattern.as_str() == tube.as_str()).then_some(facts.last_turn)
     }
 
+    /// When the schedule of a tube has last put a job, in minutes since 1970, if that is recorded.
+    pub fn last_run(&self, tube: &TubeName) -> Option<u64> {
+        self.rule_book.last_runs.get(tube).copied()
+    }
+
     /// Whether any tube has a rule of which `has` is true.
     pub fn has_rule(&self, has: impl Fn(&TubeRules) -> bool) -> bool {
         let previous = self.rollout.as_ref().and_then(|rollout| rollout.previous.as_deref());
@@ -73,16 +76,8 @@ impl Queue {
             return self.make_ready(id, work);
         }
         tally(&mut self.job_mut(id).tallies.timeouts);
-        let Some(rules) = rules else {
-            return self.make_ready(id, work);
-        };
-        if self.has_failed_for_good(id, &rules) {
-            return self.give_up(id, work);
-        }
-        let nth = self.job(id).tallies.timeouts as usize;
-        let delay = rules.retry_delays().and_then(|delays| delays.get(nth - 1).or(delays.last()));
-        match delay {
-            Some(delay) => self.delay(id, *delay, work),
+        match rules {
+            Some(rules) => self.handle_failure(id, FailureCause::TtrExpired, &rules, work),
             None => self.make_ready(id, work),
         }
     }
@@ -101,24 +96,67 @@ impl Queue {
     /// The session ends that has reserved the job.
     pub(super) fn return_job(&mut self, id: JobId, ended_by: EndedBy, work: &mut Work) {
         let rules = self.tube(self.job(id).tube).rules.clone();
-        let counting = rules.filter(|rules| rules.max_failures().is_some());
+        let counting = rules.filter(|rules| counts_disconnects(rules));
         let Some(rules) = counting.filter(|_| ended_by == EndedBy::Client) else {
             return self.make_ready(id, work);
         };
         tally(&mut self.job_mut(id).tallies.timeouts);
-        match self.has_failed_for_good(id, &rules) {
-            true => self.give_up(id, work),
-            false => self.make_ready(id, work),
+        self.handle_failure(id, FailureCause::WorkerDisconnected, &rules, work);
+    }
+
+    /// Gives a reserved job another attempt, or gives it up. Its `timeouts` include this failure.
+    fn handle_failure(
+        &mut self,
+        id: JobId,
+        cause: FailureCause,
+        rules: &TubeRules,
+        work: &mut Work,
+    ) {
+        let failures = self.job(id).tallies.timeouts;
+        if rules.max_failures().is_some_and(|max| failures >= *max) {
+            return self.give_up(id, cause, work);
+        }
+        let failure = self.new_failure(id, cause);
+        self.failure_events.push(FailureEvent { job: id, failure, fate: Fate::Requeued });
+        let delays =
+            rules.backoff().or(rules.retry_delays().filter(|_| cause == FailureCause::TtrExpired));
+        match delays.and_then(|delays| delays.get(failures as usize - 1).or(delays.last())) {
+            Some(delay) => self.delay(id, *delay, work),
+            None => self.make_ready(id, work),
         }
     }
 
-    fn has_failed_for_good(&self, id: JobId, rules: &TubeRules) -> bool {
-        rules.max_failures().is_some_and(|max| self.job(id).tallies.timeouts >= *max)
+    /// Describes a failure of a hot job in its current tube.
+    fn new_failure(&self, id: JobId, cause: FailureCause) -> Failure {
+        let job = self.job(id);
+        let worker = self.holder(job).and_then(|session| self.peers.get(&session)).cloned();
+        let (origin, attempts) = (self.tube_of(job).clone(), job.tallies.reserves);
+        Failure { origin, cause, at: self.clock, attempts, worker }
+    }
+
+    /// Reports the failure of a job that has just been buried or moved, and records it on the job.
+    fn record_failure(
+        &mut self,
+        id: JobId,
+        earlier: Option<Box<Failure>>,
+        failure: Failure,
+        fate: Fate,
+    ) {
+        self.failure_events.push(FailureEvent { job: id, failure: failure.clone(), fate });
+        let record = match earlier {
+            // Cleaning up a dead-letter tube must not hide why the job is there.
+            Some(earlier) if failure.cause == FailureCause::JobExpired => earlier,
+            Some(earlier) => Box::new(Failure { origin: earlier.origin, ..failure }),
+            None if self.level >= Level(3) => Box::new(failure),
+            None => return,
+        };
+        self.set_failure(id, Some(record));
     }
 
     /// Moves a job to the tube for those that nobody could finish or wanted, or buries it.
-    fn give_up(&mut self, id: JobId, work: &mut Work) {
+    fn give_up(&mut self, id: JobId, cause: FailureCause, work: &mut Work) {
         self.load(id);
+        let (earlier, failure) = (self.set_failure(id, None), self.new_failure(id, cause));
         let tube = self.job(id).tube;
         let would_cycle =
             self.level >= Level(3) && self.rule_book.cyclic.contains(&self.tube(tube).facts.name);
@@ -126,11 +164,14 @@ impl Queue {
         let to = rules.and_then(|rules| self.tube_named(rules.failed_to()?));
         if let Some(to) = to.filter(|to| *to != tube && !self.tube(*to).has_max_jobs()) {
             self.change_tube(id, to);
+            let fate = Fate::MovedTo(self.tube(to).facts.name.clone());
+            self.record_failure(id, earlier, failure, fate);
             self.make_ready(id, work);
         } else {
             to.into_iter().for_each(|to| self.drop_if_unused(to));
             let sequence = self.next_burial();
             tally(&mut self.move_job(id, JobState::Buried { sequence }).tallies.buries);
+            self.record_failure(id, earlier, failure, Fate::Buried);
         }
         self.serve_next(tube, work);
     }
@@ -184,7 +225,7 @@ impl Queue {
     pub(super) fn fire_age(&mut self, tube: TubeId, work: &mut Work) {
         work.spend(1);
         let job = self.first_ready(tube).expect("the timer is that of a ready job");
-        self.give_up(job, work);
+        self.give_up(job, FailureCause::JobExpired, work);
     }
 
     /// Puts the job of a schedule whose time has come.
@@ -201,13 +242,21 @@ impl Queue {
             return self.drop_if_unused(tube);
         }
         let body = Bytes::from(rules.schedule_body().cloned().unwrap_or_default());
-        let ttr = rules.schedule_ttr().copied().unwrap_or(SCHEDULED_TTR);
+        let ttr = rules.schedule_ttr().copied().unwrap_or(SCHEDULED_TTR_DEFAULT);
         let new = NewJob { priority: SCHEDULED_PRIORITY, delay: 0, ttr, body: &body };
         self.put_into(tube, &new, work);
+        if self.level >= Level(3) {
+            self.rule_book.last_runs.insert(name.clone(), minute);
+        }
     }
 }
 
 /// Whether the rules go by the number of a job's failures.
 fn counts_failures(rules: &TubeRules) -> bool {
-    rules.max_failures().is_some() || rules.retry_delays().is_some()
+    counts_disconnects(rules) || rules.retry_delays().is_some()
+}
+
+/// Whether the disconnect of a worker is a failure of its jobs.
+fn counts_disconnects(rules: &TubeRules) -> bool {
+    rules.max_failures().is_some() || rules.backoff().is_some()
 }

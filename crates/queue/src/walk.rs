@@ -12,6 +12,7 @@ use beanpole_protocol::admin::{JobSelection, JobSort, JobState as Selected, PAGE
 use beanpole_protocol::{InvalidTubePattern, TubeName, TubePattern};
 use memchr::memmem::Finder;
 
+use crate::failed::FailedFilter;
 use crate::ids::{ConnectionNumber, Incarnation, JobId, LogicalTime, MemberId, SessionId};
 use crate::listing::LISTED_JOBS_MAX;
 use crate::state::{Job, JobState, Order, Place, Queue, Shelf};
@@ -29,6 +30,7 @@ pub struct JobWalk {
     ids: BTreeSet<JobId>,
     older_than: Duration,
     contains: Option<Finder<'static>>,
+    failed: Option<FailedFilter>,
     /// The last job that was there when it began.
     last: JobId,
     at: Position,
@@ -98,6 +100,7 @@ impl JobWalk {
             ids: selection.ids.iter().copied().map(JobId).collect(),
             older_than: Duration::from_secs(selection.older_than.unwrap_or(0)),
             contains: selection.contains.as_ref().map(|text| Finder::new(text).into_owned()),
+            failed: selection.failed.as_ref().map(FailedFilter::new).transpose()?,
             last: JobId(queue.next.job - 1),
             at: Position::Over,
             looked_at: 0,
@@ -181,7 +184,10 @@ impl JobWalk {
             Position::Over => Vec::new(),
             Position::Tube { name, order, behind } => {
                 let Some(tube) = queue.tube_ids.get(name).copied() else { return Vec::new() };
-                if !self.wants(state_of(*order)) || !self.pattern.matches(name.as_str()) {
+                if !self.wants(state_of(*order))
+                    || !self.pattern.matches(name.as_str())
+                    || self.failed.is_some() && !queue.may_have_failed_jobs(tube, *order)
+                {
                     return Vec::new();
                 }
                 let jobs = queue.jobs_behind(Shelf { tube, order: *order }, *behind);
@@ -239,7 +245,7 @@ impl JobWalk {
             Some(tube) => tube.map_or(0, |tube| queue.tube(*tube).reserved),
             None => queue.job_counts.reserved,
         };
-        match self.wants(Selected::Reserved) && reserved > 0 {
+        match self.wants(Selected::Reserved) && self.failed.is_none() && reserved > 0 {
             true => reserved_by(SessionId::default()),
             false => Position::Over,
         }
@@ -260,7 +266,8 @@ impl JobWalk {
         let is_meant = id <= self.last
             && self.wants(job.state_name())
             && now.since(job.created) >= self.older_than
-            && self.pattern.matches(queue.tube_of(job).as_str());
+            && self.pattern.matches(queue.tube_of(job).as_str())
+            && self.failed.as_ref().is_none_or(|failed| failed.selects(queue, job));
         let Some(text) = self.contains.as_ref().filter(|_| is_meant) else { return is_meant };
         *searched_bytes += job.body.length();
         text.find(&queue.body(&job.body)).is_some()

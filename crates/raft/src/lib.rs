@@ -12,6 +12,7 @@
 
 mod cluster;
 mod encoding;
+mod failures;
 mod log_store;
 mod node;
 mod operated;
@@ -35,6 +36,7 @@ pub use beanpole_storage::wal::SyncPolicy;
 pub use cluster::join::invited;
 pub use cluster::{Administration, Delegate, MemberFigures, Refusal, until};
 pub use encoding::{DecodeError, batch, recode_entry};
+pub use failures::FailureFigures;
 pub use node::{ClusterOptions, Ended, Node, Opened, StartError};
 pub use proposer::Stopped;
 pub use reads::ReadRequests;

@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::encoding;
+use super::failures::Failures;
 use super::log_store::LogStore;
 use super::operated::Operated;
 use super::session_host::{Ask, SessionHost};
@@ -25,8 +26,8 @@ use beanpole_member::incarnation::{OwnIncarnation, Signature};
 use beanpole_member::outbox::Outbox;
 use beanpole_planted::{self as planted, Bug};
 use beanpole_queue::{
-    Action, Body, ConnectionNumber, Incarnation, JobTime, LogicalTime, MemberId, Observer, Op,
-    OperatorAction, OperatorOutcome, Outcome, Part, Queue, SessionId,
+    Action, Body, ConnectionNumber, FailureEvent, Incarnation, JobTime, LogicalTime, MemberId,
+    Observer, Op, OperatorAction, OperatorOutcome, Outcome, Part, Queue, SessionId,
 };
 use beanpole_system::histogram::{Histogram, HistogramFigures, JOB_TIMES};
 use beanpole_system::memory::Memory;
@@ -65,6 +66,7 @@ pub(super) struct Replica {
     applied_more: Notify,
     awaited: Arc<AwaitedCommits>,
     job_times: JobTimes,
+    failures: Failures,
     operated: Operated,
     /// The index and the running digest of the last entries, oldest first.
     digests: Mutex<VecDeque<(u64, u64)>>,
@@ -104,6 +106,7 @@ impl Replica {
             applied_more: Notify::new(),
             awaited: Arc::default(),
             job_times: JobTimes::new(),
+            failures: Failures::default(),
             operated: Operated::default(),
             digests: Mutex::default(),
         }
@@ -112,6 +115,11 @@ impl Replica {
     /// How long jobs were ready before they were reserved, and reserved before they were deleted.
     pub(super) fn job_times(&self) -> [HistogramFigures; 2] {
         [self.job_times.waited.figures(), self.job_times.held.figures()]
+    }
+
+    /// The failures of jobs, without those that a start applies again.
+    pub(super) fn failures(&self) -> &Failures {
+        &self.failures
     }
 
     /// Where the outcomes of an operator's changes are awaited.
@@ -313,6 +321,7 @@ impl Replica {
                     now,
                     host,
                     job_times: self.outbox.is_open().then_some(&self.job_times),
+                    failures: &self.failures,
                     operated: &self.operated,
                     body_bytes: 0,
                     others: Vec::new(),
@@ -432,6 +441,7 @@ struct Sessions<'a> {
     host: &'a dyn SessionHost,
     /// `None` until the log is replayed.
     job_times: Option<&'a JobTimes>,
+    failures: &'a Failures,
     operated: &'a Operated,
     /// The bytes of the bodies in the replies.
     body_bytes: u64,
@@ -457,6 +467,13 @@ impl Observer for Sessions<'_> {
             (Some(times), JobTime::Waited(time)) => times.waited.add(time),
             (Some(times), JobTime::Held(time)) => times.held.add(time),
             (None, _) => {}
+        }
+    }
+
+    fn failed(&mut self, event: &FailureEvent) {
+        let is_replayed = self.job_times.is_none();
+        if !is_replayed {
+            self.failures.add(event);
         }
     }
 

@@ -1,5 +1,7 @@
 //! The encoding of blocks of records and of index pages.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use crc32fast::Hasher;
 
@@ -11,7 +13,8 @@ pub(super) const FRAME_BYTES: usize = 24;
 
 /// A block ends once it has so many bytes.
 pub(super) const BLOCK_BYTES: usize = 16 << 10;
-pub(super) const BLOCK_BYTES_MAX: usize = BLOCK_BYTES + RECORD_BYTES + FACTS_BYTES_MAX;
+pub(super) const BLOCK_BYTES_MAX: usize =
+    BLOCK_BYTES + RECORD_BYTES + LONG_LENGTH_BYTES + FACTS_BYTES_MAX;
 
 /// The most blocks in an index page.
 pub(super) const INDEX_ENTRIES_MAX: usize = 64;
@@ -20,6 +23,9 @@ pub(super) const ID_ENTRIES_MAX: usize = (PAGE_BYTES - FRAME_BYTES) / ID_ENTRY_B
 
 /// The length of a record without its facts.
 const RECORD_BYTES: usize = PLACE_BYTES + 21;
+/// As the length of facts: the real one follows in two bytes. Formats before 3 have at most 128 bytes of facts.
+const LONG_FACTS: u8 = u8::MAX;
+const LONG_LENGTH_BYTES: usize = 2;
 const INDEX_ENTRY_BYTES: usize = PLACE_BYTES + 16;
 const ID_ENTRY_BYTES: usize = 12;
 
@@ -110,8 +116,28 @@ pub(super) fn put_record(block: &mut Vec<u8>, record: &BlockRecord) {
     block.extend_from_slice(&record.length.to_le_bytes());
     block.extend_from_slice(&record.crc.to_le_bytes());
     block.extend_from_slice(&record.file.to_le_bytes());
-    block.push(u8::try_from(record.facts.len()).expect("facts are at most 128 bytes"));
+    let length = u16::try_from(record.facts.len()).expect("facts are at most FACTS_BYTES_MAX");
+    match u8::try_from(length) {
+        Ok(short) if short != LONG_FACTS => block.push(short),
+        _ => {
+            block.push(LONG_FACTS);
+            block.extend_from_slice(&length.to_le_bytes());
+        }
+    }
     block.extend_from_slice(&record.facts);
+}
+
+/// Where the facts of the record at `start` are. `None` if `bytes` end within its length.
+fn facts_at(bytes: &[u8], start: usize) -> Option<Range<usize>> {
+    let after = start + RECORD_BYTES;
+    let (first, length) = match *bytes.get(after - 1)? {
+        LONG_FACTS => {
+            let length = u16::from_le_bytes(*bytes.get(after..)?.first_chunk()?);
+            (after + LONG_LENGTH_BYTES, usize::from(length))
+        }
+        short => (after, usize::from(short)),
+    };
+    (length <= FACTS_BYTES_MAX).then_some(first..first + length)
 }
 
 /// Encodes an index page.
@@ -186,9 +212,8 @@ impl Block {
         let mut starts = Vec::with_capacity(count.min(BLOCK_BYTES_MAX / RECORD_BYTES));
         let mut start = 0;
         while start < payload.len() {
-            let facts = *payload.get(start + RECORD_BYTES - 1)?;
             starts.push(u16::try_from(start).ok()?);
-            start += RECORD_BYTES + usize::from(facts);
+            start = facts_at(payload, start)?.end;
         }
         let fits = start == payload.len() && starts.len() == count && count > 0;
         fits.then_some(Self { bytes, first, starts })
@@ -211,15 +236,14 @@ impl Block {
     pub(super) fn record(&self, position: usize) -> BlockRecord {
         let start = FRAME_BYTES + usize::from(self.starts[position]);
         let rest = start + PLACE_BYTES;
-        let facts = start + RECORD_BYTES;
-        let facts_bytes = usize::from(self.bytes[facts - 1]);
+        let facts = facts_at(&self.bytes, start).expect("`decode` has checked the lengths");
         BlockRecord {
             place: place_at(&self.bytes, start),
             offset: u64_at(&self.bytes, rest),
             length: u32_at(&self.bytes, rest + 8),
             crc: u32_at(&self.bytes, rest + 12),
             file: u32_at(&self.bytes, rest + 16),
-            facts: Bytes::copy_from_slice(&self.bytes[facts..facts + facts_bytes]),
+            facts: Bytes::copy_from_slice(&self.bytes[facts]),
         }
     }
 

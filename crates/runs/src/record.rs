@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 /// The maximum length of a record's facts.
-pub const FACTS_BYTES_MAX: usize = 128;
+pub const FACTS_BYTES_MAX: usize = 512;
 
 /// The unique name of a run file, also among all members of the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -9,8 +9,8 @@ use sha2::{Digest, Sha256};
 use super::admission::PutVerdict;
 use super::clearance::{Clearance, Judgement, Need};
 use super::hub::Hub;
-use super::pipeline::Pipeline;
-use beanpole_queue::{Action, PutKey};
+use super::pipeline::{Identity, Pipeline};
+use beanpole_queue::{Action, Peer, PutKey};
 
 /// What became of a request.
 pub(super) enum Dispatched {
@@ -144,6 +144,11 @@ impl Dispatcher<'_> {
             let client = self.pipeline.clearance().map(Clearance::name);
             *key = own.map(|key| Box::new(hashes_of(&key, client, body)));
         }
+        if matches!(action, Action::Reserve { .. } | Action::ReserveJob { .. })
+            && matches!(self.pipeline.identity, Identity::Unasked)
+        {
+            self.identify();
+        }
         if let (Some(need), Some(clearance)) = (&self.need, self.pipeline.clearance())
             && let Some(scoped) = self.hub.glance(|queue| clearance.scoped(need, &action, queue))
         {
@@ -170,6 +175,20 @@ impl Dispatcher<'_> {
         }
         if let Some(op) = early.or_else(|| pipeline.op(name, action, need.take(), is_empty_poll)) {
             hub.submit(op);
+            if let Some(identity) = pipeline.identity_op() {
+                hub.submit(identity);
+            }
+        }
+    }
+
+    /// Prepares the op that says who the worker is, once all members can read it.
+    fn identify(&mut self) {
+        let Self { hub, pipeline, .. } = self;
+        if hub.admits(&Action::Identify(Peer::default())) {
+            let address =
+                hub.clients.find(pipeline.connection()).and_then(|it| it.peer().parse().ok());
+            let peer = Peer::new(pipeline.clearance().map(Clearance::name), address);
+            pipeline.identity = Identity::Due(Box::new(peer));
         }
     }
 

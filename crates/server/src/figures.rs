@@ -10,7 +10,7 @@ use super::reads::COUNTED;
 use beanpole_metrics::{Board, Family};
 use beanpole_protocol::admin::{Contact, LimitStatus, LimitsStatus};
 use beanpole_queue::Counters;
-use beanpole_raft::{Administration, Lease, MemberFigures};
+use beanpole_raft::{Administration, FailureFigures, Lease, MemberFigures};
 use beanpole_system::endpoint::failed_lookups;
 use beanpole_system::memory::Memory;
 
@@ -136,11 +136,32 @@ fn of_member(hub: &Hub, figures: &MemberFigures) -> Vec<Family> {
             jobs_held.clone(),
         ),
     ];
+    families.extend(of_failures(&figures.job_failures));
     families.extend(of_refusals(hub));
     families.extend(of_memory(&hub.memory));
     families.extend(of_limits(limits));
     families.extend(of_disk(hub));
     families
+}
+
+fn of_failures(all: &[FailureFigures]) -> [Family; 2] {
+    let each = |of: fn(&FailureFigures) -> u64| {
+        all.iter().map(move |it| (it.cause.reason().name().replace('-', "_"), of(it)))
+    };
+    [
+        Family::counters(
+            "job_failures",
+            "Failures that tube rules have counted, by reason.",
+            "reason",
+            each(|it| it.failures),
+        ),
+        Family::counters(
+            "jobs_failed",
+            "Jobs that a tube rule has buried or moved, by reason.",
+            "reason",
+            each(|it| it.given_up),
+        ),
+    ]
 }
 
 fn of_refusals(hub: &Hub) -> [Family; 2] {

@@ -7,6 +7,7 @@
 
 mod early;
 mod early_ops;
+mod identity;
 mod known_tubes;
 mod limits;
 mod pending;
@@ -21,6 +22,7 @@ use beanpole_protocol::{Command, CommandName, PutKey, Reply, Rules};
 use bytes::{Buf, BytesMut};
 
 use self::early_ops::EarlyOps;
+pub(super) use self::identity::Identity;
 use self::known_tubes::KnownTubes;
 use self::limits::Limit;
 use self::pending::{Counts, Pending, PendingOp, Stage};
@@ -103,6 +105,7 @@ pub(super) struct Pipeline {
     refused_producer: bool,
     /// What the client may do; `None`: everything.
     clearance: Option<Box<Clearance>>,
+    pub(super) identity: Identity,
 }
 
 impl Pipeline {
@@ -131,6 +134,7 @@ impl Pipeline {
             has_put: false,
             refused_producer: false,
             clearance: None,
+            identity: Identity::default(),
         }
     }
 
@@ -323,6 +327,12 @@ impl Pipeline {
         op.action = (self.counts.blockers > 0).then(|| action.clone());
         self.push(Pending::Op(op));
         Some(self.sign(number, action))
+    }
+
+    /// The op that identifies the worker, if it is due. To be called after another op was sent.
+    pub(super) fn identity_op(&mut self) -> Option<Op> {
+        let action = self.identity.take().filter(|_| !self.has_ended)?;
+        Some(self.sign_plain(action))
     }
 
     /// Tracks what an accepted op will do to the session.
@@ -526,7 +536,12 @@ impl Pipeline {
             blocked |= op.name.rules().may_wait;
             actions.push((op.number, action));
         }
-        actions.into_iter().map(|(number, action)| self.sign(number, action)).collect()
+        let identity = if actions.is_empty() { None } else { self.identity_op() };
+        actions
+            .into_iter()
+            .map(|(number, action)| self.sign(number, action))
+            .chain(identity)
+            .collect()
     }
 
     /// Whether the first op that is not sent waits for a look at the state.

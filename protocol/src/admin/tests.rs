@@ -49,6 +49,7 @@ fn requests_are_those_that_releases_send() {
                 selection: selection(),
                 change: JobChange::MoveTo("trash".into()),
                 after: Some("ready:5:7:900:mail".into()),
+                limit: None,
             })
         },
         "put": Request::Put(_) => {
@@ -70,6 +71,12 @@ fn requests_are_those_that_releases_send() {
             Request::ChangeRules(RulesChange { pattern: "mail.*".into(), values })
         },
         "init with": Request::InitWith { .. } => Request::InitWith { addresses: vec![address()] },
+        "failed": Request::Failed(_) => {
+            let reason = Some(FailureReason::TtrExpired);
+            Request::Failed(FailedSelection { tubes: "m*".into(), origin: "mail".into(), reason })
+        },
+        "schedules": Request::Schedules => Request::Schedules,
+        "usage": Request::Usage => Request::Usage,
     });
     check(include_str!("golden/requests.txt"), requests);
 }
@@ -131,8 +138,44 @@ fn replies_are_those_that_releases_send() {
             let values = [("max_failures".to_owned(), "3".to_owned())].into();
             Reply::Rules { rules: vec![PatternRules { pattern: "mail.*".into(), values }] }
         },
+        "failed": Reply::Failed(_) => Reply::Failed(failed_summary()),
+        "schedules": Reply::Schedules { .. } => Reply::Schedules { schedules: vec![schedule()] },
+        "usage": Reply::Usage { .. } => Reply::Usage { members: vec![USAGE] },
     });
     check(include_str!("golden/replies.txt"), replies);
+}
+
+const USAGE: MemberUsage = MemberUsage {
+    member: 1,
+    memory_resident: 2,
+    memory_budget: 3,
+    disk_free: Some(4),
+    is_disk_full: false,
+};
+
+fn failed_summary() -> FailedSummary {
+    let group = |reason| FailedGroup {
+        origin: Some("mail".into()),
+        reason,
+        tube: "failed".into(),
+        jobs: 2,
+    };
+    FailedSummary {
+        groups: FailureReason::ALL.map(group).into(),
+        left_out: 1,
+        jobs: 11,
+        unknown: 2,
+    }
+}
+
+fn schedule() -> ScheduleStatus {
+    ScheduleStatus {
+        tube: "report".into(),
+        zone: "Europe/Berlin".into(),
+        last_run: Some("2027-01-04 03:30 +01:00".into()),
+        next_runs: vec!["2027-01-11 03:30 +01:00".into(); 3],
+        next_in: Some(600_000),
+    }
 }
 
 fn history() -> Reply {
@@ -167,6 +210,7 @@ fn selection() -> JobSelection {
         ids: vec![7, 8],
         older_than: Some(60),
         contains: Some("concern".into()),
+        failed: None,
     }
 }
 
@@ -187,6 +231,9 @@ fn job_status() -> JobStatus {
         kicks: 9,
         bytes: 23,
         start: JobBody(b"to whom".into()),
+        failure: None,
+        class: None,
+        found: None,
     }
 }
 
@@ -212,6 +259,7 @@ fn tubes_page() -> TubesPage {
 fn workers_page() -> WorkersPage {
     let worker = WorkerStatus {
         name: "member 1, connection 4".into(),
+        token: None,
         is_waiting: true,
         tubes: vec!["mail".into()],
         held: vec![HeldJob { id: 7, tube: "mail".into(), time_left: 50 }],
@@ -244,6 +292,17 @@ fn the_longest_replies_fit_into_a_message() {
         kicks: u32::MAX,
         bytes: u64::MAX,
         start: JobBody(vec![0; JOB_START_BYTES_MAX]),
+        failure: Some(FailureStatus {
+            origin: Some(name.clone()),
+            reason: FailureReason::WorkerDisconnected,
+            seconds_ago: Some(u64::MAX),
+            attempts: Some(u32::MAX),
+            worker_name: Some("x".repeat(100)),
+            worker_address: Some("x".repeat(58)),
+        }),
+        // The server drops these from a page that would be too long.
+        class: None,
+        found: None,
     };
     let tube = TubeStatus {
         name: name.clone(),
@@ -262,7 +321,9 @@ fn the_longest_replies_fit_into_a_message() {
     };
     let body = JobBody(vec![0; JOB_BODY_PIECE_BYTES_MAX]);
     let (holder, jobs) = (Some(name.clone()), longest(job.clone()));
+    let schedule = ScheduleStatus { tube: name.clone(), zone: "x".repeat(64), ..schedule() };
     let replies = [
+        Reply::Schedules { schedules: vec![schedule; 256] },
         Reply::Tubes(TubesPage { tubes: longest(tube), matching: u64::MAX, next: next.clone() }),
         Reply::Jobs(JobsPage { jobs, looked_at: u64::MAX, next }),
         Reply::Job(Box::new(JobDetails { job, holder, body })),

@@ -5,10 +5,12 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::num::NonZeroU32;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde::{Deserialize, Serialize};
 
+use super::failed::{FailedSelection, FailureStatus};
 use crate::tube_pattern::TubePattern;
 
 /// The most tubes, jobs or workers in one reply.
@@ -121,6 +123,9 @@ pub struct JobSelection {
     pub older_than: Option<u64>,
     /// Their bodies contain this text.
     pub contains: Option<String>,
+    /// They have failed in this way. Of the changes, only [`JobChange::Retry`] accepts it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub failed: Option<FailedSelection>,
 }
 
 /// Which jobs are told.
@@ -182,6 +187,24 @@ pub struct JobStatus {
     pub bytes: u64,
     /// How the body begins, at most [`JOB_START_BYTES_MAX`].
     pub start: JobBody,
+    /// Why it counts as failed, if it does.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failure: Option<FailureStatus>,
+    /// The class that a Laravel, Symfony or Backburner body names.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub class: Option<String>,
+    /// Where the body contains [`JobSelection::contains`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub found: Option<BodyMatch>,
+}
+
+/// The first occurrence of a text in a body.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
+pub struct BodyMatch {
+    /// The position of the excerpt in the body, bytes.
+    pub offset: u64,
+    /// The occurrence with its context, at most [`JOB_START_BYTES_MAX`].
+    pub excerpt: JobBody,
 }
 
 /// Bytes of a body. JSON has them as base64, and logs their number.
@@ -244,6 +267,11 @@ pub enum JobChange {
     MoveTo(String),
     /// So do copies of them.
     CopyTo(String),
+    /// Failed ones become ready in their original tubes, with all counters reset.
+    Retry {
+        /// The tube for jobs whose origin is unknown. Without it they are skipped.
+        unknown_to: Option<String>,
+    },
 }
 
 impl JobChange {
@@ -253,7 +281,9 @@ impl JobChange {
         match self {
             Self::Kick => &[Delayed, Buried],
             Self::Bury => &[Ready, Delayed],
-            Self::Delete | Self::MoveTo(_) | Self::CopyTo(_) => &[Ready, Delayed, Buried],
+            Self::Delete | Self::MoveTo(_) | Self::CopyTo(_) | Self::Retry { .. } => {
+                &[Ready, Delayed, Buried]
+            }
         }
     }
 }
@@ -268,6 +298,9 @@ pub struct JobChangeRequest {
     /// `next` of the step before.
     #[serde(default)]
     pub after: Option<String>,
+    /// The most jobs in this step, for callers that limit the rate.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub limit: Option<NonZeroU32>,
 }
 
 /// What a step of a change has done.
@@ -324,6 +357,21 @@ impl PatternRules {
     }
 }
 
+/// The runs of a schedule. They are local times with their offsets, such as `2027-01-04 03:30 +01:00`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+pub struct ScheduleStatus {
+    /// The tube.
+    pub tube: String,
+    /// The name of the time zone.
+    pub zone: String,
+    /// The last run that has put a job, if one is recorded.
+    pub last_run: Option<String>,
+    /// The next three runs. Empty if the member that answers does not know the zone.
+    pub next_runs: Vec<String>,
+    /// The time until the first of them, seconds.
+    pub next_in: Option<u64>,
+}
+
 /// A change of the rules for one pattern.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 pub struct RulesChange {
@@ -345,8 +393,11 @@ pub struct WorkersPage {
 /// A connection that has reserved a job. Times are seconds.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 pub struct WorkerStatus {
-    /// Its member and number; its address too, if it is connected to the member that answers.
+    /// Its member and number, and its address if that is known.
     pub name: String,
+    /// The name of its token, or of its agent's token.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub token: Option<String>,
     /// Whether it waits for a job.
     pub is_waiting: bool,
     /// Tubes that it watches, at most ten.

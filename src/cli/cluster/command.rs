@@ -101,18 +101,28 @@ pub(crate) fn show(
     text: impl FnOnce(&Reply) -> String,
     out: &mut dyn Write,
 ) -> Result<bool, CommandError> {
-    let text = match as_json {
-        true => serde_json::to_string(reply).map_err(io::Error::from)?,
-        false => text(reply),
-    };
-    match writeln!(out, "{text}") {
-        // The reader has closed the pipe. The rest of the command is still carried out.
-        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => {}
-        written => written?,
-    }
+    print(reply, as_json, text, out)?;
     Ok(match reply {
         Reply::Check { can_stop, .. } => *can_stop,
         Reply::Refused { .. } => false,
         _ => true,
     })
+}
+
+/// Prints a result as one line of JSON, or as the text that `text` makes of it.
+pub(crate) fn print<T: serde::Serialize>(
+    result: &T,
+    as_json: bool,
+    text: impl FnOnce(&T) -> String,
+    out: &mut dyn Write,
+) -> Result<(), CommandError> {
+    let text = match as_json {
+        true => serde_json::to_string(result).map_err(io::Error::from)?,
+        false => text(result),
+    };
+    match writeln!(out, "{text}") {
+        // The reader has closed the pipe. The rest of the command is still carried out.
+        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
+        written => Ok(written?),
+    }
 }

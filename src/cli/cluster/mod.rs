@@ -10,6 +10,6 @@ mod table;
 mod tests;
 
 pub use arguments::{ClusterArguments, ClusterCommand, RecoverArguments};
-pub(crate) use command::show;
 pub use command::{CommandError, run};
+pub(crate) use command::{print, show};
 pub(crate) use table::{aligned, span, text as shown, utc, word};

@@ -265,6 +265,7 @@ mod tests {
                 member(2, Role::Learner, Contact::Here),
             ],
             voters: Vec::new(),
+            is_joint: false,
         };
         let expected = "\
 cluster 0f0f0f0f0f0f0f0f0f0f0f0f0f0f0f0f, member 2: serving

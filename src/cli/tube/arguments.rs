@@ -12,6 +12,23 @@ use beanpole_protocol::{TubeName, TubePattern, canonical_rule, parse_seconds};
 
 use crate::config::path_parser;
 
+/// The end of `set --help`.
+const RULES_HELP: &str = "\
+Rules:
+  max_failures=3              Bury a job at its third failure (TTR expiry or worker disconnect)
+  dead_letter=failed          Move failed and expired jobs to this tube instead of burying them
+  backoff=10s,1m,10m          Delay a job after each failure; the last value repeats
+  retry_delays=10s,1m         Like backoff, but only after a TTR expiry
+  expire=7d                   Bury ready jobs older than this
+  max_jobs=100000             Refuse puts at this many jobs
+  max_reserved=10             Limit the number of reserved jobs
+  'schedule=30 3 * * 1'       Put a job on a cron schedule
+  schedule_zone=Europe/Berlin Time zone of the schedule (default: UTC)
+  schedule_body=TEXT          Body of the scheduled job (default: empty)
+  schedule_ttr=10m            TTR of the scheduled job (default: 60s)
+
+Only the most specific pattern applies to a tube: rules are not merged. See --inherit.";
+
 /// `beanpole tube ..`
 #[derive(Debug, Parser)]
 #[command(
@@ -155,6 +172,7 @@ pub enum TubeCommand {
         tubes: TubePattern,
     },
     /// Set rules of the tubes that match a pattern
+    #[command(after_help = RULES_HELP)]
     Set {
         /// The tubes, including those created later
         #[arg(value_name = "PATTERN", value_parser = TubePattern::new)]
@@ -246,7 +264,7 @@ pub(super) fn pattern(tubes: Option<&TubePattern>) -> String {
 }
 
 /// Reads one of some words, which JSON has, too.
-fn word<T: DeserializeOwned + Clone + Send + Sync + 'static>(
+pub(super) fn word<T: DeserializeOwned + Clone + Send + Sync + 'static>(
     words: &'static [&'static str],
 ) -> impl TypedValueParser<Value = T> {
     let read = |word: String| {
@@ -255,7 +273,7 @@ fn word<T: DeserializeOwned + Clone + Send + Sync + 'static>(
     PossibleValuesParser::new(words).map(read)
 }
 
-fn read_tube(typed: &str) -> Result<TubeName, beanpole_protocol::InvalidTubeName> {
+pub(super) fn read_tube(typed: &str) -> Result<TubeName, beanpole_protocol::InvalidTubeName> {
     TubeName::new(typed.as_bytes())
 }
 

@@ -1,16 +1,18 @@
 //! Changes jobs step by step: says first how many, and asks.
 
 use std::io::{BufRead, IsTerminal, stdin};
+use std::num::NonZeroU32;
 use std::time::Duration;
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::time::sleep;
 
 use beanpole_admin::RequestError;
 use beanpole_protocol::admin::{
-    JobChange, JobChangeRequest, JobSelection, JobSort, JobsChanged, PAGE_MAX, TubesRequest,
+    JobChange, JobChangeRequest, JobSelection, JobSort, JobStatus, JobsChanged, PAGE_MAX,
+    TubesRequest,
 };
 
-use super::arguments::ChosenJobs;
 use super::member::Member;
 use crate::progress::say;
 
@@ -20,16 +22,21 @@ const COUNTED_MAX: usize = 10_000;
 /// How long the last step may take after Ctrl-C.
 const LAST_STEP_LIMIT: Duration = Duration::from_secs(5);
 
-/// Changes jobs, after a question if there is somebody to ask.
+/// With a limited rate, the jobs of one second are spread over this many steps.
+const STEPS_PER_SECOND: u32 = 10;
+
+/// Changes jobs, after a question unless it `is_confirmed`. `rate` is in jobs per second.
 pub(super) async fn change(
     member: &Member,
-    jobs: &ChosenJobs,
+    selection: JobSelection,
     change: JobChange,
+    is_confirmed: bool,
+    rate: Option<NonZeroU32>,
 ) -> Result<JobsChanged, RequestError> {
-    let selection = changeable(jobs.selection(), &change)?;
+    let selection = changeable(selection, &change)?;
     let done = done(&change);
-    if !jobs.yes {
-        let count = count(member, &selection).await?;
+    if !is_confirmed {
+        let count = count(member, &selection, &change).await?;
         if !stdin().is_terminal() {
             let reason = format!(
                 "{count} would be {done}, but this is not a terminal: pass --yes to confirm"
@@ -42,7 +49,7 @@ pub(super) async fn change(
         }
     }
     let mut changed = JobsChanged::default();
-    let ended = steps(member, selection, change, &mut changed).await;
+    let ended = steps(member, selection, change, rate, &mut changed).await;
     member.progress.end();
     if ended.is_err() && changed.jobs > 0 {
         say(&format!("jobs {done} before the interruption: {}\n", changed.jobs));
@@ -55,13 +62,20 @@ async fn steps(
     member: &Member,
     selection: JobSelection,
     change: JobChange,
+    rate: Option<NonZeroU32>,
     changed: &mut JobsChanged,
 ) -> Result<(), RequestError> {
     let done = done(&change);
-    let mut request = JobChangeRequest { selection, change, after: None };
+    let limit =
+        rate.map(|rate| NonZeroU32::new(rate.get() / STEPS_PER_SECOND).unwrap_or(NonZeroU32::MIN));
+    let mut request = JobChangeRequest { selection, change, after: None, limit };
     let mut interrupt = signal(SignalKind::interrupt()).ok();
     let mut is_stopped = false;
     loop {
+        // It runs from the start of this step, so that no burst makes up for a stall.
+        let pause = rate
+            .zip(limit)
+            .map(|(rate, jobs)| sleep(Duration::from_secs(jobs.get().into()) / rate.get()));
         let step = tokio::select! {
             step = member.client.change(request.clone()) => step?,
             () = stopped(&mut interrupt, &mut is_stopped) => {
@@ -77,17 +91,28 @@ async fn steps(
             return Ok(());
         }
         member.progress.tell(|| format!("jobs {done}: {}", changed.jobs));
+        if let Some(pause) = pause.filter(|_| step.jobs > 0) {
+            tokio::select! {
+                () = pause => {}
+                () = interrupted(&mut interrupt) => return Ok(()),
+            }
+        }
     }
 }
 
-/// Notes that somebody has pressed Ctrl-C, and completes when the step under way had its time to end.
-async fn stopped(interrupt: &mut Option<Signal>, is_stopped: &mut bool) {
+/// Completes when somebody presses Ctrl-C.
+async fn interrupted(interrupt: &mut Option<Signal>) {
     match interrupt {
         Some(signal) => signal.recv().await,
         None => std::future::pending().await,
     };
+}
+
+/// Notes that somebody has pressed Ctrl-C, and completes when the step under way had its time to end.
+async fn stopped(interrupt: &mut Option<Signal>, is_stopped: &mut bool) {
+    interrupted(interrupt).await;
     *is_stopped = true;
-    tokio::time::sleep(LAST_STEP_LIMIT).await;
+    sleep(LAST_STEP_LIMIT).await;
 }
 
 /// The selection without jobs that the change leaves alone.
@@ -105,18 +130,34 @@ fn changeable(selection: JobSelection, change: &JobChange) -> Result<JobSelectio
 }
 
 /// Says how many jobs are selected, and of which tubes.
-async fn count(member: &Member, selection: &JobSelection) -> Result<String, RequestError> {
-    let JobSelection { tubes, states, ids, older_than, contains } = selection;
-    let (mut count, mut at_least) = (0, "");
-    if ids.is_empty() && older_than.is_none() && contains.is_none() {
-        let request = TubesRequest { pattern: tubes.clone(), ..TubesRequest::default() };
-        let found = member.client.first_tubes(request, usize::MAX).await?.tubes;
-        count = found.iter().map(|tube| tube.jobs(states)).sum();
-    } else {
-        let found = member.jobs(selection.clone(), JobSort::default(), COUNTED_MAX).await?;
-        count += found.jobs.len() as u64;
-        at_least = if found.next.is_some() { "at least " } else { "" };
-    }
+async fn count(
+    member: &Member,
+    selection: &JobSelection,
+    change: &JobChange,
+) -> Result<String, RequestError> {
+    let JobSelection { tubes, states, ids, older_than, contains, failed } = selection;
+    let is_unfiltered = ids.is_empty() && older_than.is_none() && contains.is_none();
+    let skips_unknown = matches!(change, JobChange::Retry { unknown_to: None });
+    let mut at_least = "";
+    let count = match failed {
+        None if is_unfiltered => {
+            let request = TubesRequest { pattern: tubes.clone(), ..TubesRequest::default() };
+            let found = member.client.first_tubes(request, usize::MAX).await?.tubes;
+            found.iter().map(|tube| tube.jobs(states)).sum()
+        }
+        Some(failed) if is_unfiltered && states == change.states() => {
+            let summary = member.client.failed(failed.clone()).await?;
+            summary.jobs - if skips_unknown { summary.unknown } else { 0 }
+        }
+        _ => {
+            let found = member.jobs(selection.clone(), JobSort::default(), COUNTED_MAX).await?;
+            at_least = if found.next.is_some() { "at least " } else { "" };
+            let has_origin =
+                |job: &JobStatus| job.failure.as_ref().is_some_and(|it| it.origin.is_some());
+            found.jobs.iter().filter(|job| !skips_unknown || has_origin(job)).count() as u64
+        }
+    };
+    let tubes = failed.as_ref().map_or(tubes, |failed| &failed.tubes);
     let noun = if count == 1 { "job" } else { "jobs" };
     let place = if tubes.is_empty() { String::new() } else { format!(" of {tubes}") };
     Ok(format!("{at_least}{count} {noun}{place}"))
@@ -128,6 +169,7 @@ pub(super) fn done(change: &JobChange) -> String {
         JobChange::Delete => "deleted".to_owned(),
         JobChange::Kick => "kicked".to_owned(),
         JobChange::Bury => "buried".to_owned(),
+        JobChange::Retry { .. } => "retried".to_owned(),
         JobChange::MoveTo(tube) => format!("moved to {tube}"),
         JobChange::CopyTo(tube) => format!("copied to {tube}"),
     }

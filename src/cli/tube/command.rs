@@ -8,16 +8,17 @@ use std::os::unix::ffi::OsStrExt;
 use beanpole_admin::RequestError;
 use beanpole_protocol::TubePattern;
 use beanpole_protocol::admin::{
-    JobBody, JobChange, JobSelection, MESSAGE_BYTES_MAX, PatternRules, PauseRequest, PutRequest,
-    Reply, Request, RulesChange, TubesRequest,
+    JobBody, JobChange, JobSelection, MESSAGE_BYTES_MAX, PauseRequest, PutRequest, Reply, Request,
+    TubesRequest,
 };
 
-use super::arguments::{JobList, TubeArguments, TubeCommand, pattern};
-use super::member::Member;
+use super::arguments::{TubeArguments, TubeCommand, pattern};
+use super::line::{Command, CommandLine};
+use super::member::{Member, tell_of_more};
+use super::rules::RulesReport;
 use super::{change, rules, table};
-use crate::cli::cluster::{CommandError, show};
+use crate::cli::cluster::{CommandError, print, show};
 use crate::config::data_dir_of_server;
-use crate::progress::say;
 use beanpole_admin::AskError;
 
 /// The longest body that `put` can send: in base64, it fits into one message with the rest of the request.
@@ -34,97 +35,113 @@ pub fn run(
     data_dir: Option<OsString>,
     out: &mut dyn Write,
 ) -> Result<bool, CommandError> {
-    let dir = data_dir_of_server(arguments.data_dir.clone(), data_dir, arguments.config.clone())?
+    run_line(&arguments.into(), data_dir, out)
+}
+
+/// As [`run`], for all commands and flags.
+pub(crate) fn run_line(
+    line: &CommandLine,
+    data_dir: Option<OsString>,
+    out: &mut dyn Write,
+) -> Result<bool, CommandError> {
+    let dir = data_dir_of_server(line.data_dir.clone(), data_dir, line.config.clone())?
         .ok_or(CommandError::NoDirectory)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|source| AskError::Nobody { path: dir.clone(), source })?;
-    let command = &arguments.command;
-    match runtime.block_on(answer(&Member::new(dir), command)) {
-        Ok(Reply::Job(details)) if matches!(command, TubeCommand::Job { raw: true, .. }) => {
+    let (member, command) = (Member::new(dir), &line.command);
+    let answered = runtime.block_on(async {
+        match command {
+            Command::Released { command, inherit } => answer(&member, command, *inherit).await,
+            Command::Failed(failed) => failed.run(&member).await.map(Answer::Reply),
+            Command::Retry(retry) => retry.run(&member).await.map(Answer::Reply),
+        }
+    });
+    let is_raw =
+        matches!(command, Command::Released { command: TubeCommand::Job { raw: true, .. }, .. });
+    match answered {
+        Ok(Answer::Reply(Reply::Job(details))) if is_raw => {
             out.write_all(&details.body.0)?;
             Ok(true)
         }
-        Ok(reply) => {
-            let is_done = show(&reply, arguments.json, |reply| text(command, reply), out)?;
+        Ok(Answer::Reply(reply)) => {
+            let is_done = show(&reply, line.json, |reply| text(command, reply), out)?;
             let is_stopped =
                 matches!(&reply, Reply::JobsChanged(changed) if changed.next.is_some());
             Ok(is_done && !is_stopped)
         }
+        Ok(Answer::Rules(report)) => {
+            print(&report, line.json, RulesReport::text, out).map(|()| true)
+        }
         Err(RequestError::Refused(reason)) => {
-            show(&Reply::refused(reason), arguments.json, table::text, out)
+            show(&Reply::refused(reason), line.json, table::text, out)
         }
         Err(RequestError::Unanswered(error)) => Err(error.into()),
     }
 }
 
+/// The result of a command.
+enum Answer {
+    Reply(Reply),
+    Rules(RulesReport),
+}
+
 /// Asks the member for all that the command needs.
-async fn answer(member: &Member, command: &TubeCommand) -> Result<Reply, RequestError> {
-    match command {
+async fn answer(
+    member: &Member,
+    command: &TubeCommand,
+    inherit: bool,
+) -> Result<Answer, RequestError> {
+    Ok(Answer::Reply(match command {
         TubeCommand::List { tubes, sort, limit } => {
             let request =
                 TubesRequest { pattern: pattern(tubes.as_ref()), sort: *sort, after: None };
             let page = member.client.first_tubes(request, *limit).await?;
             tell_of_more(page.next.is_some(), *limit);
-            Ok(Reply::Tubes(page))
+            Reply::Tubes(page)
         }
         TubeCommand::Jobs { tubes, filter, list } => {
-            jobs(member, filter.of(Some(tubes)), *list).await
+            member.list(filter.of(Some(tubes)), *list).await?
         }
         TubeCommand::Job { id, .. } => {
-            Ok(Reply::Job(Box::new(member.client.job(*id, u64::MAX).await?)))
+            Reply::Job(Box::new(member.client.job(*id, u64::MAX).await?))
         }
         TubeCommand::Search { text, tubes, filter, list } => {
             let contains = Some(text.clone());
-            let selection = JobSelection { contains, ..filter.of(tubes.as_ref()) };
-            jobs(member, selection, *list).await
+            member.list(JobSelection { contains, ..filter.of(tubes.as_ref()) }, *list).await?
         }
-        TubeCommand::Workers => member.client.ask(Request::Workers).await,
+        TubeCommand::Workers => member.client.ask(Request::Workers).await?,
         TubeCommand::Clear(jobs)
         | TubeCommand::Kick(jobs)
         | TubeCommand::Bury(jobs)
         | TubeCommand::Move { jobs, .. }
         | TubeCommand::Copy { jobs, .. } => {
             let change = change_of(command).expect("these commands change jobs");
-            Ok(Reply::JobsChanged(change::change(member, jobs, change).await?))
+            Reply::JobsChanged(
+                change::change(member, jobs.selection(), change, jobs.yes, None).await?,
+            )
         }
         TubeCommand::Put { tube, body, priority, delay, ttr } => {
             let (priority, delay, ttr) = (*priority, *delay, *ttr);
             let (tube, body) = (tube.to_string(), read_body(body)?);
             let put = PutRequest { tube, priority, delay, ttr, body, replaces: None };
-            member.client.ask(Request::Put(put)).await
+            member.client.ask(Request::Put(put)).await?
         }
         TubeCommand::Pause { tubes, seconds } => {
-            pause(member, tubes, seconds.unwrap_or(u32::MAX)).await
+            pause(member, tubes, seconds.unwrap_or(u32::MAX)).await?
         }
-        TubeCommand::Resume { tubes } => pause(member, tubes, 0).await,
+        TubeCommand::Resume { tubes } => pause(member, tubes, 0).await?,
         TubeCommand::Set { tubes, rules } => {
-            let change = RulesChange { pattern: tubes.to_string(), values: once_each(rules)? };
-            Ok(chosen(member.client.change_rules(change).await?, Some(tubes)))
+            return rules::set(member, tubes, once_each(rules)?, inherit).await.map(Answer::Rules);
         }
-        TubeCommand::Show { tubes } => Ok(chosen(member.client.rules().await?, tubes.as_ref())),
-    }
-}
-
-async fn jobs(
-    member: &Member,
-    selection: JobSelection,
-    list: JobList,
-) -> Result<Reply, RequestError> {
-    let page = member.jobs(selection, list.sort, list.limit).await?;
-    tell_of_more(page.next.is_some(), list.limit);
-    Ok(Reply::Jobs(page))
+        TubeCommand::Show { tubes } => {
+            return rules::show(member, tubes.as_ref()).await.map(Answer::Rules);
+        }
+    }))
 }
 
 async fn pause(member: &Member, tubes: &TubePattern, seconds: u32) -> Result<Reply, RequestError> {
     let pause = PauseRequest { tubes: tubes.to_string(), seconds };
     member.client.ask(Request::Pause(pause)).await
-}
-
-fn chosen(rules: Vec<PatternRules>, of: Option<&TubePattern>) -> Reply {
-    match of {
-        Some(of) => Reply::Rules { rules: rules::chosen(rules, of) },
-        None => Reply::Rules { rules },
-    }
 }
 
 /// What a command does with jobs.
@@ -166,23 +183,20 @@ fn read_body(typed: &OsStr) -> Result<JobBody, RequestError> {
     }
 }
 
-fn tell_of_more(is_more: bool, limit: usize) {
-    if is_more {
-        say(&format!("only the first {limit} are shown: see --limit\n"));
-    }
-}
-
 /// The answer to a command as text, without a newline at its end.
-fn text(command: &TubeCommand, reply: &Reply) -> String {
+fn text(command: &Command, reply: &Reply) -> String {
     match (reply, command) {
         (Reply::JobsChanged(changed), _) => {
-            let done = change_of(command).as_ref().map(change::done).unwrap_or_default();
+            let change = match command {
+                Command::Released { command, .. } => change_of(command),
+                Command::Retry(retry) => Some(retry.change()),
+                Command::Failed(_) => None,
+            };
+            let done = change.as_ref().map(change::done).unwrap_or_default();
             let stopped = if changed.next.is_some() { "stopped; " } else { "" };
             format!("{stopped}jobs {done}: {}", changed.jobs)
         }
-        (_, TubeCommand::Set { tubes, .. } | TubeCommand::Show { tubes: Some(tubes) }) => {
-            table::rules(tubes, reply)
-        }
+        (Reply::Jobs(page), Command::Failed(_)) => table::failed_jobs(&page.jobs),
         _ => table::text(reply),
     }
 }

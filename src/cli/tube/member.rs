@@ -3,9 +3,10 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use crate::progress::Progress;
+use super::arguments::JobList;
+use crate::progress::{Progress, say};
 use beanpole_admin::{AtSocket, Client, RequestError};
-use beanpole_protocol::admin::{JobSelection, JobSort, JobsPage, JobsRequest};
+use beanpole_protocol::admin::{JobSelection, JobSort, JobsPage, JobsRequest, Reply};
 use beanpole_system::clock::SystemClock;
 
 /// The member that answers, and the progress line of long commands.
@@ -20,6 +21,17 @@ impl Member {
         Self { client: Client(AtSocket { dir, limit: None }), progress }
     }
 
+    /// The jobs for a listing.
+    pub(super) async fn list(
+        &self,
+        selection: JobSelection,
+        list: JobList,
+    ) -> Result<Reply, RequestError> {
+        let page = self.jobs(selection, list.sort, list.limit).await?;
+        tell_of_more(page.next.is_some(), list.limit);
+        Ok(Reply::Jobs(page))
+    }
+
     /// The first jobs, up to a limit. `next` says that there may be more.
     pub(super) async fn jobs(
         &self,
@@ -32,5 +44,12 @@ impl Member {
         let jobs = self.client.first_jobs(request, limit, progress).await?;
         self.progress.end();
         Ok(jobs)
+    }
+}
+
+/// Says that a listing is incomplete, if it is.
+pub(super) fn tell_of_more(is_more: bool, limit: usize) {
+    if is_more {
+        say(&format!("only the first {limit} are shown: see --limit\n"));
     }
 }

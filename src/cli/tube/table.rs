@@ -2,7 +2,8 @@
 
 use beanpole_protocol::TubePattern;
 use beanpole_protocol::admin::{
-    HeldJob, JobDetails, JobStatus, PatternRules, Reply, TubeStatus, WorkerStatus, WorkersPage,
+    FailedGroup, FailedSummary, FailureStatus, HeldJob, JobDetails, JobStatus, PatternRules, Reply,
+    ScheduleStatus, TubeStatus, WorkerStatus, WorkersPage,
 };
 
 use super::body;
@@ -33,6 +34,7 @@ pub(super) fn text(reply: &Reply) -> String {
             page.jobs.iter().map(job),
         ),
         Reply::Job(details) => format!("{}\n\n{}", facts(details), body::shown(&details.body.0)),
+        Reply::Failed(summary) => failed_groups(summary),
         Reply::Workers(page) => workers(page),
         Reply::Inserted { id } => format!("inserted: {id}"),
         Reply::Rules { rules } => {
@@ -57,6 +59,87 @@ pub(super) fn rules(of: &TubePattern, reply: &Reply) -> String {
     }
 }
 
+/// Says which rules of another pattern no longer apply to the tubes of `new`.
+pub(super) fn dropped(new: &TubePattern, rules: &PatternRules) -> String {
+    let values =
+        listed(rules.values.iter().map(|(key, value)| user_text(&format!("{key}={value}"))), "");
+    let is_parent = TubePattern::new(&rules.pattern).is_ok_and(|other| other.covers(new));
+    let (tubes, advice) = match is_parent {
+        true => (new.to_string(), format!("To copy them: beanpole tube set '{new}' --inherit")),
+        false => {
+            (format!("tubes that also match {new}"), "Set them again if you need them".to_owned())
+        }
+    };
+    format!(
+        "warning: these rules of {} no longer apply to {tubes}: {values}. {advice}",
+        user_text(&rules.pattern)
+    )
+}
+
+/// The next runs of a schedule.
+pub(super) fn next_runs(ScheduleStatus { tube, zone, next_runs, .. }: &ScheduleStatus) -> String {
+    user_text(&match next_runs.is_empty() {
+        true => {
+            format!("next runs of {tube}: unknown, because this member lacks the time zone {zone}")
+        }
+        false => format!("next runs of {tube} ({zone}): {}", next_runs.join(", ")),
+    })
+}
+
+/// Jobs with their failures.
+pub(super) fn failed_jobs(jobs: &[JobStatus]) -> String {
+    let row = |job: &JobStatus| {
+        let [origin, reason, ago, attempts, worker] = failure(job.failure.as_ref()?);
+        let what = job.class.as_deref().map_or_else(|| body_start(job), user_text);
+        Some([
+            job.id.to_string(),
+            origin,
+            reason,
+            ago,
+            attempts,
+            worker,
+            user_text(&job.tube),
+            word(&job.state),
+            what,
+        ])
+    };
+    table(
+        ["ID", "ORIGIN", "REASON", "AGO", "ATTEMPTS", "WORKER", "TUBE", "STATE", "JOB"],
+        jobs.iter().filter_map(row),
+    )
+}
+
+fn failed_groups(summary: &FailedSummary) -> String {
+    let row = |group: &FailedGroup| {
+        [
+            user_text(group.origin_text()),
+            group.reason.name().to_owned(),
+            user_text(&group.tube),
+            group.jobs.to_string(),
+        ]
+    };
+    let text = table(["ORIGIN", "REASON", "TUBE", "JOBS"], summary.groups.iter().map(row));
+    match summary.left_out {
+        0 => text,
+        more => format!("{text}\nand {more} more groups, {} jobs in all", summary.jobs),
+    }
+}
+
+/// Origin, reason, time, attempts and worker.
+fn failure(failure: &FailureStatus) -> [String; 5] {
+    [
+        user_text(failure.origin.as_deref().unwrap_or("unknown")),
+        failure.reason.name().to_owned(),
+        optional(failure.seconds_ago.map(span)),
+        optional(failure.attempts.map(|attempts| attempts.to_string())),
+        optional(failure.worker()),
+    ]
+}
+
+fn optional(text: Option<String>) -> String {
+    text.as_deref().map_or_else(|| NONE.to_owned(), user_text)
+}
+
 fn table<const COLUMNS: usize>(
     headings: [&str; COLUMNS],
     rows: impl Iterator<Item = [String; COLUMNS]>,
@@ -78,12 +161,19 @@ fn tube(tube: &TubeStatus) -> [String; 9] {
     ]
 }
 
-fn job(job: &JobStatus) -> [String; 10] {
-    let start = String::from_utf8_lossy(&job.start.0);
+/// The beginning of a body, or the part that a search has found.
+fn body_start(job: &JobStatus) -> String {
+    let (offset, bytes) =
+        job.found.as_ref().map_or((0, &job.start.0), |it| (it.offset, &it.excerpt.0));
+    let start = String::from_utf8_lossy(bytes);
     let mut body = start.chars().take(BODY_START_MAX).collect::<String>();
-    if body.len() < start.len() || (job.start.0.len() as u64) < job.bytes {
+    if body.len() < start.len() || offset + (bytes.len() as u64) < job.bytes {
         body.push_str("..");
     }
+    user_text(&if offset > 0 { format!("..{body}") } else { body })
+}
+
+fn job(job: &JobStatus) -> [String; 10] {
     [
         job.id.to_string(),
         user_text(&job.tube),
@@ -94,7 +184,7 @@ fn job(job: &JobStatus) -> [String; 10] {
         job.reserves.to_string(),
         job.timeouts.to_string(),
         job.bytes.to_string(),
-        user_text(&body),
+        body_start(job),
     ]
 }
 
@@ -117,7 +207,11 @@ fn facts(JobDetails { job, holder, .. }: &JobDetails) -> String {
         ("kicks", job.kicks.to_string()),
         ("bytes", job.bytes.to_string()),
     ];
-    aligned(&facts.map(|(name, value)| [name.to_owned(), value]))
+    let class = job.class.as_deref().map(|class| ("class", user_text(class)));
+    let names = ["origin", "failure", "failed ago", "attempts", "last worker"];
+    let failure = job.failure.iter().flat_map(|it| names.into_iter().zip(failure(it)));
+    let facts = facts.into_iter().chain(class).chain(failure);
+    aligned(&facts.map(|(name, value)| [name.to_owned(), value]).collect::<Vec<_>>())
 }
 
 fn workers(WorkersPage { workers, left_out }: &WorkersPage) -> String {
@@ -126,7 +220,10 @@ fn workers(WorkersPage { workers, left_out }: &WorkersPage) -> String {
     };
     let row = |worker: &WorkerStatus| {
         [
-            user_text(&worker.name),
+            user_text(&match &worker.token {
+                Some(token) => format!("{} as {token}", worker.name),
+                None => worker.name.clone(),
+            }),
             if worker.is_waiting { "waiting" } else { "working" }.to_owned(),
             listed(worker.tubes.iter().map(|tube| user_text(tube)), ""),
             worker.held_count.to_string(),

@@ -41,6 +41,9 @@ fn job(id: u64, tube: &str, state: JobState, body: &[u8]) -> (JobStatus, Vec<u8>
         kicks: 0,
         bytes: body.len() as u64,
         start: JobBody(body[..body.len().min(JOB_START_BYTES_MAX)].to_vec()),
+        failure: None,
+        class: None,
+        found: None,
     };
     (job, body.to_vec())
 }
@@ -240,6 +243,7 @@ fn changes_go_on_step_by_step_until_no_job_is_left() {
             change: JobChange::MoveTo(to),
             after,
             selection,
+            limit: None,
         }) => {
             assert_eq!((to.as_str(), &selection.states[..]), ("sms", &[JobState::Buried][..]));
             after.clone()

@@ -115,6 +115,9 @@ fn job(id: u64) -> JobStatus {
         kicks: 0,
         bytes: body.len() as u64,
         start: JobBody(body),
+        failure: None,
+        class: None,
+        found: None,
     }
 }
 

@@ -84,11 +84,35 @@ pub(super) fn visible(text: &str) -> String {
 
 /// How the body of a job begins, in one line.
 pub(super) fn start(job: &JobStatus) -> String {
-    let start = &job.start.0;
+    excerpt(job, "").concat()
+}
+
+/// The part of a body around the text that a search has found, in one line: what precedes the text, the text, and what
+/// follows. Without a match, the last of these is the beginning of the body.
+pub(super) fn excerpt(job: &JobStatus, searched: &str) -> [String; 3] {
+    let found = job.found.as_ref().filter(|_| !searched.is_empty());
+    let (offset, bytes) = found.map_or((0, &job.start.0), |it| (it.offset, &it.excerpt.0));
+    let text = String::from_utf8_lossy(bytes);
     // The last character may have been cut.
-    let end = if (start.len() as u64) < job.bytes { " .." } else { "" };
-    let text = String::from_utf8_lossy(start);
-    format!("{}{end}", visible(text.trim_end_matches('\u{fffd}')).replace(['\n', '\t'], " "))
+    let text = text.trim_end_matches('\u{fffd}');
+    let parts = match found.and_then(|_| text.split_once(searched)) {
+        Some((before, after)) => [before, searched, after],
+        None => ["", "", text],
+    };
+    let [before, found, after] = parts.map(|part| visible(part).replace(['\n', '\t'], " "));
+    let start = if offset > 0 { ".. " } else { "" };
+    let end = if offset + (bytes.len() as u64) < job.bytes { " .." } else { "" };
+    [format!("{start}{before}"), found, format!("{after}{end}")]
+}
+
+/// Whether a table of these jobs needs a column for classes.
+pub(super) fn has_classes(jobs: &[JobStatus]) -> bool {
+    jobs.iter().any(|job| job.class.is_some())
+}
+
+/// The class of a job; empty if it has none.
+pub(super) fn class(job: &JobStatus) -> String {
+    job.class.as_deref().map(visible).unwrap_or_default()
 }
 
 fn hex(body: &[u8]) -> String {

@@ -12,14 +12,15 @@ use super::frame::Frame;
 use super::tube::{STATES, chosen_state};
 use crate::body;
 use crate::change::{Group, Verb, carry_out};
-use crate::fields::BadField;
 use crate::journal::{Action, Progress};
 use crate::member::Trouble;
 use crate::reply::{Answer, page, see_other};
 use crate::state::Visit;
 use crate::trash::is_trash;
 use crate::words;
-use beanpole_protocol::admin::{JobSelection, JobSort, JobStatus, JobsRequest, PAGE_MAX};
+use beanpole_protocol::admin::{
+    JobChangeRequest, JobSelection, JobSort, JobStatus, JobsRequest, PAGE_MAX,
+};
 
 const VERBS: [(&str, Verb); 6] = [
     ("kick", Verb::Kick),
@@ -104,19 +105,17 @@ impl Choice {
         let fields = &visit.fields;
         let verb = fields.choice("do", &VERBS)?;
         let word = VERBS.iter().find(|(_, own)| *own == verb).map_or("", |(word, _)| word);
-        let ids = fields.all("job").map(str::parse).collect::<Result<Vec<u64>, _>>();
-        let ids = ids.map_err(|_| BadField("Invalid job ID: expected a number.".to_owned()))?;
-        if ids.len() > PAGE_MAX {
-            return Err(Failure::Bad(format!("Too many jobs: select at most {PAGE_MAX}.")));
-        }
+        // The form of a tube has the fields for both scopes.
+        let scope = fields.text("scope");
+        let ids = if scope == "all" { Vec::new() } else { fields.jobs()? };
         if !ids.is_empty() {
             let jobs = chosen(visit, ids).await?;
             let tube = jobs.first().map_or("/tubes".to_owned(), |job| words::tube_link(&job.tube));
             let groups = Group::of_jobs(verb, &jobs);
             return Ok(Self { verb, word, groups, jobs, back: tube });
         }
-        if fields.text("tube").is_empty() {
-            return Err(Failure::Bad("No jobs selected. Select at least one.".to_owned()));
+        if scope == "selected" || fields.text("tube").is_empty() {
+            return Err(nothing_selected());
         }
         let group = all_of(visit, verb).await?;
         let back = words::link("/tube", [("name", &*group.tube), ("state", fields.text("state"))]);
@@ -215,7 +214,7 @@ async fn all_of(visit: &Visit, verb: Verb) -> Result<Group, Failure> {
 /// Asks whether a change is meant.
 pub(crate) async fn ask(visit: &Visit) -> Result<Answer, Failure> {
     let choice = Choice::read(visit).await?;
-    let fields = ["do", "tube", "state", "job"]
+    let fields = ["do", "scope", "tube", "state", "job"]
         .into_iter()
         .flat_map(|name| visit.fields.all(name).map(move |value| (name, value.to_owned())));
     let shown = Question {
@@ -246,17 +245,29 @@ pub(crate) async fn begin(visit: &Visit) -> Result<Answer, Failure> {
     let target = if to.is_empty() { String::new() } else { format!(" to {to}") };
     let action = Action {
         expected: choice.count(),
-        progress: Progress::Running,
         undo: undo(visit, &choice, &to).await?,
         back: choice.back.clone(),
         ..visit.action(format!("{}{target}", choice.what()))
     };
+    start(visit, action, choice.groups.iter().map(|group| group.step(verb, &to)).collect()).await
+}
+
+pub(super) fn nothing_selected() -> Failure {
+    Failure::Bad("No jobs selected. Select at least one.".to_owned())
+}
+
+/// Starts bulk commands, and leads to the page of their progress.
+pub(super) async fn start(
+    visit: &Visit,
+    action: Action,
+    steps: Vec<JobChangeRequest>,
+) -> Result<Answer, Failure> {
+    let action = Action { progress: Progress::Running, ..action };
     let number = visit.console.journal.begin(action).map_err(|_| {
         Failure::Bad(
             "Too many operations are running. Wait for one to finish, or stop one.".to_owned(),
         )
     })?;
-    let steps = choice.groups.iter().map(|group| group.step(verb, &to)).collect();
     let work = tokio::spawn(carry_out(Arc::clone(&visit.console), number, steps));
     // It goes on without this page.
     drop(timeout(SHORT, work).await);

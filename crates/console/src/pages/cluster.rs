@@ -9,7 +9,7 @@ use crate::member::Trouble;
 use crate::reply::{Answer, page};
 use crate::state::Visit;
 use crate::words;
-use beanpole_protocol::admin::{ClusterStatus, Contact, Role, WorkersPage};
+use beanpole_protocol::admin::{ClusterStatus, Contact, MemberUsage, Role, WorkersPage};
 
 #[derive(Template)]
 #[template(path = "workers.html")]
@@ -23,6 +23,13 @@ struct Workers {
 struct Members {
     frame: Frame,
     status: Result<ClusterStatus, Trouble>,
+    usage: Vec<MemberUsage>,
+}
+
+impl Members {
+    fn usage_of(&self, member: u64) -> Option<&MemberUsage> {
+        self.usage.iter().find(|usage| usage.member == member)
+    }
 }
 
 pub(crate) async fn workers(visit: &Visit) -> Result<Answer, Failure> {
@@ -32,9 +39,9 @@ pub(crate) async fn workers(visit: &Visit) -> Result<Answer, Failure> {
 }
 
 pub(crate) async fn members(visit: &Visit) -> Result<Answer, Failure> {
-    let status = visit.console.member.status().await;
+    let (status, usage) = tokio::join!(visit.console.member.status(), visit.console.member.usage());
     let frame = Frame::new(visit, "Members", "/members").live();
-    Ok(page(StatusCode::OK, &Members { frame, status }))
+    Ok(page(StatusCode::OK, &Members { frame, status, usage: usage.unwrap_or_default() }))
 }
 
 fn role(role: Role) -> &'static str {

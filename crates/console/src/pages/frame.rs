@@ -3,9 +3,11 @@
 use crate::state::Visit;
 
 /// The pages that can be reached from everywhere, with their addresses.
-pub(super) const TABS: [(&str, &str); 6] = [
+pub(super) const TABS: [(&str, &str); 8] = [
     ("Overview", "/"),
     ("Tubes", "/tubes"),
+    ("Failed", "/failed"),
+    ("Schedules", "/schedules"),
     ("Search", "/search"),
     ("Workers", "/workers"),
     ("Members", "/members"),

@@ -8,6 +8,7 @@ use super::frame::Frame;
 use crate::body::{VIEWS, View};
 use crate::reply::{Answer, page};
 use crate::state::Visit;
+use crate::trash::is_trash;
 use crate::words;
 use beanpole_protocol::admin::{JobDetails, JobState};
 
@@ -55,6 +56,12 @@ pub(crate) async fn show(visit: &Visit) -> Result<Answer, Failure> {
 impl Page {
     fn state(&self) -> &'static str {
         words::state(self.details.job.state)
+    }
+
+    fn can_retry(&self) -> bool {
+        let job = &self.details.job;
+        let has_origin = job.failure.as_ref().is_some_and(|failure| failure.origin.is_some());
+        has_origin && job.state != JobState::Reserved && !is_trash(&job.tube)
     }
 
     fn figures(&self) -> Vec<(&'static str, String)> {

@@ -2,6 +2,7 @@
 
 pub(super) mod act;
 pub(super) mod cluster;
+pub(super) mod failed;
 pub(super) mod failure;
 pub(super) mod files;
 mod frame;
@@ -12,6 +13,7 @@ pub(super) mod overview;
 pub(super) mod pause;
 pub(super) mod put;
 pub(super) mod rules;
+pub(super) mod schedules;
 pub(super) mod search;
 pub(super) mod tube;
 pub(super) mod tubes;

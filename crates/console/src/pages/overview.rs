@@ -5,20 +5,25 @@ use hyper::StatusCode;
 
 use super::failure::Failure;
 use super::frame::Frame;
+use super::tube::STATES;
 use crate::history::SPANS;
 use crate::member::Trouble;
-use crate::plot::{Plot, plots};
+use crate::plot::Graphs;
 use crate::reply::{Answer, page};
 use crate::state::Visit;
 use crate::trash::is_trash;
 use crate::words;
 use beanpole_protocol::admin::{
-    ClusterStatus, Contact, TubeSort, TubeStatus, TubesPage, TubesRequest,
+    ClusterStatus, Contact, FailedSelection, JobState, TRASH_PREFIX, TubeSort, TubeStatus,
+    TubesPage, TubesRequest,
 };
 
 /// How many tubes are named for each trouble, and in the table.
 const NAMED_MAX: usize = 3;
 const SHOWN_MAX: usize = 10;
+
+/// The most trash tubes whose jobs are subtracted from the totals.
+const TRASH_TUBES_MAX: usize = 1000;
 
 /// Jobs that have waited for so long are noticed if nobody takes them, seconds.
 const WAIT_NOTICED: u64 = 10;
@@ -30,8 +35,7 @@ struct Page {
     troubles: Vec<Problem>,
     jobs: Vec<(&'static str, String, &'static str)>,
     connections: Vec<(&'static str, String)>,
-    spans: [(&'static str, bool); SPANS.len()],
-    plots: Vec<Plot>,
+    graphs: Graphs,
     tubes: Vec<TubeStatus>,
 }
 
@@ -47,12 +51,26 @@ pub(crate) async fn show(visit: &Visit) -> Result<Answer, Failure> {
     let console = &visit.console;
     let span = visit.fields.choice("span", &SPANS.map(|span| (span.name(), span)))?;
     let sorted = |sort| console.member.tubes(TubesRequest { sort, ..TubesRequest::default() });
+    let trash = TubesRequest { pattern: format!("{TRASH_PREFIX}*"), ..TubesRequest::default() };
     let (status, by_wait, by_buried, causes) = tokio::join!(
         console.member.status(),
         sorted(TubeSort::Wait),
         sorted(TubeSort::Buried),
         console.member.refusals()
     );
+    let (trash, failed) = match by_wait {
+        Ok(_) => tokio::join!(
+            console.member.first_tubes(trash, TRASH_TUBES_MAX),
+            console.member.failed(FailedSelection::default())
+        ),
+        Err(ref trouble) => (Err(trouble.clone()), Err(trouble.clone())),
+    };
+    let trash = trash.unwrap_or_default().tubes;
+    let trashed = |states: &[JobState]| trash.iter().map(|tube| tube.jobs(states)).sum::<u64>();
+    let jobs = |state| {
+        let all = console.board.number("jobs", words::state(state));
+        words::known(all.map(|all| all.saturating_sub(trashed(&[state]))))
+    };
     let (puts, recent) = causes.unwrap_or_default();
     let puts = puts
         .iter()
@@ -69,19 +87,20 @@ pub(crate) async fn show(visit: &Visit) -> Result<Answer, Failure> {
         troubles: troubles(&frame, status, &by_wait, &by_buried, refused, &causes),
         frame,
         jobs: vec![
-            ("Ready", number("jobs", "ready"), "/tubes?sort=ready"),
-            ("Reserved", number("jobs", "reserved"), "/workers"),
-            ("Delayed", number("jobs", "delayed"), "/search?state=delayed"),
-            ("Buried", number("jobs", "buried"), "/tubes?sort=buried"),
+            ("Ready", jobs(JobState::Ready), "/tubes?sort=ready"),
+            ("Reserved", jobs(JobState::Reserved), "/workers"),
+            ("Delayed", jobs(JobState::Delayed), "/search?state=delayed"),
+            ("Buried", jobs(JobState::Buried), "/tubes?sort=buried"),
+            ("Failed", words::known(failed.ok().map(|it| it.jobs)), "/failed"),
         ],
         connections: vec![
             ("tubes", number("tubes", "")),
             ("connections", number("connections", "")),
             ("workers", number("connections_workers", "")),
             ("waiting for a job", number("connections_waiting", "")),
+            ("jobs in the trash", words::count(trashed(&STATES))),
         ],
-        spans: SPANS.map(|one| (one.name(), one == span)),
-        plots: plots(&samples, span),
+        graphs: Graphs::new(&samples, span, "/?"),
         tubes,
     };
     Ok(page(StatusCode::OK, &shown))

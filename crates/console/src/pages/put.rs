@@ -223,7 +223,7 @@ fn keep_untouched(
     Ok(())
 }
 
-async fn put(visit: &Visit, request: PutRequest) -> Result<Answer, Failure> {
+pub(super) async fn put(visit: &Visit, request: PutRequest) -> Result<Answer, Failure> {
     let (tube, replaces) = (request.tube.clone(), request.replaces);
     let id = visit.console.member.put(request).await?;
     let replaced = replaces.map(|old| format!(", replacing job {old}")).unwrap_or_default();

@@ -11,18 +11,21 @@ use crate::fields::Fields;
 use crate::reply::{Answer, page, see_other};
 use crate::state::Visit;
 use crate::words;
+use beanpole_admin::inheritance;
 use beanpole_protocol::admin::{PatternRules, RulesChange, TubesRequest};
 use beanpole_protocol::canonical_rule;
 
 /// Key, label and example of each rule.
-const RULES: [(&str, &str, &str); 9] = [
+const RULES: [(&str, &str, &str); 11] = [
     ("max_failures", "Max failures per job", "3"),
     ("failed_to", "Dead-letter tube", "failed.mail"),
-    ("retry_delays", "Retry backoff after a timeout", "10s,1m,10m"),
+    ("backoff", "Backoff after any failure", "10s,1m,10m"),
+    ("retry_delays", "Backoff only after a timeout", "10s,1m,10m"),
     ("expire", "Expire ready jobs after", "7d"),
     ("max_jobs", "Max jobs", "100000"),
     ("max_reserved", "Max reserved jobs", "10"),
-    ("schedule", "Schedule (cron, UTC)", "30 3 * * 1"),
+    ("schedule", "Schedule (cron)", "30 3 * * 1"),
+    ("schedule_zone", "Schedule time zone (default UTC)", "Europe/Berlin"),
     ("schedule_ttr", "Scheduled job TTR", "10m"),
     ("schedule_body", "Scheduled job body", "report"),
 ];
@@ -113,12 +116,7 @@ fn inherit(change: &mut RulesChange, tube: &str, all: &[PatternRules]) -> Result
     let Some(inherited) = all.iter().find(|rules| !exists && rules.matches(tube)) else {
         return Ok(());
     };
-    for (key, value) in &inherited.values {
-        // A dead-letter tube that matches the pattern cannot be its own dead-letter tube.
-        if key != "failed_to" || *value != change.pattern {
-            change.values.entry(key.clone()).or_insert_with(|| value.clone());
-        }
-    }
+    inheritance::inherit(change, inherited, all);
     if change.values.values().all(String::is_empty) {
         let pattern = &inherited.pattern;
         return Err(Failure::Bad(format!(

@@ -71,13 +71,18 @@ async fn look(visit: &Visit, state: Option<JobState>) -> Result<Found, Failure> 
         ids: Vec::new(),
         older_than: fields.seconds("older", "Older than")?.map(u64::from),
         contains: Some(fields.raw("contains").to_owned()).filter(|text| !text.is_empty()),
+        failed: None,
     };
     let mut found = Found { looked_at: fields.number("looked")?.unwrap_or(0), ..Found::default() };
     found.total = console.board.number("jobs", "ready").map(|_| console.board.sum("jobs"));
     let earlier: Vec<u64> =
         fields.all("found").filter_map(|id| id.parse().ok()).take(PAGE_MAX).collect();
     if !earlier.is_empty() {
-        let selection = JobSelection { ids: earlier, ..JobSelection::default() };
+        let selection = JobSelection {
+            ids: earlier,
+            contains: selection.contains.clone(),
+            ..JobSelection::default()
+        };
         let jobs = console.member.jobs(JobsRequest { selection, ..JobsRequest::default() });
         found.jobs = jobs.await?.jobs;
     }

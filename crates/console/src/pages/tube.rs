@@ -8,6 +8,8 @@ use super::frame::Frame;
 use super::rules::{Rule, rules_of};
 use crate::body;
 use crate::fields::{BadField, Fields};
+use crate::history::SPANS;
+use crate::plot::Graphs;
 use crate::reply::{Answer, page};
 use crate::state::Visit;
 use crate::trash::{is_trash, untrashed};
@@ -41,6 +43,7 @@ struct Page {
     /// The pattern whose rules are in force.
     pattern: Option<String>,
     rules: Vec<Rule>,
+    graphs: Graphs,
     /// The states with their numbers of jobs, and whether they are chosen.
     states: Vec<(&'static str, u64, bool)>,
     /// The chosen state, and its number of jobs.
@@ -55,6 +58,10 @@ struct Page {
 impl Page {
     fn original_rules(&self) -> String {
         Fields::encode(self.rules.iter().map(|rule| (rule.key, rule.value.as_str())))
+    }
+
+    fn has_failed_jobs(&self) -> bool {
+        !self.is_trash && self.jobs.iter().any(|job| job.failure.is_some())
     }
 
     fn inherits_rules(&self) -> bool {
@@ -93,7 +100,10 @@ pub(crate) async fn show(visit: &Visit) -> Result<Answer, Failure> {
     let (first, next) = (after.map(|_| at("")), jobs.next.map(|next| at(&next)));
     let states = STATES.into_iter().zip(counts);
     let states = states.map(|(own, count)| (words::state(own), count, own == state));
+    let span = fields.choice("span", &SPANS.map(|span| (span.name(), span)))?;
+    let samples = visit.console.tube_histories.lock().view(&name, span, visit.console.now());
     let shown = Page {
+        graphs: Graphs::new(&samples, span, &format!("{}&", at(""))),
         frame: Frame::new(visit, name.as_str(), "/tubes"),
         origin: untrashed(&name),
         is_trash: is_trash(&name),

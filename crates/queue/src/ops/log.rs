@@ -10,6 +10,7 @@ pub use super::early::EarlyAction;
 pub use super::ids::TokenHash;
 use super::ids::{ConnectionNumber, Incarnation, JobId, LogicalTime, MemberId, OpNumber};
 use super::level::Level;
+use super::peer::Peer;
 use super::precondition::Precondition;
 
 /// How often a session has been blocked, as the server of its connection knows it.
@@ -160,6 +161,8 @@ pub enum OperatorAction {
     },
     /// Pauses tubes for some seconds, or ends their pauses with 0.
     Pause { tubes: Vec<TubeName>, seconds: u32 },
+    /// Returns failed jobs to their original tubes, or to `unknown_to` if that is not known.
+    Retry { jobs: Vec<JobId>, unknown_to: Option<TubeName> },
 }
 
 impl OperatorAction {
@@ -170,6 +173,7 @@ impl OperatorAction {
             | Self::Kick { jobs }
             | Self::Bury { jobs }
             | Self::Move { jobs, .. }
+            | Self::Retry { jobs, .. }
             | Self::Copy { jobs, .. } => jobs,
             Self::Put { replaces, .. } => replaces.as_slice(),
             Self::Pause { .. } => &[],
@@ -183,6 +187,7 @@ impl OperatorAction {
             | Self::Kick { jobs }
             | Self::Bury { jobs }
             | Self::Move { jobs, .. }
+            | Self::Retry { jobs, .. }
             | Self::Copy { jobs, .. } => jobs,
             Self::Put { replaces, .. } => replaces.as_mut_slice(),
             Self::Pause { .. } => &mut [],
@@ -194,6 +199,12 @@ impl Part {
     /// The first level at which all members can read the part. It may not be in the log before.
     pub fn level(&self) -> Level {
         match self {
+            Self::Rules { rules, .. }
+                if rules.backoff().is_some() || rules.schedule_zone().is_some() =>
+            {
+                Level(3)
+            }
+            Self::Operator { action: OperatorAction::Retry { .. }, .. } => Level(3),
             Self::Rules { .. } | Self::Scheduled { .. } | Self::Operator { .. } => Level(2),
             Self::OperatorIf { .. } => Level(3),
             _ => Level::FIRST,
@@ -268,7 +279,7 @@ impl Action {
             | Self::Attach { .. }
             | Self::Detach => Level::FIRST,
             Self::Leave => Level(2),
-            Self::Early(_) | Self::CancelledOpen => Level(3),
+            Self::Early(_) | Self::CancelledOpen | Self::Identify(_) => Level(3),
             Self::Scoped { .. } | Self::ReserveIgnoringDefault { .. } => Level(3),
         }
     }
@@ -295,6 +306,7 @@ impl Action {
             | Self::Early(_)
             | Self::CancelledOpen
             | Self::Detach
+            | Self::Identify(_)
             | Self::Leave
             | Self::ReserveIgnoringDefault { .. } => None,
         }
@@ -468,6 +480,8 @@ pub enum Action {
     Early(EarlyAction),
     /// Replaces an early opening that its member had to send again. Its outcome tells the client to move on.
     CancelledOpen,
+    /// Says who the worker of an existing session is. Has no outcome, and applies in any turn.
+    Identify(Peer),
 }
 
 /// A command that can change a job which the session has not reserved.

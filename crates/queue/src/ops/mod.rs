@@ -5,4 +5,5 @@ mod early;
 pub(crate) mod ids;
 pub(crate) mod level;
 pub(crate) mod log;
+pub(crate) mod peer;
 pub(crate) mod precondition;

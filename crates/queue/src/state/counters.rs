@@ -119,6 +119,7 @@ impl Totals {
             | Action::Attach { .. }
             | Action::Early(_)
             | Action::CancelledOpen
+            | Action::Identify(_)
             | Action::Detach => return,
         };
         *total += 1;

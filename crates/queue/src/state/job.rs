@@ -1,10 +1,12 @@
 //! One job: what it is and which state it is in.
 
+use std::borrow::Cow;
 use std::time::Duration;
 
 use bytes::Bytes;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use super::failure::{Failure, FailureGroup};
 use super::table::Recorded;
 use crate::ids::{LogicalTime, SessionId, TubeId};
 
@@ -12,7 +14,7 @@ use crate::ids::{LogicalTime, SessionId, TubeId};
 pub(crate) const URGENT_BELOW: u32 = 1024;
 
 /// A job. Checkpoints have all of it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Job {
     pub(crate) tube: TubeId,
     pub(crate) priority: u32,
@@ -24,6 +26,62 @@ pub struct Job {
     pub(crate) state: JobState,
     pub(crate) tallies: Tallies,
     pub(crate) body: Body,
+    /// Set only through `Queue::set_failure`, which counts it.
+    pub(crate) failure: Option<Box<Failure>>,
+}
+
+// Every hot job pays for each byte.
+const _: () = assert!(size_of::<Job>() <= 144);
+
+/// A [`Job`] in a record.
+#[derive(Serialize, Deserialize)]
+struct StoredJob<'a> {
+    tube: TubeId,
+    priority: u32,
+    delay: u32,
+    ttr: u32,
+    created: LogicalTime,
+    state: JobState,
+    tallies: Tallies,
+    body: StoredBody<'a>,
+}
+
+/// A [`Body`] in a record. A released record cannot gain a field, so level 3 appends a variant for the failure.
+#[derive(Serialize, Deserialize)]
+enum StoredBody<'a> {
+    Here(Cow<'a, Bytes>),
+    Cold(ColdBody),
+    Failed(Cow<'a, Failure>, Cow<'a, Body>),
+}
+
+impl Serialize for Job {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let Self { tube, priority, delay, ttr, created, state, tallies, .. } = *self;
+        let body = match (self.failure.as_deref(), &self.body) {
+            (None, Body::Here(bytes)) => StoredBody::Here(Cow::Borrowed(bytes)),
+            (None, Body::Cold(at)) => StoredBody::Cold(*at),
+            (Some(failure), body) => {
+                StoredBody::Failed(Cow::Borrowed(failure), Cow::Borrowed(body))
+            }
+        };
+        StoredJob { tube, priority, delay, ttr, created, state, tallies, body }
+            .serialize(serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for Job {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let StoredJob { tube, priority, delay, ttr, created, state, tallies, body } =
+            StoredJob::deserialize(deserializer)?;
+        let (body, failure) = match body {
+            StoredBody::Here(bytes) => (Body::Here(bytes.into_owned()), None),
+            StoredBody::Cold(at) => (Body::Cold(at), None),
+            StoredBody::Failed(failure, body) => {
+                (body.into_owned(), Some(Box::new(failure.into_owned())))
+            }
+        };
+        Ok(Self { tube, priority, delay, ttr, created, state, tallies, body, failure })
+    }
 }
 
 /// How long something took that happened to a job.
@@ -46,6 +104,8 @@ pub enum Body {
 
 /// The place of a body in the store for cold jobs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+// Aligned to 16 bytes, as its `u128` would be, it would add padding to every job.
+#[repr(Rust, packed(8))]
 pub struct ColdBody {
     /// The file. The store gives the numbers.
     pub file: u128,
@@ -224,6 +284,17 @@ impl Job {
         Some(Duration::from_millis(u64::from(held_millis)) + now.since(self.touched()?))
     }
 
+    /// The group in which the job is counted, if it has a failure record and is not reserved.
+    pub(crate) fn failure_group(&self) -> Option<FailureGroup> {
+        let failure = self.failure.as_deref()?;
+        let is_buried = match self.state {
+            JobState::Reserved { .. } => return None,
+            state => matches!(state, JobState::Buried { .. }),
+        };
+        let origin = Some(failure.origin.clone());
+        Some(FailureGroup { tube: self.tube, is_buried, cause: failure.cause, origin })
+    }
+
     /// The memory that the job takes up, bytes, or 0 if it is reserved.
     pub(crate) fn loose_bytes(&self) -> u64 {
         match self.state {
@@ -246,6 +317,7 @@ impl Job {
     /// The memory that the job takes up, bytes.
     pub(crate) fn hot_bytes(&self) -> u64 {
         JOB_BYTES
+            + self.failure.as_deref().map_or(0, Failure::bytes)
             + match &self.body {
                 Body::Here(bytes) => bytes.len() as u64,
                 Body::Cold(_) => 0,

@@ -7,6 +7,7 @@ mod cold;
 mod continuation;
 mod counters;
 mod deadline;
+mod failure;
 mod job;
 mod key;
 mod member;
@@ -20,6 +21,7 @@ mod table;
 mod tube;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
 use std::time::Duration;
 
 use beanpole_protocol::TubeName;
@@ -27,12 +29,17 @@ use beanpole_protocol::TubeName;
 use crate::ids::{JobId, LogicalTime, MemberId, SessionId, TubeId};
 use crate::level::Level;
 use crate::log::Limits;
+use crate::ops::peer::Peer;
 
 pub(crate) use self::cold::ColdShelves;
 pub use self::cold::{ColdInMemory, ColdJobs, Order, Place, Shelf};
 pub(crate) use self::continuation::{Continuation, ContinuationId, Kick, KickFrom};
 pub(crate) use self::counters::{JobCounts, NextNumbers, PIECE_BYTES, TableCounts, Totals};
 pub(crate) use self::deadline::{Deadlines, Timer};
+pub(crate) use self::failure::FailureCounts;
+pub use self::failure::{Failure, FailureCause, FailureEvent, Fate};
+#[cfg(test)]
+pub(crate) use self::failure::{FailureGroup, ORIGIN_GROUPS_MAX};
 pub use self::job::{Body, ColdBody, Job, JobTime};
 pub(crate) use self::job::{JOB_BYTES, JobState, ReadySince, Tallies, URGENT_BELOW, tally};
 pub(crate) use self::key::{KeyFacts, KeyHash, KeyOrder};
@@ -62,6 +69,8 @@ pub struct Queue {
     pub(crate) members: Table<MemberId, Member>,
     pub(crate) tubes: Table<TubeId, Tube>,
     pub(crate) sessions: Table<SessionId, Session>,
+    /// The workers that have identified themselves, by session.
+    pub(crate) peers: Table<SessionId, Arc<Peer>>,
     /// Hot jobs only.
     pub(crate) jobs: Table<JobId, Job>,
     pub(crate) cold: Box<dyn ColdJobs>,
@@ -76,6 +85,8 @@ pub struct Queue {
     pub(crate) key_order: KeyOrder,
     pub(crate) deadlines: Deadlines,
     pub(crate) job_counts: JobCounts,
+    /// Checkpoints keep them too, because cold jobs are not read at a start.
+    pub(crate) failure_counts: FailureCounts,
     /// Pairs of a session and a tube that it watches. `default` does not count.
     pub(crate) watches: u64,
     pub(crate) tables: TableCounts,
@@ -87,6 +98,8 @@ pub struct Queue {
     pub(crate) heads_changed: BTreeSet<TubeId>,
     /// How long jobs have taken, until the observer is told.
     pub(crate) times: Vec<JobTime>,
+    /// The failures of the entry that is being applied, until the observer is told.
+    pub(crate) failure_events: Vec<FailureEvent>,
     pub(crate) checkpoint: Option<Checkpoint>,
     /// The tubes that have hot jobs which are not reserved.
     pub(crate) hot_tubes: BTreeSet<TubeId>,
@@ -143,6 +156,7 @@ impl Queue {
             members: Table::new(),
             tubes: Table::new(),
             sessions: Table::new(),
+            peers: Table::new(),
             jobs: Table::new(),
             cold: Box::new(ColdInMemory::default()),
             continuations: Table::new(),
@@ -155,6 +169,7 @@ impl Queue {
             key_order: KeyOrder::new(),
             deadlines: Deadlines::default(),
             job_counts: JobCounts::default(),
+            failure_counts: FailureCounts::default(),
             watches: 0,
             tables: TableCounts::default(),
             contended: Contended::default(),
@@ -162,6 +177,7 @@ impl Queue {
             release_order: ReleaseOrder::default(),
             heads_changed: BTreeSet::new(),
             times: Vec::new(),
+            failure_events: Vec::new(),
             checkpoint: None,
             hot_tubes: BTreeSet::new(),
             cold_heads: BTreeMap::new(),
@@ -202,7 +218,7 @@ impl Queue {
 /// A checkpoint under way.
 #[derive(Debug)]
 pub(crate) struct Checkpoint {
-    /// The records of the header and the level that were not handed out yet.
+    /// The records that are not in a table and were not handed out yet.
     pub(crate) head: VecDeque<Record>,
 }
 

@@ -46,7 +46,7 @@ pub struct OperatorOutcome {
     pub changed: u64,
     /// The job that was put.
     pub inserted: Option<JobId>,
-    /// There is no room for the tube, so nothing was changed.
+    /// There is no room for the tube, so nothing was changed. A retry may have changed jobs of other tubes.
     pub lacks_room: bool,
 }
 

@@ -1,11 +1,14 @@
 //! The records of a checkpoint.
 
-use beanpole_protocol::TubePattern;
+use std::sync::Arc;
+
+use beanpole_protocol::{TubeName, TubePattern};
 use serde::{Deserialize, Serialize};
 
 use super::cold::ColdShelves;
 use super::continuation::{Continuation, ContinuationId};
 use super::counters::{NextNumbers, Totals};
+use super::failure::FailureGroup;
 use super::job::Job;
 use super::key::{KeyFacts, KeyHash};
 use super::member::MemberFacts;
@@ -16,6 +19,7 @@ use super::tube::TubeFacts;
 use crate::ids::{JobId, LogicalTime, MemberId, SessionId, TubeId};
 use crate::level::Level;
 use crate::log::Limits;
+use crate::ops::peer::Peer;
 
 /// A piece of the state. The header is the first record of a checkpoint; the others follow in no
 /// particular order.
@@ -41,6 +45,12 @@ pub enum Record {
     Rules(TubePattern, PatternFacts),
     /// The change of rules that is in progress.
     Rollout(Rollout),
+    /// The worker of a session.
+    Peer(SessionId, Arc<Peer>),
+    /// The size of a group of failed jobs. Without any such record, the groups are counted from the job records.
+    Failed(FailureGroup, u64),
+    /// The last run of a tube's schedule, in minutes since 1970.
+    LastRun(TubeName, u64),
 }
 
 /// The continuation in a record.

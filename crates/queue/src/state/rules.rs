@@ -34,6 +34,10 @@ pub(crate) struct RuleBook {
     patterns: Vec<(TubePattern, PatternFacts)>,
     /// The tubes to which a job can return through `failed_to`. Derived from the patterns.
     pub(crate) cyclic: BTreeSet<TubeName>,
+    /// The tubes that some `failed_to` names. Derived from the patterns.
+    pub(crate) dead_letter_tubes: BTreeSet<TubeName>,
+    /// When the schedule of a tube has last put a job, in minutes since 1970. Recorded from level 3 on.
+    pub(crate) last_runs: BTreeMap<TubeName, u64>,
 }
 
 impl RuleBook {
@@ -49,6 +53,8 @@ impl RuleBook {
             (Err(at), Some(facts)) => self.patterns.insert(at, (pattern.clone(), facts)),
         }
         self.cyclic = self.find_cyclic();
+        self.dead_letter_tubes =
+            self.iter().filter_map(|(_, facts)| facts.rules.failed_to()).cloned().collect();
         true
     }
 
@@ -73,9 +79,15 @@ impl RuleBook {
     /// Gives a pattern other rules, or forgets it if there are none. Returns false if there is no room for another
     /// one.
     pub(crate) fn change(&mut self, pattern: &TubePattern, rules: &TubeRules, minute: u64) -> bool {
+        if rules.schedule().is_none() {
+            self.last_runs.remove(pattern.as_str());
+        }
         let known = self.get(pattern);
         // A schedule that stays goes on where it was.
-        let stays = known.filter(|known| known.rules.schedule() == rules.schedule());
+        let stays = known.filter(|known| {
+            known.rules.schedule() == rules.schedule()
+                && known.rules.schedule_zone() == rules.schedule_zone()
+        });
         let last_turn = stays.map_or(minute, |known| known.last_turn);
         let facts = PatternFacts { rules: Arc::new(rules.clone()), last_turn };
         self.set(pattern, Some(facts).filter(|_| !rules.is_empty()))

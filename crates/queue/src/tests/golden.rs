@@ -184,7 +184,17 @@ fn jobs() -> Vec<(&'static str, Record)> {
     let job = |state, body| {
         let tallies = Tallies { reserves: 1, timeouts: 2, releases: 3, buries: 4, kicks: 5 };
         let (tube, created) = (TubeId(900), LogicalTime(1_000));
-        let job = Job { tube, priority: 1024, delay: 8, ttr: 60, created, state, tallies, body };
+        let job = Job {
+            tube,
+            priority: 1024,
+            delay: 8,
+            ttr: 60,
+            created,
+            state,
+            tallies,
+            body,
+            failure: None,
+        };
         Record::Job(JobId(5_000_000_000), job)
     };
     let here = Body::Here(Bytes::from_static(b"what is to be done"));
@@ -258,6 +268,34 @@ fn rollout() -> Record {
     Record::Rollout(Rollout { pattern, previous: Some(facts.rules), reached })
 }
 
+fn failures() -> Vec<(&'static str, Record)> {
+    let mail = || TubeName::new(b"mail").unwrap();
+    let peer = |address: &str| std::sync::Arc::new(Peer::new(Some("app-1"), address.parse().ok()));
+    let failed = |like: usize, cause, worker| {
+        let Record::Job(id, job) = jobs().swap_remove(like).1 else { unreachable!("it is a job") };
+        let failure = Failure { origin: mail(), cause, at: LogicalTime(900), attempts: 3, worker };
+        Record::Job(id, Job { failure: Some(Box::new(failure)), ..job })
+    };
+    let cause = FailureCause::TtrExpired;
+    let group = FailureGroup { tube: TubeId(900), is_buried: true, cause, origin: Some(mail()) };
+    let mut rules = TubeRules::default();
+    rules.change("backoff", "10s,1m").unwrap();
+    rules.change("schedule_zone", "Europe/Berlin").unwrap();
+    let facts = PatternFacts { rules: rules.into(), last_turn: 29_000_000 };
+    vec![
+        ("job whose TTR expired", failed(0, cause, Some(peer("10.0.0.7:41830")))),
+        (
+            "job whose worker disconnected",
+            failed(2, FailureCause::WorkerDisconnected, Some(peer(""))),
+        ),
+        ("expired job", failed(6, FailureCause::JobExpired, None)),
+        ("worker", Record::Peer(SESSION, peer("[2001:db8::7]:41830"))),
+        ("count of failed jobs", Record::Failed(group, 1_000_000)),
+        ("last run", Record::LastRun(mail(), 29_000_000)),
+        ("backoff and zone", Record::Rules(TubePattern::new("mail").unwrap(), facts)),
+    ]
+}
+
 #[test]
 fn records_are_those_that_releases_wrote() {
     let mut records = vec![("header", header())];
@@ -266,6 +304,7 @@ fn records_are_those_that_releases_wrote() {
     records.push(("level", Record::Level(Level(2))));
     records.push(("rules", rules()));
     records.push(("rollout", rollout()));
+    records.extend(failures());
     golden::check(
         RECORDS,
         &records,

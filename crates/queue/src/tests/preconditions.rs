@@ -10,7 +10,12 @@ use super::play;
 use super::script::{Player, operator_action};
 use crate::*;
 
-fn begin(player: &Player, tubes: &str, states: &[JobState], age: u64) -> (JobWalk, Precondition) {
+pub(super) fn begin(
+    player: &Player,
+    tubes: &str,
+    states: &[JobState],
+    age: u64,
+) -> (JobWalk, Precondition) {
     let (tubes, states) = (tubes.into(), states.into());
     let selection = JobSelection { tubes, states, older_than: Some(age), ..Default::default() };
     let walk = JobWalk::new(&selection, None, &player.queue).expect("the selection is valid");
@@ -18,7 +23,7 @@ fn begin(player: &Player, tubes: &str, states: &[JobState], age: u64) -> (JobWal
     (walk, precondition)
 }
 
-fn step(player: &mut Player, command: &str, precondition: &Precondition) -> String {
+pub(super) fn step(player: &mut Player, command: &str, precondition: &Precondition) -> String {
     let action = operator_action(&command.split(' ').collect::<Vec<_>>());
     let precondition = Box::new(precondition.clone());
     player.now.0 += 1;

@@ -13,7 +13,17 @@ const LATER: LogicalTime = LogicalTime(20);
 fn job(created: LogicalTime, body: &'static [u8]) -> Job {
     let (state, tallies) = (JobState::Ready { since: None }, Tallies::default());
     let body = Body::Here(body.into());
-    Job { tube: TubeId(7), priority: 1, delay: 0, ttr: 60, created, state, tallies, body }
+    Job {
+        tube: TubeId(7),
+        priority: 1,
+        delay: 0,
+        ttr: 60,
+        created,
+        state,
+        tallies,
+        body,
+        failure: None,
+    }
 }
 
 fn put(body: &'static [u8]) -> Action {

@@ -20,12 +20,13 @@ const COMMANDS: u64 = 400;
 const TUBES: [&str; 3] = ["a", "b", "failed"];
 const CONNECTIONS: [u64; 5] = [1, 2, 3, 4, 5];
 const PATTERNS: [&str; 3] = ["a", "b", "*"];
-pub(super) const RULES: [&str; 11] = [
+pub(super) const RULES: [&str; 12] = [
     "max_failures=1",
     "max_failures=3",
     "failed_to=failed",
     "failed_to=a",
     "retry_delays=2,5",
+    "backoff=3,6",
     "expire=4",
     "expire=20",
     "max_jobs=3",
@@ -170,14 +171,14 @@ impl Model {
         let now = self.now;
         let job = &mut self.jobs[at];
         (job.state, job.ready_at) = (State::Ready, self.now);
-        if !has_timed_out && rules.max_failures().is_none() {
+        if !has_timed_out && rules.max_failures().is_none() && rules.backoff().is_none() {
             return;
         }
         job.failures += 1;
         if rules.max_failures().is_some_and(|max| job.failures >= *max) {
             return self.give_up(at);
         }
-        if let Some(delays) = rules.retry_delays().filter(|_| has_timed_out) {
+        if let Some(delays) = rules.backoff().or(rules.retry_delays().filter(|_| has_timed_out)) {
             let nth = (job.failures as usize).min(delays.len()) - 1;
             job.delay = u64::from(delays[nth]);
             job.state = State::Delayed { until: now + job.delay * 1000 };
@@ -207,7 +208,12 @@ impl Model {
         };
         let wait = |(by, session): (&u64, &Session)| Some((session.waits?.1, Err(*by)));
         let events = (0..self.jobs.len()).filter_map(job);
-        events.chain(self.sessions.iter().filter_map(wait)).min()
+        // Of all that is due, jobs expire last.
+        let order = |(time, event): &(Time, Result<usize, u64>)| {
+            let expires = event.is_ok_and(|at| self.jobs[at].state == State::Ready);
+            (self.now.max(*time), expires, *time, *event)
+        };
+        events.chain(self.sessions.iter().filter_map(wait)).min_by_key(order)
     }
 
     fn happen(&mut self, event: Result<usize, u64>) {
@@ -273,7 +279,8 @@ impl Model {
         for (_, at) in &places {
             let job = &mut self.jobs[*at];
             (job.state, job.ready_at) = (State::Ready, self.now);
-            if rules.max_failures().is_some() || rules.retry_delays().is_some() {
+            if rules.max_failures().is_some() || rules.retry_delays().or(rules.backoff()).is_some()
+            {
                 job.failures = 0;
             }
             if rules.expire().is_some() {
@@ -420,6 +427,7 @@ fn compare(model: &Model, player: &Player) {
         );
     }
     assert_eq!(player.queue.job_counts.jobs(), model.jobs.len() as u64);
+    player.queue.check_invariants();
 }
 
 fn run(seed: u64) {
@@ -459,7 +467,6 @@ fn run(seed: u64) {
             player.restore();
         }
     }
-    player.queue.check_invariants();
 }
 
 #[test]

@@ -218,6 +218,31 @@ impl Player {
         session.map_or(Turn(0), |session| session.facts.turn)
     }
 
+    /// Origin, reason, age, attempts and worker, as far as they are known.
+    fn failure(&self, id: JobId) -> String {
+        let job = self.queue.find_job(id).expect("the job exists");
+        let Some(failure) = self.queue.failure_status(&job, self.now) else { return "none".into() };
+        let words = [
+            Some(failure.origin.clone().unwrap_or_else(|| "?".into())),
+            Some(failure.reason.name().into()),
+            failure.seconds_ago.map(|seconds| format!("{seconds}s")),
+            failure.attempts.map(|attempts| format!("{attempts}x")),
+            failure.worker(),
+        ];
+        words.into_iter().flatten().collect::<Vec<_>>().join(" ")
+    }
+
+    /// The count, origin, reason and tube of each group of failed jobs.
+    fn failed_groups(&self) -> String {
+        let all = FailedFilter::new(&Default::default()).expect("it has no pattern");
+        let groups =
+            self.queue.tube_ids.values().flat_map(|id| self.queue.failed_groups(*id, &all));
+        let words = groups.map(|it| {
+            format!("{} {} {} in {}", it.jobs, it.origin_text(), it.reason.name(), it.tube)
+        });
+        words.collect::<Vec<_>>().join(", ")
+    }
+
     fn read(&self, read: &str) -> String {
         let words: Vec<&str> = read.split(' ').collect();
         match words.as_slice() {
@@ -255,6 +280,8 @@ impl Player {
             ["list-tube-used", connection] => {
                 self.queue.tube_used(self.session_id(number(connection))).to_string()
             }
+            ["failure", job] => self.failure(JobId(number(job))),
+            ["failed"] => self.failed_groups(),
             ["pending"] => self.queue.work_pending().to_string(),
             ["deadline"] => match self.queue.next_deadline() {
                 // In milliseconds from now.
@@ -269,7 +296,8 @@ impl Player {
 }
 
 /// The action of a command as words. Besides beanstalkd's words there are `put-once KEY`,
-/// `reserve-half-closed`, `stop-waiting` (the client shuts down its sending side), `close` and
+/// `reserve-half-closed`, `identify NAME ADDRESS`,
+/// `stop-waiting` (the client shuts down its sending side), `close` and
 /// `leave` (the client ends the connection), and
 /// of leased sessions `open TOKEN LEASE`, `resume TOKEN LEASE ANSWERED`, the lease in milliseconds,
 /// and `detach`. The body of a `put` is its last word.
@@ -297,6 +325,9 @@ pub(super) fn action(command: &str) -> Action {
         ["leave"] => Action::Leave,
         ["open", token, lease] => attach(token, number(lease), 0, true),
         ["resume", token, lease, answered] => attach(token, number(lease), number(answered), false),
+        ["identify", name, address] => {
+            Action::Identify(Peer::new(Some(name), address.parse().ok()))
+        }
         ["detach"] => Action::Detach,
         _ => of_line(command).unwrap_or_else(|| panic!("not a command: {command}")),
     }
@@ -341,6 +372,9 @@ pub(super) fn operator_action(words: &[&str]) -> OperatorAction {
     match words {
         ["delete", jobs] => OperatorAction::Delete { jobs: ids(jobs) },
         ["kick", jobs] => OperatorAction::Kick { jobs: ids(jobs) },
+        ["retry", jobs, to @ ..] => {
+            OperatorAction::Retry { jobs: ids(jobs), unknown_to: to.first().map(|to| name(to)) }
+        }
         ["bury", jobs] => OperatorAction::Bury { jobs: ids(jobs) },
         ["move", jobs, tube] => OperatorAction::Move { jobs: ids(jobs), to: name(tube) },
         ["copy", jobs, tube] => OperatorAction::Copy { jobs: ids(jobs), to: name(tube) },

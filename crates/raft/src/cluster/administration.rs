@@ -7,6 +7,7 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use tokio::time::timeout;
 
 use super::Cluster;
@@ -35,6 +36,7 @@ impl Cluster {
             Request::Status => return Reply::Status(self.status().await),
             Request::Check => return self.check().await,
             Request::Memory => return self.memory_status(),
+            Request::Usage => return self.usage().await,
             Request::History => return self.history_status().await,
             Request::Checkpoint(request) => self.checkpoint(request).await,
             Request::Waits
@@ -48,6 +50,8 @@ impl Cluster {
             | Request::Pause(_)
             | Request::ChangeRules(_)
             | Request::Refusals
+            | Request::Failed(_)
+            | Request::Schedules
             | Request::BackedUp { .. } => {
                 return Reply::refused("this request is not a cluster operation");
             }
@@ -69,6 +73,23 @@ impl Cluster {
             },
         };
         reply.unwrap_or_else(Reply::from)
+    }
+
+    /// Asks all members for their usage. Those that are unreachable or older than 0.3.0 are left out.
+    async fn usage(&self) -> Reply {
+        let ask = async |(member, address): (u64, String)| {
+            let body = serde_json::to_vec(&Request::Usage).ok()?;
+            let asked = self.links.ask((member, &address), Purpose::Control, kind::ADMIN, body);
+            let answer = timeout(STATUS_LIMIT, asked).await.ok()??;
+            match serde_json::from_slice(&answer.body) {
+                Ok(Reply::Usage { members }) if answer.kind == kind::ADMIN => {
+                    members.first().copied()
+                }
+                _ => None,
+            }
+        };
+        let others = join_all(self.others().into_iter().map(ask)).await;
+        Reply::Usage { members: others.into_iter().flatten().chain([self.own_usage()]).collect() }
     }
 
     fn init_refusal(&self) -> &'static str {
@@ -120,6 +141,7 @@ impl Cluster {
     pub(super) async fn serve_admin(self: &Arc<Self>, body: &[u8]) -> Option<Vec<u8>> {
         let reply = match serde_json::from_slice(body).ok()? {
             Request::Status => Reply::Status(self.own_status()),
+            Request::Usage => Reply::Usage { members: vec![self.own_usage()] },
             // A request is passed on only once.
             _ if !self.leads() => return None,
             request => match self.change(&request).await {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::Cluster;
 use super::limits::LimitsFit;
+use crate::failures::FailureFigures;
 use beanpole_datadir::{CheckpointMade, Start};
 use beanpole_member::failure_detector::Liveness;
 use beanpole_member::lease::{LeaseState, ticks};
@@ -12,8 +13,8 @@ use beanpole_member::rollbacks;
 use beanpole_member::roster::Members;
 use beanpole_protocol::admin::{
     AppliedStatus, CheckpointStatus, ClusterStatus, Contact, HistoryStatus, LimitStatus,
-    LimitsMemory, LimitsStatus, MemberStatus, MemoryStatus, PHASE_NO_MAJORITY, PHASE_REPLAYING,
-    PHASE_SERVING, Reply, Request, Role, ShareStatus, StartStatus,
+    LimitsMemory, LimitsStatus, MemberStatus, MemberUsage, MemoryStatus, PHASE_NO_MAJORITY,
+    PHASE_REPLAYING, PHASE_SERVING, Reply, Request, Role, ShareStatus, StartStatus,
 };
 use beanpole_queue::{Counters, Limits};
 use beanpole_system::histogram::HistogramFigures;
@@ -46,6 +47,8 @@ pub struct MemberFigures {
     pub jobs_waited: HistogramFigures,
     /// How long jobs were reserved before they were deleted.
     pub jobs_held: HistogramFigures,
+    /// The failures of jobs, by cause.
+    pub job_failures: [FailureFigures; 3],
 }
 
 impl Cluster {
@@ -54,6 +57,7 @@ impl Cluster {
         MemberFigures {
             jobs_waited,
             jobs_held,
+            job_failures: self.replica.failures().figures(),
             counters: self.replica.with_state(|state| state.queue.counters()),
             limits: self.limits_status(),
             status: self.own_status(),
@@ -196,6 +200,18 @@ impl Cluster {
             resident: memory.measure(),
             shares: memory.figures().into_iter().map(status).collect(),
         })
+    }
+
+    /// The memory and disk usage of this member.
+    pub(super) fn own_usage(&self) -> MemberUsage {
+        let (memory, storage) = (self.replica.memory(), &self.store.gauges);
+        MemberUsage {
+            member: self.member(),
+            memory_resident: memory.measure(),
+            memory_budget: memory.budget,
+            disk_free: storage.has_disk().then(|| storage.free_and_kept_bytes().0),
+            is_disk_full: !storage.has_room(),
+        }
     }
 
     /// The past starts and checkpoints in this member's data directory.

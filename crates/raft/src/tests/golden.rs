@@ -11,7 +11,7 @@ use beanpole_datadir::codec;
 use beanpole_member::clock::Anchor;
 use beanpole_queue::{
     Action, Batch, CommandStart, ConnectionNumber, EarlyAction, Incarnation, JobCommand, JobId,
-    Level, LimitsChange, LogicalTime, MemberId, Numbered, Op, OpNumber, OperatorAction, Part,
+    Level, LimitsChange, LogicalTime, MemberId, Numbered, Op, OpNumber, OperatorAction, Part, Peer,
     Precondition, PutKey, TokenHash, Turn, Wait,
 };
 use beanpole_storage::wal::EntryId;
@@ -77,13 +77,16 @@ fn parts() -> Vec<(&'static str, Payload)> {
         ("level", batch(vec![Part::Level { level: Level(2) }])),
         ("several parts", batch(vec![Part::Returned, Part::Enrol { member }, Part::Returned])),
         ("rules", batch(vec![rules()])),
+        (
+            "backoff and zone",
+            batch(vec![rules_of(&[("backoff", "10s,1m"), ("schedule_zone", "Europe/Berlin")])]),
+        ),
         ("turn of a schedule", batch(vec![Part::Scheduled { tube: tube(), minute: 29_000_000 }])),
     ]
 }
 
 fn rules() -> Part {
-    let mut rules = TubeRules::default();
-    for (key, value) in [
+    rules_of(&[
         ("max_failures", "3"),
         ("failed_to", "mail.failed"),
         ("retry_delays", "10s,1m,10m"),
@@ -93,7 +96,12 @@ fn rules() -> Part {
         ("schedule", "30 3 * * 1"),
         ("schedule_body", "weekly report"),
         ("schedule_ttr", "1h"),
-    ] {
+    ])
+}
+
+fn rules_of(values: &[(&str, &str)]) -> Part {
+    let mut rules = TubeRules::default();
+    for (key, value) in values {
         rules.change(key, value).expect("a rule that is right");
     }
     let pattern = TubePattern::new("mail.*").expect("a pattern");
@@ -107,6 +115,8 @@ fn actions() -> Vec<(&'static str, Payload)> {
         let tubes = [TubePattern::new("mail.*").expect("a pattern")].into();
         does(Action::Scoped { command, job, tubes })
     };
+    let identify =
+        |address: &str| does(Action::Identify(Peer::new(Some("app-1"), address.parse().ok())));
     let ignoring = Action::ReserveIgnoringDefault { wait: Wait::Forever, half_closed: false };
     let token = TokenHash(std::array::from_fn(|at| at as u8));
     let key = PutKey { key: [0xAB; 32], body: [0xCD; 16] };
@@ -145,6 +155,8 @@ fn actions() -> Vec<(&'static str, Payload)> {
         ("early open", does(Action::Early(EarlyAction::Open { token, lease_millis: 60_000 }))),
         ("early close", does(Action::Early(EarlyAction::Close))),
         ("cancelled open", does(Action::CancelledOpen)),
+        ("identify over IPv4", identify("10.0.0.7:41830")),
+        ("identify over IPv6", identify("[2001:db8::7]:41830")),
         ("scoped delete", scoped(JobCommand::Delete)),
         ("scoped reserve-job", scoped(JobCommand::Reserve)),
         ("scoped kick-job", scoped(JobCommand::Kick)),
@@ -171,6 +183,7 @@ fn operator_actions() -> Vec<(&'static str, Payload)> {
         ("operator moves", OperatorAction::Move { jobs: jobs(), to: tube() }),
         ("operator copies", OperatorAction::Copy { jobs: jobs(), to: tube() }),
         ("operator puts", put(None)),
+        ("operator retries", OperatorAction::Retry { jobs: jobs(), unknown_to: Some(tube()) }),
         ("operator replaces", put(Some(JobId(300)))),
         ("operator pauses", OperatorAction::Pause { tubes: vec![tube()], seconds: 3600 }),
     ]

@@ -78,6 +78,14 @@ fn all_of_a_run_is_read_back_by_ordinal_place_and_id() {
 }
 
 #[test]
+fn facts_of_every_length_are_read_back() {
+    let lengths = 0..=FACTS_BYTES_MAX as u64;
+    let places: Vec<_> = lengths.map(|length| place(1, length, LONG_FACTS_FROM + length)).collect();
+    let run = write(&SimDisk::new(), places.iter().copied().map(record).collect()).unwrap();
+    read_all(&run, &places).unwrap();
+}
+
+#[test]
 fn ids_that_do_not_fit_in_memory_are_sorted_on_disk() {
     let disk = SimDisk::new();
     let count = 200_000;

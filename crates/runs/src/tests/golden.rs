@@ -10,10 +10,11 @@ use beanpole_testing::golden;
 #[test]
 fn a_run_is_the_file_that_releases_wrote() {
     let places = vec![place(1, 5, 11), place(1, 6, 10), place(2, 1, 300)];
+    let long = vec![place(1, 1, LONG_FACTS_FROM + 254), place(1, 2, LONG_FACTS_FROM + 255)];
     let path = Path::new(DIR).join(format::name(UID));
     golden::check(
         "crates/runs/src/golden/run.txt",
-        &[("of three jobs", places.clone())],
+        &[("of three jobs", places.clone()), ("with long facts", long.clone())],
         |places| {
             let disk = SimDisk::new();
             file::write(&disk, places.iter().copied().map(record).collect()).unwrap();
@@ -25,7 +26,7 @@ fn a_run_is_the_file_that_releases_wrote() {
             replace_file(&disk, Path::new(DIR), &format::name(UID), bytes).unwrap();
             let foot = bytes.last_chunk().and_then(Foot::decode).expect("a foot is at its end");
             let run = file::open(&disk, (bytes.len() as u64, foot.crc()), Content::All)?;
-            file::read_all(&run, &places)?;
+            file::read_all(&run, if run.first() == Some(long[0]) { &long } else { &places })?;
             (0..foot.records).map(|ordinal| run.place(ordinal)).collect::<Result<Vec<_>, _>>()
         },
     );

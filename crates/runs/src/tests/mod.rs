@@ -57,8 +57,12 @@ fn body_of(id: u64) -> Bytes {
     Bytes::from(vec![id as u8; 20 + id as usize % 50])
 }
 
+/// The ids just above this one have facts as long as their distance from it.
+const LONG_FACTS_FROM: u64 = 1 << 40;
+
 fn facts_of(id: u64) -> Bytes {
-    Bytes::from(vec![!id as u8; id as usize % 40])
+    let long = id.checked_sub(LONG_FACTS_FROM).filter(|length| *length <= FACTS_BYTES_MAX as u64);
+    Bytes::from(vec![!id as u8; long.unwrap_or(id % 40) as usize])
 }
 
 /// A record whose facts and body follow from its id.

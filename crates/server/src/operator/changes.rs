@@ -49,7 +49,17 @@ impl Operator {
     /// Sends a change of jobs or tubes to the leader. A bulk command gets its start first: if its first step is
     /// repeated after a failover, the new leader must not choose a later one.
     pub(super) async fn ask_for_change(&self, mut request: Request) -> Result<Reply, Refusal> {
-        self.member.require_members(Level(2)).await?;
+        let is_retry = matches!(
+            &request,
+            Request::ChangeJobs(JobChangeRequest { change: JobChange::Retry { .. }, .. })
+        );
+        if !is_retry
+            && matches!(&request, Request::ChangeJobs(step) if step.selection.failed.is_some())
+        {
+            // A leader of 0.2.0 would ignore the condition, and no precondition checks it.
+            return Err(Refusal::Request("only a retry can select failed jobs".to_owned()));
+        }
+        self.member.require_members(if is_retry { Level(3) } else { Level(2) }).await?;
         if let Request::ChangeJobs(step) = &mut request
             && step.after.is_none()
             && self.member.level() >= Level(3)
@@ -65,22 +75,26 @@ impl Operator {
 
     /// Changes the jobs of one step.
     pub(super) async fn change_jobs(&self, request: &JobChangeRequest) -> Result<Reply, Refusal> {
-        let JobChangeRequest { selection, change, after } = request;
+        let JobChangeRequest { selection, change, after, limit } = request;
         // Refused even if no job matches.
         action_of(change, Vec::new())?;
         let states = changed_states(change, &selection.states);
         if states.is_empty() {
             return Ok(Reply::JobsChanged(JobsChanged::default()));
         }
-        let selection = JobSelection { states, ..selection.clone() };
+        let mut selection = JobSelection { states, ..selection.clone() };
+        if matches!(change, JobChange::Retry { .. }) {
+            selection.failed.get_or_insert_default();
+        }
         self.member.require_applied().await?;
         let cursor = after.as_deref().filter(|after| *after != START).map(split_cursor);
         let mut walk = self.begin_walk(&selection, cursor.map(|(position, _)| position))?;
         let now = || self.member.read(|queue, _| queue.command_start());
         let start = cursor.and_then(|(_, start)| start).unwrap_or_else(now);
+        let most = limit.map_or(STEP_MAX, |limit| STEP_MAX.min(limit.get() as usize));
         let mut changed = 0;
         if after.as_deref() != Some(START) {
-            let jobs = self.select(&mut walk, change).await?;
+            let jobs = self.select(&mut walk, change, most).await?;
             let precondition = walk.precondition(start);
             changed = change_all(change, &jobs, |action| {
                 self.member.operate(action, Some(&precondition))
@@ -93,15 +107,25 @@ impl Operator {
         Ok(Reply::JobsChanged(JobsChanged { jobs: changed, looked_at: walk.looked_at(), next }))
     }
 
-    /// Selects the jobs of one step, and waits for the memory that they need.
-    async fn select(&self, walk: &mut JobWalk, change: &JobChange) -> Result<Vec<JobId>, Refusal> {
+    /// Selects the jobs of one step, at most `most`, and waits for the memory that they need.
+    async fn select(
+        &self,
+        walk: &mut JobWalk,
+        change: &JobChange,
+        most: usize,
+    ) -> Result<Vec<JobId>, Refusal> {
         let (mut jobs, mut bodies) = (Vec::new(), Vec::new());
         let (is_copied, mut copied_bytes) = (matches!(change, JobChange::CopyTo(_)), 0);
         self.walk_on(walk, WALK_LIMIT, |queue, id, job| {
-            if matches!(change, JobChange::MoveTo(to) if to == queue.tube_of(job).as_str()) {
+            let stays = match change {
+                JobChange::MoveTo(to) => to == queue.tube_of(job).as_str(),
+                JobChange::Retry { unknown_to: None } => !queue.knows_origin(job),
+                _ => false,
+            };
+            if stays {
                 return Take::Taken;
             }
-            if jobs.len() == STEP_MAX || is_copied && copied_bytes >= COPIED_BYTES_MAX {
+            if jobs.len() == most || is_copied && copied_bytes >= COPIED_BYTES_MAX {
                 return Take::Full;
             }
             jobs.push(id);
@@ -113,7 +137,7 @@ impl Operator {
         })
         .await;
         // Jobs from the disk come into memory when they move.
-        if matches!(change, JobChange::MoveTo(_) | JobChange::CopyTo(_)) {
+        if matches!(change, JobChange::MoveTo(_) | JobChange::CopyTo(_) | JobChange::Retry { .. }) {
             self.require_room(&bodies).await?;
         }
         Ok(jobs)
@@ -201,9 +225,11 @@ async fn change_all<F: Future<Output = Result<OperatorOutcome, Refusal>>>(
             }
             outcome => outcome?,
         };
-        if let (true, JobChange::MoveTo(to) | JobChange::CopyTo(to)) = (outcome.lacks_room, change)
-        {
-            return Err(tube_limit(to));
+        if outcome.lacks_room {
+            return Err(tube_limit(match change {
+                JobChange::MoveTo(to) | JobChange::CopyTo(to) => to,
+                _ => "for a retried job",
+            }));
         }
         changed += outcome.changed;
         jobs = &jobs[usize::try_from(outcome.looked_at).unwrap_or(jobs.len())..];
@@ -250,6 +276,10 @@ fn action_of(change: &JobChange, jobs: Vec<JobId>) -> Result<OperatorAction, Ref
         JobChange::Bury => OperatorAction::Bury { jobs },
         JobChange::MoveTo(to) => OperatorAction::Move { jobs, to: tube_named(to)? },
         JobChange::CopyTo(to) => OperatorAction::Copy { jobs, to: tube_named(to)? },
+        JobChange::Retry { unknown_to } => OperatorAction::Retry {
+            jobs,
+            unknown_to: unknown_to.as_deref().map(tube_named).transpose()?,
+        },
     })
 }
 
@@ -271,8 +301,12 @@ mod tests {
         assert!(matches!(deposed_after(0, &copy).await, Refusal::Moved));
         assert!(matches!(deposed_after(1, &copy).await, Refusal::Uncertain));
         assert!(matches!(deposed_after(1, &JobChange::Kick).await, Refusal::Moved));
-        let step =
-            JobChangeRequest { selection: JobSelection::default(), change: copy, after: None };
+        let step = JobChangeRequest {
+            selection: JobSelection::default(),
+            change: copy,
+            after: None,
+            limit: None,
+        };
         assert!(is_repeatable(&start_request(&step)));
         assert!(!is_repeatable(&Request::ChangeJobs(step)));
     }

@@ -3,12 +3,14 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use memchr::memmem;
 use tokio::time::sleep;
 
 use super::state::{Operator, SLICE_PAUSE};
+use beanpole_admin::job_class;
 use beanpole_protocol::admin::{
-    JOB_BODY_PIECE_BYTES_MAX, JOB_START_BYTES_MAX, JobBody, JobDetails, JobRequest, JobSelection,
-    JobSort, JobStatus, JobsPage, JobsRequest, PAGE_MAX, Reply,
+    BodyMatch, JOB_BODY_PIECE_BYTES_MAX, JOB_START_BYTES_MAX, JobBody, JobDetails, JobRequest,
+    JobSelection, JobSort, JobStatus, JobsPage, JobsRequest, MESSAGE_BYTES_MAX, PAGE_MAX, Reply,
 };
 use beanpole_queue::{Job, JobId, JobStats, JobWalk, LogicalTime, Place, Queue, Take};
 use beanpole_raft::Refusal;
@@ -28,6 +30,12 @@ const READ_BYTES_MAX: usize = 256 << 10;
 
 /// What it costs to find a job on the disk, as bytes that are read.
 const FOUND_BYTES: usize = 8 << 10;
+
+/// How much of a body precedes a match in its excerpt, bytes.
+const MATCH_CONTEXT_BYTES: usize = 24;
+
+/// Room for jobs in a message, bytes.
+const JOBS_BYTES_MAX: usize = MESSAGE_BYTES_MAX as usize - 1024;
 
 impl Operator {
     /// Tells which jobs there are.
@@ -49,7 +57,9 @@ impl Operator {
             }
             sort => self.sorted_page(selection, *sort, after.as_deref()).await?,
         };
-        Ok(Reply::Jobs(JobsPage { jobs: self.statuses(&ids).await, looked_at, next }))
+        let mut jobs = self.statuses(&ids, selection.contains.as_deref()).await;
+        fit_into_message(&mut jobs);
+        Ok(Reply::Jobs(JobsPage { jobs, looked_at, next }))
     }
 
     /// Begins a walk, or goes on with one.
@@ -119,11 +129,11 @@ impl Operator {
     }
 
     /// How these jobs are, without those that are gone.
-    async fn statuses(&self, ids: &[JobId]) -> Vec<JobStatus> {
+    async fn statuses(&self, ids: &[JobId], searched: Option<&str>) -> Vec<JobStatus> {
         let (mut jobs, mut ids) = (Vec::new(), ids.iter().copied());
         while ids.len() > 0 {
             self.member.read(|queue, now| {
-                jobs.extend(next_statuses(queue, &mut ids, now));
+                jobs.extend(next_statuses(queue, &mut ids, searched, now));
             });
             sleep(SLICE_PAUSE).await;
         }
@@ -137,12 +147,11 @@ impl Operator {
             let job = queue.find_job(id)?;
             let (status, body) = job_status(queue, id, &job, now);
             let holder = queue.holder(&job);
-            let connection = |id| queue.worker(id).and_then(|worker| worker.connection);
             let offset = usize::try_from(request.offset).unwrap_or(usize::MAX).min(body.len());
             let end = body.len().min(offset + JOB_BODY_PIECE_BYTES_MAX);
             Some(JobDetails {
                 job: status,
-                holder: holder.map(|id| self.worker_name(id, connection(id))),
+                holder: holder.and_then(|id| Some(self.worker_name(id, &queue.worker(id)?))),
                 body: JobBody(body[offset..end].to_vec()),
             })
         });
@@ -157,6 +166,7 @@ impl Operator {
 fn next_statuses(
     queue: &Queue,
     ids: &mut impl Iterator<Item = JobId>,
+    searched: Option<&str>,
     now: LogicalTime,
 ) -> Vec<JobStatus> {
     let (mut jobs, mut read) = (Vec::new(), 0);
@@ -166,7 +176,10 @@ fn next_statuses(
         let Some(job) = queue.find_job(id) else { continue };
         let (status, body) = job_status(queue, id, &job, now);
         read += FOUND_BYTES + body.len();
-        jobs.push(status);
+        jobs.push(JobStatus {
+            found: searched.and_then(|text| first_match(&body, text)),
+            ..status
+        });
     }
     jobs
 }
@@ -191,8 +204,28 @@ fn job_status(queue: &Queue, id: JobId, job: &Job, now: LogicalTime) -> (JobStat
         kicks: stats.kicks,
         bytes: body.len() as u64,
         start: JobBody(body[..body.len().min(JOB_START_BYTES_MAX)].to_vec()),
+        failure: queue.failure_status(job, now),
+        class: job_class(&body),
+        found: None,
     };
     (status, body)
+}
+
+fn first_match(body: &[u8], text: &str) -> Option<BodyMatch> {
+    let found = memmem::find(body, text.as_bytes())?;
+    let is_inside_character = |at: &usize| body.get(*at).is_some_and(|byte| byte & 0xC0 == 0x80);
+    let start = (found.saturating_sub(MATCH_CONTEXT_BYTES)..found)
+        .find(|at| !is_inside_character(at))
+        .unwrap_or(found);
+    let excerpt = JobBody(body[start..body.len().min(start + JOB_START_BYTES_MAX)].to_vec());
+    Some(BodyMatch { offset: start as u64, excerpt })
+}
+
+/// Drops classes and matches from a page that is too long with them, which takes names near their maximum length.
+fn fit_into_message(jobs: &mut [JobStatus]) {
+    if serde_json::to_vec(jobs).is_ok_and(|json| json.len() > JOBS_BYTES_MAX) {
+        jobs.iter_mut().for_each(|job| (job.class, job.found) = (None, None));
+    }
 }
 
 /// Reads `next` of a sorted page.

@@ -1,10 +1,11 @@
 //! An operator's requests to a running server. Each arrives here, and those about the cluster go on to
 //! `beanpole_raft`.
 //!
-//! Lists (`tubes`, `jobs`) come from this member's own state. Changes (`changes`, `rules`) are sent to the leader, and
+//! Lists (`tubes`, `jobs`, `failed`) come from this member's own state. Changes (`changes`, `rules`) are sent to the leader, and
 //! arrive there through [`Delegate`]. `rule_checks` validates new rules.
 
 mod changes;
+mod failed;
 mod jobs;
 mod rule_checks;
 mod rules;
@@ -56,9 +57,11 @@ impl Operator {
             Request::Tubes(_) | Request::Workers | Request::Pause(_) => {
                 self.member.observe(Scope::ALL).await
             }
-            Request::Jobs(_) | Request::Job(_) | Request::Rules => {
-                self.member.observe(Scope::NOTHING).await
-            }
+            Request::Jobs(_)
+            | Request::Job(_)
+            | Request::Rules
+            | Request::Failed(_)
+            | Request::Schedules => self.member.observe(Scope::NOTHING).await,
             _ => {}
         }
         let job_size_max = self.hub.job_size_max();
@@ -74,6 +77,8 @@ impl Operator {
             Request::Job(request) => self.job(request),
             Request::Workers => self.workers().await,
             Request::Rules => self.rules(),
+            Request::Failed(selection) => self.failed(&selection).await?,
+            Request::Schedules => self.schedules().await,
             Request::Put(put) if put.body.0.len() as u64 > u64::from(job_size_max) => {
                 Reply::refused(format!(
                     "the body exceeds the maximum job size of {job_size_max} bytes (-z)"

@@ -21,6 +21,11 @@ pub(super) enum RulesError {
     /// This rule belongs to a schedule.
     #[error("{0} has no effect without `schedule`: set both, or remove both")]
     NoSchedule(&'static str),
+    /// Two rules would say how long a job is delayed after a timeout.
+    #[error(
+        "backoff and retry_delays cannot be combined: remove one, for example with `retry_delays=`"
+    )]
+    TwoDelays,
     /// A schedule for a pattern with `*`.
     #[error("a schedule puts jobs into one tube, and `{0}` can match many: name the tube")]
     ScheduleOfMany(TubePattern),
@@ -100,7 +105,10 @@ fn check(pattern: &TubePattern, rules: &TubeRules) -> Result<(), RulesError> {
         Some(_) if pattern.name().is_none() => {
             return Err(RulesError::ScheduleOfMany(pattern.clone()));
         }
-        Some(text) => drop(Schedule::read(text)?),
+        Some(_) => drop(Schedule::of(rules).transpose()?),
+        None if rules.schedule_zone().is_some() => {
+            return Err(RulesError::NoSchedule("schedule_zone"));
+        }
         None if rules.schedule_body().is_some() => {
             return Err(RulesError::NoSchedule("schedule_body"));
         }
@@ -108,6 +116,9 @@ fn check(pattern: &TubePattern, rules: &TubeRules) -> Result<(), RulesError> {
             return Err(RulesError::NoSchedule("schedule_ttr"));
         }
         None => {}
+    }
+    if rules.backoff().is_some() && rules.retry_delays().is_some() {
+        return Err(RulesError::TwoDelays);
     }
     match rules.failed_to() {
         Some(tube) if tube.as_str() == pattern.as_str() => {
@@ -157,6 +168,13 @@ mod tests {
             ("mail", &[("sing", "1")], "unknown rule"),
             ("mail", &[("schedule_body", "x")], "schedule_body has no effect"),
             ("mail", &[("schedule_ttr", "9")], "schedule_ttr has no effect"),
+            ("mail", &[("schedule_zone", "UTC")], "schedule_zone has no effect"),
+            (
+                "mail",
+                &[("schedule", "@daily"), ("schedule_zone", "Mars/Olympus")],
+                "unknown time zone",
+            ),
+            ("mail", &[("backoff", "1s"), ("retry_delays", "1s")], "cannot be combined"),
             ("mail.*", &[("schedule", "* * * * *")], "name the tube"),
             ("mail", &[("schedule", "61 * * * *")], "out of bounds"),
             ("mail", &[("failed_to", "mail")], "name another tube"),

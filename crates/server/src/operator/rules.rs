@@ -1,12 +1,15 @@
 //! Changes the rules of tubes. They are part of the queue's state, so a change goes through the log.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
+use tokio::time::sleep;
+
 use super::rule_checks::{changed, rules_of, told};
-use super::state::Operator;
-use beanpole_member::schedule::minute_of;
+use super::state::{Operator, SLICE_PAUSE};
+use beanpole_member::schedule::{Schedule, minute_of};
 use beanpole_protocol::admin::{Reply, RulesChange};
-use beanpole_queue::Part;
+use beanpole_queue::{Part, Queue};
 use beanpole_raft::{Refusal, until};
 
 /// How long new rules may take to reach all tubes. Twice this fits into the time limit of a request.
@@ -18,6 +21,23 @@ impl Operator {
         self.member.read(|queue, _| told(queue.rules()))
     }
 
+    /// The schedules in the applied state, with their runs.
+    pub(super) async fn schedules(&self) -> Reply {
+        let scheduled = |queue: &Queue, _| {
+            let rules = queue.rules().filter(|(_, rules)| rules.schedule().is_some());
+            rules.filter_map(|(pattern, rules)| Some((pattern.name()?, rules.clone()))).collect()
+        };
+        let scheduled: BTreeMap<_, _> = self.member.read(scheduled);
+        let mut schedules = Vec::new();
+        for (tube, rules) in scheduled {
+            let wall = self.member.wall();
+            schedules
+                .extend(self.member.read(|queue, _| Schedule::status(queue, &tube, &rules, wall)));
+            sleep(SLICE_PAUSE).await;
+        }
+        Reply::Schedules { schedules }
+    }
+
     /// Changes the rules of a pattern, as the leader, and waits until that is applied.
     pub(super) async fn change_rules(&self, change: &RulesChange) -> Result<Reply, Refusal> {
         let _no_other_change = self.changing_rules.lock().await;
@@ -27,6 +47,7 @@ impl Operator {
         let (pattern, rules) = changed.map_err(|error| Refusal::Request(error.to_string()))?;
         let (minute, _) = minute_of(self.member.wall());
         let part = Part::Rules { pattern: pattern.clone(), rules: rules.clone(), minute };
+        self.member.require_members(part.level()).await?;
         let is_done = || self.member.read(|queue, _| rules_of(queue, &pattern) == rules);
         self.member.propose_until(part, "changing the rules", is_done).await?;
         let values: Vec<String> =

@@ -11,7 +11,7 @@ use beanpole_protocol::admin::{
     WAITS_MAX, WorkerStatus, WorkersPage,
 };
 use beanpole_protocol::{TubeName, TubePattern};
-use beanpole_queue::{LogicalTime, Queue, SessionId, TubeId, TubeStats, Worker};
+use beanpole_queue::{LogicalTime, Peer, Queue, SessionId, TubeId, TubeStats, Worker};
 use beanpole_raft::Refusal;
 
 /// How many tubes or sessions are read in one go, while clients wait.
@@ -164,13 +164,15 @@ impl Operator {
     }
 
     fn worker_status(&self, id: SessionId, worker: Worker, now: LogicalTime) -> WorkerStatus {
+        let name = self.worker_name(id, &worker);
         let held = worker.held.into_iter().map(|(job, tube, deadline)| HeldJob {
             id: job.0,
             tube: tube.into(),
             time_left: deadline.since(now).as_secs(),
         });
         WorkerStatus {
-            name: self.worker_name(id, worker.connection),
+            name,
+            token: worker.peer.as_ref().and_then(Peer::name).map(str::to_owned),
             is_waiting: worker.is_waiting,
             tubes: worker.tubes.into_iter().map(String::from).collect(),
             held: held.collect(),
@@ -178,14 +180,15 @@ impl Operator {
         }
     }
 
-    /// What people call a session: its connection, with the address if that is here.
-    pub(super) fn worker_name(&self, id: SessionId, connection: Option<SessionId>) -> String {
-        let Some(SessionId { member, incarnation, connection: number }) = connection else {
+    /// What people call a session: its connection, with its address. Before level 3, only its own member knows that.
+    pub(super) fn worker_name(&self, id: SessionId, worker: &Worker) -> String {
+        let Some(SessionId { member, incarnation, connection: number }) = worker.connection else {
             return format!("session {} without a connection", id.connection.0);
         };
         let ours = self.hub.session(number);
         let is_here = (member, incarnation) == (ours.member, ours.incarnation);
-        let peer = self.hub.clients.find(number).filter(|_| is_here).map(|client| client.peer());
+        let local = self.hub.clients.find(number).filter(|_| is_here).map(|client| client.peer());
+        let peer = local.or_else(|| Some(worker.peer.as_ref()?.address()?.to_string()));
         let from = peer.map_or(String::new(), |peer| format!(" from {peer}"));
         format!("member {}, connection {}{from}", member.0, number.0)
     }

@@ -1,0 +1,118 @@
+//! The whole command line of `beanpole tube`.
+//!
+//! [`TubeArguments`] and [`TubeCommand`] are exhaustive public types of 0.2.0, so later commands and flags are added here.
+
+use std::ffi::OsString;
+use std::path::PathBuf;
+
+use clap::{Arg, ArgAction, ArgMatches, Args, CommandFactory, FromArgMatches};
+
+use super::arguments::{TubeArguments, TubeCommand};
+use super::failed::{FailedArguments, RetryArguments};
+
+/// A parsed command line.
+#[derive(Debug)]
+pub(crate) struct CommandLine {
+    pub(super) config: Option<PathBuf>,
+    pub(super) data_dir: Option<PathBuf>,
+    pub(super) json: bool,
+    pub(super) command: Command,
+}
+
+#[derive(Debug)]
+pub(super) enum Command {
+    /// A command of 0.2.0. `inherit` is the flag of `set`.
+    Released {
+        command: TubeCommand,
+        inherit: bool,
+    },
+    Failed(FailedArguments),
+    Retry(RetryArguments),
+}
+
+impl CommandLine {
+    /// The definition of all commands and flags.
+    pub(crate) fn definition() -> clap::Command {
+        let inherit = Arg::new("inherit")
+            .long("inherit")
+            .action(ArgAction::SetTrue)
+            .help("Also copy the rules that these tubes would get from a less specific pattern");
+        let optional = |rules: Arg| rules.required(false).required_unless_present("inherit");
+        TubeArguments::command()
+            .mut_subcommand("set", |set| set.arg(inherit).mut_arg("rules", optional))
+            .subcommand(
+                FailedArguments::augment_args(clap::Command::new("failed"))
+                    .about(FailedArguments::ABOUT),
+            )
+            .subcommand(
+                RetryArguments::augment_args(clap::Command::new("retry"))
+                    .about(RetryArguments::ABOUT),
+            )
+    }
+
+    /// Parses the arguments of the process. `None` if they are for another command.
+    pub(crate) fn read(
+        arguments: impl Iterator<Item = OsString>,
+    ) -> Option<Result<Self, clap::Error>> {
+        let mut words = arguments.skip(1).peekable();
+        words.peek().filter(|first| *first == "tube")?;
+        Some(Self::definition().try_get_matches_from(words).and_then(|it| Self::from_matches(&it)))
+    }
+
+    fn from_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        let command = match matches.subcommand() {
+            Some(("failed", own)) => Command::Failed(FailedArguments::from_arg_matches(own)?),
+            Some(("retry", own)) => Command::Retry(RetryArguments::from_arg_matches(own)?),
+            other => Command::Released {
+                command: TubeCommand::from_arg_matches(matches)?,
+                inherit: other.is_some_and(|(name, own)| name == "set" && own.get_flag("inherit")),
+            },
+        };
+        let path = |name| matches.get_one::<PathBuf>(name).cloned();
+        Ok(Self {
+            config: path("config"),
+            data_dir: path("data_dir"),
+            json: matches.get_flag("json"),
+            command,
+        })
+    }
+}
+
+impl From<&TubeArguments> for CommandLine {
+    fn from(arguments: &TubeArguments) -> Self {
+        let TubeArguments { config, data_dir, json, command } = arguments;
+        let command = Command::Released { command: command.clone(), inherit: false };
+        Self { config: config.clone(), data_dir: data_dir.clone(), json: *json, command }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(line: &str) -> Result<CommandLine, clap::Error> {
+        CommandLine::read(format!("beanpole tube {line}").split(' ').map(OsString::from))
+            .expect("it is `tube`")
+    }
+
+    #[test]
+    fn incomplete_commands_are_usage_errors() {
+        for line in ["set a", "retry", "retry a --rate 0", "failed --reason bad", "show --inherit"]
+        {
+            assert!(read(line).is_err_and(|error| error.use_stderr()), "{line}");
+        }
+        for line in ["set a --inherit", "retry --id 1 --rate 5", "failed --summary --json -b dir"] {
+            read(line).expect(line);
+        }
+    }
+
+    #[test]
+    fn the_help_of_set_lists_every_rule() {
+        let help = read("set --help").expect_err("it is the help").to_string();
+        let error =
+            beanpole_protocol::known_key("?").expect_err("there is no such rule").to_string();
+        for key in error.split_once("expected ").expect("it lists the keys").1.split(", ") {
+            assert!(help.contains(&format!("{key}=")), "{key}");
+        }
+    }
+}
