@@ -2,28 +2,25 @@
 
 use std::ffi::OsString;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use tokio::signal::unix::SignalKind;
 
 use crate::cli::AgentArguments;
+use crate::cli::connection::read_token;
 use crate::config::{ConfigError, metrics_of_server, tls_of_agent};
 use crate::http::MetricsPort;
 use crate::reload;
 use crate::signals::Signals;
 use beanpole_agent::{Figures, Libraries};
-use beanpole_client::{Client, Credentials, Options, OptionsError, Security};
+use beanpole_client::{Client, Options, OptionsError, Security};
 use beanpole_metrics::Board;
+use beanpole_setup::Profile;
 use beanpole_system::clock::SystemClock;
-use beanpole_system::disk::read_small_file;
 use beanpole_system::listener::Listener;
 use beanpole_system::open_files;
-use beanpole_system::text::decode;
 use beanpole_tls::{FileError, Tls};
-
-/// The largest file with a token, bytes.
-const TOKEN_FILE_BYTES_MAX: u64 = 1024;
 
 /// Why an agent cannot run.
 #[derive(Debug, thiserror::Error)]
@@ -70,6 +67,15 @@ pub enum AgentError {
 ///
 /// [`AgentError`].
 pub fn run(arguments: &AgentArguments, metrics: Option<OsString>) -> Result<(), AgentError> {
+    run_with(arguments, metrics, None)
+}
+
+/// Like [`run`]. A `profile` replaces the members, the TLS files and the token, and is kept up to date.
+pub(crate) fn run_with(
+    arguments: &AgentArguments,
+    metrics: Option<OsString>,
+    profile: Option<Profile>,
+) -> Result<(), AgentError> {
     // Other variables may be those of a server on the same machine.
     let variable = metrics.map(|address| ("BEANPOLE_METRICS".into(), address));
     let metrics = metrics_of_server(arguments.metrics.clone(), variable.into_iter(), None)?;
@@ -78,27 +84,42 @@ pub fn run(arguments: &AgentArguments, metrics: Option<OsString>) -> Result<(), 
         .enable_all()
         .build()
         .map_err(|source| AgentError::System { what: "start the runtime", source })?;
-    runtime.block_on(serve(arguments, metrics))
+    runtime.block_on(serve(arguments, metrics, profile))
 }
 
-async fn serve(arguments: &AgentArguments, metrics: Option<String>) -> Result<(), AgentError> {
+async fn serve(
+    arguments: &AgentArguments,
+    metrics: Option<String>,
+    profile: Option<Profile>,
+) -> Result<(), AgentError> {
     let options = Options { lease: arguments.lease(), ..Options::default() };
     let mut signals = Signals::new(&[SignalKind::terminate(), SignalKind::interrupt()])
         .map_err(|source| AgentError::System { what: "install signal handlers", source })?;
     let listen = |source| AgentError::Listen { address: arguments.listen.clone(), source };
     let (listener, address) = Listener::bind(&arguments.listen).await.map_err(listen)?;
     let tls = arguments.tls_files().map(Tls::open).transpose()?.map(Arc::new);
+    let tls = profile.as_ref().map(|it| Arc::clone(&it.tls)).or(tls);
     tls.iter().flat_map(|tls| tls.warnings()).for_each(|text| tracing::warn!("{text}"));
-    reload::start(tls.as_ref(), None)
+    reload::start(tls.as_ref(), None, None)
         .map_err(|source| AgentError::System { what: "install signal handlers", source })?;
     let mut security = Security::default();
     if let Some(tls) = &tls {
         security = security.tls(Arc::clone(tls));
     }
     if let Some(path) = &arguments.token_file {
-        security = security.credentials(read_token(path)?);
+        let token =
+            read_token(path).map_err(|FileError { path, why }| AgentError::Token { path, why })?;
+        security = security.credentials(token);
     }
-    let client = Client::connect_with(arguments.members.clone(), options, security)?;
+    let mut members = arguments.members.clone();
+    if let Some(profile) = &profile {
+        (members, security) =
+            (profile.client_addresses(), security.credentials(profile.credentials.clone()));
+    }
+    let client = Client::connect_with(members.clone(), options, security)?;
+    // The profile's certificate is for a client only, so metrics are served without TLS.
+    let tls = tls.filter(|_| profile.is_none());
+    drop(profile.map(|profile| tokio::spawn(profile.follow(client.clone()))));
     let libraries = Arc::new(Libraries::default());
     if let Some(address) = metrics {
         let board = Arc::new(Board::of_agent(Arc::new(SystemClock::new(None))));
@@ -107,23 +128,14 @@ async fn serve(arguments: &AgentArguments, metrics: Option<String>) -> Result<()
                 port.start(Arc::clone(&board), tls.as_ref().and_then(tls_of_agent), None)
             })
             .map_err(|source| AgentError::Listen { address, source })?;
-        let figures = Figures::new(&arguments.members, client.clone(), Arc::clone(&libraries));
+        let figures = Figures::new(client.clone(), Arc::clone(&libraries));
         drop(tokio::spawn(figures.keep_posted(board)));
     }
     tracing::info!(
         target: "beanpole",
-        members = arguments.members.join(","),
+        members = members.join(","),
         "ready, listening on {address}"
     );
     beanpole_agent::serve(listener, client, libraries, signals.next()).await;
     Ok(())
-}
-
-/// Reads the file that `beanpole token new` has printed.
-fn read_token(path: &Path) -> Result<Credentials, AgentError> {
-    let refused = |why: String| AgentError::Token { path: path.to_owned(), why };
-    let file = read_small_file(path, TOKEN_FILE_BYTES_MAX);
-    let bytes = file.map_err(|error| refused(error.to_string()))?.bytes;
-    let text = decode(&bytes).map_err(|_| refused("not valid UTF-8".to_owned()))?;
-    Credentials::new(text.trim().as_bytes()).map_err(|error| refused(error.to_string()))
 }

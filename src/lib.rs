@@ -32,6 +32,7 @@ mod progress;
 mod reload;
 #[doc(hidden)]
 pub mod server;
+mod setup;
 mod signals;
 #[doc(hidden)]
 pub mod top;

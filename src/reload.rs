@@ -10,6 +10,7 @@ use tokio::signal::unix::SignalKind;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
+use crate::config::Issuing;
 use crate::signals::Signals;
 use beanpole_server::access::Names;
 use beanpole_tls::Tls;
@@ -35,13 +36,19 @@ struct Watched {
 }
 
 /// Handles SIGHUP from now on, in a task of its own. Without files the signal does nothing.
-pub(crate) fn start(tls: Option<&Arc<Tls>>, names: Option<&Arc<Names>>) -> io::Result<()> {
+pub(crate) fn start(
+    tls: Option<&Arc<Tls>>,
+    names: Option<&Arc<Names>>,
+    issuing: Option<Arc<Issuing>>,
+) -> io::Result<()> {
     let hangups = Signals::new(&[SignalKind::hangup()])?;
-    let mut all = Vec::new();
+    let (mut all, is_issuing) = (Vec::new(), issuing.is_some());
     if let Some(tls) = tls.cloned() {
         let logged = Mutex::new(tls.warnings());
         let reload = move || {
+            let renewed = issuing.as_ref().map_or(Ok(()), |it| it.renew(&tls));
             let reloaded = tls.reload().map_err(|error| error.to_string());
+            let reloaded = renewed.and(reloaded);
             // Certificates and CRLs also expire while their files stay the same.
             let warnings = tls.warnings();
             let old = std::mem::replace(&mut *logged.lock(), warnings.clone());
@@ -49,6 +56,10 @@ pub(crate) fn start(tls: Option<&Arc<Tls>>, names: Option<&Arc<Names>>) -> io::R
             due.for_each(|text| tracing::warn!("{text}"));
             reloaded
         };
+        if is_issuing && let Err(error) = reload() {
+            // The certificate may have expired while the member was down.
+            tracing::warn!(target: "beanpole", "{error}");
+        }
         all.push(Watched::new("certificates", "certificates", Arc::new(reload)));
     }
     if let Some(names) = names.cloned() {

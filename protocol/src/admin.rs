@@ -1,6 +1,7 @@
 //! What an operator may ask of a running member, and what it answers: one line of JSON each way over the
 //! Unix socket [`SOCKET_NAME`] in the member's data directory.
 
+mod access;
 mod failed;
 #[cfg(test)]
 mod tests;
@@ -13,6 +14,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::access::{
+    AccessReply, AccessRequest, Invitation, MemberAddresses, SecretText, TokenStatus,
+};
 pub use self::failed::{
     FailedGroup, FailedSelection, FailedSummary, FailureReason, FailureStatus, TRASH_PREFIX,
 };
@@ -107,6 +111,8 @@ pub enum Request {
     Rules,
     /// Change the rules of the tubes that match a pattern.
     ChangeRules(RulesChange),
+    /// Manage tokens, invitations and certificates.
+    Access(AccessRequest),
     /// Like [`Self::Init`], but only if a process without a cluster waits at each address.
     InitWith {
         /// The member addresses that will be added, HOST:PORT.
@@ -227,6 +233,8 @@ pub enum Reply {
         /// The members that have answered.
         members: Vec<MemberUsage>,
     },
+    /// The answer to [`Request::Access`].
+    Access(AccessReply),
     /// It is not done.
     Refused {
         /// Why, for people.

@@ -184,6 +184,7 @@ impl Cluster {
             sync: SyncPolicy::Always,
             listen: Address::Tcp { host: address(machine).ip().to_string(), port: CLIENT_PORT },
             tls: None,
+            enrolment: None,
             names: names.map(|names| Arc::new(names.expect("the run has written the file"))),
             job_size_max: 65_535,
             segment_size_max: 256 << 10,

@@ -1,22 +1,21 @@
 //! `beanpole token new`: makes a token, and the line of the server's file for it.
 
-use std::ffi::OsString;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-use clap::{Arg, Args, CommandFactory, Parser, Subcommand};
+use clap::{Arg, Args, Parser, Subcommand};
 
 use super::token_file;
 use beanpole_protocol::Credentials;
-use beanpole_server::access::{Rights, RightsError, hex, shown_hash};
-use beanpole_system::random;
+use beanpole_server::access::{Rights, RightsError};
+use beanpole_setup::Secret;
 
 /// `beanpole token ..`
 #[derive(Debug, Parser)]
 #[command(
     name = "beanpole token",
     bin_name = "beanpole token",
-    about = "Create tokens for clients",
+    about = "Create, list and revoke the tokens of clients",
     disable_help_subcommand = true
 )]
 pub struct TokenArguments {
@@ -37,11 +36,11 @@ pub enum TokenCommand {
 #[command(arg = file_argument())]
 pub struct NewToken {
     /// The name of the client
-    #[arg(value_name = "NAME", value_parser = name)]
+    #[arg(value_name = "NAME", value_parser = read_name)]
     pub name: String,
 
-    /// A permission (put, work, look or manage) and its tube patterns, in which `*` is a wildcard
-    #[arg(long, value_name = "PERMISSION=TUBE,..", required = true, value_parser = right)]
+    /// A permission (put, work, look or manage) and its tube patterns, in which `*` is a wildcard; or admin
+    #[arg(long, value_name = "PERMISSION=TUBE,..", required = true, value_parser = read_right)]
     pub allow: Vec<String>,
 }
 
@@ -51,16 +50,7 @@ fn file_argument() -> Arg {
         .long("tokens")
         .value_name("FILE")
         .value_parser(clap::value_parser!(PathBuf))
-        .help(
-            "Add the token's hash to the server's tokens FILE (default: print that line to stderr)",
-        )
-}
-
-/// The value of `--tokens` in a command line that begins with `token`.
-pub(crate) fn tokens_file(words: impl Iterator<Item = OsString>) -> Option<PathBuf> {
-    let (_, mut matches) =
-        TokenArguments::command().try_get_matches_from(words).ok()?.remove_subcommand()?;
-    matches.remove_one("tokens")
+        .help("Add the token's hash to this tokens FILE, instead of storing it in the cluster")
 }
 
 /// Creates a token, writes it to `output`, and adds it to `file` if there is one. Returns the text for stderr.
@@ -69,11 +59,11 @@ pub(crate) fn tokens_file(words: impl Iterator<Item = OsString>) -> Option<PathB
 ///
 /// The file is invalid, has this name already or cannot be replaced, or `output` fails.
 pub(crate) fn create(
-    arguments: &TokenArguments,
+    token: &NewToken,
     file: Option<&Path>,
     output: &mut dyn Write,
 ) -> io::Result<String> {
-    let (credentials, line) = run(arguments);
+    let (credentials, line) = make(token);
     let mut print = || {
         let printed = writeln!(output, "{credentials}").and_then(|()| output.flush());
         printed.map_err(|error| io::Error::other(format!("cannot print the token: {error}")))
@@ -85,7 +75,7 @@ pub(crate) fn create(
     Ok(format!("Added the token to {shown}: copy this file to every member"))
 }
 
-fn name(text: &str) -> Result<String, &'static str> {
+pub(crate) fn read_name(text: &str) -> Result<String, &'static str> {
     if text == "anonymous" {
         return Err("this name is reserved for clients without a token");
     }
@@ -93,16 +83,18 @@ fn name(text: &str) -> Result<String, &'static str> {
     is_good.then(|| text.to_owned()).ok_or("invalid name: expected letters, digits and -+/;.$_()")
 }
 
-fn right(text: &str) -> Result<String, RightsError> {
+pub(crate) fn read_right(text: &str) -> Result<String, RightsError> {
     Rights::read([text]).map(|_| text.to_owned())
 }
 
 /// Makes a token. Returns what the client needs, and the line for the server.
 pub fn run(arguments: &TokenArguments) -> (String, String) {
-    let TokenCommand::New(NewToken { name, allow }) = &arguments.command;
-    let mut bytes = [0; 32];
-    random::fill(&mut bytes);
-    let token = hex(&bytes);
+    let TokenCommand::New(token) = &arguments.command;
+    make(token)
+}
+
+fn make(NewToken { name, allow }: &NewToken) -> (String, String) {
+    let secret = Secret::random(32);
     let rights = Rights::read(allow.iter().map(String::as_str)).expect("each was checked");
-    (format!("{name} {token}"), format!("{name}: {}{rights}", shown_hash(&token)))
+    (format!("{name} {}", secret.text()), format!("{name}: {}{rights}", secret.hash()))
 }

@@ -7,14 +7,17 @@
 mod agent;
 mod backup;
 pub mod cluster;
+pub(crate) mod connection;
 mod demo;
 mod error;
 pub mod health;
 mod import;
+pub(crate) mod line;
 mod mover;
 pub mod pages;
 mod seconds;
 mod server;
+pub(crate) mod setup;
 mod top;
 pub mod tube;
 
@@ -113,7 +116,7 @@ impl Invocation {
 }
 
 /// Refuses an agent that would connect to itself.
-fn not_its_own_member(invocation: Invocation) -> Result<Invocation, UsageError> {
+pub(crate) fn not_its_own_member(invocation: Invocation) -> Result<Invocation, UsageError> {
     match &invocation {
         Invocation::Agent(agent) if agent.members.contains(&agent.listen) => {
             let listen = &agent.listen;

@@ -8,14 +8,11 @@ use std::path::PathBuf;
 use clap::{Command, CommandFactory, Parser};
 use clap_complete::Shell;
 
-use crate::access::token::TokenArguments;
-
-use super::cluster::ClusterArguments;
 use super::health::HealthArguments;
-use super::tube::CommandLine;
+use super::line::definition;
 use super::{
-    AgentArguments, Arguments, BackupArguments, DemoArguments, ImportArguments, MoveArguments,
-    RestoreArguments, SalvageArguments, TopArguments,
+    Arguments, BackupArguments, DemoArguments, ImportArguments, MoveArguments, RestoreArguments,
+    SalvageArguments, TopArguments,
 };
 
 /// `beanpole pages ..`
@@ -47,19 +44,17 @@ pub fn write(arguments: &PagesArguments) -> io::Result<()> {
 
 /// The server's flags, and the commands, whose arguments [`Invocation`](super::Invocation) reads apart.
 fn program() -> Command {
-    Arguments::command().after_help(None).subcommands([
+    let extended = ["join", "login", "agent", "cluster", "tube", "token"];
+    let extended = extended.into_iter().filter_map(|name| Some(definition(name)?.name(name)));
+    Arguments::command().after_help(None).subcommands(extended).subcommands([
         DemoArguments::command().name("demo"),
         TopArguments::command().name("top"),
-        AgentArguments::command().name("agent"),
-        ClusterArguments::command().name("cluster"),
-        CommandLine::definition().name("tube"),
         BackupArguments::command().name("backup"),
         RestoreArguments::command().name("restore"),
         SalvageArguments::command().name("recover"),
         ImportArguments::command().name("import"),
         MoveArguments::command().name("move"),
         HealthArguments::command().name("health"),
-        TokenArguments::command().name("token"),
     ])
 }
 

@@ -17,13 +17,15 @@ const OTHER_COMMANDS: &str = "Other commands, each with a --help of its own:
   beanpole top       Monitor a server: problems, rates and tubes
   beanpole agent     Run a local proxy that keeps client sessions alive during failover
   beanpole cluster   Create, inspect and change a cluster
+  beanpole join      Make this host a member of a cluster
+  beanpole login     Save credentials to manage a cluster from this host
   beanpole tube      Inspect and edit tubes and jobs, and set rules
   beanpole backup    Back up a running server or member
   beanpole restore   Restore a backup into a new data directory
   beanpole recover   Salvage jobs from a corrupt data directory
   beanpole import    Import the jobs of beanstalkd
   beanpole move      Move jobs from one server to another without downtime
-  beanpole token     Create client tokens with permissions
+  beanpole token     Create, list and revoke client tokens
   beanpole health    Check the health of the local server";
 
 /// The server's command line, parsed and not yet checked.

@@ -10,6 +10,7 @@ mod cluster;
 mod error;
 mod extras;
 mod file;
+mod issuing;
 mod layer;
 mod number;
 mod path;
@@ -30,6 +31,7 @@ pub use address::{port_of, read_dialled, read_listened};
 pub use beanpole_server::{Address, ClusterConfig, TlsConfig};
 pub use error::ConfigError;
 pub(crate) use extras::{Extras, StatsFormat};
+pub(crate) use issuing::{Issuing, certificate_seconds};
 use layer::Layer;
 pub use number::NumberError;
 pub use path::{PathError, path_parser, read_path};
@@ -168,7 +170,12 @@ impl Loaded {
         let mut warnings = warnings(&unknown_variables, &in_force, &config);
         warnings.extend(warnings_of_sizes(&settings, &config, &machine));
         in_force.correct("job_size_max", i64::from(config.job_size_max));
-        Ok((Self { config, warnings, description: in_force.describe() }, in_force.extras()))
+        let mut extras = in_force.extras();
+        if let Some(key) = &extras.tls_ca_key {
+            let life = extras.tls_certificate_life.as_deref().expect(HAS_DEFAULT);
+            extras.issuing = Some(Arc::new(Issuing::check(&settings, key, life)?));
+        }
+        Ok((Self { config, warnings, description: in_force.describe() }, extras))
     }
 }
 

@@ -37,6 +37,8 @@ pub(super) const KEYS: &[(&str, Kind, Option<&str>)] = &[
     ("tls_listen", Kind::Text, None),
     ("tls_verify_clients", Kind::Switch, Some("false")),
     ("tls_only", Kind::Switch, Some("false")),
+    ("tls_ca_key", Kind::Path, None),
+    ("tls_certificate_life", Kind::Text, Some("90d")),
     ("tokens", Kind::Path, None),
     ("user", Kind::Text, None),
     ("job_size_max", Kind::Size, Some("65535")),

@@ -4,7 +4,7 @@ use std::io;
 
 use tokio::signal::unix::SignalKind;
 
-use crate::config::Config;
+use crate::config::{Config, Extras};
 use crate::reload;
 use crate::signals::Signals;
 use beanpole_raft::StartError;
@@ -73,8 +73,12 @@ pub(super) struct ServerSignals {
 
 impl ServerSignals {
     /// Also lets SIGHUP read certificates and tokens again.
-    pub(super) fn new(config: &Config) -> io::Result<Self> {
-        reload::start(config.tls.as_ref().map(|config| &config.tls), config.names.as_ref())?;
+    pub(super) fn new(config: &Config, extras: &Extras) -> io::Result<Self> {
+        reload::start(
+            config.tls.as_ref().map(|config| &config.tls),
+            config.names.as_ref(),
+            extras.issuing.clone(),
+        )?;
         let stop = Signals::new(&[SignalKind::terminate(), SignalKind::interrupt()])?;
         Ok(Self { stop, drain: Signals::new(&[SignalKind::user_defined1()])? })
     }

@@ -53,7 +53,7 @@ pub(crate) fn run_with(config: Config, extras: &Extras) -> Result<(), RunError> 
 
 async fn serve(config: Config, extras: &Extras) -> Result<(), RunError> {
     let signals =
-        ServerSignals::new(&config).map_err(RunError::cannot("install signal handlers"))?;
+        ServerSignals::new(&config, extras).map_err(RunError::cannot("install signal handlers"))?;
     let options = options(&config, extras);
     let ports = Ports::bind(&options, inherited()?).await?;
     let metrics = metrics_port(&config)?;
@@ -80,6 +80,7 @@ fn options(config: &Config, extras: &Extras) -> Options {
         listen: config.listen.clone(),
         tls: config.tls.clone(),
         names: config.names.clone(),
+        enrolment: extras.issuing.as_ref().map(|it| Arc::clone(&it.enrolment)),
         job_size_max: config.job_size_max,
         segment_size_max: config.segment_size_max,
         segment_size_typed: config.segment_size_typed,

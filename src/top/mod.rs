@@ -26,7 +26,7 @@ use self::screen::{Choice, Style, View};
 use crate::cli::TopArguments;
 use crate::cli::cluster::shown;
 use crate::config::{ConfigError, data_dir_of_server};
-use beanpole_admin::{AtSocket, Client};
+use beanpole_admin::{AtMember, Client};
 use beanpole_protocol::admin::{RefusedPuts, Reply};
 use beanpole_system::clock::{Clock, SystemClock};
 
@@ -98,7 +98,9 @@ fn ask(address: &str, dir: Option<PathBuf>, every: Duration, looks: &SyncSender<
     let clock = SystemClock::new(None);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.expect("a runtime without threads can be made");
-    let member = dir.map(|dir| Client(AtSocket { dir, limit: Some(ADMIN_LIMIT) }));
+    let member = dir.map(|dir| {
+        Client(AtMember { route: beanpole_admin::Route::Socket(dir), limit: Some(ADMIN_LIMIT) })
+    });
     let mut asker = None;
     loop {
         // An older release does not report waits.
@@ -132,7 +134,7 @@ fn look(
 }
 
 /// Why the member has refused clients in the last minute.
-async fn refused(member: &Client<AtSocket>) -> Vec<String> {
+async fn refused(member: &Client<AtMember>) -> Vec<String> {
     let (puts, recent) = member.refusals().await.unwrap_or_default();
     let puts = puts.iter().map(|RefusedPuts { reason, count, seconds }| {
         format!("puts are refused, because the {reason} is full: {count} in {seconds} s")
@@ -142,7 +144,7 @@ async fn refused(member: &Client<AtSocket>) -> Vec<String> {
 }
 
 /// The members as this one sees them.
-async fn members(member: &Client<AtSocket>) -> String {
+async fn members(member: &Client<AtMember>) -> String {
     match member.status().await {
         Ok(status) => shown(&Reply::Status(status)),
         Err(error) => error.to_string(),

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use socket2::SockAddr;
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
 
 use super::socket::too_long;
@@ -17,13 +17,14 @@ const GRACE: Duration = Duration::from_secs(5);
 /// How long a member may take for `status` and `check`. It waits for the leader for at most a second.
 const LOOK_LIMIT: Duration = Duration::from_secs(5);
 
-/// Why there is no answer.
+/// Why there is no answer. For a remote member, `path` is its address.
 #[derive(Debug, thiserror::Error)]
 pub enum AskError {
     /// Nobody listens at the socket.
     #[error(
-        "cannot connect to {}: {source}; is the member running, and are you its user or root?",
-        path.display()
+        "cannot connect to {}: {source}{}",
+        path.display(),
+        if path.ends_with(SOCKET_NAME) { "; is the member running, and are you its user or root?" } else { "" }
     )]
     Nobody {
         /// The socket.
@@ -67,17 +68,12 @@ pub enum AskError {
     },
 }
 
-/// Asks the member with the data directory `dir`, and waits for its answer.
-///
-/// # Errors
-///
-/// [`AskError`]. Unless nobody listens, the request may have been carried out.
-pub(super) async fn ask(dir: &Path, request: &Request) -> Result<Reply, AskError> {
-    let limit = match request {
+/// How long a member may take for its answer.
+pub(super) fn limit_of(request: &Request) -> Duration {
+    match request {
         Request::Status | Request::Check => LOOK_LIMIT,
         _ => REQUEST_LIMIT + GRACE,
-    };
-    ask_within(dir, request, limit).await
+    }
 }
 
 /// Asks the member with the data directory `dir`; the answer must be there within `limit`.
@@ -94,21 +90,29 @@ pub async fn ask_within(dir: &Path, request: &Request, limit: Duration) -> Resul
 async fn ask_at(path: PathBuf, request: &Request) -> Result<Reply, AskError> {
     let nobody = |source| AskError::Nobody { path: path.clone(), source };
     SockAddr::unix(&path).map_err(|_| nobody(too_long(&path)))?;
-    let stream = UnixStream::connect(&path).await.map_err(|source| match source.kind() {
+    let mut stream = UnixStream::connect(&path).await.map_err(|source| match source.kind() {
         io::ErrorKind::WouldBlock => AskError::Stuck { path: path.clone() },
         _ => nobody(source),
     })?;
-    let line = exchange(stream, request)
+    let line = exchange(&mut stream, request)
         .await
         .map_err(|source| AskError::Broken { path: path.clone(), source })?;
     serde_json::from_slice(&line).map_err(|source| AskError::NotUnderstood { path, source })
 }
 
 /// Sends the request and reads the line that comes back.
-async fn exchange(mut stream: UnixStream, request: &Request) -> io::Result<Vec<u8>> {
+pub(super) async fn exchange(
+    stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
+    request: &Request,
+) -> io::Result<Vec<u8>> {
     let mut bytes = serde_json::to_vec(request)?;
     bytes.push(b'\n');
     stream.write_all(&bytes).await?;
+    read_line(stream).await
+}
+
+/// Reads one line. The other side sends nothing more before the next request.
+pub(super) async fn read_line(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
     let mut line = Vec::new();
     BufReader::new(stream.take(MESSAGE_BYTES_MAX)).read_until(b'\n', &mut line).await?;
     if line.last() != Some(&b'\n') {

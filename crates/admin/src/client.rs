@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use super::ask::{AskError, ask, ask_within};
+use super::ask::{AskError, ask_within, limit_of};
+use super::remote::Remote;
 use beanpole_protocol::admin::{
     ClusterStatus, FailedSelection, FailedSummary, JobChangeRequest, JobDetails, JobRequest,
     JobsChanged, JobsPage, JobsRequest, MemberUsage, PatternRules, PauseRequest, PutRequest,
-    RecentRefusals, RefusedPuts, Reply, Request, RulesChange, ScheduleStatus, TubeStatus,
-    TubesPage, TubesRequest, WorkersPage,
+    REPEATED_MAX, RecentRefusals, RefusedPuts, Reply, Request, RulesChange, ScheduleStatus,
+    TubeStatus, TubesPage, TubesRequest, WorkersPage,
 };
 
 /// The member has refused a request, for this reason.
@@ -25,16 +26,25 @@ pub trait Transport {
     fn send(&self, request: Request) -> impl Future<Output = Result<Reply, Self::Error>> + Send;
 }
 
-/// The admin socket of the member with the data directory `dir`.
+/// How a member is reached.
 #[derive(Debug)]
-pub struct AtSocket {
-    /// The data directory.
-    pub dir: PathBuf,
+pub enum Route {
+    /// Through the admin socket in this data directory.
+    Socket(PathBuf),
+    /// Over TLS.
+    Remote(Box<Remote>),
+}
+
+/// A member, locally or remotely.
+#[derive(Debug)]
+pub struct AtMember {
+    /// The way to it.
+    pub route: Route,
     /// The timeout of each request. `None`: as long as the member may take.
     pub limit: Option<Duration>,
 }
 
-/// Why a request to the admin socket has failed.
+/// Why a request has failed.
 #[derive(Debug, thiserror::Error)]
 pub enum RequestError {
     /// There is no reply. The request may have been carried out.
@@ -51,14 +61,46 @@ impl From<Refused> for RequestError {
     }
 }
 
-impl Transport for AtSocket {
+impl AtMember {
+    /// Sends one request. A refusal is a reply.
+    ///
+    /// # Errors
+    ///
+    /// [`AskError`]. Unless nobody listens, the request may have been carried out.
+    pub async fn ask(&self, request: &Request) -> Result<Reply, AskError> {
+        let limit = self.limit.unwrap_or_else(|| limit_of(request));
+        match &self.route {
+            Route::Socket(dir) => ask_within(dir, request, limit).await,
+            Route::Remote(remote) => remote.ask(request, Some(limit)).await,
+        }
+    }
+
+    /// Repeats a request for as long as it is under way: a new member may need longer to fetch the state than one
+    /// request may take. `progress` gets the answers until then.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::ask`].
+    pub async fn ask_to_the_end(
+        &self,
+        request: &Request,
+        progress: impl Fn(&str),
+    ) -> Result<Reply, AskError> {
+        let mut reply = self.ask(request).await?;
+        for _ in 0..REPEATED_MAX {
+            let Reply::Refused { reason, is_under_way: true } = &reply else { break };
+            progress(reason);
+            reply = self.ask(request).await?;
+        }
+        Ok(reply)
+    }
+}
+
+impl Transport for AtMember {
     type Error = RequestError;
 
     async fn send(&self, request: Request) -> Result<Reply, RequestError> {
-        Ok(match self.limit {
-            Some(limit) => ask_within(&self.dir, &request, limit).await?,
-            None => ask(&self.dir, &request).await?,
-        })
+        Ok(self.ask(&request).await?)
     }
 }
 

@@ -3,8 +3,9 @@
 use std::path::Path;
 use std::time::Duration;
 
-use super::ask::{AskError, ask, ask_within};
-use beanpole_protocol::admin::{ClusterStatus, REPEATED_MAX, Reply, Request};
+use super::ask::{AskError, ask_within};
+use super::client::{AtMember, Route};
+use beanpole_protocol::admin::{ClusterStatus, Reply, Request};
 
 /// How often a member is asked, and the pause after each attempt: 60 s in all.
 const ASKED_MAX: u32 = 1200;
@@ -47,11 +48,7 @@ pub async fn ask_to_the_end(
     request: &Request,
     progress: impl Fn(&str),
 ) -> Result<Reply, AskError> {
-    let mut reply = ask(dir, request).await?;
-    for _ in 0..REPEATED_MAX {
-        let Reply::Refused { reason, is_under_way: true } = &reply else { break };
-        progress(reason);
-        reply = ask(dir, request).await?;
-    }
-    Ok(reply)
+    AtMember { route: Route::Socket(dir.to_owned()), limit: None }
+        .ask_to_the_end(request, progress)
+        .await
 }

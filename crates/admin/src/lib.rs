@@ -1,23 +1,28 @@
 //! Carries an operator's requests to a running member. It knows neither Raft nor the queue.
 //!
 //! Messages are lines of JSON over a Unix socket in the member's data directory. It has mode 0600, because
-//! requests are not checked further. `socket` is its server, and `ask` sends one request. `client` has a method for
+//! requests are not checked further. `socket` is its server, and `ask` sends one request. `remote` sends them over TLS
+//! instead, and `answering` serves both kinds of connection. `client` has a method for
 //! each request, and `formation` waits for members that become a cluster. [`text`] makes untrusted text safe to show.
 //! [`inheritance`] compares the rules of overlapping patterns, and `job_class` reads the bodies of frameworks.
 //!
 //! [`beanpole_protocol::admin`] defines the messages. Implementations of its trait
 //! [`Administrator`](beanpole_protocol::admin::Administrator) carry out the requests.
 
+mod answering;
 mod ask;
 mod client;
 mod formation;
 pub mod inheritance;
 mod job_class;
+mod remote;
 mod socket;
 pub mod text;
 
+pub use answering::{answer_all, write_reply};
 pub use ask::{AskError, ask_within};
-pub use client::{AtSocket, Client, Refused, RequestError, Transport};
+pub use client::{AtMember, Client, Refused, RequestError, Route, Transport};
 pub use formation::{ask_to_the_end, status_when};
 pub use job_class::job_class;
+pub use remote::{CA_REQUEST, Remote, fetch_ca};
 pub use socket::AdminSocket;

@@ -6,23 +6,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use socket2::{Domain, SockAddr, Socket, Type};
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::task::JoinSet;
-use tokio::time::timeout;
 
-use beanpole_protocol::admin::{
-    Administrator, MESSAGE_BYTES_MAX, REQUEST_LIMIT, Reply, Request, SOCKET_NAME,
-};
+use super::answering::answer_all;
+use beanpole_protocol::admin::{Administrator, SOCKET_NAME};
+
+/// The name in the log of whoever uses the socket. No token can have it.
+const LOCAL_CALLER: &str = "local socket";
 
 /// The most connections at a time. Others wait to be accepted.
 const CONNECTIONS_MAX: usize = 16;
 
 /// The most connections that wait to be accepted.
 const BACKLOG: i32 = 16;
-
-/// A connection is closed if it sends nothing, or does not read its reply, for this long.
-const IDLE_MAX: Duration = Duration::from_secs(60);
 
 /// The pause after a connection could not be accepted.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -129,85 +126,7 @@ pub(super) fn too_long(path: &Path) -> io::Error {
 
 /// Serves one connection.
 async fn connection(stream: UnixStream, administrator: Arc<dyn Administrator>) {
-    if let Err(error) = answer_all(stream, administrator.as_ref()).await {
+    if let Err(error) = answer_all(stream, administrator.as_ref(), LOCAL_CALLER).await {
         tracing::debug!(%error, "a connection to the admin socket was lost");
     }
-}
-
-/// Answers the requests of one connection, in order.
-async fn answer_all(stream: UnixStream, administrator: &dyn Administrator) -> io::Result<()> {
-    let (reader, mut writer) = stream.into_split();
-    let mut reader = BufReader::new(reader);
-    loop {
-        let mut line = Vec::new();
-        let mut limited = (&mut reader).take(MESSAGE_BYTES_MAX);
-        timeout(IDLE_MAX, limited.read_until(b'\n', &mut line)).await??;
-        if line.is_empty() {
-            return Ok(());
-        }
-        let is_whole = line.last() == Some(&b'\n');
-        let reply = if is_whole { answer(&line, administrator).await } else { not_a_line(&line) };
-        let mut bytes = serde_json::to_vec(&reply)?;
-        bytes.push(b'\n');
-        timeout(IDLE_MAX, writer.write_all(&bytes)).await??;
-        if !is_whole {
-            return Ok(());
-        }
-    }
-}
-
-/// Whether the log has the request: not questions that are asked again and again, nor later steps of a change.
-fn is_logged(request: &Request) -> bool {
-    match request {
-        Request::Status
-        | Request::Check
-        | Request::Waits
-        | Request::Refusals
-        | Request::Tubes(_)
-        | Request::Jobs(_)
-        | Request::Job(_)
-        | Request::Workers
-        | Request::Rules => false,
-        Request::ChangeJobs(step) => step.after.is_none(),
-        _ => true,
-    }
-}
-
-/// The request as one line of JSON, with the size of a job's body instead of the body.
-fn logged(request: &Request) -> String {
-    let mut json = serde_json::to_value(request).unwrap_or_default();
-    if let (Request::Put(put), Some(body)) = (request, json.get_mut("body")) {
-        *body = serde_json::Value::String(format!("{:?}", put.body));
-    }
-    json.to_string()
-}
-
-async fn answer(line: &[u8], administrator: &dyn Administrator) -> Reply {
-    let request: Request = match serde_json::from_slice(line) {
-        Ok(request) => request,
-        Err(error) => return Reply::refused(format!("invalid request: {error}")),
-    };
-    if is_logged(&request) {
-        tracing::info!(request = %logged(&request), "admin request");
-    }
-    match timeout(REQUEST_LIMIT, administrator.execute(request)).await {
-        Ok(reply) => reply,
-        Err(_) => {
-            let limit = REQUEST_LIMIT.as_secs();
-            let reason = format!(
-                "timed out after {limit} s and may still complete: run the command again, or see \
-                 `beanpole cluster status`"
-            );
-            Reply::refused(reason)
-        }
-    }
-}
-
-fn not_a_line(line: &[u8]) -> Reply {
-    let reason = format!(
-        "invalid request: expected one line of at most {MESSAGE_BYTES_MAX} bytes, got {} bytes \
-         without a newline",
-        line.len()
-    );
-    Reply::refused(reason)
 }

@@ -28,15 +28,14 @@ pub struct Libraries {
 
 /// What the figures are read from.
 pub struct Figures {
-    members: Vec<String>,
     client: Client,
     libraries: Arc<Libraries>,
 }
 
 impl Figures {
-    /// The figures of an agent before `members`.
-    pub fn new(members: &[String], client: Client, libraries: Arc<Libraries>) -> Self {
-        Self { members: members.to_vec(), client, libraries }
+    /// The figures of an agent.
+    pub fn new(client: Client, libraries: Arc<Libraries>) -> Self {
+        Self { client, libraries }
     }
 
     /// Posts them every second. Never completes.
@@ -49,10 +48,10 @@ impl Figures {
     }
 
     fn read(&self) -> (&'static str, Vec<Family>) {
-        let carried = self.client.sessions();
-        let is_any_reached = carried.iter().any(Option::is_some);
+        let carried = self.client.members();
+        let is_any_reached = carried.iter().any(|(_, sessions)| sessions.is_some());
         let phase = if is_any_reached { PHASE_SERVING } else { PHASE_NO_MEMBER };
-        let by_member = || self.members.iter().cloned().zip(&carried);
+        let by_member = || carried.iter().cloned();
         let reached = by_member().map(|(member, sessions)| (member, sessions.is_some()));
         let sessions =
             by_member().map(|(member, sessions)| (member, sessions.unwrap_or_default() as u64));

@@ -82,7 +82,25 @@ impl Client {
     /// reached.
     #[must_use]
     pub fn sessions(&self) -> Vec<Option<usize>> {
+        self.members().into_iter().map(|(_, sessions)| sessions).collect()
+    }
+
+    /// The address of each member, with what [`Self::sessions`] says of it.
+    #[must_use]
+    pub fn members(&self) -> Vec<(String, Option<usize>)> {
         self.0.members.sessions()
+    }
+
+    /// Replaces the addresses of the members. Sessions continue: one at a member that is left out moves when that
+    /// member closes its connection. Must be called in a tokio runtime.
+    ///
+    /// # Errors
+    ///
+    /// There are no addresses, or too many.
+    pub fn set_members(&self, addresses: &[String]) -> Result<(), OptionsError> {
+        self.0.members.options().check(addresses.len())?;
+        self.0.set_addresses(addresses);
+        Ok(())
     }
 
     /// How many attempts to connect to a member have failed.

@@ -22,6 +22,7 @@ use super::trunk::dial;
 use beanpole_system::endpoint::Endpoint;
 use beanpole_system::random;
 use beanpole_system::task;
+use tokio::sync::watch;
 
 /// The most sessions that one member is asked to carry at a time.
 const ASKING_MAX: usize = 256;
@@ -39,22 +40,47 @@ const MOVES_PER_ROUND_MAX: usize = 64;
 #[derive(Debug)]
 pub(super) struct Tasks {
     pub(super) members: Arc<Members>,
-    handles: Vec<AbortHandle>,
+    /// The watcher, and then one for each place.
+    handles: Mutex<Vec<AbortHandle>>,
 }
 
 impl Tasks {
     /// Starts the tasks: one for each connection, and one that watches them all.
     pub(super) fn start(members: Arc<Members>) -> Self {
-        let keepers = (0..members.count()).map(|at| task::spawn(Arc::clone(&members).keep(at)));
-        let watch = task::spawn(Arc::clone(&members).watch());
-        let handles = keepers.chain([watch]).map(|task| task.abort_handle()).collect();
-        Self { members, handles }
+        let watch = task::spawn(Arc::clone(&members).watch()).abort_handle();
+        let tasks = Self { members, handles: Mutex::new(vec![watch]) };
+        tasks.keep_all();
+        tasks
+    }
+
+    /// Replaces the addresses. A connection to one that is left out stays until it ends.
+    pub(super) fn set_addresses(&self, wanted: &[String]) {
+        self.members.addresses.send_modify(|places| {
+            places.iter_mut().filter(|it| !wanted.contains(it)).for_each(String::clear);
+            for address in wanted {
+                let is_free =
+                    |at: &usize| places[*at].is_empty() && !self.members.is_connected(*at);
+                match (0..places.len()).find(is_free) {
+                    _ if places.contains(address) => {}
+                    Some(at) => places[at].clone_from(address),
+                    None => places.push(address.clone()),
+                }
+            }
+        });
+        self.keep_all();
+    }
+
+    fn keep_all(&self) {
+        let mut handles = self.handles.lock();
+        for at in handles.len() - 1..self.members.count() {
+            handles.push(task::spawn(Arc::clone(&self.members).keep(at)).abort_handle());
+        }
     }
 }
 
 impl Drop for Tasks {
     fn drop(&mut self) {
-        self.handles.iter().for_each(AbortHandle::abort);
+        self.handles.get_mut().iter().for_each(AbortHandle::abort);
         self.members.shut();
     }
 }
@@ -62,7 +88,7 @@ impl Drop for Tasks {
 impl Members {
     pub(super) fn new(addresses: Vec<String>, options: Options, security: Security) -> Arc<Self> {
         Arc::new(Self {
-            addresses,
+            addresses: watch::Sender::new(addresses),
             options,
             security,
             roster: Mutex::default(),
@@ -77,7 +103,7 @@ impl Members {
     }
 
     pub(super) fn count(&self) -> usize {
-        self.addresses.len()
+        self.addresses.borrow().len()
     }
 
     pub(super) fn job_size_max(&self) -> u32 {
@@ -85,10 +111,15 @@ impl Members {
     }
 
     /// How many sessions each member carries, in the order of the addresses; `None` if it is not connected.
-    pub(super) fn sessions(&self) -> Vec<Option<usize>> {
-        let roster = self.roster.lock();
+    pub(super) fn sessions(&self) -> Vec<(String, Option<usize>)> {
+        let (places, roster) = (self.addresses.borrow().clone(), self.roster.lock());
         let of = |member| roster.trunks.iter().find(|trunk| trunk.member() == member);
-        (0..self.count()).map(|member| of(member).map(|trunk| trunk.sessions())).collect()
+        let places = places.into_iter().enumerate().filter(|(_, address)| !address.is_empty());
+        places.map(|(member, address)| (address, of(member).map(|it| it.sessions()))).collect()
+    }
+
+    fn is_connected(&self, member: usize) -> bool {
+        self.roster.lock().trunks.iter().any(|trunk| trunk.member() == member)
     }
 
     /// Whether any member answers in time.
@@ -122,14 +153,23 @@ impl Members {
         }
     }
 
-    /// Keeps a connection to a member. Never completes.
-    pub(super) async fn keep(self: Arc<Self>, member: usize) {
-        let address = &self.addresses[member];
+    /// Keeps a connection to the member in this place. Never completes.
+    async fn keep(self: Arc<Self>, member: usize) {
+        let mut places = self.addresses.subscribe();
+        loop {
+            let address =
+                places.wait_for(|it| !it[member].is_empty()).await.map(|it| it[member].clone());
+            self.keep_at(member, &address.expect("`self` has the sender")).await;
+        }
+    }
+
+    /// Keeps a connection to `address`, for as long as it is in this place.
+    async fn keep_at(self: &Arc<Self>, member: usize, address: &str) {
         let endpoint = Endpoint::new(address);
         let mut backoff = Backoff::new();
         // So that one line is logged for each reason, and not one for each attempt.
         let mut said = String::new();
-        loop {
+        while self.addresses.borrow()[member] == address {
             let dialled = dial(&endpoint, self.options.dial_timeout, &self.security).await;
             self.dial_failures.fetch_add(u64::from(dialled.is_err()), Ordering::Relaxed);
             match dialled {
@@ -145,7 +185,7 @@ impl Members {
                         dialled.answers_early,
                     );
                     self.add(&trunk);
-                    let end = trunk.serve(&self, dialled.rest).await;
+                    let end = trunk.serve(self, dialled.rest).await;
                     let sessions = trunk.sessions();
                     tracing::warn!(%address, sessions, "disconnected from a member, failing over its sessions: {end}");
                     self.remove(&trunk);

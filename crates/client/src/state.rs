@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize};
 use beanpole_protocol::trunk::ChannelNumber;
 use bytes::{Bytes, BytesMut};
 use parking_lot::Mutex;
+use tokio::sync::watch;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 
 use super::core::SessionCore;
@@ -21,7 +22,8 @@ use crate::Stream;
 /// The members of a cluster, as a client sees them.
 #[derive(Debug)]
 pub(super) struct Members {
-    pub(super) addresses: Vec<String>,
+    /// By place. A place whose member has left is empty, and is used again.
+    pub(super) addresses: watch::Sender<Vec<String>>,
     pub(super) options: Options,
     pub(super) security: Security,
     pub(super) roster: Mutex<Roster>,

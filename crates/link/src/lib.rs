@@ -67,5 +67,5 @@ pub use frame::{FRAME_BYTES_MAX, Frame, FrameDecoder, write_frame};
 pub use handshake::PROTOCOL_VERSION;
 pub use identity::{Peer, Purpose, Secret, SecretError, Us};
 pub use pool::{LinkPool, PoolLimits};
-pub use port::{HANDSHAKES_MAX, MemberPort};
+pub use port::{Guests, HANDSHAKES_MAX, MemberPort};
 pub use stream::{BUFFERED_BYTES_MAX, Link, LinkReader, LinkWriter};

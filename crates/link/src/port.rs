@@ -1,11 +1,13 @@
 //! The member port: accepts connections, and authenticates each before it becomes a [`Link`].
 
 use std::collections::VecDeque;
+use std::fmt;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::timeout;
 
@@ -34,6 +36,15 @@ const HANDSHAKE_MAX: Duration = Duration::from_secs(2);
 /// fail again at once.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
+/// Takes the connections to the member port that are not from members. It must authenticate one within the time limit
+/// of a handshake, and continue in a task of its own.
+pub trait Guests: fmt::Debug + Send + Sync {
+    /// Whether a connection that begins with this byte is one of them.
+    fn accepts(&self, first_byte: u8) -> bool;
+    /// Takes a connection, of which nothing has been read.
+    fn receive(self: Arc<Self>, stream: Stream) -> BoxFuture<'static, ()>;
+}
+
 /// The port where other members dial. Dropping it closes the port.
 #[derive(Debug)]
 pub struct MemberPort {
@@ -42,6 +53,7 @@ pub struct MemberPort {
     handshake_max: Duration,
     refusals: Refusals,
     encryption: Encryption,
+    guests: Option<Arc<dyn Guests>>,
 }
 
 impl MemberPort {
@@ -64,6 +76,7 @@ impl MemberPort {
             handshake_max,
             refusals: Refusals::default(),
             encryption: Encryption::default(),
+            guests: None,
         })
     }
 
@@ -71,6 +84,12 @@ impl MemberPort {
     #[must_use]
     pub fn encrypted(self, encryption: Encryption) -> Self {
         Self { encryption, ..self }
+    }
+
+    /// Also accepts `guests`, within the same bounds as handshakes.
+    #[must_use]
+    pub fn with_guests(self, guests: Arc<dyn Guests>) -> Self {
+        Self { guests: Some(guests), ..self }
     }
 
     /// Whether links are encrypted.
@@ -129,13 +148,14 @@ impl MemberPort {
                 }
                 (stream, address) = self.accept(), if !handshakes.are_too_many() => {
                     let task =
-                        handshake(stream, address, Arc::clone(acceptor), self.handshake_max);
+                        handshake(stream, address, (Arc::clone(acceptor), self.guests.clone()), self.handshake_max);
                     handshakes.begin(address, task);
                     continue;
                 }
             };
             match done {
-                Ok(Ok(accepted)) => return accepted,
+                Ok(Ok(Some(accepted))) => return accepted,
+                Ok(Ok(None)) => {}
                 Ok(Err((address, rejection))) => self.refusals.tell(address, &rejection),
                 // The task was aborted, which is logged above, or has panicked, which logs itself.
                 Err(_) => {}
@@ -169,8 +189,8 @@ struct AcceptedLink {
     link: Link,
 }
 
-/// The outcome of a handshake.
-type Outcome = Result<AcceptedLink, (SocketAddr, Rejection)>;
+/// The outcome of a handshake; `None` for a guest.
+type Outcome = Result<Option<AcceptedLink>, (SocketAddr, Rejection)>;
 
 /// The running handshakes. Dropping it aborts them.
 #[derive(Debug, Default)]
@@ -207,19 +227,24 @@ impl Handshakes {
 async fn handshake(
     stream: Socket,
     address: SocketAddr,
-    acceptor: Arc<Acceptor>,
+    (acceptor, guests): (Arc<Acceptor>, Option<Arc<dyn Guests>>),
     limit: Duration,
 ) -> Outcome {
     let admitting = async {
         prepare(&stream)?;
         let mut stream = Stream::from(stream);
+        if let Some(guests) = guests
+            && stream.first_byte().await?.is_some_and(|byte| guests.accepts(byte))
+        {
+            guests.receive(stream).await;
+            return Ok(None);
+        }
         let admitted = admit(&mut stream, &acceptor).await?;
-        Ok((admitted, Link::new(stream).with_process(admitted.process)))
+        let link = Link::new(stream).with_process(admitted.process);
+        Ok(Some(AcceptedLink { admitted, address, link }))
     };
-    match timeout(limit, admitting).await.unwrap_or(Err(Rejection::TooSlow)) {
-        Ok((admitted, link)) => Ok(AcceptedLink { admitted, address, link }),
-        Err(rejection) => Err((address, rejection)),
-    }
+    let admitted = timeout(limit, admitting).await.unwrap_or(Err(Rejection::TooSlow));
+    admitted.map_err(|rejection| (address, rejection))
 }
 
 /// Whether an error of `accept` concerns only one connection, so that the next may succeed.

@@ -19,6 +19,8 @@ pub trait SessionHost: Send + Sync {
     fn sequenced(&self, _connection: ConnectionNumber) {}
     /// The leader has confirmed that `queue` is up to date: answer the reads of this request.
     fn answer_reads(&self, queue: &Queue, now: LogicalTime, asked: (ConnectionNumber, Ask));
+    /// An entry was applied, which may have changed the tokens.
+    fn applied(&self, _queue: &Queue) {}
     /// No more outcomes for now: send the replies.
     fn send_replies(&self);
     /// The lease is valid again after it was suspect: send the replies that were held back.

@@ -44,7 +44,9 @@ impl Backup {
             }
             Record::Job(_, job) => *self.jobs.entry(job.tube).or_default() += 1,
             Record::Key(..) => self.keys += 1,
-            Record::Rules(..) | Record::LastRun(..) => self.rules.push(record.clone()),
+            Record::Rules(..) | Record::LastRun(..) | Record::Credentials(_) => {
+                self.rules.push(record.clone());
+            }
             // Jobs can expire before the new queue raises its level, and would get no failure record.
             Record::Level(level) if *level >= Level(3) => self.rules.push(record.clone()),
             Record::Member(..)

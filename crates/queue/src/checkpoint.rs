@@ -158,7 +158,9 @@ impl Queue {
             .last_runs
             .iter()
             .map(|(tube, minute)| Record::LastRun(tube.clone(), *minute));
-        rules.chain(self.rollout.clone().map(Record::Rollout)).chain(runs)
+        let credentials = Some(self.credentials.clone()).filter(|book| book.version > 0);
+        let rules = rules.chain(self.rollout.clone().map(Record::Rollout)).chain(runs);
+        rules.chain(credentials.map(Record::Credentials))
     }
 
     pub(super) fn header(&self) -> Header {

@@ -109,6 +109,11 @@ impl Queue {
             // `apply_within` has noted it before any timer fired.
             Part::Returned => {}
             Part::Rules { pattern, rules, minute } => self.set_rules(pattern, rules, *minute, work),
+            Part::Credentials(change) => {
+                if let Some(book) = self.credentials.after(change) {
+                    self.credentials = book.into();
+                }
+            }
             Part::Scheduled { tube, minute } => self.put_scheduled(tube, *minute, work),
             Part::Operator { number, action } => {
                 let outcome = self.operate(action, work);

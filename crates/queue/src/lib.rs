@@ -69,6 +69,9 @@ mod waiting;
 mod walk;
 mod work;
 
+pub use self::ops::credentials::{
+    CREDENTIALS_MAX, Credential, CredentialBook, CredentialKind, CredentialsChange,
+};
 pub use backup::Backup;
 pub use dispatch::{Nobody, Observer};
 pub use early::SessionTubes;

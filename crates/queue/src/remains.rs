@@ -10,6 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use crate::ops::credentials::CredentialBook;
 use beanpole_protocol::TubeName;
 use roaring::RoaringTreemap;
 
@@ -49,6 +50,7 @@ pub struct Remains {
     /// The tubes of the new queue.
     tubes: BTreeMap<TubeName, (TubeId, TubeFacts)>,
     rule_book: RuleBook,
+    credentials: CredentialBook,
     /// Their ids, by those that the tubes had at some time.
     tube_ids: BTreeMap<TubeId, TubeId>,
     /// The names of the new queue's tubes.
@@ -85,6 +87,7 @@ impl Default for Remains {
             has_default: false,
             tubes: BTreeMap::new(),
             rule_book: RuleBook::default(),
+            credentials: CredentialBook::default(),
             tube_ids: BTreeMap::new(),
             names: BTreeMap::new(),
             found: RoaringTreemap::new(),
@@ -122,6 +125,9 @@ impl Remains {
             }
             Record::Tube(id, facts, _) => self.add_tube(*id, facts),
             Record::Session(id, facts) => self.add_session(*id, facts),
+            Record::Credentials(book) if book.version > self.credentials.version => {
+                self.credentials = CredentialBook::clone(book);
+            }
             Record::Rules(pattern, facts) if self.rule_book.get(pattern).is_none() => {
                 self.rule_book.set(pattern, Some(facts.clone()));
             }
@@ -197,6 +203,9 @@ impl Remains {
         let mut jobs = Vec::new();
         for part in &batch.parts {
             match part {
+                Part::Credentials(change) if change.version >= self.credentials.version => {
+                    self.credentials = self.credentials.overwritten(change);
+                }
                 Part::Rules { pattern, rules, minute } => {
                     _ = self.rule_book.change(pattern, rules, *minute)
                 }
@@ -237,6 +246,8 @@ impl Remains {
         };
         let rules = self.rule_book.iter().cloned();
         let rules = rules.map(|(pattern, facts)| Record::Rules(pattern, facts));
+        let credentials = (self.credentials.version > 0).then(|| self.credentials.clone().into());
+        let rules = rules.chain(credentials.map(Record::Credentials));
         std::iter::once(header).chain(tubes.map(tube)).chain(rules)
     }
 

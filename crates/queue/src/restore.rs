@@ -129,6 +129,9 @@ impl Queue {
                 (Item::Rules, self.rule_book.last_runs.insert(tube, minute).is_none())
             }
             Record::Rollout(rollout) => (Item::Rules, self.rollout.replace(rollout).is_none()),
+            Record::Credentials(book) => {
+                (Item::Credentials, std::mem::replace(&mut self.credentials, book).version == 0)
+            }
             Record::Rules(pattern, facts) => {
                 let item = Item::Rules;
                 require(!facts.rules.is_empty(), item, "are empty")?;

@@ -46,6 +46,7 @@ pub enum Item {
     Key(KeyHash),
     Level,
     Rules,
+    Credentials,
 }
 
 /// Checks a job as far as the header is enough for it.

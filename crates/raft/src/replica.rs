@@ -327,6 +327,7 @@ impl Replica {
                     others: Vec::new(),
                 };
                 state.apply(entry.log_id.index, batch, &mut observer);
+                self.host.applied(&state.queue);
                 for member in &observer.others {
                     self.awaited.note(member.0, entry.log_id.index);
                 }

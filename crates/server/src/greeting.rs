@@ -26,7 +26,7 @@ const DENIALS_MAX: usize = 16;
 /// Checks the names of clients.
 #[derive(Debug)]
 pub(super) struct Greeter {
-    names: Arc<Names>,
+    pub(super) names: Arc<Names>,
     denials: Semaphore,
     log: Throttle,
 }
@@ -82,7 +82,10 @@ impl Greeter {
 
 /// What follows the word on the first line, without the end of the line. `None` if the client begins with
 /// something else.
-async fn first_line(stream: &Stream, input: &mut BytesMut) -> io::Result<Option<BytesMut>> {
+pub(super) async fn first_line(
+    stream: &Stream,
+    input: &mut BytesMut,
+) -> io::Result<Option<BytesMut>> {
     loop {
         let begins = input.len().min(GREETING.len());
         if input[..begins] != GREETING[..begins] {

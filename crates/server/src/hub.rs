@@ -306,6 +306,10 @@ impl SessionHost for Hub {
         }
     }
 
+    fn applied(&self, queue: &Queue) {
+        self.greeter.iter().for_each(|greeter| greeter.names.follow(queue.credentials()));
+    }
+
     fn send_replies(&self) {
         if self.may_answer() {
             self.clients.flush();

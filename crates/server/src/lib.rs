@@ -14,7 +14,8 @@
 //! | `hub`, `clients` | between the connections and the replicated queue |
 //! | `reads`, `facts`, `counters` | answers to `peek`, `list` and `stats` |
 //! | `figures`, `tubes` | the copies of all figures for the metrics port |
-//! | `operator` | operators' requests about tubes, jobs and rules |
+//! | `operator` | operators' requests about tubes, jobs, rules and tokens |
+//! | `remote` | authenticates operators and joining hosts on the member port |
 
 pub mod access;
 mod admission;
@@ -40,6 +41,7 @@ mod pipeline;
 mod ports;
 mod reads;
 mod refusals;
+mod remote;
 mod server;
 mod serving;
 mod slots;
@@ -53,6 +55,6 @@ mod wire;
 
 pub use error::ServerError;
 pub use listener::BindError;
-pub use options::{Address, ClusterConfig, Machine, Options, TlsConfig};
+pub use options::{Address, ClusterConfig, Enrolment, Machine, Options, TlsConfig};
 pub use ports::Ports;
 pub use server::Server;

@@ -14,6 +14,7 @@ use super::hub::Hub;
 use super::operator::Operator;
 use super::options::{Machine, Options};
 use super::ports::Ports;
+use super::remote::Remote;
 use super::slots::Slots;
 use super::tubes::keep_copied;
 use super::waiting;
@@ -67,6 +68,11 @@ impl Life {
         let Some(owner) = self.owner(&ports).await? else { return Ok(()) };
         self.board.enter(PHASE_REPLAYING);
         let Ports { plain, with_tls, members } = ports;
+        let remote = Remote::of(&self.options);
+        let members = members.map(|port| match &remote {
+            Some(remote) => port.with_guests(Arc::clone(remote) as _),
+            None => port,
+        });
         let cluster = members.map(|port| self.cluster_options(&plain, port));
         let memory = Arc::new(Memory::new(self.options.memory, self.options.data_dir.is_some()));
         let opened = Opened::open(self.open_options(owner, &memory), cluster)?;
@@ -84,7 +90,9 @@ impl Life {
             node = starting => node?,
             () = self.control.stopped(|| hub.drain()) => return Ok(()),
         };
-        let operator = Operator::new(Arc::clone(&hub), node.administration());
+        let operator =
+            Operator::new(Arc::clone(&hub), node.administration(), self.options.enrolment.clone());
+        remote.inspect(|remote| remote.answer_with(&operator));
         self.control.answer_with(Some(Arc::clone(&operator) as _));
         if let Some(admin) = admin {
             task::spawn_in(&mut self.tasks, admin.run(Arc::clone(&operator) as _));

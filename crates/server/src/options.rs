@@ -6,10 +6,11 @@ use std::sync::Arc;
 
 use super::access::Names;
 use beanpole_link::Secret;
+use beanpole_protocol::admin::SecretText;
 use beanpole_raft::{CheckpointLimits, SyncPolicy, Timing};
 use beanpole_system::clock::Clock;
 use beanpole_system::disk::Disk;
-use beanpole_tls::{Clients, Encryption, Stream, Tls};
+use beanpole_tls::{Clients, Encryption, Issuer, Stream, Tls};
 
 /// The settings of a server. The caller has validated them.
 #[derive(Clone, Debug)]
@@ -26,6 +27,8 @@ pub struct Options {
     pub tls: Option<TlsConfig>,
     /// Who may do what. `None`: everybody may do everything.
     pub names: Option<Arc<Names>>,
+    /// `None`: this member can neither invite hosts nor renew their certificates.
+    pub enrolment: Option<Arc<Enrolment>>,
     /// The largest body of a job, bytes.
     pub job_size_max: u32,
     /// The largest file of the log, bytes.
@@ -48,6 +51,15 @@ pub struct Options {
     pub other_files: u64,
     /// `None` for a single server. A member needs a data directory, and [`SyncPolicy::Always`].
     pub cluster: Option<ClusterConfig>,
+}
+
+/// What a member gives to the hosts that it has invited.
+#[derive(Debug)]
+pub struct Enrolment {
+    /// The cluster's CA.
+    pub issuer: Issuer,
+    /// The contents of the file with the cluster's secret.
+    pub secret: SecretText,
 }
 
 /// The parts of the machine that a test can replace.

@@ -23,6 +23,9 @@ const DISK_FILES: u64 = 64;
 /// Descriptors for links with seven other members: five each way with each, and as many that replace them.
 const LINK_FILES: u64 = 128;
 
+/// Descriptors for remote operators and joining hosts.
+const REMOTE_FILES: u64 = 32;
+
 /// This many clients are always accepted, however few descriptors there are.
 const SLOTS_MIN: u64 = 8;
 
@@ -58,7 +61,8 @@ impl Slots {
     /// The slots of a server with these settings. Logs a warning if they are few.
     pub(super) fn of(options: &Options) -> Arc<Self> {
         let own = reserved(options.data_dir.is_some(), options.cluster.is_some());
-        let slots = Self::new(options.other_files + own);
+        let is_remote = options.cluster.is_some() && options.tls.is_some();
+        let slots = Self::new(options.other_files + own + if is_remote { REMOTE_FILES } else { 0 });
         let room = slots.room(open_files::limit());
         if room < SLOTS_FEW {
             tracing::warn!(

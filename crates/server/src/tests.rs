@@ -37,6 +37,7 @@ fn options(is_member: bool) -> Options {
         listen: Address::Tcp { host: "127.0.0.1".to_owned(), port: 0 },
         tls: None,
         names: None,
+        enrolment: None,
         job_size_max: 65_535,
         segment_size_max: 1 << 20,
         segment_size_typed: 1 << 20,

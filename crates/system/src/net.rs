@@ -67,6 +67,15 @@ impl Socket {
         }
     }
 
+    /// Connects to a Unix socket.
+    ///
+    /// # Errors
+    ///
+    /// Nobody listens there, or its permissions forbid it.
+    pub async fn connect_unix(path: &std::path::Path) -> io::Result<Self> {
+        UnixStream::connect(path).await.map(Self::Unix)
+    }
+
     /// Messages are small, and the other side waits for them.
     pub(crate) fn without_delay(stream: TcpStream) -> io::Result<Self> {
         stream.set_nodelay(true)?;

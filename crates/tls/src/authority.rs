@@ -23,7 +23,7 @@ const CERTIFICATE: &str = "authority.pem";
 const KEY: &str = "authority.key";
 const REVOKED: &str = "revoked.pem";
 
-const DAY: Duration = Duration::from_secs(24 * 3600);
+pub(super) const DAY: Duration = Duration::from_secs(24 * 3600);
 
 /// What an authority signs is valid from this long ago: clocks differ.
 const BACKDATED: Duration = DAY;
@@ -58,13 +58,7 @@ impl Authority {
 
     fn begin(dir: &Path, days: u32, now: Duration) -> Result<Self, FileError> {
         RealDisk.create_dir(dir).map_err(|error| FileError::new(dir, error))?;
-        let mut number = [0; 4];
-        random::fill(&mut number);
-        // Two authorities with one name could not be told apart.
-        let name = format!("beanpole authority {:08x}", u32::from_be_bytes(number));
-        let mut params = params(&name, days, now);
-        params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-        params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+        let params = ca_params(DAY * days, now);
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(of(dir))?;
         let certificate = params.self_signed(&key).map_err(of(dir))?;
         write_new(&dir.join(KEY), &key.serialize_pem())?;
@@ -91,15 +85,8 @@ impl Authority {
         change: impl FnOnce(&mut CertificateParams),
     ) -> Result<(), FileError> {
         let certificate = self.dir.join(format!("{name}.pem"));
-        let mut params = params(name, days, self.now);
-        params.subject_alt_names =
-            CertificateParams::new(hosts).map_err(of(&certificate))?.subject_alt_names;
-        params.extended_key_usages =
-            vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-        // Strict verifiers, such as Python's since 3.13, require the key identifiers of RFC 5280.
-        params.use_authority_key_identifier_extension = true;
-        params.is_ca = IsCa::ExplicitNoCa;
-        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+        let mut params =
+            leaf_params(name, hosts, DAY * days, self.now).map_err(of(&certificate))?;
         change(&mut params);
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(of(&certificate))?;
         let signed = params.signed_by(&key, &self.issuer).map_err(of(&certificate))?;
@@ -187,12 +174,39 @@ pub fn certificate_host(address: &str) -> Option<String> {
     Some(host.trim_end_matches('.').to_owned())
 }
 
-/// For a certificate that is valid for so many days.
-fn params(name: &str, days: u32, now: Duration) -> CertificateParams {
+pub(super) fn ca_params(life: Duration, now: Duration) -> CertificateParams {
+    // Two authorities with one name could not be told apart.
+    let name = format!("beanpole authority {:08x}", random::number() as u32);
+    let mut params = params(&name, life, now);
+    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+    params
+}
+
+pub(super) fn leaf_params(
+    name: &str,
+    hosts: &[String],
+    life: Duration,
+    now: Duration,
+) -> Result<CertificateParams, rcgen::Error> {
+    let mut params = params(name, life, now);
+    params.subject_alt_names = CertificateParams::new(hosts)?.subject_alt_names;
+    params.extended_key_usages =
+        vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
+    // Strict verifiers, such as Python's since 3.13, require the key identifiers of RFC 5280.
+    params.use_authority_key_identifier_extension = true;
+    params.is_ca = IsCa::ExplicitNoCa;
+    params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+    // The default is derived from the key, which a renewal keeps.
+    params.serial_number = Some(SerialNumber::from(random::number()));
+    Ok(params)
+}
+
+fn params(name: &str, life: Duration, now: Duration) -> CertificateParams {
     let mut params = CertificateParams::default();
     params.distinguished_name.push(DnType::CommonName, name);
     params.not_before = date_time_ymd(1970, 1, 1) + now.saturating_sub(BACKDATED);
-    params.not_after = date_time_ymd(1970, 1, 1) + now + DAY * days;
+    params.not_after = date_time_ymd(1970, 1, 1) + now + life;
     params
 }
 

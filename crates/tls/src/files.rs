@@ -91,6 +91,15 @@ impl Files {
     }
 }
 
+impl Trust {
+    /// Trusts the CA certificates in a PEM text that came from `origin`.
+    pub(super) fn of_text(origin: &Path, text: &str) -> Result<Self, FileError> {
+        let file = PemFile { path: origin, bytes: text.as_bytes().to_vec(), mode: 0 };
+        let authorities = Certificate::all(&file)?;
+        Ok(Self { path: origin.to_owned(), authorities, crls: None, digest: digest([&file]) })
+    }
+}
+
 impl Own {
     pub(super) fn der_chain(&self) -> Vec<CertificateDer<'static>> {
         self.chain.iter().map(|certificate| certificate.der.clone()).collect()

@@ -12,7 +12,7 @@ use rustls::pki_types::UnixTime;
 use rustls::{ClientConnection, ServerConfig, ServerConnection};
 
 use super::failure::{Failure, seconds};
-use super::files::{FileError, Files};
+use super::files::{FileError, Files, Own, Trust};
 use super::loaded::Loaded;
 use super::stream::Stream;
 use super::validation::{Problem, Role, server_name};
@@ -67,8 +67,26 @@ impl Tls {
     ///
     /// [`FileError`].
     pub fn open_as(files: Files, role: Role) -> Result<Self, FileError> {
-        let clock = SystemClock::new(None);
-        let (own, trust) = (files.read_own()?.map(Arc::new), files.read_trust()?.map(Arc::new));
+        let (own, trust) = (files.read_own()?, files.read_trust()?);
+        Self::with(files, own, trust, role)
+    }
+
+    /// A client without a certificate that trusts the CA in a PEM text, which came from `origin`.
+    ///
+    /// # Errors
+    ///
+    /// The text is no certificate.
+    pub fn trusting(origin: &str, ca: &str) -> Result<Self, FileError> {
+        Self::with(Files::default(), None, Some(Trust::of_text(origin.as_ref(), ca)?), Role::Client)
+    }
+
+    fn with(
+        files: Files,
+        own: Option<Own>,
+        trust: Option<Trust>,
+        role: Role,
+    ) -> Result<Self, FileError> {
+        let (clock, own, trust) = (SystemClock::new(None), own.map(Arc::new), trust.map(Arc::new));
         let role = Arc::new(RwLock::new(role));
         let current = RwLock::new(Arc::new(Loaded::new(own, trust, role, now(&clock))?));
         Ok(Self { files, clock, current, failures: Throttle::default() })

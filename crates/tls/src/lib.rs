@@ -3,7 +3,8 @@
 //! [`Tls`] holds this process's certificate and its trusted CAs, from [`Files`] that can be replaced at run
 //! time. `validation` checks that certificate for the process's [`Role`], and `loaded` decides whether new
 //! files are adopted. [`Stream`] is a plaintext or encrypted connection; all ports and dialers use it.
-//! [`Authority`] issues certificates. A [`Failure`] explains a failed handshake.
+//! [`Authority`] issues certificates offline, and [`Issuer`] online.
+//! A [`Failure`] explains a failed handshake.
 
 mod authority;
 mod config;
@@ -11,6 +12,7 @@ mod crl;
 mod failure;
 mod files;
 mod identity;
+mod issuer;
 mod loaded;
 mod pem;
 mod session;
@@ -23,6 +25,7 @@ pub use authority::{Authority, certificate_host};
 pub use failure::Failure;
 pub use files::{FileError, Files};
 pub use identity::{Clients, Encryption, Tls};
+pub use issuer::{IssueError, Issuer, fingerprint, new_key, signing_request};
 pub use stream::Stream;
 pub use validation::Role;
 

@@ -76,6 +76,7 @@ fn requests_are_those_that_releases_send() {
             Request::Failed(FailedSelection { tubes: "m*".into(), origin: "mail".into(), reason })
         },
         "schedules": Request::Schedules => Request::Schedules,
+        "access": Request::Access(_) => Request::Access(AccessRequest::Revoke { name: "app".into() }),
         "usage": Request::Usage => Request::Usage,
     });
     check(include_str!("golden/requests.txt"), requests);
@@ -140,6 +141,7 @@ fn replies_are_those_that_releases_send() {
         },
         "failed": Reply::Failed(_) => Reply::Failed(failed_summary()),
         "schedules": Reply::Schedules { .. } => Reply::Schedules { schedules: vec![schedule()] },
+        "access": Reply::Access(_) => Reply::Access(AccessReply::Tokens { tokens: Vec::new() }),
         "usage": Reply::Usage { .. } => Reply::Usage { members: vec![USAGE] },
     });
     check(include_str!("golden/replies.txt"), replies);

@@ -2,13 +2,14 @@
 
 use std::ffi::OsString;
 use std::io::{self, Write};
-use std::path::Path;
+use std::path::PathBuf;
 
 use super::arguments::{ClusterArguments, ClusterCommand};
 use super::table;
+use crate::cli::connection::block_on;
 use crate::config::{ConfigError, data_dir_of_server};
-use beanpole_admin::{AskError, ask_to_the_end, status_when};
-use beanpole_protocol::admin::{LimitsRequest, PHASE_SERVING, Reply, Request, SOCKET_NAME};
+use beanpole_admin::{AskError, AtMember, Route, status_when};
+use beanpole_protocol::admin::{LimitsRequest, PHASE_SERVING, Reply, Request};
 
 /// Why there is no answer.
 #[derive(Debug, thiserror::Error)]
@@ -17,7 +18,9 @@ pub enum CommandError {
     #[error(transparent)]
     Config(#[from] ConfigError),
     /// No data directory is given.
-    #[error("no member specified: pass --config FILE or --data-dir DIR, or set BEANPOLE_DATA_DIR")]
+    #[error(
+        "no member specified: pass --config FILE, --data-dir DIR or --server HOST, or set BEANPOLE_DATA_DIR"
+    )]
     NoDirectory,
     /// The member does not answer.
     #[error(transparent)]
@@ -38,14 +41,32 @@ pub fn run(
     data_dir: Option<OsString>,
     out: &mut dyn Write,
 ) -> Result<bool, CommandError> {
-    let dir = data_dir_of_server(arguments.data_dir.clone(), data_dir, arguments.config.clone())?
-        .ok_or(CommandError::NoDirectory)?;
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let path = dir.join(SOCKET_NAME);
-    let runtime = runtime.map_err(|source| AskError::Nobody { path, source })?;
-    runtime.block_on(async {
+    run_at(
+        arguments,
+        &local_member(arguments.data_dir.clone(), data_dir, arguments.config.clone())?,
+        out,
+    )
+}
+
+/// The member with the data directory from the flag, the variable or the configuration file.
+pub(crate) fn local_member(
+    flag: Option<PathBuf>,
+    variable: Option<OsString>,
+    config: Option<PathBuf>,
+) -> Result<AtMember, CommandError> {
+    let dir = data_dir_of_server(flag, variable, config)?.ok_or(CommandError::NoDirectory)?;
+    Ok(AtMember { route: Route::Socket(dir), limit: None })
+}
+
+/// As [`run`], at any member.
+pub(crate) fn run_at(
+    arguments: &ClusterArguments,
+    member: &AtMember,
+    out: &mut dyn Write,
+) -> Result<bool, CommandError> {
+    block_on(async {
         let mut is_done = show(
-            &ask(&dir, &request(&arguments.command)).await?,
+            &ask(member, &request(&arguments.command)).await?,
             arguments.json,
             table::text,
             out,
@@ -57,17 +78,19 @@ pub fn run(
             }
             // A member that does not serve yet would refuse the request. After a minute it is sent
             // nevertheless, because the refusal names the reason.
-            status_when(&dir, || Ok::<_, AskError>(()), |it| it.phase == PHASE_SERVING).await?;
+            if let Route::Socket(dir) = &member.route {
+                status_when(dir, || Ok::<_, AskError>(()), |it| it.phase == PHASE_SERVING).await?;
+            }
             let add = Request::Add { address: address.clone() };
-            is_done = show(&ask(&dir, &add).await?, arguments.json, table::text, out)?;
+            is_done = show(&ask(member, &add).await?, arguments.json, table::text, out)?;
         }
         Ok(is_done)
     })
 }
 
 /// Asks until the command is carried out or refused. Progress goes to stderr, which may be closed.
-async fn ask(dir: &Path, request: &Request) -> Result<Reply, AskError> {
-    ask_to_the_end(dir, request, |progress| drop(writeln!(io::stderr(), "{progress}"))).await
+async fn ask(member: &AtMember, request: &Request) -> Result<Reply, AskError> {
+    member.ask_to_the_end(request, |progress| drop(writeln!(io::stderr(), "{progress}"))).await
 }
 
 fn request(command: &ClusterCommand) -> Request {

@@ -11,5 +11,5 @@ mod tests;
 
 pub use arguments::{ClusterArguments, ClusterCommand, RecoverArguments};
 pub use command::{CommandError, run};
-pub(crate) use command::{print, show};
+pub(crate) use command::{local_member, print, run_at, show};
 pub(crate) use table::{aligned, span, text as shown, utc, word};

@@ -17,9 +17,10 @@ use super::line::{Command, CommandLine};
 use super::member::{Member, tell_of_more};
 use super::rules::RulesReport;
 use super::{change, rules, table};
+use crate::cli::cluster::local_member;
 use crate::cli::cluster::{CommandError, print, show};
-use crate::config::data_dir_of_server;
-use beanpole_admin::AskError;
+use crate::cli::connection::block_on;
+use beanpole_admin::AtMember;
 
 /// The longest body that `put` can send: in base64, it fits into one message with the rest of the request.
 const BODY_BYTES_MAX: usize = (MESSAGE_BYTES_MAX as usize - 1024) / 4 * 3;
@@ -35,21 +36,21 @@ pub fn run(
     data_dir: Option<OsString>,
     out: &mut dyn Write,
 ) -> Result<bool, CommandError> {
-    run_line(&arguments.into(), data_dir, out)
+    run_line(
+        &arguments.into(),
+        local_member(arguments.data_dir.clone(), data_dir, arguments.config.clone())?,
+        out,
+    )
 }
 
 /// As [`run`], for all commands and flags.
 pub(crate) fn run_line(
     line: &CommandLine,
-    data_dir: Option<OsString>,
+    member: AtMember,
     out: &mut dyn Write,
 ) -> Result<bool, CommandError> {
-    let dir = data_dir_of_server(line.data_dir.clone(), data_dir, line.config.clone())?
-        .ok_or(CommandError::NoDirectory)?;
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|source| AskError::Nobody { path: dir.clone(), source })?;
-    let (member, command) = (Member::new(dir), &line.command);
-    let answered = runtime.block_on(async {
+    let (member, command) = (Member::new(member), &line.command);
+    let answered = block_on(async {
         match command {
             Command::Released { command, inherit } => answer(&member, command, *inherit).await,
             Command::Failed(failed) => failed.run(&member).await.map(Answer::Reply),

@@ -2,9 +2,6 @@
 //!
 //! [`TubeArguments`] and [`TubeCommand`] are exhaustive public types of 0.2.0, so later commands and flags are added here.
 
-use std::ffi::OsString;
-use std::path::PathBuf;
-
 use clap::{Arg, ArgAction, ArgMatches, Args, CommandFactory, FromArgMatches};
 
 use super::arguments::{TubeArguments, TubeCommand};
@@ -13,8 +10,6 @@ use super::failed::{FailedArguments, RetryArguments};
 /// A parsed command line.
 #[derive(Debug)]
 pub(crate) struct CommandLine {
-    pub(super) config: Option<PathBuf>,
-    pub(super) data_dir: Option<PathBuf>,
     pub(super) json: bool,
     pub(super) command: Command,
 }
@@ -50,16 +45,7 @@ impl CommandLine {
             )
     }
 
-    /// Parses the arguments of the process. `None` if they are for another command.
-    pub(crate) fn read(
-        arguments: impl Iterator<Item = OsString>,
-    ) -> Option<Result<Self, clap::Error>> {
-        let mut words = arguments.skip(1).peekable();
-        words.peek().filter(|first| *first == "tube")?;
-        Some(Self::definition().try_get_matches_from(words).and_then(|it| Self::from_matches(&it)))
-    }
-
-    fn from_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+    pub(crate) fn from_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
         let command = match matches.subcommand() {
             Some(("failed", own)) => Command::Failed(FailedArguments::from_arg_matches(own)?),
             Some(("retry", own)) => Command::Retry(RetryArguments::from_arg_matches(own)?),
@@ -68,21 +54,15 @@ impl CommandLine {
                 inherit: other.is_some_and(|(name, own)| name == "set" && own.get_flag("inherit")),
             },
         };
-        let path = |name| matches.get_one::<PathBuf>(name).cloned();
-        Ok(Self {
-            config: path("config"),
-            data_dir: path("data_dir"),
-            json: matches.get_flag("json"),
-            command,
-        })
+        Ok(Self { json: matches.get_flag("json"), command })
     }
 }
 
 impl From<&TubeArguments> for CommandLine {
     fn from(arguments: &TubeArguments) -> Self {
-        let TubeArguments { config, data_dir, json, command } = arguments;
+        let TubeArguments { json, command, .. } = arguments;
         let command = Command::Released { command: command.clone(), inherit: false };
-        Self { config: config.clone(), data_dir: data_dir.clone(), json: *json, command }
+        Self { json: *json, command }
     }
 }
 
@@ -91,8 +71,9 @@ mod tests {
     use super::*;
 
     fn read(line: &str) -> Result<CommandLine, clap::Error> {
-        CommandLine::read(format!("beanpole tube {line}").split(' ').map(OsString::from))
-            .expect("it is `tube`")
+        let matches =
+            CommandLine::definition().try_get_matches_from(format!("tube {line}").split(' '))?;
+        CommandLine::from_matches(&matches)
     }
 
     #[test]

@@ -1,24 +1,23 @@
 //! The member that a command asks.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use super::arguments::JobList;
 use crate::progress::{Progress, say};
-use beanpole_admin::{AtSocket, Client, RequestError};
+use beanpole_admin::{AtMember, Client, RequestError};
 use beanpole_protocol::admin::{JobSelection, JobSort, JobsPage, JobsRequest, Reply};
 use beanpole_system::clock::SystemClock;
 
 /// The member that answers, and the progress line of long commands.
 pub(super) struct Member {
-    pub(super) client: Client<AtSocket>,
+    pub(super) client: Client<AtMember>,
     pub(super) progress: Progress,
 }
 
 impl Member {
-    pub(super) fn new(dir: PathBuf) -> Self {
+    pub(super) fn new(member: AtMember) -> Self {
         let progress = Progress::new(Arc::new(SystemClock::new(None)));
-        Self { client: Client(AtSocket { dir, limit: None }), progress }
+        Self { client: Client(member), progress }
     }
 
     /// The jobs for a listing.

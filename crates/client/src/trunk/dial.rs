@@ -14,6 +14,7 @@ use beanpole_protocol::{
 use bytes::BytesMut;
 #[cfg(feature = "tls")]
 use tokio::io::AsyncWriteExt;
+use tokio::time::timeout;
 
 use super::super::security::Security;
 use crate::Stream;
@@ -87,6 +88,10 @@ pub(crate) async fn dial(
     security: &Security,
 ) -> Result<Dialled, DialError> {
     let is_handshaking = AtomicBool::new(false);
+    if let Some(path) = endpoint.name().strip_prefix("unix:") {
+        let connect = || async { Ok(Socket::connect_unix(path.as_ref()).await?.into()) };
+        return timeout(limit, open(connect, security)).await.unwrap_or(Err(DialError::TimedOut));
+    }
     let attempt = |socket| dial_socket(endpoint.name(), socket, security, &is_handshaking);
     let dialled = endpoint.dial(STAGGER.min(limit / 4), limit, attempt).await;
     dialled.map_err(|unreached| match unreached {
@@ -109,7 +114,7 @@ async fn dial_socket(
     security: &Security,
     is_handshaking: &AtomicBool,
 ) -> Result<Dialled, DialError> {
-    let connect = async || {
+    let connect = || async {
         let stream = Socket::connect(socket).await?;
         stream.options().map_or(Ok(()), |it| it.set_send_buffer_size(UNSENT_BYTES_MAX))?;
         is_handshaking.store(true, Ordering::Relaxed);
@@ -117,6 +122,14 @@ async fn dial_socket(
         is_handshaking.store(false, Ordering::Relaxed);
         secured
     };
+    open(connect, security).await
+}
+
+/// Authenticates, and begins a trunk.
+async fn open<F: Future<Output = io::Result<Stream>>>(
+    connect: impl Fn() -> F,
+    security: &Security,
+) -> Result<Dialled, DialError> {
     let open = async |version| {
         let mut stream = connect().await?;
         if let Some(credentials) = &security.credentials

@@ -6,6 +6,7 @@ use beanpole_protocol::{Command, TubeName, TubePattern, TubeRules};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::credentials::CredentialsChange;
 pub use super::early::EarlyAction;
 pub use super::ids::TokenHash;
 use super::ids::{ConnectionNumber, Incarnation, JobId, LogicalTime, MemberId, OpNumber};
@@ -134,6 +135,8 @@ pub enum Part {
         /// Checked for each job that the action names.
         precondition: Box<Precondition>,
     },
+    /// Tokens or invitations change.
+    Credentials(CredentialsChange),
 }
 
 /// What an operator does with jobs or tubes. Jobs that are reserved or gone by then are left alone.
@@ -206,7 +209,7 @@ impl Part {
             }
             Self::Operator { action: OperatorAction::Retry { .. }, .. } => Level(3),
             Self::Rules { .. } | Self::Scheduled { .. } | Self::Operator { .. } => Level(2),
-            Self::OperatorIf { .. } => Level(3),
+            Self::OperatorIf { .. } | Self::Credentials(_) => Level(3),
             _ => Level::FIRST,
         }
     }

@@ -24,6 +24,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::ops::credentials::CredentialBook;
 use beanpole_protocol::TubeName;
 
 use crate::ids::{JobId, LogicalTime, MemberId, SessionId, TubeId};
@@ -77,6 +78,7 @@ pub struct Queue {
     pub(crate) continuations: Table<ContinuationId, Continuation>,
     pub(crate) keys: Table<KeyHash, KeyFacts>,
     pub(crate) rule_book: RuleBook,
+    pub(crate) credentials: Arc<CredentialBook>,
     pub(crate) rollout: Option<Rollout>,
     // All fields below are derived from those above.
     pub(crate) tube_ids: BTreeMap<TubeName, TubeId>,
@@ -162,6 +164,7 @@ impl Queue {
             continuations: Table::new(),
             keys: Table::new(),
             rule_book: RuleBook::default(),
+            credentials: Arc::default(),
             rollout: None,
             tube_ids: BTreeMap::new(),
             tube_order: Vec::new(),
@@ -189,6 +192,11 @@ impl Queue {
     /// The state's clock: the greatest time of the batches applied.
     pub fn now(&self) -> LogicalTime {
         self.clock
+    }
+
+    /// The tokens and invitations.
+    pub fn credentials(&self) -> &Arc<CredentialBook> {
+        &self.credentials
     }
 
     /// The level that is in force.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use crate::ops::credentials::CredentialBook;
 use beanpole_protocol::{TubeName, TubePattern};
 use serde::{Deserialize, Serialize};
 
@@ -51,6 +52,8 @@ pub enum Record {
     Failed(FailureGroup, u64),
     /// The last run of a tube's schedule, in minutes since 1970.
     LastRun(TubeName, u64),
+    /// Tokens and invitations, if there ever were any.
+    Credentials(Arc<CredentialBook>),
 }
 
 /// The continuation in a record.

@@ -117,6 +117,7 @@ impl Ledger {
 
     fn learn(&mut self, part: &Part) {
         match *part {
+            Part::Credentials(_) => {}
             Part::Enrol { member } => {
                 self.members.entry(member).or_insert(KnownMember {
                     life: Incarnation(0),

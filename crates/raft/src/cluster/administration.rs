@@ -52,6 +52,7 @@ impl Cluster {
             | Request::Refusals
             | Request::Failed(_)
             | Request::Schedules
+            | Request::Access(_)
             | Request::BackedUp { .. } => {
                 return Reply::refused("this request is not a cluster operation");
             }

@@ -15,6 +15,7 @@ use beanpole_protocol::admin::{Reply, Request};
 use beanpole_queue::{
     Level, LogicalTime, OperatorAction, OperatorOutcome, Part, Precondition, Queue,
 };
+use beanpole_system::task;
 
 /// A running member, for operators' requests.
 #[derive(Clone)]
@@ -64,6 +65,16 @@ impl Administration {
     /// Refuses a request of this level while a member that may lead runs an older version.
     pub async fn require_members(&self, needed: Level) -> Result<(), Refusal> {
         self.cluster.require_members(needed).await
+    }
+
+    /// Ends the time in which a single server can be downgraded, because it becomes a cluster.
+    pub async fn end_trial(&self) {
+        let store = Arc::clone(&self.cluster.store);
+        if self.cluster.others().is_empty()
+            && let Ok(Err(error)) = task::blocking(move || store.raise_level(Level::NEWEST)).await
+        {
+            tracing::warn!(%error, "cannot mark the data directory for the newest level");
+        }
     }
 
     /// Sets, once, who carries out changes of tubes and jobs while this member leads.

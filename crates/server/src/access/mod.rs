@@ -6,5 +6,6 @@
 mod names;
 mod rights;
 
+pub(crate) use names::{ANONYMOUS, hash, hash_of};
 pub use names::{Access, Names, NamesError, hex, shown_hash};
 pub use rights::{Right, Rights, RightsError};

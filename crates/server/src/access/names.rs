@@ -1,4 +1,4 @@
-//! The file with the names of clients, the hashes of their tokens, and their rights.
+//! The names of clients, the hashes of their tokens, and their rights: from a file, and from the replicated state.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -11,8 +11,9 @@ use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 use tokio::sync::watch;
 
-use super::rights::{Right, Rights};
+use super::rights::{ADMIN, Right, Rights};
 use beanpole_protocol::{Credentials, TubeName, TubePattern};
+use beanpole_queue::{Credential, CredentialBook, CredentialKind};
 use beanpole_system::disk::read_small_file;
 use beanpole_system::text::decode;
 use beanpole_system::throttle::Throttle;
@@ -21,7 +22,7 @@ use beanpole_system::throttle::Throttle;
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// Who has not said a name.
-const ANONYMOUS: &str = "anonymous";
+pub(crate) const ANONYMOUS: &str = "anonymous";
 
 /// Stands for the hash of a name that is proved by the Unix socket.
 const UNIX: &str = "unix";
@@ -46,6 +47,9 @@ pub struct NamesError {
 pub struct Names {
     path: PathBuf,
     entries: RwLock<BTreeMap<String, Entry>>,
+    /// The tokens of the replicated state, and its version.
+    replicated: RwLock<BTreeMap<String, Entry>>,
+    version: AtomicU64,
 }
 
 #[derive(Clone, Debug)]
@@ -88,7 +92,13 @@ impl Names {
             let access = Access::new(&name, rights);
             (name, Entry { proof, access })
         });
-        Ok(Self { path: path.to_owned(), entries: RwLock::new(entries.collect()) })
+        let (replicated, version) = Default::default();
+        Ok(Self {
+            path: path.to_owned(),
+            entries: RwLock::new(entries.collect()),
+            replicated,
+            version,
+        })
     }
 
     /// Reads the file again. Returns whether anything has changed. Who loses a right, or whose token is not in the
@@ -98,21 +108,29 @@ impl Names {
     ///
     /// [`NamesError`]: what was read before stays in force.
     pub fn reload(&self) -> Result<bool, NamesError> {
-        let mut read = read(&self.path)?;
-        let mut entries = self.entries.write();
-        let mut has_changed = false;
-        entries.retain(|name, entry| {
-            let is_same = read.get(name).is_some_and(|(proof, _)| *proof == entry.proof);
-            let rights = if is_same { read.remove(name).map(|(_, rights)| rights) } else { None };
-            has_changed |= entry.access.change(rights.unwrap_or_default());
-            is_same
-        });
-        for (name, (proof, rights)) in read {
-            has_changed = true;
-            let access = Access::new(&name, rights);
-            entries.insert(name, Entry { proof, access });
+        let read = read(&self.path)?;
+        Ok(update(&mut self.entries.write(), read))
+    }
+
+    /// Adopts the tokens of the replicated state, if they have changed.
+    pub(crate) fn follow(&self, book: &CredentialBook) {
+        if self.version.swap(book.version, Ordering::Relaxed) == book.version {
+            return;
         }
-        Ok(has_changed)
+        let tokens = book
+            .entries
+            .iter()
+            .filter(|(_, it)| !matches!(it.kind, CredentialKind::Invitation { .. }));
+        let entry = |(name, token): (&String, &Credential)| {
+            let rights = Rights::read(token.allow.split_whitespace()).unwrap_or_default();
+            (name.clone(), (Proof::Token(token.hash), rights))
+        };
+        update(&mut self.replicated.write(), tokens.map(entry).collect());
+    }
+
+    /// Whether the file has this name.
+    pub(crate) fn is_in_file(&self, name: &str) -> bool {
+        self.entries.read().contains_key(name)
     }
 
     /// What somebody may do who has not said a name.
@@ -126,19 +144,22 @@ impl Names {
     /// What the owner of a token may do; `None` if the token is wrong.
     pub fn of_token(&self, credentials: &Credentials) -> Option<Arc<Access>> {
         let hash = hash(credentials.token());
-        let entries = self.entries.read();
-        let found = entries.get(credentials.name());
-        let Some(Entry { proof: Proof::Token(right), access }) = found else { return None };
-        bool::from(hash.ct_eq(right)).then(|| Arc::clone(access))
+        [&self.entries, &self.replicated].into_iter().find_map(|entries| {
+            let entries = entries.read();
+            let found = entries.get(credentials.name());
+            let Some(Entry { proof: Proof::Token(right), access }) = found else { return None };
+            bool::from(hash.ct_eq(right)).then(|| Arc::clone(access))
+        })
     }
 
     /// How many commands were refused, by name.
     pub fn refused(&self) -> Vec<(String, u64)> {
-        let entries = self.entries.read();
-        let refused = |(name, entry): (&String, &Entry)| {
-            (name.clone(), entry.access.refused.load(Ordering::Relaxed))
-        };
-        entries.iter().map(refused).collect()
+        let mut refused = BTreeMap::<String, u64>::new();
+        for (name, entry) in self.entries.read().iter().chain(self.replicated.read().iter()) {
+            *refused.entry(name.clone()).or_default() +=
+                entry.access.refused.load(Ordering::Relaxed);
+        }
+        refused.into_iter().collect()
     }
 }
 
@@ -193,6 +214,10 @@ impl Access {
         self.rights.read().scope(rights, tube, bytes_max)
     }
 
+    pub(crate) fn is_admin(&self) -> bool {
+        self.rights.read().is_admin()
+    }
+
     /// Whether any of `rights` is there for some tube.
     pub fn has(&self, rights: &[Right]) -> bool {
         self.rights.read().have(rights)
@@ -207,6 +232,26 @@ impl Access {
     }
 }
 
+/// Replaces `entries`, and returns whether any has changed. Open connections keep the [`Access`] of an unchanged token.
+fn update(
+    entries: &mut BTreeMap<String, Entry>,
+    mut read: BTreeMap<String, (Proof, Rights)>,
+) -> bool {
+    let mut has_changed = false;
+    entries.retain(|name, entry| {
+        let is_same = read.get(name).is_some_and(|(proof, _)| *proof == entry.proof);
+        let rights = if is_same { read.remove(name).map(|(_, rights)| rights) } else { None };
+        has_changed |= entry.access.change(rights.unwrap_or_default());
+        is_same
+    });
+    for (name, (proof, rights)) in read {
+        has_changed = true;
+        let access = Access::new(&name, rights);
+        entries.insert(name, Entry { proof, access });
+    }
+    has_changed
+}
+
 /// The hash of a token as it is in the file.
 pub fn shown_hash(token: &str) -> String {
     format!("{HASH}{}", hex(&hash(token)))
@@ -217,7 +262,7 @@ pub fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-fn hash(token: &str) -> [u8; 32] {
+pub(crate) fn hash(token: &str) -> [u8; 32] {
     Sha256::digest(token).into()
 }
 
@@ -255,7 +300,7 @@ fn entry(line: &str) -> Result<(String, (Proof, Rights)), String> {
     Credentials::new(format!("{name} x").as_bytes())
         .map_err(|_| format!("invalid name `{name}`: expected letters, digits and -+/;.$_()"))?;
     let mut words = rest.split_whitespace().peekable();
-    let proof = match words.next_if(|word| !word.contains('=')) {
+    let proof = match words.next_if(|word| !word.contains('=') && *word != ADMIN) {
         None if name == ANONYMOUS => Proof::Nothing,
         Some(_) if name == ANONYMOUS => return Err(format!("{ANONYMOUS} cannot have a token")),
         Some(UNIX) => Proof::Socket,
@@ -270,10 +315,13 @@ fn entry(line: &str) -> Result<(String, (Proof, Rights)), String> {
         }
     };
     let rights = Rights::read(words).map_err(|error| error.to_string())?;
+    if rights.is_admin() && !matches!(proof, Proof::Token(_)) {
+        return Err(format!("the permission {ADMIN} needs a token"));
+    }
     Ok((name.to_owned(), (proof, rights)))
 }
 
-fn hash_of(word: &str) -> Option<[u8; 32]> {
+pub(crate) fn hash_of(word: &str) -> Option<[u8; 32]> {
     let digits = word.strip_prefix(HASH)?;
     let mut hash = [0; 32];
     if digits.len() != 2 * hash.len() || !digits.is_ascii() {

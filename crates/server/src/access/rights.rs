@@ -21,15 +21,20 @@ pub enum Right {
 const WORDS: [(&str, Right); 4] =
     [("put", Right::Put), ("work", Right::Work), ("look", Right::Look), ("manage", Right::Manage)];
 
-/// Rights, each for the tubes of one pattern.
+/// The permission for remote administration. It is no [`Right`], because it has no tubes.
+pub(crate) const ADMIN: &str = "admin";
+
+/// Rights, each for the tubes of one pattern, and whether [`ADMIN`] is among them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Rights(Vec<(Right, TubePattern)>);
+pub struct Rights(Vec<(Right, TubePattern)>, bool);
 
 /// A text is no right.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RightsError {
     /// It has another form.
-    #[error("invalid permission `{0}`: expected put=TUBE,.. or the same with work, look or manage")]
+    #[error(
+        "invalid permission `{0}`: expected put=TUBE,.. or the same with work, look or manage, or admin"
+    )]
     Form(String),
     /// No tube can match.
     #[error(transparent)]
@@ -43,8 +48,12 @@ impl Rights {
     ///
     /// [`RightsError`].
     pub fn read<'a>(words: impl IntoIterator<Item = &'a str>) -> Result<Self, RightsError> {
-        let mut rights = Vec::new();
+        let (mut rights, mut is_admin) = (Vec::new(), false);
         for word in words {
+            if word.eq_ignore_ascii_case(ADMIN) {
+                is_admin = true;
+                continue;
+            }
             let (name, patterns) =
                 word.split_once('=').ok_or_else(|| RightsError::Form(word.to_owned()))?;
             let found = WORDS.into_iter().find(|(known, _)| known.eq_ignore_ascii_case(name));
@@ -53,7 +62,11 @@ impl Rights {
                 rights.push((right, TubePattern::new(text)?));
             }
         }
-        Ok(Self(rights))
+        Ok(Self(rights, is_admin))
+    }
+
+    pub(crate) fn is_admin(&self) -> bool {
+        self.1
     }
 
     /// Whether these permit everything that `others` do.
@@ -107,6 +120,9 @@ impl fmt::Display for Rights {
             if !patterns.is_empty() {
                 write!(f, " {word}={}", patterns.join(","))?;
             }
+        }
+        if self.is_admin() {
+            write!(f, " {ADMIN}")?;
         }
         Ok(())
     }

@@ -4,7 +4,9 @@
 //! Lists (`tubes`, `jobs`, `failed`) come from this member's own state. Changes (`changes`, `rules`) are sent to the leader, and
 //! arrive there through [`Delegate`]. `rule_checks` validates new rules.
 
+mod access;
 mod changes;
+mod credentials;
 mod failed;
 mod jobs;
 mod rule_checks;
@@ -18,9 +20,11 @@ use std::sync::atomic::Ordering;
 use futures_util::future::BoxFuture;
 
 use crate::hub::Hub;
+use crate::options::Enrolment;
 use beanpole_protocol::admin::{Administrator, RefusedPuts, Reply, Request};
 use beanpole_raft::{Administration, Delegate, Refusal, Scope};
 
+pub(crate) use credentials::is_stale;
 pub(crate) use state::Operator;
 
 impl Administrator for Operator {
@@ -34,6 +38,7 @@ impl Delegate for Operator {
         Box::pin(async move {
             match request {
                 Request::ChangeJobs(change) => self.change_jobs(change).await,
+                Request::Access(request) => self.change_access(request).await,
                 Request::Put(put) => self.put(put).await,
                 Request::ChangeRules(change) => self.change_rules(change).await,
                 Request::Pause(pause) => self.pause(pause).await,
@@ -45,9 +50,13 @@ impl Delegate for Operator {
 
 impl Operator {
     /// While the result exists, it also carries out the changes that other members pass on.
-    pub(crate) fn new(hub: Arc<Hub>, member: Administration) -> Arc<Self> {
-        let operator =
-            Arc::new(Self { hub, member, changing_rules: tokio::sync::Mutex::default() });
+    pub(crate) fn new(
+        hub: Arc<Hub>,
+        member: Administration,
+        enrolment: Option<Arc<Enrolment>>,
+    ) -> Arc<Self> {
+        let (changing_access, changing_rules) = Default::default();
+        let operator = Arc::new(Self { hub, member, enrolment, changing_access, changing_rules });
         operator.member.delegate_to(Arc::downgrade(&operator) as _);
         operator
     }
@@ -66,6 +75,7 @@ impl Operator {
         }
         let job_size_max = self.hub.job_size_max();
         Ok(match request {
+            Request::Access(request) => self.access(request).await?,
             Request::Refusals => self.refusals(),
             Request::BackedUp { at_ms } => {
                 self.hub.local().backed_up_at_ms.fetch_max(at_ms, Ordering::Relaxed);

@@ -1,0 +1,114 @@
+//! Answers the requests of one connection: to the admin socket, or from a remote operator.
+
+use std::io;
+use std::time::Duration;
+
+use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
+use tokio::time::timeout;
+
+use beanpole_protocol::admin::{
+    AccessRequest, Administrator, MESSAGE_BYTES_MAX, REQUEST_LIMIT, Reply, Request,
+};
+
+/// A connection is closed if it sends nothing, or does not read its reply, for this long.
+const IDLE_MAX: Duration = Duration::from_secs(60);
+
+/// Answers the requests of one connection, in order, and logs each change with the name of its `caller`.
+///
+/// # Errors
+///
+/// The connection has failed, or was idle for a minute.
+pub async fn answer_all(
+    stream: impl AsyncRead + AsyncWrite + Unpin,
+    administrator: &dyn Administrator,
+    caller: &str,
+) -> io::Result<()> {
+    let mut reader = BufReader::new(stream);
+    loop {
+        let mut line = Vec::new();
+        let mut limited = (&mut reader).take(MESSAGE_BYTES_MAX);
+        timeout(IDLE_MAX, limited.read_until(b'\n', &mut line)).await??;
+        if line.is_empty() {
+            return Ok(());
+        }
+        let is_whole = line.last() == Some(&b'\n');
+        let reply =
+            if is_whole { answer(&line, administrator, caller).await } else { not_a_line(&line) };
+        timeout(IDLE_MAX, write_reply(reader.get_mut(), &reply)).await??;
+        if !is_whole {
+            return Ok(());
+        }
+    }
+}
+
+/// Sends a reply as one line.
+///
+/// # Errors
+///
+/// The connection has failed.
+pub async fn write_reply(stream: &mut (impl AsyncWrite + Unpin), reply: &Reply) -> io::Result<()> {
+    let mut bytes = serde_json::to_vec(reply)?;
+    bytes.push(b'\n');
+    stream.write_all(&bytes).await?;
+    stream.flush().await
+}
+
+/// Whether the log has the request: not questions that are asked again and again, nor later steps of a change.
+fn is_logged(request: &Request) -> bool {
+    match request {
+        Request::Status
+        | Request::Check
+        | Request::Access(AccessRequest::Members | AccessRequest::Tokens { .. })
+        | Request::Waits
+        | Request::Refusals
+        | Request::Tubes(_)
+        | Request::Jobs(_)
+        | Request::Job(_)
+        | Request::Workers
+        | Request::Rules => false,
+        Request::ChangeJobs(step) => step.after.is_none(),
+        _ => true,
+    }
+}
+
+/// The request as one line of JSON, with the size of a job's body instead of the body, and without hashes.
+fn logged(request: &Request) -> String {
+    let mut json = serde_json::to_value(request).unwrap_or_default();
+    if let (Request::Put(put), Some(body)) = (request, json.get_mut("body")) {
+        *body = serde_json::Value::String(format!("{:?}", put.body));
+    }
+    if let Some(fields) = json.as_object_mut() {
+        fields.retain(|key, _| !["hash", "claim", "signing_request"].contains(&key.as_str()));
+    }
+    json.to_string()
+}
+
+async fn answer(line: &[u8], administrator: &dyn Administrator, caller: &str) -> Reply {
+    let request: Request = match serde_json::from_slice(line) {
+        Ok(request) => request,
+        Err(error) => return Reply::refused(format!("invalid request: {error}")),
+    };
+    if is_logged(&request) {
+        tracing::info!(target: "beanpole", caller, request = %logged(&request), "admin request");
+    }
+    match timeout(REQUEST_LIMIT, administrator.execute(request)).await {
+        Ok(reply) => reply,
+        Err(_) => {
+            let limit = REQUEST_LIMIT.as_secs();
+            let reason = format!(
+                "timed out after {limit} s and may still complete: run the command again, or see \
+                 `beanpole cluster status`"
+            );
+            Reply::refused(reason)
+        }
+    }
+}
+
+fn not_a_line(line: &[u8]) -> Reply {
+    let reason = format!(
+        "invalid request: expected one line of at most {MESSAGE_BYTES_MAX} bytes, got {} bytes \
+         without a newline",
+        line.len()
+    );
+    Reply::refused(reason)
+}

@@ -1,0 +1,138 @@
+//! Sends requests to a member on another machine, over TLS to its member port.
+//!
+//! The client sends `auth NAME TOKEN`, as on the client port, and gets a reply as one line of JSON. Then the
+//! connection works like one to the admin socket.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::sync::Mutex;
+use tokio::time::timeout;
+
+use super::ask::{AskError, exchange, limit_of, read_line};
+use beanpole_protocol::Credentials;
+use beanpole_protocol::admin::{Reply, Request};
+use beanpole_system::endpoint::{Endpoint, Unreached};
+use beanpole_system::net::Socket;
+use beanpole_tls::{Stream, Tls};
+
+/// A connection that begins with this byte gets the CA certificate in plaintext, and is closed.
+pub const CA_REQUEST: u8 = b'?';
+
+/// The longest CA certificate file, bytes.
+const CA_BYTES_MAX: u64 = 64 << 10;
+
+/// How long it may take to connect and authenticate, and the head start of each address of a name.
+const CONNECT_LIMIT: Duration = Duration::from_secs(4);
+const STAGGER: Duration = Duration::from_millis(250);
+
+/// A cluster, reached through the first of its members that answers.
+#[derive(Debug)]
+pub struct Remote {
+    addresses: Vec<String>,
+    tls: Arc<Tls>,
+    credentials: Credentials,
+    /// The last connection, with its address.
+    open: Mutex<Option<(String, Stream)>>,
+}
+
+impl Remote {
+    /// `addresses` are member addresses, HOST:PORT. Nothing is connected yet.
+    pub fn new(addresses: Vec<String>, tls: Arc<Tls>, credentials: Credentials) -> Self {
+        Self { addresses, tls, credentials, open: Mutex::default() }
+    }
+
+    /// Sends a request. A wrong token is a refusal. Without a `limit`, it waits as long as the member may take.
+    ///
+    /// # Errors
+    ///
+    /// [`AskError`]. Unless nobody listens, the request may have been carried out.
+    pub async fn ask(&self, request: &Request, limit: Option<Duration>) -> Result<Reply, AskError> {
+        let mut open = self.open.lock().await;
+        // The member closes a connection that has been idle, for example during a confirmation prompt.
+        let is_open = |(_, stream): &(String, Stream)| {
+            stream.try_read(&mut [0]).is_err_and(|it| it.kind() == io::ErrorKind::WouldBlock)
+        };
+        tokio::task::yield_now().await;
+        let (address, mut stream) = match open.take().filter(is_open) {
+            Some(open) => open,
+            None => match self.connect().await? {
+                (address, stream, Reply::Done { .. }) => (address, stream),
+                (_, _, refusal) => return Ok(refusal),
+            },
+        };
+        let (path, limit) = (address.clone().into(), limit.unwrap_or_else(|| limit_of(request)));
+        let line = match timeout(limit, exchange(&mut stream, request)).await {
+            Ok(Ok(line)) => line,
+            Ok(Err(source)) => return Err(AskError::Broken { path, source }),
+            Err(_) => return Err(AskError::TimedOut { path, limit }),
+        };
+        *open = Some((address, stream));
+        serde_json::from_slice(&line).map_err(|source| AskError::NotUnderstood { path, source })
+    }
+
+    /// A connection with the reply to its token. A member that lags may not know a token yet, so one that accepts it
+    /// is preferred.
+    async fn connect(&self) -> Result<(String, Stream, Reply), AskError> {
+        let (mut refused, mut errors) = (None, Vec::new());
+        for address in &self.addresses {
+            match dial(address, |stream| self.authenticate(stream, address)).await {
+                Ok((stream, reply @ Reply::Done { .. })) => {
+                    return Ok((address.clone(), stream, reply));
+                }
+                Ok((stream, reply)) => refused = Some((address.clone(), stream, reply)),
+                Err(error) => errors.push(error.to_string()),
+            }
+        }
+        errors.dedup();
+        let source = io::Error::other(errors.join("; "));
+        refused.ok_or_else(|| AskError::Nobody { path: self.addresses.join(", ").into(), source })
+    }
+
+    async fn authenticate(&self, mut stream: Stream, address: &str) -> io::Result<(Stream, Reply)> {
+        self.tls.dial(&mut stream, address).await?;
+        stream.write_all(&self.credentials.line()).await?;
+        let reply = serde_json::from_slice(&read_line(&mut stream).await?).map_err(|_| {
+            io::Error::other("this is not the member port of a server with remote administration")
+        })?;
+        Ok((stream, reply))
+    }
+}
+
+/// Downloads the CA certificate of the member at `address`. The caller must compare it with a pinned hash.
+///
+/// # Errors
+///
+/// The member cannot be reached, or issues no certificates.
+pub async fn fetch_ca(address: &str) -> io::Result<String> {
+    let fetch = async |mut stream: Stream| {
+        stream.write_all(&[CA_REQUEST]).await?;
+        let mut text = String::new();
+        stream.take(CA_BYTES_MAX).read_to_string(&mut text).await?;
+        Ok(text)
+    };
+    dial(address, fetch).await
+}
+
+async fn dial<T, F: Future<Output = io::Result<T>>>(
+    address: &str,
+    greet: impl Fn(Stream) -> F,
+) -> io::Result<T> {
+    let greet = &greet;
+    let attempt = |socket| async move { greet(Socket::connect(socket).await?.into()).await };
+    Endpoint::new(address).dial(STAGGER, CONNECT_LIMIT, attempt).await.map_err(|unreached| {
+        match unreached {
+            Unreached::Unresolved(cause) => {
+                io::Error::other(format!("cannot resolve the name: {cause}"))
+            }
+            Unreached::Failed(errors) | Unreached::TimedOut(errors) => {
+                // A refusal says least: a name often has addresses at which no server listens.
+                let is_refusal = |it: &io::Error| it.kind() == io::ErrorKind::ConnectionRefused;
+                let error = errors.into_iter().min_by_key(is_refusal);
+                error.unwrap_or_else(|| io::ErrorKind::TimedOut.into())
+            }
+        }
+    })
+}

@@ -1,0 +1,40 @@
+//! Which requests a remote caller may send.
+
+use beanpole_protocol::admin::{AccessRequest, Request};
+
+/// What a caller has proved.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Standing {
+    Token {
+        is_admin: bool,
+        /// An invitation has created the token.
+        is_invited: bool,
+        /// The caller has a client certificate, or the member requires none.
+        is_certified: bool,
+    },
+    /// The secret of an invitation.
+    Invitation,
+    /// That of a member invitation, and on this connection also a claim to one of its uses.
+    JoiningMember,
+}
+
+/// Checks a request. The error is for people.
+pub(super) fn check(standing: Standing, request: &Request) -> Result<(), &'static str> {
+    let access = if let Request::Access(access) = request { Some(access) } else { None };
+    match (standing, access) {
+        (Standing::Invitation | Standing::JoiningMember, Some(AccessRequest::Redeem { .. }))
+        | (Standing::JoiningMember | Standing::Token { .. }, Some(AccessRequest::Members))
+        // Without a certificate too, because it may have expired.
+        | (Standing::Token { is_invited: true, .. }, Some(AccessRequest::Renew { .. })) => Ok(()),
+        // It has the CA key and the secret, so these give it nothing more.
+        (Standing::JoiningMember, _) if matches!(request, Request::Add { .. } | Request::Replace { .. } | Request::Remove { .. }) => Ok(()),
+        (Standing::Invitation | Standing::JoiningMember, _) => Err("a join token can only be used to join"),
+        (_, Some(AccessRequest::Redeem { .. })) => Err("this is not a join token"),
+        (_, Some(AccessRequest::Renew { .. })) => Err("only a token from an invitation can renew a certificate"),
+        (Standing::Token { is_admin: false, .. }, _) => Err("this token lacks the permission admin"),
+        (Standing::Token { is_certified: false, .. }, _) => {
+            Err("this member requires a client certificate (--tls-certificate)")
+        }
+        (Standing::Token { .. }, _) => Ok(()),
+    }
+}

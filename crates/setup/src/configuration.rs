@@ -1,0 +1,165 @@
+//! Writes the configuration file of a member. Settings that have nothing to do with the cluster are kept.
+
+use std::net::{IpAddr, ToSocketAddrs};
+use std::os::unix::fs::{MetadataExt, chown};
+use std::path::{Path, PathBuf};
+
+use rustix::fs::Mode;
+use toml::{Table, Value};
+
+use super::error::SetupError;
+use super::files::{Directory, find_text, replace};
+use beanpole_protocol::format_seconds;
+use beanpole_tls::certificate_host;
+
+/// The files in a member's credentials directory.
+pub(crate) const CA: &str = "ca.pem";
+pub(crate) const CA_KEY: &str = "ca.key";
+pub(crate) const CERTIFICATE: &str = "member.pem";
+pub(crate) const KEY: &str = "member.key";
+pub(crate) const SECRET: &str = "secret";
+pub(crate) const TOKENS: &str = "tokens";
+
+/// The Unix socket for local clients, in the data directory.
+pub const CLIENT_SOCKET: &str = "client.sock";
+
+/// The member port, from the base port.
+pub const MEMBER_PORT_OFFSET: u16 = 90;
+const TLS_PORT_OFFSET: u16 = 1;
+const METRICS_PORT_OFFSET: u16 = 80;
+
+/// Settings of a single server that a member cannot have.
+const DROPPED: [&str; 3] = ["port", "sync_every", "never_sync"];
+
+const HEADER: &str =
+    "# Written by `beanpole cluster create` or `beanpole join`. You may edit it.\n";
+
+/// How other hosts reach a member.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MemberAddress {
+    /// As in its certificate.
+    pub(crate) host: String,
+    base_port: u16,
+}
+
+impl MemberAddress {
+    /// `host` is a DNS name or an IP address. The member's ports follow from `base_port`.
+    ///
+    /// # Errors
+    ///
+    /// Other hosts cannot connect to that.
+    pub fn new(host: &str, base_port: u16) -> Result<Self, SetupError> {
+        let invalid = |why: &str| SetupError::Invalid(format!("invalid --address {host:?}: {why}"));
+        let name = certificate_host(host).filter(|it| !it.starts_with('*'));
+        let name = name.ok_or_else(|| invalid("expected a DNS name or an IP address"))?;
+        if host.contains(':') && host.trim_matches(['[', ']']).parse::<IpAddr>().is_err() {
+            return Err(invalid("leave out the port, and use --port to change it"));
+        }
+        if name.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified()) {
+            return Err(invalid("expected the address that other hosts connect to"));
+        }
+        if !(1..=u16::MAX - MEMBER_PORT_OFFSET).contains(&base_port) {
+            return Err(SetupError::Invalid(format!(
+                "invalid --port: expected 1 to {}",
+                u16::MAX - MEMBER_PORT_OFFSET
+            )));
+        }
+        Ok(Self { host: name, base_port })
+    }
+
+    /// Its member address, HOST:PORT.
+    pub fn member(&self) -> String {
+        self.with_port(&self.host, MEMBER_PORT_OFFSET)
+    }
+
+    fn with_port(&self, host: &str, offset: u16) -> String {
+        let port = self.base_port + offset;
+        if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+    }
+
+    /// All interfaces, because the address may belong to a NAT gateway, and the host's own name often resolves to a
+    /// loopback address locally.
+    fn listened(&self) -> String {
+        if self.host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback()) {
+            return self.host.clone();
+        }
+        let addresses: Vec<_> =
+            (self.host.as_str(), 0).to_socket_addrs().into_iter().flatten().collect();
+        let is_ipv6 = !addresses.is_empty() && addresses.iter().all(|it| it.is_ipv6());
+        if is_ipv6 { "::" } else { "0.0.0.0" }.to_owned()
+    }
+}
+
+fn read(path: &Path) -> Result<Table, SetupError> {
+    let parsed = find_text(path)?.unwrap_or_default().parse::<Table>();
+    parsed.map_err(|error| SetupError::Invalid(format!("{}: {error}", path.display())))
+}
+
+pub(crate) fn data_dir(config: &Path) -> Result<Option<PathBuf>, SetupError> {
+    Ok(read(config)?.get("data_dir").and_then(Value::as_str).map(PathBuf::from))
+}
+
+/// Refuses a file with a manual set-up, whose certificates and tokens would stop working.
+pub(crate) fn check(config: &Path) -> Result<(), SetupError> {
+    let table = read(config)?;
+    let is_manual =
+        |key: &&String| ["cluster", "tokens"].contains(&key.as_str()) || key.starts_with("tls_");
+    match table.keys().find(is_manual).filter(|_| !table.contains_key("tls_ca_key")) {
+        None => Ok(()),
+        Some(key) => Err(SetupError::Refused(format!(
+            "{} already sets `{key}`: remove the TLS, token and cluster settings, or keep the manual set-up and \
+             use `beanpole cluster init` and `add`",
+            config.display()
+        ))),
+    }
+}
+
+/// Writes the file. An earlier one is saved beside it, because its comments are lost.
+pub(crate) fn write(
+    config: &Path,
+    (data_dir, credentials): (&Path, &Directory),
+    address: &MemberAddress,
+    certificate_seconds: u32,
+) -> Result<(), SetupError> {
+    let mut table = read(config)?;
+    let old = config.metadata().ok();
+    let like_old = |draft: &Path| {
+        let Some(old) = &old else { return Ok(()) };
+        chown(draft, Some(old.uid()), Some(old.gid()))?;
+        Ok(rustix::fs::chmod(draft, Mode::from_raw_mode(old.mode()))?)
+    };
+    if let Some(text) = find_text(config)?.filter(|_| !table.contains_key("tls_ca_key")) {
+        replace(&config.with_added_extension("before-cluster"), &text, like_old)?;
+    }
+    let file = |name| Value::from(credentials.path(name).to_string_lossy().as_ref());
+    let listened = address.listened();
+    let mut cluster =
+        table.remove("cluster").and_then(|it| it.as_table().cloned()).unwrap_or_default();
+    cluster.extend(owned([
+        ("listen", address.with_port(&listened, MEMBER_PORT_OFFSET).into()),
+        ("address", address.member().into()),
+        ("client_address", address.with_port(&address.host, TLS_PORT_OFFSET).into()),
+        ("secret_file", file(SECRET)),
+    ]));
+    table.retain(|key, _| !DROPPED.contains(&key));
+    table.entry("metrics").or_insert(address.with_port("127.0.0.1", METRICS_PORT_OFFSET).into());
+    table.extend(owned([
+        ("data_dir", data_dir.to_string_lossy().as_ref().into()),
+        ("listen", format!("unix:{}", data_dir.join(CLIENT_SOCKET).display()).into()),
+        ("tls_listen", address.with_port(&listened, TLS_PORT_OFFSET).into()),
+        ("tls_certificate", file(CERTIFICATE)),
+        ("tls_key", file(KEY)),
+        ("tls_ca", file(CA)),
+        ("tls_ca_key", file(CA_KEY)),
+        ("tls_certificate_life", format_seconds(certificate_seconds).into()),
+        ("tls_verify_clients", true.into()),
+        ("tls_only", true.into()),
+        ("tokens", file(TOKENS)),
+        ("cluster", cluster.into()),
+    ]));
+    replace(config, &format!("{HEADER}{table}"), like_old)
+}
+
+fn owned<const N: usize>(entries: [(&str, Value); N]) -> [(String, Value); N] {
+    entries.map(|(key, value)| (key.to_owned(), value))
+}

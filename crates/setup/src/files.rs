@@ -1,0 +1,90 @@
+//! A private directory of small text files, each of which is replaced atomically.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use rustix::fs::Mode;
+
+use super::error::{SetupError, cannot};
+use beanpole_system::disk::{
+    Disk, RealDisk, create_private_file, read_small_file, remove_if_there,
+};
+use beanpole_system::text::decode;
+
+/// The largest file, bytes.
+const FILE_BYTES_MAX: u64 = 1 << 20;
+
+#[derive(Clone, Debug)]
+pub(crate) struct Directory(pub(crate) PathBuf);
+
+impl Directory {
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
+        self.0.join(name)
+    }
+
+    pub(crate) fn find(&self, name: &str) -> Result<Option<String>, SetupError> {
+        find_text(&self.path(name))
+    }
+
+    pub(crate) fn read(&self, name: &str) -> Result<String, SetupError> {
+        let missing = || cannot("read", &self.path(name))(io::ErrorKind::NotFound.into());
+        self.find(name)?.ok_or_else(missing)
+    }
+
+    pub(crate) fn write(&self, name: &str, text: &str) -> Result<(), SetupError> {
+        create_private_dir(&self.0)?;
+        replace_private(&self.path(name), text)
+    }
+
+    /// The contents of a file, which `make` gives if it does not exist yet.
+    pub(crate) fn keep(
+        &self,
+        name: &str,
+        make: impl FnOnce() -> Result<String, SetupError>,
+    ) -> Result<String, SetupError> {
+        if let Some(text) = self.find(name)? {
+            return Ok(text);
+        }
+        let text = make()?;
+        self.write(name, &text).map(|()| text)
+    }
+}
+
+pub(crate) fn find_text(path: &Path) -> Result<Option<String>, SetupError> {
+    match read_small_file(path, FILE_BYTES_MAX) {
+        Ok(file) => decode(&file.bytes)
+            .map(Some)
+            .map_err(|_| cannot("read", path)(io::Error::other("not valid UTF-8"))),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(cannot("read", path)(error)),
+    }
+}
+
+pub(crate) fn create_private_dir(dir: &Path) -> Result<(), SetupError> {
+    RealDisk.create_dir(dir).map_err(cannot("create", dir))?;
+    rustix::fs::chmod(dir, Mode::RWXU).map_err(|error| cannot("protect", dir)(error.into()))
+}
+
+/// Replaces a file atomically and durably. Only its owner can read it.
+///
+/// # Errors
+///
+/// The file cannot be written, and is unchanged.
+pub fn replace_private(path: &Path, text: &str) -> Result<(), SetupError> {
+    replace(path, text, |_| Ok(()))
+}
+
+/// Like [`replace_private`]. `prepare` gets the path of the draft, and may change its owner and mode.
+pub(crate) fn replace(
+    path: &Path,
+    text: &str,
+    prepare: impl FnOnce(&Path) -> io::Result<()>,
+) -> Result<(), SetupError> {
+    let draft = path.with_added_extension("new");
+    remove_if_there(&RealDisk, &draft)
+        .and_then(|()| create_private_file(&draft, text.as_bytes()))
+        .and_then(|()| prepare(&draft))
+        .and_then(|()| RealDisk.rename(&draft, path))
+        .and_then(|()| RealDisk.sync_dir(path.parent().unwrap_or(path)))
+        .map_err(cannot("write", path))
+}

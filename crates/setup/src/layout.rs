@@ -1,0 +1,161 @@
+//! Where the files of a host are, and who runs its process: the systemd unit of the package, or the command itself.
+
+use std::os::unix::fs::lchown;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use nix::unistd::{Uid, User};
+
+use super::error::{SetupError, cannot};
+use super::files::Directory;
+use beanpole_system::disk::{Disk, RealDisk};
+
+const PACKAGED_CONFIG: &str = "/etc/beanpole/config.toml";
+const CONFIG: &str = "config.toml";
+
+/// The directory of a member's keys, in its data directory: the service may write nowhere else.
+const CREDENTIALS: &str = "credentials";
+
+/// A systemd unit of the Debian package. Its user and its directory in `/var/lib` have the same name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Service(&'static str);
+
+impl Service {
+    /// The server.
+    pub const MEMBER: Self = Self("beanpole");
+    /// The agent.
+    pub const AGENT: Self = Self("beanpole-agent");
+
+    /// Whether it is installed, systemd is running, and this process may control it.
+    pub fn is_available(self) -> bool {
+        let unit = format!("/lib/systemd/system/{}.service", self.0);
+        Uid::effective().is_root()
+            && Path::new(&unit).exists()
+            && Path::new("/run/systemd/system").exists()
+    }
+
+    /// Its state directory.
+    pub fn dir(self) -> PathBuf {
+        Path::new("/var/lib").join(self.0)
+    }
+
+    /// Gives `dir` and its files to the service's user, enables the unit, and restarts it.
+    ///
+    /// # Errors
+    ///
+    /// The user is missing, or systemd fails.
+    pub fn start(self, dir: &Path) -> Result<(), SetupError> {
+        self.hand_over(dir)?;
+        for verb in ["enable", "restart"] {
+            let status = Command::new("systemctl").args(["--quiet", verb, self.0]).status();
+            if !status.map_err(cannot("run", "systemctl".as_ref()))?.success() {
+                let unit = self.0;
+                return Err(SetupError::Refused(format!(
+                    "cannot {verb} {unit}: see `journalctl -u {unit}`"
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) fn hand_over(self, dir: &Path) -> Result<(), SetupError> {
+        let missing =
+            || SetupError::Refused(format!("there is no user {}: reinstall the package", self.0));
+        let user = User::from_name(self.0).ok().flatten().ok_or_else(missing)?;
+        // systemd may have replaced the directory with a link.
+        let dir = dir.canonicalize().map_err(cannot("find", dir))?;
+        let names = RealDisk.list(&dir).map_err(cannot("list", &dir))?;
+        names.iter().map(|name| dir.join(name)).chain([dir.clone()]).try_for_each(|path| {
+            let owned = lchown(&path, Some(user.uid.as_raw()), Some(user.gid.as_raw()));
+            owned.map_err(cannot("change the owner of", &path))
+        })
+    }
+}
+
+/// The directory `name` among this user's state: below `$XDG_STATE_HOME/beanpole` or `~/.local/state/beanpole`.
+pub fn state_dir(name: &str) -> Option<PathBuf> {
+    let state = std::env::var_os("XDG_STATE_HOME").map(PathBuf::from).filter(|it| it.is_absolute());
+    Some(
+        state
+            .or_else(|| Some(std::env::home_dir()?.join(".local/state")))?
+            .join("beanpole")
+            .join(name),
+    )
+}
+
+/// The files of a member. Both paths are absolute.
+#[derive(Clone, Debug)]
+pub struct Layout {
+    /// Its configuration file.
+    pub config: PathBuf,
+    /// Its data directory.
+    pub data_dir: PathBuf,
+    /// Whether [`Service::MEMBER`] runs it.
+    pub is_service: bool,
+}
+
+impl Layout {
+    /// The layout for these options. Without any, that of the package if its service is available.
+    ///
+    /// # Errors
+    ///
+    /// The configuration file is invalid, or there is no home directory.
+    pub fn choose(
+        config: Option<PathBuf>,
+        data_dir: Option<PathBuf>,
+        is_foreground: bool,
+    ) -> Result<Self, SetupError> {
+        let is_packaged =
+            config.as_deref().map_or(data_dir.is_none(), |it| it == Path::new(PACKAGED_CONFIG));
+        let is_service = is_packaged && !is_foreground && Service::MEMBER.is_available();
+        let config = config.or_else(|| is_service.then(|| PACKAGED_CONFIG.into()));
+        let configured =
+            config.as_deref().map(super::configuration::data_dir).transpose()?.flatten();
+        let fallback =
+            || if is_service { Some(Service::MEMBER.dir()) } else { state_dir("member") };
+        let missing =
+            || SetupError::Invalid("there is no home directory: pass --data-dir DIR".to_owned());
+        let data_dir = data_dir.or(configured).or_else(fallback).ok_or_else(missing)?;
+        let absolute = |path: PathBuf| std::path::absolute(&path).map_err(cannot("find", &path));
+        let config = absolute(config.unwrap_or_else(|| data_dir.join(CONFIG)))?;
+        Ok(Self { config, data_dir: absolute(data_dir)?, is_service })
+    }
+
+    /// The configuration files that a member on this host has by default.
+    pub fn default_configs() -> impl Iterator<Item = PathBuf> {
+        [PACKAGED_CONFIG.into()].into_iter().chain(state_dir("member").map(|dir| dir.join(CONFIG)))
+    }
+
+    /// Whether `create` or `join` has set up the member with this data directory.
+    pub fn has_credentials(data_dir: &Path) -> bool {
+        data_dir.join(CREDENTIALS).exists()
+    }
+
+    /// Starts or restarts the service.
+    ///
+    /// # Errors
+    ///
+    /// As [`Service::start`].
+    pub fn start_service(&self) -> Result<(), SetupError> {
+        self.hand_over()?;
+        Service::MEMBER.start(&self.data_dir)
+    }
+
+    /// Gives the credentials to the service's user.
+    ///
+    /// # Errors
+    ///
+    /// The user is missing.
+    pub fn hand_over(&self) -> Result<(), SetupError> {
+        Service::MEMBER.hand_over(&self.credentials().0)
+    }
+
+    pub(crate) fn credentials(&self) -> Directory {
+        Directory(self.data_dir.join(CREDENTIALS))
+    }
+
+    /// Whether a server has ever created or joined a queue here.
+    pub(crate) fn has_data(&self) -> bool {
+        self.data_dir.join("identity").exists()
+    }
+}

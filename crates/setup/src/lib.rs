@@ -1,0 +1,24 @@
+//! Sets up the hosts of a secure cluster from a join token. The result is ordinary files and settings.
+//!
+//! `token` is the join token, and `redeem` uses it. `member` prepares a member in its `layout`, with a
+//! `configuration`, and `settle` makes it a voter once it runs. `profile` has the credentials of an agent or an
+//! operator. `files` writes each file atomically, and every step can be repeated after an interruption.
+
+mod configuration;
+mod error;
+mod files;
+mod layout;
+mod member;
+mod profile;
+mod redeem;
+mod settle;
+mod token;
+
+pub use configuration::{CLIENT_SOCKET, MEMBER_PORT_OFFSET, MemberAddress};
+pub use error::SetupError;
+pub use files::replace_private;
+pub use layout::{Layout, Service, state_dir};
+pub use member::{prepare_first, prepare_joining};
+pub use profile::Profile;
+pub use settle::{found, is_running_as_member, join};
+pub use token::{JoinToken, NewInvitation, Role, Secret};

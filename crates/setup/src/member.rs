@@ -1,0 +1,101 @@
+//! Writes the keys, the certificate and the configuration of a member, before its server starts.
+
+use std::time::Duration;
+
+use super::configuration::{self, CA, CA_KEY, CERTIFICATE, KEY, MemberAddress, SECRET, TOKENS};
+use super::error::SetupError;
+use super::files::create_private_dir;
+use super::layout::Layout;
+use super::redeem::Pinned;
+use super::token::{JoinToken, Secret};
+use beanpole_protocol::admin::{AccessReply, Reply};
+use beanpole_tls::{Issuer, fingerprint, new_key};
+
+/// This file has the name of the command that has set the member up.
+const ORIGIN: &str = "origin";
+const CREATE: &str = "create";
+const JOIN: &str = "join";
+
+const TOKENS_FILE: &str = "\
+# Tokens from `beanpole token new` are stored in the cluster, not here.
+# Only root and the server's user can reach the Unix socket in the data directory.
+local: unix put=* work=* look=* manage=*
+";
+
+/// Prepares the first member of a new cluster, whose certificates are valid for `certificate_seconds`. The jobs in
+/// its data directory are kept.
+///
+/// # Errors
+///
+/// The host belongs to another cluster, or a file cannot be written.
+pub fn prepare_first(
+    layout: &Layout,
+    address: &MemberAddress,
+    certificate_seconds: u32,
+) -> Result<(), SetupError> {
+    let dir = layout.credentials();
+    configuration::check(&layout.config)?;
+    if dir.find(ORIGIN)?.is_some_and(|origin| origin != CREATE) {
+        return Err(occupied(layout, "has joined a cluster"));
+    }
+    create_private_dir(&layout.data_dir)?;
+    dir.write(ORIGIN, CREATE)?;
+    let key = dir.keep(CA_KEY, || Ok(new_key()))?;
+    dir.keep(CA, || Ok(Issuer::self_signed(&key)?))?;
+    dir.keep(SECRET, || Ok(Secret::random(32).0))?;
+    finish(layout, address, certificate_seconds)
+}
+
+/// Prepares a member with the keys of the cluster that has invited it.
+///
+/// # Errors
+///
+/// The token is refused, and nothing has changed; or the host has other data, or a file cannot be written.
+pub async fn prepare_joining(
+    layout: &Layout,
+    address: &MemberAddress,
+    token: &JoinToken,
+) -> Result<(), SetupError> {
+    let dir = layout.credentials();
+    configuration::check(&layout.config)?;
+    if layout.has_data() {
+        let is_ours = dir.find(CA)?.is_some_and(|ca| fingerprint(&ca) == token.ca);
+        // Its server has been started, so all files are complete.
+        return is_ours
+            .then_some(())
+            .ok_or_else(|| occupied(layout, "has the data of another queue"));
+    }
+    let cluster = Pinned::find(token).await?;
+    let (reply, _) = cluster.redeem(&dir, None).await?;
+    let AccessReply::Member { ca_key, secret, certificate_seconds } = reply else {
+        return Err(SetupError::of_reply(Reply::Access(reply)));
+    };
+    create_private_dir(&layout.data_dir)?;
+    for (name, text) in
+        [(ORIGIN, JOIN), (CA, &cluster.ca), (CA_KEY, &ca_key.0), (SECRET, &secret.0)]
+    {
+        dir.write(name, text)?;
+    }
+    finish(layout, address, u32::try_from(certificate_seconds).unwrap_or(u32::MAX))
+}
+
+fn finish(
+    layout: &Layout,
+    address: &MemberAddress,
+    certificate_seconds: u32,
+) -> Result<(), SetupError> {
+    let dir = layout.credentials();
+    let life = Duration::from_secs(certificate_seconds.into());
+    let issuer = Issuer::new(dir.read(CA)?, dir.read(CA_KEY)?, life)?;
+    let key = dir.keep(KEY, || Ok(new_key()))?;
+    dir.write(CERTIFICATE, &issuer.member_certificate(std::slice::from_ref(&address.host), &key)?)?;
+    dir.keep(TOKENS, || Ok(TOKENS_FILE.to_owned()))?;
+    configuration::write(&layout.config, (&layout.data_dir, &dir), address, certificate_seconds)
+}
+
+fn occupied(layout: &Layout, why: &str) -> SetupError {
+    let dir = layout.data_dir.display();
+    SetupError::Refused(format!(
+        "{dir} {why}: stop its server and move the directory away, or pass another --data-dir"
+    ))
+}

@@ -1,0 +1,77 @@
+//! Verifies a cluster by the hash in a join token, and spends one of the token's uses.
+
+use std::sync::Arc;
+
+use super::error::SetupError;
+use super::files::Directory;
+use super::token::{JoinToken, Secret};
+use beanpole_admin::{AskError, Remote, fetch_ca};
+use beanpole_protocol::admin::{AccessReply, AccessRequest, Reply, Request};
+use beanpole_system::disk::{RealDisk, remove_if_there};
+use beanpole_tls::{Tls, fingerprint};
+
+/// A cluster whose CA is the one that a join token pins.
+pub(crate) struct Pinned<'a> {
+    token: &'a JoinToken,
+    pub(crate) ca: String,
+    pub(crate) remote: Remote,
+}
+
+impl<'a> Pinned<'a> {
+    pub(crate) async fn find(token: &'a JoinToken) -> Result<Self, SetupError> {
+        let (mut errors, mut stranger) = (Vec::new(), None);
+        for (place, address) in token.addresses.iter().enumerate() {
+            match fetch_ca(address).await {
+                Ok(ca) if fingerprint(&ca) == token.ca => {
+                    let mut addresses = token.addresses.clone();
+                    addresses.rotate_left(place);
+                    let tls = Arc::new(Tls::trusting(address, &ca)?);
+                    return Ok(Self {
+                        token,
+                        ca,
+                        remote: Remote::new(addresses, tls, token.credentials()),
+                    });
+                }
+                Ok(ca) if ca.is_empty() => {
+                    errors.push("it is not a member, or issues no certificates".to_owned())
+                }
+                Ok(_) => stranger = Some(address),
+                Err(error) => errors.push(error.to_string()),
+            }
+        }
+        if let Some(address) = stranger {
+            return Err(SetupError::Refused(format!(
+                "the CA of {address} does not match the join token: the token is for another cluster, or the \
+                 connection is being intercepted"
+            )));
+        }
+        errors.dedup();
+        let source = std::io::Error::other(errors.join("; "));
+        Err(AskError::Nobody { path: token.addresses.join(", ").into(), source }.into())
+    }
+
+    /// Uses the token, and returns the answer with the secret of this host's claim. The claim is saved in `dir`
+    /// before it is sent, so that a repeated command is recognised. A refusal removes what was created for it.
+    pub(crate) async fn redeem(
+        &self,
+        dir: &Directory,
+        signing_request: Option<String>,
+    ) -> Result<(AccessReply, Secret), SetupError> {
+        let file = format!("{}.claim", self.token.name());
+        let is_repeated = dir.find(&file)?.is_some();
+        let created: Vec<_> = dir.0.ancestors().take_while(|it| !it.exists()).collect();
+        let secret = Secret(dir.keep(&file, || Ok(Secret::random(32).0))?);
+        let (invitation, claim) = (self.token.name(), secret.hash());
+        let request = Request::Access(AccessRequest::Redeem { invitation, claim, signing_request });
+        let reply = match self.remote.ask(&request, None).await? {
+            Reply::Access(reply) => return Ok((reply, secret)),
+            reply => reply,
+        };
+        // If it is under way, as after a failover, the use may have been spent.
+        if !is_repeated && matches!(reply, Reply::Refused { is_under_way: false, .. }) {
+            drop(remove_if_there(&RealDisk, &dir.path(&file)));
+            created.into_iter().for_each(|dir| _ = rustix::fs::rmdir(dir));
+        }
+        Err(SetupError::of_reply(reply))
+    }
+}

@@ -1,0 +1,119 @@
+//! Makes a member whose server has just been started a voter of its cluster.
+
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use super::configuration::MemberAddress;
+use super::error::SetupError;
+use super::layout::Layout;
+use super::redeem::Pinned;
+use super::token::{JoinToken, NewInvitation};
+use beanpole_admin::{AskError, ask_to_the_end, ask_within, status_when};
+use beanpole_protocol::admin::{
+    AccessReply, AccessRequest, ClusterStatus, PHASE_REPLAYING, PHASE_SERVING, PHASE_WAITING,
+    REPEATED_MAX, Reply, Request,
+};
+
+/// How often a step is tried that the cluster refuses or does not answer, and the pause in between. That outlasts a
+/// failover, and another member that joins at the same time.
+const ATTEMPTS_MAX: u32 = 30;
+const PAUSE: Duration = Duration::from_millis(500);
+
+/// How long the local server may take to say what it is.
+const LOOK_LIMIT: Duration = Duration::from_secs(5);
+
+/// Whether the server in this layout runs with the settings that were written for it; `None` if none runs.
+pub async fn is_running_as_member(layout: &Layout) -> Option<bool> {
+    let ask = async |request| ask_within(&layout.data_dir, &request, LOOK_LIMIT).await.ok();
+    if matches!(ask(Request::Status).await?, Reply::Status(status) if status.phase == PHASE_WAITING)
+    {
+        return Some(true);
+    }
+    let members = ask(Request::Access(AccessRequest::Members)).await?;
+    Some(matches!(
+        members,
+        Reply::Access(AccessReply::Members { certificate_seconds: Some(_), .. })
+    ))
+}
+
+/// Creates the cluster unless it exists, and stores an invitation.
+///
+/// # Errors
+///
+/// The server does not come up, or refuses.
+pub async fn found(layout: &Layout, invitation: &NewInvitation) -> Result<JoinToken, SetupError> {
+    let dir = &layout.data_dir;
+    if status(layout, |it| it.phase != PHASE_REPLAYING).await?.phase == PHASE_WAITING {
+        ask_to_the_end(dir, &Request::Init, |_| {}).await?;
+    }
+    status(layout, |it| it.phase == PHASE_SERVING).await?;
+    patiently(async || invitation.token(ask_to_the_end(dir, &invitation.request(), |_| {}).await?))
+        .await
+}
+
+/// Has the cluster add this member, in place of `replaced` if that is given. Returns its id. `progress` gets reports
+/// while it replicates the jobs.
+///
+/// # Errors
+///
+/// The server does not come up, or the cluster refuses it.
+pub async fn join(
+    layout: &Layout,
+    (address, token): (&MemberAddress, &JoinToken),
+    replaced: Option<u64>,
+    progress: impl Fn(&str),
+) -> Result<u64, SetupError> {
+    let step = async || {
+        let own = status(layout, |_| true).await?;
+        let has = |id: &u64| own.members.iter().any(|it| it.id == *id);
+        let is_voter = matches!(&own.voters[..], [voters] if voters.contains(&own.this_member));
+        let request = match (is_voter, replaced) {
+            (true, None) => return Ok(None),
+            (true, Some(member)) if !has(&member) => return Ok(None),
+            (true, Some(member)) => Request::Remove { member },
+            (false, Some(member)) => Request::Replace { member, address: address.member() },
+            (false, None) => Request::Add { address: address.member() },
+        };
+        let cluster = Pinned::find(token).await?;
+        cluster.redeem(&layout.credentials(), None).await?;
+        match cluster.remote.ask(&request, None).await? {
+            Reply::Done { .. } => Ok(None),
+            Reply::Refused { reason, is_under_way: true } => Ok(Some(reason)),
+            reply => Err(SetupError::of_reply(reply)),
+        }
+    };
+    for _ in 0..REPEATED_MAX {
+        match patiently(step).await? {
+            Some(report) => progress(&report),
+            None => return Ok(status(layout, |it| it.phase == PHASE_SERVING).await?.this_member),
+        }
+    }
+    Err(SetupError::Refused(
+        "this member is still catching up: see `beanpole cluster status`".to_owned(),
+    ))
+}
+
+async fn patiently<T>(step: impl AsyncFn() -> Result<T, SetupError>) -> Result<T, SetupError> {
+    for _ in 1..ATTEMPTS_MAX {
+        match step().await {
+            Err(SetupError::Refused(_) | SetupError::Unanswered(_)) => sleep(PAUSE).await,
+            result => return result,
+        }
+    }
+    step().await
+}
+
+async fn status(
+    layout: &Layout,
+    is_so: impl Fn(&ClusterStatus) -> bool,
+) -> Result<ClusterStatus, SetupError> {
+    let status = status_when(&layout.data_dir, || Ok::<_, AskError>(()), is_so).await?;
+    let log = if layout.is_service { "`journalctl -u beanpole`" } else { "its log above" };
+    let source = std::io::Error::other(format!("it is not ready after a minute: see {log}"));
+    status.ok_or(SetupError::File {
+        what: "reach the server of",
+        path: layout.data_dir.clone(),
+        source,
+    })
+}

@@ -1,0 +1,255 @@
+//! The join token: `beanpole-ROLE-CA-ID-SECRET@HOST:PORT,..`.
+
+use std::fmt;
+use std::io::Read;
+use std::path::Path;
+
+use sha2::{Digest, Sha256};
+
+use super::error::SetupError;
+use super::files::find_text;
+use beanpole_protocol::Credentials;
+use beanpole_protocol::admin::{AccessReply, AccessRequest, Invitation, Reply, Request};
+use beanpole_system::random;
+use beanpole_system::text::decode;
+
+const PREFIX: &str = "beanpole-";
+
+/// The most that is read from standard input, bytes.
+const INPUT_BYTES_MAX: u64 = 16 << 10;
+
+/// The hexadecimal digits of the CA's hash, the invitation's id and the secret.
+const DIGITS: [usize; 3] = [64, 8, 32];
+
+/// What a host becomes with a join token. The cluster decides by the invitation; the word only lets a wrong command
+/// fail early.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Role {
+    /// A member of the cluster.
+    Member,
+    /// An agent.
+    Agent,
+    /// An operator.
+    Admin,
+}
+
+impl Role {
+    fn word(self) -> &'static str {
+        match self {
+            Self::Member => "member",
+            Self::Agent => "agent",
+            Self::Admin => "admin",
+        }
+    }
+
+    /// The command that takes a token of this role.
+    pub fn command(self) -> &'static str {
+        match self {
+            Self::Member => "beanpole join",
+            Self::Agent => "beanpole agent --join",
+            Self::Admin => "beanpole login",
+        }
+    }
+}
+
+/// Random hexadecimal digits, which debug output does not show.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Secret(pub(crate) String);
+
+impl Secret {
+    /// A new secret of this many bytes.
+    pub fn random(bytes: usize) -> Self {
+        let mut bytes = vec![0; bytes];
+        random::fill(&mut bytes);
+        Self(hex(&bytes))
+    }
+
+    /// Its digits.
+    pub fn text(&self) -> &str {
+        &self.0
+    }
+
+    /// Its hash, as the cluster and a tokens file store it.
+    pub fn hash(&self) -> String {
+        format!("sha256:{}", hex(&Sha256::digest(&self.0)))
+    }
+}
+
+impl fmt::Debug for Secret {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a secret")
+    }
+}
+
+fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+/// An invitation that the cluster has not stored yet.
+#[derive(Debug)]
+pub struct NewInvitation {
+    role: Role,
+    id: String,
+    secret: Secret,
+    invitation: Invitation,
+}
+
+impl NewInvitation {
+    /// An invitation for `uses` hosts within `seconds`. `client` is the name and the permissions of their tokens.
+    pub fn new(role: Role, client: Option<(String, Vec<String>)>, seconds: u32, uses: u32) -> Self {
+        let (id, secret) = (Secret::random(DIGITS[1] / 2).0, Secret::random(DIGITS[2] / 2));
+        let (client, allow) = client.unzip();
+        let (name, hash, allow) = (name_of(&id), secret.hash(), allow.unwrap_or_default());
+        Self {
+            role,
+            id,
+            secret,
+            invitation: Invitation { name, hash, client, allow, seconds, uses },
+        }
+    }
+
+    /// The request that stores it. It can be repeated.
+    pub fn request(&self) -> Request {
+        Request::Access(AccessRequest::Invite(self.invitation.clone()))
+    }
+
+    /// The join token, from the reply to [`Self::request`].
+    ///
+    /// # Errors
+    ///
+    /// The reply is a refusal.
+    pub fn token(&self, reply: Reply) -> Result<JoinToken, SetupError> {
+        let Reply::Access(AccessReply::Invited { ca, addresses }) = reply else {
+            return Err(SetupError::of_reply(reply));
+        };
+        Ok(JoinToken {
+            role: self.role,
+            ca,
+            id: self.id.clone(),
+            secret: self.secret.clone(),
+            addresses,
+        })
+    }
+}
+
+fn name_of(id: &str) -> String {
+    format!("join-{id}")
+}
+
+/// Everything that a host needs to find a cluster, to verify it, and to prove that it is invited.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct JoinToken {
+    role: Role,
+    /// The hash of the CA certificate.
+    pub(crate) ca: String,
+    id: String,
+    secret: Secret,
+    pub(crate) addresses: Vec<String>,
+}
+
+impl JoinToken {
+    /// Reads a token for `role` from an argument: the token itself, a file with it, or `-` for standard input.
+    ///
+    /// # Errors
+    ///
+    /// It is no such token. The message never repeats the argument, which may be a damaged secret.
+    pub fn read(argument: &str, role: Role) -> Result<Self, SetupError> {
+        let text = match argument {
+            "-" => {
+                let mut bytes = Vec::new();
+                let read = std::io::stdin().take(INPUT_BYTES_MAX).read_to_end(&mut bytes);
+                read.ok().and_then(|_| decode(&bytes).ok())
+            }
+            _ if argument.contains(PREFIX) && argument.contains('@') => Some(argument.to_owned()),
+            path => find_text(Path::new(path)).ok().flatten(),
+        };
+        let invalid = "invalid join token: expected the whole token that `beanpole cluster invite` has printed, \
+                       a readable file that contains it, or - for standard input";
+        // A file may have the whole printed command.
+        let words = text.iter().flat_map(|text| text.split_whitespace());
+        let token = words.map(|word| word.trim_matches(['\'', '"'])).find_map(Self::parse);
+        match token.ok_or_else(|| SetupError::Invalid(invalid.to_owned()))? {
+            token if token.role == role => Ok(token),
+            Self { role, .. } => Err(SetupError::Invalid(format!(
+                "this join token has the role {}: use it with `{}`",
+                role.word(),
+                role.command()
+            ))),
+        }
+    }
+
+    fn parse(word: &str) -> Option<Self> {
+        let (front, addresses) = word.strip_prefix(PREFIX)?.split_once('@')?;
+        let [role, ca, id, secret] = front.split('-').collect::<Vec<_>>().try_into().ok()?;
+        let role =
+            [Role::Member, Role::Agent, Role::Admin].into_iter().find(|it| it.word() == role)?;
+        let is_hex = |(text, digits): (&str, usize)| {
+            text.len() == digits && text.bytes().all(|byte| byte.is_ascii_hexdigit())
+        };
+        let has_port = |address: &str| {
+            address
+                .rsplit_once(':')
+                .is_some_and(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok())
+        };
+        let is_valid = [ca, id, secret].into_iter().zip(DIGITS).all(is_hex)
+            && addresses.split(',').all(has_port);
+        is_valid.then(|| Self {
+            role,
+            ca: ca.to_owned(),
+            id: id.to_owned(),
+            secret: Secret(secret.to_owned()),
+            addresses: addresses.split(',').map(str::to_owned).collect(),
+        })
+    }
+
+    /// The name of its invitation, by which it can be revoked.
+    pub fn name(&self) -> String {
+        name_of(&self.id)
+    }
+
+    /// The token as text, with its secret.
+    pub fn reveal(&self) -> String {
+        let Self { role, ca, id, secret, addresses } = self;
+        format!("{PREFIX}{}-{ca}-{id}-{}@{}", role.word(), secret.0, addresses.join(","))
+    }
+
+    pub(crate) fn credentials(&self) -> Credentials {
+        let line = format!("{} {}", self.name(), self.secret.0);
+        Credentials::new(line.as_bytes()).expect("both are short and hexadecimal")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn token() -> JoinToken {
+        let addresses = vec!["queue-1:11390".to_owned(), "[::1]:11390".to_owned()];
+        let reply = Reply::Access(AccessReply::Invited { ca: "0".repeat(64), addresses });
+        NewInvitation::new(Role::Agent, None, 60, 1).token(reply).unwrap()
+    }
+
+    #[test]
+    fn a_token_is_read_from_an_argument_and_from_files_as_people_save_them() {
+        let (token, dir) = (token(), tempfile::tempdir().unwrap());
+        let (text, path) = (token.reveal(), dir.path().join("token"));
+        assert_eq!(JoinToken::read(&text, Role::Agent).unwrap(), token);
+        for saved in [format!("\u{feff}{text}\r\n"), format!("  beanpole agent --join '{text}'\n")]
+        {
+            std::fs::write(&path, saved).unwrap();
+            assert_eq!(JoinToken::read(path.to_str().unwrap(), Role::Agent).unwrap(), token);
+        }
+    }
+
+    #[test]
+    fn errors_and_debug_output_do_not_show_the_secret() {
+        let token = token();
+        let text = token.reveal();
+        for wrong in [&text[1..], &text[..text.find('@').unwrap()], &text.replace("-0", "-"), &text]
+        {
+            let error = JoinToken::read(wrong, Role::Member).unwrap_err().to_string();
+            assert!(!error.contains(token.secret.text()), "{error}");
+        }
+        assert!(!format!("{token:?}").contains(token.secret.text()));
+    }
+}

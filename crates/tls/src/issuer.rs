@@ -1,0 +1,143 @@
+//! The CA of a cluster that `beanpole cluster create` has set up. It is online on every member, and issues
+//! short-lived certificates. All keys and certificates are PEM texts.
+
+use std::fmt;
+use std::time::Duration;
+
+use beanpole_system::clock::{Clock, SystemClock};
+use rcgen::{
+    CertificateParams, CertificateSigningRequestParams, ExtendedKeyUsagePurpose, KeyPair,
+    PKCS_ECDSA_P256_SHA256,
+};
+use sha2::{Digest, Sha256};
+
+use super::authority::{DAY, ca_params, leaf_params};
+
+/// The lifetime of a new CA. Nothing renews it.
+const CA_DAYS: u32 = 30 * 365;
+
+/// A key, certificate or signing request cannot be used.
+#[derive(Debug, thiserror::Error)]
+#[error("{what}: {cause}")]
+pub struct IssueError {
+    what: &'static str,
+    cause: rcgen::Error,
+}
+
+/// A CA with its key.
+pub struct Issuer {
+    certificate: String,
+    key: String,
+    life: Duration,
+    signer: rcgen::Issuer<'static, KeyPair>,
+}
+
+impl Issuer {
+    /// A CA whose certificates are valid for `life`.
+    ///
+    /// # Errors
+    ///
+    /// The certificate or the key is invalid.
+    pub fn new(certificate: String, key: String, life: Duration) -> Result<Self, IssueError> {
+        let signer = rcgen::Issuer::from_ca_cert_pem(&certificate, key_pair(&key)?);
+        Ok(Self {
+            signer: signer.map_err(failed("invalid CA certificate"))?,
+            certificate,
+            key,
+            life,
+        })
+    }
+
+    /// The certificate of a new CA with this key.
+    ///
+    /// # Errors
+    ///
+    /// The key is invalid.
+    pub fn self_signed(key: &str) -> Result<String, IssueError> {
+        let signed = ca_params(DAY * CA_DAYS, now()).self_signed(&key_pair(key)?);
+        Ok(signed.map_err(failed("cannot create the CA"))?.pem())
+    }
+
+    /// The CA's certificate.
+    pub fn certificate(&self) -> &str {
+        &self.certificate
+    }
+
+    /// The CA's private key.
+    pub fn key(&self) -> &str {
+        &self.key
+    }
+
+    /// The lifetime of the certificates that it issues.
+    pub fn life(&self) -> Duration {
+        self.life
+    }
+
+    /// A certificate for a member that has `key`, and is reached at `hosts`.
+    ///
+    /// # Errors
+    ///
+    /// The key or a host is invalid.
+    pub fn member_certificate(&self, hosts: &[String], key: &str) -> Result<String, IssueError> {
+        let name = hosts.first().map_or("member", String::as_str);
+        let params = leaf_params(name, hosts, self.life, now()).map_err(failed("invalid host"))?;
+        let signed = params.signed_by(&key_pair(key)?, &self.signer);
+        Ok(signed.map_err(failed("cannot sign the certificate"))?.pem())
+    }
+
+    /// A certificate that only a client can use. Nothing but the public key is taken from the request.
+    ///
+    /// # Errors
+    ///
+    /// The request is invalid.
+    pub fn client_certificate(&self, name: &str, request: &str) -> Result<String, IssueError> {
+        let invalid = failed("invalid certificate signing request");
+        let request = CertificateSigningRequestParams::from_pem(request).map_err(&invalid)?;
+        let mut params = leaf_params(name, &[], self.life, now()).map_err(&invalid)?;
+        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
+        Ok(params.signed_by(&request.public_key, &self.signer).map_err(invalid)?.pem())
+    }
+}
+
+impl fmt::Debug for Issuer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Issuer").field("life", &self.life).finish_non_exhaustive()
+    }
+}
+
+/// A new private key.
+///
+/// # Panics
+///
+/// The system has no random numbers.
+pub fn new_key() -> String {
+    let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256);
+    key.expect("the system has random numbers").serialize_pem()
+}
+
+/// A certificate signing request for `key`.
+///
+/// # Errors
+///
+/// The key is invalid.
+pub fn signing_request(key: &str) -> Result<String, IssueError> {
+    let request = CertificateParams::default().serialize_request(&key_pair(key)?);
+    request.and_then(|request| request.pem()).map_err(failed("cannot sign the request"))
+}
+
+/// The hash by which a join token pins a CA certificate, in hexadecimal.
+pub fn fingerprint(certificate: &str) -> String {
+    Sha256::digest(certificate).iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+fn key_pair(key: &str) -> Result<KeyPair, IssueError> {
+    KeyPair::from_pem(key).map_err(failed("invalid private key"))
+}
+
+fn now() -> Duration {
+    Duration::from_nanos(SystemClock::new(None).wall_nanos())
+}
+
+fn failed(what: &'static str) -> impl Fn(rcgen::Error) -> IssueError {
+    move |cause| IssueError { what, cause }
+}

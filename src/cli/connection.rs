@@ -1,0 +1,231 @@
+//! The options by which every command finds a cluster: a local member, or a remote one with TLS and a token.
+
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use clap::Args;
+
+use crate::config::{ConfigError, PORT_DEFAULT, data_dir_of_server, path_parser, read_dialled};
+use beanpole_admin::{AtMember, Remote, Route};
+use beanpole_client::{Credentials, Security};
+use beanpole_protocol::admin::SOCKET_NAME;
+use beanpole_setup::{Layout, MEMBER_PORT_OFFSET, Profile, SetupError, state_dir};
+use beanpole_system::disk::read_small_file;
+use beanpole_system::text::decode;
+use beanpole_tls::{FileError, Files, Tls};
+
+/// The profile that `beanpole login` saves, and that commands use, unless another is named.
+pub(crate) const DEFAULT_PROFILE: &str = "default";
+
+/// The largest file with a token, bytes.
+const TOKEN_FILE_BYTES_MAX: u64 = 1024;
+
+const HEADING: &str = "Remote cluster";
+
+// `--config` and `--data-dir` are fields of the commands' own arguments, as in 0.2.0.
+#[derive(Clone, Debug, Default, Args)]
+pub(crate) struct ConnectionArguments {
+    /// Connect to these member addresses with TLS; the default port is 11390 (default: BEANPOLE_SERVER)
+    #[arg(long, value_name = "HOST[:PORT],..", value_delimiter = ',', value_parser = read_server, global = true,
+          help_heading = HEADING)]
+    pub server: Vec<String>,
+
+    /// Use the credentials that `beanpole login` has saved, by name or directory (default: BEANPOLE_PROFILE)
+    #[arg(long, value_name = "NAME", global = true, help_heading = HEADING)]
+    pub profile: Option<OsString>,
+
+    /// Authenticate with the token in FILE (default: BEANPOLE_TOKEN_FILE)
+    #[arg(long, value_name = "FILE", value_parser = path_parser(), global = true, help_heading = HEADING)]
+    pub token_file: Option<PathBuf>,
+
+    /// Verify the server with the CA certificates in FILE (default: BEANPOLE_TLS_CA)
+    #[arg(long, value_name = "FILE", value_parser = path_parser(), global = true, help_heading = HEADING)]
+    pub tls_ca: Option<PathBuf>,
+
+    /// The client certificate, for mutual TLS (default: BEANPOLE_TLS_CERTIFICATE)
+    #[arg(long, value_name = "FILE", value_parser = path_parser(), global = true, help_heading = HEADING)]
+    pub tls_certificate: Option<PathBuf>,
+
+    /// Its private key (default: BEANPOLE_TLS_KEY)
+    #[arg(long, value_name = "FILE", value_parser = path_parser(), global = true, help_heading = HEADING)]
+    pub tls_key: Option<PathBuf>,
+}
+
+/// Why it is unknown how to reach a cluster.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ConnectionError {
+    #[error(transparent)]
+    Config(#[from] ConfigError),
+    #[error(transparent)]
+    File(#[from] FileError),
+    #[error(transparent)]
+    Profile(#[from] SetupError),
+    #[error("{0}")]
+    Usage(String),
+}
+
+/// The cluster that a command is for.
+#[derive(Debug)]
+pub(crate) enum Target {
+    Local { data_dir: PathBuf },
+    Remote { addresses: Vec<String>, tls: Arc<Tls>, credentials: Credentials },
+}
+
+impl ConnectionArguments {
+    /// Finds the target from the flags, then the variables, then a member that runs here with the default
+    /// configuration, then the default profile. `None` if there is none of them.
+    pub(crate) fn target(
+        &self,
+        config: Option<PathBuf>,
+        data_dir: Option<PathBuf>,
+    ) -> Result<Option<Target>, ConnectionError> {
+        let is_local = config.is_some() || data_dir.is_some();
+        if !self.server.is_empty() || self.profile.is_some() {
+            let both = "--server and --profile cannot be combined with --config or --data-dir";
+            return if is_local { Err(usage(both)) } else { self.remote().map(Some) };
+        }
+        if !is_local && variable("SERVER").or_else(|| variable("PROFILE")).is_some() {
+            return self.remote().map(Some);
+        }
+        let running = |config| {
+            let dir = data_dir_of_server(None, None, Some(config)).ok().flatten();
+            // Its socket is there, or this user may not look.
+            dir.filter(|dir| dir.join(SOCKET_NAME).try_exists().unwrap_or(!has_default_profile()))
+        };
+        let named = data_dir_of_server(data_dir, std::env::var_os("BEANPOLE_DATA_DIR"), config)?;
+        match named.or_else(|| Layout::default_configs().filter(|_| !is_local).find_map(running)) {
+            Some(data_dir) => Ok(Some(Target::Local { data_dir })),
+            None if !is_local && has_default_profile() => self.remote().map(Some),
+            None => Ok(None),
+        }
+    }
+
+    fn remote(&self) -> Result<Target, ConnectionError> {
+        let mut addresses = self.server.clone();
+        if let Some(servers) =
+            variable("SERVER").filter(|_| addresses.is_empty() && self.profile.is_none())
+        {
+            let servers =
+                servers.to_string_lossy().split(',').map(read_server).collect::<Result<_, _>>();
+            addresses = servers.map_err(|why| usage(&format!("invalid BEANPOLE_SERVER: {why}")))?;
+        }
+        let token_file = or_variable(&self.token_file, "TOKEN_FILE");
+        let profile = self.profile.clone().or_else(|| variable("PROFILE"));
+        if profile.is_some() || token_file.is_none() && has_default_profile() {
+            let mut profile = open_profile(profile.unwrap_or_else(|| DEFAULT_PROFILE.into()))?;
+            if addresses.is_empty() {
+                // If this fails, so does the command, with the same reason.
+                drop(block_on(profile.refresh()));
+                addresses = profile.member_addresses();
+            }
+            return Ok(Target::Remote {
+                addresses,
+                tls: profile.tls,
+                credentials: profile.credentials,
+            });
+        }
+        let missing =
+            "--server needs --token-file and --tls-ca, or a profile from `beanpole login`";
+        let (token_file, tls) = token_file.zip(self.tls()?).ok_or_else(|| usage(missing))?;
+        Ok(Target::Remote { addresses, tls, credentials: read_token(&token_file)? })
+    }
+
+    fn tls(&self) -> Result<Option<Arc<Tls>>, ConnectionError> {
+        let Some(authority) = or_variable(&self.tls_ca, "TLS_CA") else { return Ok(None) };
+        let own = match (
+            or_variable(&self.tls_certificate, "TLS_CERTIFICATE"),
+            or_variable(&self.tls_key, "TLS_KEY"),
+        ) {
+            (Some(certificate), Some(key)) => Some((certificate, key)),
+            (None, None) => None,
+            _ => return Err(usage("--tls-certificate and --tls-key must be given together")),
+        };
+        Ok(Some(Arc::new(Tls::open(Files { own, authority: Some(authority), revoked: None })?)))
+    }
+}
+
+impl Target {
+    /// The transport for an operator's requests.
+    pub(crate) fn member(&self) -> AtMember {
+        let route =
+            match self {
+                Self::Local { data_dir } => Route::Socket(data_dir.clone()),
+                Self::Remote { addresses, tls, credentials } => Route::Remote(Box::new(
+                    Remote::new(addresses.clone(), Arc::clone(tls), credentials.clone()),
+                )),
+            };
+        AtMember { route, limit: None }
+    }
+
+    /// The TLS settings and the token for the members' client ports.
+    #[expect(dead_code, reason = "for the commands that use the client port")]
+    pub(crate) fn security(&self) -> Security {
+        match self {
+            Self::Local { .. } => Security::default(),
+            Self::Remote { tls, credentials, .. } => {
+                Security::default().tls(Arc::clone(tls)).credentials(credentials.clone())
+            }
+        }
+    }
+}
+
+/// The directory of a profile: a name without a slash is one of this user's.
+pub(crate) fn profile_dir(profile: &Path) -> Result<PathBuf, ConnectionError> {
+    if profile.as_os_str().as_encoded_bytes().contains(&b'/') {
+        return Ok(profile.to_owned());
+    }
+    let dir = state_dir("profiles")
+        .ok_or_else(|| usage("there is no home directory: pass --profile ./DIR"))?;
+    Ok(dir.join(profile))
+}
+
+fn has_default_profile() -> bool {
+    profile_dir(DEFAULT_PROFILE.as_ref()).is_ok_and(|dir| Profile::exists(&dir))
+}
+
+fn open_profile(name: OsString) -> Result<Profile, ConnectionError> {
+    let dir = profile_dir(name.as_ref())?;
+    if !Profile::exists(&dir) {
+        return Err(usage(&format!(
+            "there is no profile in {}: create it with `beanpole login`",
+            dir.display()
+        )));
+    }
+    Ok(Profile::open(dir)?)
+}
+
+/// Reads the file that `beanpole token new` has printed.
+pub(crate) fn read_token(path: &Path) -> Result<Credentials, FileError> {
+    let invalid = |why: String| FileError { path: path.to_owned(), why };
+    let bytes = read_small_file(path, TOKEN_FILE_BYTES_MAX)
+        .map_err(|error| invalid(error.to_string()))?
+        .bytes;
+    let text = decode(&bytes).map_err(|_| invalid("not valid UTF-8".to_owned()))?;
+    Credentials::new(text.trim().as_bytes()).map_err(|error| invalid(error.to_string()))
+}
+
+/// Runs the requests of a command.
+pub(crate) fn block_on<T>(requests: impl Future<Output = T>) -> T {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    runtime.expect("a new process has the descriptors for a runtime").block_on(requests)
+}
+
+fn read_server(text: &str) -> Result<String, &'static str> {
+    read_dialled(text).or_else(|why| {
+        read_dialled(&format!("{}:{}", text.trim(), PORT_DEFAULT + MEMBER_PORT_OFFSET))
+            .map_err(|_| why)
+    })
+}
+
+fn variable(name: &str) -> Option<OsString> {
+    std::env::var_os(format!("BEANPOLE_{name}")).filter(|value| !value.is_empty())
+}
+
+fn or_variable(flag: &Option<PathBuf>, name: &str) -> Option<PathBuf> {
+    flag.clone().or_else(|| variable(name).map(PathBuf::from))
+}
+
+fn usage(text: &str) -> ConnectionError {
+    ConnectionError::Usage(text.to_owned())
+}

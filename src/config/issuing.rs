@@ -1,0 +1,89 @@
+//! Checks the settings of a member that has the key of its CA, and renews its certificate.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::error::ConfigError;
+use super::settings::Settings;
+use beanpole_protocol::admin::SecretText;
+use beanpole_protocol::parse_seconds;
+use beanpole_server::Enrolment;
+use beanpole_system::disk::read_small_file;
+use beanpole_tls::{FileError, Issuer, Tls, certificate_host};
+
+/// The largest key, certificate or secret, bytes.
+const FILE_BYTES_MAX: u64 = 64 << 10;
+
+/// Certificates are checked every 10 s, and renewed after half of their lifetime.
+const LIFE_SECONDS_MIN: u32 = 60;
+
+/// What a member needs to issue certificates.
+#[derive(Debug)]
+pub(crate) struct Issuing {
+    pub(crate) enrolment: Arc<Enrolment>,
+    certificate: PathBuf,
+    key: String,
+    hosts: Vec<String>,
+}
+
+impl Issuing {
+    pub(super) fn check(
+        settings: &Settings,
+        ca_key: &Path,
+        life: &str,
+    ) -> Result<Self, ConfigError> {
+        let needs = |other| ConfigError::Needs { key: "tls_ca_key", other };
+        let cluster = settings.cluster.as_ref().ok_or(needs("a [cluster] table"))?;
+        let address = cluster.address.as_ref().ok_or(needs("cluster.address"))?;
+        let ca = read(settings.tls_authority.as_ref().ok_or(needs("tls_ca"))?)?;
+        let life = Duration::from_secs(
+            certificate_seconds(life).map_err(|why| invalid(ca_key, why))?.into(),
+        );
+        let issuer =
+            Issuer::new(ca, read(ca_key)?, life).map_err(|error| invalid(ca_key, error))?;
+        let secret =
+            SecretText(read(cluster.secret_file.as_ref().ok_or(needs("cluster.secret_file"))?)?);
+        let addresses = [address].into_iter().chain(&cluster.client_address);
+        let mut hosts: Vec<String> = addresses.filter_map(|it| certificate_host(it)).collect();
+        hosts.dedup();
+        Ok(Self {
+            enrolment: Arc::new(Enrolment { issuer, secret }),
+            certificate: settings.tls_certificate.clone().ok_or(needs("tls_certificate"))?,
+            key: read(settings.tls_key.as_ref().ok_or(needs("tls_key"))?)?,
+            hosts,
+        })
+    }
+
+    /// Replaces the certificate file if half of its lifetime is over, or peers would reject it. The key stays, so one
+    /// rename is enough.
+    pub(crate) fn renew(&self, tls: &Tls) -> Result<(), String> {
+        let issuer = &self.enrolment.issuer;
+        let half = issuer.life().as_secs().cast_signed() / 2;
+        if tls.is_valid() && tls.seconds_left().is_some_and(|left| left > half) {
+            return Ok(());
+        }
+        let failed =
+            |error: &dyn std::fmt::Display| format!("cannot renew the certificate: {error}");
+        let certificate =
+            issuer.member_certificate(&self.hosts, &self.key).map_err(|it| failed(&it))?;
+        beanpole_setup::replace_private(&self.certificate, &certificate).map_err(|it| failed(&it))
+    }
+}
+
+/// Reads the lifetime of certificates.
+pub(crate) fn certificate_seconds(text: &str) -> Result<u32, String> {
+    let seconds = parse_seconds(text).ok().filter(|seconds| *seconds >= LIFE_SECONDS_MIN);
+    seconds.ok_or_else(|| {
+        format!("invalid certificate lifetime {text:?}: expected a duration of at least 1m")
+    })
+}
+
+fn read(path: &Path) -> Result<String, FileError> {
+    let file = read_small_file(path, FILE_BYTES_MAX).map_err(|error| invalid(path, error))?;
+    String::from_utf8(file.bytes).map_err(|_| invalid(path, "expected text, such as PEM"))
+}
+
+fn invalid(path: &Path, why: impl ToString) -> FileError {
+    FileError { path: path.to_owned(), why: why.to_string() }
+}

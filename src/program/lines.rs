@@ -1,0 +1,147 @@
+//! Runs the commands that talk to a cluster, or set one up.
+
+use std::io::stdout;
+use std::process::ExitCode;
+
+use super::serve::serve;
+use super::status::{EXIT_ADDRESS, EXIT_FAILED, answered, end, print, say, setup_status, told};
+use crate::access::token;
+use crate::agent::{self, AgentError};
+use crate::cli::cluster::{self, ClusterArguments, ClusterCommand, CommandError, certificates};
+use crate::cli::connection::{Target, block_on, profile_dir};
+use crate::cli::line::{Line, Shared, TokenLine};
+use crate::cli::setup::AgentEnrolment;
+use crate::cli::{AgentArguments, Arguments, EXIT_USAGE, Invocation, not_its_own_member, tube};
+use crate::config::LogFormat;
+use crate::setup::agents::{self, Start};
+use crate::setup::members::{self, Prepared};
+use crate::setup::tokens;
+use crate::{backup, logging};
+use beanpole_planted::Bug;
+use beanpole_setup::SetupError;
+use beanpole_system::stderr;
+
+pub(super) fn run(line: Line, bug: Option<Bug>) -> ExitCode {
+    match line {
+        Line::Create(arguments, shared) => run_member(members::create(&arguments, shared), bug),
+        Line::Join(arguments) => run_member(members::join(arguments), bug),
+        Line::Invite(arguments, shared) => {
+            at(&shared, |target| set_up(members::invite(arguments, target, shared.json)))
+        }
+        Line::Login(arguments) => match profile_dir(&arguments.profile) {
+            Ok(dir) => set_up(members::login(&arguments.token, dir)),
+            Err(error) => end(EXIT_USAGE, &error),
+        },
+        Line::Cluster(arguments, shared) => manage(arguments, &shared),
+        Line::Tube(line, shared) => {
+            at(&shared, |target| answered(tube::run_line(&line, target.member(), &mut stdout())))
+        }
+        Line::Token(line, shared) => manage_tokens(line, &shared),
+        Line::Agent(arguments, enrolment) => keep_sessions(arguments, enrolment),
+    }
+}
+
+/// Runs a command at the cluster that its options name.
+fn at(shared: &Shared, command: impl FnOnce(&Target) -> ExitCode) -> ExitCode {
+    match shared.connection.target(shared.config.clone(), shared.data_dir.clone()) {
+        Ok(Some(target)) => command(&target),
+        Ok(None) => answered(Err(CommandError::NoDirectory)),
+        Err(error) => end(EXIT_USAGE, &error),
+    }
+}
+
+fn set_up(done: Result<(), SetupError>) -> ExitCode {
+    done.map_or_else(|error| end(setup_status(&error), &error), |()| ExitCode::SUCCESS)
+}
+
+/// Completes the set-up of a member, beside its server if that runs in this process.
+fn run_member(prepared: Result<Prepared, SetupError>, bug: Option<Bug>) -> ExitCode {
+    let (config, settle) = match prepared {
+        Ok(Prepared { foreground: Some(config), settle }) => (config, settle),
+        Ok(Prepared { foreground: None, settle }) => return set_up(settle()),
+        Err(error) => return set_up(Err(error)),
+    };
+    std::thread::spawn(|| {
+        if let Err(error) = settle() {
+            end(setup_status(&error), &error);
+            stderr::finish();
+            // Like a crash, this loses nothing.
+            std::process::exit(setup_status(&error).into());
+        }
+    });
+    match Arguments::read(["beanpole".into(), "--config".into(), config.into()].into_iter()) {
+        Ok(arguments) => serve(&arguments, bug),
+        Err(error) => end(EXIT_USAGE, &error),
+    }
+}
+
+fn manage(arguments: ClusterArguments, shared: &Shared) -> ExitCode {
+    match &arguments.command {
+        ClusterCommand::Recover(recover) => {
+            // Only the user may read the bodies of jobs.
+            rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o077));
+            let (recover, data_dir) = (recover.clone(), std::env::var_os("BEANPOLE_DATA_DIR"));
+            told(backup::recover(arguments, &recover, data_dir, &say))
+        }
+        ClusterCommand::Certificates(wanted) => said(certificates::run(wanted)),
+        _ => at(shared, |target| {
+            answered(cluster::run_at(&arguments, &target.member(), &mut stdout()))
+        }),
+    }
+}
+
+fn manage_tokens(line: TokenLine, shared: &Shared) -> ExitCode {
+    let (json, out) = (shared.json, &mut stdout());
+    match line {
+        TokenLine::List => {
+            at(shared, |it| answered(block_on(tokens::list(&it.member(), json, out))))
+        }
+        TokenLine::Revoke { name } => {
+            at(shared, |it| answered(block_on(tokens::revoke(&it.member(), name, json, out))))
+        }
+        TokenLine::New { token, file, is_offline } => {
+            let target = match file.is_some() || is_offline {
+                true => Ok(None),
+                false => tokens::target(shared),
+            };
+            match target {
+                Ok(None) => said(token::create(&token, file.as_deref(), out)),
+                Ok(Some(target)) => {
+                    match block_on(tokens::create(&target.member(), &token, json, out)) {
+                        Ok(Err(refusal)) => end(EXIT_FAILED, &refusal),
+                        created => answered(created.map(|_| true)),
+                    }
+                }
+                Err(error) => end(EXIT_USAGE, &error),
+            }
+        }
+    }
+}
+
+fn said(done: Result<String, impl std::fmt::Display>) -> ExitCode {
+    done.map(|text| say(&text))
+        .map_or_else(|error| end(EXIT_FAILED, &error), |()| ExitCode::SUCCESS)
+}
+
+fn keep_sessions(arguments: AgentArguments, enrolment: AgentEnrolment) -> ExitCode {
+    let arguments = match not_its_own_member(Invocation::Agent(arguments)) {
+        Ok(Invocation::Agent(arguments)) => arguments,
+        Ok(_) => unreachable!("the check returns what it got"),
+        Err(error) => return end(EXIT_USAGE, &error),
+    };
+    let profile = match agents::prepare(&arguments, enrolment) {
+        Ok(Start::Here(profile)) => profile,
+        Ok(Start::Service) => {
+            print("The agent is running as the systemd unit beanpole-agent.\n");
+            return ExitCode::SUCCESS;
+        }
+        Err(error) => return set_up(Err(error)),
+    };
+    logging::start(u8::from(arguments.verbose), LogFormat::Text);
+    match agent::run_with(&arguments, std::env::var_os("BEANPOLE_METRICS"), profile) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error @ AgentError::Listen { .. }) => end(EXIT_ADDRESS, &error),
+        Err(error @ (AgentError::Options(_) | AgentError::Config(_))) => end(EXIT_USAGE, &error),
+        Err(error) => end(EXIT_FAILED, &error),
+    }
+}
