@@ -15,13 +15,14 @@ use crate::single::Outcome;
 /// A batch of at least this many seeds must take every path of [`COVERAGE`].
 const COVERAGE_SEEDS_MIN: usize = 200;
 
-const COVERAGE: [&str; 21] = [
+const COVERAGE: [&str; 23] = [
     "backup restored",
     "bulk round",
     "checkpoint written",
     "crash between two disk writes",
     "damaged file refused",
     "early reply",
+    "failover in time",
     "interrupted membership change completed",
     "jobs evicted",
     "joint configuration",
@@ -31,12 +32,22 @@ const COVERAGE: [&str; 21] = [
     "member replaced",
     "op deferred",
     "pipelined round",
+    "retry round",
     "revocation round",
     "rules round",
     "run files compacted",
     "session moved",
     "snapshot installed",
     "torn log tail",
+];
+
+/// Memory is not simulated. The others need a scenario, because random seeds allow what they do.
+const LEFT_OUT: [Bug; 5] = [
+    Bug::MemoryUnbounded,
+    Bug::DeposedSelects,
+    Bug::OutageCounts,
+    Bug::NoPreVote,
+    Bug::ServesWithoutQuorum,
 ];
 
 /// A run that takes longer in real time hangs, seconds.
@@ -139,8 +150,8 @@ pub fn scenarios(scenarios: &[Scenario], seeds: &RangeInclusive<u64>, bug: Optio
 
 /// Runs seeds with each planted bug until one fails.
 pub fn planted(seeds: &RangeInclusive<u64>, only: Option<&str>) -> bool {
-    // Memory is not simulated.
-    let bugs = Bug::ALL.into_iter().filter(|bug| *bug != Bug::MemoryUnbounded).map(Bug::name);
+    let bugs =
+        Bug::ALL.into_iter().filter(|bug| only.is_some() || !LEFT_OUT.contains(bug)).map(Bug::name);
     let mut is_each_caught = true;
     for bug in bugs.filter(|bug| only.is_none_or(|only| only == *bug)) {
         let caught = Mutex::new(BTreeMap::new());

@@ -234,6 +234,9 @@ async fn flip(cluster: &Cluster, member: usize, dir: &str, lasts: u64) -> Result
     sleep(lasts).await;
     if cluster.process(member).is_some_and(|it| it.exit_reason().is_some()) {
         observer::count("damaged file refused");
+    } else if dir == "checkpoints" {
+        // The member has fallen back to an older one, and may have removed the run files of this one.
+        return Ok(());
     }
     cluster.kill(member);
     let disk = host.machine.disk();

@@ -4,7 +4,7 @@ use beanpole_raft::CheckpointLimits;
 
 use crate::cluster::Setup;
 use crate::faults::Kind;
-use crate::world::{once_in, pick, within};
+use crate::world::{Ending, once_in, pick, within};
 
 #[derive(Debug)]
 pub struct Plan {
@@ -69,7 +69,13 @@ fn faults(setup: &Setup) -> Vec<Kind> {
     }
     let mut kinds: Vec<Kind> = (0..within(1..6)).map(|_| pick(&all)).collect();
     if setup.has_dns {
-        kinds.push(pick(&Kind::OF_DNS));
+        // A fault of DNS stays hidden until links are opened again.
+        kinds.extend([pick(&Kind::OF_DNS), Kind::Down(Ending::Kill)]);
+    }
+    // Across a reboot, only the wall clock can tell how much time has passed.
+    let reboots = [Kind::Down(Ending::PowerLoss), Kind::Crash(Ending::PowerLoss), Kind::FailedSync];
+    if kinds.iter().any(|kind| reboots.contains(kind)) {
+        kinds.retain(|kind| *kind != Kind::ClockJump);
     }
     kinds
 }

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::mpsc::SyncSender;
+use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use beanpole_chaos::history::{
@@ -14,13 +15,14 @@ use beanpole_chaos::workload::{self, Backlog, FILL_PARTS, Workload, WorkloadOpti
 use beanpole_protocol::admin::{Reply, Request};
 use futures_util::future::{join_all, try_join_all};
 use tokio::task::spawn_local;
+use tokio::time::timeout;
 
 use crate::actors::{self, AGENT, Actors};
 use crate::client::{Outside, PATIENCE};
 use crate::cluster::{Cluster, address};
 use crate::faults::Kind;
 use crate::plan::Plan;
-use crate::world::{self, now, observer, once_in, pick, sleep, within};
+use crate::world::{self, Ending, now, observer, once_in, pick, sleep, within};
 
 /// The time before the first fault, milliseconds.
 const WARM: u64 = 1_000;
@@ -28,6 +30,8 @@ const WARM: u64 = 1_000;
 const HEALED: u64 = 6_300;
 /// The time between two samples of a member.
 const SAMPLE_INTERVAL: u64 = 500;
+/// The longest time without a write after a minority has failed, milliseconds.
+const FAILOVER_MAX: u64 = 1_500;
 const TUBES: usize = 3;
 
 struct Run {
@@ -50,7 +54,8 @@ pub async fn run(seed: u64, command: String, lines: SyncSender<Line>) -> Result<
         members: plan.setup.members as u32,
         has_agent: plan.via_agent,
         has_keys: plan.has_keys,
-        has_operator: actors::need_agent(&plan) || plan.has_pipeliner || plan.has_schedule,
+        // Actors and probes have jobs that are not in the history.
+        has_operator: true,
         ..Head::default()
     }))?;
     let voters = if plan.grows { 1 } else { plan.setup.members };
@@ -117,9 +122,6 @@ impl Run {
     async fn sample(self: Rc<Self>, member: usize) {
         loop {
             let status = self.cluster.status(member).await.unwrap_or_default();
-            if status.is_joint {
-                observer::count("joint configuration");
-            }
             let is_member = status.this_member > 0;
             let sample = MemberSample {
                 member: member as u32,
@@ -136,7 +138,7 @@ impl Run {
         }
     }
 
-    async fn break_things(&self) -> Result<()> {
+    async fn break_things(self: &Rc<Self>) -> Result<()> {
         let end = world::millis() + self.plan.fault_millis;
         if self.plan.grows {
             self.grow().await?;
@@ -153,8 +155,13 @@ impl Run {
     }
 
     fn any_second(&self, first: Kind) -> Option<Kind> {
-        let second = (!self.plan.faults.is_empty()).then(|| pick(&self.plan.faults))?;
-        let is_wanted = matches!(first, Kind::Dns(_) | Kind::Replace) || once_in(2);
+        let is_of_dns = matches!(first, Kind::Dns(_));
+        let second = if is_of_dns && once_in(2) {
+            Kind::Down(Ending::Kill)
+        } else {
+            pick(&self.plan.faults)
+        };
+        let is_wanted = is_of_dns || first == Kind::Replace || once_in(2);
         // A second crash would move the damaged file, or tear the log behind the damage.
         let may_follow =
             !matches!(first, Kind::Flip(_) | Kind::Terminate) && !second.must_be_first();
@@ -162,16 +169,36 @@ impl Run {
     }
 
     /// One or two overlapping faults, and the recovery from them.
-    async fn window(&self, first: Kind, second: Option<Kind>) -> Result<()> {
+    async fn window(self: &Rc<Self>, first: Kind, second: Option<Kind>) -> Result<()> {
         let (began, leader) = (now(), self.cluster.leader_now().await);
-        let lasts = || within(20..pick(&[200, 1_000, 4_000]));
+        let lasts = || match first {
+            Kind::Dns(_) | Kind::FullDisk => within(2_000..4_000),
+            _ => within(20..pick(&[200, 1_000, 4_000])),
+        };
+        let is_alone = |kind: Kind| {
+            [Some(first), second]
+                .iter()
+                .flatten()
+                .all(|it| *it == kind || matches!(it, Kind::Dns(_)))
+        };
         let targets = |kind: Kind| (kind, kind.targets(&self.cluster, leader), lasts());
         let faults: Vec<_> = [first].into_iter().chain(second).map(targets).collect();
         let delay = Cell::new(0);
         let suffer = async |(kind, targets, lasts): &(Kind, Vec<usize>, u64)| {
             sleep(delay.replace(within(1..*lasts))).await;
             tracing::info!("fault {kind:?} of {targets:?} for {lasts} ms");
-            kind.suffer(&self.cluster, targets, *lasts).await?;
+            let check = async {
+                match kind {
+                    Kind::FullDisk => drop(spawn_local(Rc::clone(self).burst())),
+                    Kind::Down(_) | Kind::Freeze | Kind::Isolate
+                        if is_alone(*kind) && *lasts > FAILOVER_MAX =>
+                    {
+                        self.check_failover(targets).await;
+                    }
+                    _ => {}
+                }
+            };
+            tokio::join!(biased; kind.suffer(&self.cluster, targets, *lasts), check).0?;
             tracing::info!("fault {kind:?} is over");
             targets.iter().for_each(|member| self.revive(*member));
             anyhow::Ok(())
@@ -184,6 +211,40 @@ impl Run {
         faults
             .iter()
             .try_for_each(|(kind, targets, _)| self.record(&format!("{kind:?}"), targets, began))
+    }
+
+    /// Checks that the others accept a put soon after a minority has failed.
+    async fn check_failover(&self, failed: &[usize]) {
+        let others: Vec<_> =
+            self.cluster.members().into_iter().filter(|it| !failed.contains(it)).collect();
+        if others.len() <= failed.len() {
+            return;
+        }
+        let put = async {
+            let mut client = self.cluster.client(pick(&others)).await?;
+            client.expect("use ops.probe", "USING").await?;
+            client.put("0 0 60", "probe").await
+        };
+        match timeout(Duration::from_millis(FAILOVER_MAX), put).await {
+            Ok(Ok(_)) => observer::count("failover in time"),
+            late => observer::report(format!(
+                "no put within {FAILOVER_MAX} ms after {failed:?} failed: {late:?}"
+            )),
+        }
+    }
+
+    /// Puts more than the log has room for. Jobs that another member has accepted reach a full disk all the same.
+    async fn burst(self: Rc<Self>) {
+        let backlog = Backlog {
+            tube: (0, tube_names(1).remove(0)),
+            jobs: 24,
+            bytes: 40_000,
+            seed: within(0..1_000),
+        };
+        let addresses: Vec<_> = self.cluster.members().into_iter().map(address).collect();
+        let fill =
+            |part| workload::fill_part(Arc::new(Outside), &backlog, part, &addresses, &self.lines);
+        join_all((0..FILL_PARTS).map(fill)).await;
     }
 
     fn revive(&self, member: usize) {
@@ -208,7 +269,13 @@ impl Run {
             let voters: Vec<usize> = (0..member).collect();
             let request = Request::Add { address: cluster.member_address(member) };
             let restart = async {
-                sleep(within(0..150)).await;
+                for _ in 0..within(1..300) {
+                    if cluster.status(0).await.is_some_and(|status| status.is_joint) {
+                        observer::count("joint configuration");
+                        break;
+                    }
+                    sleep(2).await;
+                }
                 if once_in(2) {
                     let target = within(0..member as u64 + 1) as usize;
                     cluster.kill(target);

@@ -1,4 +1,4 @@
-//! The list of planted bugs: each with its name, what it breaks, and the invariants (Q1..Q16, see
+//! The list of planted bugs: each with its name, what it breaks, and the invariants (Q1..Q21, see
 //! docs/TESTING.md) that are expected to notice.
 
 /// Makes the enum and its table of one list.
@@ -110,6 +110,26 @@ bugs! {
         "the end of a connection is not put into the log: what it held comes back by time to run";
     SilentServed, "silent-served", "Q14",
         "who waits at a member that is frozen gets jobs all the same";
+
+    // Found by the simulation and its scenarios.
+    DnsBlocksDial, "dns-blocks-dial", "Q20",
+        "a dial waits for a lookup, and fails with it";
+    PreconditionIgnored, "precondition-ignored", "Q17",
+        "a bulk command changes jobs that no longer match";
+    ResumeUnauthorised, "resume-unauthorised", "Q19",
+        "a resumed session is not authorised again";
+    DeposedSelects, "deposed-selects", "Q17",
+        "a deposed leader selects the jobs of a bulk command";
+    OutageCounts, "outage-counts", "Q17",
+        "a TTR that ends during an outage counts as a failure";
+    NoPreVote, "no-pre-vote", "Q14",
+        "a member that hears no leader raises the term at once";
+    DeadAtOnce, "dead-at-once", "Q3",
+        "the jobs of a dead member are released after 100 ms";
+    SilenceIsDeath, "silence-is-death", "Q3",
+        "a silent member counts as dead";
+    ServesWithoutQuorum, "serves-without-quorum", "Q14",
+        "a member without a quorum keeps its clients";
 
     // Memory.
     MemoryUnbounded, "memory-unbounded", "Q10",

@@ -40,7 +40,9 @@ impl Queue {
         observer: &mut impl Observer,
     ) -> u32 {
         self.clock = self.clock.max(batch.now);
-        if batch.parts.iter().any(|part| matches!(part, Part::Returned)) {
+        if batch.parts.iter().any(|part| matches!(part, Part::Returned))
+            && !planted::is(Bug::OutageCounts)
+        {
             self.returned = self.clock;
         }
         // Without a share of its own, a bulk command would change one job per entry while a backlog expires.

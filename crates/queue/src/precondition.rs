@@ -11,6 +11,7 @@ use crate::ops::precondition::{CommandStart, Precondition};
 use crate::ids::{JobId, LogicalTime};
 use crate::log::OperatorAction;
 use crate::state::{Job, JobState, Queue, ReadySince};
+use beanpole_planted::{self as planted, Bug};
 
 /// No job has this id. It replaces a skipped one, so that an outcome still counts positions in the original list.
 const NO_JOB: JobId = JobId(0);
@@ -37,7 +38,9 @@ impl Queue {
         };
         let mut restricted = action.clone();
         for id in restricted.jobs_mut() {
-            if !self.find_job(*id).is_some_and(|job| is_met(&job)) {
+            if !self.find_job(*id).is_some_and(|job| is_met(&job))
+                && !planted::is(Bug::PreconditionIgnored)
+            {
                 *id = NO_JOB;
             }
         }

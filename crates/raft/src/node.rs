@@ -471,7 +471,7 @@ fn config(timing: &Timing) -> Result<Config, StartError> {
         election_timeout_min: lease - 1,
         election_timeout_max: lease,
         enable_elect: !planted::is(Bug::NoElections),
-        enable_pre_vote: Some(true),
+        enable_pre_vote: Some(!planted::is(Bug::NoPreVote)),
         // The default loses acknowledged entries if the log is synced in the background, as this
         // one is.
         enable_leader_restore: Some(false),

@@ -21,6 +21,7 @@ use super::waiting;
 use beanpole_admin::AdminSocket;
 use beanpole_link::MemberPort;
 use beanpole_metrics::{Board, PHASE_ENDING};
+use beanpole_planted::{self as planted, Bug};
 use beanpole_protocol::admin::{PHASE_REPLAYING, PHASE_WAITING};
 use beanpole_raft::{
     ClusterOptions, Durability, LeaseState, Node, OpenError, OpenOptions, Opened, StartError,
@@ -108,7 +109,8 @@ impl Life {
             task::spawn_in(&mut self.tasks, async move { careful.recover().await });
         }
         hub.count_from(node.counters());
-        let closes = self.options.cluster.as_ref().is_some_and(|it| it.close_without_majority);
+        let closes = self.options.cluster.as_ref().is_some_and(|it| it.close_without_majority)
+            && !planted::is(Bug::ServesWithoutQuorum);
         let ports = [plain].into_iter().chain(with_tls).collect();
         self.serve_clients(Door { closes, hub, lease, ports }, node, operator).await
     }
@@ -212,14 +214,13 @@ impl Life {
         let address = cluster.address.clone().unwrap_or_else(|| port.local_addr().to_string());
         let client_address =
             cluster.client_address.clone().unwrap_or_else(|| clients.name().to_owned());
-        tracing::info!(target: "beanpole", "advertised member address: {address}");
-        ClusterOptions {
-            port,
-            address,
-            client_address,
-            secret: cluster.secret.clone(),
-            timing: cluster.timing.clone(),
+        let mut timing = cluster.timing.clone();
+        timing.silent_release |= planted::is(Bug::SilenceIsDeath);
+        if planted::is(Bug::DeadAtOnce) {
+            timing.dead_after = Duration::from_millis(100);
         }
+        tracing::info!(target: "beanpole", "advertised member address: {address}");
+        ClusterOptions { port, address, client_address, secret: cluster.secret.clone(), timing }
     }
 
     /// Opens the admin socket, unless the disk is simulated. A server that is no member of a cluster can do without.

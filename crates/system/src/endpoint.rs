@@ -21,6 +21,7 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 
 use super::clock::{Clock, SystemClock};
+use beanpole_planted::{self as planted, Bug};
 
 /// The most addresses of one name that are kept.
 const ADDRESSES_MAX: usize = 8;
@@ -112,6 +113,12 @@ impl Endpoint {
         attempt: impl Fn(SocketAddr) -> A,
     ) -> Result<T, Unreached<E>> {
         self.refresh();
+        if planted::is(Bug::DnsBlocksDial) {
+            drop(tokio::time::timeout(limit, self.refreshed()).await);
+            if !self.is_current() {
+                return Err(Unreached::Unresolved("no current answer".to_owned()));
+            }
+        }
         let mut changes = self.0.state.subscribe();
         let mut deadline = pin!(sleep(limit));
         let (mut tried, mut running, mut errors) = (Vec::new(), Vec::new(), Vec::new());

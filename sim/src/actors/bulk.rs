@@ -62,12 +62,12 @@ pub(super) async fn round(cluster: &Cluster, round: u32) -> Result<()> {
     compare(&mut client, &jobs, "clear").await
 }
 
-fn all_of(tubes: &str) -> JobSelection {
+pub fn all_of(tubes: &str) -> JobSelection {
     JobSelection { tubes: tubes.to_owned(), ..JobSelection::default() }
 }
 
 /// Runs an idempotent command to its end.
-async fn change(cluster: &Cluster, selection: JobSelection, change: JobChange) -> Result<()> {
+pub async fn change(cluster: &Cluster, selection: JobSelection, change: JobChange) -> Result<()> {
     let mut step = JobChangeRequest { selection, change, after: None };
     loop {
         match cluster.order_at(&cluster.members(), Request::ChangeJobs(step.clone())).await? {

@@ -6,6 +6,7 @@
 mod backup;
 mod bulk;
 mod pipeliner;
+mod retry;
 mod rules;
 mod tenant;
 
@@ -18,6 +19,9 @@ use beanpole_chaos::history::Line;
 use futures_util::future::try_join_all;
 use tokio::task::{JoinHandle, spawn_local};
 
+pub use self::bulk::all_of;
+use self::bulk::change;
+pub use self::retry::{fail_jobs, retry_once};
 pub use self::rules::set_rules;
 pub use self::tenant::TokensFile;
 use crate::client::is_interruption;
@@ -58,6 +62,7 @@ impl Actors {
         }
         if plan.has_rules {
             actors.repeat("rules round", rules::round);
+            actors.repeat("retry round", retry::round);
         }
         if plan.has_pipeliner {
             actors.repeat("pipelined round", pipeliner::round);

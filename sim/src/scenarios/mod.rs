@@ -6,6 +6,7 @@ mod cuts;
 mod deaths;
 mod freezes;
 mod membership;
+mod operators;
 mod outages;
 mod sockets;
 
@@ -46,6 +47,9 @@ pub fn all() -> Vec<Scenario> {
             a_pause_of_all_members_keeps_connections_and_reservations;
         membership:
             the_leader_loses_its_disk_while_two_voters_become_three;
+        operators:
+            a_deposed_leader_does_not_report_a_bulk_command_as_done,
+            a_retry_survives_a_failover_between_its_steps;
         outages:
             an_outage_longer_than_the_ttr_buries_nothing,
             a_lost_quorum_longer_than_the_ttr_buries_nothing,

@@ -5,12 +5,14 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
+use super::super::reads::confirmed;
 use super::Cluster;
 use super::delegate::Delegate;
 use super::membership::{CHANGE_LIMIT, PROPOSED_AGAIN_AFTER};
 use super::refusal::{LEADER_LIMIT, Refusal, until};
 use super::report::MemberFigures;
 use beanpole_member::early::Scope;
+use beanpole_planted::{self as planted, Bug};
 use beanpole_protocol::admin::{Reply, Request};
 use beanpole_queue::{
     Level, LogicalTime, OperatorAction, OperatorOutcome, Part, Precondition, Queue,
@@ -92,12 +94,19 @@ impl Administration {
         self.cluster.ask_leader_patiently(request, is_repeatable).await
     }
 
-    /// Waits until this leader has applied the entries of earlier ones. Before that, it would miss jobs and tubes.
+    /// Waits until this leader has applied everything that was acknowledged, and a quorum has confirmed that. A change
+    /// that finds nothing to do writes no entry, so a deposed leader would report it as done from its stale state.
     pub async fn require_applied(&self) -> Result<(), Refusal> {
-        until(LEADER_LIMIT, || self.cluster.inbox.is_open())
-            .await
-            .then_some(())
-            .ok_or(Refusal::Moved)
+        let cluster = &self.cluster;
+        if !until(LEADER_LIMIT, || cluster.inbox.is_open()).await {
+            return Err(Refusal::Moved);
+        }
+        if !planted::is(Bug::DeposedSelects) {
+            let current =
+                async { cluster.replica.applied_to(confirmed(&cluster.read_index()).await).await };
+            timeout(LEADER_LIMIT, current).await.map_err(|_| Refusal::Moved)?;
+        }
+        Ok(())
     }
 
     /// Has all members apply a change, and returns its outcome.
