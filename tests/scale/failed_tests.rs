@@ -15,8 +15,9 @@ const BUDGET_MIB: u64 = 192;
 const PAGE_MAX: Duration = Duration::from_secs(1);
 const TUBES: u64 = 20;
 
-/// Four times the jobs may take this many times the CPU time: 4 is linear, and 16 quadratic. The smaller run cannot be
-/// a tenth, because most of it would fit into memory, where a job costs several times less than on disk.
+/// Four times the jobs may take this many times the CPU time: 4 is linear, and 16 quadratic. A job in memory costs
+/// several times less than one on disk, so the ratio is too high unless most jobs of the smaller run are on disk too.
+/// That is why it is not a tenth, and why `BEANPOLE_JOBS` should not be much below its default.
 const RATIO_MAX: f64 = 8.0;
 
 /// The jobs that each worker holds when it disconnects.
