@@ -15,12 +15,13 @@ use rand::rngs::SmallRng;
 
 use beanpole_system::{random, task};
 
-/// Shorter sleeps end at once.
-const SLEEP_MIN: Duration = Duration::from_micros(100);
+/// Sleeps up to this length end at once. A longer limit would also catch openraft's tick timer when
+/// its deadline is near, and the timer would fire in a loop until then.
+const SKIPPED_SLEEP: Duration = Duration::from_micros(1);
 
 type Inner<T> = <TokioRuntime as AsyncRuntime>::JoinHandle<T>;
 
-/// tokio without sleeps shorter than [`SLEEP_MIN`].
+/// tokio without sleeps of [`SKIPPED_SLEEP`] or less.
 #[derive(Debug)]
 pub(crate) struct Runtime(TokioRuntime);
 
@@ -46,14 +47,14 @@ impl AsyncRuntime for Runtime {
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {
-        match duration < SLEEP_MIN {
+        match duration <= SKIPPED_SLEEP {
             true => Either::Left(ready(())),
             false => Either::Right(TokioRuntime::sleep(duration)),
         }
     }
 
     fn sleep_until(deadline: Self::Instant) -> Self::Sleep {
-        match deadline < Self::Instant::now() + SLEEP_MIN {
+        match deadline <= Self::Instant::now() + SKIPPED_SLEEP {
             true => Either::Left(ready(())),
             false => Either::Right(TokioRuntime::sleep_until(deadline)),
         }
@@ -90,5 +91,20 @@ impl AsyncRuntime for Runtime {
         F: Future<Output = T>,
     {
         self.0.block_on(future)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn only_the_batching_sleep_ends_before_its_deadline() {
+        let now = <Runtime as AsyncRuntime>::Instant::now;
+        let start = now();
+        Runtime::sleep_until(start + Duration::from_micros(1)).await;
+        assert_eq!(now(), start);
+        Runtime::sleep_until(start + Duration::from_micros(50)).await;
+        assert!(now() >= start + Duration::from_micros(50));
     }
 }

@@ -1,6 +1,7 @@
 //! An operator who buries, moves, clears, copies and kicks jobs, and checks the result each time.
 
 use std::collections::BTreeMap;
+use std::num::NonZeroU32;
 
 use anyhow::{Result, bail, ensure};
 use beanpole_protocol::admin::{
@@ -62,13 +63,16 @@ pub(super) async fn round(cluster: &Cluster, round: u32) -> Result<()> {
     compare(&mut client, &jobs, "clear").await
 }
 
+/// Jobs per step of a command: few, so that faults fall between steps.
+const STEP: u32 = 5;
+
 pub fn all_of(tubes: &str) -> JobSelection {
     JobSelection { tubes: tubes.to_owned(), ..JobSelection::default() }
 }
 
 /// Runs an idempotent command to its end.
 pub async fn change(cluster: &Cluster, selection: JobSelection, change: JobChange) -> Result<()> {
-    let mut step = JobChangeRequest { selection, change, after: None };
+    let mut step = JobChangeRequest { selection, change, after: None, limit: NonZeroU32::new(STEP) };
     loop {
         match cluster.order_at(&cluster.members(), Request::ChangeJobs(step.clone())).await? {
             Reply::JobsChanged(changed) if changed.next.is_none() => return Ok(()),
@@ -86,7 +90,7 @@ async fn copy(
     jobs: usize,
 ) -> Result<()> {
     let change = JobChange::CopyTo(to.to_owned());
-    let step = JobChangeRequest { selection: all_of(from), change, after: None };
+    let step = JobChangeRequest { selection: all_of(from), change, after: None, limit: None };
     let reply = cluster.ask(pick(&cluster.members()), Request::ChangeJobs(step)).await;
     let is_complete = matches!(reply, Some(Reply::JobsChanged(it)) if it.next.is_none());
     let keys = ["current-jobs-ready", "current-jobs-buried"];
