@@ -4,11 +4,16 @@ use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
 use std::os::unix::net::UnixStream;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::runtime::Runtime;
 
-use beanpole_protocol::{Command, Reply, ReplyDecoder, TubeName};
+use beanpole_client::Security;
+use beanpole_protocol::{AUTHORIZED, Command, Credentials, DENIED, Reply, ReplyDecoder, TubeName};
+use beanpole_tls::Tls;
 
 /// How much is read at once, bytes.
 const READ_BYTES: usize = 64 << 10;
@@ -18,6 +23,95 @@ trait Stream: Read + Write {}
 
 impl<S: Read + Write> Stream for S {}
 
+/// The client ports of one queue.
+#[derive(Clone, Debug)]
+pub(crate) struct ClientPorts {
+    /// Names the queue in messages and journals. It does not change while members are down.
+    pub(crate) name: String,
+    /// Each is HOST:PORT or unix:PATH.
+    pub(crate) addresses: Vec<String>,
+    /// The token is part of this, so that it is never sent without TLS.
+    pub(crate) tls: Option<(Arc<Tls>, Option<Credentials>)>,
+}
+
+impl ClientPorts {
+    /// One port without TLS.
+    pub(crate) fn plain(address: &str) -> Self {
+        Self { name: address.to_owned(), addresses: vec![address.to_owned()], tls: None }
+    }
+
+    /// The same settings, for [`beanpole_client`].
+    pub(crate) fn security(&self) -> Security {
+        match self.tls.clone() {
+            None => Security::default(),
+            Some((tls, None)) => Security::default().tls(tls),
+            Some((tls, Some(credentials))) => Security::default().tls(tls).credentials(credentials),
+        }
+    }
+}
+
+/// A TLS connection, made blocking.
+struct Encrypted {
+    stream: beanpole_tls::Stream,
+    runtime: Runtime,
+    limit: Duration,
+}
+
+impl Encrypted {
+    fn open(socket: TcpStream, address: &str, tls: &Tls, limit: Duration) -> io::Result<Self> {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        socket.set_nonblocking(true)?;
+        let stream = wait(&runtime, limit, async {
+            let mut stream = tokio::net::TcpStream::from_std(socket)?.into();
+            tls.dial(&mut stream, address).await.map(|()| stream)
+        });
+        let failed = |error| io::Error::other(format!("TLS handshake failed: {error}"));
+        Ok(Self { stream: stream.map_err(failed)?, runtime, limit })
+    }
+
+    fn authenticate(&mut self, credentials: &Credentials) -> io::Result<()> {
+        self.write_all(&credentials.line())?;
+        let mut reply = [0; AUTHORIZED.len()];
+        let (start, rest) = reply.split_at_mut(DENIED.len());
+        self.read_exact(start)?;
+        if AUTHORIZED.starts_with(start) {
+            return self.read_exact(rest);
+        }
+        let why = match start == DENIED {
+            true => "authentication failed: the token is wrong or revoked",
+            false => "this server does not use tokens: leave out --token-file",
+        };
+        Err(io::Error::new(io::ErrorKind::PermissionDenied, why))
+    }
+}
+
+impl Read for Encrypted {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        wait(&self.runtime, self.limit, self.stream.read(buffer))
+    }
+}
+
+impl Write for Encrypted {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        wait(&self.runtime, self.limit, async {
+            let count = self.stream.write(bytes).await?;
+            self.stream.flush().await.map(|()| count)
+        })
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+fn wait<T>(
+    runtime: &Runtime,
+    limit: Duration,
+    work: impl Future<Output = io::Result<T>>,
+) -> io::Result<T> {
+    runtime.block_on(async { tokio::time::timeout(limit, work).await? })
+}
+
 /// A blocking connection to a client port.
 pub(crate) struct Connection {
     stream: Box<dyn Stream>,
@@ -26,13 +120,13 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    /// Connects to HOST:PORT or unix:PATH. The connection, and each read and write, may take `limit`.
-    pub(crate) fn open(address: &str, limit: Duration) -> io::Result<Self> {
-        Ok(Self {
-            stream: dial(address, limit)?,
-            input: BytesMut::new(),
-            replies: ReplyDecoder::default(),
-        })
+    /// Connects to the first port that accepts. Each attempt, and each read and write, may take `limit`.
+    pub(crate) fn open(ports: &ClientPorts, limit: Duration) -> io::Result<Self> {
+        let mut dialled = Err(io::Error::other("no client address is known"));
+        for address in &ports.addresses {
+            dialled = dialled.or_else(|_| dial(address, ports, limit));
+        }
+        Ok(Self { stream: dialled?, input: BytesMut::new(), replies: ReplyDecoder::default() })
     }
 
     /// Sends commands together and waits for all replies.
@@ -70,13 +164,22 @@ pub(crate) fn tube_names(yaml: &str) -> Vec<TubeName> {
     names.filter_map(|name| TubeName::new(name.trim_matches('"').as_bytes()).ok()).collect()
 }
 
-fn dial(address: &str, limit: Duration) -> io::Result<Box<dyn Stream>> {
+fn dial(address: &str, ports: &ClientPorts, limit: Duration) -> io::Result<Box<dyn Stream>> {
+    if let Some((tls, credentials)) = &ports.tls {
+        let mut stream = Encrypted::open(dial_tcp(address, limit)?, address, tls, limit)?;
+        credentials.iter().try_for_each(|credentials| stream.authenticate(credentials))?;
+        return Ok(Box::new(stream));
+    }
     if let Some(path) = address.strip_prefix("unix:") {
         let stream = UnixStream::connect(path)?;
         stream.set_read_timeout(Some(limit))?;
         stream.set_write_timeout(Some(limit))?;
         return Ok(Box::new(stream));
     }
+    Ok(Box::new(dial_tcp(address, limit)?))
+}
+
+fn dial_tcp(address: &str, limit: Duration) -> io::Result<TcpStream> {
     let mut last = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
     for address in address.to_socket_addrs()? {
         match TcpStream::connect_timeout(&address, limit) {
@@ -84,7 +187,7 @@ fn dial(address: &str, limit: Duration) -> io::Result<Box<dyn Stream>> {
                 stream.set_read_timeout(Some(limit))?;
                 stream.set_write_timeout(Some(limit))?;
                 stream.set_nodelay(true)?;
-                return Ok(Box::new(stream));
+                return Ok(stream);
             }
             Err(error) => last = error,
         }
@@ -102,6 +205,15 @@ impl Fields {
         let pairs = yaml.lines().filter_map(|line| line.split_once(": "));
         let text = |text: &str| text.trim().trim_matches('"').to_owned();
         Self(pairs.map(|(key, value)| (text(key), text(value))).collect())
+    }
+
+    /// All values, with whole numbers as numbers, except for names.
+    pub(crate) fn json(&self) -> serde_json::Value {
+        let value = |key: &str, text: &str| match text.parse::<u64>() {
+            Ok(number) if !["name", "id", "hostname"].contains(&key) => number.into(),
+            _ => serde_json::Value::from(text),
+        };
+        self.0.iter().map(|(key, text)| (key, value(key, text))).collect()
     }
 
     /// Adds a value that the reply does not have.

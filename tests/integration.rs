@@ -22,6 +22,7 @@ mod memory;
 mod metrics;
 mod moving;
 mod released;
+mod remote;
 mod restart;
 mod rules;
 mod scale;

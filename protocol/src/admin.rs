@@ -3,6 +3,8 @@
 
 mod access;
 mod failed;
+mod files;
+mod problems;
 #[cfg(test)]
 mod tests;
 mod tubes;
@@ -20,6 +22,8 @@ pub use self::access::{
 pub use self::failed::{
     FailedGroup, FailedSelection, FailedSummary, FailureReason, FailureStatus, TRASH_PREFIX,
 };
+pub use self::files::{FILE_PIECE_BYTES_MAX, FilePiece, FilesReply, FilesRequest};
+pub use self::problems::{Findings, Problem};
 pub use self::tubes::{
     BodyMatch, HeldJob, JOB_BODY_PIECE_BYTES_MAX, JOB_START_BYTES_MAX, JobBody, JobChange,
     JobChangeRequest, JobDetails, JobRequest, JobSelection, JobSort, JobState, JobStatus,
@@ -124,6 +128,14 @@ pub enum Request {
     Schedules,
     /// Report the memory and disk usage of all reachable members.
     Usage,
+    /// Have all members examine themselves, and list the problems. This takes up to a few seconds.
+    Problems,
+    /// Examine this member only.
+    Findings,
+    /// Report where this member accepts clients without TLS.
+    ClientAddress,
+    /// Read the files of a checkpoint.
+    Files(FilesRequest),
 }
 
 /// Which checkpoint is wanted.
@@ -235,6 +247,20 @@ pub enum Reply {
     },
     /// The answer to [`Request::Access`].
     Access(AccessReply),
+    /// The problems of the cluster.
+    Problems {
+        /// Empty if none was found.
+        problems: Vec<Problem>,
+    },
+    /// The answer to [`Request::Findings`].
+    Findings(Findings),
+    /// The answer to [`Request::ClientAddress`].
+    ClientAddress {
+        /// HOST:PORT or unix:PATH, for processes on the member's host.
+        address: String,
+    },
+    /// The answer to [`Request::Files`].
+    Files(FilesReply),
     /// It is not done.
     Refused {
         /// Why, for people.

@@ -61,11 +61,15 @@ fn file_argument() -> Arg {
 pub(crate) fn create(
     token: &NewToken,
     file: Option<&Path>,
+    is_json: bool,
     output: &mut dyn Write,
 ) -> io::Result<String> {
     let (credentials, line) = make(token);
+    let secret = credentials.rsplit(' ').next();
+    let json = serde_json::json!({"name": token.name, "token": secret, "line": line});
+    let text = if is_json { json.to_string() } else { credentials };
     let mut print = || {
-        let printed = writeln!(output, "{credentials}").and_then(|()| output.flush());
+        let printed = writeln!(output, "{text}").and_then(|()| output.flush());
         printed.map_err(|error| io::Error::other(format!("cannot print the token: {error}")))
     };
     let Some(file) = file else { return print().map(|()| line) };

@@ -1,7 +1,10 @@
-//! Runs `beanpole backup`, `restore`, `recover` and `cluster recover`. Each returns a text for people.
+//! Runs `beanpole backup`, `restore`, `recover` and `cluster recover`.
 
 use std::ffi::OsString;
 use std::io::Write;
+use std::path::Path;
+
+use serde_json::{Value, json};
 
 use super::error::BackupError;
 use super::make::make;
@@ -12,6 +15,13 @@ use super::salvage;
 use crate::cli::cluster::{ClusterArguments, RecoverArguments, utc};
 use crate::cli::{BackupArguments, BackupCommand, RestoreArguments, SalvageArguments};
 use crate::config::data_dir_of_server;
+use beanpole_admin::{AtMember, Route};
+
+/// The result of a command, for people and for `--json`.
+pub(crate) struct Outcome {
+    pub(crate) text: String,
+    pub(crate) json: Value,
+}
 
 /// Makes or checks a backup. An archive is written to `out`. `data_dir` is the value of `BEANPOLE_DATA_DIR`.
 ///
@@ -23,22 +33,32 @@ pub fn back_up(
     data_dir: Option<OsString>,
     out: &mut dyn Write,
 ) -> Result<String, BackupError> {
-    let BackupArguments { to, config, data_dir: flag, stale, command } = arguments;
-    if let Some(BackupCommand::Check { dir }) = command {
-        let (note, backup) = check(&dir)?;
-        let (jobs, tubes) = (backup.jobs(), backup.tubes());
-        return Ok(format!(
-            "The backup is valid. Jobs: {jobs}, tubes: {tubes}.\n{}",
-            described(&note)
-        ));
+    if let Some(BackupCommand::Check { dir }) = &arguments.command {
+        return Ok(verify(dir)?.text);
     }
-    let dir = data_dir_of_server(flag, data_dir, config)?.ok_or(BackupError::NoDirectory)?;
-    let to = to.expect("clap requires it without a command");
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let failed =
-        |source| BackupError::Io { action: "start a runtime for", path: dir.clone(), source };
-    let note = runtime.map_err(failed)?.block_on(make(&dir, &to, stale, out))?;
-    Ok(described(&note))
+    let dir = data_dir_of_server(arguments.data_dir.clone(), data_dir, arguments.config.clone())?;
+    let route = Route::Socket(dir.ok_or(BackupError::NoDirectory)?);
+    Ok(back_up_member(&arguments, &AtMember { route, limit: None }, out)?.text)
+}
+
+/// Makes a backup of any member.
+pub(crate) fn back_up_member(
+    arguments: &BackupArguments,
+    member: &AtMember,
+    out: &mut dyn Write,
+) -> Result<Outcome, BackupError> {
+    let to = arguments.to.as_ref().expect("clap requires it without a command");
+    let note = make(member, to, arguments.stale, out)?;
+    Ok(Outcome { text: described(&note), json: note_json(&note) })
+}
+
+/// Checks a backup.
+pub(crate) fn verify(from: &Path) -> Result<Outcome, BackupError> {
+    let (note, backup) = check(from)?;
+    let (jobs, tubes, mut json) = (backup.jobs(), backup.tubes(), note_json(&note));
+    (json["jobs"], json["tubes"]) = (jobs.into(), tubes.into());
+    let text = format!("The backup is valid. Jobs: {jobs}, tubes: {tubes}.\n{}", described(&note));
+    Ok(Outcome { text, json })
 }
 
 /// Makes a data directory from a backup.
@@ -47,9 +67,15 @@ pub fn back_up(
 ///
 /// [`BackupError`]. The directory is as before.
 pub fn restore(arguments: &RestoreArguments) -> Result<String, BackupError> {
+    Ok(restore_from(arguments)?.text)
+}
+
+/// As [`restore()`].
+pub(crate) fn restore_from(arguments: &RestoreArguments) -> Result<Outcome, BackupError> {
     let Restored { jobs, complete_to_ms } = restore::restore(&arguments.from, &arguments.data_dir)?;
     let (dir, at) = (arguments.data_dir.display(), utc(complete_to_ms));
-    Ok(format!("{dir} has {jobs} jobs, as they were at {at} UTC. Start a server with it."))
+    let text = format!("{dir} has {jobs} jobs, as they were at {at} UTC. Start a server with it.");
+    Ok(Outcome { text, json: json!({"jobs": jobs, "complete_to_ms": complete_to_ms}) })
 }
 
 /// Makes a data directory from a damaged one. First tells `say` what is missing.
@@ -61,7 +87,7 @@ pub fn recover_damaged(
     arguments: &SalvageArguments,
     say: &dyn Fn(&str),
 ) -> Result<String, BackupError> {
-    recover_until(arguments, None, say)
+    Ok(recover_until(arguments, None, say)?.text)
 }
 
 /// Like [`recover_damaged`], but does not apply the log entries from `until` on: only their puts are kept.
@@ -73,14 +99,15 @@ pub(crate) fn recover_until(
     arguments: &SalvageArguments,
     until: Option<u64>,
     say: &dyn Fn(&str),
-) -> Result<String, BackupError> {
+) -> Result<Outcome, BackupError> {
     let SalvageArguments { from, to } = arguments;
     let jobs = salvage::recover_damaged(from, to, until, say)?;
     let (from, to) = (from.display(), to.display());
-    Ok(format!(
+    let text = format!(
         "{to} has {jobs} jobs. Start a server with it, and keep {from} until you have verified \
          the result."
-    ))
+    );
+    Ok(Outcome { text, json: json!({"jobs": jobs}) })
 }
 
 /// Makes a new cluster from a member whose cluster is lost. Tells `say` of damage. `data_dir` is the value
@@ -95,6 +122,16 @@ pub fn recover(
     data_dir: Option<OsString>,
     say: &dyn Fn(&str),
 ) -> Result<String, BackupError> {
+    Ok(recover_member(member, arguments, data_dir, say)?.text)
+}
+
+/// As [`recover`].
+pub(crate) fn recover_member(
+    member: ClusterArguments,
+    arguments: &RecoverArguments,
+    data_dir: Option<OsString>,
+    say: &dyn Fn(&str),
+) -> Result<Outcome, BackupError> {
     let dir = data_dir_of_server(member.data_dir, data_dir, member.config)?;
     let dir = dir.ok_or(BackupError::NoDirectory)?;
     let RecoverArguments { to, confirm } = arguments;
@@ -102,11 +139,18 @@ pub fn recover(
         salvage::recover_member(&dir, to, confirm.as_deref(), say)?;
     let at = utc(complete_to_ms);
     let dir = arguments.to.display();
-    Ok(format!(
+    let text = format!(
         "{dir} has {jobs} jobs, including all writes acknowledged before {at} UTC; later ones may \
          be missing. Start the first member of the new cluster with it, and `add` the others with \
          empty directories."
-    ))
+    );
+    Ok(Outcome { text, json: json!({"jobs": jobs, "complete_to_ms": complete_to_ms}) })
+}
+
+fn note_json(
+    BackupNote { cluster, entry, complete_to_ms, is_confirmed, .. }: &BackupNote,
+) -> Value {
+    json!({"cluster": cluster, "entry": entry, "complete_to_ms": complete_to_ms, "is_confirmed": is_confirmed})
 }
 
 fn described(note: &BackupNote) -> String {

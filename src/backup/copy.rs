@@ -50,17 +50,27 @@ impl<'a> Target<'a> {
 
     /// Copies a file. In a directory, each piece is synced before the next is read: so the disk keeps time for the
     /// log of a server.
-    pub(super) fn add(&mut self, file: &OpenFile) -> Result<(), BackupError> {
-        let mut reader = FileReader { file, offset: 0 };
+    /// `from` must yield exactly `bytes` bytes, or fail.
+    pub(super) fn add(
+        &mut self,
+        path: &Path,
+        bytes: u64,
+        from: impl Read,
+    ) -> Result<(), BackupError> {
         match self {
             Self::Archive(archive) => {
-                archive.append(&file.path, file.bytes, reader).map_err(failed("write", &file.path))
+                archive.append(path, bytes, from).map_err(failed("write", path))
             }
             Self::Directory { disk, dir, .. } => {
-                let path = dir.join(&file.path);
-                copy(disk, &mut reader, &path).map_err(failed("write", &path))
+                let path = dir.join(path);
+                copy(disk, from, &path).map_err(failed("write", &path))
             }
         }
+    }
+
+    /// Copies a file of this host.
+    pub(super) fn add_file(&mut self, file: &OpenFile) -> Result<(), BackupError> {
+        self.add(&file.path, file.bytes, FileReader { file, offset: 0 })
     }
 
     /// Adds the note, and makes everything durable.
@@ -97,13 +107,13 @@ impl Drop for Target<'_> {
     }
 }
 
-fn copy(disk: &Arc<dyn Disk>, from: &mut FileReader<'_>, to: &Path) -> io::Result<()> {
+fn copy(disk: &Arc<dyn Disk>, mut from: impl Read, to: &Path) -> io::Result<()> {
     disk.create_dir(to.parent().ok_or(ErrorKind::InvalidInput)?)?;
     let mut draft = DraftFile::create(disk, to.with_extension("new"))?;
-    let mut piece = vec![0; PIECE_BYTES_MAX];
-    while from.offset < from.file.bytes {
-        let count = from.read(&mut piece)?;
-        draft.append(&piece[..count])?;
+    let mut piece = Vec::with_capacity(PIECE_BYTES_MAX);
+    while from.by_ref().take(PIECE_BYTES_MAX as u64).read_to_end(&mut piece)? > 0 {
+        draft.append(&piece)?;
+        piece.clear();
     }
     draft.publish(to)
 }

@@ -5,14 +5,13 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::copy::Target;
-use super::error::BackupError;
+use super::download::{Asker, Download, unexpected};
+use super::error::{BackupError, failed};
 use super::note::{self, BackupNote};
 use super::salvage::DEPOSED_MAX_MS;
-use beanpole_admin::ask_within;
+use beanpole_admin::{AtMember, Route};
 use beanpole_datadir::{CheckpointFiles, OpenFile};
-use beanpole_protocol::admin::{
-    CheckpointRequest, NewestCheckpoint, REQUEST_LIMIT, Reply, Request,
-};
+use beanpole_protocol::admin::{CheckpointRequest, NewestCheckpoint, Reply, Request};
 use beanpole_system::clock::{Clock, SystemClock};
 use beanpole_system::disk::{Disk, RealDisk};
 
@@ -23,23 +22,31 @@ const ASKED_MAX: u32 = 1000;
 /// open.
 const ATTEMPTS_MAX: u32 = 10;
 
-/// Makes a backup of the running member with the data directory `dir`: in a new directory `to`, or as a tar
+/// The open files of a checkpoint.
+enum Files<'a> {
+    Local(Vec<OpenFile>),
+    Remote(Download<'a>),
+}
+
+/// Makes a backup of a running member: in a new directory `to`, or as a tar
 /// archive written to `out` if that is `-`. Without a majority, `is_stale_enough` accepts what this member has.
 ///
 /// # Errors
 ///
 /// [`BackupError`]. An unfinished directory is removed.
-pub(super) async fn make(
-    dir: &Path,
+pub(super) fn make(
+    member: &AtMember,
     to: &Path,
     is_stale_enough: bool,
     out: &mut dyn Write,
 ) -> Result<BackupNote, BackupError> {
     let disk: Arc<dyn Disk> = Arc::new(RealDisk);
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let asker = Asker { member, runtime: runtime.map_err(failed("start a runtime for", to))? };
     let wall_ms = || SystemClock::new(None).wall_nanos() / 1_000_000;
     let began_at_ms = wall_ms();
     let mut target = Target::new(&disk, to, out, began_at_ms)?;
-    let (checkpoint, files) = open_checkpoint(&disk, dir, is_stale_enough).await?;
+    let (checkpoint, files) = open_checkpoint(&disk, &asker, is_stale_enough)?;
     let now_at_ms = wall_ms();
     let complete_to_ms = match checkpoint.is_confirmed {
         true => began_at_ms,
@@ -49,42 +56,46 @@ pub(super) async fn make(
         }
     };
     let note = BackupNote::new(&checkpoint, complete_to_ms, now_at_ms);
-    for file in files {
-        target.add(&file)?;
+    match files {
+        Files::Local(files) => files.into_iter().try_for_each(|file| target.add_file(&file))?,
+        Files::Remote(download) => download.copy_to(&mut target)?,
     }
     target.finish(&note)?;
     // For metrics. The backup is good without it, and an older release does not know the request.
-    drop(ask_within(dir, &Request::BackedUp { at_ms: wall_ms() }, REQUEST_LIMIT).await);
+    drop(asker.ask(&Request::BackedUp { at_ms: wall_ms() }));
     Ok(note)
 }
 
 /// Has the member make a checkpoint, and opens its files.
-async fn open_checkpoint(
+fn open_checkpoint<'a>(
     disk: &Arc<dyn Disk>,
-    dir: &Path,
+    asker: &'a Asker<'a>,
     is_stale_enough: bool,
-) -> Result<(NewestCheckpoint, Vec<OpenFile>), BackupError> {
+) -> Result<(NewestCheckpoint, Files<'a>), BackupError> {
     let mut request = CheckpointRequest { needed: None, is_stale_enough };
     let mut is_confirmed = None;
     let mut attempts = 0;
     for _ in 0..ASKED_MAX {
-        let reply = ask_within(dir, &Request::Checkpoint(request), REQUEST_LIMIT).await?;
-        let mut checkpoint = match reply {
-            Reply::Checkpoint(checkpoint) => checkpoint,
-            Reply::Refused { reason, .. } => return Err(BackupError::Refused(reason)),
-            _ => {
-                return Err(BackupError::Refused("unexpected response from the member".to_owned()));
-            }
+        let Reply::Checkpoint(mut checkpoint) = asker.ask(&Request::Checkpoint(request))? else {
+            return Err(unexpected());
         };
         checkpoint.is_confirmed = *is_confirmed.get_or_insert(checkpoint.is_confirmed);
         request.needed = Some(checkpoint.needed);
         let Some(index) = checkpoint.newest.filter(|newest| *newest >= checkpoint.needed) else {
             continue;
         };
+        let Route::Socket(dir) = &asker.member.route else {
+            match Download::open(asker, &checkpoint.cluster, index)? {
+                Some(download) => return Ok((checkpoint, Files::Remote(download))),
+                None if attempts < ATTEMPTS_MAX => attempts += 1,
+                None => break,
+            }
+            continue;
+        };
         let cluster = note::cluster(&checkpoint.cluster)?;
         let files = CheckpointFiles { disk: Arc::clone(disk), dir: dir.to_owned(), cluster, index };
         match files.open() {
-            Ok(files) => return Ok((checkpoint, files)),
+            Ok(files) => return Ok((checkpoint, Files::Local(files))),
             Err(error) if error.is_missing() && attempts < ATTEMPTS_MAX => attempts += 1,
             Err(error) => return Err(error.into()),
         }

@@ -1,7 +1,8 @@
 //! `beanpole backup`, `beanpole restore` and `beanpole cluster recover`.
 //!
 //! For a backup, the member makes a checkpoint that has everything clients were told before (`make`), and this
-//! process copies its files (`copy`, `archive`). `note` is the file that says what a backup has; it is written last, so that
+//! process copies its files (`copy`, `archive`), from another host with `download`.
+//! `note` is the file that says what a backup has; it is written last, so that
 //! a backup without it is unfinished. `reading` checks a backup, and `restore` makes a new data directory from it.
 //! `salvage` makes one from a damaged directory, or from that of a member whose cluster is lost. `report` says what that loses.
 //! `command` has the commands.
@@ -9,6 +10,7 @@
 mod archive;
 mod command;
 mod copy;
+mod download;
 mod error;
 mod make;
 mod note;
@@ -17,6 +19,8 @@ mod report;
 mod restore;
 mod salvage;
 
-pub(crate) use command::recover_until;
+pub(crate) use command::{
+    Outcome, back_up_member, recover_member, recover_until, restore_from, verify,
+};
 pub use command::{back_up, recover, recover_damaged, restore};
 pub use error::BackupError;

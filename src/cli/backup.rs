@@ -1,9 +1,8 @@
 //! The arguments of `beanpole backup`, `beanpole restore` and `beanpole recover`.
 
-use std::ffi::OsString;
 use std::path::PathBuf;
 
-use clap::{Arg, CommandFactory, Parser, Subcommand};
+use clap::{Parser, Subcommand};
 
 use crate::config::path_parser;
 
@@ -86,7 +85,6 @@ pub struct RestoreArguments {
                   not modified.\nExit status: 0 done; 1 refused, failed, or nothing is damaged; 5 \
                   bad usage."
 )]
-#[command(arg = until_argument())]
 pub struct SalvageArguments {
     /// The damaged data directory
     #[arg(long, value_name = "DIR", value_parser = path_parser())]
@@ -95,21 +93,4 @@ pub struct SalvageArguments {
     /// The new data directory
     #[arg(long, value_name = "DIR", value_parser = path_parser())]
     pub to: PathBuf,
-}
-
-impl SalvageArguments {
-    /// The value of `--until` in a command line that begins with `recover`.
-    pub(crate) fn until(words: impl Iterator<Item = OsString>) -> Option<u64> {
-        Self::command().try_get_matches_from(words).ok()?.remove_one("until")
-    }
-}
-
-/// `--until` is not a field, because programs that construct [`SalvageArguments`] must keep compiling.
-fn until_argument() -> Arg {
-    let help = "Stop the replay before this log entry. From there on, keep only puts and pauses";
-    Arg::new("until")
-        .long("until")
-        .value_name("INDEX")
-        .value_parser(clap::value_parser!(u64))
-        .help(help)
 }

@@ -7,8 +7,9 @@ use std::sync::Arc;
 use clap::Args;
 
 use crate::config::{ConfigError, PORT_DEFAULT, data_dir_of_server, path_parser, read_dialled};
-use beanpole_admin::{AtMember, Remote, Route};
-use beanpole_client::{Credentials, Security};
+use crate::plain::ClientPorts;
+use beanpole_admin::{AtMember, Client, Remote, RequestError, Route};
+use beanpole_client::Credentials;
 use beanpole_protocol::admin::SOCKET_NAME;
 use beanpole_setup::{Layout, MEMBER_PORT_OFFSET, Profile, SetupError, state_dir};
 use beanpole_system::disk::read_small_file;
@@ -81,7 +82,7 @@ impl ConnectionArguments {
         data_dir: Option<PathBuf>,
     ) -> Result<Option<Target>, ConnectionError> {
         let is_local = config.is_some() || data_dir.is_some();
-        if !self.server.is_empty() || self.profile.is_some() {
+        if self.names_remote() {
             let both = "--server and --profile cannot be combined with --config or --data-dir";
             return if is_local { Err(usage(both)) } else { self.remote().map(Some) };
         }
@@ -98,6 +99,45 @@ impl ConnectionArguments {
             Some(data_dir) => Ok(Some(Target::Local { data_dir })),
             None if !is_local && has_default_profile() => self.remote().map(Some),
             None => Ok(None),
+        }
+    }
+
+    /// Whether the flags name a remote cluster.
+    pub(crate) fn names_remote(&self) -> bool {
+        !self.server.is_empty() || self.profile.is_some()
+    }
+
+    /// Whether the flags name files that are only used with TLS.
+    pub(crate) fn has_files(&self) -> bool {
+        self.tls_ca.is_some() || self.token_file.is_some() || self.tls_certificate.is_some()
+    }
+
+    /// The client port at an address that was typed. Only `tls:HOST:PORT` gets TLS and the token.
+    pub(crate) fn client_port(&self, typed: &str) -> Result<ClientPorts, ConnectionError> {
+        let Some(address) = tls_address(typed) else { return Ok(ClientPorts::plain(typed)) };
+        let profile = self.profile.clone().or_else(|| variable("PROFILE"));
+        let tls = match self.tls()? {
+            Some(tls) => {
+                let token_file = or_variable(&self.token_file, "TOKEN_FILE");
+                (tls, token_file.as_deref().map(read_token).transpose()?)
+            }
+            None if !self.has_files() && (profile.is_some() || has_default_profile()) => {
+                let profile = open_profile(profile.unwrap_or_else(|| DEFAULT_PROFILE.into()))?;
+                (profile.tls, Some(profile.credentials))
+            }
+            None => return Err(usage("TLS needs --tls-ca, or a profile from `beanpole login`")),
+        };
+        Ok(ClientPorts { tls: Some(tls), ..ClientPorts::plain(address) })
+    }
+
+    /// Like [`Self::client_port`], for a command with only one address: the flags for TLS imply the prefix.
+    pub(crate) fn only_client_port(&self, typed: &str) -> Result<ClientPorts, ConnectionError> {
+        match self.has_files() && tls_address(typed).is_none() {
+            true if typed.starts_with("unix:") => {
+                Err(usage("a Unix socket uses neither TLS nor a token"))
+            }
+            true if typed.contains(':') => self.client_port(&format!("tls:{typed}")),
+            _ => self.client_port(typed),
         }
     }
 
@@ -158,16 +198,25 @@ impl Target {
         AtMember { route, limit: None }
     }
 
-    /// The TLS settings and the token for the members' client ports.
-    #[expect(dead_code, reason = "for the commands that use the client port")]
-    pub(crate) fn security(&self) -> Security {
-        match self {
-            Self::Local { .. } => Security::default(),
-            Self::Remote { tls, credentials, .. } => {
-                Security::default().tls(Arc::clone(tls)).credentials(credentials.clone())
-            }
-        }
+    /// Asks the cluster where this process can connect as a client.
+    pub(crate) fn client_ports(&self) -> Result<ClientPorts, RequestError> {
+        let member = Client(self.member());
+        let Self::Remote { tls, credentials, .. } = self else {
+            return Ok(ClientPorts::plain(&block_on(member.client_address())?));
+        };
+        let members = block_on(member.members())?;
+        Ok(ClientPorts {
+            name: members.iter().map(|it| it.address.as_str()).collect::<Vec<_>>().join(","),
+            addresses: members.into_iter().filter_map(|it| it.client_address).collect(),
+            tls: Some((Arc::clone(tls), Some(credentials.clone()))),
+        })
     }
+}
+
+/// The HOST:PORT of an address that is written as `tls:HOST:PORT`.
+pub(crate) fn tls_address(address: &str) -> Option<&str> {
+    // `tls:11300` is a host of that name.
+    address.strip_prefix("tls:").filter(|rest| rest.contains(':'))
 }
 
 /// The directory of a profile: a name without a slash is one of this user's.

@@ -11,14 +11,15 @@ use crate::config::path_parser;
 #[command(
     name = "beanpole demo",
     bin_name = "beanpole demo",
-    about = "Run a local three-member cluster and show its state; Ctrl-C stops it"
+    about = "Run a local three-member cluster with an agent and the console, and show its state; Ctrl-C stops it"
 )]
 pub struct DemoArguments {
     /// The directory for the members' data; existing jobs are kept
     #[arg(long, value_name = "DIR", default_value = "beanpole-demo", value_parser = path_parser())]
     pub dir: PathBuf,
 
-    /// The client port of the first member; the others use the next two. 0 chooses free ports (default:
+    /// The client port of the first member; the others use the next two, the agent the third, and the
+    /// console the 80th after it. 0 chooses free ports (default:
     /// those in DIR, else 11300)
     #[arg(long, value_name = "PORT")]
     pub port: Option<u16>,

@@ -27,9 +27,9 @@ const ANSWER_BYTES_MAX: usize = 4096;
 #[command(
     name = "beanpole health",
     bin_name = "beanpole health",
-    about = "Check the health of the local server, and print its phase",
+    about = "Check the health of a server, and print its phase",
     long_about = None,
-    after_help = "Queries the server's `metrics` port.\nExit status: 0 healthy; 1 not ready; 5 \
+    after_help = "Queries the server's `metrics` port if one is given, or else asks for its status.\nExit status: 0 healthy; 1 not ready; 5 \
                   bad usage; 69 unreachable."
 )]
 pub struct HealthArguments {
@@ -55,7 +55,7 @@ pub enum HealthError {
     /// No address is given.
     #[error(
         "no server specified: pass its metrics address with --metrics ADDR, --config FILE or \
-         BEANPOLE_METRICS"
+         BEANPOLE_METRICS, or the member with --data-dir DIR or --server HOST"
     )]
     NoAddress,
     /// Nobody answers.

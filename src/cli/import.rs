@@ -26,8 +26,8 @@ pub struct ImportArguments {
           required_unless_present_any = ["to", "dry_run"])]
     pub data_dir: Option<PathBuf>,
 
-    /// Put the jobs into the queue of a running beanpole, with new ids. To resume, repeat it in the same
-    /// working directory, where the file `beanpole-import` records the progress
+    /// Put the jobs into the queue of a running beanpole, with new ids: at this client address, or without
+    /// one, in the cluster of the connection options. To resume, repeat it in the same working directory, where the file `beanpole-import` records the progress
     #[arg(long, value_name = "HOST:PORT", conflicts_with = "data_dir", value_parser = read_dialled)]
     pub to: Option<String>,
 

@@ -142,8 +142,22 @@ pub(crate) fn help_or_error(error: &clap::Error) -> Result<Invocation, UsageErro
     if !error.use_stderr() {
         return Ok(Invocation::Help(text));
     }
-    let text = text.strip_prefix("error: ").unwrap_or(&text);
-    Err(UsageError::OfCommand(text.trim_end().to_owned()))
+    // Three lines: what is wrong, with clap's tip, then the usage, and where the help is.
+    let is_cause =
+        |line: &&str| !line.starts_with("Usage: ") && !line.starts_with("For more information");
+    let cause = match text.strip_prefix("error: ") {
+        Some(text) => {
+            let lines =
+                text.lines().take_while(is_cause).map(str::trim).filter(|line| !line.is_empty());
+            lines.collect::<Vec<_>>().join(" ").replace(" tip: ", "; ")
+        }
+        // clap answers a missing subcommand with the whole help.
+        None => "a command is required".to_owned(),
+    };
+    let usage = text.lines().find(|line| line.starts_with("Usage: "));
+    let lines =
+        [cause.as_str()].into_iter().chain(usage).chain(["For more information, try '--help'."]);
+    Err(UsageError::OfCommand(lines.collect::<Vec<_>>().join("\n")))
 }
 
 #[cfg(test)]

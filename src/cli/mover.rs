@@ -11,15 +11,16 @@ use beanpole_protocol::TubeName;
     bin_name = "beanpole move",
     about = "Move jobs from one server to another without downtime",
     long_about = None,
-    after_help = "Either server may be beanstalkd 1.12 or newer. Reserved jobs are skipped: run the command \
+    after_help = "Either server may be beanstalkd 1.12 or newer. If --from or --to is left out, that side is \
+         the cluster of the connection options. Only it and tls: addresses get the token. Reserved jobs are skipped: run the command \
          again when the workers have finished."
 )]
 pub struct MoveArguments {
-    /// The source server, or unix:PATH
+    /// The source server: HOST:PORT, tls:HOST:PORT or unix:PATH
     #[arg(long, value_name = "HOST:PORT")]
     pub from: String,
 
-    /// The target server, or unix:PATH
+    /// The target server: HOST:PORT, tls:HOST:PORT or unix:PATH
     #[arg(long, value_name = "HOST:PORT")]
     pub to: String,
 

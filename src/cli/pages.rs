@@ -8,12 +8,8 @@ use std::path::PathBuf;
 use clap::{Command, CommandFactory, Parser};
 use clap_complete::Shell;
 
-use super::health::HealthArguments;
-use super::line::definition;
-use super::{
-    Arguments, BackupArguments, DemoArguments, ImportArguments, MoveArguments, RestoreArguments,
-    SalvageArguments, TopArguments,
-};
+use super::line::{COMMANDS, definition};
+use super::{Arguments, DemoArguments};
 
 /// `beanpole pages ..`
 #[derive(Debug, Parser)]
@@ -44,18 +40,9 @@ pub fn write(arguments: &PagesArguments) -> io::Result<()> {
 
 /// The server's flags, and the commands, whose arguments [`Invocation`](super::Invocation) reads apart.
 fn program() -> Command {
-    let extended = ["join", "login", "agent", "cluster", "tube", "token"];
-    let extended = extended.into_iter().filter_map(|name| Some(definition(name)?.name(name)));
-    Arguments::command().after_help(None).subcommands(extended).subcommands([
-        DemoArguments::command().name("demo"),
-        TopArguments::command().name("top"),
-        BackupArguments::command().name("backup"),
-        RestoreArguments::command().name("restore"),
-        SalvageArguments::command().name("recover"),
-        ImportArguments::command().name("import"),
-        MoveArguments::command().name("move"),
-        HealthArguments::command().name("health"),
-    ])
+    let commands = COMMANDS.into_iter().filter_map(|name| Some(definition(name)?.name(name)));
+    let demo = DemoArguments::command().name("demo");
+    Arguments::command().after_help(None).subcommands(commands).subcommand(demo)
 }
 
 #[cfg(test)]

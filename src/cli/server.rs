@@ -12,7 +12,7 @@ use super::error::UsageError;
 use crate::config::{Extras, NumberError, PathError, Settings, path_parser};
 
 /// The end of the text of `-h`.
-const OTHER_COMMANDS: &str = "Other commands, each with a --help of its own:
+const OTHER_COMMANDS: &str = "Other commands, described by `beanpole help COMMAND`:
   beanpole demo      Start three members on this machine, to try failures
   beanpole top       Monitor a server: problems, rates and tubes
   beanpole agent     Run a local proxy that keeps client sessions alive during failover
@@ -26,7 +26,7 @@ const OTHER_COMMANDS: &str = "Other commands, each with a --help of its own:
   beanpole import    Import the jobs of beanstalkd
   beanpole move      Move jobs from one server to another without downtime
   beanpole token     Create, list and revoke client tokens
-  beanpole health    Check the health of the local server";
+  beanpole health    Check the health of a server";
 
 /// The server's command line, parsed and not yet checked.
 #[derive(Debug, Parser)]

@@ -14,19 +14,19 @@ use crate::config::path_parser;
     bin_name = "beanpole top",
     about = "Monitor a server: problems, rates and tubes",
     long_about = None,
-    after_help = "Uses `stats`, so it also works with beanstalkd. Pass --config or --data-dir to show the \
-         members of a cluster too."
+    after_help = "Uses `stats`, so it also works with beanstalkd. Without an address, it shows the cluster of the \
+         connection options, or else 127.0.0.1:11300."
 )]
 pub struct TopArguments {
-    /// The server's client address, or unix:PATH
-    #[arg(value_name = "HOST:PORT", default_value = "127.0.0.1:11300")]
+    /// The server's client address: HOST:PORT, tls:HOST:PORT or unix:PATH
+    #[arg(value_name = "HOST:PORT", default_value = "127.0.0.1:11300", hide_default_value = true)]
     pub address: String,
 
-    /// Also show cluster status, from the member with this configuration file
+    /// The member's configuration file
     #[arg(long, value_name = "FILE", conflicts_with = "data_dir", value_parser = path_parser())]
     pub config: Option<PathBuf>,
 
-    /// Also show cluster status, from the member with this data directory (default: BEANPOLE_DATA_DIR)
+    /// The member's data directory (default: BEANPOLE_DATA_DIR)
     #[arg(long, short = 'b', value_name = "DIR", value_parser = path_parser())]
     pub data_dir: Option<PathBuf>,
 

@@ -271,6 +271,18 @@ pub fn read_file(path: &Path) -> Result<Settings, ConfigError> {
     file::read(path).map(|layer| layer.settings())
 }
 
+/// The address for clients in a configuration file, as HOST:PORT or unix:PATH.
+pub(crate) fn client_address_in(file: &Path) -> Result<String, ConfigError> {
+    let mut settings = read_file(file)?;
+    settings.listen.get_or_insert_with(|| "127.0.0.1".to_owned());
+    settings.port.get_or_insert(PORT_DEFAULT);
+    Ok(match address(&settings)? {
+        Address::Unix(path) => format!("unix:{}", path.display()),
+        Address::Tcp { host, port } if host.contains(':') => format!("[{host}]:{port}"),
+        Address::Tcp { host, port } => format!("{host}:{port}"),
+    })
+}
+
 /// The address at which a running server has its metrics, from the same sources as [`Loaded::read`].
 ///
 /// # Errors

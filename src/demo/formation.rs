@@ -57,17 +57,26 @@ pub(super) async fn serving(
     mut check: impl FnMut() -> Result<(), DemoError>,
 ) -> Result<(), DemoError> {
     for place in places {
-        let mut tries = 0;
-        while TcpStream::connect(place.client_address()).await.is_err() {
-            check()?;
-            tries += 1;
-            if tries == TRIES_MAX {
-                return Err(slow(place, "serving"));
-            }
-            tokio::time::sleep(PAUSE).await;
+        if !accepts(&place.client_address(), &mut check).await? {
+            return Err(slow(place, "serving"));
         }
     }
     Ok(())
+}
+
+/// Waits until `address` accepts a connection, and returns whether it has in time.
+pub(super) async fn accepts<E>(
+    address: &str,
+    mut check: impl FnMut() -> Result<(), E>,
+) -> Result<bool, E> {
+    for _ in 0..TRIES_MAX {
+        if TcpStream::connect(address).await.is_ok() {
+            return Ok(true);
+        }
+        check()?;
+        tokio::time::sleep(PAUSE).await;
+    }
+    Ok(false)
 }
 
 /// Waits until `is_so` accepts the status of a member.

@@ -23,12 +23,19 @@ const CHOICES_MAX: u32 = 1000;
 /// The length of the secret, bytes; it is written in hexadecimal.
 const SECRET_BYTES: usize = 32;
 
+/// The ports of the agent and the console, from the client port of the first member.
+const AGENT_PORT_OFFSET: u16 = 3;
+const CONSOLE_PORT_OFFSET: u16 = 80;
+
 const CONFIG_NAME: &str = "config.toml";
 
 /// The directory of a demo. It is locked until this is dropped.
 pub(super) struct Layout {
     pub(super) dir: PathBuf,
     pub(super) places: Vec<Place>,
+    /// The demo also works without these two.
+    pub(super) agent_port: Result<u16, DemoError>,
+    pub(super) console_port: Result<u16, DemoError>,
     _lock: Box<dyn DiskLock>,
 }
 
@@ -77,7 +84,10 @@ impl Layout {
         for number in 1..=MEMBERS {
             places.push(place(&dir, number, port, &secret, &mut ports)?);
         }
-        Ok(Self { dir, places, _lock: lock })
+        let first = places[0].client_port;
+        let [agent_port, console_port] = [AGENT_PORT_OFFSET, CONSOLE_PORT_OFFSET]
+            .map(|offset| ports.take(first.checked_add(offset).filter(|_| port != Some(0))));
+        Ok(Self { dir, places, agent_port, console_port, _lock: lock })
     }
 }
 

@@ -1,4 +1,4 @@
-//! `beanpole demo`: a cluster of three members on this machine, to try failures.
+//! `beanpole demo`: a cluster of three members with an agent and the console on this machine, to try failures.
 //!
 //! `layout` makes the files, `process` starts and stops the members, `formation` forms the cluster, and `watch`
 //! prints what happens. The members run as in production: the demo uses only their admin sockets, and restarts
@@ -24,7 +24,7 @@ use crate::signals::Signals;
 use beanpole_system::clock::{Clock, SystemClock};
 use beanpole_system::disk::{Disk, RealDisk, replace_file};
 pub use error::DemoError;
-use layout::{Layout, Place};
+use layout::{Layout, MEMBERS, Place};
 use process::Process;
 pub use process::end_with_parent;
 use screen::tell;
@@ -77,16 +77,26 @@ pub fn run(arguments: &DemoArguments) -> Result<(), DemoError> {
 
 /// Starts the members, makes them a cluster, and prints what happens to it. Completes only with an error.
 async fn show(layout: &Layout, processes: &mut Vec<Process>) -> Result<(), DemoError> {
+    let console = address_for("the console", &layout.console_port);
     for place in &layout.places {
-        processes.push(Process::start(place)?);
+        // The first member starts as the leader, so it is the one that gets killed.
+        let console = console.as_deref().filter(|_| place.number == MEMBERS);
+        processes.push(Process::member(place, console)?);
     }
     tell(&format!("starting three members in {}", layout.dir.display()));
-    let mut check = || processes.iter_mut().try_for_each(Process::check);
+    let mut check =
+        || processes.iter_mut().zip(&layout.places).try_for_each(|(it, place)| it.check(place));
     let ids = formation::form(&layout.places, &mut check).await?;
     formation::serving(&layout.places, &mut check).await?;
     let listed: Vec<_> = layout.places.iter().zip(&ids).zip(&*processes).map(listed).collect();
+    let mut others = Vec::from_iter(start_agent(layout, processes).await?);
+    let id = ids.last().copied().unwrap_or_default();
+    others
+        .extend(console.map(|address| {
+            format!("console: http://{address}/, read-only, served by member {id}")
+        }));
     write_list(&layout.dir, &listed)?;
-    introduce(&listed);
+    introduce(&listed, &others);
     let clock = SystemClock::new(None);
     let start = clock.boot_nanos();
     let mut watcher = Watcher::default();
@@ -98,6 +108,29 @@ async fn show(layout: &Layout, processes: &mut Vec<Process>) -> Result<(), DemoE
         }
         tokio::time::sleep(WATCH_PAUSE).await;
     }
+}
+
+/// The address with this port, or a warning.
+fn address_for(what: &str, port: &Result<u16, DemoError>) -> Option<String> {
+    let warn = |error: &_| tell(&format!("warning: the demo runs without {what}: {error}"));
+    port.as_ref().map(|port| format!("127.0.0.1:{port}")).map_err(warn).ok()
+}
+
+/// Adds the agent to `processes`, after the members. Returns the line that introduces it.
+async fn start_agent(
+    layout: &Layout,
+    processes: &mut Vec<Process>,
+) -> Result<Option<String>, DemoError> {
+    let Some(address) = address_for("an agent", &layout.agent_port) else { return Ok(None) };
+    let log = layout.dir.join("agent.log");
+    let mut agent = Process::agent(&layout.places, &address, &log)?;
+    if formation::accepts(&address, || agent.ended().map_or(Ok(()), Err)).await != Ok(true) {
+        tell(&format!("warning: the demo runs without an agent: see {}", log.display()));
+        return Ok(None);
+    }
+    let (pid, log) = (agent.pid(), log.display());
+    processes.push(agent);
+    Ok(Some(format!("agent: clients on {address} survive a failover, pid {pid}, log {log}")))
 }
 
 fn listed<'a>(((place, id), process): ((&'a Place, &u64), &Process)) -> Listed<'a> {
@@ -112,12 +145,13 @@ fn listed<'a>(((place, id), process): ((&'a Place, &u64), &Process)) -> Listed<'
     }
 }
 
-fn introduce(listed: &[Listed<'_>]) {
+fn introduce(listed: &[Listed<'_>], others: &[String]) {
     for member in listed {
         let Listed { id, client_address, pid, log, .. } = member;
         let log = log.display();
         tell(&format!("member {id}: clients on {client_address}, pid {pid}, log {log}"));
     }
+    others.iter().for_each(|line| tell(line));
     let Some(Listed { id, config, .. }) = listed.first() else { return };
     let config = shell_word(config);
     let program = shell_word(&program());

@@ -1,7 +1,9 @@
-//! Starts and stops the members, each a process of its own.
+//! Starts and stops the members and the agent, each a process of its own.
 
+use std::ffi::OsStr;
 use std::io;
 use std::os::unix::process::CommandExt;
+use std::path::Path;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
@@ -22,39 +24,53 @@ const END_PAUSE: Duration = Duration::from_millis(50);
 const TAIL_LINES: usize = 5;
 const LOG_BYTES_MAX: u64 = 16 << 20;
 
-/// A member that was started. Killed when dropped.
+/// A member or the agent. Killed when dropped, and by the kernel when the thread that started it ends.
 pub(super) struct Process {
-    place: Place,
+    /// For messages.
+    name: String,
     child: Child,
     status: Option<ExitStatus>,
 }
 
 impl Process {
-    /// Starts a member. The kernel kills it when this thread ends. The log of its last run is kept as
-    /// `log.old`.
-    pub(super) fn start(place: &Place) -> Result<Self, DemoError> {
-        let failed = |action, source| DemoError::Io { action, path: place.log.clone(), source };
-        match RealDisk.rename(&place.log, &place.log.with_extension("old")) {
+    /// Starts a member, which also serves the console if it gets an address for that.
+    pub(super) fn member(place: &Place, console: Option<&str>) -> Result<Self, DemoError> {
+        let mut arguments = vec!["--config".as_ref(), place.config.as_os_str()];
+        arguments.extend(
+            console.into_iter().flat_map(|it| ["--console", "--metrics", it]).map(OsStr::new),
+        );
+        Self::start(format!("member {}", place.number), &arguments, &place.log)
+    }
+
+    pub(super) fn agent(places: &[Place], listen: &str, log: &Path) -> Result<Self, DemoError> {
+        let members = places.iter().map(Place::client_address).collect::<Vec<_>>().join(",");
+        let arguments = ["agent", "--members", &members, "--listen", listen].map(OsStr::new);
+        Self::start("the agent".to_owned(), &arguments, log)
+    }
+
+    /// The log of the last run is kept with the extension `old`.
+    fn start(name: String, arguments: &[&OsStr], log: &Path) -> Result<Self, DemoError> {
+        let failed = |action, source| DemoError::Io { action, path: log.to_owned(), source };
+        match RealDisk.rename(log, &log.with_extension("old")) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
                 return Err(failed("rename", error));
             }
             _ => {}
         }
-        let log = create_output_file(&place.log).map_err(|source| failed("create", source))?;
+        let log = create_output_file(log).map_err(|source| failed("create", source))?;
         let program =
             std::env::current_exe().map_err(|source| failed("find the executable of", source))?;
         let mut command = Command::new(program);
-        command.arg("--config").arg(&place.config);
-        command.arg("--end-with-parent").arg(std::process::id().to_string());
+        command.args(arguments).arg("--end-with-parent").arg(std::process::id().to_string());
         // Variables would override the configuration files of all three.
         setting_variables().for_each(|name| {
             command.env_remove(name);
         });
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
-        // In a process group of its own, the member gets no Ctrl-C: the demo stops it.
+        // In a process group of its own, it gets no Ctrl-C: the demo stops it.
         command.process_group(0);
-        let child = command.spawn().map_err(|source| failed("start the member of", source))?;
-        Ok(Self { place: place.clone(), child, status: None })
+        let child = command.spawn().map_err(|source| failed("start the process of", source))?;
+        Ok(Self { name, child, status: None })
     }
 
     pub(super) fn pid(&self) -> u32 {
@@ -70,10 +86,10 @@ impl Process {
         self.status
     }
 
-    /// Fails with the end of its log if it has ended.
-    pub(super) fn check(&mut self) -> Result<(), DemoError> {
+    /// Fails with the end of its log if the member at `place` has ended.
+    pub(super) fn check(&mut self, place: &Place) -> Result<(), DemoError> {
         let Some(status) = self.ended() else { return Ok(()) };
-        let Place { number, log, .. } = self.place.clone();
+        let Place { number, log, .. } = place.clone();
         let text = read_small_file(&log, LOG_BYTES_MAX).map(|file| file.bytes).unwrap_or_default();
         let text = String::from_utf8_lossy(&text);
         let lines: Vec<_> = text.lines().collect();
@@ -116,7 +132,7 @@ pub(super) async fn stop(processes: &mut Vec<Process>) {
         tokio::time::sleep(END_PAUSE).await;
     }
     for process in processes.drain(..) {
-        tell(&format!("member {} did not stop in time: killed", process.place.number));
+        tell(&format!("{} did not stop in time: killed", process.name));
     }
 }
 

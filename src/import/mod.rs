@@ -29,6 +29,7 @@ pub use self::error::ImportError;
 use self::progress::Progress;
 use self::summary::Summary;
 use crate::cli::ImportArguments;
+use crate::plain::ClientPorts;
 
 /// Runs the command, and prints what was found and done to `out`.
 ///
@@ -36,7 +37,17 @@ use crate::cli::ImportArguments;
 ///
 /// [`ImportError`]. No data directory was made then. A running server may have got some of the jobs.
 pub fn run(arguments: &ImportArguments, out: &mut dyn Write) -> Result<(), ImportError> {
-    let ImportArguments { from, data_dir, to, dry_run, skip_damaged } = arguments;
+    run_with(arguments, arguments.to.as_deref().map(ClientPorts::plain).as_ref(), false, out)
+}
+
+/// As [`run`]. `to` replaces the address in the arguments.
+pub(crate) fn run_with(
+    arguments: &ImportArguments,
+    to: Option<&ClientPorts>,
+    is_json: bool,
+    out: &mut dyn Write,
+) -> Result<(), ImportError> {
+    let ImportArguments { from, data_dir, dry_run, skip_damaged, .. } = arguments;
     let disk: Arc<dyn Disk> = Arc::new(RealDisk);
     let clock: Arc<dyn Clock> = Arc::new(SystemClock::new(None));
     let progress = Progress::new(Arc::clone(&clock));
@@ -48,8 +59,12 @@ pub fn run(arguments: &ImportArguments, out: &mut dyn Write) -> Result<(), Impor
     progress.begin("counting jobs");
     let summary = Summary::of(&log, &survey)?;
     progress.end();
-    let text = summary.text(&log, &survey, clock.wall_nanos());
-    write!(out, "{text}").map_err(ImportError::Print)?;
+    match (is_json, dry_run) {
+        (false, _) => write!(out, "{}", summary.text(&log, &survey, clock.wall_nanos())),
+        (true, true) => writeln!(out, "{}", summary.json(&survey, None)),
+        (true, false) => Ok(()),
+    }
+    .map_err(ImportError::Print)?;
     if *dry_run {
         return Ok(());
     }
@@ -61,19 +76,20 @@ pub fn run(arguments: &ImportArguments, out: &mut dyn Write) -> Result<(), Impor
         skipped::keep(disk.as_ref(), dir, &survey.damage)?;
     }
     progress.begin("importing");
-    let done = match (target, to) {
+    let (count, text) = match (target, to) {
         (Some(target), _) => {
             let dir = target.path().display().to_string();
             write_store(target, &clock, &log, &survey, &summary)?;
-            format!("imported into {dir}. Start a server there: beanpole -b {dir}")
+            (survey.jobs(), format!("imported into {dir}. Start a server there: beanpole -b {dir}"))
         }
-        (None, Some(address)) => {
-            let count = server::put(address, &log, &survey, &summary, &clock)?;
-            format!("put {count} jobs; {} were already imported", survey.jobs() - count)
+        (None, Some(ports)) => {
+            let count = server::put(ports, &log, &survey, &summary, &clock)?;
+            (count, format!("put {count} jobs; {} were already imported", survey.jobs() - count))
         }
         (None, None) => unreachable!("the command line has one of them"),
     };
     progress.end();
+    let done = if is_json { summary.json(&survey, Some(count)).to_string() } else { text };
     writeln!(out, "{done}").map_err(ImportError::Print)
 }
 

@@ -13,6 +13,7 @@ use super::ImportError;
 use super::journal::Journal;
 use super::summary::Summary;
 use crate::mover::probe;
+use crate::plain::ClientPorts;
 
 /// The most jobs in a batch, and the length of their bodies at which it ends, bytes.
 pub(super) const BATCH_JOBS_MAX: usize = 256;
@@ -25,17 +26,17 @@ const NANOS_PER_SECOND: u64 = 1_000_000_000;
 
 /// Puts all jobs that are not there yet. Returns their number.
 pub(super) fn put(
-    address: &str,
+    ports: &ClientPorts,
     log: &Log,
     survey: &Survey,
     summary: &Summary,
     clock: &Arc<dyn Clock>,
 ) -> Result<u64, ImportError> {
-    let journal = Journal::open(address, log, survey, Arc::clone(clock))?;
+    let journal = Journal::open(&ports.name, log, survey, Arc::clone(clock))?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(ImportError::Runtime)?;
     runtime.block_on(async {
-        let client = Client::connect([address], Options::default())?;
+        let client = Client::connect_with(&ports.addresses, Options::default(), ports.security())?;
         let jobs = log.jobs(survey, true);
         let mut target =
             Target { session: client.session().await?, used: None, clock: clock.as_ref() };

@@ -5,6 +5,7 @@ use std::fmt::Write;
 
 use beanpole_binlog::{Log, Span, State, Survey};
 use beanpole_protocol::TubeName;
+use serde_json::json;
 
 use super::ImportError;
 use crate::cli::aligned;
@@ -49,6 +50,19 @@ impl Summary {
             tally.oldest = Some(tally.oldest.map_or(created, |oldest| oldest.min(created)));
         }
         Ok(summary)
+    }
+
+    /// For scripts. `imported` is the number of jobs that this run has imported.
+    pub(super) fn json(&self, survey: &Survey, imported: Option<u64>) -> serde_json::Value {
+        let tube = |(name, Tally { ready, delayed, buried, .. }): (&TubeName, &Tally)| json!({"name": name.as_str(), "ready": ready, "delayed": delayed, "buried": buried});
+        json!({
+            "jobs": survey.jobs(),
+            "tubes": self.tubes.iter().map(tube).collect::<Vec<_>>(),
+            "truncated": survey.torn.len(),
+            "damaged": survey.damage.len(),
+            "imported": imported.unwrap_or(0),
+            "is_dry_run": imported.is_none(),
+        })
     }
 
     /// For people. `now` is the time since 1970, nanoseconds.

@@ -19,6 +19,7 @@ use self::job::Taken;
 use self::same_queue::is_same_queue;
 use self::server::Server;
 use crate::cli::MoveArguments;
+use crate::plain::ClientPorts;
 use beanpole_protocol::{Command, PutKey, Reply, TubeName};
 use beanpole_system::clock::{Clock, SystemClock};
 use beanpole_system::stderr;
@@ -48,34 +49,56 @@ const STATES: [(Command, &str); 3] = [
 ///
 /// [`MoveError`]. The command can be repeated.
 pub fn run(arguments: &MoveArguments, out: &mut impl Write) -> Result<(), MoveError> {
-    let mut from = Server::connect(&arguments.from)?;
-    let mut to = Server::connect(&arguments.to)?;
-    let origin = from.fields(&Command::Stats)?.text("id").to_owned();
-    if is_same_queue(&mut from, &mut to)? {
-        return Err(MoveError::Same);
-    }
-    writeln!(out, "Jobs get new ids, and their ages and counters are reset.")?;
-    let mut mover = Mover { from, to, origin };
-    let mut moved = 0;
-    // Clients may put jobs meanwhile.
-    loop {
-        let before = moved;
-        for tube in mover.tubes(&arguments.tube)? {
-            moved += mover.move_tube(&tube)?;
+    let [from, to] = [&arguments.from, &arguments.to].map(|address| ClientPorts::plain(address));
+    Order { from, to, tubes: &arguments.tube, is_dry_run: false, is_json: false }.run(out)
+}
+
+/// A move with all its options.
+pub(crate) struct Order<'a> {
+    pub(crate) from: ClientPorts,
+    pub(crate) to: ClientPorts,
+    /// All if it is empty.
+    pub(crate) tubes: &'a [TubeName],
+    pub(crate) is_dry_run: bool,
+    pub(crate) is_json: bool,
+}
+
+impl Order<'_> {
+    /// As [`run`].
+    pub(crate) fn run(&self, out: &mut impl Write) -> Result<(), MoveError> {
+        let Self { tubes, is_dry_run, is_json, .. } = *self;
+        let mut from = Server::connect(&self.from)?;
+        let mut to = Server::connect(&self.to)?;
+        let origin = from.fields(&Command::Stats)?.text("id").to_owned();
+        if is_same_queue(&mut from, &mut to)? {
+            return Err(MoveError::Same);
         }
-        if moved == before {
-            break;
+        if !is_json {
+            writeln!(out, "Jobs get new ids, and their ages and counters are reset.")?;
         }
+        let mut mover = Mover { from, to, origin };
+        let (verb, jobs) = match is_dry_run {
+            true => ("Would be moved", mover.count(tubes, &STATES.map(|(_, key)| key))?),
+            false => ("Moved", mover.move_tubes(tubes)? as u64),
+        };
+        let reserved = mover.count(tubes, &["current-jobs-reserved"])?;
+        let json =
+            serde_json::json!({"jobs": jobs, "reserved": reserved, "is_dry_run": is_dry_run});
+        match is_json {
+            true => writeln!(out, "{json}")?,
+            false => writeln!(
+                out,
+                "{verb}: {jobs}. Not moved, because workers have reserved them: {reserved}."
+            )?,
+        }
+        if tubes.is_empty() && !is_dry_run && mover.may_have_hidden_jobs()? {
+            stderr::print(
+                "warning: the source still has jobs, and tubes that this client has no permission for. \
+                 Repeat the command with look=* and work=* before you stop the source\n",
+            );
+        }
+        Ok(())
     }
-    let reserved = mover.reserved(&arguments.tube)?;
-    writeln!(out, "Moved: {moved}. Not moved, because workers have reserved them: {reserved}.")?;
-    if arguments.tube.is_empty() && mover.may_have_hidden_jobs()? {
-        stderr::print(
-            "warning: the source still has jobs, and tubes that this client has no permission for. \
-             Repeat the command with look=* and work=* before you stop the source\n",
-        );
-    }
-    Ok(())
 }
 
 struct Mover {
@@ -91,6 +114,20 @@ impl Mover {
         match chosen {
             [] => self.from.tubes(),
             chosen => Ok(chosen.to_vec()),
+        }
+    }
+
+    /// Moves jobs until a pass finds none, because clients may put more meanwhile. Returns how many.
+    fn move_tubes(&mut self, chosen: &[TubeName]) -> Result<usize, MoveError> {
+        let mut moved = 0;
+        loop {
+            let before = moved;
+            for tube in self.tubes(chosen)? {
+                moved += self.move_tube(&tube)?;
+            }
+            if moved == before {
+                return Ok(moved);
+            }
         }
     }
 
@@ -250,13 +287,13 @@ impl Mover {
         Command::Key(PutKey::new(&key).expect("it has letters, digits and a slash"))
     }
 
-    /// How many jobs workers have reserved at the source.
-    fn reserved(&mut self, chosen: &[TubeName]) -> Result<u64, MoveError> {
-        let mut reserved = 0;
+    /// The sum of these statistics over the tubes of the source.
+    fn count(&mut self, chosen: &[TubeName], keys: &[&str]) -> Result<u64, MoveError> {
+        let mut jobs = 0;
         for tube in self.tubes(chosen)? {
             let fields = self.from.fields(&Command::StatsTube(tube))?;
-            reserved += fields.number("current-jobs-reserved");
+            jobs += keys.iter().map(|key| fields.number(key)).sum::<u64>();
         }
-        Ok(reserved)
+        Ok(jobs)
     }
 }

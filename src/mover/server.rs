@@ -6,7 +6,7 @@ use bytes::BytesMut;
 
 use super::error::MoveError;
 use super::probe;
-use crate::plain::{Connection, Fields, tube_names};
+use crate::plain::{ClientPorts, Connection, Fields, tube_names};
 use beanpole_protocol::{Command, Reply, TubeName};
 
 /// How long a reply may take. beanpole lets puts wait for up to 10 s when it is short of memory.
@@ -19,9 +19,9 @@ pub(super) struct Server {
 }
 
 impl Server {
-    /// Connects to HOST:PORT or unix:PATH.
-    pub(super) fn connect(address: &str) -> Result<Self, MoveError> {
-        let connection = Connection::open(address, REPLY_LIMIT)
+    pub(super) fn connect(ports: &ClientPorts) -> Result<Self, MoveError> {
+        let address = &ports.name;
+        let connection = Connection::open(ports, REPLY_LIMIT)
             .map_err(|source| MoveError::Server { address: address.to_owned(), source })?;
         Ok(Self { address: address.to_owned(), connection })
     }

@@ -4,7 +4,10 @@ use std::io::stdout;
 use std::process::ExitCode;
 
 use super::serve::serve;
-use super::status::{EXIT_ADDRESS, EXIT_FAILED, answered, end, print, say, setup_status, told};
+use super::status::{
+    EXIT_ADDRESS, EXIT_FAILED, answered, end, keep_files_private, print, say, setup_status, told,
+};
+use super::tools;
 use crate::access::token;
 use crate::agent::{self, AgentError};
 use crate::cli::cluster::{self, ClusterArguments, ClusterCommand, CommandError, certificates};
@@ -16,7 +19,7 @@ use crate::config::LogFormat;
 use crate::setup::agents::{self, Start};
 use crate::setup::members::{self, Prepared};
 use crate::setup::tokens;
-use crate::{backup, logging};
+use crate::{backup, demo, logging};
 use beanpole_planted::Bug;
 use beanpole_setup::SetupError;
 use beanpole_system::stderr;
@@ -37,13 +40,17 @@ pub(super) fn run(line: Line, bug: Option<Bug>) -> ExitCode {
             at(&shared, |target| answered(tube::run_line(&line, target.member(), &mut stdout())))
         }
         Line::Token(line, shared) => manage_tokens(line, &shared),
-        Line::Agent(arguments, enrolment) => keep_sessions(arguments, enrolment),
+        Line::Agent(arguments, enrolment, parent) => match parent.map(demo::end_with_parent) {
+            Some(Err(error)) => end(EXIT_FAILED, &error),
+            _ => keep_sessions(arguments, enrolment),
+        },
+        Line::Tool(tool, shared) => tools::run(tool, &shared),
     }
 }
 
 /// Runs a command at the cluster that its options name.
 fn at(shared: &Shared, command: impl FnOnce(&Target) -> ExitCode) -> ExitCode {
-    match shared.connection.target(shared.config.clone(), shared.data_dir.clone()) {
+    match shared.target() {
         Ok(Some(target)) => command(&target),
         Ok(None) => answered(Err(CommandError::NoDirectory)),
         Err(error) => end(EXIT_USAGE, &error),
@@ -78,10 +85,9 @@ fn run_member(prepared: Result<Prepared, SetupError>, bug: Option<Bug>) -> ExitC
 fn manage(arguments: ClusterArguments, shared: &Shared) -> ExitCode {
     match &arguments.command {
         ClusterCommand::Recover(recover) => {
-            // Only the user may read the bodies of jobs.
-            rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o077));
+            keep_files_private();
             let (recover, data_dir) = (recover.clone(), std::env::var_os("BEANPOLE_DATA_DIR"));
-            told(backup::recover(arguments, &recover, data_dir, &say))
+            told(backup::recover_member(arguments, &recover, data_dir, &say), shared.json)
         }
         ClusterCommand::Certificates(wanted) => said(certificates::run(wanted)),
         _ => at(shared, |target| {
@@ -105,7 +111,7 @@ fn manage_tokens(line: TokenLine, shared: &Shared) -> ExitCode {
                 false => tokens::target(shared),
             };
             match target {
-                Ok(None) => said(token::create(&token, file.as_deref(), out)),
+                Ok(None) => said(token::create(&token, file.as_deref(), json, out)),
                 Ok(Some(target)) => {
                     match block_on(tokens::create(&target.member(), &token, json, out)) {
                         Ok(Err(refusal)) => end(EXIT_FAILED, &refusal),

@@ -3,7 +3,7 @@
 use std::io::Write;
 use std::process::ExitCode;
 
-use crate::backup::BackupError;
+use crate::backup::{BackupError, Outcome};
 use crate::cli::EXIT_USAGE;
 use crate::cli::cluster::CommandError;
 use crate::server::RunError;
@@ -56,10 +56,19 @@ pub(super) fn say(text: &str) {
     stderr::print(&format!("{text}\n"));
 }
 
-pub(super) fn told(done: Result<String, BackupError>) -> ExitCode {
+/// Lets only the user read new files, because they contain the bodies of jobs.
+pub(super) fn keep_files_private() {
+    rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o077));
+}
+
+pub(super) fn told(done: Result<Outcome, BackupError>, is_json: bool) -> ExitCode {
     match done {
-        Ok(text) => {
-            say(&text);
+        Ok(Outcome { text, json }) => {
+            if is_json {
+                print(&format!("{json}\n"))
+            } else {
+                say(&text)
+            }
             ExitCode::SUCCESS
         }
         Err(error @ (BackupError::Config(_) | BackupError::NoDirectory)) => end(EXIT_USAGE, &error),

@@ -18,7 +18,7 @@ use beanpole_setup::{Layout, Secret};
 /// cluster, and the one that is found without options has a manual set-up.
 pub(crate) fn target(shared: &Shared) -> Result<Option<Target>, ConnectionError> {
     let is_named = shared.config.is_some() || shared.data_dir.is_some();
-    let target = shared.connection.target(shared.config.clone(), shared.data_dir.clone())?;
+    let target = shared.target()?;
     Ok(target.filter(|target| match target {
         Target::Local { data_dir } => is_named || Layout::has_credentials(data_dir),
         Target::Remote { .. } => true,

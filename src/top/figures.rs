@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
 
-use crate::plain::{Connection, Fields, tube_names};
+use crate::plain::{ClientPorts, Connection, Fields, tube_names};
 use beanpole_protocol::{Command, Reply};
 
 /// How long a connection or a reply may take.
@@ -37,9 +37,8 @@ pub(super) struct Asker {
 }
 
 impl Asker {
-    /// Connects to HOST:PORT or unix:PATH.
-    pub(super) fn connect(address: &str) -> io::Result<Self> {
-        Ok(Self { connection: Connection::open(address, ANSWER_LIMIT)? })
+    pub(super) fn connect(ports: &ClientPorts) -> io::Result<Self> {
+        Ok(Self { connection: Connection::open(ports, ANSWER_LIMIT)? })
     }
 
     /// Asks for everything. `at` is the present time. `waits` has the time for which the next ready job has

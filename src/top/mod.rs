@@ -8,7 +8,6 @@ mod screen;
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
-use std::path::PathBuf;
 use std::sync::mpsc::{Receiver, SyncSender, TryRecvError, sync_channel};
 use std::thread;
 use std::time::Duration;
@@ -26,8 +25,9 @@ use self::screen::{Choice, Style, View};
 use crate::cli::TopArguments;
 use crate::cli::cluster::shown;
 use crate::config::{ConfigError, data_dir_of_server};
-use beanpole_admin::{AtMember, Client};
-use beanpole_protocol::admin::{RefusedPuts, Reply};
+use crate::plain::{ClientPorts, Fields};
+use beanpole_admin::{AtMember, Client, RequestError, Route};
+use beanpole_protocol::admin::{ClusterStatus, RefusedPuts, Reply};
 use beanpole_system::clock::{Clock, SystemClock};
 
 /// How often keys are looked at.
@@ -61,7 +61,8 @@ pub enum TopError {
 /// One answer of the server.
 struct Look {
     figures: io::Result<Figures>,
-    members: String,
+    /// `None` if no member is asked.
+    status: Option<Result<ClusterStatus, RequestError>>,
 }
 
 /// Shows the server until the user quits. `data_dir` is the value of `BEANPOLE_DATA_DIR`.
@@ -75,13 +76,28 @@ pub fn run(
     out: &mut impl Write,
 ) -> Result<(), TopError> {
     let dir = data_dir_of_server(arguments.data_dir.clone(), data_dir, arguments.config.clone())?;
+    let member = dir.map(|dir| AtMember { route: Route::Socket(dir), limit: None });
+    watch(arguments, ClientPorts::plain(&arguments.address), member, false, out)
+}
+
+/// As [`run`], for the server at `ports`. `member` adds what `stats` does not have.
+pub(crate) fn watch(
+    arguments: &TopArguments,
+    ports: ClientPorts,
+    member: Option<AtMember>,
+    is_json: bool,
+    out: &mut impl Write,
+) -> Result<(), TopError> {
     let (sender, looks) = sync_channel(1);
-    let (address, every) = (arguments.address.clone(), Duration::from_secs(arguments.every));
+    let (name, every) = (ports.name.clone(), Duration::from_secs(arguments.every));
     // It ends with the process, or when nobody wants its looks.
     thread::Builder::new()
         .name("asking".to_owned())
-        .spawn(move || ask(&address, dir, every, &sender))?;
-    let mut top = Top::new(&arguments.address);
+        .spawn(move || ask(&ports, member, every, &sender))?;
+    if is_json {
+        return looks.iter().take(1).try_for_each(|look| print_json(&name, look, out));
+    }
+    let mut top = Top::new(&name);
     if arguments.once {
         return top.print_one(&looks, out);
     }
@@ -93,24 +109,36 @@ pub fn run(
     Ok(shown?)
 }
 
+/// Prints the counters of one look. Scripts can compute rates from two of them.
+fn print_json(address: &str, look: Look, out: &mut impl Write) -> Result<(), TopError> {
+    let figures =
+        look.figures.map_err(|source| TopError::Silent { address: address.to_owned(), source })?;
+    let json = serde_json::json!({
+        "server": figures.server.json(),
+        "tubes": figures.tubes.values().map(Fields::json).collect::<Vec<_>>(),
+        "tubes_left_out": figures.left_out,
+        "refusals": figures.refused,
+        "cluster": look.status.and_then(Result::ok),
+    });
+    Ok(writeln!(out, "{json}")?)
+}
+
 /// Asks the server again and again.
-fn ask(address: &str, dir: Option<PathBuf>, every: Duration, looks: &SyncSender<Look>) {
+fn ask(ports: &ClientPorts, member: Option<AtMember>, every: Duration, looks: &SyncSender<Look>) {
     let clock = SystemClock::new(None);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.expect("a runtime without threads can be made");
-    let member = dir.map(|dir| {
-        Client(AtMember { route: beanpole_admin::Route::Socket(dir), limit: Some(ADMIN_LIMIT) })
-    });
+    let member = member.map(|member| Client(AtMember { limit: Some(ADMIN_LIMIT), ..member }));
     let mut asker = None;
     loop {
         // An older release does not report waits.
         let waits = member.as_ref().and_then(|it| runtime.block_on(it.waits()).ok());
-        let mut figures = look(&mut asker, address, &clock, &waits.unwrap_or_default());
-        let members = member.as_ref().map(|it| runtime.block_on(members(it))).unwrap_or_default();
+        let mut figures = look(&mut asker, ports, &clock, &waits.unwrap_or_default());
+        let status = member.as_ref().map(|it| runtime.block_on(it.status()));
         if let (Ok(figures), Some(member)) = (&mut figures, &member) {
             figures.refused = runtime.block_on(refused(member));
         }
-        if looks.send(Look { figures, members }).is_err() {
+        if looks.send(Look { figures, status }).is_err() {
             return;
         }
         thread::sleep(every);
@@ -120,13 +148,13 @@ fn ask(address: &str, dir: Option<PathBuf>, every: Duration, looks: &SyncSender<
 /// Connects if there is no connection.
 fn look(
     asker: &mut Option<Asker>,
-    address: &str,
+    ports: &ClientPorts,
     clock: &dyn Clock,
     waits: &BTreeMap<String, u64>,
 ) -> io::Result<Figures> {
     let mut connected = match asker.take() {
         Some(asker) => asker,
-        None => Asker::connect(address)?,
+        None => Asker::connect(ports)?,
     };
     let figures = connected.look(Duration::from_nanos(clock.boot_nanos()), waits)?;
     *asker = Some(connected);
@@ -141,14 +169,6 @@ async fn refused(member: &Client<AtMember>) -> Vec<String> {
     });
     let recent = recent.iter().filter(|refusals| refusals.seconds_ago < 60);
     puts.chain(recent.map(|refusals| format!("refused: {refusals}"))).collect()
-}
-
-/// The members as this one sees them.
-async fn members(member: &Client<AtMember>) -> String {
-    match member.status().await {
-        Ok(status) => shown(&Reply::Status(status)),
-        Err(error) => error.to_string(),
-    }
 }
 
 struct Top<'a> {
@@ -175,7 +195,11 @@ impl<'a> Top<'a> {
     }
 
     fn take(&mut self, look: Look) {
-        self.members = look.members;
+        self.members = match look.status {
+            Some(Ok(status)) => shown(&Reply::Status(status)),
+            Some(Err(error)) => error.to_string(),
+            None => String::new(),
+        };
         match look.figures {
             Ok(figures) => {
                 self.before = self.last.replace(figures);

@@ -48,7 +48,7 @@ fn a_usage_error_names_the_program_and_shows_the_usage() {
         let program = target.program().expect("it has just run");
         let first = ended.stderr.lines().next().unwrap_or_default();
         assert_eq!(first, format!("{}: unknown flag: -x", program.display()));
-        assert!(ended.stderr.lines().any(|line| line.trim_start().starts_with("-b")));
+        assert!(ended.stderr.lines().any(|line| line.starts_with("Us")), "{}", ended.stderr);
     });
 }
 

@@ -4,6 +4,7 @@
 mod cluster_tests;
 mod config_tests;
 mod flag_tests;
+mod line_tests;
 mod log_tests;
 mod manifest_tests;
 mod move_tests;

@@ -1,5 +1,6 @@
 //! Tests what the documentation says about the demo.
 
+use std::net::TcpListener;
 use std::process::{Command, Stdio};
 use std::thread;
 use std::time::Duration;
@@ -7,7 +8,8 @@ use std::time::Duration;
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::running::{Demo, Member, runs};
-use crate::support::{PATIENCE, now};
+use crate::metrics::get_until;
+use crate::support::{Client, PATIENCE, free_port, now};
 
 #[test]
 fn three_members_are_one_queue_and_end_with_the_demo() {
@@ -73,10 +75,11 @@ fn a_second_demo_in_the_same_directory_goes_on() {
 fn members_end_with_a_demo_that_is_killed() {
     let mut demo = Demo::start();
     let members = three(&demo);
+    let agent = demo.number("agent:", "pid ");
     demo.signal(Signal::KILL);
     demo.wait_for_end();
     let deadline = now() + PATIENCE;
-    while members.iter().any(|member| runs(member.pid)) {
+    while runs(agent) || members.iter().any(|member| runs(member.pid)) {
         assert!(now() < deadline, "members outlive the demo: {members:?}");
         thread::sleep(Duration::from_millis(20));
     }
@@ -144,6 +147,38 @@ fn commands_that_are_printed_work_when_they_are_copied() {
     member.wait().expect("a child can be waited for");
     let shown = String::from_utf8_lossy(&status.stdout);
     assert!(shown.contains(&format!("member {}: ", killed.id)), "{shown}{status:?}");
+}
+
+#[test]
+fn the_agent_and_the_console_are_at_the_printed_addresses() {
+    let mut demo = Demo::start();
+    let mut client = Client::tcp(demo.number("agent:", "127.0.0.1:")).expect("the agent accepts");
+    assert_eq!(client.ask("use through-agent").expect("it answers"), "USING through-agent");
+    assert_eq!(client.put("0 0 60", b"x").expect("it answers"), "INSERTED 1");
+    get_until(demo.number("console:", "127.0.0.1:"), "/tubes", |page| {
+        page.body.contains("through-agent")
+    });
+    let agent = demo.number("agent:", "pid ");
+    assert_eq!(demo.end().code(), Some(0), "{}", demo.output());
+    assert!(!runs(agent));
+}
+
+#[test]
+fn busy_ports_of_the_agent_and_the_console_are_only_warnings() {
+    let bind = |port: u16| TcpListener::bind(("127.0.0.1", port)).ok();
+    let occupy = |port: u16| {
+        (port..port + 3).try_for_each(|port| bind(port).map(drop))?;
+        Some((port, [bind(port + 3)?, bind(port + 80)?]))
+    };
+    let (port, _busy) =
+        (0..100).find_map(|_| occupy(12_000 + free_port() % 7000)).expect("ports are free");
+    let mut demo = Demo::start_in(tempfile::tempdir().expect("a directory can be made"), port);
+    demo.wait_for_words(&format!("warning: the demo runs without an agent: port {}", port + 3));
+    demo.wait_for_words(&format!("warning: the demo runs without the console: port {}", port + 80));
+    assert_eq!(
+        Demo::connect(&demo.members[0]).put("0 0 60", b"x").expect("it answers"),
+        "INSERTED 1"
+    );
 }
 
 fn three(demo: &Demo) -> [Member; 3] {

@@ -40,7 +40,7 @@ impl Demo {
     ///
     /// It does not.
     pub(super) fn start() -> Self {
-        Self::start_in(tempfile::tempdir().expect("a temporary directory can be made"))
+        Self::start_in(tempfile::tempdir().expect("a temporary directory can be made"), 0)
     }
 
     /// Ends the demo, and starts another in the same directory.
@@ -49,13 +49,14 @@ impl Demo {
         let dir = tempfile::tempdir().expect("a temporary directory can be made");
         let dir = std::mem::replace(&mut self.dir, dir);
         drop(self);
-        Self::start_in(dir)
+        Self::start_in(dir, 0)
     }
 
-    fn start_in(dir: TempDir) -> Self {
+    /// Starts a demo with this `--port`.
+    pub(super) fn start_in(dir: TempDir, port: u16) -> Self {
         let output = File::create(dir.path().join("output")).expect("the directory is writable");
         let mut command = Command::new(Target::Beanpole.program().expect("it was built"));
-        command.args(["demo", "--port", "0", "--dir"]).arg(dir.path().join(DEMO_DIR));
+        command.args(["demo", "--port", &port.to_string(), "--dir"]).arg(dir.path().join(DEMO_DIR));
         let process = Process::logging(&mut command, output).expect("the program can be started");
         let mut demo = Self { process, dir, members: Vec::new() };
         demo.wait("demo.json", |demo| demo.list_path().is_file());
@@ -68,6 +69,16 @@ impl Demo {
     /// Waits until the demo has printed `words`.
     pub(super) fn wait_for_words(&mut self, words: &str) {
         self.wait(words, |demo| demo.output().contains(words));
+    }
+
+    /// The number that the demo prints after `words`, in the line that begins with `start`.
+    pub(super) fn number<T: std::str::FromStr>(&mut self, start: &str, words: &str) -> T {
+        self.wait_for_words("Kill one");
+        let output = self.output();
+        let rest = output.lines().find_map(|line| line.strip_prefix(start)?.split_once(words));
+        let number = rest
+            .and_then(|(_, rest)| rest.split(|it: char| !it.is_ascii_digit()).next()?.parse().ok());
+        number.unwrap_or_else(|| panic!("no {start}: {output}"))
     }
 
     /// Waits until the demo has printed a leader that is not `other`.

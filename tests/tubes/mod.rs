@@ -41,7 +41,7 @@ fn of(tubes: &str) -> JobSelection {
 
 /// One page.
 fn page(data: &Path, selection: &JobSelection, sort: JobSort, after: Option<String>) -> JobsPage {
-    let request = JobsRequest { selection: selection.clone(), sort, after };
+    let request = JobsRequest { selection: selection.clone(), sort, after, limit: None };
     match ask(data, &Request::Jobs(request)) {
         Reply::Jobs(page) => page,
         other => panic!("no page: {other:?}"),

@@ -7,7 +7,7 @@ use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWrite
 use tokio::time::timeout;
 
 use beanpole_protocol::admin::{
-    AccessRequest, Administrator, MESSAGE_BYTES_MAX, REQUEST_LIMIT, Reply, Request,
+    AccessRequest, Administrator, FilesRequest, MESSAGE_BYTES_MAX, REQUEST_LIMIT, Reply, Request,
 };
 
 /// A connection is closed if it sends nothing, or does not read its reply, for this long.
@@ -59,6 +59,9 @@ fn is_logged(request: &Request) -> bool {
         Request::Status
         | Request::Check
         | Request::Access(AccessRequest::Members | AccessRequest::Tokens { .. })
+        | Request::Problems
+        | Request::ClientAddress
+        | Request::Files(FilesRequest::Read { .. } | FilesRequest::Close { .. })
         | Request::Waits
         | Request::Refusals
         | Request::Tubes(_)

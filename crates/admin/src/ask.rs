@@ -14,7 +14,7 @@ use beanpole_protocol::admin::{MESSAGE_BYTES_MAX, REQUEST_LIMIT, Reply, Request,
 /// After [`REQUEST_LIMIT`], a member has this much more time to answer that the request took too long.
 const GRACE: Duration = Duration::from_secs(5);
 
-/// How long a member may take for `status` and `check`. It waits for the leader for at most a second.
+/// How long a member may take for `status` and `check`. It waits for other members for less than that.
 const LOOK_LIMIT: Duration = Duration::from_secs(5);
 
 /// Why there is no answer. For a remote member, `path` is its address.
@@ -71,7 +71,7 @@ pub enum AskError {
 /// How long a member may take for its answer.
 pub(super) fn limit_of(request: &Request) -> Duration {
     match request {
-        Request::Status | Request::Check => LOOK_LIMIT,
+        Request::Status | Request::Check | Request::Problems | Request::ClientAddress => LOOK_LIMIT,
         _ => REQUEST_LIMIT + GRACE,
     }
 }

@@ -1,16 +1,17 @@
 //! Typed requests, and paging, for the command line and the console.
 
 use std::collections::BTreeMap;
+use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use super::ask::{AskError, ask_within, limit_of};
 use super::remote::Remote;
 use beanpole_protocol::admin::{
-    ClusterStatus, FailedSelection, FailedSummary, JobChangeRequest, JobDetails, JobRequest,
-    JobsChanged, JobsPage, JobsRequest, MemberUsage, PatternRules, PauseRequest, PutRequest,
-    REPEATED_MAX, RecentRefusals, RefusedPuts, Reply, Request, RulesChange, ScheduleStatus,
-    TubeStatus, TubesPage, TubesRequest, WorkersPage,
+    AccessReply, AccessRequest, ClusterStatus, FailedSelection, FailedSummary, JobChangeRequest,
+    JobDetails, JobRequest, JobsChanged, JobsPage, JobsRequest, MemberAddresses, MemberUsage,
+    PatternRules, PauseRequest, Problem, PutRequest, REPEATED_MAX, RecentRefusals, RefusedPuts,
+    Reply, Request, RulesChange, ScheduleStatus, TubeStatus, TubesPage, TubesRequest, WorkersPage,
 };
 
 /// The member has refused a request, for this reason.
@@ -154,6 +155,13 @@ impl<T: Transport> Client<T> {
         schedules() -> Vec<ScheduleStatus>: Request::Schedules, Reply::Schedules { schedules } => schedules;
         /// The memory and disk usage of the members that answer.
         usage() -> Vec<MemberUsage>: Request::Usage, Reply::Usage { members } => members;
+        /// The problems that the members find.
+        problems() -> Vec<Problem>: Request::Problems, Reply::Problems { problems } => problems;
+        /// Where the member accepts clients without TLS.
+        client_address() -> String: Request::ClientAddress, Reply::ClientAddress { address } => address;
+        /// The addresses of all members.
+        members() -> Vec<MemberAddresses>:
+            Request::Access(AccessRequest::Members), Reply::Access(AccessReply::Members { members, .. }) => members;
         /// One step of a bulk command.
         change(step: JobChangeRequest) -> JobsChanged:
             Request::ChangeJobs(step), Reply::JobsChanged(changed) => changed;
@@ -183,6 +191,7 @@ impl<T: Transport> Client<T> {
     ) -> Result<TubesPage, T::Error> {
         let mut all = TubesPage::default();
         loop {
+            request.limit = NonZeroUsize::new(limit - all.tubes.len());
             let page = self.tubes(request.clone()).await?;
             all.matching = all.matching.max(page.matching);
             all.tubes.extend(page.tubes);
@@ -205,6 +214,7 @@ impl<T: Transport> Client<T> {
     ) -> Result<JobsPage, T::Error> {
         let mut all = JobsPage::default();
         loop {
+            request.limit = NonZeroUsize::new(limit - all.jobs.len());
             let page = self.jobs(request.clone()).await?;
             all.looked_at += page.looked_at;
             all.jobs.extend(page.jobs);
@@ -235,9 +245,10 @@ impl<T: Transport> Client<T> {
     }
 }
 
+/// Shortens the list of a member that has ignored the limit. Its cursor would skip items, so `next` becomes empty.
 fn cut<I>(items: &mut Vec<I>, next: &mut Option<String>, limit: usize) {
     if items.len() > limit {
         items.truncate(limit);
-        next.get_or_insert_default();
+        *next = Some(String::new());
     }
 }

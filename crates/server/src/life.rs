@@ -90,8 +90,8 @@ impl Life {
             node = starting => node?,
             () = self.control.stopped(|| hub.drain()) => return Ok(()),
         };
-        let operator =
-            Operator::new(Arc::clone(&hub), node.administration(), self.options.enrolment.clone());
+        let (member, disk) = (node.administration(), Arc::clone(&self.machine.disk));
+        let operator = Operator::new(Arc::clone(&hub), member, &self.options, disk, plain.name());
         remote.inspect(|remote| remote.answer_with(&operator));
         self.control.answer_with(Some(Arc::clone(&operator) as _));
         if let Some(admin) = admin {

@@ -36,11 +36,11 @@ fn requests_are_those_that_releases_send() {
         "backed-up": Request::BackedUp { .. } => Request::BackedUp { at_ms: 1_790_000_000_000 },
         "tubes": Request::Tubes(_) => {
             let after = Some("90:mail".into());
-            Request::Tubes(TubesRequest { pattern: "mail.*".into(), sort: TubeSort::Wait, after })
+            Request::Tubes(TubesRequest { pattern: "mail.*".into(), sort: TubeSort::Wait, after, limit: None })
         },
         "jobs": Request::Jobs(_) => {
             let after = Some("900:7".into());
-            Request::Jobs(JobsRequest { selection: selection(), sort: JobSort::Age, after })
+            Request::Jobs(JobsRequest { selection: selection(), sort: JobSort::Age, after, limit: None })
         },
         "job": Request::Job(_) => Request::Job(JobRequest { id: 7, offset: 32_768 }),
         "workers": Request::Workers => Request::Workers,

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::num::NonZeroU32;
+use std::num::{NonZeroU32, NonZeroUsize};
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde::{Deserialize, Serialize};
@@ -32,6 +32,9 @@ pub struct TubesRequest {
     pub sort: TubeSort,
     /// `next` of the page before.
     pub after: Option<String>,
+    /// The most items in this page, if less than [`PAGE_MAX`]. Members before 0.3.0 ignore it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub limit: Option<NonZeroUsize>,
 }
 
 /// The order of tubes. All but `name` begin with the largest.
@@ -138,6 +141,9 @@ pub struct JobsRequest {
     pub sort: JobSort,
     /// `next` of the page before.
     pub after: Option<String>,
+    /// The most items in this page, if less than [`PAGE_MAX`]. Members before 0.3.0 ignore it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub limit: Option<NonZeroUsize>,
 }
 
 /// The order of jobs.

@@ -52,7 +52,7 @@ pub enum ClusterCommand {
         #[arg(value_name = "ADDRESS", value_parser = read_dialled)]
         addresses: Vec<String>,
     },
-    /// Show the members, the leader and replication progress
+    /// Show the members, the leader, replication progress, and problems with their fixes
     Status,
     /// Add a new node to the cluster
     Add {

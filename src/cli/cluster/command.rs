@@ -9,7 +9,9 @@ use super::table;
 use crate::cli::connection::block_on;
 use crate::config::{ConfigError, data_dir_of_server};
 use beanpole_admin::{AskError, AtMember, Route, status_when};
-use beanpole_protocol::admin::{LimitsRequest, PHASE_SERVING, Reply, Request};
+use beanpole_protocol::admin::{
+    ClusterStatus, Contact, LimitsRequest, PHASE_SERVING, Problem, Reply, Request, Role,
+};
 
 /// Why there is no answer.
 #[derive(Debug, thiserror::Error)]
@@ -65,6 +67,13 @@ pub(crate) fn run_at(
     out: &mut dyn Write,
 ) -> Result<bool, CommandError> {
     block_on(async {
+        match arguments.command {
+            ClusterCommand::Status => return status(member, arguments.json, out).await,
+            ClusterCommand::Remove { member: id } => {
+                return remove(member, id, arguments.json, out).await;
+            }
+            _ => {}
+        }
         let mut is_done = show(
             &ask(member, &request(&arguments.command)).await?,
             arguments.json,
@@ -85,6 +94,69 @@ pub(crate) fn run_at(
             is_done = show(&ask(member, &add).await?, arguments.json, table::text, out)?;
         }
         Ok(is_done)
+    })
+}
+
+/// The status with its problems.
+#[derive(serde::Serialize)]
+struct Report {
+    #[serde(flatten)]
+    status: Reply,
+    /// `None` if the member cannot look for them: it is waiting, or older than 0.3.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    problems: Option<Vec<Problem>>,
+}
+
+async fn status(
+    member: &AtMember,
+    is_json: bool,
+    out: &mut dyn Write,
+) -> Result<bool, CommandError> {
+    let status = ask(member, &Request::Status).await?;
+    if !matches!(status, Reply::Status(_)) {
+        return show(&status, is_json, table::text, out);
+    }
+    let problems = match member.ask(&Request::Problems).await {
+        Ok(Reply::Problems { problems }) => Some(problems),
+        Ok(_) => None,
+        Err(error) => {
+            drop(writeln!(io::stderr(), "warning: cannot look for problems: {error}"));
+            None
+        }
+    };
+    let text = |Report { status, problems }: &Report| {
+        table::text(status) + &table::problems(problems.as_deref().unwrap_or_default())
+    };
+    print(&Report { status, problems }, is_json, text, out).map(|()| true)
+}
+
+async fn remove(
+    member: &AtMember,
+    id: u64,
+    is_json: bool,
+    out: &mut dyn Write,
+) -> Result<bool, CommandError> {
+    // Beforehand, because a member that removes itself exits.
+    let before = ask(member, &Request::Status).await?;
+    let is_done =
+        show(&ask(member, &Request::Remove { member: id }).await?, is_json, table::text, out)?;
+    if let (Reply::Status(before), true) = (before, is_done) {
+        drop(fragility(&before, id).map(|warning| writeln!(io::stderr(), "{warning}")));
+    }
+    Ok(is_done)
+}
+
+/// A warning if one more failure would stop the cluster, once `removed` has left it.
+fn fragility(status: &ClusterStatus, removed: u64) -> Option<String> {
+    let voters = status.members.iter().filter(|it| it.id != removed && it.role != Role::Learner);
+    let is_down = |contact| matches!(contact, Contact::Silent | Contact::Dead);
+    let (all, up) = (voters.clone().count(), voters.filter(|it| !is_down(it.contact)).count());
+    (up <= all / 2 + 1).then(|| {
+        format!(
+            "warning: the cluster can no longer survive the failure of a member: {up} of {all} voters are \
+             reachable, and a quorum needs {}. Add a member",
+            all / 2 + 1
+        )
     })
 }
 

@@ -8,7 +8,8 @@ use serde::Serialize;
 use beanpole_admin::text::{escaped, is_safe};
 use beanpole_protocol::admin::{
     CheckpointStatus, ClusterStatus, HistoryStatus, HoldsBack, LimitStatus, LimitsMemory,
-    LimitsStatus, MemberStatus, MemoryStatus, PHASE_WAITING, Reply, ShareStatus, StartStatus,
+    LimitsStatus, MemberStatus, MemoryStatus, PHASE_WAITING, Problem, Reply, ShareStatus,
+    StartStatus,
 };
 use beanpole_system::memory::tables_advice;
 
@@ -22,6 +23,14 @@ const HEADINGS: [&str; 8] =
 /// comes from other members.
 pub(crate) fn text(reply: &Reply) -> String {
     escaped(&raw_text(reply), |char| char == '\n' || is_safe(char))
+}
+
+/// The lines that follow a status, each after a newline.
+pub(super) fn problems(problems: &[Problem]) -> String {
+    let lines = |Problem { text, fix, .. }: &Problem| {
+        format!("\nPROBLEM: {}\n    fix: {}", escaped(text, is_safe), escaped(fix, is_safe))
+    };
+    problems.iter().map(lines).collect()
 }
 
 fn raw_text(reply: &Reply) -> String {

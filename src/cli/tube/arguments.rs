@@ -247,7 +247,7 @@ pub struct ChosenJobs {
     pub contains: Option<String>,
 
     /// Do not ask for confirmation
-    #[arg(long)]
+    #[arg(long, short)]
     pub yes: bool,
 }
 

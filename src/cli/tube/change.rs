@@ -25,6 +25,32 @@ const LAST_STEP_LIMIT: Duration = Duration::from_secs(5);
 /// With a limited rate, the jobs of one second are spread over this many steps.
 const STEPS_PER_SECOND: u32 = 10;
 
+/// The result of a command that changes jobs.
+pub(super) enum Outcome {
+    Changed(JobsChanged),
+    DryRun(Count),
+}
+
+impl Outcome {
+    pub(super) fn jobs(&self) -> u64 {
+        match self {
+            Self::Changed(JobsChanged { jobs, .. }) | Self::DryRun(Count { jobs, .. }) => *jobs,
+        }
+    }
+}
+
+/// The jobs that a command would change.
+#[derive(serde::Serialize)]
+#[serde(tag = "reply", rename = "dry-run")]
+pub(super) struct Count {
+    jobs: u64,
+    /// The count has stopped at [`COUNTED_MAX`].
+    is_lower_bound: bool,
+    /// The number with its tubes, for people.
+    #[serde(skip)]
+    pub(super) text: String,
+}
+
 /// Changes jobs, after a question unless it `is_confirmed`. `rate` is in jobs per second.
 pub(super) async fn change(
     member: &Member,
@@ -32,11 +58,18 @@ pub(super) async fn change(
     change: JobChange,
     is_confirmed: bool,
     rate: Option<NonZeroU32>,
-) -> Result<JobsChanged, RequestError> {
+) -> Result<Outcome, RequestError> {
     let selection = changeable(selection, &change)?;
     let done = done(&change);
-    if !is_confirmed {
+    if member.flags.is_dry_run {
         let count = count(member, &selection, &change).await?;
+        return Ok(Outcome::DryRun(Count {
+            text: format!("{} would be {done}", count.text),
+            ..count
+        }));
+    }
+    if !is_confirmed {
+        let count = count(member, &selection, &change).await?.text;
         if !stdin().is_terminal() {
             let reason = format!(
                 "{count} would be {done}, but this is not a terminal: pass --yes to confirm"
@@ -54,7 +87,7 @@ pub(super) async fn change(
     if ended.is_err() && changed.jobs > 0 {
         say(&format!("jobs {done} before the interruption: {}\n", changed.jobs));
     }
-    ended.map(|()| changed)
+    ended.map(|()| Outcome::Changed(changed))
 }
 
 /// Sends steps until there are no more jobs, or somebody stops it: `next` is left then.
@@ -134,7 +167,7 @@ async fn count(
     member: &Member,
     selection: &JobSelection,
     change: &JobChange,
-) -> Result<String, RequestError> {
+) -> Result<Count, RequestError> {
     let JobSelection { tubes, states, ids, older_than, contains, failed } = selection;
     let is_unfiltered = ids.is_empty() && older_than.is_none() && contains.is_none();
     let skips_unknown = matches!(change, JobChange::Retry { unknown_to: None });
@@ -160,7 +193,8 @@ async fn count(
     let tubes = failed.as_ref().map_or(tubes, |failed| &failed.tubes);
     let noun = if count == 1 { "job" } else { "jobs" };
     let place = if tubes.is_empty() { String::new() } else { format!(" of {tubes}") };
-    Ok(format!("{at_least}{count} {noun}{place}"))
+    let text = format!("{at_least}{count} {noun}{place}");
+    Ok(Count { jobs: count, is_lower_bound: !at_least.is_empty(), text })
 }
 
 /// What happens to the jobs.

@@ -13,6 +13,7 @@ use beanpole_protocol::admin::{
 };
 
 use super::arguments::{TubeArguments, TubeCommand, pattern};
+use super::change::{Count, Outcome};
 use super::line::{Command, CommandLine};
 use super::member::{Member, tell_of_more};
 use super::rules::RulesReport;
@@ -49,12 +50,12 @@ pub(crate) fn run_line(
     member: AtMember,
     out: &mut dyn Write,
 ) -> Result<bool, CommandError> {
-    let (member, command) = (Member::new(member), &line.command);
+    let (member, command) = (Member::new(member, line.flags.clone()), &line.command);
     let answered = block_on(async {
         match command {
             Command::Released { command, inherit } => answer(&member, command, *inherit).await,
             Command::Failed(failed) => failed.run(&member).await.map(Answer::Reply),
-            Command::Retry(retry) => retry.run(&member).await.map(Answer::Reply),
+            Command::Retry(retry) => retry.run(&member).await.map(Answer::from),
         }
     });
     let is_raw =
@@ -70,6 +71,9 @@ pub(crate) fn run_line(
                 matches!(&reply, Reply::JobsChanged(changed) if changed.next.is_some());
             Ok(is_done && !is_stopped)
         }
+        Ok(Answer::DryRun(count)) => {
+            print(&count, line.json, |it| it.text.clone(), out).map(|()| true)
+        }
         Ok(Answer::Rules(report)) => {
             print(&report, line.json, RulesReport::text, out).map(|()| true)
         }
@@ -84,6 +88,16 @@ pub(crate) fn run_line(
 enum Answer {
     Reply(Reply),
     Rules(RulesReport),
+    DryRun(Count),
+}
+
+impl From<Outcome> for Answer {
+    fn from(outcome: Outcome) -> Self {
+        match outcome {
+            Outcome::Changed(changed) => Self::Reply(Reply::JobsChanged(changed)),
+            Outcome::DryRun(count) => Self::DryRun(count),
+        }
+    }
 }
 
 /// Asks the member for all that the command needs.
@@ -94,10 +108,10 @@ async fn answer(
 ) -> Result<Answer, RequestError> {
     Ok(Answer::Reply(match command {
         TubeCommand::List { tubes, sort, limit } => {
-            let request =
-                TubesRequest { pattern: pattern(tubes.as_ref()), sort: *sort, after: None };
+            let (pattern, after) = (pattern(tubes.as_ref()), member.flags.after.clone());
+            let request = TubesRequest { pattern, sort: *sort, after, limit: None };
             let page = member.client.first_tubes(request, *limit).await?;
-            tell_of_more(page.next.is_some(), *limit);
+            tell_of_more(page.next.as_deref(), *limit);
             Reply::Tubes(page)
         }
         TubeCommand::Jobs { tubes, filter, list } => {
@@ -117,9 +131,9 @@ async fn answer(
         | TubeCommand::Move { jobs, .. }
         | TubeCommand::Copy { jobs, .. } => {
             let change = change_of(command).expect("these commands change jobs");
-            Reply::JobsChanged(
-                change::change(member, jobs.selection(), change, jobs.yes, None).await?,
-            )
+            return Ok(change::change(member, jobs.selection(), change, jobs.yes, None)
+                .await?
+                .into());
         }
         TubeCommand::Put { tube, body, priority, delay, ttr } => {
             let (priority, delay, ttr) = (*priority, *delay, *ttr);

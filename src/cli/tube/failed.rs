@@ -9,7 +9,7 @@ use beanpole_protocol::admin::{FailedSelection, FailureReason, JobChange, JobSel
 use beanpole_protocol::{TubeName, TubePattern};
 
 use super::arguments::{ChosenJobs, Filter, JobList, pattern, read_tube, word};
-use super::change;
+use super::change::{self, Outcome};
 use super::member::Member;
 use crate::progress::say;
 
@@ -31,15 +31,11 @@ pub(super) struct FailedArguments {
     #[command(flatten)]
     filter: Filter,
 
-    /// Only jobs whose bodies contain this text
-    #[arg(long, value_name = "TEXT", value_parser = clap::builder::NonEmptyStringValueParser::new())]
-    contains: Option<String>,
-
     #[command(flatten)]
     list: JobList,
 
     /// Count the jobs by tube and reason instead of listing them
-    #[arg(long, conflicts_with_all = ["states", "older_than", "contains", "sort", "limit"])]
+    #[arg(long, conflicts_with_all = ["states", "older_than", "sort", "limit"])]
     summary: bool,
 }
 
@@ -72,8 +68,7 @@ impl FailedArguments {
         if self.summary {
             return Ok(Reply::Failed(summary));
         }
-        let (contains, failed) = (self.contains.clone(), Some(failed));
-        member.list(JobSelection { contains, failed, ..self.filter.of(None) }, self.list).await
+        member.list(JobSelection { failed: Some(failed), ..self.filter.of(None) }, self.list).await
     }
 }
 
@@ -85,18 +80,18 @@ impl RetryArguments {
         JobChange::Retry { unknown_to: self.unknown_to.as_ref().map(TubeName::to_string) }
     }
 
-    pub(super) async fn run(&self, member: &Member) -> Result<Reply, RequestError> {
+    pub(super) async fn run(&self, member: &Member) -> Result<Outcome, RequestError> {
         let failed = selection(self.jobs.tubes.as_ref(), self.reason);
         let unknown = member.client.failed(failed.clone()).await?.unknown;
         let jobs =
             JobSelection { tubes: String::new(), failed: Some(failed), ..self.jobs.selection() };
-        let changed = change::change(member, jobs, self.change(), self.jobs.yes, self.rate).await?;
+        let outcome = change::change(member, jobs, self.change(), self.jobs.yes, self.rate).await?;
         let may_have_skipped =
-            self.jobs.ids.is_empty() || changed.jobs < self.jobs.ids.len() as u64;
+            self.jobs.ids.is_empty() || outcome.jobs() < self.jobs.ids.len() as u64;
         if unknown > 0 && self.unknown_to.is_none() && may_have_skipped {
             say("jobs with an unknown origin are skipped: name their tube with --unknown-to\n");
         }
-        Ok(Reply::JobsChanged(changed))
+        Ok(outcome)
     }
 }
 

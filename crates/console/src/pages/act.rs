@@ -180,7 +180,7 @@ impl Choice {
 /// The chosen jobs, as far as they are still there.
 async fn chosen(visit: &Visit, ids: Vec<u64>) -> Result<Vec<JobStatus>, Failure> {
     let selection = JobSelection { ids, ..JobSelection::default() };
-    let mut request = JobsRequest { selection, sort: JobSort::Id, after: None };
+    let mut request = JobsRequest { selection, sort: JobSort::Id, ..JobsRequest::default() };
     let mut jobs = Vec::new();
     for _ in 0..PAGE_MAX {
         let page = visit.console.member.jobs(request.clone()).await?;

@@ -98,6 +98,7 @@ pub(crate) async fn show(visit: &Visit) -> Result<Answer, Failure> {
     let member = &visit.console.member;
     let (filter, after) = (Filter::read(&visit.fields)?, visit.fields.filled("after"));
     let request = JobsRequest {
+        limit: None,
         selection: filter.selection(),
         after: after.clone(),
         ..JobsRequest::default()

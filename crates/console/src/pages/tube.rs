@@ -88,7 +88,7 @@ pub(crate) async fn show(visit: &Visit) -> Result<Answer, Failure> {
     let selection =
         JobSelection { tubes: name.clone(), states: vec![state], ..JobSelection::default() };
     let (jobs, rules) = tokio::try_join!(
-        member.jobs(JobsRequest { selection, sort, after: after.clone() }),
+        member.jobs(JobsRequest { selection, sort, after: after.clone(), limit: None }),
         member.rules()
     )?;
     let rules = rules.into_iter().find(|rules| rules.matches(&name));

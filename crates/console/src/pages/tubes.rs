@@ -35,7 +35,8 @@ pub(crate) async fn show(visit: &Visit) -> Result<Answer, Failure> {
     let fields = &visit.fields;
     let (pattern, sort) = (fields.pattern("pattern")?, fields.choice("sort", &SORTS)?);
     let after = fields.filled("after");
-    let request = TubesRequest { pattern: pattern.clone(), sort, after: after.clone() };
+    let request =
+        TubesRequest { pattern: pattern.clone(), sort, after: after.clone(), limit: None };
     let found = visit.console.member.tubes(request).await?;
     let word = fields.text("sort");
     let at = |after: &str| {

@@ -37,6 +37,8 @@ impl Cluster {
             Request::Check => return self.check().await,
             Request::Memory => return self.memory_status(),
             Request::Usage => return self.usage().await,
+            Request::Problems => return Reply::Problems { problems: self.problems().await },
+            Request::Findings => return Reply::Findings(self.findings().await),
             Request::History => return self.history_status().await,
             Request::Checkpoint(request) => self.checkpoint(request).await,
             Request::Waits
@@ -53,6 +55,8 @@ impl Cluster {
             | Request::Failed(_)
             | Request::Schedules
             | Request::Access(_)
+            | Request::Files(_)
+            | Request::ClientAddress
             | Request::BackedUp { .. } => {
                 return Reply::refused("this request is not a cluster operation");
             }
@@ -143,6 +147,7 @@ impl Cluster {
         let reply = match serde_json::from_slice(body).ok()? {
             Request::Status => Reply::Status(self.own_status()),
             Request::Usage => Reply::Usage { members: vec![self.own_usage()] },
+            Request::Findings => Reply::Findings(self.findings().await),
             // A request is passed on only once.
             _ if !self.leads() => return None,
             request => match self.change(&request).await {

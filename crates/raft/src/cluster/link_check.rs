@@ -13,7 +13,7 @@ use beanpole_link::{Caller, DialError, Link, Purpose};
 use beanpole_member::roster::Members;
 
 /// How long a new link may take. Two in a row must fit into the 5 s that the command waits.
-const DIAL_LIMIT: Duration = Duration::from_millis(1700);
+pub(super) const DIAL_LIMIT: Duration = Duration::from_millis(1700);
 
 /// How long a member may take to test its links and answer.
 const ANSWER_LIMIT: Duration = Duration::from_secs(2);
@@ -53,9 +53,14 @@ impl Cluster {
         self.others().into_iter().filter(|(member, _)| members.contains(member)).collect()
     }
 
-    async fn new_link(&self, member: u64, address: &str) -> Result<Link, String> {
+    /// Opens a link as a test, while an operator waits.
+    pub(super) async fn dial_briefly(&self, member: u64, address: &str) -> Result<Link, DialError> {
         let dialled = timeout(DIAL_LIMIT, self.dial(member, address, Purpose::Heartbeat)).await;
-        dialled.unwrap_or(Err(DialError::TimedOut)).map_err(|error| {
+        dialled.unwrap_or(Err(DialError::TimedOut))
+    }
+
+    async fn new_link(&self, member: u64, address: &str) -> Result<Link, String> {
+        self.dial_briefly(member, address).await.map_err(|error| {
             let own = self.member();
             format!("member {own} cannot open a new link to member {member} at {address}: {error}")
         })

@@ -10,7 +10,7 @@
 //! | members that were started from a copy | `clones`, `probes` |
 //! | what happens at every tick | `ticker` |
 //! | whether this member may answer clients | `pinger`, `incarnations` |
-//! | requests of an operator | `administration`, `report`, `limits`, `backup`, `refusal` |
+//! | requests of an operator | `administration`, `report`, `problems`, `limits`, `backup`, `refusal` |
 //! | when schedules put jobs | `schedules` |
 //! | what the server needs for operators' requests about tubes and jobs | `handle`, `delegate` |
 //! | changes of the membership | `membership`, `in_step`, `alone` |
@@ -40,6 +40,7 @@ pub(super) mod network;
 mod newcomer;
 mod pinger;
 mod probes;
+mod problems;
 mod queries;
 mod refusal;
 mod report;

@@ -6,11 +6,11 @@ use std::time::Duration;
 use memchr::memmem;
 use tokio::time::sleep;
 
-use super::state::{Operator, SLICE_PAUSE};
+use super::state::{Operator, SLICE_PAUSE, page_length};
 use beanpole_admin::job_class;
 use beanpole_protocol::admin::{
     BodyMatch, JOB_BODY_PIECE_BYTES_MAX, JOB_START_BYTES_MAX, JobBody, JobDetails, JobRequest,
-    JobSelection, JobSort, JobStatus, JobsPage, JobsRequest, MESSAGE_BYTES_MAX, PAGE_MAX, Reply,
+    JobSelection, JobSort, JobStatus, JobsPage, JobsRequest, MESSAGE_BYTES_MAX, Reply,
 };
 use beanpole_queue::{Job, JobId, JobStats, JobWalk, LogicalTime, Place, Queue, Take};
 use beanpole_raft::Refusal;
@@ -40,13 +40,14 @@ const JOBS_BYTES_MAX: usize = MESSAGE_BYTES_MAX as usize - 1024;
 impl Operator {
     /// Tells which jobs there are.
     pub(super) async fn jobs(&self, request: &JobsRequest) -> Result<Reply, Refusal> {
-        let JobsRequest { selection, sort, after } = request;
+        let JobsRequest { selection, sort, after, limit } = request;
+        let length = page_length(*limit);
         let (ids, looked_at, next) = match sort {
             JobSort::Queue => {
                 let mut walk = self.begin_walk(selection, after.as_deref())?;
                 let mut ids = Vec::new();
                 let take = |_: &Queue, id, _: &Job| {
-                    if ids.len() == PAGE_MAX {
+                    if ids.len() == length {
                         return Take::Full;
                     }
                     ids.push(id);
@@ -55,7 +56,7 @@ impl Operator {
                 self.walk_on(&mut walk, WALK_LIMIT, take).await;
                 (ids, walk.looked_at(), walk.next())
             }
-            sort => self.sorted_page(selection, *sort, after.as_deref()).await?,
+            sort => self.sorted_page(selection, *sort, after.as_deref(), length).await?,
         };
         let mut jobs = self.statuses(&ids, selection.contains.as_deref()).await;
         fit_into_message(&mut jobs);
@@ -100,6 +101,7 @@ impl Operator {
         selection: &JobSelection,
         sort: JobSort,
         after: Option<&str>,
+        length: usize,
     ) -> Result<(Vec<JobId>, u64, Option<String>), Refusal> {
         let after = after.map(place_of).transpose()?;
         let mut walk = self.begin_walk(selection, None)?;
@@ -110,7 +112,7 @@ impl Operator {
                 first.insert(place);
             }
             // One more tells whether there is another page.
-            if first.len() > PAGE_MAX + 1 {
+            if first.len() > length + 1 {
                 first.pop_last();
             }
             Take::Taken
@@ -122,9 +124,9 @@ impl Operator {
                 walk.looked_at()
             )));
         }
-        let has_more = first.len() > PAGE_MAX;
-        let ids: Vec<JobId> = first.iter().take(PAGE_MAX).map(|(_, id)| *id).collect();
-        let last = first.iter().nth(PAGE_MAX - 1).filter(|_| has_more);
+        let has_more = first.len() > length;
+        let ids: Vec<JobId> = first.iter().take(length).map(|(_, id)| *id).collect();
+        let last = first.iter().nth(length - 1).filter(|_| has_more);
         Ok((ids, walk.looked_at(), last.map(|(key, id)| format!("{key}:{}", id.0))))
     }
 

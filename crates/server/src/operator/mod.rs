@@ -2,12 +2,15 @@
 //! `beanpole_raft`.
 //!
 //! Lists (`tubes`, `jobs`, `failed`) come from this member's own state. Changes (`changes`, `rules`) are sent to the leader, and
-//! arrive there through [`Delegate`]. `rule_checks` validates new rules.
+//! arrive there through [`Delegate`]. `rule_checks` validates new rules. `files` serves remote backups, and
+//! `findings` looks for problems.
 
 mod access;
 mod changes;
 mod credentials;
 mod failed;
+mod files;
+mod findings;
 mod jobs;
 mod rule_checks;
 mod rules;
@@ -19,10 +22,12 @@ use std::sync::atomic::Ordering;
 
 use futures_util::future::BoxFuture;
 
+use self::files::Checkpoints;
 use crate::hub::Hub;
-use crate::options::Enrolment;
-use beanpole_protocol::admin::{Administrator, RefusedPuts, Reply, Request};
+use crate::options::Options;
+use beanpole_protocol::admin::{Administrator, Findings, RefusedPuts, Reply, Request};
 use beanpole_raft::{Administration, Delegate, Refusal, Scope};
+use beanpole_system::disk::Disk;
 
 pub(crate) use credentials::is_stale;
 pub(crate) use state::Operator;
@@ -34,6 +39,10 @@ impl Administrator for Operator {
 }
 
 impl Delegate for Operator {
+    fn findings(&self, member: u64) -> Findings {
+        self.own_findings(member)
+    }
+
     fn change<'a>(&'a self, request: &'a Request) -> BoxFuture<'a, Result<Reply, Refusal>> {
         Box::pin(async move {
             match request {
@@ -53,10 +62,26 @@ impl Operator {
     pub(crate) fn new(
         hub: Arc<Hub>,
         member: Administration,
-        enrolment: Option<Arc<Enrolment>>,
+        options: &Options,
+        disk: Arc<dyn Disk>,
+        client_address: &str,
     ) -> Arc<Self> {
-        let (changing_access, changing_rules) = Default::default();
-        let operator = Arc::new(Self { hub, member, enrolment, changing_access, changing_rules });
+        // Commands run in other working directories.
+        let socket =
+            client_address.strip_prefix("unix:").and_then(|it| std::path::absolute(it).ok());
+        let client_address =
+            socket.map_or_else(|| client_address.to_owned(), |it| format!("unix:{}", it.display()));
+        let operator = Arc::new(Self {
+            hub,
+            member,
+            enrolment: options.enrolment.clone(),
+            tls: options.tls.as_ref().map(|config| Arc::clone(&config.tls)),
+            settings: findings::common_settings(options),
+            client_address,
+            checkpoints: Checkpoints::new(disk, options.data_dir.clone()),
+            changing_access: tokio::sync::Mutex::default(),
+            changing_rules: tokio::sync::Mutex::default(),
+        });
         operator.member.delegate_to(Arc::downgrade(&operator) as _);
         operator
     }
@@ -76,6 +101,8 @@ impl Operator {
         let job_size_max = self.hub.job_size_max();
         Ok(match request {
             Request::Access(request) => self.access(request).await?,
+            Request::Files(request) => self.checkpoints.answer(request).await,
+            Request::ClientAddress => Reply::ClientAddress { address: self.client_address.clone() },
             Request::Refusals => self.refusals(),
             Request::BackedUp { at_ms } => {
                 self.hub.local().backed_up_at_ms.fetch_max(at_ms, Ordering::Relaxed);

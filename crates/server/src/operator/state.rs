@@ -1,20 +1,36 @@
 //! What all requests of an operator share.
 
+use std::collections::BTreeMap;
+use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::files::Checkpoints;
 use crate::hub::Hub;
 use crate::options::Enrolment;
+use beanpole_protocol::admin::PAGE_MAX;
 use beanpole_raft::Administration;
+use beanpole_tls::Tls;
 
 /// The pause after each slice of a long read, so that clients are slowed down little.
 pub(super) const SLICE_PAUSE: Duration = Duration::from_millis(1);
+
+/// The most items in a page, for a request with this limit.
+pub(super) fn page_length(limit: Option<NonZeroUsize>) -> usize {
+    limit.map_or(PAGE_MAX, |limit| limit.get().min(PAGE_MAX))
+}
 
 /// Answers the requests of the admin socket and the console.
 pub(crate) struct Operator {
     pub(crate) hub: Arc<Hub>,
     pub(super) member: Administration,
     pub(crate) enrolment: Option<Arc<Enrolment>>,
+    pub(super) tls: Option<Arc<Tls>>,
+    /// The settings that should be the same on all members.
+    pub(super) settings: BTreeMap<String, String>,
+    /// Where clients connect without TLS.
+    pub(super) client_address: String,
+    pub(super) checkpoints: Checkpoints,
     /// Held while tokens or invitations change.
     pub(super) changing_access: tokio::sync::Mutex<()>,
     /// Held while the rules of tubes change.

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BinaryHeap};
 
 use tokio::time::sleep;
 
-use super::state::{Operator, SLICE_PAUSE};
+use super::state::{Operator, SLICE_PAUSE, page_length};
 use beanpole_protocol::admin::{
     HeldJob, MESSAGE_BYTES_MAX, PAGE_MAX, Reply, TubeSort, TubeStatus, TubesPage, TubesRequest,
     WAITS_MAX, WorkerStatus, WorkersPage,
@@ -33,10 +33,11 @@ impl Operator {
     /// Tells how tubes are.
     pub(super) async fn tubes(&self, request: &TubesRequest) -> Result<Reply, Refusal> {
         let pattern = pattern_of(&request.pattern)?;
+        let length = page_length(request.limit);
         let after = request.after.as_deref().map(rank_of).transpose()?;
         // Later pages by name look at their own tubes only, or a list of all would take quadratic time.
         let (behind, most) = match (&after, request.sort) {
-            (Some((_, name)), TubeSort::Name) => (Some(name.clone()), PAGE_MAX + 1),
+            (Some((_, name)), TubeSort::Name) => (Some(name.clone()), length + 1),
             _ => (None, usize::MAX),
         };
         let mut matching = 0;
@@ -45,19 +46,19 @@ impl Operator {
         self.each_tube_named(&pattern, behind, most, |tube| {
             matching += u64::from(after.is_none());
             let rank = (Reverse(value_of(&tube, request.sort)), tube.name.clone());
-            let end = page.last_key_value().filter(|_| page.len() > PAGE_MAX);
+            let end = page.last_key_value().filter(|_| page.len() > length);
             if after.as_ref() < Some(&rank) && end.is_none_or(|(end, _)| rank < *end) {
                 page.insert(rank, tube);
             }
-            if page.len() > PAGE_MAX + 1 {
+            if page.len() > length + 1 {
                 page.pop_last();
             }
         })
         .await;
-        let last = page.keys().nth(PAGE_MAX - 1).filter(|_| page.len() > PAGE_MAX);
+        let last = page.keys().nth(length - 1).filter(|_| page.len() > length);
         let next = last.map(|(Reverse(value), name)| format!("{value}:{name}"));
         let tubes = self.member.read(|queue, _| {
-            page.into_values().take(PAGE_MAX).map(|tube| status_of(queue, tube)).collect()
+            page.into_values().take(length).map(|tube| status_of(queue, tube)).collect()
         });
         Ok(Reply::Tubes(TubesPage { tubes, matching, next }))
     }

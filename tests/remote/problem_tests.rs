@@ -1,0 +1,53 @@
+//! The problems at the end of `cluster status`.
+
+use serde_json::{Value, json};
+
+use super::scene::{Host, Scene, text};
+use crate::import::scene::server;
+use crate::support::Target;
+
+/// The texts of the problems of one kind.
+fn problems(status: &Value, kind: &str) -> Vec<String> {
+    let all = status["problems"].as_array().unwrap_or_else(|| panic!("{status}"));
+    let found = all.iter().filter(|problem| problem["kind"] == kind);
+    found.map(|problem| problem["text"].as_str().expect("a text").to_owned()).collect()
+}
+
+#[test]
+fn other_settings_a_full_disk_and_an_unreachable_member_are_reported() {
+    let (scene, second) = (Scene::start(), Host::new());
+    let token = scene.operator.json("cluster invite")["token"].clone();
+    let variables = [("BEANPOLE_JOB_SIZE_MAX", "1000"), ("BEANPOLE_DISK_FREE_MIN", "1000T")];
+    let join = format!("join {}", token.as_str().expect("a token"));
+    let (mut server, port) = second.start(&join, &variables, "This host is member 2");
+    let status = scene.operator.json("cluster status");
+    let expected = "the setting job_size_max differs: 1000 on member 2; 65535 on member 1";
+    assert_eq!(problems(&status, "settings"), [expected]);
+    assert_eq!(
+        problems(&status, "disk-full"),
+        ["the disk of member 2 is full, so it refuses puts"]
+    );
+    assert_eq!(json!(problems(&status, "unreachable")), json!([]));
+
+    server.kill();
+    let shown = scene.operator.output("cluster status");
+    let expected =
+        format!("\nPROBLEM: member 1 cannot reach member 2 at 127.0.0.1:{}: ", port + 90);
+    assert!(shown.contains(&expected) && shown.contains("\n    fix: start that member"), "{shown}");
+}
+
+#[test]
+fn a_certificate_near_expiry_is_reported_unless_it_renews_itself() {
+    let (scene, manual) = (Scene::start(), Host::new());
+    assert_eq!(json!(problems(&scene.member.json("cluster status"), "certificate")), json!([]));
+    let [certificate, key] = ["member.pem", "member.key"].map(|name| scene.credential(name));
+    let flags =
+        ["--tls-certificate", &certificate, "--tls-key", &key, "--tls-listen", "127.0.0.1:0"];
+    let _server = server(Target::Beanpole, &manual.path("data"), &flags);
+    let status = manual.json(&format!("cluster status -b {}", text(&manual.path("data"))));
+    let found = problems(&status, "certificate");
+    assert!(
+        found.len() == 1 && found[0].starts_with("the certificate of member 1 expires in "),
+        "{status}"
+    );
+}
