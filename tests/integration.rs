@@ -27,6 +27,7 @@ mod restart;
 mod rules;
 mod scale;
 mod scarcity;
+mod setup;
 mod support;
 mod tls;
 mod trunk;

@@ -75,6 +75,9 @@ enum Ask {
         /// The released server [default: built once from this clone].
         #[arg(long)]
         released: Option<PathBuf>,
+        /// Use the DNS names, own CA and token files of `production`, with agents of the released version.
+        #[arg(long)]
+        production: bool,
         /// Fail if no write succeeds for this long after the leader is stopped. A frozen leader gets the
         /// election timeout of 400 ms in addition.
         #[arg(long, value_name = "MS", default_value_t = 5_000)]
@@ -188,8 +191,8 @@ pub fn run(asked: &CommandLine) -> Result<Verdict> {
         Ask::Production { failover_limit, course } => {
             course.production(Duration::from_millis((*failover_limit).into()))
         }
-        Ask::Upgrade { released, failover_limit, course } => {
-            course.upgrade(released.as_deref(), Duration::from_millis((*failover_limit).into()))
+        Ask::Upgrade { released, production, failover_limit, course } => {
+            course.upgrade(released.as_deref(), *production, Duration::from_millis((*failover_limit).into()))
         }
         Ask::Speed { course } => {
             let live = course.options(GROWN, SPEED_SECONDS, Mix::Alone)?;
@@ -211,6 +214,14 @@ pub fn run(asked: &CommandLine) -> Result<Verdict> {
     }
 }
 
+/// Why this machine or user cannot have the production setup.
+fn lacks_production() -> Option<String> {
+    match owner::is_elsewhere() {
+        true => can_have_production().err(),
+        false => Some("a private resolv.conf needs a mount namespace: run as root".to_owned()),
+    }
+}
+
 impl Course {
     fn live(&self, members: u8, seconds: u64, mix: Mix) -> Result<Verdict> {
         runs::live(&self.options(members, seconds, mix)?)
@@ -224,10 +235,7 @@ impl Course {
         let mut kinds = self.kinds(GROWN, true)?;
         // The cluster has three members from the start.
         kinds.retain(|kind| *kind != Kind::Grow);
-        if !owner::is_elsewhere() {
-            return Ok(skipped("a private resolv.conf needs a mount namespace: run as root"));
-        }
-        if let Err(why) = can_have_production() {
+        if let Some(why) = lacks_production() {
             return Ok(skipped(&why));
         }
         let plain = Self { faults: Vec::new(), ..self.clone() }.options(GROWN, 0, Mix::Alone)?;
@@ -242,7 +250,7 @@ impl Course {
         runs::production(&live, failover_limit)
     }
 
-    fn upgrade(&self, old: Option<&Path>, failover_limit: Duration) -> Result<Verdict> {
+    fn upgrade(&self, old: Option<&Path>, is_secured: bool, failover_limit: Duration) -> Result<Verdict> {
         let old = match released(old)? {
             Ok(old) => old,
             Err(why) => return Ok(skipped(&why)),
@@ -252,7 +260,13 @@ impl Course {
         live.kinds.retain(|kind| *kind != Kind::Grow);
         live.stock = if self.distance == 0 { Stock::LARGE } else { Stock::SMALL };
         live.via = self.via.unwrap_or(Via::Agent);
-        live.setup = Setup::Upgrade { current: self.program()? };
+        live.setup = Setup::Upgrade { current: self.program()?, is_secured };
+        if is_secured {
+            if let Some(why) = lacks_production() {
+                return Ok(skipped(&why));
+            }
+            (live.has_tls, live.via) = (true, Via::Agent);
+        }
         runs::upgrade(&live, failover_limit)
     }
 

@@ -33,14 +33,14 @@ impl Agents {
         if live.has_tls {
             cluster.certificates().add(&[AGENT_CERTIFICATE]).map_err(|why| anyhow!(why))?;
         }
-        if live.setup == Setup::Production {
+        if live.setup.has_tokens() {
             return Self::with_tokens(live, cluster);
         }
         let mut agents = Self::default();
         if live.via == Via::Agent {
             agents.workload.push(anonymous(live, cluster, &live.program, "agent")?);
         }
-        if let Setup::Upgrade { current } = &live.setup {
+        if let Setup::Upgrade { current, .. } = &live.setup {
             if live.via == Via::Agent {
                 agents.workload.push(anonymous(live, cluster, current, "agent-new")?);
             }
@@ -60,7 +60,8 @@ impl Agents {
             workload: vec![start("app", all(), "app-1")?, start("app", all(), "app-2")?],
             gateways: all().map(gateway).collect::<Result<_>>()?,
             operator: Some(start("operator", all(), "operator")?),
-            tenant: Some(start("mailer", all(), "mailer")?),
+            // It checks revocations, which the released version does not get right.
+            tenant: (live.setup == Setup::Production).then(|| start("mailer", all(), "mailer")).transpose()?,
         })
     }
 

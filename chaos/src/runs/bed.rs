@@ -34,7 +34,7 @@ pub(super) fn options(live: &Live) -> ClusterOptions {
     let members = if live.kinds.contains(&Kind::Grow) { 1 } else { live.members };
     let planted = live.planted.iter().map(|bug| ("BEANPOLE_PLANTED".to_owned(), bug.clone()));
     let flags = ["--memory", &format!("{MEMORY_BUDGET}"), "--checkpoint-ops-max", CHECKPOINT_OPS];
-    let is_production = live.setup == Setup::Production;
+    let is_production = live.setup.has_tokens();
     ClusterOptions {
         is_production,
         members,

@@ -28,7 +28,15 @@ pub enum Setup {
     Upgrade {
         /// The program that members are upgraded to.
         current: PathBuf,
+        /// With the DNS names, tokens and slow fsync of `Production`.
+        is_secured: bool,
     },
+}
+
+impl Setup {
+    pub(super) fn has_tokens(&self) -> bool {
+        matches!(self, Self::Production | Self::Upgrade { is_secured: true, .. })
+    }
 }
 
 /// The options of a run.
@@ -72,7 +80,7 @@ impl Live {
     /// The program that members run in the end.
     pub(super) fn newest_program(&self) -> &Path {
         match &self.setup {
-            Setup::Upgrade { current } => current,
+            Setup::Upgrade { current, .. } => current,
             Setup::Plain | Setup::Production => &self.program,
         }
     }

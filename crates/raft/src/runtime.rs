@@ -98,13 +98,12 @@ impl AsyncRuntime for Runtime {
 mod tests {
     use super::*;
 
-    #[tokio::test(start_paused = true)]
+    #[tokio::test]
     async fn only_the_batching_sleep_ends_before_its_deadline() {
         let now = <Runtime as AsyncRuntime>::Instant::now;
-        let start = now();
-        Runtime::sleep_until(start + Duration::from_micros(1)).await;
-        assert_eq!(now(), start);
-        Runtime::sleep_until(start + Duration::from_micros(50)).await;
-        assert!(now() >= start + Duration::from_micros(50));
+        assert!(matches!(Runtime::sleep_until(now() + SKIPPED_SLEEP), Either::Left(_)));
+        let deadline = now() + Duration::from_micros(90);
+        Runtime::sleep_until(deadline).await;
+        assert!(now() + SKIPPED_SLEEP >= deadline);
     }
 }

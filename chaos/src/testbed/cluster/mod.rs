@@ -36,7 +36,7 @@ use network::Network;
 pub use admin::{AppliedView, Asked, MemberView, Status};
 pub use clocks::{can_have_clocks, clock_of_yesterday};
 pub use cloned::ClonedMember;
-pub use network::{Cut, can_have_cables, can_worsen};
+pub use network::{Cut, Hosts, can_have_cables, can_worsen};
 pub use options::ClusterOptions;
 pub use production::{Production, can_have_production, host_name};
 pub use sample::Watch;

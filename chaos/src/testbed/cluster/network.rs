@@ -73,6 +73,31 @@ pub(super) struct Cables {
     is_led: bool,
 }
 
+/// Network namespaces that reach each other, for tests that start their own processes.
+#[derive(Debug)]
+pub struct Hosts(Network);
+
+impl Hosts {
+    /// Creates this many.
+    ///
+    /// # Errors
+    ///
+    /// What this machine or this user lacks.
+    pub fn new(count: u8) -> Result<Self, String> {
+        Network::cables(count).map(Self)
+    }
+
+    /// The address of a host.
+    pub fn address(&self, host: u8) -> Ipv4Addr {
+        self.0.address(host)
+    }
+
+    /// A command that runs `program` on a host, in a mount namespace of its own.
+    pub fn command(&self, host: u8, program: &Path) -> Command {
+        self.0.command(host, program)
+    }
+}
+
 /// Whether this machine can have partitions.
 ///
 /// # Errors

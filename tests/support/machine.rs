@@ -1,0 +1,106 @@
+//! A host for the set-up commands: a state directory of its own, and optionally a wrapper such as a network namespace.
+
+use std::ffi::OsString;
+use std::fs::{self, File};
+use std::net::TcpListener;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use serde_json::Value;
+use tempfile::TempDir;
+
+use super::{Ended, Process, Target, free_port, run_to_end, wait_for_log};
+
+/// The ports of a member, from its base port: TLS clients, metrics and members.
+pub(crate) const PORT_OFFSETS: [u16; 3] = [1, 80, 90];
+
+pub(crate) struct Machine {
+    home: TempDir,
+    /// The words before each program.
+    pub(crate) wrapper: Vec<OsString>,
+    /// The base port of its member.
+    pub(crate) port: u16,
+}
+
+impl Machine {
+    pub(crate) fn new() -> Self {
+        // Below the ports of outgoing connections, which could take one before the member does.
+        let is_free = |base: &u16| {
+            PORT_OFFSETS.iter().all(|it| TcpListener::bind(("127.0.0.1", base + it)).is_ok())
+        };
+        let port = (0..100).map(|_| 12_000 + free_port() % 7000).find(is_free);
+        Self {
+            home: tempfile::tempdir().expect("a temporary directory can be made"),
+            wrapper: Vec::new(),
+            port: port.expect("some ports are free"),
+        }
+    }
+
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
+        self.home.path().join(name)
+    }
+
+    /// The data directory of its member.
+    pub(crate) fn data(&self) -> PathBuf {
+        self.path("beanpole/member")
+    }
+
+    pub(crate) fn program(&self, program: &Path) -> Command {
+        let mut words = self.wrapper.iter().map(Path::new).chain([program]);
+        let mut command = Command::new(words.next().expect("there is the program"));
+        command.args(words).current_dir(self.home.path()).stdin(Stdio::null());
+        command.env("XDG_STATE_HOME", self.home.path());
+        command
+    }
+
+    pub(crate) fn command(&self, line: &str) -> Command {
+        let mut command = self.program(&Target::Beanpole.program().expect("it was built"));
+        command.args(line.split(' '));
+        command
+    }
+
+    pub(crate) fn run(&self, line: &str) -> Ended {
+        run_to_end(&mut self.command(line)).unwrap_or_else(|| panic!("{line} does not end"))
+    }
+
+    /// The output of a command that must succeed.
+    pub(crate) fn output(&self, line: &str) -> String {
+        let ended = self.run(line);
+        assert_eq!(ended.code, Some(0), "{line}: {ended:?}");
+        ended.stdout
+    }
+
+    pub(crate) fn json(&self, line: &str) -> Value {
+        let output = self.output(&format!("{line} --json"));
+        serde_json::from_str(&output).unwrap_or_else(|_| panic!("{line}: {output}"))
+    }
+
+    /// A join token from `cluster invite` with these options.
+    pub(crate) fn invite(&self, options: &str) -> String {
+        let invitation = self.json(format!("cluster invite {options}").trim_end());
+        invitation["token"].as_str().expect("a token").to_owned()
+    }
+
+    /// `cluster create` or `join`, for a member on the loopback interface.
+    pub(crate) fn on_loopback(&self, line: &str) -> String {
+        format!("{line} --address 127.0.0.1 --port {} --foreground", self.port)
+    }
+
+    /// Starts a command with its output in [`Self::log`].
+    pub(crate) fn spawn(&self, command: &mut Command) -> Process {
+        let file = File::create(self.path("log")).expect("the directory is writable");
+        Process::logging(command, file).expect("the program can be started")
+    }
+
+    /// Runs a command until it has printed `words`.
+    #[track_caller]
+    pub(crate) fn start(&self, line: &str, words: &str) -> Process {
+        let process = self.spawn(&mut self.command(line));
+        wait_for_log(|| self.log(), words);
+        process
+    }
+
+    pub(crate) fn log(&self) -> String {
+        fs::read_to_string(self.path("log")).unwrap_or_default()
+    }
+}
