@@ -49,8 +49,7 @@ impl<'a> Target<'a> {
     }
 
     /// Copies a file. In a directory, each piece is synced before the next is read: so the disk keeps time for the
-    /// log of a server.
-    /// `from` must yield exactly `bytes` bytes, or fail.
+    /// log of a server. `from` must yield exactly `bytes` bytes, or fail.
     pub(super) fn add(
         &mut self,
         path: &Path,

@@ -18,9 +18,8 @@ pub struct DemoArguments {
     #[arg(long, value_name = "DIR", default_value = "beanpole-demo", value_parser = path_parser())]
     pub dir: PathBuf,
 
-    /// The client port of the first member; the others use the next two, the agent the third, and the
-    /// console the 80th after it. 0 chooses free ports (default:
-    /// those in DIR, else 11300)
+    /// The client port of the first member; the others use the next two, the agent PORT+3, and the console
+    /// PORT+80. 0 chooses free ports (default: those in DIR, else 11300)
     #[arg(long, value_name = "PORT")]
     pub port: Option<u16>,
 }

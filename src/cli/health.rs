@@ -29,8 +29,8 @@ const ANSWER_BYTES_MAX: usize = 4096;
     bin_name = "beanpole health",
     about = "Check the health of a server, and print its phase",
     long_about = None,
-    after_help = "Queries the server's `metrics` port if one is given, or else asks for its status.\nExit status: 0 healthy; 1 not ready; 5 \
-                  bad usage; 69 unreachable."
+    after_help = "Queries the server's `metrics` port if one is given, or else asks for its status.\n\
+                  Exit status: 0 healthy; 1 not ready; 5 bad usage; 69 unreachable."
 )]
 pub struct HealthArguments {
     /// Exit with 1 unless the server is ready for clients

@@ -27,7 +27,8 @@ pub struct ImportArguments {
     pub data_dir: Option<PathBuf>,
 
     /// Put the jobs into the queue of a running beanpole, with new ids: at this client address, or without
-    /// one, in the cluster of the connection options. To resume, repeat it in the same working directory, where the file `beanpole-import` records the progress
+    /// one, in the cluster of the connection options. To resume, repeat it in the same working directory,
+    /// where the file `beanpole-import` records the progress
     #[arg(long, value_name = "HOST:PORT", conflicts_with = "data_dir", value_parser = read_dialled)]
     pub to: Option<String>,
 

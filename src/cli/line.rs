@@ -6,7 +6,6 @@
 use std::ffi::OsString;
 use std::path::PathBuf;
 
-use beanpole_protocol::TubeName;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, CommandFactory, FromArgMatches};
 
@@ -22,6 +21,7 @@ use super::{
 };
 use crate::access::token::{NewToken, TokenArguments};
 use crate::config::{path_parser, read_dialled};
+use beanpole_protocol::TubeName;
 
 /// A command that is not among those of [`Invocation`](super::Invocation), or has more flags.
 #[derive(Debug)]
@@ -135,14 +135,7 @@ pub(crate) fn definition(name: &str) -> Option<Command> {
             .mut_arg("from", |from| from.required(false).required_unless_present("to"))
             .mut_arg("to", |to| to.required(false))
             .args([flag("dry_run", "dry-run", "Only count the jobs that would be moved"), needless_yes()]),
-        "import" => {
-            let read = |typed: &str| read_dialled(tls_address(typed).unwrap_or(typed)).map(|_| typed.trim().to_owned());
-            let import = with_shared(ImportArguments::command())
-                .mut_arg("to", |to| to.num_args(0..=1).value_parser(read))
-                .arg(needless_yes());
-            let ids = ["config", "server", "profile", "token_file", "tls_ca"];
-            ids.into_iter().fold(import, |import, id| import.mut_arg(id, |it| it.requires("to").conflicts_with("data_dir")))
-        }
+        "import" => import_definition(),
         "health" => with_shared(HealthArguments::command()),
         "backup" => with_shared(BackupArguments::command()),
         "restore" => RestoreArguments::command().arg(json_flag()),
@@ -153,6 +146,19 @@ pub(crate) fn definition(name: &str) -> Option<Command> {
         }
         _ => return None,
     })
+}
+
+/// The connection options belong to `--to`, because `--data-dir` is the directory to create.
+fn import_definition() -> Command {
+    let read = |typed: &str| {
+        read_dialled(tls_address(typed).unwrap_or(typed)).map(|_| typed.trim().to_owned())
+    };
+    let import = with_shared(ImportArguments::command())
+        .mut_arg("to", |to| to.num_args(0..=1).value_parser(read))
+        .arg(needless_yes());
+    let of_to = |option: Arg| option.requires("to").conflicts_with("data_dir");
+    let ids = ["config", "server", "profile", "token_file", "tls_ca"];
+    ids.into_iter().fold(import, |import, id| import.mut_arg(id, of_to))
 }
 
 fn flag(id: &'static str, long: &'static str, help: &'static str) -> Arg {

@@ -12,8 +12,8 @@ use beanpole_protocol::TubeName;
     about = "Move jobs from one server to another without downtime",
     long_about = None,
     after_help = "Either server may be beanstalkd 1.12 or newer. If --from or --to is left out, that side is \
-         the cluster of the connection options. Only it and tls: addresses get the token. Reserved jobs are skipped: run the command \
-         again when the workers have finished."
+         the cluster of the connection options. Only it and tls: addresses get the token. Reserved jobs \
+         are skipped: run the command again when the workers have finished."
 )]
 pub struct MoveArguments {
     /// The source server: HOST:PORT, tls:HOST:PORT or unix:PATH

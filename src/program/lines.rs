@@ -21,6 +21,7 @@ use crate::setup::members::{self, Prepared};
 use crate::setup::tokens;
 use crate::{backup, demo, logging};
 use beanpole_planted::Bug;
+use beanpole_protocol::admin::Reply;
 use beanpole_setup::SetupError;
 use beanpole_system::stderr;
 
@@ -89,7 +90,12 @@ fn manage(arguments: ClusterArguments, shared: &Shared) -> ExitCode {
             let (recover, data_dir) = (recover.clone(), std::env::var_os("BEANPOLE_DATA_DIR"));
             told(backup::recover_member(arguments, &recover, data_dir, &say), shared.json)
         }
-        ClusterCommand::Certificates(wanted) => said(certificates::run(wanted)),
+        ClusterCommand::Certificates(wanted) => match certificates::run(wanted) {
+            Ok(text) if shared.json => {
+                answered(cluster::show(&Reply::Done { text }, true, cluster::shown, &mut stdout()))
+            }
+            done => said(done),
+        },
         _ => at(shared, |target| {
             answered(cluster::run_at(&arguments, &target.member(), &mut stdout()))
         }),

@@ -63,7 +63,13 @@ fn target(shared: &Shared) -> Step<Target> {
 
 /// The client ports of the cluster that the connection options name.
 fn cluster_ports(shared: &Shared) -> Step<ClientPorts> {
-    target(shared)?.client_ports().map_err(unanswered)
+    target(shared)?.client_ports().map_err(|error| match error {
+        RequestError::Refused(why) => end(
+            EXIT_FAILED,
+            &format!("cannot find the cluster's client address: {why}. Pass the address instead"),
+        ),
+        error => unanswered(error),
+    })
 }
 
 fn watch(arguments: &TopArguments, has_address: bool, shared: &Shared) -> Step<ExitCode> {
@@ -73,23 +79,19 @@ fn watch(arguments: &TopArguments, has_address: bool, shared: &Shared) -> Step<E
         || std::env::var_os("BEANPOLE_DATA_DIR").is_some();
     // A cluster that is merely the default may have nothing to do with the address.
     let mut target = if is_named || !has_address { shared.target().map_err(usage)? } else { None };
-    let ports = match (
-        target.as_ref().filter(|_| !has_address).map(Target::client_ports),
-        &shared.config,
-    ) {
-        (None, _) => shared.connection.only_client_port(&arguments.address).map_err(usage)?,
+    let asked = target.as_ref().filter(|_| !has_address).map(Target::client_ports);
+    let ports = match (asked, shared.config.as_ref().filter(|_| !has_address)) {
         (Some(Ok(ports)), _) => ports,
         (Some(Err(error)), _) if matches!(target, Some(Target::Remote { .. })) => {
             return Err(unanswered(error));
         }
-        // The local server is down or older than 0.3.0, or its directory is not readable.
-        (Some(Err(_)), Some(config)) => {
-            ClientPorts::plain(&client_address_in(config).map_err(usage)?)
-        }
+        // The local server has no data directory, is down or older than 0.3.0, or this user may not ask it.
+        (_, Some(config)) => ClientPorts::plain(&client_address_in(config).map_err(usage)?),
         (Some(Err(_)), None) => {
             target = target.filter(|_| is_named);
             ClientPorts::plain(&arguments.address)
         }
+        (None, None) => shared.connection.only_client_port(&arguments.address).map_err(usage)?,
     };
     let member = target.as_ref().map(Target::member);
     Ok(match top::watch(arguments, ports, member, shared.json, &mut stdout().lock()) {

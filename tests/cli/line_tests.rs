@@ -141,7 +141,9 @@ fn top_and_health_find_a_local_server_by_its_files() {
         format!("listen = '{host}'\nport = {port}\ndata_dir = '/nowhere'\n"),
     )
     .expect("the directory is writable");
-    for place in ["-b data", "--config file"] {
+    std::fs::write(dir.join("bare"), format!("port = {port}\n"))
+        .expect("the directory is writable");
+    for place in ["-b data", "--config file", "--config bare"] {
         assert_eq!(
             json_of(dir, &format!("top --once {place}"))["tubes"][0]["current-jobs-ready"],
             1
@@ -159,13 +161,24 @@ fn an_offline_token_is_printed_with_its_line() {
 }
 
 #[test]
+fn recover_and_certificates_print_json() {
+    let dir = scratch();
+    let dir = dir.path();
+    let mut server = server(Target::Beanpole, &dir.join("data"), &[]);
+    server.connect().put("0 0 60", b"text").expect("the server answers");
+    let last = json_of(dir, "cluster status -b data")["applied"]["index"].clone();
+    drop(server);
+    let recovered = json_of(dir, &format!("recover --from data --to new --until {last}"));
+    assert_eq!(recovered, json!({"jobs": 1}));
+    assert_eq!(json_of(dir, "cluster certificates --to ca one=127.0.0.1")["reply"], "done");
+}
+
+#[test]
 fn remove_warns_when_one_more_failure_would_stop_the_cluster() {
     let _alone = alone();
     let mut cluster = cluster_of(4);
+    cluster.wait_in_step();
     for (member, is_fragile) in [("4", false), ("3", true)] {
-        if !is_fragile {
-            cluster.wait_in_step();
-        }
         let ended = run_to_end(&mut cluster_command(&cluster.data(0), &["remove", member]))
             .expect("it ends");
         assert_eq!(ended.code, Some(0), "{ended:?}");

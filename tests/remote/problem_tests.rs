@@ -1,5 +1,8 @@
 //! The problems at the end of `cluster status`.
 
+use std::fs;
+use std::process::Command;
+
 use serde_json::{Value, json};
 
 use super::scene::{Host, Scene, text};
@@ -18,7 +21,7 @@ fn other_settings_a_full_disk_and_an_unreachable_member_are_reported() {
     let (scene, second) = (Scene::start(), Host::new());
     let token = scene.operator.json("cluster invite")["token"].clone();
     let variables = [("BEANPOLE_JOB_SIZE_MAX", "1000"), ("BEANPOLE_DISK_FREE_MIN", "1000T")];
-    let join = format!("join {}", token.as_str().expect("a token"));
+    let join = format!("join {} --address 127.0.0.1", token.as_str().expect("a token"));
     let (mut server, port) = second.start(&join, &variables, "This host is member 2");
     let status = scene.operator.json("cluster status");
     let expected = "the setting job_size_max differs: 1000 on member 2; 65535 on member 1";
@@ -48,6 +51,32 @@ fn a_certificate_near_expiry_is_reported_unless_it_renews_itself() {
     let found = problems(&status, "certificate");
     assert!(
         found.len() == 1 && found[0].starts_with("the certificate of member 1 expires in "),
+        "{status}"
+    );
+}
+
+#[test]
+fn a_name_that_no_longer_resolves_is_reported_although_its_link_works() {
+    let second = Host::new();
+    let (library, record) = (text(&second.path("outage.so")), second.path("second.test"));
+    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cluster/outage.c");
+    let compiled =
+        Command::new("cc").args(["-shared", "-fPIC", source, "-ldl", "-o", &library]).status();
+    assert!(compiled.expect("cc is installed").success());
+    fs::write(&record, "127.0.0.1").expect("the directory is writable");
+    let records = text(&second.path(""));
+    let variables = [("LD_PRELOAD", library.as_str()), ("OUTAGE", &records)];
+    let scene = Scene::with(&variables);
+    let token = scene.member.json("cluster invite")["token"].clone();
+    let join = format!("join {} --address second.test", token.as_str().expect("a token"));
+    let (_server, port) = second.start(&join, &variables, "This host is member 2");
+    assert_eq!(json!(problems(&scene.member.json("cluster status"), "dns")), json!([]));
+
+    fs::remove_file(record).expect("it was written");
+    let status = scene.member.json("cluster status");
+    let expected = format!("member 1 cannot resolve member 2 at second.test:{}: ", port + 90);
+    assert!(
+        matches!(&problems(&status, "dns")[..], [text] if text.starts_with(&expected)),
         "{status}"
     );
 }

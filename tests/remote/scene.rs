@@ -63,8 +63,7 @@ impl Host {
         words: &str,
     ) -> (Process, u16) {
         let (port, log) = (base_port(), self.path("log"));
-        let mut command =
-            self.command(&format!("{line} --address 127.0.0.1 --port {port} --foreground"));
+        let mut command = self.command(&format!("{line} --port {port} --foreground"));
         command.envs(variables.iter().copied());
         let file = File::create(&log).expect("the directory is writable");
         let process = Process::logging(&mut command, file).expect("the program can be started");
@@ -83,9 +82,17 @@ pub(super) struct Scene {
 
 impl Scene {
     pub(super) fn start() -> Self {
+        Self::with(&[])
+    }
+
+    /// The member gets these environment variables.
+    pub(super) fn with(variables: &[(&str, &str)]) -> Self {
         let (member, operator) = (Host::new(), Host::new());
-        let (server, port) =
-            member.start("cluster create --certificate-life 1h", &[], "beanpole join ");
+        let (server, port) = member.start(
+            "cluster create --address 127.0.0.1 --certificate-life 1h",
+            variables,
+            "beanpole join ",
+        );
         let invitation = member.json("cluster invite --admin ops");
         operator.output(&format!("login {}", invitation["token"].as_str().expect("a token")));
         let [tls_address, _, member_address] = OFFSETS.map(|it| format!("127.0.0.1:{}", port + it));

@@ -78,6 +78,10 @@ fn requests_are_those_that_releases_send() {
         "schedules": Request::Schedules => Request::Schedules,
         "access": Request::Access(_) => Request::Access(AccessRequest::Revoke { name: "app".into() }),
         "usage": Request::Usage => Request::Usage,
+        "problems": Request::Problems => Request::Problems,
+        "findings": Request::Findings => Request::Findings,
+        "client address": Request::ClientAddress => Request::ClientAddress,
+        "files": Request::Files(_) => Request::Files(FilesRequest::Read { handle: 7, file: 1, offset: 9 }),
     });
     check(include_str!("golden/requests.txt"), requests);
 }
@@ -143,6 +147,20 @@ fn replies_are_those_that_releases_send() {
         "schedules": Reply::Schedules { .. } => Reply::Schedules { schedules: vec![schedule()] },
         "access": Reply::Access(_) => Reply::Access(AccessReply::Tokens { tokens: Vec::new() }),
         "usage": Reply::Usage { .. } => Reply::Usage { members: vec![USAGE] },
+        "problems": Reply::Problems { .. } => {
+            Reply::Problems { problems: vec![Problem::new("dns", "what".into(), "how")] }
+        },
+        "findings": Reply::Findings(_) => Reply::Findings(Findings {
+            settings: [("tls_only".to_owned(), "true".to_owned())].into(),
+            problems: Vec::new(),
+            unresolved: vec![(2, "no such name".into())],
+            unreachable: vec![(3, "timed out".into())],
+        }),
+        "client address": Reply::ClientAddress { .. } => Reply::ClientAddress { address: "a:1".into() },
+        "files": Reply::Files(_) => {
+            let piece = FilePiece { path: "runs/a".into(), bytes: 9, data: JobBody(b"abc".into()) };
+            Reply::Files(FilesReply::Piece(piece))
+        },
     });
     check(include_str!("golden/replies.txt"), replies);
 }

@@ -198,7 +198,8 @@ sms   0      0         0        0       0         -     -      -
     let member = Member::start();
     assert_eq!(member.command(&["list"]), (true, expected.to_owned()));
     let (_, json) = member.command(&["list", "--json", "--limit", "1"]);
-    assert!(json.contains("\"matching\":3,\"next\":\"odd\"") && !json.contains("sms"), "{json}");
+    // Like 0.2.0, this member ignores the limit. Its cursor would skip `odd`.
+    assert!(json.contains("\"matching\":3,\"next\":\"\"") && !json.contains("sms"), "{json}");
 }
 
 #[test]
