@@ -191,9 +191,11 @@ pub fn run(asked: &CommandLine) -> Result<Verdict> {
         Ask::Production { failover_limit, course } => {
             course.production(Duration::from_millis((*failover_limit).into()))
         }
-        Ask::Upgrade { released, production, failover_limit, course } => {
-            course.upgrade(released.as_deref(), *production, Duration::from_millis((*failover_limit).into()))
-        }
+        Ask::Upgrade { released, production, failover_limit, course } => course.upgrade(
+            released.as_deref(),
+            *production,
+            Duration::from_millis((*failover_limit).into()),
+        ),
         Ask::Speed { course } => {
             let live = course.options(GROWN, SPEED_SECONDS, Mix::Alone)?;
             runs::speed(&live, &mut stdout().lock())
@@ -250,7 +252,12 @@ impl Course {
         runs::production(&live, failover_limit)
     }
 
-    fn upgrade(&self, old: Option<&Path>, is_secured: bool, failover_limit: Duration) -> Result<Verdict> {
+    fn upgrade(
+        &self,
+        old: Option<&Path>,
+        is_secured: bool,
+        failover_limit: Duration,
+    ) -> Result<Verdict> {
         let old = match released(old)? {
             Ok(old) => old,
             Err(why) => return Ok(skipped(&why)),

@@ -24,7 +24,7 @@ pub(super) struct Seen {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum State {
     /// It answers.
-    Answers(ClusterStatus),
+    Answers(Box<ClusterStatus>),
     /// Its process runs, but does not answer.
     Silent,
     /// Its process has ended, and nobody has started another.
@@ -38,7 +38,7 @@ pub(super) async fn look(places: &[Place], ids: &[u64], processes: &mut [Process
     let seen = answers.into_iter().zip(ids).zip(processes).map(|((answer, id), process)| {
         let state = match (answer, process.ended()) {
             // Also if the process has ended: somebody may have started the member again.
-            (Ok(Reply::Status(status)), _) => State::Answers(status),
+            (Ok(Reply::Status(status)), _) => State::Answers(Box::new(status)),
             (_, Some(status)) => State::Ended(status.to_string()),
             (_, None) => State::Silent,
         };
@@ -127,7 +127,7 @@ fn jobs(seen: &[Seen], leader: Leader) -> Option<u64> {
 
 fn answer(seen: &Seen) -> Option<&ClusterStatus> {
     match &seen.state {
-        State::Answers(status) => Some(status),
+        State::Answers(status) => Some(&**status),
         State::Silent | State::Ended(_) => None,
     }
 }
@@ -137,13 +137,13 @@ mod tests {
     use super::*;
 
     fn answers(term: u64, leader: Option<u64>, jobs: u64) -> State {
-        State::Answers(ClusterStatus {
+        State::Answers(Box::new(ClusterStatus {
             leader,
             term,
             phase: "serving".to_owned(),
             jobs: Some(jobs),
             ..Default::default()
-        })
+        }))
     }
 
     fn seen(states: [State; 3]) -> Vec<Seen> {

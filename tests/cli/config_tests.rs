@@ -31,6 +31,8 @@ fn the_packaged_configuration_shows_every_setting_with_its_default() {
     let text = text.replace("/etc/beanpole/tls", &certificates.display().to_string());
     let tokens = scratch.path().join("tokens");
     fs::write(&tokens, "").expect("the directory is writable");
+    let ca_key = certificates.join("authority.key").display().to_string();
+    let text = text.replace("/var/lib/beanpole/credentials/ca.key", &ca_key);
     let text = text.replace("/etc/beanpole/tokens", &tokens.display().to_string());
     let text = text.replace("/etc/beanpole/secret.old", &secret.display().to_string());
     let text = text.replace("/etc/beanpole/console-password", &secret.display().to_string());

@@ -103,6 +103,7 @@ fn a_breach_of_each_rule_is_noticed() {
         ("src/server/run.rs", "fn f() { tokio::time::Instant::now() }"),
         ("src/server/run.rs", "use rustix::time::clock_gettime;"),
         ("src/server/run.rs", "fn f() -> std::time::SystemTime { todo() }"),
+        ("crates/raft/src/node.rs", "fn f() { tokio::spawn(g()); }"),
     ];
     for (path, text) in breaches {
         let found = rules::breaches(&Source::new(path, text));

@@ -6,7 +6,8 @@ use std::os::unix::net::UnixStream;
 
 use serde_json::{Value, json};
 
-use super::scene::{Host, Scene};
+use super::scene::Scene;
+use crate::support::Machine;
 
 #[test]
 fn a_remote_backup_has_all_jobs_and_needs_the_permission_admin() {
@@ -26,7 +27,8 @@ fn a_remote_backup_has_all_jobs_and_needs_the_permission_admin() {
     assert_eq!(operator.json("restore --from jobs.tar -b restored")["jobs"], 5);
     assert_eq!(operator.run("backup --to - --json").code, Some(5));
 
-    let (stranger, flags) = (Host::new(), scene.flags("viewer", "--allow look=* --allow manage=*"));
+    let (stranger, flags) =
+        (Machine::new(), scene.flags("viewer", "--allow look=* --allow manage=*"));
     let denied =
         stranger.run(&format!("backup --to stolen --server {} {flags}", scene.member_address));
     assert!(denied.code == Some(1) && denied.stderr.contains("permission admin"), "{denied:?}");

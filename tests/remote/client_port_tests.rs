@@ -6,9 +6,9 @@ use std::thread;
 
 use serde_json::json;
 
-use super::scene::{Host, Scene, text};
+use super::scene::{Scene, text};
 use crate::import::scene::server;
-use crate::support::{Server, ServerOptions, Target, left_out};
+use crate::support::{Machine, Server, ServerOptions, Target, left_out};
 
 #[test]
 fn top_and_health_need_no_option_on_a_member_or_with_a_profile() {
@@ -24,7 +24,7 @@ fn top_and_health_need_no_option_on_a_member_or_with_a_profile() {
     let screen = scene.operator.output("top --once --every 1");
     assert!(screen.contains("\nmail ") && screen.contains("leader"), "{screen}");
 
-    let stranger = Host::new();
+    let stranger = Machine::new();
     let flags = scene.flags("viewer", "--allow look=*");
     for line in [scene.tls_address.clone(), format!("--server {}", scene.member_address)] {
         let top = stranger.json(&format!("top {line} --once {flags}"));
@@ -54,7 +54,7 @@ fn move_uses_the_cluster_for_the_side_that_is_left_out() {
     assert_eq!(scene.member.json(&format!("move --to {address}")), moved(40, false));
 
     let flags = scene.flags("mover", "--allow put=* --allow work=* --allow look=*");
-    let (stranger, to) = (Host::new(), &scene.tls_address);
+    let (stranger, to) = (Machine::new(), &scene.tls_address);
     let unclear = stranger.run(&format!("move --from {address} --to {to} {flags}"));
     assert!(unclear.code == Some(5) && unclear.stderr.contains("tls:HOST:PORT"), "{unclear:?}");
     assert_eq!(
@@ -78,7 +78,7 @@ fn import_reaches_a_secure_cluster_in_each_way() {
     if Target::Beanstalkd.program().is_none() {
         return left_out("an import into a secure cluster: beanstalkd is not installed");
     }
-    let (scene, stranger) = (Scene::start(), Host::new());
+    let (scene, stranger) = (Scene::start(), Machine::new());
     let explicit =
         format!("--to {} {}", scene.tls_address, scene.flags("importer", "--allow put=*"));
     let ways = [(&scene.member, "--to"), (&scene.operator, "--to"), (&stranger, explicit.as_str())];

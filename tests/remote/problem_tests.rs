@@ -5,8 +5,9 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 
-use super::scene::{Host, Scene, text};
+use super::scene::{Scene, start, text};
 use crate::import::scene::server;
+use crate::support::Machine;
 use crate::support::Target;
 
 /// The texts of the problems of one kind.
@@ -18,11 +19,11 @@ fn problems(status: &Value, kind: &str) -> Vec<String> {
 
 #[test]
 fn other_settings_a_full_disk_and_an_unreachable_member_are_reported() {
-    let (scene, second) = (Scene::start(), Host::new());
+    let (scene, second) = (Scene::start(), Machine::new());
     let token = scene.operator.json("cluster invite")["token"].clone();
     let variables = [("BEANPOLE_JOB_SIZE_MAX", "1000"), ("BEANPOLE_DISK_FREE_MIN", "1000T")];
     let join = format!("join {} --address 127.0.0.1", token.as_str().expect("a token"));
-    let (mut server, port) = second.start(&join, &variables, "This host is member 2");
+    let (mut server, port) = start(&second, &join, &variables, "This host is member 2");
     let status = scene.operator.json("cluster status");
     let expected = "the setting job_size_max differs: 1000 on member 2; 65535 on member 1";
     assert_eq!(problems(&status, "settings"), [expected]);
@@ -41,7 +42,7 @@ fn other_settings_a_full_disk_and_an_unreachable_member_are_reported() {
 
 #[test]
 fn a_certificate_near_expiry_is_reported_unless_it_renews_itself() {
-    let (scene, manual) = (Scene::start(), Host::new());
+    let (scene, manual) = (Scene::start(), Machine::new());
     assert_eq!(json!(problems(&scene.member.json("cluster status"), "certificate")), json!([]));
     let [certificate, key] = ["member.pem", "member.key"].map(|name| scene.credential(name));
     let flags =
@@ -57,7 +58,7 @@ fn a_certificate_near_expiry_is_reported_unless_it_renews_itself() {
 
 #[test]
 fn a_name_that_no_longer_resolves_is_reported_although_its_link_works() {
-    let second = Host::new();
+    let second = Machine::new();
     let (library, record) = (text(&second.path("outage.so")), second.path("second.test"));
     let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cluster/outage.c");
     let compiled =
@@ -69,7 +70,7 @@ fn a_name_that_no_longer_resolves_is_reported_although_its_link_works() {
     let scene = Scene::with(&variables);
     let token = scene.member.json("cluster invite")["token"].clone();
     let join = format!("join {} --address second.test", token.as_str().expect("a token"));
-    let (_server, port) = second.start(&join, &variables, "This host is member 2");
+    let (_server, port) = start(&second, &join, &variables, "This host is member 2");
     assert_eq!(json!(problems(&scene.member.json("cluster status"), "dns")), json!([]));
 
     fs::remove_file(record).expect("it was written");

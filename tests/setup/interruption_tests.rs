@@ -43,12 +43,16 @@ fn for_each_step(
 #[test]
 #[ignore = "long: starts many servers"]
 fn create_can_be_repeated_after_a_kill_at_any_step() {
-    for_each_step(|machine| machine.on_loopback("cluster create"), CREATED, |machine, line| {
-        let _server = machine.start(line, CREATED);
-        let operator = Machine::new();
-        operator.output(&format!("login {}", machine.invite("--admin ops")));
-        assert_eq!(operator.json("cluster status")["phase"], "serving");
-    });
+    for_each_step(
+        |machine| machine.on_loopback("cluster create"),
+        CREATED,
+        |machine, line| {
+            let _server = machine.start(line, CREATED);
+            let operator = Machine::new();
+            operator.output(&format!("login {}", machine.invite("--admin ops")));
+            assert_eq!(operator.json("cluster status")["phase"], "serving");
+        },
+    );
 }
 
 #[test]
@@ -86,7 +90,8 @@ fn an_agent_can_join_again_after_a_kill_at_any_step_with_a_token_for_one_use() {
 #[ignore = "long: runs many commands"]
 fn login_can_be_repeated_after_a_kill_at_any_step() {
     let (first, _server) = first_member("");
-    let line = |_: &Machine| format!("login {}", first.invite(&format!("--admin ops-{}", free_port())));
+    let line =
+        |_: &Machine| format!("login {}", first.invite(&format!("--admin ops-{}", free_port())));
     for_each_step(line, "Logged in", |machine, line| {
         machine.output(line);
         assert_eq!(machine.json("cluster status")["phase"], "serving");

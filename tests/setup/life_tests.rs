@@ -20,7 +20,9 @@ fn machine_in(hosts: &Hosts, index: u8) -> Machine {
     let names: String = (0..).zip(NAMES).map(line).collect();
     fs::write(machine.path("hosts"), names).expect("the directory is writable");
     let mut shell = hosts.command(index, Path::new("sh"));
-    shell.args(["-c", r#"mount -n --bind "$0" /etc/hosts && exec "$@""#]).arg(machine.path("hosts"));
+    shell
+        .args(["-c", r#"mount -n --bind "$0" /etc/hosts && exec "$@""#])
+        .arg(machine.path("hosts"));
     let words = [shell.get_program()].into_iter().chain(shell.get_args());
     machine.wrapper = words.map(OsString::from).collect();
     machine
@@ -38,7 +40,8 @@ fn four_commands_make_a_cluster_whose_members_can_all_be_replaced_under_load() {
     };
     let [queues @ .., app, ops] = [0, 1, 2, 3, 4, 5, 6, 7].map(|index| machine_in(&hosts, index));
     let join = |index: usize, options: &str| {
-        queues[index].start(&format!("join {options} --address {} --foreground", NAMES[index]), JOINED)
+        queues[index]
+            .start(&format!("join {options} --address {} --foreground", NAMES[index]), JOINED)
     };
     let first = queues[0].start("cluster create --address queue-1 --foreground", CREATED);
     let token = printed_token(&queues[0]);
@@ -59,7 +62,8 @@ fn four_commands_make_a_cluster_whose_members_can_all_be_replaced_under_load() {
     }
 
     let status = ops.json("cluster status");
-    let addresses = status["members"].as_array().unwrap().iter().map(|it| it["address"].as_str().unwrap());
+    let addresses =
+        status["members"].as_array().unwrap().iter().map(|it| it["address"].as_str().unwrap());
     assert_eq!(Vec::from_iter(addresses), ["queue-4:11390", "queue-5:11390", "queue-6:11390"]);
     load.finish();
     assert_eq!(agent.ended(), None);
@@ -83,7 +87,8 @@ fn certificates_of_one_minute_renew_under_load_and_across_failovers() {
     }
     let (first, server) = first_member("--certificate-life 1m");
     let token = printed_token(&first);
-    let (members, app, ops) = ([first, Machine::new(), Machine::new()], Machine::new(), Machine::new());
+    let (members, app, ops) =
+        ([first, Machine::new(), Machine::new()], Machine::new(), Machine::new());
     let join = |it: &Machine| it.start(&it.on_loopback(&format!("join {token}")), JOINED);
     let mut servers: [Process; 3] = [server, join(&members[1]), join(&members[2])];
     let (port, token) = (free_port(), members[1].invite(AGENT));
@@ -94,7 +99,8 @@ fn certificates_of_one_minute_renew_under_load_and_across_failovers() {
     let files = members.iter().map(|it| it.data().join("credentials/member.pem"));
     let files: Vec<_> = files.chain([app.path("beanpole/agent/client.pem")]).collect();
     let read = || files.iter().map(|it| fs::read(it).unwrap()).collect::<Vec<_>>();
-    let (issued, load, expiry) = (read(), PhpLoad::start(&app, port), now() + Duration::from_secs(62));
+    let (issued, load, expiry) =
+        (read(), PhpLoad::start(&app, port), now() + Duration::from_secs(62));
 
     // The last failover opens links after all first certificates have expired.
     let mut is_last = false;

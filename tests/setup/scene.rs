@@ -59,12 +59,16 @@ impl<'a> PhpLoad<'a> {
         };
         let ((mut work, worked), (mut put, acknowledged)) = (php("work"), php("put"));
         let worker = Process::logging(&mut work, worked).expect("PHP starts");
-        let mut producer = put.stdin(Stdio::piped()).stdout(acknowledged).spawn().expect("PHP starts");
-        let (mut input, sent) = (producer.stdin.take().expect("a pipe"), Arc::new(AtomicU64::new(0)));
+        let mut producer =
+            put.stdin(Stdio::piped()).stdout(acknowledged).spawn().expect("PHP starts");
+        let (mut input, sent) =
+            (producer.stdin.take().expect("a pipe"), Arc::new(AtomicU64::new(0)));
         let counter = Arc::downgrade(&sent);
         let feeder = thread::spawn(move || {
             let mut last = 0;
-            while let Some(number) = counter.upgrade().map(|it| it.fetch_add(1, Ordering::Relaxed) + 1) {
+            while let Some(number) =
+                counter.upgrade().map(|it| it.fetch_add(1, Ordering::Relaxed) + 1)
+            {
                 last = number;
                 drop(writeln!(input, "{number}"));
                 thread::sleep(PUT_INTERVAL);

@@ -20,7 +20,8 @@ fn a_wrong_expired_used_or_revoked_join_token_is_explained_and_changes_nothing()
     sleep(Duration::from_secs(2));
     let state = || {
         let tokens = first.json("token list")["tokens"].as_array().unwrap().clone();
-        let tokens: Vec<_> = tokens.iter().map(|it| (it["name"].clone(), it["uses_left"].clone())).collect();
+        let tokens: Vec<_> =
+            tokens.iter().map(|it| (it["name"].clone(), it["uses_left"].clone())).collect();
         (tokens, first.json("cluster status")["voters"].clone())
     };
     let (before, machine) = (state(), Machine::new());
@@ -65,7 +66,8 @@ fn create_keeps_the_jobs_of_a_single_server_and_a_revocation_reaches_every_membe
     fs::write(second.path("token"), format!("\u{feff}{}\r\n", printed_token(&first))).unwrap();
     let _second = second.start(&second.on_loopback("join token"), JOINED);
     fs::write(app.path("token"), second.output(&format!("cluster invite {AGENT}"))).unwrap();
-    let mut command = app.command(&format!("agent --join - --foreground --listen 127.0.0.1:{}", app.port + 1));
+    let mut command =
+        app.command(&format!("agent --join - --foreground --listen 127.0.0.1:{}", app.port + 1));
     let _agent = app.spawn(command.stdin(fs::File::open(app.path("token")).unwrap()));
     wait_for_log(|| app.log(), AGENT_READY);
     let mut client = Client::tcp(app.port + 1).unwrap();
@@ -87,7 +89,10 @@ fn create_keeps_the_jobs_of_a_single_server_and_a_revocation_reaches_every_membe
     };
     everywhere(true);
     let list = second.output("token list");
-    assert!(list.contains("shop") && list.contains("put=orders") && !list.contains(secret), "{list}");
+    assert!(
+        list.contains("shop") && list.contains("put=orders") && !list.contains(secret),
+        "{list}"
+    );
     for file in fs::read_dir(second.data().join("wal")).unwrap() {
         let bytes = fs::read(file.unwrap().path()).unwrap_or_default();
         assert_eq!(memchr::memmem::find(&bytes, secret.as_bytes()), None);

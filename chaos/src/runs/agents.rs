@@ -61,7 +61,9 @@ impl Agents {
             gateways: all().map(gateway).collect::<Result<_>>()?,
             operator: Some(start("operator", all(), "operator")?),
             // It checks revocations, which the released version does not get right.
-            tenant: (live.setup == Setup::Production).then(|| start("mailer", all(), "mailer")).transpose()?,
+            tenant: (live.setup == Setup::Production)
+                .then(|| start("mailer", all(), "mailer"))
+                .transpose()?,
         })
     }
 

@@ -8,7 +8,7 @@ use anyhow::{Context, Result};
 use crate::faults::Kind;
 use crate::testbed::{ClusterOptions, MemoryGroup, Way};
 
-use super::{Live, Setup};
+use super::Live;
 
 /// The memory budget of each member, and the limit of its control group, bytes.
 pub(super) const MEMORY_BUDGET: u64 = 96 << 20;

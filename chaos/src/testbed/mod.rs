@@ -25,9 +25,9 @@ pub use certificates::Certificates;
 pub use cgroup::MemoryGroup;
 pub use client::{Client, PATIENCE};
 pub use cluster::{
-    AppliedView, Asked, ClonedMember, Cluster, ClusterOptions, Cut, Hosts, MemberView, Production, Status,
-    SyncFault, Watch, Way, can_have_cables, can_have_clocks, can_have_production, can_worsen,
-    clock_of_yesterday, host_name,
+    AppliedView, Asked, ClonedMember, Cluster, ClusterOptions, Cut, Hosts, MemberView, Production,
+    Status, SyncFault, Watch, Way, can_have_cables, can_have_clocks, can_have_production,
+    can_worsen, clock_of_yesterday, host_name,
 };
 pub use command::run;
 pub use glutton::Glutton;

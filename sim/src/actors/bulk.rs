@@ -72,7 +72,8 @@ pub fn all_of(tubes: &str) -> JobSelection {
 
 /// Runs an idempotent command to its end.
 pub async fn change(cluster: &Cluster, selection: JobSelection, change: JobChange) -> Result<()> {
-    let mut step = JobChangeRequest { selection, change, after: None, limit: NonZeroU32::new(STEP) };
+    let mut step =
+        JobChangeRequest { selection, change, after: None, limit: NonZeroU32::new(STEP) };
     loop {
         match cluster.order_at(&cluster.members(), Request::ChangeJobs(step.clone())).await? {
             Reply::JobsChanged(changed) if changed.next.is_none() => return Ok(()),

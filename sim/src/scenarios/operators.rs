@@ -20,8 +20,12 @@ pub(super) async fn a_deposed_leader_does_not_report_a_bulk_command_as_done() ->
     network::change(|from, to| from == deposed || to == deposed, |way| way.is_cut = true);
     network::reset(deposed);
     cluster.set_frozen(deposed, false);
-    let clear =
-        JobChangeRequest { selection: all_of("late"), change: JobChange::Delete, after: None, limit: None };
+    let clear = JobChangeRequest {
+        selection: all_of("late"),
+        change: JobChange::Delete,
+        after: None,
+        limit: None,
+    };
     let reply = cluster.ask(deposed, Request::ChangeJobs(clear)).await;
     ensure!(
         matches!(reply, Some(Reply::Refused { .. })),
