@@ -71,7 +71,9 @@ async fn each_remote_request_needs_its_permission() {
         (Profile::open(machine.path("beanpole/profiles/default")).unwrap(), machine)
     };
     let ((admin, _home), (agent, _other)) = (profile("--admin ops"), profile(AGENT));
-    let token = |line: &str| credentials(&member.output(&format!("token new {line}")));
+    let token = |line: &str| {
+        credentials(&member.output(&format!("token new {}", line.replace(' ', " --allow "))))
+    };
     let invitation = |options: &str| of_invitation(&member.invite(options));
     let (certified, bare) = (&agent.tls, &without_certificate(&member));
     let (root, revoked) = (token("root admin"), token("gone admin"));

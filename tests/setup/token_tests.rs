@@ -74,7 +74,7 @@ fn create_keeps_the_jobs_of_a_single_server_and_a_revocation_reaches_every_membe
     client.ask("watch lasting").unwrap();
     assert!(client.ask("reserve-with-timeout 20").unwrap().starts_with("RESERVED 1 4"));
 
-    let token = first.output("token new shop put=orders");
+    let token = first.output("token new shop --allow put=orders");
     let secret = token.split_whitespace().nth(1).unwrap();
     let is_accepted = |member: &Machine| {
         let mut client = Client::unix(&member.data().join("client.sock")).unwrap();

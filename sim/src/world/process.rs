@@ -208,8 +208,11 @@ impl Process {
     fn end_with(&self, disk: &SimDisk, ending: Ending) {
         self.is_armed.store(false, Relaxed);
         self.state.lock().is_dead = true;
-        observer::trace(&[self.machine.index as u64, disk.changes(), disk.used_bytes()]);
         let mut machine = self.machine.state.lock();
+        // A restore uses real threads, whose number of writes varies.
+        if !machine.is_foreign {
+            observer::trace(&[self.machine.index as u64, disk.changes(), disk.used_bytes()]);
+        }
         match ending {
             Ending::Kill => machine.disk = disk.kill(),
             Ending::PowerLoss => {

@@ -70,7 +70,9 @@ impl Administration {
     }
 
     /// Ends the time in which a single server can be downgraded, because it becomes a cluster.
-    pub async fn end_trial(&self) {
+    /// It also stores this member's address, which a converted single server does not have yet.
+    pub async fn prepare_to_invite(&self) {
+        self.cluster.correct_address().await;
         let store = Arc::clone(&self.cluster.store);
         if self.cluster.others().is_empty()
             && let Ok(Err(error)) = task::blocking(move || store.raise_level(Level::NEWEST)).await

@@ -56,7 +56,7 @@ impl Operator {
             AccessRequest::Invite(invitation) => {
                 let ca = fingerprint(self.enrolment()?.issuer.certificate());
                 self.require_free_name(invitation.client.as_ref().unwrap_or(&invitation.name))?;
-                self.member.end_trial().await;
+                self.member.prepare_to_invite().await;
                 if let Err(refused) = self.at_leader(&request).await? {
                     return Ok(refused);
                 }
