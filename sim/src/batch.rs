@@ -9,13 +9,13 @@ use beanpole_chaos::clock;
 use beanpole_planted::Bug;
 use parking_lot::Mutex;
 
-use crate::scenarios::Scenario;
+use crate::scenarios::{self, Scenario};
 use crate::single::Outcome;
 
 /// A batch of at least this many seeds must take every path of [`COVERAGE`].
 const COVERAGE_SEEDS_MIN: usize = 200;
 
-const COVERAGE: [&str; 23] = [
+const COVERAGE: [&str; 22] = [
     "backup restored",
     "bulk round",
     "checkpoint written",
@@ -23,7 +23,6 @@ const COVERAGE: [&str; 23] = [
     "damaged file refused",
     "early reply",
     "failover in time",
-    "interrupted membership change completed",
     "jobs evicted",
     "joint configuration",
     "link timed out",
@@ -41,13 +40,18 @@ const COVERAGE: [&str; 23] = [
     "torn log tail",
 ];
 
-/// Memory is not simulated. The others need a scenario, because random seeds allow what they do.
-const LEFT_OUT: [Bug; 5] = [
-    Bug::MemoryUnbounded,
+/// Memory is not simulated, and a flipped bit rarely hits a body in a run file.
+const LEFT_OUT: [Bug; 2] = [Bug::MemoryUnbounded, Bug::RunCrcIgnored];
+
+/// A scenario must catch these, because the invariants of random seeds allow what they do.
+const SCRIPTED: [Bug; 7] = [
+    Bug::DeadAtOnce,
     Bug::DeposedSelects,
-    Bug::OutageCounts,
     Bug::NoPreVote,
+    Bug::OutageCounts,
     Bug::ServesWithoutQuorum,
+    Bug::SilenceIsDeath,
+    Bug::SilentServed,
 ];
 
 /// A run that takes longer in real time hangs, seconds.
@@ -150,24 +154,29 @@ pub fn scenarios(scenarios: &[Scenario], seeds: &RangeInclusive<u64>, bug: Optio
 
 /// Runs seeds with each planted bug until one fails.
 pub fn planted(seeds: &RangeInclusive<u64>, only: Option<&str>) -> bool {
-    let bugs =
-        Bug::ALL.into_iter().filter(|bug| only.is_some() || !LEFT_OUT.contains(bug)).map(Bug::name);
+    let is_wanted = |bug: &Bug| only.map_or(!LEFT_OUT.contains(bug), |only| only == bug.name());
     let mut is_each_caught = true;
-    for bug in bugs.filter(|bug| only.is_none_or(|only| only == *bug)) {
-        let caught = Mutex::new(BTreeMap::new());
-        parallel(seeds.clone(), |seed| {
-            let problem = child(&format!("{seed} --bug {bug}")).problems.into_iter().next();
+    for bug in Bug::ALL.into_iter().filter(is_wanted) {
+        let (name, caught) = (bug.name(), Mutex::new(BTreeMap::new()));
+        let scripts: Vec<String> = match SCRIPTED.contains(&bug) {
+            true => scenarios::all().iter().map(|it| format!(" --scenario {}", it.name)).collect(),
+            false => vec![String::new()],
+        };
+        let runs = seeds.clone().flat_map(|seed| scripts.iter().map(move |script| (seed, script)));
+        parallel(runs, |(seed, script)| {
+            let problem =
+                child(&format!("{seed}{script} --bug {name}")).problems.into_iter().next();
             let Some(problem) = problem else { return ControlFlow::Continue(()) };
-            caught.lock().insert(seed, problem);
+            caught.lock().insert((seed, script), problem);
             ControlFlow::Break(())
         });
         let first = caught.into_inner().pop_first();
         is_each_caught &= first.is_some();
         match first {
-            Some((seed, problem)) => {
-                println!("{bug}: seed {seed}: {:.120}", problem.replace('\n', " "))
+            Some(((seed, script), problem)) => {
+                println!("{name}: seed {seed}{script}: {:.120}", problem.replace('\n', " "))
             }
-            None => println!("{bug}: NOT CAUGHT"),
+            None => println!("{name}: NOT CAUGHT"),
         }
     }
     is_each_caught

@@ -6,6 +6,7 @@ use anyhow::Result;
 use beanpole_protocol::admin::Request;
 use beanpole_system::disk::Disk;
 
+use crate::actors::AGENT;
 use crate::cluster::{Cluster, DATA_DIR, MEMORY_BUDGET};
 use crate::world::{Ending, dns, network, observer, once_in, pick, shuffle, sleep, within};
 
@@ -114,6 +115,13 @@ impl Kind {
         match self {
             Self::Terminate => cluster.terminate(targets[0]).await?,
             Self::Flip(dir) => return flip(cluster, targets[0], dir, lasts).await,
+            Self::Reset => {
+                // The member may notice before the agent does.
+                cluster.set_frozen(AGENT, true);
+                network::reset(targets[0]);
+                sleep(within(0..80)).await;
+                cluster.set_frozen(AGENT, false);
+            }
             Self::Replace => return replace(cluster, targets[0]).await,
             Self::Transfer => drop(cluster.ask(targets[0], Request::Transfer { to: None }).await),
             _ => {}
@@ -172,8 +180,8 @@ impl Kind {
                 cluster.spawn(member);
             }
             Self::Freeze => cluster.set_frozen(member, true),
-            Self::Reset => network::reset(member),
-            Self::FailedSync => {
+            // On the disk of a stopped member, the failure would outlast the fault.
+            Self::FailedSync if cluster.process(member).is_some_and(|it| it.is_alive()) => {
                 host.may_exit.set(true);
                 disk.fail_sync(within(1..20));
             }

@@ -19,7 +19,9 @@ fn machine_in(hosts: &Hosts, index: u8) -> Machine {
     let line = |(index, name)| format!("{} {name}\n", hosts.address(index));
     let names: String = (0..).zip(NAMES).map(line).collect();
     fs::write(machine.path("hosts"), names).expect("the directory is writable");
-    let mut shell = hosts.command(index, Path::new("sh"));
+    // The mount must not be visible outside this process.
+    let mut shell = hosts.command(index, Path::new("unshare"));
+    shell.args(["--mount", "--propagation", "private", "sh"]);
     shell
         .args(["-c", r#"mount -n --bind "$0" /etc/hosts && exec "$@""#])
         .arg(machine.path("hosts"));

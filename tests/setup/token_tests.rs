@@ -5,7 +5,7 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use super::scene::{AGENT, AGENT_READY, CREATED, JOINED, first_member, printed_token};
-use crate::support::{Client, Machine, PATIENCE, now, wait_for_log};
+use crate::support::{Client, Machine, PATIENCE, now};
 
 #[test]
 fn a_wrong_expired_used_or_revoked_join_token_is_explained_and_changes_nothing() {
@@ -52,7 +52,7 @@ fn a_wrong_expired_used_or_revoked_join_token_is_explained_and_changes_nothing()
 
 #[test]
 fn create_keeps_the_jobs_of_a_single_server_and_a_revocation_reaches_every_member() {
-    let [first, second, app] = [(); 3].map(|()| Machine::new());
+    let [first, second, mut app] = [(); 3].map(|()| Machine::new());
     let line = format!("-l 127.0.0.1 -p {} -b {}", first.port + 1, first.data().display());
     fs::create_dir_all(first.data()).unwrap();
     let mut single = first.start(&line, "listening");
@@ -66,10 +66,9 @@ fn create_keeps_the_jobs_of_a_single_server_and_a_revocation_reaches_every_membe
     fs::write(second.path("token"), format!("\u{feff}{}\r\n", printed_token(&first))).unwrap();
     let _second = second.start(&second.on_loopback("join token"), JOINED);
     fs::write(app.path("token"), second.output(&format!("cluster invite {AGENT}"))).unwrap();
-    let mut command =
-        app.command(&format!("agent --join - --foreground --listen 127.0.0.1:{}", app.port + 1));
-    let _agent = app.spawn(command.stdin(fs::File::open(app.path("token")).unwrap()));
-    wait_for_log(|| app.log(), AGENT_READY);
+    app.wrapper = ["sh", "-c", r#"exec "$0" "$@" <token"#].map(Into::into).to_vec();
+    let line = format!("agent --join - --foreground --listen 127.0.0.1:{}", app.port + 1);
+    let _agent = app.start(&line, AGENT_READY);
     let mut client = Client::tcp(app.port + 1).unwrap();
     client.ask("watch lasting").unwrap();
     assert!(client.ask("reserve-with-timeout 20").unwrap().starts_with("RESERVED 1 4"));

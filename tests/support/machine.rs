@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::fs::{self, File};
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 use serde_json::Value;
 use tempfile::TempDir;
@@ -48,7 +48,7 @@ impl Machine {
     pub(crate) fn program(&self, program: &Path) -> Command {
         let mut words = self.wrapper.iter().map(Path::new).chain([program]);
         let mut command = Command::new(words.next().expect("there is the program"));
-        command.args(words).current_dir(self.home.path()).stdin(Stdio::null());
+        command.args(words).current_dir(self.home.path());
         command.env("XDG_STATE_HOME", self.home.path());
         command
     }

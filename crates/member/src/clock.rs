@@ -20,6 +20,10 @@ const WALL_STEP_NANOS: u64 = 100_000_000;
 /// The greatest age of the last anchor while the log is written to, nanoseconds.
 const ANCHOR_AGE_NANOS: u64 = 1_000_000_000;
 
+/// A new anchor is also due if logical time has fallen this far behind the last one, as it does during an election,
+/// nanoseconds. A restart would otherwise make up for the difference, and end delays early.
+const STEP_BACK_NANOS: i64 = 500_000;
+
 /// A note in the log from which a restarted member computes how long it was down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Anchor {
@@ -46,6 +50,7 @@ pub struct LogicalClock {
     leads: AtomicBool,
     last_anchor_boot: AtomicU64,
     last_anchor_wall: AtomicU64,
+    last_anchor_offset: AtomicU64,
 }
 
 impl LogicalClock {
@@ -61,6 +66,7 @@ impl LogicalClock {
             leads: AtomicBool::new(false),
             last_anchor_boot: AtomicU64::new(0),
             last_anchor_wall: AtomicU64::new(0),
+            last_anchor_offset: AtomicU64::new(0),
         }
     }
 
@@ -133,14 +139,21 @@ impl LogicalClock {
         self.offset.store(now.0.wrapping_sub(self.clock.boot_nanos()), Ordering::Relaxed);
     }
 
-    /// A new anchor if one is due: the last is a second old, or the wall clock was set.
+    /// A new anchor if one is due: the last is a second old or ahead, or the wall clock was set.
     pub fn due_anchor(&self) -> Option<Anchor> {
         let (boot, wall) = (self.clock.boot_nanos(), self.clock.wall_nanos());
         let boot_passed = boot.wrapping_sub(self.last_anchor_boot.load(Ordering::Relaxed));
         let wall_passed = wall.wrapping_sub(self.last_anchor_wall.load(Ordering::Relaxed));
-        if boot_passed < ANCHOR_AGE_NANOS && boot_passed.abs_diff(wall_passed) < WALL_STEP_NANOS {
+        let offset = self.offset.load(Ordering::Relaxed);
+        let ahead =
+            self.last_anchor_offset.load(Ordering::Relaxed).wrapping_sub(offset).cast_signed();
+        if boot_passed < ANCHOR_AGE_NANOS
+            && boot_passed.abs_diff(wall_passed) < WALL_STEP_NANOS
+            && ahead < STEP_BACK_NANOS
+        {
             return None;
         }
+        self.last_anchor_offset.store(offset, Ordering::Relaxed);
         self.last_anchor_boot.store(boot, Ordering::Relaxed);
         self.last_anchor_wall.store(wall, Ordering::Relaxed);
         Some(Anchor {
@@ -149,7 +162,7 @@ impl LogicalClock {
             wall_nanos: wall,
             // From the same reading of the clock: an anchor that is ahead would end delays early
             // after a restart.
-            logical: LogicalTime(boot.wrapping_add(self.offset.load(Ordering::Relaxed))),
+            logical: LogicalTime(boot.wrapping_add(offset)),
         })
     }
 }
@@ -231,6 +244,18 @@ mod tests {
         clock.boot.fetch_add(ANCHOR_AGE_NANOS, Ordering::Relaxed);
         clock.wall.fetch_add(ANCHOR_AGE_NANOS, Ordering::Relaxed);
         assert!(logical.due_anchor().is_some());
+    }
+
+    #[test]
+    fn an_anchor_is_due_after_time_has_stood_still() {
+        let clock = fixed(2 * ANCHOR_AGE_NANOS, 5 * ANCHOR_AGE_NANOS, 7);
+        let logical = LogicalClock::resume(clock.clone(), None, LogicalTime(0));
+        logical.follow(LogicalTime(9));
+        assert!(logical.due_anchor().is_some());
+        clock.boot.fetch_add(50_000_000, Ordering::Relaxed);
+        assert!(logical.due_anchor().is_none());
+        logical.begin_leading(LogicalTime(0), None);
+        assert_eq!(logical.due_anchor().map(|it| it.logical), Some(LogicalTime(9)));
     }
 
     #[test]

@@ -93,7 +93,7 @@ mod tests {
 
     #[test]
     fn every_bug_says_what_it_breaks_and_which_invariants_notice() {
-        let invariants: Vec<String> = (1..=16).map(|number| format!("Q{number}")).collect();
+        let invariants: Vec<String> = (1..=21).map(|number| format!("Q{number}")).collect();
         for bug in Bug::ALL {
             assert!(bug.breaks().len() > 20 && !bug.breaks().contains('|'), "{}", bug.name());
             let mut caught_by = bug.caught_by().split(", ");

@@ -85,7 +85,11 @@ impl Lane {
                 drop(tokio::time::timeout(ENDS_LIMIT, outbox.until_sequenced()).await);
             }
             let index = match planted::is(Bug::StaleReads) {
-                true => replica.applied_index(),
+                true => {
+                    // A read that waits for an early op would otherwise be repeated without a pause.
+                    tokio::time::sleep(Duration::from_millis(1)).await;
+                    replica.applied_index()
+                }
                 false => confirmed_for(read_index, scope).await,
             };
             replica.applied_to(index).await;

@@ -13,6 +13,7 @@ use super::counters::LocalCounters;
 use super::reads::ReadContext;
 use crate::access::{Access, Right};
 use beanpole_metrics::Cause;
+use beanpole_planted::{self as planted, Bug};
 use beanpole_queue::{Action, JobCommand, JobId, Queue, SessionScope};
 
 const ALL: &[Right] = &[Right::Put, Right::Work, Right::Look, Right::Manage];
@@ -246,7 +247,9 @@ impl Clearance {
         // A forbidden `default` is harmless until the next `reserve`, which drops it.
         let watched = scope.watched.iter().filter(|tube| scope.is_waiting || !is_default(tube));
         let forbidden = watched.chain(&scope.reserved).find(|tube| !self.access.allows(WORK, tube));
-        let Some(tube) = forbidden else { return true };
+        let Some(tube) = forbidden.filter(|_| !planted::is(Bug::ResumeUnauthorised)) else {
+            return true;
+        };
         local.refusals.count(Cause::Permission, None);
         self.access.refuse(&format_args!("resume a session (tube {tube})"));
         false

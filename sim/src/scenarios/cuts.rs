@@ -66,6 +66,8 @@ pub(super) async fn a_cut_between_two_members_causes_no_election() -> Result<()>
     sleep(1_500).await;
     cut(between(leader, other));
     work(&cluster, &[leader, deceived], 3_000).await?;
+    network::heal();
+    sleep(2_000).await;
     ensure!(term(&cluster, leader).await? == before, "there was an election");
     Ok(())
 }

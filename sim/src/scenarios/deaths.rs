@@ -97,3 +97,27 @@ pub(super) async fn a_later_leader_is_not_ahead_after_a_long_election() -> Resul
     ensure!(millis() - began >= 3_000, "a delay of 3 s ended after {} ms", millis() - began);
     Ok(())
 }
+
+/// Time stands still during the election, and the restart must not make up for that.
+pub(super) async fn a_restart_of_all_just_after_an_election_ends_no_delay_early() -> Result<()> {
+    let cluster = three().await?;
+    for _ in 0..4 {
+        let [leader, other, _] = roles(&cluster).await?;
+        sleep(1_000).await;
+        put(&cluster, leader, "anchor", "0 0 60").await?;
+        cluster.set_frozen(leader, true);
+        put(&cluster, other, "anchor", "0 0 60").await?;
+        let began = millis();
+        let id = put(&cluster, other, "delayed", "0 4 60").await?;
+        cluster.members().into_iter().for_each(|member| cluster.kill(member));
+        cluster.others(leader).into_iter().for_each(|member| cluster.spawn(member));
+        cluster.until_serving(other).await?;
+        let mut waiter = waiter(&cluster, other, "delayed").await?;
+        waiter.reserved().await?;
+        ensure!(millis() - began >= 4_000, "a delay of 4 s ended after {} ms", millis() - began);
+        waiter.expect(&format!("delete {id}"), "DELETED").await?;
+        cluster.spawn(leader);
+        cluster.until_all_serve().await?;
+    }
+    Ok(())
+}

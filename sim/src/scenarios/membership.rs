@@ -55,3 +55,28 @@ pub(super) async fn the_leader_loses_its_disk_while_two_voters_become_three() ->
     ensure!(matches!(&voters[..], [set] if set.len() == 3), "the voters are {voters:?}");
     Ok(())
 }
+
+/// Nobody repeats the command.
+pub(super) async fn the_next_leader_completes_an_interrupted_change() -> Result<()> {
+    let cluster = Cluster::start(Setup { latency_millis: (5, 8), ..Setup::of(3) }, 2).await?;
+    let (leader, newcomer) = (pick(&[0, 1]), 2);
+    lead(&cluster, leader).await?;
+    cluster.spawn(newcomer);
+    cluster.until_waiting(newcomer).await?;
+    let add = cluster.ask(leader, Request::Add { address: cluster.member_address(newcomer) });
+    let restart = async {
+        while cluster.status(leader).await.is_none_or(|status| status.voters.len() < 2) {
+            sleep(1).await;
+        }
+        sleep(within(0..4)).await;
+        cluster.kill(leader);
+        cluster.spawn(leader);
+    };
+    tokio::join!(add, restart);
+    sleep(5_000).await;
+    let voters = cluster.status(leader).await.unwrap_or_default().voters;
+    ensure!(matches!(&voters[..], [set] if set.len() == 3), "the voters are {voters:?}");
+    let is_completed = observer::counts().contains_key("interrupted membership change completed");
+    ensure!(is_completed, "the change was not interrupted");
+    Ok(())
+}

@@ -39,14 +39,16 @@ pub fn all() -> Vec<Scenario> {
             a_waiter_of_a_dead_member_gets_nothing,
             members_start_in_every_order_and_two_are_enough,
             one_of_three_alone_serves_nobody,
-            a_later_leader_is_not_ahead_after_a_long_election;
+            a_later_leader_is_not_ahead_after_a_long_election,
+            a_restart_of_all_just_after_an_election_ends_no_delay_early;
         freezes:
             jobs_of_a_frozen_member_are_ready_after_their_ttr,
             waiters_of_a_frozen_member_get_no_jobs_but_keep_their_place,
             a_member_that_was_frozen_for_long_keeps_its_clients,
             a_pause_of_all_members_keeps_connections_and_reservations;
         membership:
-            the_leader_loses_its_disk_while_two_voters_become_three;
+            the_leader_loses_its_disk_while_two_voters_become_three,
+            the_next_leader_completes_an_interrupted_change;
         operators:
             a_deposed_leader_does_not_report_a_bulk_command_as_done,
             a_retry_survives_a_failover_between_its_steps;

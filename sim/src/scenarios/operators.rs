@@ -15,11 +15,8 @@ const RETRIED_JOBS: usize = 1_300;
 pub(super) async fn a_deposed_leader_does_not_report_a_bulk_command_as_done() -> Result<()> {
     let cluster = three().await?;
     let [deposed, other, _] = roles(&cluster).await?;
-    cluster.set_frozen(deposed, true);
-    let id = put(&cluster, other, "late", "0 0 60").await?;
     network::change(|from, to| from == deposed || to == deposed, |way| way.is_cut = true);
-    network::reset(deposed);
-    cluster.set_frozen(deposed, false);
+    let id = put(&cluster, other, "late", "0 0 60").await?;
     let clear = JobChangeRequest {
         selection: all_of("late"),
         change: JobChange::Delete,

@@ -92,7 +92,7 @@ impl Hosts {
         self.0.address(host)
     }
 
-    /// A command that runs `program` on a host, in a mount namespace of its own.
+    /// A command that runs `program` in the network of a host.
     pub fn command(&self, host: u8, program: &Path) -> Command {
         self.0.command(host, program)
     }

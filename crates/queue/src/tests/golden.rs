@@ -296,6 +296,16 @@ fn failures() -> Vec<(&'static str, Record)> {
     ]
 }
 
+fn credentials() -> Record {
+    let credential = |kind| Credential { hash: [7; 32], allow: "put=mail.*".to_owned(), kind };
+    let (client, claims) = (Some("app".to_owned()), vec![[9; 32]]);
+    let invitation =
+        CredentialKind::Invitation { client, expires_at: 1_800_000_000, uses: 2, claims };
+    let kinds = [("a", CredentialKind::Token), ("b", CredentialKind::Invited), ("c", invitation)];
+    let entries = kinds.map(|(name, kind)| (name.to_owned(), credential(kind))).into();
+    Record::Credentials(CredentialBook { version: 5, entries }.into())
+}
+
 #[test]
 fn records_are_those_that_releases_wrote() {
     let mut records = vec![("header", header())];
@@ -305,6 +315,7 @@ fn records_are_those_that_releases_wrote() {
     records.push(("rules", rules()));
     records.push(("rollout", rollout()));
     records.extend(failures());
+    records.push(("credentials", credentials()));
     golden::check(
         RECORDS,
         &records,

@@ -347,6 +347,8 @@ impl Cluster {
     /// time. `None` if it does not lead.
     pub(super) async fn own_read_index(&self, scope: Scope) -> Option<ReadIndexMessage> {
         if planted::is(Bug::LeaseIgnored) {
+            // A read that waits for an early op would otherwise be repeated without a pause.
+            tokio::time::sleep(std::time::Duration::from_millis(1)).await;
             let index = self.replica.applied_index();
             return self
                 .leads()

@@ -10,9 +10,10 @@ use super::super::types::{Command, Entry, Payload};
 use beanpole_datadir::codec;
 use beanpole_member::clock::Anchor;
 use beanpole_queue::{
-    Action, Batch, CommandStart, ConnectionNumber, EarlyAction, Incarnation, JobCommand, JobId,
-    Level, LimitsChange, LogicalTime, MemberId, Numbered, Op, OpNumber, OperatorAction, Part, Peer,
-    Precondition, PutKey, TokenHash, Turn, Wait,
+    Action, Batch, CommandStart, ConnectionNumber, Credential, CredentialKind, CredentialsChange,
+    EarlyAction, Incarnation, JobCommand, JobId, Level, LimitsChange, LogicalTime, MemberId,
+    Numbered, Op, OpNumber, OperatorAction, Part, Peer, Precondition, PutKey, TokenHash, Turn,
+    Wait,
 };
 use beanpole_storage::wal::EntryId;
 use beanpole_testing::golden;
@@ -203,6 +204,17 @@ fn conditional_delete() -> Payload {
     batch(vec![Part::OperatorIf { number: 1 << 40, action, precondition }])
 }
 
+fn credentials() -> Payload {
+    let credential = |kind| Credential { hash: [7; 32], allow: "put=mail.*".to_owned(), kind };
+    let (client, claims) = (Some("app".to_owned()), vec![[9; 32]]);
+    let invitation =
+        CredentialKind::Invitation { client, expires_at: 1_800_000_000, uses: 2, claims };
+    let kinds = [("a", CredentialKind::Token), ("b", CredentialKind::Invited), ("c", invitation)];
+    let mut entries = kinds.map(|(name, kind)| (name.to_owned(), Some(credential(kind)))).to_vec();
+    entries.push(("revoked".to_owned(), None));
+    batch(vec![Part::Credentials(CredentialsChange { version: 5, entries })])
+}
+
 #[test]
 fn entries_are_those_that_releases_wrote() {
     let mut entries = vec![
@@ -214,6 +226,7 @@ fn entries_are_those_that_releases_wrote() {
     entries.extend(actions());
     entries.extend(operator_actions());
     entries.push(("operator deletes with a precondition", conditional_delete()));
+    entries.push(("credentials", credentials()));
     let entries: Vec<_> =
         entries.into_iter().map(|(name, payload)| (name, entry(payload))).collect();
     golden::check(

@@ -25,7 +25,6 @@ use super::channel::{
 };
 use super::sequence::{PutOff, Sequence};
 use beanpole_metrics::Cause;
-use beanpole_planted::{self as planted, Bug};
 use beanpole_queue::{
     Action, Attachment, ConnectionNumber, EarlyAction, KeptOutcome, Numbered, Op, Outcome, Queue,
     TokenHash, Turn,
@@ -346,9 +345,7 @@ impl TrunkState {
         let Some(found) = self.channels.get_mut(&number) else { return Ok(()) };
         let channel = found.channel;
         let last_word = match (&mut found.stage, outcome) {
-            (Stage::Attaching(early), Outcome::Attached(session))
-                if early.is_forbidden && !planted::is(Bug::ResumeUnauthorised) =>
-            {
+            (Stage::Attaching(early), Outcome::Attached(session)) if early.is_forbidden => {
                 // A session with unreported outcomes must last for its lease, in case this answer is lost.
                 let stays = self.allows_early && !session.kept.is_empty();
                 let end = if stays { Action::Detach } else { Action::Close };
