@@ -32,7 +32,6 @@ fn for_each_step(
             assert!(is_done || process.ended().is_some_and(|it| it.code().is_none()), "{call} {step}: {}", machine.log());
             process.kill();
             machine.wrapper.clear();
-            println!("repeating after {call} {step}");
             repeat(&machine, &line);
             is_done
         });

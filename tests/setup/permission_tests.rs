@@ -44,12 +44,12 @@ fn requests() -> Vec<Value> {
         request["do"] = "access".into();
         request
     });
-    let others = lines.map(|line| serde_json::from_str::<Value>(line).unwrap());
+    let others = lines.map(|line| serde_json::from_str::<Value>(line).expect("it is JSON"));
     others.filter(|it| it["do"] != "access").chain(access).collect()
 }
 
 fn credentials(line: &str) -> Credentials {
-    Credentials::new(line.trim().as_bytes()).unwrap()
+    Credentials::new(line.trim().as_bytes()).expect("a name and a token")
 }
 
 fn of_invitation(token: &str) -> Credentials {
@@ -58,8 +58,8 @@ fn of_invitation(token: &str) -> Credentials {
 }
 
 fn without_certificate(member: &Machine) -> Arc<Tls> {
-    let ca = fs::read_to_string(member.data().join("credentials/ca.pem")).unwrap();
-    Arc::new(Tls::trusting("ca", &ca).unwrap())
+    let ca = fs::read_to_string(member.data().join("credentials/ca.pem")).expect("it was written");
+    Arc::new(Tls::trusting("ca", &ca).expect("it is a certificate"))
 }
 
 #[tokio::test]

@@ -150,12 +150,7 @@ fn replies_are_those_that_releases_send() {
         "problems": Reply::Problems { .. } => {
             Reply::Problems { problems: vec![Problem::new("dns", "what".into(), "how")] }
         },
-        "findings": Reply::Findings(_) => Reply::Findings(Findings {
-            settings: [("tls_only".to_owned(), "true".to_owned())].into(),
-            problems: Vec::new(),
-            unresolved: vec![(2, "no such name".into())],
-            unreachable: vec![(3, "timed out".into())],
-        }),
+        "findings": Reply::Findings(_) => findings(),
         "client address": Reply::ClientAddress { .. } => Reply::ClientAddress { address: "a:1".into() },
         "files": Reply::Files(_) => {
             let piece = FilePiece { path: "runs/a".into(), bytes: 9, data: JobBody(b"abc".into()) };
@@ -163,6 +158,15 @@ fn replies_are_those_that_releases_send() {
         },
     });
     check(include_str!("golden/replies.txt"), replies);
+}
+
+fn findings() -> Reply {
+    Reply::Findings(Findings {
+        settings: [("tls_only".to_owned(), "true".to_owned())].into(),
+        problems: Vec::new(),
+        unresolved: vec![(2, "no such name".into())],
+        unreachable: vec![(3, "timed out".into())],
+    })
 }
 
 const USAGE: MemberUsage = MemberUsage {

@@ -136,13 +136,10 @@ impl Operator {
         self.member.require_members(Level(3)).await?;
         let book = self.current_credentials().await;
         decide(&book, request, self.wall_seconds()).map_err(Refusal::Request)?;
-        let name = match self.at_leader(request).await.unwrap_or_else(|it| Err(it.into())) {
-            Ok(name) => name,
-            // The change may still be committed, so the host has to keep its claim.
-            Err(Reply::Refused { reason, .. }) => {
-                return Ok(Reply::Refused { reason, is_under_way: true });
-            }
-            Err(other) => return Ok(other),
+        let name = match self.at_leader(request).await {
+            Ok(Ok(name)) => name,
+            Ok(Err(refused)) => return Ok(under_way(refused)),
+            Err(refusal) => return Ok(under_way(refusal.into())),
         };
         Ok(Reply::Access(match signing_request {
             Some(signing_request) => self.certify(&name, signing_request)?,
@@ -192,6 +189,14 @@ impl Operator {
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
         let page = book.entries.range::<str, _>((from, Bound::Unbounded)).take(PAGE_TOKENS);
         AccessReply::Tokens { tokens: page.map(|(name, entry)| status(name, entry, now)).collect() }
+    }
+}
+
+/// The change may still be committed, so the host has to keep its claim.
+fn under_way(reply: Reply) -> Reply {
+    match reply {
+        Reply::Refused { reason, .. } => Reply::Refused { reason, is_under_way: true },
+        other => other,
     }
 }
 
