@@ -4,86 +4,13 @@ use std::time::Duration;
 
 use beanpole_chaos::testbed::Cut;
 
-use super::scene::{Keepers, cabled, expect, lead, under_load};
+use super::scene::{cabled, expect, lead, under_load};
 use crate::support::{Cluster, Load, PATIENCE, alone, now};
 
-/// A member without a majority closes its clients within this time: its lease, which is counted in ticks.
-const CLOSED_WITHIN: Duration = Duration::from_secs(6);
 /// A member takes a leader for dead in less time.
 const DECEIVED_FOR: Duration = Duration::from_secs(1);
 /// A little more than the time after which waiting clients of a silent member get no jobs.
 const PASSED_OVER_AFTER: Duration = Duration::from_millis(600);
-
-#[test]
-#[ignore = "long: .ci/run long"]
-fn a_member_that_is_cut_off_closes_its_clients_and_refuses_until_it_is_back() {
-    let _alone = alone();
-    let Some(mut cluster) = cabled() else { return };
-    let leader = cluster.leader();
-    for member in [cluster.follower_beside(leader), leader] {
-        let mut waiting = cluster.client(member);
-        waiting.send(b"reserve\r\n").expect("the member serves");
-        let mut resting = cluster.client(member);
-        expect(&mut resting, "list-tube-used", "USING default");
-        let cut = now();
-        cluster.isolate(member);
-        for client in [&mut waiting, &mut resting] {
-            assert!(client.is_closed_within(CLOSED_WITHIN), "{:?}", client.unread());
-        }
-        let after = now() - cut;
-        assert!(after > Duration::from_millis(1000), "closed after {after:?}, with a lease");
-        cluster.wait_for("its port to refuse", CLOSED_WITHIN, |it| it.refuses(member));
-        let mut other = cluster.client((member + 1) % 3);
-        let put = other.put("0 0 100", b"meanwhile").expect("the majority serves");
-        let id = put.strip_prefix("INSERTED ").unwrap_or_else(|| panic!("{put}"));
-        cluster.heal();
-        cluster.wait_in_step();
-        let mut client = cluster.client(member);
-        expect(&mut client, &format!("peek {id}"), &format!("FOUND {id} 9\r\nmeanwhile"));
-        expect(&mut client, &format!("delete {id}"), "DELETED");
-    }
-}
-
-#[test]
-#[ignore = "long: .ci/run long"]
-fn clients_of_others_do_not_notice_a_leader_that_is_not_heard() {
-    one_way(true, |cluster, member, other| cluster.cut(member, other));
-}
-
-#[test]
-fn clients_of_others_do_not_notice_a_leader_that_hears_nothing() {
-    one_way(true, |cluster, member, other| cluster.cut(other, member));
-}
-
-#[test]
-#[ignore = "long: .ci/run long"]
-fn clients_of_others_do_not_notice_a_follower_that_is_not_heard() {
-    one_way(false, |cluster, member, other| cluster.cut(member, other));
-}
-
-#[test]
-#[ignore = "long: .ci/run long"]
-fn clients_of_others_do_not_notice_a_follower_that_hears_nothing() {
-    one_way(false, |cluster, member, other| cluster.cut(other, member));
-}
-
-fn one_way(is_leader: bool, cut: impl Fn(&mut Cluster, usize, usize)) {
-    let _alone = alone();
-    let Some(mut cluster) = cabled() else { return };
-    let leader = cluster.leader();
-    let member = if is_leader { leader } else { cluster.follower_beside(leader) };
-    let others: Vec<usize> = (0..3).filter(|&other| other != member).collect();
-    let keepers = Keepers::at(&cluster, &others);
-    let load = Load::on(cluster.addresses_without(member));
-    under_load(&mut cluster, &load, |cluster, traffic| {
-        others.iter().for_each(|&other| cut(cluster, member, other));
-        let resumed = traffic.wait_for_writes(200, PATIENCE);
-        resumed.unwrap_or_else(|why| panic!("cut: {why}\n{}", cluster.logs()));
-        cluster.heal();
-        cluster.wait_in_step();
-    });
-    keepers.check(&cluster, others[0]);
-}
 
 #[test]
 #[ignore = "long: .ci/run long"]

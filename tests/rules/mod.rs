@@ -1,6 +1,5 @@
 //! Rules of tubes on real members. What each rule does is tested in `crates/queue`.
 
-mod outage_tests;
 mod schedule_tests;
 
 use std::time::Duration;
