@@ -115,7 +115,13 @@ impl ConnectionArguments {
     /// The client port at an address that was typed. Only `tls:HOST:PORT` gets TLS and the token.
     pub(crate) fn client_port(&self, typed: &str) -> Result<ClientPorts, ConnectionError> {
         let Some(address) = tls_address(typed) else { return Ok(ClientPorts::plain(typed)) };
-        let profile = self.profile.clone().or_else(|| variable("PROFILE"));
+        if self.profile.is_some() && self.token_file.is_some() {
+            return Err(usage("--profile has its own token: remove --token-file"));
+        }
+        let profile = self
+            .profile
+            .clone()
+            .or_else(|| variable("PROFILE").filter(|_| self.token_file.is_none()));
         let tls = match self.tls()? {
             Some(tls) => {
                 let token_file = or_variable(&self.token_file, "TOKEN_FILE");
@@ -151,7 +157,13 @@ impl ConnectionArguments {
             addresses = servers.map_err(|why| usage(&format!("invalid BEANPOLE_SERVER: {why}")))?;
         }
         let token_file = or_variable(&self.token_file, "TOKEN_FILE");
-        let profile = self.profile.clone().or_else(|| variable("PROFILE"));
+        if self.profile.is_some() && self.token_file.is_some() {
+            return Err(usage("--profile has its own token: remove --token-file"));
+        }
+        let profile = self
+            .profile
+            .clone()
+            .or_else(|| variable("PROFILE").filter(|_| self.token_file.is_none()));
         if profile.is_some() || token_file.is_none() && has_default_profile() {
             let mut profile = open_profile(profile.unwrap_or_else(|| DEFAULT_PROFILE.into()))?;
             if addresses.is_empty() {
@@ -164,6 +176,9 @@ impl ConnectionArguments {
                 tls: profile.tls,
                 credentials: profile.credentials,
             });
+        }
+        if addresses.is_empty() {
+            return Err(usage("--token-file needs --server"));
         }
         let missing =
             "--server needs --token-file and --tls-ca, or a profile from `beanpole login`";

@@ -5,7 +5,7 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use super::scene::{AGENT, AGENT_READY, CREATED, JOINED, first_member, printed_token};
-use crate::support::{Client, Machine, PATIENCE, now};
+use crate::support::{Client, Machine, PATIENCE, now, run_to_end};
 
 #[test]
 fn a_wrong_expired_used_or_revoked_join_token_is_explained_and_changes_nothing() {
@@ -98,4 +98,45 @@ fn create_keeps_the_jobs_of_a_single_server_and_a_revocation_reaches_every_membe
     }
     second.output("token revoke shop");
     everywhere(false);
+}
+
+#[test]
+fn a_mistaken_repetition_changes_nothing() {
+    let ((first, _server), second) = (first_member(""), Machine::new());
+    let join = second.on_loopback(&format!("join {}", printed_token(&first)));
+    let _second = second.start(&join, JOINED);
+    let linked = Machine::new();
+    fs::create_dir_all(linked.data()).unwrap();
+    std::os::unix::fs::symlink(linked.path(""), linked.data().join("credentials")).unwrap();
+    for (machine, line, cause) in [
+        (&second, format!("{join} --replace 2"), "member 2 itself"),
+        (
+            &first,
+            first.on_loopback("cluster create").replace("127.0.0.1", "localhost"),
+            "already set up as 127.0.0.1:",
+        ),
+        (&linked, linked.on_loopback("cluster create"), "symbolic link"),
+    ] {
+        let ended = machine.run(&line);
+        assert!(ended.code != Some(0) && ended.stderr.contains(cause), "{cause}: {ended:?}");
+    }
+    assert_eq!(first.json("cluster status")["voters"][0].as_array().unwrap().len(), 2);
+}
+
+#[test]
+fn a_revocation_covers_open_invitations_and_named_credentials_beat_a_profile() {
+    let ((first, _server), ops) = (first_member(""), Machine::new());
+    let token = first.invite("--admin bob --uses 2");
+    ops.output(&format!("login {token}"));
+    fs::write(ops.path("viewer"), first.output("token new w-2 --allow look=*")).unwrap();
+    let ended = first.run("cluster invite --admin w --uses 2");
+    assert!(ended.stderr.contains("w-2 already exists"), "{ended:?}");
+
+    let (ca, port) = ("beanpole/profiles/default/ca.pem", first.port + 90);
+    let line = format!("token list --server 127.0.0.1:{port} --tls-ca {ca} --token-file viewer");
+    let ended = run_to_end(ops.command(&line).env("BEANPOLE_PROFILE", "default")).unwrap();
+    assert!((ended.stdout + &ended.stderr).contains("lacks the permission admin"));
+
+    first.output("token revoke bob");
+    assert!(Machine::new().run(&format!("login {token}")).stderr.contains("revoked"));
 }

@@ -54,7 +54,11 @@ fn missing(change: &RulesChange, other: &PatternRules) -> PatternRules {
     missing.values.retain(|key, value| {
         // A dead-letter tube cannot be its own dead-letter tube.
         let is_itself = key == "failed_to" && *value == change.pattern;
-        !is_itself && !change.values.keys().any(|mentioned| is_same(mentioned, key))
+        // Removing one kind of delay says nothing about the other.
+        let replaces = |(mentioned, new): (&String, &String)| {
+            mentioned == key || !new.is_empty() && is_same(mentioned, key)
+        };
+        !is_itself && !change.values.iter().any(replaces)
     });
     missing
 }
@@ -97,6 +101,7 @@ mod tests {
         for (typed, expected) in [
             ("a max_jobs=1", &["* max_failures=3 failed_to=dead retry_delays=1s"][..]),
             ("a max_failures= backoff=1s", &["* failed_to=dead"]),
+            ("a max_failures=1 backoff=", &["* failed_to=dead retry_delays=1s"]),
             ("dead max_failures=1", &["* retry_delays=1s"]),
             ("mail* max_reserved=1", &["*.eu expire=1h", "m* max_jobs=5"]),
             ("mail*.us max_reserved=1", &["m* max_jobs=5"]),

@@ -87,7 +87,8 @@ impl Queue {
             *unrecorded = unrecorded.saturating_sub(count);
             *groups.entry((group.origin.as_ref(), group.cause.reason())).or_default() += count;
         }
-        let unknown = if self.is_dead_letter_tube(name) { waiting } else { 0 };
+        let (buried, unknown) =
+            if self.is_dead_letter_tube(name) { (0, buried + waiting) } else { (buried, 0) };
         let unrecorded = [
             ((Some(name), FailureReason::Buried), buried),
             ((None, FailureReason::Unknown), unknown),
@@ -143,13 +144,14 @@ impl Queue {
         let tube = self.tube_of(job);
         match (&job.failure, job.state) {
             (Some(failure), _) => Some((Some(&failure.origin), failure.cause.reason())),
-            (None, JobState::Buried { .. }) => Some((Some(tube), FailureReason::Buried)),
             (None, JobState::Reserved { .. }) => None,
-            (None, _) => self.is_dead_letter_tube(tube).then_some((None, FailureReason::Unknown)),
+            (None, _) if self.is_dead_letter_tube(tube) => Some((None, FailureReason::Unknown)),
+            (None, JobState::Buried { .. }) => Some((Some(tube), FailureReason::Buried)),
+            (None, _) => None,
         }
     }
 
-    fn is_dead_letter_tube(&self, tube: &TubeName) -> bool {
+    pub(super) fn is_dead_letter_tube(&self, tube: &TubeName) -> bool {
         self.rule_book.dead_letter_tubes.contains(tube)
     }
 }

@@ -9,6 +9,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use beanpole_protocol::admin::TRASH_PREFIX;
 use beanpole_protocol::{
     SCHEDULED_PRIORITY, SCHEDULED_TTR_DEFAULT, TubeName, TubePattern, TubeRules,
 };
@@ -147,6 +148,12 @@ impl Queue {
             // Cleaning up a dead-letter tube must not hide why the job is there.
             Some(earlier) if failure.cause == FailureCause::JobExpired => earlier,
             Some(earlier) => Box::new(Failure { origin: earlier.origin, ..failure }),
+            // Nor may it give a dead letter of unknown origin that tube as its origin.
+            None if failure.cause == FailureCause::JobExpired
+                && self.is_dead_letter_tube(&failure.origin) =>
+            {
+                return;
+            }
             None if self.level >= Level(3) => Box::new(failure),
             None => return,
         };
@@ -158,9 +165,11 @@ impl Queue {
         self.load(id);
         let (earlier, failure) = (self.set_failure(id, None), self.new_failure(id, cause));
         let tube = self.job(id).tube;
-        let would_cycle =
-            self.level >= Level(3) && self.rule_book.cyclic.contains(&self.tube(tube).facts.name);
-        let rules = self.tube(tube).rules.clone().filter(|_| !would_cycle);
+        let name = &self.tube(tube).facts.name;
+        // A job that left the trash could be retried.
+        let must_stay = self.level >= Level(3)
+            && (self.rule_book.cyclic.contains(name) || name.as_str().starts_with(TRASH_PREFIX));
+        let rules = self.tube(tube).rules.clone().filter(|_| !must_stay);
         let to = rules.and_then(|rules| self.tube_named(rules.failed_to()?));
         if let Some(to) = to.filter(|to| *to != tube && !self.tube(*to).has_max_jobs()) {
             self.change_tube(id, to);

@@ -99,6 +99,11 @@ pub(crate) fn data_dir(config: &Path) -> Result<Option<PathBuf>, SetupError> {
     Ok(read(config)?.get("data_dir").and_then(Value::as_str).map(PathBuf::from))
 }
 
+/// The member address that an earlier set-up has written.
+pub(crate) fn address(config: &Path) -> Result<Option<String>, SetupError> {
+    Ok(read(config)?.get("cluster").and_then(|it| it.get("address")?.as_str()).map(str::to_owned))
+}
+
 /// Refuses a file with a manual set-up, whose certificates and tokens would stop working.
 pub(crate) fn check(config: &Path) -> Result<(), SetupError> {
     let table = read(config)?;

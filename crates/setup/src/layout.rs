@@ -147,7 +147,18 @@ impl Layout {
     ///
     /// The user is missing.
     pub fn hand_over(&self) -> Result<(), SetupError> {
+        self.require_own_credentials()?;
         Service::MEMBER.hand_over(&self.credentials().0)
+    }
+
+    /// The service's user owns the data directory, and could make root write to, or give away, the target of a link.
+    pub(crate) fn require_own_credentials(&self) -> Result<(), SetupError> {
+        match self.credentials().0 {
+            dir if dir.is_symlink() => {
+                Err(SetupError::Refused(format!("{} must not be a symbolic link", dir.display())))
+            }
+            _ => Ok(()),
+        }
     }
 
     pub(crate) fn credentials(&self) -> Directory {

@@ -34,7 +34,7 @@ pub fn prepare_first(
     certificate_seconds: u32,
 ) -> Result<(), SetupError> {
     let dir = layout.credentials();
-    configuration::check(&layout.config)?;
+    check(layout, address)?;
     if dir.find(ORIGIN)?.is_some_and(|origin| origin != CREATE) {
         return Err(occupied(layout, "has joined a cluster"));
     }
@@ -57,7 +57,7 @@ pub async fn prepare_joining(
     token: &JoinToken,
 ) -> Result<(), SetupError> {
     let dir = layout.credentials();
-    configuration::check(&layout.config)?;
+    check(layout, address)?;
     if layout.has_data() {
         let is_ours = dir.find(CA)?.is_some_and(|ca| fingerprint(&ca) == token.ca);
         // Its server has been started, so all files are complete.
@@ -77,6 +77,21 @@ pub async fn prepare_joining(
         dir.write(name, text)?;
     }
     finish(layout, address, u32::try_from(certificate_seconds).unwrap_or(u32::MAX))
+}
+
+fn check(layout: &Layout, address: &MemberAddress) -> Result<(), SetupError> {
+    layout.require_own_credentials()?;
+    configuration::check(&layout.config)?;
+    // The other members would keep dialling the old address, which the new certificate would not cover.
+    match configuration::address(&layout.config)?
+        .filter(|it| *it != address.member() && layout.has_data())
+    {
+        None => Ok(()),
+        Some(old) => Err(SetupError::Refused(format!(
+            "this host is already set up as {old}: pass that address. To change it, replace the member; if it is the only one, stop it and delete `address` from {}",
+            layout.config.display()
+        ))),
+    }
 }
 
 fn finish(

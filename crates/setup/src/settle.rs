@@ -69,6 +69,12 @@ pub async fn join(
         let has = |id: &u64| own.members.iter().any(|it| it.id == *id);
         let is_voter = matches!(&own.voters[..], [voters] if voters.contains(&own.this_member));
         let request = match (is_voter, replaced) {
+            (_, Some(member)) if member == own.this_member => {
+                let dir = layout.data_dir.display();
+                return Err(SetupError::Invalid(format!(
+                    "{dir} has the data of member {member} itself: stop its server, move the directory away, and repeat this command"
+                )));
+            }
             (true, None) => return Ok(None),
             (true, Some(member)) if !has(&member) => return Ok(None),
             (true, Some(member)) => Request::Remove { member },

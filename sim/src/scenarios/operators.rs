@@ -16,7 +16,9 @@ pub(super) async fn a_deposed_leader_does_not_report_a_bulk_command_as_done() ->
     let cluster = three().await?;
     let [deposed, other, _] = roles(&cluster).await?;
     network::change(|from, to| from == deposed || to == deposed, |way| way.is_cut = true);
+    cluster.set_frozen(deposed, true);
     let id = put(&cluster, other, "late", "0 0 60").await?;
+    cluster.set_frozen(deposed, false);
     let clear = JobChangeRequest {
         selection: all_of("late"),
         change: JobChange::Delete,

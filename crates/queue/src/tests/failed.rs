@@ -131,6 +131,24 @@ fn a_record_lasts_until_the_job_is_back_in_service_in_its_own_tube() {
 }
 
 #[test]
+fn expiry_takes_no_job_out_of_the_trash_and_invents_no_origin() {
+    play(
+        "! level 3
+         ! rules * expire=1 failed_to=failed
+         1 use trash.mail = 1 USING trash.mail
+         1 put 0 0 60 a = 1 INSERTED 1
+         1 use failed = 1 USING failed
+         1 put 0 0 60 b = 1 INSERTED 2
+         +1000
+         ? stats-job 1 tube state = tubename(\"trash.mail\") buried
+         ? stats-job 2 state = buried
+         ? failed = 1 unknown origin unknown in failed
+         ! operator retry 2 mail = 1 of 1
+         ? stats-job 2 tube = tubename(\"mail\")",
+    );
+}
+
+#[test]
 fn a_dead_letter_of_level_2_has_no_record_and_needs_a_destination() {
     play(
         "! level 2

@@ -4,7 +4,7 @@
 use std::ops::Bound;
 use std::sync::Arc;
 
-use super::credentials::decide;
+use super::credentials::{decide, revoked_with};
 use super::state::Operator;
 use crate::options::Enrolment;
 use beanpole_protocol::admin::{
@@ -104,7 +104,8 @@ impl Operator {
     }
 
     async fn revoke(&self, name: &str, request: &AccessRequest) -> Result<Reply, Refusal> {
-        if !self.current_credentials().await.entries.contains_key(name) {
+        let book = self.current_credentials().await;
+        if revoked_with(&book, name).next().is_none() {
             let is_in_file = self.hub.greeter.as_ref().is_some_and(|it| it.names.is_in_file(name));
             return Ok(Reply::refused(match is_in_file {
                 true => format!("{name} is in the tokens file: remove its line on every member"),

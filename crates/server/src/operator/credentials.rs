@@ -32,10 +32,9 @@ pub(super) fn decide(
         AccessRequest::Invite(invitation) => {
             (invite(book, invitation, now)?, invitation.name.clone())
         }
-        AccessRequest::Revoke { name } => (
-            book.entries.get(name).map(|_| (name.clone(), None)).into_iter().collect(),
-            name.clone(),
-        ),
+        AccessRequest::Revoke { name } => {
+            (revoked_with(book, name).map(|it| (it.clone(), None)).collect(), name.clone())
+        }
         AccessRequest::Redeem { invitation, claim, .. } => redeem(book, invitation, claim, now)?,
         _ => return Err("this request changes nothing".to_owned()),
     };
@@ -50,6 +49,18 @@ pub(super) fn decide(
             "the cluster has {CREDENTIALS_MAX} tokens and invitations, the maximum: revoke some"
         )),
     }
+}
+
+/// The entry with this name, and the invitations that could create it again.
+pub(super) fn revoked_with<'a>(
+    book: &'a CredentialBook,
+    name: &'a str,
+) -> impl Iterator<Item = &'a String> {
+    let invites = move |entry: &Credential| matches!(&entry.kind, CredentialKind::Invitation { client: Some(client), .. } if client == name);
+    book.entries
+        .iter()
+        .filter(move |(own, entry)| *own == name || invites(entry))
+        .map(|(own, _)| own)
 }
 
 /// True for an invitation that is of no use to anybody any more.
@@ -102,10 +113,14 @@ fn invite(book: &CredentialBook, invitation: &Invitation, now: u64) -> Result<En
         None if !allow.is_empty() => {
             return Err("a member invitation has no permissions".to_owned());
         }
-        Some(client) if book.entries.contains_key(client) && !book.entries.contains_key(name) => {
-            return Err(taken(client));
+        Some(client) => {
+            for token in (1..=*uses as usize).map(|number| token_name(client, number)) {
+                check_name(&token)?;
+                if book.entries.contains_key(&token) && !book.entries.contains_key(name) {
+                    return Err(taken(&token));
+                }
+            }
         }
-        Some(client) => check_name(client).and(check_name(&token_name(client, *uses as usize)))?,
         None => {}
     }
     let expires_at = now + u64::from(*seconds);
