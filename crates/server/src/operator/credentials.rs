@@ -235,7 +235,7 @@ mod tests {
         assert!(apply(&mut book, &redeem("b"), 110).unwrap_err().contains("expired"));
         apply(&mut book, &AccessRequest::Revoke { name: "app".to_owned() }, 109).unwrap();
         assert!(apply(&mut book, &redeem("a"), 109).unwrap_err().contains("revoked"));
-        assert_eq!(book.entries.keys().collect::<Vec<_>>(), ["join-1"]);
+        assert!(book.entries.is_empty(), "the invitation is revoked with its token");
     }
 
     #[test]
