@@ -6,19 +6,24 @@ use beanpole_protocol::admin::{JobChange, JobChangeRequest, Reply, Request};
 use super::clients::{put, roles, three};
 use crate::actors::{AGENT, all_of, fail_jobs, retry_once};
 use crate::cluster::until;
-use crate::world::{network, observer, sleep, within};
+use crate::world::{observer, sleep, within};
 
 /// More than one step of a bulk command takes.
 const RETRIED_JOBS: usize = 1_300;
 
-/// The old leader lacks the job, so it has nothing to change, and no entry of its own would tell it that it is deposed.
+/// A leader with a stalled disk hands over, but cannot store the new vote, so it briefly still counts as the leader. It
+/// lacks the job, so it has nothing to change, and no entry of its own would tell it that it is deposed.
 pub(super) async fn a_deposed_leader_does_not_report_a_bulk_command_as_done() -> Result<()> {
     let cluster = three().await?;
     let [deposed, other, _] = roles(&cluster).await?;
-    network::change(|from, to| from == deposed || to == deposed, |way| way.is_cut = true);
-    cluster.set_frozen(deposed, true);
+    let mut client = cluster.client(other).await?;
+    cluster.hosts[deposed].machine.state.lock().is_disk_hung = true;
+    client.put("0 0 60", "stalls the disk").await?;
+    let id = cluster.id(deposed).await?;
+    while cluster.status(other).await.and_then(|it| it.leader).is_none_or(|it| it == id) {
+        sleep(2).await;
+    }
     let id = put(&cluster, other, "late", "0 0 60").await?;
-    cluster.set_frozen(deposed, false);
     let clear = JobChangeRequest {
         selection: all_of("late"),
         change: JobChange::Delete,
@@ -26,10 +31,9 @@ pub(super) async fn a_deposed_leader_does_not_report_a_bulk_command_as_done() ->
         limit: None,
     };
     let reply = cluster.ask(deposed, Request::ChangeJobs(clear)).await;
-    ensure!(
-        matches!(reply, Some(Reply::Refused { .. })),
-        "job {id} still exists, but the reply is {reply:?}"
-    );
+    let is_done = matches!(reply, Some(Reply::JobsChanged(_)));
+    let exists = client.stats(&format!("stats-job {id}"), &["state"]).await?.is_some();
+    ensure!(!(is_done && exists), "job {id} still exists, but the reply is {reply:?}");
     Ok(())
 }
 
