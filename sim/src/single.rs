@@ -101,7 +101,10 @@ async fn collect(receiver: &Receiver<Line>, lines: &mut Vec<Line>) {
 
 fn report(lines: Vec<Line>, dir: &Path) -> Result<()> {
     let (sender, receiver) = std::sync::mpsc::channel();
-    lines.into_iter().try_for_each(move |line| sender.send(line))?;
+    for line in lines {
+        sender.send(line)?;
+    }
+    drop(sender);
     std::fs::create_dir_all(dir)?;
     let path = dir.join("history.jsonl");
     history::write(&path, receiver)?;

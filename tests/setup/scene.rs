@@ -21,6 +21,9 @@ const PHP_CLIENT: &str =
     concat!(env!("CARGO_MANIFEST_DIR"), "/tests/clients/pheanstalk_lasting.php");
 const PUT_INTERVAL: Duration = Duration::from_millis(20);
 
+/// The worker needs two commits per job, so on a slow machine it would fall ever further behind the producer.
+const BACKLOG_MAX: u64 = 10;
+
 /// A cluster of one member on the loopback interface.
 pub(super) fn first_member(options: &str) -> (Machine, Process) {
     let machine = Machine::new();
@@ -64,13 +67,17 @@ impl<'a> PhpLoad<'a> {
         let (mut input, sent) =
             (producer.stdin.take().expect("a pipe"), Arc::new(AtomicU64::new(0)));
         let counter = Arc::downgrade(&sent);
+        let work_log = machine.path("work");
         let feeder = thread::spawn(move || {
             let mut last = 0;
-            while let Some(number) =
-                counter.upgrade().map(|it| it.fetch_add(1, Ordering::Relaxed) + 1)
-            {
-                last = number;
-                drop(writeln!(input, "{number}"));
+            while let Some(sent) = counter.upgrade() {
+                let deleted =
+                    fs::read_to_string(&work_log).unwrap_or_default().matches("deleted").count();
+                if last < deleted as u64 + BACKLOG_MAX {
+                    last = sent.fetch_add(1, Ordering::Relaxed) + 1;
+                    drop(writeln!(input, "{last}"));
+                }
+                drop(sent);
                 thread::sleep(PUT_INTERVAL);
             }
             drop(writeln!(input, "end"));

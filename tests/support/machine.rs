@@ -2,6 +2,7 @@
 
 use std::ffi::OsString;
 use std::fs::{self, File};
+use std::io::Write;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -102,5 +103,19 @@ impl Machine {
 
     pub(crate) fn log(&self) -> String {
         fs::read_to_string(self.path("log")).unwrap_or_default()
+    }
+}
+
+impl Drop for Machine {
+    /// The directory is about to be removed, with the only record of a failure.
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            drop(writeln!(
+                std::io::stderr(),
+                "log of the machine with port {}:\n{}",
+                self.port,
+                self.log()
+            ));
+        }
     }
 }

@@ -14,9 +14,11 @@ use std::pin::Pin;
 
 use anyhow::Result;
 
+type Script = Pin<Box<dyn Future<Output = Result<()>>>>;
+
 pub struct Scenario {
     pub name: &'static str,
-    pub run: fn() -> Pin<Box<dyn Future<Output = Result<()>>>>,
+    pub run: fn() -> Script,
 }
 
 macro_rules! scenarios {
