@@ -13,8 +13,8 @@ use tokio::time::timeout;
 
 use crate::world;
 
-/// How long a script waits for anything: longer than any fault.
-pub const PATIENCE: Duration = Duration::from_secs(40);
+/// How long a script waits for anything: longer than any fault, and than the 45 s after which `replace` can be repeated.
+pub const PATIENCE: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]
 pub struct Outside;

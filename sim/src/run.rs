@@ -261,6 +261,16 @@ impl Run {
         Ok(())
     }
 
+    /// Waits for a joint configuration at the first member, for at most this many looks.
+    async fn until_joint(&self, looks: u64) {
+        for _ in 0..looks {
+            if self.cluster.status(0).await.is_some_and(|status| status.is_joint) {
+                return observer::count("joint configuration");
+            }
+            sleep(2).await;
+        }
+    }
+
     /// Adds the other members, while one that has joined may be restarted.
     async fn grow(&self) -> Result<()> {
         let cluster = &self.cluster;
@@ -269,13 +279,7 @@ impl Run {
             let voters: Vec<usize> = (0..member).collect();
             let request = Request::Add { address: cluster.member_address(member) };
             let restart = async {
-                for _ in 0..within(1..300) {
-                    if cluster.status(0).await.is_some_and(|status| status.is_joint) {
-                        observer::count("joint configuration");
-                        break;
-                    }
-                    sleep(2).await;
-                }
+                self.until_joint(within(1..300)).await;
                 if once_in(2) {
                     let target = within(0..member as u64 + 1) as usize;
                     cluster.kill(target);
