@@ -187,6 +187,10 @@ impl Process {
 
     /// Ends it just before its next change of the disk, but for the first `changes`.
     pub fn end_after(&self, changes: u64, ending: Ending) {
+        // The disk belongs to the next process already, and a later crash would go back to this copy of it.
+        if !self.is_alive() {
+            return;
+        }
         self.state.lock().trap = Some(ending);
         self.is_armed.store(true, Relaxed);
         self.machine.disk().copy_after(changes);
