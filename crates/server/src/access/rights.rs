@@ -24,7 +24,7 @@ const WORDS: [(&str, Right); 4] =
 /// The permission for remote administration. It is no [`Right`], because it has no tubes.
 pub(crate) const ADMIN: &str = "admin";
 
-/// Rights, each for the tubes of one pattern, and whether [`ADMIN`] is among them.
+/// Rights, each for the tubes of one pattern, and whether `admin` is among them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Rights(Vec<(Right, TubePattern)>, bool);
 
