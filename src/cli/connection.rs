@@ -115,13 +115,7 @@ impl ConnectionArguments {
     /// The client port at an address that was typed. Only `tls:HOST:PORT` gets TLS and the token.
     pub(crate) fn client_port(&self, typed: &str) -> Result<ClientPorts, ConnectionError> {
         let Some(address) = tls_address(typed) else { return Ok(ClientPorts::plain(typed)) };
-        if self.profile.is_some() && self.token_file.is_some() {
-            return Err(usage("--profile has its own token: remove --token-file"));
-        }
-        let profile = self
-            .profile
-            .clone()
-            .or_else(|| variable("PROFILE").filter(|_| self.token_file.is_none()));
+        let profile = self.named_profile()?;
         let tls = match self.tls()? {
             Some(tls) => {
                 let token_file = or_variable(&self.token_file, "TOKEN_FILE");
@@ -157,13 +151,7 @@ impl ConnectionArguments {
             addresses = servers.map_err(|why| usage(&format!("invalid BEANPOLE_SERVER: {why}")))?;
         }
         let token_file = or_variable(&self.token_file, "TOKEN_FILE");
-        if self.profile.is_some() && self.token_file.is_some() {
-            return Err(usage("--profile has its own token: remove --token-file"));
-        }
-        let profile = self
-            .profile
-            .clone()
-            .or_else(|| variable("PROFILE").filter(|_| self.token_file.is_none()));
+        let profile = self.named_profile()?;
         if profile.is_some() || token_file.is_none() && has_default_profile() {
             let mut profile = open_profile(profile.unwrap_or_else(|| DEFAULT_PROFILE.into()))?;
             if addresses.is_empty() {
@@ -184,6 +172,15 @@ impl ConnectionArguments {
             "--server needs --token-file and --tls-ca, or a profile from `beanpole login`";
         let (token_file, tls) = token_file.zip(self.tls()?).ok_or_else(|| usage(missing))?;
         Ok(Target::Remote { addresses, tls, credentials: read_token(&token_file)? })
+    }
+
+    /// The profile from the flag or the variable. `--token-file` overrides the variable.
+    fn named_profile(&self) -> Result<Option<OsString>, ConnectionError> {
+        match (&self.profile, &self.token_file) {
+            (Some(_), Some(_)) => Err(usage("--profile has its own token: remove --token-file")),
+            (None, Some(_)) => Ok(None),
+            (profile, None) => Ok(profile.clone().or_else(|| variable("PROFILE"))),
+        }
     }
 
     fn tls(&self) -> Result<Option<Arc<Tls>>, ConnectionError> {

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use super::error::DemoError;
 use crate::config::{ClusterSettings, PORT_DEFAULT, Settings, read_file};
 use beanpole_system::disk::{Disk, DiskLock, RealDisk, create_private_file, replace_file};
+use beanpole_system::text::hex;
 
 /// How many members there are.
 pub(super) const MEMBERS: u64 = 3;
@@ -104,8 +105,7 @@ fn lock(dir: &Path) -> Result<Box<dyn DiskLock>, DemoError> {
 fn make_secret(path: &Path) -> io::Result<()> {
     let mut bytes = [0; SECRET_BYTES];
     beanpole_system::random::fill(&mut bytes);
-    let mut text: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-    text.push('\n');
+    let text = hex(&bytes) + "\n";
     match create_private_file(path, text.as_bytes()) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
         created => created,

@@ -11,7 +11,7 @@ use super::files::find_text;
 use beanpole_protocol::Credentials;
 use beanpole_protocol::admin::{AccessReply, AccessRequest, Invitation, Reply, Request};
 use beanpole_system::random;
-use beanpole_system::text::decode;
+use beanpole_system::text::{decode, hex};
 
 const PREFIX: &str = "beanpole-";
 
@@ -79,10 +79,6 @@ impl fmt::Debug for Secret {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("a secret")
     }
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// An invitation that the cluster has not stored yet.

@@ -1,4 +1,4 @@
-//! Reads text as editors save it.
+//! Reads text as editors save it, and writes bytes as text.
 
 /// A file is no text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -7,6 +7,11 @@ pub enum NotText {
     Utf16,
     /// It is not UTF-8 from this byte on.
     Utf8(usize),
+}
+
+/// Two lowercase hexadecimal digits for each byte.
+pub fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// The text of a file in UTF-8, or in UTF-16 with a byte-order mark.

@@ -5,6 +5,7 @@ use std::fmt;
 use std::time::Duration;
 
 use beanpole_system::clock::{Clock, SystemClock};
+use beanpole_system::text::hex;
 use rcgen::{
     CertificateParams, CertificateSigningRequestParams, ExtendedKeyUsagePurpose, KeyPair,
     PKCS_ECDSA_P256_SHA256,
@@ -127,7 +128,7 @@ pub fn signing_request(key: &str) -> Result<String, IssueError> {
 
 /// The hash by which a join token pins a CA certificate, in hexadecimal.
 pub fn fingerprint(certificate: &str) -> String {
-    Sha256::digest(certificate).iter().map(|byte| format!("{byte:02x}")).collect()
+    hex(&Sha256::digest(certificate))
 }
 
 fn key_pair(key: &str) -> Result<KeyPair, IssueError> {

@@ -15,7 +15,7 @@ use super::rights::{ADMIN, Right, Rights};
 use beanpole_protocol::{Credentials, TubeName, TubePattern};
 use beanpole_queue::{Credential, CredentialBook, CredentialKind};
 use beanpole_system::disk::read_small_file;
-use beanpole_system::text::decode;
+use beanpole_system::text::{decode, hex};
 use beanpole_system::throttle::Throttle;
 
 /// The largest file, bytes.
@@ -255,11 +255,6 @@ fn update(
 /// The hash of a token as it is in the file.
 pub fn shown_hash(token: &str) -> String {
     format!("{HASH}{}", hex(&hash(token)))
-}
-
-/// Two lowercase hexadecimal digits for each byte.
-pub fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 pub(crate) fn hash(token: &str) -> [u8; 32] {
