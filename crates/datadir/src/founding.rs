@@ -19,6 +19,7 @@ use beanpole_storage::wal::{EntryId, Wal, WalOptions};
 use beanpole_system::clock::Clock;
 use beanpole_system::disk::Disk;
 use beanpole_system::random;
+use beanpole_system::worker::receive;
 use bytes::Bytes;
 
 use crate::codec::{self, Membership, SnapshotMeta};
@@ -87,14 +88,14 @@ fn write_checkpoint<E: From<OpenError>>(
     }
     let (made, is_made) = channel();
     writer.finish(Box::new(move |result| drop(made.send(result))));
-    let result = is_made.recv().expect("a checkpoint that is not finished is told of too");
+    let result = receive(&is_made).expect("a checkpoint that is not finished is told of too");
     result.map_err(OpenError::from)?;
     Ok(())
 }
 
 fn push(writer: &mut CheckpointWriter, record: &[u8], has_room: &Receiver<()>) {
     while writer.try_push(record).is_err() {
-        has_room.recv().expect("the writer keeps the sender");
+        receive(has_room).expect("the writer keeps the sender");
     }
 }
 
@@ -114,5 +115,5 @@ fn begin_log(
     wal.purge(FIRST_ENTRY);
     wal.note(note);
     wal.sync(Box::new(move || drop(done.send(Ok(())))));
-    ended.recv().unwrap_or_else(|_| Err(Part::Log.fault(dir, Fault::NoWriter)))
+    receive(&ended).unwrap_or_else(|_| Err(Part::Log.fault(dir, Fault::NoWriter)))
 }

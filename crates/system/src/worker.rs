@@ -5,6 +5,7 @@
 
 use std::io;
 use std::pin::pin;
+use std::sync::mpsc::{Receiver, RecvError, TryRecvError};
 use std::task::{Context, Waker};
 use std::thread;
 use std::time::Duration;
@@ -107,6 +108,21 @@ pub fn pause(duration: Duration) {
     match world() {
         None => thread::sleep(duration),
         Some(world) => world.run_workers(),
+    }
+}
+
+/// Blocks the calling thread until a worker has sent a value.
+///
+/// # Errors
+///
+/// The sender was dropped.
+pub fn receive<T>(receiver: &Receiver<T>) -> Result<T, RecvError> {
+    let Some(world) = world() else { return receiver.recv() };
+    loop {
+        match receiver.try_recv() {
+            Err(TryRecvError::Empty) => world.run_workers(),
+            received => return received.map_err(|_| RecvError),
+        }
     }
 }
 

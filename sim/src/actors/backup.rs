@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::mpsc::SyncSender;
 
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Context, Result, bail};
 use beanpole_chaos::history::{Backup, Line};
 use beanpole_chaos::workload::read_body;
 use beanpole_datadir::{BackupReader, CheckpointFiles, OpenError, codec, found};
@@ -19,7 +19,7 @@ use beanpole_testing::sim::SimDisk;
 
 use super::RESTORED;
 use crate::cluster::{Cluster, DATA_DIR, until};
-use crate::world::{self, now, observer, pick, sleep};
+use crate::world::{self, Process, now, observer, pick, sleep};
 
 pub(super) async fn run(cluster: Rc<Cluster>, delay: u64, lines: SyncSender<Line>) -> Result<()> {
     sleep(delay).await;
@@ -29,9 +29,7 @@ pub(super) async fn run(cluster: Rc<Cluster>, delay: u64, lines: SyncSender<Line
     let machine = &cluster.hosts[RESTORED].machine;
     machine.state.lock().is_foreign = true;
     let disk = machine.disk();
-    // A restore blocks on its threads, and another thread gets real ones. The simulation waits meanwhile.
-    let restoring = std::thread::spawn(move || restore(files, disk, &anchor));
-    match restoring.join().map_err(|_| anyhow!("the restore has panicked"))? {
+    match Process::new(machine).spawn(async move { restore(files, disk, &anchor) }).await? {
         Ok(()) => {}
         // The fault `Flip` may have damaged a run file that the member had not read yet.
         Err(_) if cluster.hosts.iter().any(|host| host.may_exit.get()) => return Ok(()),

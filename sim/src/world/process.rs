@@ -213,10 +213,7 @@ impl Process {
         self.is_armed.store(false, Relaxed);
         self.state.lock().is_dead = true;
         let mut machine = self.machine.state.lock();
-        // A restore uses real threads, whose number of writes varies.
-        if !machine.is_foreign {
-            observer::trace(&[self.machine.index as u64, disk.changes(), disk.used_bytes()]);
-        }
+        observer::trace(&[self.machine.index as u64, disk.changes(), disk.used_bytes()]);
         match ending {
             Ending::Kill => machine.disk = disk.kill(),
             Ending::PowerLoss => {
