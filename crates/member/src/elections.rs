@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::lease::ticks;
 use super::timing::Timing;
+use beanpole_system::random;
 
 /// How many elections in a row may be asked for at every tick. After that there is probably no
 /// majority.
@@ -19,6 +20,9 @@ const EVERY_TICK_MAX: u64 = 100;
 
 /// After that, one tick in so many is used.
 const RARE_TICKS: u64 = 5;
+
+/// The pause after a new term is longer by up to this, so that two members do not collide in every round.
+const JITTER_TICKS: u64 = 5;
 
 /// No leader has been heard; the first tick is 1.
 const NEVER: u64 = 0;
@@ -100,7 +104,8 @@ impl Elections {
     /// True if an election is to be asked for at `tick`. `leader` is the last one known in `term`.
     pub fn is_due(&self, tick: u64, term: u64, leader: Option<u64>) -> bool {
         if self.term.swap(term, Ordering::Relaxed) < term {
-            self.paused_until.store(tick + self.pause_ticks, Ordering::Relaxed);
+            let pause = self.pause_ticks + random::number() % JITTER_TICKS;
+            self.paused_until.store(tick + pause, Ordering::Relaxed);
         }
         if tick < self.paused_until.load(Ordering::Relaxed) {
             return false;
@@ -181,6 +186,6 @@ mod tests {
         assert!(elections.is_due(130, 1, Some(2)));
         assert!(!elections.is_due(131, 2, None));
         assert!(!elections.is_due(140, 2, None));
-        assert!(elections.is_due(141, 2, None));
+        assert!(elections.is_due(140 + JITTER_TICKS, 2, None));
     }
 }

@@ -33,6 +33,9 @@ const APPENDS_MAX: usize = 8;
 /// How long a member that has connected to send ops waits for this one to begin to lead.
 const LEAD_LIMIT: Duration = Duration::from_secs(1);
 
+/// How long the answer to a snapshot waits for the log to be synced.
+const SYNC_LIMIT: Duration = Duration::from_secs(1);
+
 /// How long an answer waits for the next one if it says the same as the last. That is so for a
 /// request with only a new commit index, and the answer would wake the leader for nothing.
 const REPEATED_ANSWER_DELAY: Duration = Duration::from_millis(5);
@@ -157,7 +160,10 @@ async fn vote(cluster: &Cluster, peer: Peer, frame: &Frame) -> Result<Vec<u8>, S
             let refusal = cluster.refusal().filter(|_| !request.leadership_transfer);
             let answer = match refusal {
                 Some(refusal) => Ok(refusal),
-                None if frame.kind == kind::VOTE => raft.vote(request).await,
+                None if frame.kind == kind::VOTE => {
+                    let _voting = cluster.voting.read().await;
+                    raft.vote(request).await
+                }
                 None => raft.pre_vote(request).await,
             };
             Ok(messages::voted(&answer.map_err(text)?))
@@ -223,15 +229,22 @@ async fn answer_snapshot(cluster: Arc<Cluster>, frame: Frame) -> (u8, Vec<u8>) {
     let answer = match receiver.handle(frame.body).await {
         Response::Answer(answer) => answer,
         Response::Install(received) => {
-            let vote = encoding::raft_vote(received.vote);
-            let snapshot = received_snapshot(*received);
-            match cluster.raft.install_full_snapshot(vote, snapshot).await {
-                Ok(response) => snapshot::installed(&encoding::plain_vote(&response.vote)),
-                Err(fatal) => snapshot::refused(&fatal),
-            }
+            install(&cluster, *received).await.unwrap_or_else(|why| snapshot::refused(&why))
         }
     };
     (kind::SNAPSHOT, answer)
+}
+
+async fn install(cluster: &Cluster, received: snapshot::Received) -> Result<Vec<u8>, String> {
+    let (vote, index) = (encoding::raft_vote(received.vote), received.meta.applied.index);
+    let installing = cluster.raft.install_full_snapshot(vote, received_snapshot(received));
+    let response = installing.await.map_err(text)?;
+    // openraft skips a snapshot whose entries are in the log, synced or not. The sender takes them for durable.
+    if cluster.log.synced_index() < index {
+        let synced = tokio::time::timeout(SYNC_LIMIT, cluster.log.sync_all()).await;
+        synced.map_err(|_| "this member's disk is stalled".to_owned())?.map_err(text)?;
+    }
+    Ok(snapshot::installed(&encoding::plain_vote(&response.vote)))
 }
 
 async fn serve_control(cluster: &Arc<Cluster>, member: u64, link: Link) -> Result<(), LinkError> {

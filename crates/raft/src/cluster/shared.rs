@@ -44,6 +44,8 @@ pub(crate) struct Cluster {
     pub(crate) inbox: Arc<Inbox>,
     pub(super) leadership: Leadership,
     pub(super) elections: Elections,
+    /// Held for reading while a vote is saved. Until then, the metrics show the old term.
+    pub(super) voting: tokio::sync::RwLock<()>,
     pub(super) failure_detector: FailureDetector,
     pub(super) applied_indexes: AppliedIndexes,
     pub(super) metrics: Mutex<Metrics>,
@@ -102,6 +104,7 @@ impl Cluster {
             inbox: Arc::default(),
             leadership: Leadership::default(),
             elections: Elections::new(&parts.timing),
+            voting: tokio::sync::RwLock::default(),
             failure_detector: FailureDetector::new(&parts.timing),
             applied_indexes: AppliedIndexes::default(),
             metrics: Mutex::new(parts.raft.metrics()),

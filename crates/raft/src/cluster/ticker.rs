@@ -145,7 +145,8 @@ impl Ticker {
             let votes = metrics.membership_config.voter_ids().any(|id| id == cluster.member());
             (metrics.current_term, metrics.current_leader, votes)
         });
-        let may_ask = votes && !planted::is(Bug::NoElections);
+        // An election of its own would abort the one in which this member is just voting.
+        let may_ask = votes && cluster.voting.try_write().is_ok() && !planted::is(Bug::NoElections);
         if may_ask && cluster.elections.is_due(tick, term, leader) {
             // openraft waits until the others may vote; the links to them are opened meanwhile.
             for (member, address) in cluster.others() {
