@@ -136,6 +136,11 @@ impl LinkPool {
         }));
     }
 
+    /// Where the last dial of the DNS name `address` has succeeded, if it has.
+    pub fn working_socket(&self, address: &str) -> Option<SocketAddr> {
+        endpoint(address).working_address()
+    }
+
     /// Counts and logs a failure to reach a process that is to join, which is not dialled through the pool.
     pub fn record_join_failure(&self, address: &str, error: &DialError) {
         self.0.dialer.failures.record(0, address, error);

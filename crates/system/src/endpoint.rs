@@ -204,6 +204,12 @@ impl Endpoint {
         self.0.resolver.is_some() && (state.has_dial_failed || state.candidates().next().is_none())
     }
 
+    /// The address of a name at which the last dial has succeeded, if it has.
+    pub fn working_address(&self) -> Option<SocketAddr> {
+        let state = self.0.state.borrow();
+        state.last_good.filter(|_| self.0.resolver.is_some() && !state.has_dial_failed)
+    }
+
     /// Makes `address` the fallback. The peer must have completed a handshake there.
     pub fn remember(&self, address: SocketAddr) {
         self.0.state.send_modify(|state| {

@@ -187,6 +187,8 @@ pub(super) struct Probe {
     pub(super) witnessed: u64,
     /// The sender has lost entries, and is about to exit.
     pub(super) is_rolled_back: bool,
+    /// Where the sender has last reached each other member that has a DNS name.
+    pub(super) peers: Vec<(u64, SocketAddr)>,
 }
 
 /// Asks a member to open a new link to each of these members.

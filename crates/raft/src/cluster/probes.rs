@@ -105,6 +105,7 @@ impl Cluster {
 
     pub(super) fn answer_probe(&self, peer: Peer, probe: &Probe) -> Vec<u8> {
         self.learn_address(peer, probe);
+        self.learn_peers(probe);
         self.compare_logs(peer.member, probe);
         self.probe_for(peer.member)
     }
@@ -124,12 +125,15 @@ impl Cluster {
     fn probe_for(&self, member: u64) -> Vec<u8> {
         let durable = self.log.synced_index().min(self.replica.applied_index());
         self.rollbacks.reached(self.member(), durable);
+        let reached =
+            |(other, address): &(u64, String)| Some((*other, self.links.working_socket(address)?));
         messages::bytes(&Probe {
             address: self.address.clone().unwrap_or_default(),
             bound: self.bound.get().copied(),
             durable,
             witnessed: self.rollbacks.highest(member).unwrap_or(0),
             is_rolled_back: self.has_withdrawn(),
+            peers: self.others().iter().filter_map(reached).collect(),
         })
     }
 
@@ -145,6 +149,16 @@ impl Cluster {
     fn own_highest_index(&self) -> u64 {
         let index = self.log.last_index().max(self.replica.applied_index());
         self.rollbacks.reached(self.member(), index)
+    }
+
+    /// Learns where the sender reaches the others, because two members that start during a DNS outage cannot tell
+    /// each other.
+    fn learn_peers(&self, probe: &Probe) {
+        for (member, address) in self.others() {
+            if let Some((_, socket)) = probe.peers.iter().find(|(peer, _)| *peer == member) {
+                self.links.suggest(member, &address, *socket);
+            }
+        }
     }
 
     /// Learns where `peer` listens. So a member that starts during a DNS outage finds the others, and

@@ -115,6 +115,7 @@ fn of_members() -> Vec<Message> {
         durable: 900,
         witnessed: 899,
         is_rolled_back: true,
+        peers: vec![(3, ([10, 0, 0, 3], 1).into())],
     };
     vec![
         ("hello", bytes(&info), plain::<MemberInfo>),
