@@ -6,6 +6,7 @@ use std::time::Duration;
 use openraft::async_runtime::WatchReceiver as _;
 
 use super::Cluster;
+use beanpole_member::lease::TICK;
 use beanpole_member::schedule::{minute_of, turns_due};
 
 /// Time until a turn is proposed again that the queue does not know yet: its entry may be lost, or there is no
@@ -36,6 +37,10 @@ pub(super) async fn run(cluster: Arc<Cluster>) {
 impl Cluster {
     /// Proposes the turns that have come, and returns when to look again.
     fn propose_turns(&self) -> Duration {
+        // Until the takeover, rules may be missing that are committed.
+        if !self.inbox.is_open() {
+            return TICK;
+        }
         let (minute, until_next) = minute_of(self.clock.wall());
         let due = self.replica.with_state(|state| turns_due(&state.queue, minute));
         if due.is_empty() {
