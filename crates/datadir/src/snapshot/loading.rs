@@ -69,7 +69,8 @@ pub(super) fn list(
     exchange.keep_only(&uids)?;
     let (mut missing, mut arrived, mut needed) = (Vec::new(), BTreeSet::new(), 0_u64);
     for id in ids {
-        if verified.contains(&id) {
+        // A transfer of another checkpoint may have removed the file since.
+        if verified.contains(&id) && exchange.arrived_bytes(id)? == id.file_bytes {
             arrived.insert(id);
         } else if !exchange.has(id)? {
             let rest = id.file_bytes.saturating_sub(exchange.arrived_bytes(id)?);

@@ -28,7 +28,7 @@ pub struct Receiver {
     /// The number of offers accepted, which is the number of the present transfer.
     accepted: u64,
     current: Option<Transfer>,
-    /// The run files that were received and verified since the process started.
+    /// The run files of the last transfer that were received and verified.
     verified: BTreeSet<RunId>,
 }
 

@@ -97,7 +97,7 @@ impl Transfer {
         }
     }
 
-    /// Continues as far as possible without the sender. Adds checked run files to `verified`.
+    /// Continues as far as possible without the sender. Keeps its checked run files in `verified`.
     pub(super) async fn advance(
         &mut self,
         context: &ReceiverContext,
@@ -130,7 +130,7 @@ impl Transfer {
                     Err(progress) => return Ok(Remaining::Work { progress }),
                     Ok(checkpoint) => {
                         let checkpoint = checkpoint?;
-                        verified.extend(&checkpoint.arrived);
+                        verified.clone_from(&checkpoint.arrived);
                         self.stage = next_file(checkpoint).await?;
                         continue;
                     }
