@@ -44,14 +44,13 @@ const COVERAGE: [&str; 22] = [
 const LEFT_OUT: [Bug; 2] = [Bug::MemoryUnbounded, Bug::RunCrcIgnored];
 
 /// A scenario must catch these, because the invariants of random seeds allow what they do.
-const SCRIPTED: [Bug; 7] = [
+const SCRIPTED: [Bug; 6] = [
     Bug::DeadAtOnce,
     Bug::DeposedSelects,
     Bug::NoPreVote,
     Bug::OutageCounts,
     Bug::ServesWithoutQuorum,
     Bug::SilenceIsDeath,
-    Bug::SilentServed,
 ];
 
 /// A run that takes longer in real time hangs, seconds.

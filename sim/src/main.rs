@@ -1,7 +1,7 @@
 //! Deterministic simulation of whole clusters: the real server, agent and client code on simulated machines.
 //!
 //! `world` replaces sockets, disks, clocks, threads and random numbers, and `cluster` runs members in it. A seed
-//! chooses a `plan`, whose `run` has `faults`, the workload and the checks of `beanpole_chaos`, and `actors` for the
+//! chooses a `plan`, whose `run` has `faults`, `failover` checks, the workload and the checks of `beanpole_chaos`, and `actors` for the
 //! other features. `scenarios` are scripts for known cases. `single` judges one run, and `batch` many.
 
 #[cfg(not(beanpole_sim))]
@@ -11,6 +11,7 @@ mod actors;
 mod batch;
 mod client;
 mod cluster;
+mod failover;
 mod faults;
 mod plan;
 mod run;

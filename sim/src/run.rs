@@ -5,7 +5,6 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::mpsc::SyncSender;
-use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use beanpole_chaos::history::{
@@ -15,11 +14,11 @@ use beanpole_chaos::workload::{self, Backlog, FILL_PARTS, Workload, WorkloadOpti
 use beanpole_protocol::admin::{Reply, Request};
 use futures_util::future::{join_all, try_join_all};
 use tokio::task::spawn_local;
-use tokio::time::timeout;
 
 use crate::actors::{self, AGENT, Actors};
 use crate::client::{Outside, PATIENCE};
 use crate::cluster::{Cluster, address};
+use crate::failover;
 use crate::faults::Kind;
 use crate::plan::Plan;
 use crate::world::{self, Ending, now, observer, once_in, pick, sleep, within};
@@ -28,10 +27,10 @@ use crate::world::{self, Ending, now, observer, once_in, pick, sleep, within};
 const WARM: u64 = 1_000;
 /// The time after the last one: Q14 allows 5 s for the recovery, and judges at least one more.
 const HEALED: u64 = 6_300;
+/// The time before clients use an agent, because no lease ends soon after a start. A whole minute, for schedules.
+const AGENT_DELAY: u64 = 60_000;
 /// The time between two samples of a member.
 const SAMPLE_INTERVAL: u64 = 500;
-/// The longest time without a write after a minority has failed, milliseconds.
-const FAILOVER_MAX: u64 = 1_500;
 const TUBES: usize = 3;
 
 struct Run {
@@ -60,6 +59,9 @@ pub async fn run(seed: u64, command: String, lines: SyncSender<Line>) -> Result<
     }))?;
     let voters = if plan.grows { 1 } else { plan.setup.members };
     let cluster = Cluster::start(plan.setup.clone(), voters).await?;
+    if plan.via_agent {
+        sleep(AGENT_DELAY).await;
+    }
     let run = Rc::new(Run { plan, cluster, lines });
     for member in run.cluster.members() {
         spawn_local(Rc::clone(&run).sample(member));
@@ -171,6 +173,7 @@ impl Run {
     /// One or two overlapping faults, and the recovery from them.
     async fn window(self: &Rc<Self>, first: Kind, second: Option<Kind>) -> Result<()> {
         let (began, leader) = (now(), self.cluster.leader_now().await);
+        let is_in_step = failover::is_in_step(&self.cluster, leader).await;
         let lasts = || match first {
             Kind::Dns(_) | Kind::FullDisk => within(2_000..4_000),
             _ => within(20..pick(&[200, 1_000, 4_000])),
@@ -187,13 +190,16 @@ impl Run {
         let suffer = async |(kind, targets, lasts): &(Kind, Vec<usize>, u64)| {
             sleep(delay.replace(within(1..*lasts))).await;
             tracing::info!("fault {kind:?} of {targets:?} for {lasts} ms");
+            let is_judged = is_in_step && is_alone(*kind) && *lasts > failover::LIMIT;
+            let waiter = match is_judged && *kind == Kind::Freeze {
+                true => failover::waiter(&self.cluster, targets[0]).await.ok(),
+                false => None,
+            };
             let check = async {
                 match kind {
                     Kind::FullDisk => drop(spawn_local(Rc::clone(self).burst())),
-                    Kind::Down(_) | Kind::Freeze | Kind::Isolate
-                        if is_alone(*kind) && *lasts > FAILOVER_MAX =>
-                    {
-                        self.check_failover(targets).await;
+                    Kind::Down(_) | Kind::Freeze | Kind::Isolate if is_judged => {
+                        failover::check(&self.cluster, targets, waiter).await;
                     }
                     _ => {}
                 }
@@ -211,26 +217,6 @@ impl Run {
         faults
             .iter()
             .try_for_each(|(kind, targets, _)| self.record(&format!("{kind:?}"), targets, began))
-    }
-
-    /// Checks that the others accept a put soon after a minority has failed.
-    async fn check_failover(&self, failed: &[usize]) {
-        let others: Vec<_> =
-            self.cluster.members().into_iter().filter(|it| !failed.contains(it)).collect();
-        if others.len() <= failed.len() {
-            return;
-        }
-        let put = async {
-            let mut client = self.cluster.client(pick(&others)).await?;
-            client.expect("use ops.probe", "USING").await?;
-            client.put("0 0 60", "probe").await
-        };
-        match timeout(Duration::from_millis(FAILOVER_MAX), put).await {
-            Ok(Ok(_)) => observer::count("failover in time"),
-            late => observer::report(format!(
-                "no put within {FAILOVER_MAX} ms after {failed:?} failed: {late:?}"
-            )),
-        }
     }
 
     /// Puts more than the log has room for. Jobs that another member has accepted reach a full disk all the same.

@@ -74,8 +74,10 @@ fn judge_healed(history: &History, finding: &mut Finding) {
     }
     let within = |record: &&Record| record.invoked >= from && record.invoked < until;
     let records: Vec<&Record> = history.records.iter().filter(within).collect();
+    // Producers may be waiting for a reply from before the healing, so that there is no job to delete.
+    let has_jobs = records.iter().any(|it| is_try(it, "put") || is_handed_out(it));
     for member in history.head.places() {
-        for what in ["put", "reserve", "delete"] {
+        for what in ["put", "reserve"].into_iter().chain(has_jobs.then_some("delete")) {
             judge_success(&records, member, what, finding);
         }
     }
@@ -140,6 +142,10 @@ fn is_try(record: &Record, what: &str) -> bool {
 fn succeeds(record: &Record) -> bool {
     let is_served = matches!(fate::reply(record), Some(Reply::TimedOut | Reply::DeadlineSoon));
     fate::has_effect(record) || is_served
+}
+
+fn is_handed_out(record: &Record) -> bool {
+    matches!(record.command, Command::Reserve { .. }) && fate::has_effect(record)
 }
 
 fn is_refused(record: &Record) -> bool {

@@ -2,9 +2,11 @@
 
 use anyhow::{Context, Result, ensure};
 use beanpole_protocol::admin::{PHASE_NO_MAJORITY, Reply, Request};
+use beanpole_raft::CheckpointLimits;
 
 use super::clients::{holder, lead, put, roles, three, waiter};
-use crate::world::{millis, sleep};
+use crate::cluster::{Cluster, Setup};
+use crate::world::{Ending, dns, millis, sleep, within};
 
 pub(super) async fn reservations_of_a_dead_member_come_back_once_after_two_seconds() -> Result<()> {
     let cluster = three().await?;
@@ -120,4 +122,54 @@ pub(super) async fn a_restart_of_all_just_after_an_election_ends_no_delay_early(
         cluster.until_all_serve().await?;
     }
     Ok(())
+}
+
+/// Two members whose timers run in step must not abort each other's elections again and again.
+pub(super) async fn five_members_replace_each_dead_leader_within_a_second() -> Result<()> {
+    let cluster = Cluster::start(Setup { fsync_millis: 2..6, ..Setup::of(5) }, 5).await?;
+    for _ in 0..40 {
+        sleep(within(600..700)).await;
+        let (leader, began) = (cluster.leader().await?, millis());
+        cluster.kill(leader);
+        put(&cluster, (leader + 1) % 5, "default", "0 0 60").await?;
+        ensure!(millis() - began < 1_000, "the failover took {} ms", millis() - began);
+        cluster.spawn(leader);
+        cluster.until_all_serve().await?;
+    }
+    Ok(())
+}
+
+pub(super) async fn two_members_that_start_without_dns_outlive_the_third() -> Result<()> {
+    let cluster = Cluster::start(Setup { has_dns: true, ..Setup::of(3) }, 3).await?;
+    let [third, restarted @ ..] = roles(&cluster).await?;
+    sleep(1_000).await;
+    dns::set(dns::Mode::Down);
+    restarted.iter().for_each(|member| cluster.kill(*member));
+    restarted.iter().for_each(|member| cluster.spawn(*member));
+    cluster.until_all_serve().await?;
+    sleep(1_000).await;
+    cluster.kill(third);
+    put(&cluster, restarted[0], "default", "0 0 60").await.map(drop)
+}
+
+/// It has applied the entries of the snapshot, so it installs nothing, but they are not on its disk.
+pub(super) async fn a_member_with_a_hung_disk_does_not_confirm_a_snapshot() -> Result<()> {
+    let checkpoints = CheckpointLimits { log_bytes_min: 32 << 10, replay_ops_max: 200 };
+    let cluster = Cluster::start(Setup { checkpoints, ..Setup::of(3) }, 3).await?;
+    let [leader, hung, _] = roles(&cluster).await?;
+    let set_hung = |is_hung| cluster.hosts[hung].machine.state.lock().is_disk_hung = is_hung;
+    let mut client = cluster.client(leader).await?;
+    sleep(1_000).await;
+    set_hung(true);
+    for _ in 0..20 {
+        let id = client.put("0 0 60", &"x".repeat(20_000)).await?;
+        client.expect(&format!("delete {id}"), "DELETED").await?;
+        sleep(50).await;
+    }
+    sleep(5_000).await;
+    cluster.end(hung, Ending::PowerLoss);
+    set_hung(false);
+    cluster.spawn(hung);
+    sleep(2_000).await;
+    cluster.until_all_serve().await
 }

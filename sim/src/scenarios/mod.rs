@@ -42,7 +42,10 @@ pub fn all() -> Vec<Scenario> {
             members_start_in_every_order_and_two_are_enough,
             one_of_three_alone_serves_nobody,
             a_later_leader_is_not_ahead_after_a_long_election,
-            a_restart_of_all_just_after_an_election_ends_no_delay_early;
+            a_restart_of_all_just_after_an_election_ends_no_delay_early,
+            five_members_replace_each_dead_leader_within_a_second,
+            two_members_that_start_without_dns_outlive_the_third,
+            a_member_with_a_hung_disk_does_not_confirm_a_snapshot;
         freezes:
             jobs_of_a_frozen_member_are_ready_after_their_ttr,
             waiters_of_a_frozen_member_get_no_jobs_but_keep_their_place,
@@ -57,7 +60,8 @@ pub fn all() -> Vec<Scenario> {
         outages:
             an_outage_longer_than_the_ttr_buries_nothing,
             a_lost_quorum_longer_than_the_ttr_buries_nothing,
-            a_rolling_restart_under_load_buries_nothing;
+            a_rolling_restart_under_load_buries_nothing,
+            a_run_that_was_missed_in_an_outage_is_made_up_at_once;
         sockets:
             simulated_sockets_behave_as_those_of_linux;
     }

@@ -1,6 +1,7 @@
 //! What happens to servers is no failure of a job.
 
 use anyhow::{Result, ensure};
+use beanpole_raft::CheckpointLimits;
 
 use super::clients::{holder, roles, three};
 use crate::actors::{AGENT, set_rules};
@@ -57,4 +58,20 @@ pub(super) async fn a_rolling_restart_under_load_buries_nothing() -> Result<()> 
     cluster.others(0).into_iter().for_each(|member| cluster.spawn(member));
     expect_ready(&cluster, id).await?;
     behind_agent.expect(&format!("touch {kept}"), "TOUCHED").await
+}
+
+/// The rule is newer than the last checkpoint, so the new leader sees it only when it has applied its log.
+pub(super) async fn a_run_that_was_missed_in_an_outage_is_made_up_at_once() -> Result<()> {
+    let checkpoints = CheckpointLimits { log_bytes_min: 32 << 10, replay_ops_max: 100_000 };
+    let cluster = Cluster::start(Setup { checkpoints, ..Setup::of(3) }, 3).await?;
+    cluster.client(0).await?.put("0 100 60", &"x".repeat(40_000)).await?;
+    sleep(2_000).await;
+    set_rules(&cluster, "cron", &["schedule=* * * * *"]).await?;
+    cluster.members().into_iter().for_each(|member| cluster.kill(member));
+    sleep(60_000).await;
+    cluster.members().into_iter().for_each(|member| cluster.spawn(member));
+    cluster.until_all_serve().await?;
+    let mut worker = cluster.client(0).await?;
+    worker.expect("watch cron", "WATCHING").await?;
+    worker.expect("reserve-with-timeout 1", "RESERVED").await
 }
