@@ -14,6 +14,7 @@ use crate::ops::credentials::CredentialBook;
 use beanpole_protocol::TubeName;
 use roaring::RoaringTreemap;
 
+use crate::Level;
 use crate::backup::SKIPPED_JOBS;
 use crate::commands::NewJob;
 use crate::digest;
@@ -51,6 +52,8 @@ pub struct Remains {
     tubes: BTreeMap<TubeName, (TubeId, TubeFacts)>,
     rule_book: RuleBook,
     credentials: CredentialBook,
+    /// The highest level that was found.
+    level: Level,
     /// Their ids, by those that the tubes had at some time.
     tube_ids: BTreeMap<TubeId, TubeId>,
     /// The names of the new queue's tubes.
@@ -88,6 +91,7 @@ impl Default for Remains {
             tubes: BTreeMap::new(),
             rule_book: RuleBook::default(),
             credentials: CredentialBook::default(),
+            level: Level::FIRST,
             tube_ids: BTreeMap::new(),
             names: BTreeMap::new(),
             found: RoaringTreemap::new(),
@@ -127,6 +131,10 @@ impl Remains {
             Record::Session(id, facts) => self.add_session(*id, facts),
             Record::Credentials(book) if book.version > self.credentials.version => {
                 self.credentials = CredentialBook::clone(book);
+            }
+            Record::Level(level) => self.level = self.level.max(*level),
+            Record::LastRun(tube, minute) => {
+                self.rule_book.last_runs.entry(tube.clone()).or_insert(*minute);
             }
             Record::Rules(pattern, facts) if self.rule_book.get(pattern).is_none() => {
                 self.rule_book.set(pattern, Some(facts.clone()));
@@ -209,6 +217,7 @@ impl Remains {
                 Part::Rules { pattern, rules, minute } => {
                     _ = self.rule_book.change(pattern, rules, *minute)
                 }
+                Part::Level { level } => self.level = self.level.max(*level),
                 Part::Limits { change } => self.header.limits = change.of(self.header.limits),
                 Part::Scheduled { .. } => self.doubts.missing_scheduled += 1,
                 Part::Operator { action, .. } | Part::OperatorIf { action, .. } => {
@@ -247,7 +256,11 @@ impl Remains {
         let rules = self.rule_book.iter().cloned();
         let rules = rules.map(|(pattern, facts)| Record::Rules(pattern, facts));
         let credentials = (self.credentials.version > 0).then(|| self.credentials.clone().into());
-        let rules = rules.chain(credentials.map(Record::Credentials));
+        let last_runs = self.rule_book.last_runs.iter();
+        let last_runs = last_runs.map(|(tube, minute)| Record::LastRun(tube.clone(), *minute));
+        // As in a backup: jobs that expire before the level has risen would get no failure record.
+        let level = (self.level >= Level(3)).then_some(Record::Level(self.level));
+        let rules = rules.chain(last_runs).chain(credentials.map(Record::Credentials)).chain(level);
         std::iter::once(header).chain(tubes.map(tube)).chain(rules)
     }
 

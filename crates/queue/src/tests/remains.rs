@@ -2,6 +2,7 @@
 
 use beanpole_protocol::TubeName;
 
+use crate::Level;
 use crate::ids::{ConnectionNumber, Incarnation, JobId, LogicalTime, MemberId, OpNumber, TubeId};
 use crate::log::{Action, Batch, Op, OperatorAction, Part, Turn};
 use crate::remains::Remains;
@@ -86,4 +87,12 @@ fn jobs_that_operators_may_have_deleted_or_replaced_are_buried() {
     let puts = remains.puts(&batch, |_| Vec::new());
     let [Record::Job(_, put)] = &puts[..] else { panic!("{puts:?}") };
     assert_eq!(put.body().clone().here(), b"mended"[..]);
+}
+
+#[test]
+fn the_level_and_the_last_runs_of_schedules_are_kept() {
+    let kept = [Record::LastRun(TubeName::default_tube(), 29_000_000), Record::Level(Level(3))];
+    let mut remains = Remains::default();
+    kept.iter().for_each(|record| remains.look(record));
+    assert!(remains.head().collect::<Vec<_>>().ends_with(&kept));
 }
