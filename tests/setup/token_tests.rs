@@ -98,6 +98,12 @@ fn create_keeps_the_jobs_of_a_single_server_and_a_revocation_reaches_every_membe
     }
     second.output("token revoke shop");
     everywhere(false);
+
+    let (agent, began) = (AGENT.split(' ').nth(1).unwrap(), now());
+    first.output(&format!("token revoke {agent}"));
+    while client.ask("stats-tube lasting").is_ok() {}
+    assert!(now() - began < Duration::from_secs(30), "the agent's clients wait in vain");
+    assert!(app.log().contains("was revoked"), "{}", app.log());
 }
 
 #[test]

@@ -18,7 +18,7 @@ use super::pace::{Backoff, jittered};
 use super::security::Security;
 use super::shared::AttachOutcome;
 use super::state::{Detached, Members, Roster, SharedSession, Trunk};
-use super::trunk::dial;
+use super::trunk::{DialError, dial};
 use beanpole_system::endpoint::Endpoint;
 use beanpole_system::random;
 use beanpole_system::task;
@@ -29,6 +29,9 @@ const ASKING_MAX: usize = 256;
 
 /// The time between two rounds of [`Members::watch`].
 const ROUND: Duration = Duration::from_secs(1);
+
+/// How many rounds a session waits while the members reject the token. A new token may take a moment to reach them.
+const DENIED_ROUNDS: u64 = 2;
 
 /// A member must have been connected for so many rounds before sessions of others move to it.
 const ROUNDS_BEFORE_MOVES: u32 = 3;
@@ -172,6 +175,7 @@ impl Members {
         while self.addresses.borrow()[member] == address {
             let dialled = dial(&endpoint, self.options.dial_timeout, &self.security).await;
             self.dial_failures.fetch_add(u64::from(dialled.is_err()), Ordering::Relaxed);
+            self.set_denied(member, matches!(dialled, Err(DialError::Denied)));
             match dialled {
                 Ok(dialled) => {
                     tracing::info!(%address, member = dialled.member, "connected to a member");
@@ -202,6 +206,22 @@ impl Members {
             }
             sleep(backoff.next()).await;
         }
+        self.set_denied(member, false);
+    }
+
+    fn set_denied(&self, member: usize, is_denied: bool) {
+        let denying = &mut self.roster.lock().denying;
+        match is_denied {
+            true => denying.insert(member),
+            false => denying.remove(&member),
+        };
+    }
+
+    /// Whether no member is connected, and most have rejected the token.
+    fn is_locked_out(&self) -> bool {
+        let members = self.addresses.borrow().iter().filter(|it| !it.is_empty()).count();
+        let roster = self.roster.lock();
+        roster.trunks.is_empty() && roster.denying.len() * 2 > members
     }
 
     /// Ends sessions that were detached for too long, and moves some to members with few. Never completes.
@@ -256,7 +276,8 @@ impl Members {
     /// Counts a round for all detached sessions. Removes those that have ended, and returns those that have
     /// waited for too long.
     fn expired(&self) -> Vec<Arc<SharedSession>> {
-        let rounds_max = self.options.patience.as_secs();
+        let patience = self.options.patience.as_secs();
+        let rounds_max = if self.is_locked_out() { patience.min(DENIED_ROUNDS) } else { patience };
         // Not under the lock: it must be free when that of a session is taken.
         let detached = std::mem::take(&mut self.roster.lock().detached);
         let (mut waiting, mut expired) = (VecDeque::new(), Vec::new());

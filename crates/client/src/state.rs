@@ -3,7 +3,7 @@
 //! Locks: that of a session may be held when one of a connection is taken, never the other way round.
 //! That of the members is taken alone.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize};
 
@@ -42,6 +42,8 @@ pub(super) struct Roster {
     pub(super) trunks: Vec<Arc<Trunk>>,
     /// Sessions that no connection carries, those that have waited longest first.
     pub(super) detached: VecDeque<Detached>,
+    /// The members that rejected the token at the last attempt.
+    pub(super) denying: BTreeSet<usize>,
     pub(super) is_shut: bool,
 }
 

@@ -20,7 +20,7 @@ use tokio::io::Interest;
 use tokio::sync::Notify;
 use tokio::time::sleep;
 
-pub(super) use self::dial::dial;
+pub(super) use self::dial::{DialError, dial};
 use super::state::{Members, SharedSession, Trunk};
 use crate::Stream;
 

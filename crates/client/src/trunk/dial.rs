@@ -63,7 +63,7 @@ pub(crate) enum DialError {
     #[error("this port requires TLS: set --tls-ca")]
     TlsRequired,
     /// It does not know our token.
-    #[error("authentication failed: the token is not in the member's tokens file")]
+    #[error("authentication failed: the token is unknown to the member, or was revoked")]
     Denied,
     /// It has no trunks: beanstalkd, or an older beanpole.
     #[error(
