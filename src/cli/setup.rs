@@ -59,6 +59,10 @@ pub(crate) struct JoinArguments {
     /// The data directory (default: that of the package, or ~/.local/state/beanpole/member)
     #[arg(long, short = 'b', value_name = "DIR", value_parser = path_parser())]
     pub data_dir: Option<PathBuf>,
+
+    /// Print the result as one line of JSON
+    #[arg(long)]
+    pub json: bool,
 }
 
 #[derive(Debug, Args)]
@@ -97,6 +101,10 @@ pub(crate) struct LoginArguments {
     /// The name of the profile, or a directory
     #[arg(long, value_name = "NAME", default_value = super::connection::DEFAULT_PROFILE)]
     pub profile: PathBuf,
+
+    /// Print the result as one line of JSON
+    #[arg(long)]
+    pub json: bool,
 }
 
 // The flags of `beanpole agent` that are not fields of `AgentArguments`, which 0.2.0 exports.

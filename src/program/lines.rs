@@ -33,7 +33,7 @@ pub(super) fn run(line: Line, bug: Option<Bug>) -> ExitCode {
             at(&shared, |target| set_up(members::invite(arguments, target, shared.json)))
         }
         Line::Login(arguments) => match profile_dir(&arguments.profile) {
-            Ok(dir) => set_up(members::login(&arguments.token, dir)),
+            Ok(dir) => set_up(members::login(&arguments.token, dir, arguments.json)),
             Err(error) => end(EXIT_USAGE, &error),
         },
         Line::Cluster(arguments, shared) => manage(arguments, &shared),

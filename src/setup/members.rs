@@ -53,10 +53,11 @@ pub(crate) fn join(arguments: JoinArguments) -> Result<Prepared, SetupError> {
     start(layout, must_start, move |layout| {
         let id =
             block_on(beanpole_setup::join(layout, (&address, &token), arguments.replace, say))?;
-        print(&format!(
-            "This host is member {id}, with the configuration {}.",
-            layout.config.display()
-        ));
+        let config = layout.config.display().to_string();
+        print(&match arguments.json {
+            true => json!({"config": config, "member": id}).to_string(),
+            false => format!("This host is member {id}, with the configuration {config}."),
+        });
         Ok(())
     })
 }
@@ -138,13 +139,13 @@ fn announce(token: &JoinToken, role: Role, (seconds, uses): (u32, u32), is_json:
     print(&command);
 }
 
-pub(crate) fn login(token: &str, dir: PathBuf) -> Result<(), SetupError> {
+pub(crate) fn login(token: &str, dir: PathBuf, is_json: bool) -> Result<(), SetupError> {
     let profile = block_on(Profile::join(dir.clone(), &JoinToken::read(token, Role::Admin)?))?;
-    print(&format!(
-        "Logged in as {}. The profile is in {}.",
-        profile.credentials.name(),
-        dir.display()
-    ));
+    let (name, dir) = (profile.credentials.name(), dir.display().to_string());
+    print(&match is_json {
+        true => json!({"name": name, "profile": dir}).to_string(),
+        false => format!("Logged in as {name}. The profile is in {dir}."),
+    });
     Ok(())
 }
 

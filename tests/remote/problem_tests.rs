@@ -2,13 +2,14 @@
 
 use std::fs;
 use std::process::Command;
+use std::time::Duration;
 
+use beanpole_chaos::testbed::slow_fsync;
 use serde_json::{Value, json};
 
 use super::scene::{Scene, start, text};
 use crate::import::scene::server;
-use crate::support::Machine;
-use crate::support::Target;
+use crate::support::{Machine, Server, ServerOptions, Target};
 
 /// The texts of the problems of one kind.
 fn problems(status: &Value, kind: &str) -> Vec<String> {
@@ -80,4 +81,23 @@ fn a_name_that_no_longer_resolves_is_reported_although_its_link_works() {
         matches!(&problems(&status, "dns")[..], [text] if text.starts_with(&expected)),
         "{status}"
     );
+}
+
+#[test]
+#[ignore = "long: .ci/run long"]
+fn a_slow_disk_is_reported() {
+    let machine = Machine::new();
+    let library = slow_fsync(&machine.path(""), Duration::from_millis(110)).expect("it compiles");
+    let options = ServerOptions { data: Some(machine.path("data")), ..Default::default() };
+    let mut server =
+        Server::preloading(Target::Beanpole, options, Some(library)).expect("it starts");
+    let slow = || problems(&machine.json("cluster status -b data"), "disk-slow");
+    assert_eq!(slow(), [""; 0], "a few fsyncs prove nothing");
+    let mut client = server.connect();
+    for _ in 0..100 {
+        client.put("0 0 60", b"x").expect("it answers");
+    }
+    let found = slow();
+    let expected = "the disk of member 1 is slow: an fsync has taken ";
+    assert!(matches!(&found[..], [text] if text.starts_with(expected)), "{found:?}");
 }

@@ -40,7 +40,10 @@ impl Scene {
             variables,
             "beanpole join ",
         );
-        operator.output(&format!("login {}", member.invite("--admin ops")));
+        assert_eq!(
+            operator.json(&format!("login {}", member.invite("--admin ops")))["name"],
+            "ops"
+        );
         let [tls_address, _, member_address] =
             PORT_OFFSETS.map(|it| format!("127.0.0.1:{}", port + it));
         Self { _server: server, member, operator, tls_address, member_address }
