@@ -68,6 +68,9 @@ fn is_logged(request: &Request) -> bool {
         | Request::Jobs(_)
         | Request::Job(_)
         | Request::Workers
+        | Request::Failed(_)
+        | Request::Schedules
+        | Request::Usage
         | Request::Rules => false,
         Request::ChangeJobs(step) => step.after.is_none(),
         _ => true,

@@ -30,12 +30,12 @@ pub(super) enum RulesError {
     #[error("a schedule puts jobs into one tube, and `{0}` can match many: name the tube")]
     ScheduleOfMany(TubePattern),
     /// Failed jobs would stay.
-    #[error("failed_to: jobs of {0} cannot go to {0} itself: name another tube")]
+    #[error("dead_letter: jobs of {0} cannot go to {0} itself: name another tube")]
     FailedToItself(TubePattern),
     /// Jobs would move between these tubes for ever.
     #[error(
-        "failed_to would form a cycle ({0}), in which jobs move for ever: give one of these tubes rules of its own \
-         without failed_to first"
+        "dead_letter would form a cycle ({0}), in which jobs move for ever: give one of these tubes rules of its own \
+         without dead_letter first"
     )]
     Cycle(String),
     /// There is no room for another pattern.
