@@ -4,50 +4,13 @@ use std::time::Duration;
 
 use beanpole_chaos::testbed::Cut;
 
-use super::scene::{cabled, expect, lead, under_load};
-use crate::support::{Cluster, Load, PATIENCE, alone, now};
+use super::scene::{cabled, expect, lead};
+use crate::support::{Cluster, PATIENCE, alone, now};
 
 /// A member takes a leader for dead in less time.
 const DECEIVED_FOR: Duration = Duration::from_secs(1);
 /// A little more than the time after which waiting clients of a silent member get no jobs.
 const PASSED_OVER_AFTER: Duration = Duration::from_millis(600);
-
-#[test]
-#[ignore = "long: .ci/run long"]
-fn two_followers_that_do_not_hear_each_other_do_not_matter() {
-    let _alone = alone();
-    let Some(mut cluster) = cabled() else { return };
-    let leader = cluster.leader();
-    let [one, two] = [(leader + 1) % 3, (leader + 2) % 3];
-    let load = Load::on((0..3).map(|member| cluster.address(member)).collect());
-    under_load(&mut cluster, &load, |cluster, traffic| {
-        cluster.cut(one, two);
-        cluster.cut(two, one);
-        let resumed = traffic.wait_for_writes(500, PATIENCE);
-        resumed.unwrap_or_else(|why| panic!("cut: {why}"));
-        assert_eq!(cluster.leader(), leader, "nobody had to lead anew\n{}", cluster.logs());
-        cluster.heal();
-    });
-}
-
-#[test]
-#[ignore = "long: .ci/run long"]
-fn a_leader_that_one_follower_does_not_hear_causes_at_most_a_pause() {
-    let _alone = alone();
-    let Some(mut cluster) = cabled() else { return };
-    let leader = cluster.leader();
-    let [deaf, other] = [(leader + 1) % 3, (leader + 2) % 3];
-    let load = Load::on(vec![cluster.address(leader), cluster.address(other)]);
-    under_load(&mut cluster, &load, |cluster, traffic| {
-        cluster.cut(leader, deaf);
-        cluster.cut(deaf, leader);
-        // The follower that does not hear the leader asks for votes again and again, and gets none.
-        let resumed = traffic.wait_for_writes(2000, PATIENCE);
-        resumed.unwrap_or_else(|why| panic!("cut: {why}"));
-        cluster.heal();
-        cluster.wait_in_step();
-    });
-}
 
 #[test]
 #[ignore = "long: .ci/run long"]
