@@ -18,8 +18,8 @@ use beanpole_planted::{self as planted, Bug};
 
 pub use machine::{Machine, resident_bytes};
 
-/// Reserved for memory that no share counts, bytes: 10 MiB of code, 26 MiB of tables that
-/// openraft's histograms compute at their first use, stacks, and memory of the allocator.
+/// Reserved for memory that no share counts, bytes: up to 20 MiB of code, stacks, and free memory that
+/// the allocator keeps.
 pub const PROCESS_BYTES: u64 = 48 << 20;
 
 /// The smallest allowed budget, bytes.
