@@ -31,9 +31,12 @@ pub struct PagesArguments {
 /// The first file that cannot be written.
 pub fn write(arguments: &PagesArguments) -> io::Result<()> {
     let dir = &arguments.dir;
-    clap_mangen::generate_to(program(), dir)?;
+    let named = |error: io::Error| {
+        io::Error::new(error.kind(), format!("cannot write to {}: {error}", dir.display()))
+    };
+    clap_mangen::generate_to(program(), dir).map_err(named)?;
     for shell in [Shell::Bash, Shell::Fish, Shell::Zsh] {
-        clap_complete::generate_to(shell, &mut program(), "beanpole", dir)?;
+        clap_complete::generate_to(shell, &mut program(), "beanpole", dir).map_err(named)?;
     }
     Ok(())
 }
@@ -53,6 +56,8 @@ mod tests {
     fn every_command_of_the_help_has_a_manual_page() {
         let dir = tempfile::tempdir().expect("a directory");
         write(&PagesArguments { dir: dir.path().to_owned() }).expect("all files");
+        let missing = write(&PagesArguments { dir: dir.path().join("missing") });
+        assert!(missing.is_err_and(|error| error.to_string().contains("/missing: ")));
         let help = Arguments::usage();
         let named = help.lines().filter_map(|line| line.strip_prefix("  beanpole "));
         let commands: Vec<_> = named.filter_map(|line| line.split(' ').next()).collect();

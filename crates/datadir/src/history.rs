@@ -135,7 +135,7 @@ impl History {
 }
 
 fn report(dir: &Path, error: &HistoryError) {
-    tracing::warn!(dir = %dir.display(), %error, "the history has a gap");
+    tracing::warn!(dir = %dir.display(), %error, "cannot record an event for `cluster history`; jobs are not affected");
 }
 
 fn config(dir: &Path) -> sled::Config {

@@ -62,6 +62,7 @@ pub(super) fn describe_certificate_error(error: &CertificateError) -> String {
         }
         CertificateError::NotValidForNameContext { expected, presented } => {
             let host = expected.to_str();
+            let presented: Vec<&str> = presented.iter().map(|name| bare(name)).collect();
             match presented.is_empty() {
                 true => format!("is not valid for {host} (it has no subjectAltName)"),
                 false => format!("is not valid for {host}, only for {}", presented.join(", ")),
@@ -99,6 +100,12 @@ fn alerted(alert: AlertDescription, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         other => return write!(f, "the peer closed the connection with the TLS alert {other:?}"),
     };
     write!(f, "the peer rejected our certificate: {why}")
+}
+
+/// rustls gives the names of a certificate as `DnsName("queue-1")` or `IpAddress(10.0.0.1)`.
+fn bare(name: &str) -> &str {
+    let inner = name.split_once('(').and_then(|(_, rest)| rest.strip_suffix(')'));
+    inner.unwrap_or(name).trim_matches('"')
 }
 
 fn date(time: UnixTime) -> String {

@@ -188,11 +188,7 @@ async fn who_cannot_prove_its_name_is_refused_with_the_reason() {
             CertificateParams::new(["queue-2".to_owned()]).expect("it is a name").subject_alt_names;
     });
     let (_, client) = refused(misnamed, good()).await;
-    assert!(
-        client.starts_with("the peer's certificate is not valid for 127.0.0.1, only for ")
-            && client.contains("queue-2"),
-        "{client}"
-    );
+    assert_eq!(client, "the peer's certificate is not valid for 127.0.0.1, only for queue-2");
 
     let stolen = ours.sign("stolen", |_| {});
     let again = Authority::open(ours.dir.path(), 10).expect("it is there");
