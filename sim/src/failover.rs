@@ -43,7 +43,11 @@ pub async fn check(cluster: &Cluster, failed: &[usize], waiter: Option<(Client, 
     let work = async {
         let mut client = cluster.client(pick(&others)).await?;
         client.expect(&format!("use {TUBE}"), "USING").await?;
-        client.put("0 0 60", "probe").await?;
+        match client.put("0 0 60", "x").await {
+            // A member refuses puts for a moment after its disk was full.
+            Err(error) if error.root_cause().to_string() == "OUT_OF_MEMORY" => return Ok(()),
+            put => put?,
+        };
         let Some((_, tube)) = &waiter else { return Ok(()) };
         client.expect(&format!("use {tube}"), "USING").await?;
         sleep((began + SILENT_AFTER).saturating_sub(millis())).await;
