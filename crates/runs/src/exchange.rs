@@ -145,6 +145,11 @@ impl Exchange {
         }
     }
 
+    /// Whether a received file, complete or not, still waits for its final name.
+    pub fn is_arriving(&self, id: RunId) -> bool {
+        self.files.disk.open(&self.path(id)).is_ok()
+    }
+
     /// Continues a file that was partly received, or begins it.
     ///
     /// # Errors

@@ -70,7 +70,7 @@ pub(super) fn list(
     let (mut missing, mut arrived, mut needed) = (Vec::new(), BTreeSet::new(), 0_u64);
     for id in ids {
         // A transfer of another checkpoint may have removed the file since.
-        if verified.contains(&id) && exchange.arrived_bytes(id)? == id.file_bytes {
+        if verified.contains(&id) && exchange.is_arriving(id) {
             arrived.insert(id);
         } else if !exchange.has(id)? {
             let rest = id.file_bytes.saturating_sub(exchange.arrived_bytes(id)?);

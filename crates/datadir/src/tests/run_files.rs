@@ -379,24 +379,30 @@ async fn after_an_installation_the_files_of_the_old_state_go_with_its_checkpoint
 }
 
 #[tokio::test]
-async fn verified_run_files_that_were_removed_since_are_sent_again() {
+async fn verified_run_files_are_sent_again_only_if_they_were_removed() {
     let Pair { after: first, .. } = cold_pair(1000).await;
     let second = disk_with(&first, 100, Some(HOT_BYTES_MAX)).await;
     let (older, newer) = (open(&first), open(&second));
     let other = open(&SimDisk::new());
     let mut counted = other.link();
     counted.transfer(&older.source()).await.unwrap();
-    let disk = SimDisk::new();
-    let to = open(&disk);
-    let mut link = to.link();
-    link.cut = Cut::Before(counted.calls);
-    link.transfer(&older.source()).await.unwrap_err();
-    assert!(arriving(&disk).len() > 3);
-    // As the transfer of another leader does, which has other run files.
-    for name in arriving(&disk) {
-        disk.remove(&data().join("runs").join(name)).unwrap();
+    let mut sent = Vec::new();
+    for is_removed in [false, true] {
+        let disk = SimDisk::new();
+        let to = open(&disk);
+        let mut link = to.link();
+        link.cut = Cut::Before(counted.calls);
+        link.transfer(&older.source()).await.unwrap_err();
+        assert!(arriving(&disk).len() > 3);
+        // As the transfer of another leader does, which has other run files.
+        for name in arriving(&disk).into_iter().filter(|_| is_removed) {
+            disk.remove(&data().join("runs").join(name)).unwrap();
+        }
+        link.cut = Cut::Nowhere;
+        link.sizes.clear();
+        link.transfer(&newer.source()).await.unwrap();
+        assert_eq!(to.digest(), newer.digest());
+        sent.push(link.sizes.iter().sum::<usize>());
     }
-    link.cut = Cut::Nowhere;
-    link.transfer(&newer.source()).await.unwrap();
-    assert_eq!(to.digest(), newer.digest());
+    assert!(sent[0] < sent[1], "{sent:?}");
 }
