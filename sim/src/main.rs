@@ -1,8 +1,9 @@
 //! Deterministic simulation of whole clusters: the real server, agent and client code on simulated machines.
 //!
 //! `world` replaces sockets, disks, clocks, threads and random numbers, and `cluster` runs members in it. A seed
-//! chooses a `plan`, whose `run` has `faults`, `failover` checks, the workload and the checks of `beanpole_chaos`, and `actors` for the
-//! other features. `scenarios` are scripts for known cases. `single` judges one run, and `batch` many.
+//! chooses a `plan`, whose `run` has `faults`, `failover` checks, the workload and the checks of `beanpole_chaos`,
+//! and `actors` for the other features. `scenarios` are scripts for known cases. `single` judges one run, and `batch`
+//! many.
 
 #[cfg(not(beanpole_sim))]
 compile_error!("build the simulation with sim/run, which sets its compiler flags");
