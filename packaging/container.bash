@@ -34,6 +34,7 @@ has_logged() {
 
 jobs() {
     until_answered && ask stats | awk '/^current-jobs-/ { n[$1] = $2 } END {
+        if (!("current-jobs-ready:" in n)) exit 1
         printf "%d ready, %d buried, %d delayed\n",
             n["current-jobs-ready:"], n["current-jobs-buried:"], n["current-jobs-delayed:"] }'
 }

@@ -101,8 +101,9 @@ fn create_keeps_the_jobs_of_a_single_server_and_a_revocation_reaches_every_membe
 
     let (agent, began) = (AGENT.split(' ').nth(1).unwrap(), now());
     first.output(&format!("token revoke {agent}"));
-    while client.ask("stats-tube lasting").is_ok() {}
-    assert!(now() - began < Duration::from_secs(30), "the agent's clients wait in vain");
+    let is_early = || now() - began < Duration::from_secs(30);
+    while client.ask("stats-tube lasting").is_ok() && is_early() {}
+    assert!(is_early(), "the agent has kept its client");
     assert!(app.log().contains("was revoked"), "{}", app.log());
 }
 

@@ -16,7 +16,8 @@ pub enum End {
         "no member accepts the session: a cluster limit is reached. See `beanpole cluster limits`"
     )]
     Refused,
-    /// For as long as [`Options::patience`](super::Options::patience), no member could be reached.
+    /// For as long as [`Options::patience`](super::Options::patience), no member could be reached. Or most members
+    /// have rejected the token for about 3 s.
     #[error("no member can be reached")]
     Unavailable,
     /// It was closed here.

@@ -4,6 +4,7 @@
 //! session that has to move does not wait for one to be made.
 
 use std::collections::VecDeque;
+use std::io::ErrorKind;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
@@ -30,7 +31,7 @@ const ASKING_MAX: usize = 256;
 /// The time between two rounds of [`Members::watch`].
 const ROUND: Duration = Duration::from_secs(1);
 
-/// How many rounds a session waits while the members reject the token. A new token may take a moment to reach them.
+/// How many rounds sessions wait while the members reject the token. A new token may take a moment to reach them.
 const DENIED_ROUNDS: u64 = 2;
 
 /// A member must have been connected for so many rounds before sessions of others move to it.
@@ -175,7 +176,11 @@ impl Members {
         while self.addresses.borrow()[member] == address {
             let dialled = dial(&endpoint, self.options.dial_timeout, &self.security).await;
             self.dial_failures.fetch_add(u64::from(dialled.is_err()), Ordering::Relaxed);
-            self.set_denied(member, matches!(dialled, Err(DialError::Denied)));
+            match &dialled {
+                // A member that is rejecting many clients closes the surplus without a reply.
+                Err(DialError::Io(error)) if error.kind() == ErrorKind::UnexpectedEof => {}
+                _ => self.set_denied(member, matches!(dialled, Err(DialError::Denied))),
+            }
             match dialled {
                 Ok(dialled) => {
                     tracing::info!(%address, member = dialled.member, "connected to a member");
@@ -226,9 +231,12 @@ impl Members {
 
     /// Ends sessions that were detached for too long, and moves some to members with few. Never completes.
     pub(super) async fn watch(self: Arc<Self>) {
+        let mut denied_rounds = 0;
         loop {
             sleep(jittered(ROUND)).await;
-            for session in self.expired() {
+            denied_rounds = if self.is_locked_out() { denied_rounds + 1 } else { 0 };
+            let patience = self.options.patience.as_secs();
+            for session in self.expired(if denied_rounds > DENIED_ROUNDS { 0 } else { patience }) {
                 session.end(End::Unavailable);
             }
             self.settle();
@@ -274,10 +282,8 @@ impl Members {
     }
 
     /// Counts a round for all detached sessions. Removes those that have ended, and returns those that have
-    /// waited for too long.
-    fn expired(&self) -> Vec<Arc<SharedSession>> {
-        let patience = self.options.patience.as_secs();
-        let rounds_max = if self.is_locked_out() { patience.min(DENIED_ROUNDS) } else { patience };
+    /// waited for more than `rounds_max`.
+    fn expired(&self, rounds_max: u64) -> Vec<Arc<SharedSession>> {
         // Not under the lock: it must be free when that of a session is taken.
         let detached = std::mem::take(&mut self.roster.lock().detached);
         let (mut waiting, mut expired) = (VecDeque::new(), Vec::new());
