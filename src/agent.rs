@@ -9,12 +9,12 @@ use tokio::signal::unix::SignalKind;
 
 use crate::cli::AgentArguments;
 use crate::cli::connection::read_token;
-use crate::config::{ConfigError, metrics_of_server, tls_of_agent};
 use crate::http::MetricsPort;
 use crate::reload;
 use crate::signals::Signals;
 use beanpole_agent::{Figures, Libraries};
 use beanpole_client::{Client, Options, OptionsError, Security};
+use beanpole_config::{ConfigError, metrics_of_server, tls_of_agent};
 use beanpole_metrics::Board;
 use beanpole_setup::Profile;
 use beanpole_system::clock::SystemClock;
@@ -136,6 +136,6 @@ async fn serve(
         members = members.join(","),
         "ready, listening on {address}"
     );
-    beanpole_agent::serve(listener, client, libraries, signals.next()).await;
+    beanpole_agent::serve(listener, client, libraries, Box::pin(signals.next())).await;
     Ok(())
 }

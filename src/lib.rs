@@ -1,8 +1,7 @@
 //! beanpole: a durable work queue that beanstalkd clients use unchanged.
 //!
-//! This crate is the program: the command line (`cli`, `config`, `program`), the processes of a server and of an
-//! agent with their HTTP port, and the tools `backup`, `import`, `mover`, `demo` and `top`. The server itself is
-//! `beanpole-server`. See `docs/ARCHITECTURE.md`.
+//! This crate is the program: the command line (`cli`, `program`), the processes of a server and of an agent with
+//! their HTTP port, and `demo`. The server itself is `beanpole-server`. See `docs/ARCHITECTURE.md`.
 //!
 //! Applications need only [`client`], which is also the much smaller crate `beanpole-client`. The hidden modules keep
 //! the paths that 0.2.0 exports, and get no new items.
@@ -12,8 +11,6 @@ pub mod access;
 #[doc(hidden)]
 pub mod agent;
 #[doc(hidden)]
-pub mod backup;
-#[doc(hidden)]
 pub mod cli;
 #[doc(hidden)]
 pub mod config;
@@ -21,21 +18,14 @@ pub mod config;
 pub mod demo;
 mod http;
 #[doc(hidden)]
-pub mod import;
-#[doc(hidden)]
 pub mod logging;
-#[doc(hidden)]
-pub mod mover;
-mod plain;
 mod program;
-mod progress;
 mod reload;
 #[doc(hidden)]
 pub mod server;
 mod setup;
 mod signals;
-#[doc(hidden)]
-pub mod top;
+mod tools;
 
 #[doc(hidden)]
 pub mod admin {
@@ -59,3 +49,5 @@ pub mod metrics {
 pub use beanpole_client as client;
 #[doc(hidden)]
 pub use program::main;
+#[doc(hidden)]
+pub use tools::{backup, import, mover, top};

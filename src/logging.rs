@@ -3,11 +3,12 @@
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::panic::{self, PanicHookInfo};
 
-use tracing_subscriber::filter::LevelFilter;
+use tracing_subscriber::filter::{LevelFilter, Targets};
+use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::util::SubscriberInitExt;
 
+use beanpole_config::LogFormat;
 use beanpole_system::stderr;
-
-use crate::config::LogFormat;
 
 /// Begins to log. `-V` adds a line for each connection, `-VV` one for each command.
 pub fn start(verbosity: u8, format: LogFormat) {
@@ -16,12 +17,15 @@ pub fn start(verbosity: u8, format: LogFormat) {
         1 => LevelFilter::DEBUG,
         _ => LevelFilter::TRACE,
     };
-    let filter = tracing_subscriber::EnvFilter::builder()
-        .parse_lossy(format!("warn,beanpole={level},openraft=error"));
-    let builder = tracing_subscriber::fmt().with_env_filter(filter).with_writer(stderr::lines);
+    let filter = Targets::new()
+        .with_default(LevelFilter::WARN)
+        .with_target("beanpole", level)
+        .with_target("openraft", LevelFilter::ERROR);
+    let lines = tracing_subscriber::fmt::layer().with_writer(stderr::lines);
+    let subscriber = tracing_subscriber::registry().with(filter);
     match format {
-        LogFormat::Text => builder.with_ansi(false).init(),
-        LogFormat::Json => builder.json().init(),
+        LogFormat::Text => subscriber.with(lines.with_ansi(false)).init(),
+        LogFormat::Json => subscriber.with(lines.json()).init(),
     }
     panic::set_hook(Box::new(tell_of_panic));
 }

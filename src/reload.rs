@@ -10,8 +10,8 @@ use tokio::signal::unix::SignalKind;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-use crate::config::Issuing;
 use crate::signals::Signals;
+use beanpole_config::Issuing;
 use beanpole_server::access::Names;
 use beanpole_tls::Tls;
 

@@ -212,8 +212,12 @@ impl Cluster {
             let (listener, _) = Listener::bind(&address(machine).to_string()).await?;
             let client =
                 beanpole_client::Client::connect_with(members, Default::default(), security)?;
-            let serving =
-                beanpole_agent::serve(listener, client, Arc::default(), std::future::pending());
+            let serving = beanpole_agent::serve(
+                listener,
+                client,
+                Arc::default(),
+                Box::pin(std::future::pending()),
+            );
             beanpole_system::task::spawn(serving);
             Ok(())
         });
@@ -344,6 +348,15 @@ impl Cluster {
     /// A connection to a member or an agent.
     pub async fn client(&self, machine: usize) -> Result<Client> {
         Client::connect(address(machine)).await
+    }
+
+    /// A client that waits for a job of `tube`.
+    pub async fn waiter(&self, member: usize, tube: &str) -> Result<Client> {
+        let mut client = self.client(member).await?;
+        client.expect(&format!("watch {tube}"), "WATCHING").await?;
+        client.send("reserve").await?;
+        client.expect_silence(100).await?;
+        Ok(client)
     }
 }
 

@@ -26,11 +26,8 @@ pub async fn is_in_step(cluster: &Cluster, leader: Option<usize>) -> bool {
 
 /// A client that waits at a member that is about to freeze, and the tube that only it watches.
 pub async fn waiter(cluster: &Cluster, member: usize) -> Result<(Client, String)> {
-    let (mut client, tube) = (cluster.client(member).await?, format!("{TUBE}.{}", millis()));
-    client.expect(&format!("watch {tube}"), "WATCHING").await?;
-    client.send("reserve").await?;
-    sleep(50).await;
-    Ok((client, tube))
+    let tube = format!("{TUBE}.{}", millis());
+    Ok((cluster.waiter(member, &tube).await?, tube))
 }
 
 /// The others must accept a put in time, and hand no job to `waiter`.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::Parser;
 
 use super::seconds::seconds_up_to;
-use crate::config::{path_parser, read_dialled, read_listened};
+use beanpole_config::{path_parser, read_dialled, read_listened};
 use beanpole_tls::Files;
 
 /// `beanpole agent ..`

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Parser, Subcommand};
 
-use crate::config::path_parser;
+use beanpole_config::path_parser;
 
 /// `beanpole backup ..`
 #[derive(Debug, Parser)]

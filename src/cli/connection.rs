@@ -6,15 +6,15 @@ use std::sync::Arc;
 
 use clap::Args;
 
-use crate::config::{ConfigError, PORT_DEFAULT, data_dir_of_server, path_parser, read_dialled};
-use crate::plain::ClientPorts;
 use beanpole_admin::{AtMember, Client, Remote, RequestError, Route};
 use beanpole_client::Credentials;
+use beanpole_config::{ConfigError, PORT_DEFAULT, data_dir_of_server, path_parser, read_dialled};
 use beanpole_protocol::admin::SOCKET_NAME;
 use beanpole_setup::{Layout, MEMBER_PORT_OFFSET, Profile, SetupError, state_dir};
 use beanpole_system::disk::read_small_file;
 use beanpole_system::text::decode;
 use beanpole_tls::{FileError, Files, Tls};
+use beanpole_tools::ClientPorts;
 
 /// The profile that `beanpole login` saves, and that commands use, unless another is named.
 pub(crate) const DEFAULT_PROFILE: &str = "default";

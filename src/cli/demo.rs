@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Parser;
 
-use crate::config::path_parser;
+use beanpole_config::path_parser;
 
 /// `beanpole demo ..`
 #[derive(Debug, Parser)]

@@ -1,6 +1,6 @@
 //! Why a command line is refused.
 
-use crate::config::PathError;
+use beanpole_config::PathError;
 
 /// Why a command line is refused. The texts are those of beanstalkd where it has one.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]

@@ -14,7 +14,7 @@ use hyper_util::rt::TokioIo;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use crate::config::{ConfigError, metrics_of_server, path_parser};
+use beanpole_config::{ConfigError, metrics_of_server, path_parser};
 
 /// How long the server may take.
 const ANSWER_LIMIT: Duration = Duration::from_secs(5);

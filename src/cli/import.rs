@@ -4,7 +4,9 @@ use std::path::PathBuf;
 
 use clap::Parser;
 
-use crate::config::{path_parser, read_dialled};
+use beanpole_config::{path_parser, read_dialled};
+use beanpole_tools::ClientPorts;
+use beanpole_tools::import::Order;
 
 /// `beanpole import ..`
 #[derive(Debug, Parser)]
@@ -40,4 +42,18 @@ pub struct ImportArguments {
     /// directory, or of the working directory
     #[arg(long)]
     pub skip_damaged: bool,
+}
+
+impl ImportArguments {
+    /// `to` replaces the address in the arguments.
+    pub(crate) fn order(&self, to: Option<ClientPorts>, is_json: bool) -> Order<'_> {
+        Order {
+            from: &self.from,
+            data_dir: self.data_dir.as_deref(),
+            to,
+            is_dry_run: self.dry_run,
+            skips_damaged: self.skip_damaged,
+            is_json,
+        }
+    }
 }

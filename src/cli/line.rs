@@ -20,7 +20,7 @@ use super::{
     SalvageArguments, TopArguments, tube,
 };
 use crate::access::token::{NewToken, TokenArguments};
-use crate::config::{path_parser, read_dialled};
+use beanpole_config::{path_parser, read_dialled};
 use beanpole_protocol::TubeName;
 
 /// A command that is not among those of [`Invocation`](super::Invocation), or has more flags.

@@ -29,7 +29,6 @@ use crate::access::token::TokenArguments;
 
 pub use agent::AgentArguments;
 pub use backup::{BackupArguments, BackupCommand, RestoreArguments, SalvageArguments};
-pub(crate) use cluster::aligned;
 use cluster::{ClusterArguments, ClusterCommand};
 pub use demo::DemoArguments;
 pub use error::UsageError;

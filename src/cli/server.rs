@@ -9,7 +9,7 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use beanpole_protocol::DurationError;
 
 use super::error::UsageError;
-use crate::config::{Extras, NumberError, PathError, Settings, path_parser};
+use beanpole_config::{Extras, NumberError, PathError, Settings, path_parser};
 
 /// The end of the text of `-h`.
 const OTHER_COMMANDS: &str = "Other commands, described by `beanpole help COMMAND`:

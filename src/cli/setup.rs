@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, Parser};
 
 use crate::access::token::{read_name, read_right};
-use crate::config::{PORT_DEFAULT, certificate_seconds, path_parser};
+use beanpole_config::{PORT_DEFAULT, certificate_seconds, path_parser};
 use beanpole_protocol::parse_seconds;
 
 const TOKEN_HELP: &str = "The join token from `beanpole cluster invite`, a file that contains it, or - for standard input";

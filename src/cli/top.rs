@@ -1,11 +1,15 @@
 //! The arguments of `beanpole top`.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::Parser;
 
 use super::seconds::seconds_up_to;
-use crate::config::path_parser;
+use beanpole_admin::AtMember;
+use beanpole_config::path_parser;
+use beanpole_tools::ClientPorts;
+use beanpole_tools::top::Order;
 
 /// `beanpole top ..`
 #[derive(Debug, Parser)]
@@ -37,4 +41,16 @@ pub struct TopArguments {
     /// Print one snapshot and exit
     #[arg(long)]
     pub once: bool,
+}
+
+impl TopArguments {
+    /// `ports` and `member` replace the address and the directory in the arguments.
+    pub(crate) fn order(
+        &self,
+        ports: ClientPorts,
+        member: Option<AtMember>,
+        is_json: bool,
+    ) -> Order {
+        Order { ports, member, every: Duration::from_secs(self.every), is_once: self.once, is_json }
+    }
 }

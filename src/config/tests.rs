@@ -1,12 +1,15 @@
 //! Where settings come from, and what is refused.
 
+use std::ffi::OsString;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use super::*;
 use crate::cli::Arguments;
-use beanpole_raft::Timing;
+use beanpole_config::JOB_SIZE_MAX_LIMIT;
+use beanpole_raft::{SyncPolicy, Timing};
 
 fn load_with(line: &str, variables: &[(&str, &str)]) -> Result<Loaded, ConfigError> {
     let arguments = Arguments::read(line.split(' ').map(OsString::from)).expect("a good line");
@@ -97,10 +100,7 @@ fn a_port_is_a_number_of_16_bits() {
 #[test]
 fn a_small_segment_is_raised_to_the_floor_and_shown_as_typed() {
     let config = check("beanpole -s 4096").expect("good settings");
-    assert_eq!(
-        (config.segment_size_max, config.segment_size_typed),
-        (SEGMENT_SIZE_MAX_FLOOR, 4096)
-    );
+    assert_eq!((config.segment_size_max, config.segment_size_typed), (1 << 20, 4096));
 }
 
 #[test]

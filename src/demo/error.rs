@@ -3,8 +3,8 @@
 use std::io;
 use std::path::PathBuf;
 
-use crate::config::ConfigError;
 use beanpole_admin::AskError;
+use beanpole_config::ConfigError;
 
 /// Why there is no demo.
 #[derive(Debug, thiserror::Error)]

@@ -7,7 +7,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use super::error::DemoError;
-use crate::config::{ClusterSettings, PORT_DEFAULT, Settings, read_file};
+use beanpole_config::{ClusterSettings, PORT_DEFAULT, Settings, read_file};
 use beanpole_system::disk::{Disk, DiskLock, RealDisk, create_private_file, replace_file};
 use beanpole_system::text::hex;
 
@@ -228,7 +228,7 @@ mod tests {
 
     use super::*;
     use crate::cli::Arguments;
-    use crate::config::Loaded;
+    use beanpole_config::Loaded;
 
     fn prepare(dir: &Path, port: Option<u16>) -> Vec<Place> {
         Layout::prepare(dir, port).unwrap().places

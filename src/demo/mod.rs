@@ -19,8 +19,8 @@ use serde::Serialize;
 use tokio::signal::unix::SignalKind;
 
 use crate::cli::DemoArguments;
-use crate::config::shell_word;
 use crate::signals::Signals;
+use beanpole_config::shell_word;
 use beanpole_system::clock::{Clock, SystemClock};
 use beanpole_system::disk::{Disk, RealDisk, replace_file};
 pub use error::DemoError;

@@ -12,7 +12,7 @@ use rustix::process::{Pid, Signal, getppid, kill_process, set_parent_process_dea
 use super::error::DemoError;
 use super::layout::Place;
 use super::screen::tell;
-use crate::config::setting_variables;
+use beanpole_config::setting_variables;
 use beanpole_system::disk::{Disk, RealDisk, create_output_file, read_small_file};
 
 /// How often to check whether the members have ended, and the pause between: 15 s in all. A member gives its

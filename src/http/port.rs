@@ -17,8 +17,8 @@ use hyper_util::rt::TokioIo;
 use tokio::time::{sleep, timeout};
 
 use super::connections::{Connections, Slot};
-use crate::config::TlsConfig;
 use crate::reload;
+use beanpole_config::TlsConfig;
 use beanpole_console::{self as console, Console};
 use beanpole_metrics::{Board, Family, Format, Selection};
 use beanpole_system::throttle::Throttle;

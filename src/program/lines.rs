@@ -15,11 +15,12 @@ use crate::cli::connection::{Target, block_on, profile_dir};
 use crate::cli::line::{Line, Shared, TokenLine};
 use crate::cli::setup::AgentEnrolment;
 use crate::cli::{AgentArguments, Arguments, EXIT_USAGE, Invocation, not_its_own_member, tube};
-use crate::config::LogFormat;
 use crate::setup::agents::{self, Start};
 use crate::setup::members::{self, Prepared};
 use crate::setup::tokens;
 use crate::{backup, demo, logging};
+use beanpole_admin::table::shown;
+use beanpole_config::LogFormat;
 use beanpole_planted::Bug;
 use beanpole_protocol::admin::Reply;
 use beanpole_setup::SetupError;
@@ -92,7 +93,7 @@ fn manage(arguments: ClusterArguments, shared: &Shared) -> ExitCode {
         }
         ClusterCommand::Certificates(wanted) => match certificates::run(wanted) {
             Ok(text) if shared.json => {
-                answered(cluster::show(&Reply::Done { text }, true, cluster::shown, &mut stdout()))
+                answered(cluster::show(&Reply::Done { text }, true, shown, &mut stdout()))
             }
             done => said(done),
         },

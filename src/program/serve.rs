@@ -4,8 +4,8 @@ use std::process::ExitCode;
 
 use super::status::{EXIT_ADDRESS, EXIT_FAILED, end, exit_status, print, say};
 use crate::cli::{Arguments, EXIT_USAGE};
-use crate::config::Loaded;
 use crate::{demo, logging, server};
+use beanpole_config::Loaded;
 use beanpole_planted::{self as planted, Bug};
 use beanpole_system::chain::Chain;
 use beanpole_system::stderr;
@@ -21,7 +21,7 @@ pub(super) fn serve(arguments: &Arguments, bug: Option<Bug>) -> ExitCode {
         print(&format!("beanpole {}{notice}\n", env!("CARGO_PKG_VERSION")));
         return ExitCode::SUCCESS;
     }
-    let read = Loaded::read_with(
+    let read = beanpole_config::load(
         arguments.config.as_deref(),
         &arguments.settings,
         &arguments.extras,

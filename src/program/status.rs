@@ -3,13 +3,13 @@
 use std::io::Write;
 use std::process::ExitCode;
 
-use crate::backup::{BackupError, Outcome};
 use crate::cli::EXIT_USAGE;
 use crate::cli::cluster::CommandError;
 use crate::server::RunError;
 use beanpole_setup::SetupError;
 use beanpole_system::chain::Chain;
 use beanpole_system::stderr;
+use beanpole_tools::backup::{BackupError, Outcome};
 
 /// Exit statuses beside [`EXIT_USAGE`]. Where beanstalkd has one for the same error, it is the same.
 pub(super) const EXIT_FAILED: u8 = 1;

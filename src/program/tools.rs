@@ -9,21 +9,20 @@ use serde_json::json;
 use super::status::{
     EXIT_DATA_DIR, EXIT_FAILED, EXIT_NOBODY, end, keep_files_private, print, say, told,
 };
-use crate::backup;
 use crate::cli::cluster::CommandError;
 use crate::cli::connection::{Target, block_on, tls_address};
 use crate::cli::health::{self, HealthArguments, HealthError};
 use crate::cli::line::{Shared, Tool};
 use crate::cli::{BackupArguments, BackupCommand, EXIT_USAGE, ImportArguments, TopArguments};
-use crate::config::client_address_in;
-use crate::import;
-use crate::mover::{self, MoveError};
-use crate::plain::ClientPorts;
-use crate::top::{self, TopError};
 use beanpole_admin::{Client, RequestError};
+use beanpole_config::client_address_in;
 use beanpole_protocol::TubeName;
 use beanpole_protocol::admin::PHASE_SERVING;
 use beanpole_system::chain::Chain;
+use beanpole_tools::ClientPorts;
+use beanpole_tools::backup;
+use beanpole_tools::mover::{self, MoveError};
+use beanpole_tools::top::TopError;
 
 /// The error is the exit status of a failure that has been printed.
 type Step<T> = Result<T, ExitCode>;
@@ -38,9 +37,9 @@ pub(super) fn run(tool: Tool, shared: &Shared) -> ExitCode {
         Tool::Import { arguments, has_to } => import_jobs(&arguments, has_to, shared),
         Tool::Health(arguments) => check_health(&arguments, shared),
         Tool::Backup(arguments) => back_up(&arguments, shared),
-        Tool::Restore(arguments) => Ok(told(backup::restore_from(&arguments), shared.json)),
-        Tool::Recover { arguments, until } => {
-            Ok(told(backup::recover_until(&arguments, until, &say), shared.json))
+        Tool::Restore(it) => Ok(told(backup::restore(&it.from, &it.data_dir), shared.json)),
+        Tool::Recover { arguments: it, until } => {
+            Ok(told(backup::recover_damaged(&it.from, &it.to, until, &say), shared.json))
         }
     };
     ended.unwrap_or_else(|status| status)
@@ -94,7 +93,7 @@ fn watch(arguments: &TopArguments, has_address: bool, shared: &Shared) -> Step<E
         (None, None) => shared.connection.only_client_port(&arguments.address).map_err(usage)?,
     };
     let member = target.as_ref().map(Target::member);
-    Ok(match top::watch(arguments, ports, member, shared.json, &mut stdout().lock()) {
+    Ok(match arguments.order(ports, member, shared.json).run(&mut stdout().lock()) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error @ TopError::Config(_)) => usage(error),
         Err(error @ TopError::Silent { .. }) => end(EXIT_NOBODY, &error),
@@ -134,7 +133,7 @@ fn import_jobs(arguments: &ImportArguments, has_to: bool, shared: &Shared) -> St
         Some(typed) => Some(shared.connection.only_client_port(typed).map_err(usage)?),
         None => Some(cluster_ports(shared)?),
     };
-    Ok(match import::run_with(arguments, to.as_ref(), shared.json, &mut stdout().lock()) {
+    Ok(match arguments.order(to, shared.json).run(&mut stdout().lock()) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) if error.is_about_the_directory() => end(EXIT_DATA_DIR, &Chain(&error)),
         Err(error) => end(EXIT_FAILED, &Chain(&error)),
@@ -173,7 +172,8 @@ fn back_up(arguments: &BackupArguments, shared: &Shared) -> Step<ExitCode> {
         return Ok(told(backup::verify(dir), shared.json));
     }
     let mut out = stdout().lock();
-    let is_archive = arguments.to.as_ref().is_some_and(|to| to.as_os_str() == "-");
+    let to = arguments.to.as_ref().expect("clap requires it without a command");
+    let is_archive = to.as_os_str() == "-";
     if is_archive && shared.json {
         return Err(usage(
             "--json cannot be combined with --to -, because both write to standard output",
@@ -184,5 +184,5 @@ fn back_up(arguments: &BackupArguments, shared: &Shared) -> Step<ExitCode> {
                      output, and run docker, kubectl or ssh without -t";
         return Err(end(EXIT_FAILED, &error));
     }
-    Ok(told(backup::back_up_member(arguments, &target(shared)?.member(), &mut out), shared.json))
+    Ok(told(backup::back_up(&target(shared)?.member(), to, arguments.stale, &mut out), shared.json))
 }

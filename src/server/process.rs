@@ -4,9 +4,9 @@ use std::io;
 
 use tokio::signal::unix::SignalKind;
 
-use crate::config::{Config, Extras};
 use crate::reload;
 use crate::signals::Signals;
+use beanpole_config::{Config, Extras};
 use beanpole_raft::StartError;
 use beanpole_server::{BindError, Server, ServerError};
 

@@ -7,8 +7,8 @@ use nix::unistd::{Gid, Uid, User};
 use socket2::Socket;
 
 use super::process::{RunError, ServerSignals};
-use crate::config::{Config, Extras, StatsFormat};
 use crate::http::{CONNECTIONS_MAX, MetricsPort};
+use beanpole_config::{Config, Extras, StatsFormat};
 use beanpole_console::Console;
 use beanpole_raft::CheckpointLimits;
 use beanpole_server::{BindError, Machine, Options, Ports, Server};

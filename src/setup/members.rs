@@ -8,7 +8,7 @@ use serde_json::json;
 use crate::cli::connection::{Target, block_on};
 use crate::cli::line::Shared;
 use crate::cli::setup::{CreateArguments, InviteArguments, JoinArguments, MemberArguments};
-use crate::config::shell_word;
+use beanpole_config::shell_word;
 use beanpole_protocol::format_seconds;
 use beanpole_setup::{
     JoinToken, Layout, MemberAddress, NewInvitation, Profile, Role, SetupError,

@@ -5,11 +5,11 @@ use std::io::Write;
 use serde_json::json;
 
 use crate::access::token::NewToken;
-use crate::cli::aligned;
-use crate::cli::cluster::{CommandError, print, show, shown};
+use crate::cli::cluster::{CommandError, print, show};
 use crate::cli::connection::{ConnectionError, Target};
 use crate::cli::line::Shared;
 use beanpole_admin::AtMember;
+use beanpole_admin::table::{aligned, shown};
 use beanpole_protocol::admin::{AccessReply, AccessRequest, Reply, Request, TokenStatus};
 use beanpole_protocol::format_seconds;
 use beanpole_setup::{Layout, Secret};

@@ -6,6 +6,7 @@ use std::time::Duration;
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::time::timeout;
 
+use super::json::{read_request, reply_line};
 use beanpole_protocol::admin::{
     AccessRequest, Administrator, FilesRequest, MESSAGE_BYTES_MAX, REQUEST_LIMIT, Reply, Request,
 };
@@ -47,9 +48,7 @@ pub async fn answer_all(
 ///
 /// The connection has failed.
 pub async fn write_reply(stream: &mut (impl AsyncWrite + Unpin), reply: &Reply) -> io::Result<()> {
-    let mut bytes = serde_json::to_vec(reply)?;
-    bytes.push(b'\n');
-    stream.write_all(&bytes).await?;
+    stream.write_all(&reply_line(reply)?).await?;
     stream.flush().await
 }
 
@@ -90,7 +89,7 @@ fn logged(request: &Request) -> String {
 }
 
 async fn answer(line: &[u8], administrator: &dyn Administrator, caller: &str) -> Reply {
-    let request: Request = match serde_json::from_slice(line) {
+    let request = match read_request(line) {
         Ok(request) => request,
         Err(error) => return Reply::refused(format!("invalid request: {error}")),
     };

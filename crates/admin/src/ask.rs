@@ -8,6 +8,7 @@ use socket2::SockAddr;
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
 
+use super::json::{read_reply, request_line};
 use super::socket::too_long;
 use beanpole_protocol::admin::{MESSAGE_BYTES_MAX, REQUEST_LIMIT, Reply, Request, SOCKET_NAME};
 
@@ -97,7 +98,7 @@ async fn ask_at(path: PathBuf, request: &Request) -> Result<Reply, AskError> {
     let line = exchange(&mut stream, request)
         .await
         .map_err(|source| AskError::Broken { path: path.clone(), source })?;
-    serde_json::from_slice(&line).map_err(|source| AskError::NotUnderstood { path, source })
+    read_reply(&line).map_err(|source| AskError::NotUnderstood { path, source })
 }
 
 /// Sends the request and reads the line that comes back.
@@ -105,9 +106,7 @@ pub(super) async fn exchange(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     request: &Request,
 ) -> io::Result<Vec<u8>> {
-    let mut bytes = serde_json::to_vec(request)?;
-    bytes.push(b'\n');
-    stream.write_all(&bytes).await?;
+    stream.write_all(&request_line(request)?).await?;
     read_line(stream).await
 }
 

@@ -3,7 +3,8 @@
 //! Messages are lines of JSON over a Unix socket in the member's data directory. It has mode 0600, because
 //! requests are not checked further. `socket` is its server, and `ask` sends one request. `remote` sends them over TLS
 //! instead, and `answering` serves both kinds of connection. `client` has a method for
-//! each request, and `formation` waits for members that become a cluster. [`text`] makes untrusted text safe to show.
+//! each request, and `formation` waits for members that become a cluster. [`text`] makes untrusted text safe to show,
+//! and [`table`] formats replies.
 //! [`inheritance`] compares the rules of overlapping patterns, and `job_class` reads the bodies of frameworks.
 //!
 //! [`beanpole_protocol::admin`] defines the messages. Implementations of its trait
@@ -15,8 +16,10 @@ mod client;
 mod formation;
 pub mod inheritance;
 mod job_class;
+mod json;
 mod remote;
 mod socket;
+pub mod table;
 pub mod text;
 
 pub use answering::{answer_all, write_reply};
@@ -24,5 +27,6 @@ pub use ask::{AskError, ask_within};
 pub use client::{AtMember, Client, Refused, RequestError, Route, Transport};
 pub use formation::{ask_to_the_end, status_when};
 pub use job_class::job_class;
+pub use json::reply_line;
 pub use remote::{CA_REQUEST, Remote, fetch_ca};
 pub use socket::AdminSocket;

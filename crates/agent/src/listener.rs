@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use tokio::sync::{Semaphore, watch};
 
 use super::connection;
@@ -27,11 +28,20 @@ const STOP_MAX: Duration = Duration::from_secs(5);
 
 /// Serves client libraries through `client` until `stop` completes. Then it closes all sessions, so that their
 /// reserved jobs are ready again at once.
-pub async fn serve(
+pub fn serve(
     listener: Listener,
     client: Client,
     libraries: Arc<Libraries>,
-    stop: impl Future<Output = ()>,
+    stop: BoxFuture<'_, ()>,
+) -> BoxFuture<'_, ()> {
+    Box::pin(serve_until(listener, client, libraries, stop))
+}
+
+async fn serve_until(
+    listener: Listener,
+    client: Client,
+    libraries: Arc<Libraries>,
+    stop: BoxFuture<'_, ()>,
 ) {
     let slots = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     let ends = Arc::new(Ends::default());

@@ -18,7 +18,7 @@ pub enum End {
     Refused,
     /// For as long as [`Options::patience`](super::Options::patience), no member could be reached. Or most members
     /// have rejected the token for about 3 s.
-    #[error("no member can be reached")]
+    #[error("no member can be reached, or most members reject the token")]
     Unavailable,
     /// It was closed here.
     #[error("the session was closed")]

@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
 use hyper::http::request::Parts;
@@ -35,7 +36,16 @@ const CROSS_ORIGIN: &str =
     "cross-origin request denied: submit the form from the address where you logged in";
 
 /// Answers a request for a page. `is_encrypted` is true if it came by TLS.
-pub async fn answer(
+pub fn answer(
+    console: &Arc<Console>,
+    request: Request<Incoming>,
+    from: IpAddr,
+    is_encrypted: bool,
+) -> BoxFuture<'_, Answer> {
+    Box::pin(respond(console, request, from, is_encrypted))
+}
+
+async fn respond(
     console: &Arc<Console>,
     request: Request<Incoming>,
     from: IpAddr,

@@ -7,7 +7,6 @@
 use std::collections::BTreeMap;
 
 use crate::ids::{LogicalTime, TubeId};
-use crate::level::Level;
 use crate::rules::{Item, RestoreError, contradiction};
 use crate::state::{ColdShelves, Header, Job, Lengths, Record, TubeFacts};
 
@@ -47,8 +46,7 @@ impl Backup {
             Record::Rules(..) | Record::LastRun(..) | Record::Credentials(_) => {
                 self.rules.push(record.clone());
             }
-            // Jobs can expire before the new queue raises its level, and would get no failure record.
-            Record::Level(level) if *level >= Level(3) => self.rules.push(record.clone()),
+            Record::Level(level) if level.is_kept_by_recovery() => self.rules.push(record.clone()),
             Record::Member(..)
             | Record::Session(..)
             | Record::Continuation(..)

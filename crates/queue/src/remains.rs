@@ -258,8 +258,7 @@ impl Remains {
         let credentials = (self.credentials.version > 0).then(|| self.credentials.clone().into());
         let last_runs = self.rule_book.last_runs.iter();
         let last_runs = last_runs.map(|(tube, minute)| Record::LastRun(tube.clone(), *minute));
-        // As in a backup: jobs that expire before the level has risen would get no failure record.
-        let level = (self.level >= Level(3)).then_some(Record::Level(self.level));
+        let level = self.level.is_kept_by_recovery().then_some(Record::Level(self.level));
         let rules = rules.chain(last_runs).chain(credentials.map(Record::Credentials)).chain(level);
         std::iter::once(header).chain(tubes.map(tube)).chain(rules)
     }

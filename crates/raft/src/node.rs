@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::{BasicNode, Config, Raft, SnapshotPolicy};
 use tokio::task::{JoinError, JoinHandle};
@@ -170,7 +171,11 @@ impl Opened {
     ///
     /// [`StartError::Raft`] if openraft does not start, [`StartError::NeedsCluster`] if there are
     /// other members and no `[cluster]` table.
-    pub async fn start(self, host: Arc<dyn SessionHost>) -> Result<Node, StartError> {
+    pub fn start(self, host: Arc<dyn SessionHost>) -> BoxFuture<'static, Result<Node, StartError>> {
+        Box::pin(self.launch(host))
+    }
+
+    async fn launch(self, host: Arc<dyn SessionHost>) -> Result<Node, StartError> {
         let Self { store, upkeep, clock, incarnation, memory, outbox, reads, lease, meeting } =
             self;
         let member = incarnation.member().0;

@@ -33,15 +33,6 @@ pub(super) async fn term(cluster: &Cluster, member: usize) -> Result<u64> {
     Ok(cluster.status(member).await.context("no status")?.term)
 }
 
-/// A client that waits for a job of `tube`.
-pub(super) async fn waiter(cluster: &Cluster, member: usize, tube: &str) -> Result<Client> {
-    let mut client = cluster.client(member).await?;
-    client.expect(&format!("watch {tube}"), "WATCHING").await?;
-    client.send("reserve").await?;
-    client.expect_silence(100).await?;
-    Ok(client)
-}
-
 /// A client that has reserved a new job of `tube`, and the id of the job.
 pub(super) async fn holder(
     cluster: &Cluster,
@@ -108,7 +99,7 @@ pub(super) struct Keeper {
 impl Keeper {
     pub(super) async fn at(cluster: &Cluster, member: usize) -> Result<Self> {
         let tube = format!("kept-{}", millis());
-        let waiter = waiter(cluster, member, &tube).await?;
+        let waiter = cluster.waiter(member, &tube).await?;
         waiter.send("list-tube-used").await?;
         Ok(Self { tube, waiter, holder: holder(cluster, member, "held", 1_000).await? })
     }

@@ -2,7 +2,7 @@
 
 use anyhow::{Result, ensure};
 
-use super::clients::{Keeper, lead, put, roles, serve, term, three, waiter, work};
+use super::clients::{Keeper, lead, put, roles, serve, term, three, work};
 use crate::cluster::{Cluster, Setup};
 use crate::world::{millis, network, pick, sleep, within};
 
@@ -18,7 +18,7 @@ pub(super) async fn an_isolated_member_closes_its_clients_until_it_is_back() -> 
     let cluster = three().await?;
     let [leader, follower, _] = roles(&cluster).await?;
     for member in [follower, leader] {
-        let mut waiter = waiter(&cluster, member, "idle").await?;
+        let mut waiter = cluster.waiter(member, "idle").await?;
         let began = millis();
         cut(|from, to| from == member || to == member);
         ensure!(waiter.reply().await.is_err());
@@ -78,7 +78,7 @@ pub(super) async fn a_silent_member_that_becomes_leader_serves_its_waiting_clien
     for caught_up in [0, 40, 100] {
         let [leader, silent, third] = roles(&cluster).await?;
         let tube = format!("passed-over-{caught_up}");
-        let mut waiter = waiter(&cluster, silent, &tube).await?;
+        let mut waiter = cluster.waiter(silent, &tube).await?;
         cluster.set_frozen(silent, true);
         sleep(within(400..600)).await;
         cluster.set_frozen(silent, false);
@@ -101,7 +101,7 @@ pub(super) async fn the_clock_of_a_deposed_leader_is_not_followed() -> Result<()
     let [deposed, other, _] = roles(&cluster).await?;
     cut(|from, to| from == deposed || to == deposed);
     sleep(5_000).await;
-    let mut waiter = waiter(&cluster, other, "delayed").await?;
+    let mut waiter = cluster.waiter(other, "delayed").await?;
     let began = millis();
     put(&cluster, other, "delayed", "0 2 1000").await?;
     network::heal();

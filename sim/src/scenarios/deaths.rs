@@ -4,7 +4,7 @@ use anyhow::{Context, Result, ensure};
 use beanpole_protocol::admin::{PHASE_NO_MAJORITY, Reply, Request};
 use beanpole_raft::CheckpointLimits;
 
-use super::clients::{holder, lead, put, roles, three, waiter};
+use super::clients::{holder, lead, put, roles, three};
 use crate::cluster::{Cluster, Setup};
 use crate::world::{Ending, dns, millis, sleep, within};
 
@@ -40,8 +40,8 @@ pub(super) async fn reservations_of_a_dead_member_come_back_once_after_two_secon
 pub(super) async fn a_waiter_of_a_dead_member_gets_nothing() -> Result<()> {
     let cluster = three().await?;
     let [leader, follower, _] = roles(&cluster).await?;
-    let _lost = waiter(&cluster, follower, "jobs").await?;
-    let mut second = waiter(&cluster, leader, "jobs").await?;
+    let _lost = cluster.waiter(follower, "jobs").await?;
+    let mut second = cluster.waiter(leader, "jobs").await?;
     cluster.kill(follower);
     sleep(50).await;
     super::clients::serve(&cluster, leader, "jobs", &mut second).await
@@ -89,7 +89,7 @@ pub(super) async fn a_later_leader_is_not_ahead_after_a_long_election() -> Resul
     sleep(5_000).await;
     [leader, next].into_iter().for_each(|member| cluster.spawn(member));
     cluster.until_all_serve().await?;
-    let mut waiter = waiter(&cluster, survivor, "delayed").await?;
+    let mut waiter = cluster.waiter(survivor, "delayed").await?;
     let began = millis();
     put(&cluster, next, "delayed", "0 3 60").await?;
     for member in [next, leader, survivor] {
@@ -114,7 +114,7 @@ pub(super) async fn a_restart_of_all_just_after_an_election_ends_no_delay_early(
         cluster.members().into_iter().for_each(|member| cluster.kill(member));
         cluster.others(leader).into_iter().for_each(|member| cluster.spawn(member));
         cluster.until_serving(other).await?;
-        let mut waiter = waiter(&cluster, other, "delayed").await?;
+        let mut waiter = cluster.waiter(other, "delayed").await?;
         waiter.reserved().await?;
         ensure!(millis() - began >= 4_000, "a delay of 4 s ended after {} ms", millis() - began);
         waiter.expect(&format!("delete {id}"), "DELETED").await?;

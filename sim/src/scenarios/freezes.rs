@@ -2,7 +2,7 @@
 
 use anyhow::{Result, ensure};
 
-use super::clients::{Keeper, holder, lead, roles, serve, three, waiter, work};
+use super::clients::{Keeper, holder, lead, roles, serve, three, work};
 use crate::world::{millis, sleep};
 
 /// Each member has been dead before, which must say nothing about its next process.
@@ -33,9 +33,9 @@ pub(super) async fn jobs_of_a_frozen_member_are_ready_after_their_ttr() -> Resul
 pub(super) async fn waiters_of_a_frozen_member_get_no_jobs_but_keep_their_place() -> Result<()> {
     let cluster = three().await?;
     let [leader, frozen, _] = roles(&cluster).await?;
-    let mut first = waiter(&cluster, frozen, "jobs").await?;
-    let mut second = waiter(&cluster, leader, "jobs").await?;
-    let mut third = waiter(&cluster, leader, "jobs").await?;
+    let mut first = cluster.waiter(frozen, "jobs").await?;
+    let mut second = cluster.waiter(leader, "jobs").await?;
+    let mut third = cluster.waiter(leader, "jobs").await?;
     cluster.set_frozen(frozen, true);
     sleep(700).await;
     serve(&cluster, leader, "jobs", &mut second).await?;

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, Parser, Subcommand};
 
 use super::certificates::CertificatesArguments;
-use crate::config::{path_parser, read_dialled};
+use beanpole_config::{path_parser, read_dialled};
 use beanpole_queue::LIMIT_MAX;
 
 /// `beanpole cluster ..`

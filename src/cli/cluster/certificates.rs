@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use crate::config::path_parser;
+use beanpole_config::path_parser;
 use beanpole_tls::{Authority, FileError, certificate_host};
 
 /// How long certificates are valid, days. One that expires unnoticed stops a cluster.

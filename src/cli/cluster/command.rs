@@ -5,10 +5,10 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 
 use super::arguments::{ClusterArguments, ClusterCommand};
-use super::table;
 use crate::cli::connection::block_on;
-use crate::config::{ConfigError, data_dir_of_server};
+use beanpole_admin::table;
 use beanpole_admin::{AskError, AtMember, Route, status_when};
+use beanpole_config::{ConfigError, data_dir_of_server};
 use beanpole_protocol::admin::{
     ClusterStatus, Contact, LimitsRequest, PHASE_SERVING, Problem, Reply, Request, Role,
 };
@@ -77,7 +77,7 @@ pub(crate) fn run_at(
         let mut is_done = show(
             &ask(member, &request(&arguments.command)).await?,
             arguments.json,
-            table::text,
+            table::shown,
             out,
         )?;
         let ClusterCommand::Init { addresses } = &arguments.command else { return Ok(is_done) };
@@ -91,7 +91,7 @@ pub(crate) fn run_at(
                 status_when(dir, || Ok::<_, AskError>(()), |it| it.phase == PHASE_SERVING).await?;
             }
             let add = Request::Add { address: address.clone() };
-            is_done = show(&ask(member, &add).await?, arguments.json, table::text, out)?;
+            is_done = show(&ask(member, &add).await?, arguments.json, table::shown, out)?;
         }
         Ok(is_done)
     })
@@ -114,7 +114,7 @@ async fn status(
 ) -> Result<bool, CommandError> {
     let status = ask(member, &Request::Status).await?;
     if !matches!(status, Reply::Status(_)) {
-        return show(&status, is_json, table::text, out);
+        return show(&status, is_json, table::shown, out);
     }
     let problems = match member.ask(&Request::Problems).await {
         Ok(Reply::Problems { problems }) => Some(problems),
@@ -125,7 +125,7 @@ async fn status(
         }
     };
     let text = |Report { status, problems }: &Report| {
-        table::text(status) + &table::problems(problems.as_deref().unwrap_or_default())
+        table::shown(status) + &table::problems(problems.as_deref().unwrap_or_default())
     };
     print(&Report { status, problems }, is_json, text, out).map(|()| true)
 }
@@ -139,7 +139,7 @@ async fn remove(
     // Beforehand, because a member that removes itself exits.
     let before = ask(member, &Request::Status).await?;
     let is_done =
-        show(&ask(member, &Request::Remove { member: id }).await?, is_json, table::text, out)?;
+        show(&ask(member, &Request::Remove { member: id }).await?, is_json, table::shown, out)?;
     if let (Reply::Status(before), true) = (before, is_done) {
         drop(fragility(&before, id).map(|warning| writeln!(io::stderr(), "{warning}")));
     }

@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 use beanpole_protocol::admin::{JobSelection, JobSort, JobState, TubeSort};
 use beanpole_protocol::{TubeName, TubePattern, canonical_rule, parse_seconds};
 
-use crate::config::path_parser;
+use beanpole_config::path_parser;
 
 /// The end of `set --help`.
 const RULES_HELP: &str = "\

@@ -14,7 +14,7 @@ use beanpole_protocol::admin::{
 };
 
 use super::member::Member;
-use crate::progress::say;
+use beanpole_tools::progress::say;
 
 /// Jobs are counted up to this number if they have to be looked at one by one.
 const COUNTED_MAX: usize = 10_000;

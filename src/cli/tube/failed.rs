@@ -11,7 +11,7 @@ use beanpole_protocol::{TubeName, TubePattern};
 use super::arguments::{ChosenJobs, Filter, JobList, pattern, read_tube, word};
 use super::change::{self, Outcome};
 use super::member::Member;
-use crate::progress::say;
+use beanpole_tools::progress::say;
 
 const REASONS: [&str; 5] = {
     let [first, second, third, fourth, fifth] = FailureReason::ALL;

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use super::arguments::JobList;
-use crate::config::shell_word;
-use crate::progress::{Progress, say};
 use beanpole_admin::{AtMember, Client, RequestError};
+use beanpole_config::shell_word;
 use beanpole_protocol::admin::{JobSelection, JobSort, JobsPage, JobsRequest, Reply};
 use beanpole_system::clock::SystemClock;
+use beanpole_tools::progress::{Progress, say};
 
 /// The flags that came after 0.2.0, and that several commands have.
 #[derive(Clone, Debug, Default)]

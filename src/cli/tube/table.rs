@@ -7,7 +7,7 @@ use beanpole_protocol::admin::{
 };
 
 use super::body;
-use crate::cli::cluster::{aligned, shown, span, word};
+use beanpole_admin::table::{aligned, shown, span, word};
 use beanpole_admin::text::{escaped, is_safe};
 
 /// Stands for a missing value.

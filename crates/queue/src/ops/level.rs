@@ -28,6 +28,12 @@ impl Level {
     /// The greatest that this version knows.
     pub const NEWEST: Self = Self(3);
 
+    /// Whether a queue that is rebuilt from a backup or a damaged directory starts at this level. Jobs can expire
+    /// before it would raise its level, and would get no failure record.
+    pub(crate) fn is_kept_by_recovery(self) -> bool {
+        self >= Self(3)
+    }
+
     /// The one after this, if this version knows it.
     pub fn next(self) -> Option<Self> {
         (self < Self::NEWEST).then_some(Self(self.0 + 1))

@@ -3,6 +3,7 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use tokio::time::timeout;
 
 use super::super::reads::confirmed;
@@ -27,8 +28,8 @@ pub struct Administration {
 
 impl Administration {
     /// Answers a request about the cluster: its members, limits, memory and checkpoints.
-    pub async fn administer(&self, request: Request) -> Reply {
-        self.cluster.administer(request).await
+    pub fn administer(&self, request: Request) -> BoxFuture<'_, Reply> {
+        Box::pin(self.cluster.administer(request))
     }
 
     /// What this member knows itself.
@@ -88,12 +89,12 @@ impl Administration {
 
     /// Has the leader's [`Delegate`] carry out a change, and retries across a failover. Unless the request
     /// `is_repeatable`, it is not sent again once a leader may have received it.
-    pub async fn ask_leader(
-        &self,
-        request: &Request,
+    pub fn ask_leader<'a>(
+        &'a self,
+        request: &'a Request,
         is_repeatable: bool,
-    ) -> Result<Reply, Refusal> {
-        self.cluster.ask_leader_patiently(request, is_repeatable).await
+    ) -> BoxFuture<'a, Result<Reply, Refusal>> {
+        Box::pin(self.cluster.ask_leader_patiently(request, is_repeatable))
     }
 
     /// Waits until this leader has applied everything that was acknowledged, and a quorum has confirmed that. A change

@@ -91,9 +91,8 @@ pub(super) fn changed(
         return Err(RulesError::TooMany);
     }
     let reply = told(others().chain([(&pattern, &rules)]));
-    let length = serde_json::to_vec(&reply).map_or(usize::MAX, |message| message.len());
-    // One more for the end of the line.
-    if length as u64 >= MESSAGE_BYTES_MAX {
+    let length = beanpole_admin::reply_line(&reply).map_or(usize::MAX, |line| line.len());
+    if length as u64 > MESSAGE_BYTES_MAX {
         return Err(RulesError::TooLong);
     }
     Ok((pattern, rules))

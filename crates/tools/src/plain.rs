@@ -25,18 +25,18 @@ impl<S: Read + Write> Stream for S {}
 
 /// The client ports of one queue.
 #[derive(Clone, Debug)]
-pub(crate) struct ClientPorts {
+pub struct ClientPorts {
     /// Names the queue in messages and journals. It does not change while members are down.
-    pub(crate) name: String,
+    pub name: String,
     /// Each is HOST:PORT or unix:PATH.
-    pub(crate) addresses: Vec<String>,
+    pub addresses: Vec<String>,
     /// The token is part of this, so that it is never sent without TLS.
-    pub(crate) tls: Option<(Arc<Tls>, Option<Credentials>)>,
+    pub tls: Option<(Arc<Tls>, Option<Credentials>)>,
 }
 
 impl ClientPorts {
     /// One port without TLS.
-    pub(crate) fn plain(address: &str) -> Self {
+    pub fn plain(address: &str) -> Self {
         Self { name: address.to_owned(), addresses: vec![address.to_owned()], tls: None }
     }
 

@@ -15,7 +15,7 @@ pub(super) const EXTRA_KEYS: [&str; 3] = ["stats_format", "tls_ca_key", "tls_cer
 
 /// Settings added since 0.2.0, from one source or from all of them.
 #[derive(Clone, Debug, Default, Args, Deserialize, Serialize)]
-pub(crate) struct Extras {
+pub struct Extras {
     /// Format statistics like this beanstalkd version (default 1.13); 1.12 does not quote names
     #[arg(long, value_name = "VERSION")]
     pub stats_format: Option<StatsFormat>,
@@ -36,7 +36,7 @@ pub(crate) struct Extras {
 
 /// The version of beanstalkd whose YAML the `stats` commands reproduce.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum, Deserialize, Serialize)]
-pub(crate) enum StatsFormat {
+pub enum StatsFormat {
     /// Tube and host names are not quoted.
     #[value(name = "1.12")]
     #[serde(rename = "1.12")]

@@ -8,8 +8,8 @@ use beanpole_protocol::TubeName;
 use serde_json::json;
 
 use super::ImportError;
-use crate::cli::aligned;
-use crate::config::JOB_SIZE_MAX_LIMIT;
+use beanpole_admin::table::aligned;
+use beanpole_config::JOB_SIZE_MAX_LIMIT;
 
 /// So many damaged places are printed. `--skip-damaged` keeps all of them.
 const PLACES_MAX: usize = 20;

@@ -19,8 +19,5 @@ mod report;
 mod restore;
 mod salvage;
 
-pub(crate) use command::{
-    Outcome, back_up_member, recover_member, recover_until, restore_from, verify,
-};
-pub use command::{back_up, recover, recover_damaged, restore};
+pub use command::{Outcome, back_up, recover_damaged, recover_member, restore, verify};
 pub use error::BackupError;

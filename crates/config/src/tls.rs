@@ -44,7 +44,7 @@ pub(super) fn check(settings: &Settings) -> Result<Option<TlsConfig>, ConfigErro
 }
 
 /// For the metrics of an agent; `None` without a certificate.
-pub(crate) fn tls_of_agent(tls: &Arc<Tls>) -> Option<TlsConfig> {
+pub fn tls_of_agent(tls: &Arc<Tls>) -> Option<TlsConfig> {
     let tls = Arc::clone(tls);
     let has_certificate = tls.seconds_left().is_some();
     has_certificate.then_some(TlsConfig {

@@ -18,7 +18,6 @@ pub use self::error::MoveError;
 use self::job::Taken;
 use self::same_queue::is_same_queue;
 use self::server::Server;
-use crate::cli::MoveArguments;
 use crate::plain::ClientPorts;
 use beanpole_protocol::{Command, PutKey, Reply, TubeName};
 use beanpole_system::clock::{Clock, SystemClock};
@@ -43,29 +42,27 @@ const STATES: [(Command, &str); 3] = [
     (Command::PeekDelayed, "current-jobs-delayed"),
 ];
 
-/// Moves the jobs, and prints how many to `out`.
-///
-/// # Errors
-///
-/// [`MoveError`]. The command can be repeated.
-pub fn run(arguments: &MoveArguments, out: &mut impl Write) -> Result<(), MoveError> {
-    let [from, to] = [&arguments.from, &arguments.to].map(|address| ClientPorts::plain(address));
-    Order { from, to, tubes: &arguments.tube, is_dry_run: false, is_json: false }.run(out)
-}
-
 /// A move with all its options.
-pub(crate) struct Order<'a> {
-    pub(crate) from: ClientPorts,
-    pub(crate) to: ClientPorts,
+pub struct Order<'a> {
+    /// The source.
+    pub from: ClientPorts,
+    /// The target.
+    pub to: ClientPorts,
     /// All if it is empty.
-    pub(crate) tubes: &'a [TubeName],
-    pub(crate) is_dry_run: bool,
-    pub(crate) is_json: bool,
+    pub tubes: &'a [TubeName],
+    /// Only count the jobs.
+    pub is_dry_run: bool,
+    /// Print JSON instead of text.
+    pub is_json: bool,
 }
 
 impl Order<'_> {
-    /// As [`run`].
-    pub(crate) fn run(&self, out: &mut impl Write) -> Result<(), MoveError> {
+    /// Moves the jobs, and prints how many to `out`.
+    ///
+    /// # Errors
+    ///
+    /// [`MoveError`]. The command can be repeated.
+    pub fn run(&self, out: &mut dyn Write) -> Result<(), MoveError> {
         let Self { tubes, is_dry_run, is_json, .. } = *self;
         let mut from = Server::connect(&self.from)?;
         let mut to = Server::connect(&self.to)?;

@@ -1,6 +1,6 @@
 //! The report of a recovery: each way in which the new queue can differ from the damaged one.
 
-use crate::cli::cluster::utc;
+use beanpole_admin::table::utc;
 use beanpole_datadir::{OpenError, Salvage, Salvaged};
 use beanpole_member::clock::Anchor;
 use beanpole_queue::{Doubts, LogicalTime};

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use chrono::DateTime;
 use serde::Serialize;
 
-use beanpole_admin::text::{escaped, is_safe};
+use crate::text::{escaped, is_safe};
 use beanpole_protocol::admin::{
     CheckpointStatus, ClusterStatus, HistoryStatus, HoldsBack, LimitStatus, LimitsMemory,
     LimitsStatus, MemberStatus, MemoryStatus, PHASE_WAITING, Problem, Reply, ShareStatus,
@@ -21,12 +21,12 @@ const HEADINGS: [&str; 8] =
 
 /// An answer as text, without a newline at its end. Control characters are escaped, because some of the text
 /// comes from other members.
-pub(crate) fn text(reply: &Reply) -> String {
+pub fn shown(reply: &Reply) -> String {
     escaped(&raw_text(reply), |char| char == '\n' || is_safe(char))
 }
 
 /// The lines that follow a status, each after a newline.
-pub(super) fn problems(problems: &[Problem]) -> String {
+pub fn problems(problems: &[Problem]) -> String {
     let lines = |Problem { text, fix, .. }: &Problem| {
         format!("\nPROBLEM: {}\n    fix: {}", escaped(text, is_safe), escaped(fix, is_safe))
     };
@@ -46,7 +46,7 @@ fn raw_text(reply: &Reply) -> String {
             tubes.iter().map(|(tube, wait)| format!("{tube}: {wait} s\n")).collect()
         }
         Reply::Checkpoint(checkpoint) => {
-            format!("newest checkpoint: entry {}", shown(checkpoint.newest))
+            format!("newest checkpoint: entry {}", or_unknown(checkpoint.newest))
         }
         Reply::Refused { reason, .. } => format!("refused: {reason}"),
         // `beanpole tube` shows those.
@@ -65,7 +65,7 @@ fn status_text(status: &ClusterStatus) -> String {
         Some(leader) => format!("leader {leader},"),
         None => format!("no leader known to member {this_member};"),
     };
-    let jobs = shown(status.jobs);
+    let jobs = or_unknown(status.jobs);
     let level = status.level.map_or_else(String::new, |level| format!(", level {level}"));
     let mut text = format!(
         "cluster {cluster}, member {this_member}: {phase}\n{leader} term {term}, jobs {jobs}{level}\n"
@@ -152,7 +152,7 @@ fn history_text(HistoryStatus { starts, checkpoints }: &HistoryStatus) -> String
             None => "killed or crashed".to_owned(),
         };
         let torn = start.torn_bytes.to_string();
-        [start.incarnation.to_string(), utc(start.at_ms), shown(start.checkpoint), torn, ended]
+        [start.incarnation.to_string(), utc(start.at_ms), or_unknown(start.checkpoint), torn, ended]
     };
     let starts = std::iter::once(
         ["START", "AT (UTC)", "FROM CHECKPOINT", "TORN BYTES", "END"].map(str::to_owned),
@@ -161,7 +161,7 @@ fn history_text(HistoryStatus { starts, checkpoints }: &HistoryStatus) -> String
     let checkpoint = |made: &CheckpointStatus| {
         let seconds = made.millis.map(|millis| format!("{:.1}", millis as f64 / 1000.0));
         let (index, jobs) = (made.index.to_string(), made.jobs.to_string());
-        [index, utc(made.at_ms), jobs, mebibytes(made.bytes), shown(seconds)]
+        [index, utc(made.at_ms), jobs, mebibytes(made.bytes), or_unknown(seconds)]
     };
     let checkpoints =
         std::iter::once(["CHECKPOINT", "AT (UTC)", "JOBS", "MIB", "SECONDS"].map(str::to_owned))
@@ -171,13 +171,13 @@ fn history_text(HistoryStatus { starts, checkpoints }: &HistoryStatus) -> String
 }
 
 /// A time as text. `millis` are milliseconds since 1970.
-pub(crate) fn utc(millis: u64) -> String {
+pub fn utc(millis: u64) -> String {
     let time = i64::try_from(millis).ok().and_then(DateTime::from_timestamp_millis);
     time.map_or_else(|| UNKNOWN.to_owned(), |time| time.format("%F %T").to_string())
 }
 
 /// A time by its largest unit. `seconds` is how long it is.
-pub(crate) fn span(seconds: u64) -> String {
+pub fn span(seconds: u64) -> String {
     match seconds {
         0..120 => format!("{seconds} s"),
         120..7200 => format!("{} min", seconds / 60),
@@ -198,30 +198,30 @@ fn cells(member: &MemberStatus, this_member: u64) -> [String; 8] {
         word(&member.contact),
         filled(Some(&member.address)),
         filled(member.client_address.as_ref()),
-        shown(member.matched),
-        shown(member.lag_entries),
+        or_unknown(member.matched),
+        or_unknown(member.lag_entries),
         filled(member.version.as_ref()),
     ]
 }
 
-fn shown(value: Option<impl ToString>) -> String {
+fn or_unknown(value: Option<impl ToString>) -> String {
     value.map_or_else(|| UNKNOWN.to_owned(), |value| value.to_string())
 }
 
 /// A cell is never empty, because scripts count columns.
 fn filled(text: Option<&String>) -> String {
     // A newline would look like another member, so it is escaped, too.
-    shown(text.filter(|text| !text.is_empty()).map(|text| escaped(text, is_safe)))
+    or_unknown(text.filter(|text| !text.is_empty()).map(|text| escaped(text, is_safe)))
 }
 
 /// The same word as in JSON.
-pub(crate) fn word(value: &impl Serialize) -> String {
+pub fn word(value: &impl Serialize) -> String {
     let value = serde_json::to_value(value).unwrap_or_default();
     value.as_str().unwrap_or(UNKNOWN).to_owned()
 }
 
 /// Columns as wide as their widest cell, two spaces apart.
-pub(crate) fn aligned<const COLUMNS: usize>(rows: &[[String; COLUMNS]]) -> String {
+pub fn aligned<const COLUMNS: usize>(rows: &[[String; COLUMNS]]) -> String {
     let width = |column: usize| rows.iter().map(|row| row[column].len()).max().unwrap_or_default();
     let widths: [usize; COLUMNS] = std::array::from_fn(width);
     let mut lines = Vec::with_capacity(rows.len());
@@ -284,7 +284,7 @@ ID  ROLE     CONTACT  ADDRESS         CLIENTS            MATCHED  LAG  VERSION
 2*  learner  here     10.0.0.2:11400  -                  2000     -    0.1.0
 level 2 waits for member 2 (runs 0.1.0), member 3 (unreachable): until then each member can be \
 downgraded";
-        assert_eq!(text(&Reply::Status(status)), expected);
+        assert_eq!(shown(&Reply::Status(status)), expected);
     }
 
     #[test]
@@ -294,7 +294,7 @@ downgraded";
             level_rises_in_seconds: Some(3541),
             ..ClusterStatus::default()
         };
-        let text = text(&Reply::Status(status));
+        let text = shown(&Reply::Status(status));
         let last = text.lines().last();
         let expected = "level 2 is activated in 60 min: until then this server can be downgraded";
         assert_eq!(last, Some(expected), "{text}");
@@ -311,7 +311,7 @@ downgraded";
             jobs: Some(12),
             ..ClusterStatus::default()
         };
-        let text = text(&Reply::Status(status));
+        let text = shown(&Reply::Status(status));
         let lines: Vec<_> = text.lines().collect();
         assert_eq!(lines[1], "no leader known to member 2; term 7, jobs 12", "{text}");
     }
@@ -343,10 +343,10 @@ downgraded";
     fn control_characters_from_a_member_are_escaped() {
         let member = member_at("a\u{9b}2J:1", "\u{1b}[2Ja\n9* leader:1");
         let status = ClusterStatus { members: vec![member], ..Default::default() };
-        let status = text(&Reply::Status(status));
+        let status = shown(&Reply::Status(status));
         assert!(!status.contains(['\u{1b}', '\u{9b}']), "{status:?}");
         assert!(status.contains("\\u{1b}[2Ja\\n9* leader:1"), "{status}");
-        assert_eq!(text(&Reply::Done { text: "a\n\u{1b}b".to_owned() }), "a\n\\u{1b}b");
+        assert_eq!(shown(&Reply::Done { text: "a\n\u{1b}b".to_owned() }), "a\n\\u{1b}b");
     }
 
     #[test]
@@ -362,7 +362,7 @@ downgraded";
                         log            10.0         0.5\n\
                         total tracked  60.0         25.5\n\
                         the process    192.0        100.0";
-        assert_eq!(text(&Reply::Memory(memory)), expected);
+        assert_eq!(shown(&Reply::Memory(memory)), expected);
     }
 
     #[test]
@@ -392,7 +392,7 @@ START  AT (UTC)             FROM CHECKPOINT  TORN BYTES  END
 CHECKPOINT  AT (UTC)             JOBS  MIB  SECONDS
 900         2026-09-21 14:13:20  12    3.0  1.2
 2000        2026-09-21 14:13:20  12    3.0  -";
-        assert_eq!(text(&Reply::History(HistoryStatus { starts, checkpoints })), expected);
+        assert_eq!(shown(&Reply::History(HistoryStatus { starts, checkpoints })), expected);
     }
 
     #[test]
@@ -411,22 +411,22 @@ tubes     100000  3
 watches   0       0
 held      5       7
 sessions  100000  12";
-        assert_eq!(text(&Reply::Limits(limits)), expected);
+        assert_eq!(shown(&Reply::Limits(limits)), expected);
         let memory = LimitsMemory { bytes_max: 100 << 20, room: 50 << 20, enough: (189 << 20) + 1 };
-        let misfit = text(&Reply::Limits(LimitsStatus { memory, ..limits }));
+        let misfit = shown(&Reply::Limits(LimitsStatus { memory, ..limits }));
         assert!(misfit.starts_with(expected), "{misfit}");
         let warning = "\nWARNING: these limits allow 100.0 MiB, but this member's memory budget \
                        provides only 50.0 MiB:\n--memory 190M would be enough, or 50 percent of each limit";
         assert!(misfit.ends_with(warning), "{misfit}");
         let memory = LimitsMemory { bytes_max: 1 << 50, room: 50 << 20, enough: 1 << 51 };
-        let misfit = text(&Reply::Limits(LimitsStatus { memory, ..limits }));
+        let misfit = shown(&Reply::Limits(LimitsStatus { memory, ..limits }));
         assert!(misfit.ends_with("lower the largest of them"), "{misfit}");
     }
 
     #[test]
     fn a_process_that_waits_says_what_it_waits_for() {
         let status = ClusterStatus { phase: "waiting".to_owned(), ..Default::default() };
-        let text = text(&Reply::Status(status));
+        let text = shown(&Reply::Status(status));
         assert!(text.contains("cluster init") && text.contains("cluster add"), "{text}");
     }
 }

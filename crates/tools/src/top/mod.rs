@@ -22,11 +22,10 @@ use crossterm::{cursor, execute, queue};
 
 use self::figures::{Asker, Figures};
 use self::screen::{Choice, Style, View};
-use crate::cli::TopArguments;
-use crate::cli::cluster::shown;
-use crate::config::{ConfigError, data_dir_of_server};
 use crate::plain::{ClientPorts, Fields};
-use beanpole_admin::{AtMember, Client, RequestError, Route};
+use beanpole_admin::table::shown;
+use beanpole_admin::{AtMember, Client, RequestError};
+use beanpole_config::ConfigError;
 use beanpole_protocol::admin::{ClusterStatus, RefusedPuts, Reply};
 use beanpole_system::clock::{Clock, SystemClock};
 
@@ -65,48 +64,48 @@ struct Look {
     status: Option<Result<ClusterStatus, RequestError>>,
 }
 
-/// Shows the server until the user quits. `data_dir` is the value of `BEANPOLE_DATA_DIR`.
-///
-/// # Errors
-///
-/// [`TopError`].
-pub fn run(
-    arguments: &TopArguments,
-    data_dir: Option<std::ffi::OsString>,
-    out: &mut impl Write,
-) -> Result<(), TopError> {
-    let dir = data_dir_of_server(arguments.data_dir.clone(), data_dir, arguments.config.clone())?;
-    let member = dir.map(|dir| AtMember { route: Route::Socket(dir), limit: None });
-    watch(arguments, ClientPorts::plain(&arguments.address), member, false, out)
+/// A monitor with all its options.
+pub struct Order {
+    /// The server.
+    pub ports: ClientPorts,
+    /// Adds what `stats` does not have.
+    pub member: Option<AtMember>,
+    /// The refresh interval.
+    pub every: Duration,
+    /// Print one screen and return.
+    pub is_once: bool,
+    /// Print the counters once, as JSON.
+    pub is_json: bool,
 }
 
-/// As [`run`], for the server at `ports`. `member` adds what `stats` does not have.
-pub(crate) fn watch(
-    arguments: &TopArguments,
-    ports: ClientPorts,
-    member: Option<AtMember>,
-    is_json: bool,
-    out: &mut impl Write,
-) -> Result<(), TopError> {
-    let (sender, looks) = sync_channel(1);
-    let (name, every) = (ports.name.clone(), Duration::from_secs(arguments.every));
-    // It ends with the process, or when nobody wants its looks.
-    thread::Builder::new()
-        .name("asking".to_owned())
-        .spawn(move || ask(&ports, member, every, &sender))?;
-    if is_json {
-        return looks.iter().take(1).try_for_each(|look| print_json(&name, look, out));
+impl Order {
+    /// Shows the server until the user quits.
+    ///
+    /// # Errors
+    ///
+    /// [`TopError`].
+    pub fn run(self, mut out: &mut dyn Write) -> Result<(), TopError> {
+        let Self { ports, member, every, is_once, is_json } = self;
+        let (name, out) = (ports.name.clone(), &mut out);
+        let (sender, looks) = sync_channel(1);
+        // It ends with the process, or when nobody wants its looks.
+        thread::Builder::new()
+            .name("asking".to_owned())
+            .spawn(move || ask(&ports, member, every, &sender))?;
+        if is_json {
+            return looks.iter().take(1).try_for_each(|look| print_json(&name, look, out));
+        }
+        let mut top = Top::new(&name);
+        if is_once {
+            return top.print_one(&looks, out);
+        }
+        enable_raw_mode()?;
+        execute!(out, EnterAlternateScreen, cursor::Hide)?;
+        let shown = top.show(&looks, out);
+        execute!(out, LeaveAlternateScreen, cursor::Show)?;
+        disable_raw_mode()?;
+        Ok(shown?)
     }
-    let mut top = Top::new(&name);
-    if arguments.once {
-        return top.print_one(&looks, out);
-    }
-    enable_raw_mode()?;
-    execute!(out, EnterAlternateScreen, cursor::Hide)?;
-    let shown = top.show(&looks, out);
-    execute!(out, LeaveAlternateScreen, cursor::Show)?;
-    disable_raw_mode()?;
-    Ok(shown?)
 }
 
 /// Prints the counters of one look. Scripts can compute rates from two of them.

@@ -3,8 +3,8 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::config::ConfigError;
 use beanpole_admin::AskError;
+use beanpole_config::ConfigError;
 use beanpole_datadir::OpenError;
 
 /// The name of the file that says what a backup has.

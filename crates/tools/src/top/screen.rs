@@ -4,8 +4,8 @@ use std::cmp::Reverse;
 use std::time::Duration;
 
 use super::figures::{Figures, HEAD_WAIT};
-use crate::cli::cluster::span;
 use crate::plain::Fields;
+use beanpole_admin::table::span;
 
 /// The columns of the tubes: heading and key.
 const COLUMNS: [(&str, &str); 6] = [

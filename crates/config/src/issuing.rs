@@ -20,8 +20,9 @@ const LIFE_SECONDS_MIN: u32 = 60;
 
 /// What a member needs to issue certificates.
 #[derive(Debug)]
-pub(crate) struct Issuing {
-    pub(crate) enrolment: Arc<Enrolment>,
+pub struct Issuing {
+    /// The CA and the lifetime of its certificates.
+    pub enrolment: Arc<Enrolment>,
     certificate: PathBuf,
     key: String,
     hosts: Vec<String>,
@@ -57,7 +58,7 @@ impl Issuing {
 
     /// Replaces the certificate file if half of its lifetime is over, or peers would reject it. The key stays, so one
     /// rename is enough.
-    pub(crate) fn renew(&self, tls: &Tls) -> Result<(), String> {
+    pub fn renew(&self, tls: &Tls) -> Result<(), String> {
         let issuer = &self.enrolment.issuer;
         let half = issuer.life().as_secs().cast_signed() / 2;
         if tls.is_valid() && tls.seconds_left().is_some_and(|left| left > half) {
@@ -72,7 +73,7 @@ impl Issuing {
 }
 
 /// Reads the lifetime of certificates.
-pub(crate) fn certificate_seconds(text: &str) -> Result<u32, String> {
+pub fn certificate_seconds(text: &str) -> Result<u32, String> {
     let seconds = parse_seconds(text).ok().filter(|seconds| *seconds >= LIFE_SECONDS_MIN);
     seconds.ok_or_else(|| {
         format!("invalid certificate lifetime {text:?}: expected a duration of at least 1m")

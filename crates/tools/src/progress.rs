@@ -11,7 +11,7 @@ const TERMINAL_NANOS: u64 = 1_000_000_000;
 const FILE_NANOS: u64 = 10_000_000_000;
 
 /// A message that changes: one line on a terminal, and a line from time to time in a file.
-pub(crate) struct Progress {
+pub struct Progress {
     clock: Arc<dyn Clock>,
     is_terminal: bool,
     /// When the last message was written, by boot time.
@@ -21,14 +21,15 @@ pub(crate) struct Progress {
 }
 
 impl Progress {
-    pub(crate) fn new(clock: Arc<dyn Clock>) -> Self {
+    /// The first message is due one interval from now.
+    pub fn new(clock: Arc<dyn Clock>) -> Self {
         let is_terminal = stderr().is_terminal();
         let told = Cell::new(clock.boot_nanos());
         Self { clock, is_terminal, told, is_open: Cell::default() }
     }
 
     /// Writes a message, unless the last one is too recent.
-    pub(crate) fn tell(&self, message: impl FnOnce() -> String) {
+    pub fn tell(&self, message: impl FnOnce() -> String) {
         let now = self.clock.boot_nanos();
         let interval = if self.is_terminal { TERMINAL_NANOS } else { FILE_NANOS };
         if now - self.told.get() < interval {
@@ -45,7 +46,7 @@ impl Progress {
     }
 
     /// Other output follows.
-    pub(crate) fn end(&self) {
+    pub fn end(&self) {
         if self.is_open.take() {
             say("\n");
         }
@@ -54,6 +55,6 @@ impl Progress {
 
 /// Writes a part of a line for the person who has started the command. Not through the log, which has whole lines.
 /// Nobody may read it.
-pub(crate) fn say(text: &str) {
+pub fn say(text: &str) {
     let _ = stderr().write_all(text.as_bytes());
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::error::BackupError;
 use super::report::{report, wall_time_ms};
 use super::restore::{Restored, write_queue};
-use crate::cli::cluster::utc;
+use beanpole_admin::table::utc;
 use beanpole_datadir::{OpenError, Salvage, Salvaged, codec};
 use beanpole_member::clock::Anchor;
 use beanpole_raft::batch;

@@ -1,0 +1,427 @@
+//! Reads the settings from flags, variables and the configuration file, and checks them. Bad values are
+//! refused with both numbers, never corrected in silence.
+//!
+//! `settings` has every setting with its flag, key, kind and default. `layer` merges the sources, `file`
+//! reads the configuration file, and `cluster` checks the table `[cluster]`. `value`, `number`, `path`,
+//! `address` and `word` read and write single values.
+
+mod address;
+mod cluster;
+mod error;
+mod extras;
+mod file;
+mod issuing;
+mod layer;
+mod number;
+mod path;
+mod settings;
+mod tls;
+mod value;
+mod word;
+
+use std::ffi::OsString;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+pub use address::{port_of, read_dialled, read_listened};
+pub use beanpole_server::{Address, ClusterConfig, TlsConfig};
+pub use error::ConfigError;
+pub use extras::{Extras, StatsFormat};
+pub use issuing::{Issuing, certificate_seconds};
+use layer::Layer;
+pub use number::NumberError;
+pub use path::{PathError, path_parser, read_path};
+pub use settings::{ClusterSettings, LogFormat, PORT_DEFAULT, Settings};
+pub use tls::tls_of_agent;
+pub use word::shell_word;
+
+use beanpole_console::Password;
+use beanpole_raft::SyncPolicy;
+use beanpole_server::access::Names;
+use beanpole_system::memory::{BUDGET_FLOOR_BYTES, Machine};
+
+/// The largest possible body, bytes. A job is one log record, and is in memory several times on its way.
+pub const JOB_SIZE_MAX_LIMIT: u64 = 64 << 20;
+
+/// A body can have at most this part of the memory budget: 1/32.
+const JOB_PER_MEMORY: u64 = 32;
+
+/// The least size of a log segment, bytes.
+const SEGMENT_SIZE_MAX_FLOOR: u64 = 1 << 20;
+
+/// With less free space, commands that empty the queue could not be logged.
+const DISK_FREE_MIN_FLOOR: u64 = 8 << 20;
+
+/// With less, the server would write checkpoints most of the time.
+const CHECKPOINT_LOG_MIN_FLOOR: u64 = 1 << 20;
+const CHECKPOINT_OPS_MAX_FLOOR: u64 = 1000;
+
+/// The highest verbosity. Larger values mean the same.
+const VERBOSITY_MAX: u8 = 2;
+
+/// Defaults are merged before settings are checked.
+const HAS_DEFAULT: &str = "this setting has a default";
+
+/// Checked settings.
+#[derive(Clone, Debug)]
+pub struct Config {
+    /// The directory for jobs. `None`: they are in memory only.
+    pub data_dir: Option<PathBuf>,
+    /// Refuse to start on an empty data directory.
+    pub must_exist: bool,
+    /// When the log is synced.
+    pub sync: SyncPolicy,
+    /// The address for clients.
+    pub listen: Address,
+    /// Where metrics and health checks are served, HOST:PORT. Port 0 lets the system choose.
+    pub metrics: Option<String>,
+    /// Whether the web console is served there.
+    pub console: bool,
+    /// `None`: the console is read-only, and for this machine.
+    pub console_password: Option<Password>,
+    /// `None`: nothing is encrypted.
+    pub tls: Option<TlsConfig>,
+    /// Who may do what. `None`: everybody may do everything.
+    pub names: Option<Arc<Names>>,
+    /// The user that the process becomes after binding the address.
+    pub user: Option<String>,
+    /// The largest body of a job, bytes.
+    pub job_size_max: u32,
+    /// The largest file of the log, bytes.
+    pub segment_size_max: u64,
+    /// The size before it was raised to the minimum, for `stats`.
+    pub segment_size_typed: u64,
+    /// The memory budget, bytes.
+    pub memory: u64,
+    /// Puts leave this much room on the disk, beside the room for checkpoints, bytes.
+    pub disk_free_min: u64,
+    /// The next checkpoint is written when the log since the last one has this size, bytes.
+    pub checkpoint_log_min: u64,
+    /// The next checkpoint is written after this many ops at the latest.
+    pub checkpoint_ops_max: u64,
+    /// The format of the log.
+    pub log_format: LogFormat,
+    /// How much to log: 0, 1 or 2.
+    pub verbosity: u8,
+    /// `None`, unless the process is a member of a cluster or waits to become one. Then there is a data
+    /// directory, and every change is synced before its reply.
+    pub cluster: Option<ClusterConfig>,
+}
+
+/// The checked settings of all sources.
+#[derive(Debug)]
+pub struct Loaded {
+    /// What the server needs.
+    pub config: Config,
+    /// Warnings about settings that are possible, but probably mistakes.
+    pub warnings: Vec<String>,
+    /// The settings in force as a configuration file, with their sources.
+    pub description: String,
+}
+
+impl Loaded {
+    /// Reads the configuration file, merges the variables named `BEANPOLE_*` and the flags into it, and
+    /// checks the result.
+    ///
+    /// # Errors
+    ///
+    /// [`ConfigError`], with the value and its limit.
+    pub fn read(
+        file: Option<&Path>,
+        flags: &Settings,
+        variables: impl Iterator<Item = (OsString, OsString)>,
+    ) -> Result<Self, ConfigError> {
+        Ok(load(file, flags, &Extras::default(), variables)?.0)
+    }
+}
+
+/// Like [`Loaded::read`], and also merges the flags in `extras` with the other sources.
+///
+/// # Errors
+///
+/// As [`Loaded::read`].
+pub fn load(
+    file: Option<&Path>,
+    flags: &Settings,
+    extras: &Extras,
+    variables: impl Iterator<Item = (OsString, OsString)>,
+) -> Result<(Loaded, Extras), ConfigError> {
+    let of_file = file.map(file::read).transpose()?.unwrap_or_default();
+    let (of_variables, unknown_variables) = Layer::of_variables(variables)?;
+    if let Some(path) = file {
+        of_file.check_syncing(&path.display())?;
+    }
+    of_variables.check_syncing(&"the environment")?;
+    let said = Layer::of_flags(flags, extras).over(of_variables).over(of_file);
+    let defaults = Layer::defaults(said.is_cluster);
+    let mut in_force = said.over(defaults);
+
+    let mut settings = in_force.settings();
+    if let Some(dir) = &flags.data_dir {
+        // The merged value is text, and replaces what is not UTF-8.
+        settings.data_dir = Some(dir.clone());
+    }
+    check_port(flags, &settings)?;
+    let machine = Machine::read();
+    let config = Config::check(&settings, &machine).map_err(|error| in_force.locate(error))?;
+    let mut warnings = warnings(&unknown_variables, &in_force, &config);
+    warnings.extend(warnings_of_sizes(&settings, &config, &machine));
+    in_force.correct("job_size_max", i64::from(config.job_size_max));
+    let mut extras = in_force.extras();
+    if let Some(key) = &extras.tls_ca_key {
+        let life = extras.tls_certificate_life.as_deref().expect(HAS_DEFAULT);
+        extras.issuing = Some(Arc::new(Issuing::check(&settings, key, life)?));
+    }
+    Ok((Loaded { config, warnings, description: in_force.describe() }, extras))
+}
+
+impl Config {
+    /// Checks settings that have the defaults in them.
+    fn check(settings: &Settings, machine: &Machine) -> Result<Self, ConfigError> {
+        let memory = memory(settings, machine)?;
+        // A larger value is lowered, not refused, because users of beanstalkd ask for more than they need.
+        let job_size_most = JOB_SIZE_MAX_LIMIT.min(memory / JOB_PER_MEMORY);
+        let job_size_max = settings.job_size_max.expect(HAS_DEFAULT).min(job_size_most);
+        let segment_size_typed = settings.segment_size_max.expect(HAS_DEFAULT);
+        let sync = sync_policy(settings);
+        let cluster = settings.cluster.as_ref().map(cluster::check).transpose()?;
+        if cluster.is_some() && settings.data_dir.is_none() {
+            return Err(ConfigError::Missing { key: "data_dir" });
+        }
+        if cluster.is_some() && sync != SyncPolicy::Always {
+            return Err(ConfigError::WeakSyncInCluster);
+        }
+        Ok(Self {
+            data_dir: settings.data_dir.clone(),
+            must_exist: settings.must_exist,
+            sync,
+            listen: address(settings)?,
+            metrics: metrics_address(settings)?,
+            console: settings.console,
+            console_password: console_password(settings)?,
+            tls: tls::check(settings)?,
+            names: settings.tokens.as_deref().map(Names::open).transpose()?.map(Arc::new),
+            user: settings.user.clone(),
+            job_size_max: u32::try_from(job_size_max).expect("the limit fits 32 bits"),
+            segment_size_max: segment_size_typed.max(SEGMENT_SIZE_MAX_FLOOR),
+            segment_size_typed,
+            memory,
+            disk_free_min: at_least("disk_free_min", settings.disk_free_min, DISK_FREE_MIN_FLOOR)?,
+            checkpoint_log_min: at_least(
+                "checkpoint_log_min",
+                settings.checkpoint_log_min,
+                CHECKPOINT_LOG_MIN_FLOOR,
+            )?,
+            checkpoint_ops_max: at_least(
+                "checkpoint_ops_max",
+                settings.checkpoint_ops_max,
+                CHECKPOINT_OPS_MAX_FLOOR,
+            )?,
+            log_format: settings.log_format.expect(HAS_DEFAULT),
+            verbosity: settings.verbose.min(VERBOSITY_MAX),
+            cluster,
+        })
+    }
+}
+
+/// The names of all variables of the environment that are settings.
+pub fn setting_variables() -> impl Iterator<Item = String> {
+    let names = settings::KEYS.iter().flat_map(|&(key, ..)| [key, settings::original_name(key)]);
+    let mut variables: Vec<_> = names.map(layer::variable).collect();
+    variables.dedup();
+    variables.into_iter()
+}
+
+/// The data directory of a running server, for commands that connect to it: from the flag, the variable or
+/// the configuration file, in this order.
+///
+/// # Errors
+///
+/// [`ConfigError::File`], [`ConfigError::Syntax`] or [`ConfigError::Variable`].
+pub fn data_dir_of_server(
+    flag: Option<PathBuf>,
+    variable: Option<OsString>,
+    file: Option<PathBuf>,
+) -> Result<Option<PathBuf>, ConfigError> {
+    if flag.is_some() {
+        return Ok(flag);
+    }
+    if let Some(said) = variable {
+        let value = said.to_string_lossy().into_owned();
+        return read_path(said).map(Some).map_err(|why| ConfigError::Variable {
+            name: layer::variable("data_dir"),
+            value,
+            why: why.to_string(),
+        });
+    }
+    let Some(file) = file else { return Ok(None) };
+    Ok(read_file(&file)?.data_dir)
+}
+
+/// The settings of a configuration file, without defaults.
+///
+/// # Errors
+///
+/// [`ConfigError::File`], or [`ConfigError::Syntax`] with the line, also for unknown keys.
+pub fn read_file(path: &Path) -> Result<Settings, ConfigError> {
+    file::read(path).map(|layer| layer.settings())
+}
+
+/// The address for clients in a configuration file, as HOST:PORT or unix:PATH.
+pub fn client_address_in(file: &Path) -> Result<String, ConfigError> {
+    let mut settings = read_file(file)?;
+    settings.listen.get_or_insert_with(|| "127.0.0.1".to_owned());
+    settings.port.get_or_insert(PORT_DEFAULT);
+    Ok(match address(&settings)? {
+        Address::Unix(path) => format!("unix:{}", path.display()),
+        Address::Tcp { host, port } if host.contains(':') => format!("[{host}]:{port}"),
+        Address::Tcp { host, port } => format!("{host}:{port}"),
+    })
+}
+
+/// The address at which a running server has its metrics, from the same sources as [`Loaded::read`].
+///
+/// # Errors
+///
+/// As [`read_file`], and [`ConfigError::Variable`] or [`ConfigError::Address`].
+pub fn metrics_of_server(
+    flag: Option<String>,
+    variables: impl Iterator<Item = (OsString, OsString)>,
+    file: Option<&Path>,
+) -> Result<Option<String>, ConfigError> {
+    let of_file = file.map(file::read).transpose()?.unwrap_or_default();
+    let (of_variables, _) = Layer::of_variables(variables)?;
+    let flags = Settings { metrics: flag, ..Settings::default() };
+    let said = Layer::of_flags(&flags, &Extras::default()).over(of_variables).over(of_file);
+    metrics_address(&said.settings()).map_err(|error| said.locate(error))
+}
+
+fn at_least(key: &'static str, asked: Option<u64>, floor: u64) -> Result<u64, ConfigError> {
+    let asked = asked.expect(HAS_DEFAULT);
+    match asked < floor {
+        true => Err(ConfigError::TooLittle { key, asked, floor }),
+        false => Ok(asked),
+    }
+}
+
+fn memory(settings: &Settings, machine: &Machine) -> Result<u64, ConfigError> {
+    let default = || machine.default_budget(settings.data_dir.is_some());
+    let budget = settings.memory.unwrap_or_else(default);
+    let is_default = settings.memory.is_none();
+    match budget < BUDGET_FLOOR_BYTES {
+        true => Err(ConfigError::Memory { budget, is_default }),
+        false => Ok(budget),
+    }
+}
+
+/// Refuses a port that is not a number, unless clients connect to a Unix socket.
+fn check_port(flags: &Settings, settings: &Settings) -> Result<(), ConfigError> {
+    let Some(port) = &flags.port_typed else { return Ok(()) };
+    if unix_path(settings).is_none() && port.parse::<u16>().is_err() {
+        return Err(ConfigError::Port(port.clone()));
+    }
+    Ok(())
+}
+
+fn sync_policy(settings: &Settings) -> SyncPolicy {
+    match (settings.never_sync, settings.sync_every) {
+        (true, _) => SyncPolicy::Never,
+        (false, None | Some(0)) => SyncPolicy::Always,
+        (false, Some(millis)) => SyncPolicy::Every(Duration::from_millis(millis)),
+    }
+}
+
+fn address(settings: &Settings) -> Result<Address, ConfigError> {
+    let listen = settings.listen.as_deref().expect(HAS_DEFAULT);
+    let refused = |why: String| ConfigError::Listen { value: listen.to_owned(), why };
+    if let Some(path) = unix_path(settings) {
+        let path = read_path(path.into()).map_err(|error: PathError| refused(error.to_string()))?;
+        return Ok(Address::Unix(path));
+    }
+    if listen.trim().is_empty() {
+        return Err(refused("it is empty: use 0.0.0.0 for all interfaces".to_owned()));
+    }
+    // An IPv6 address has more colons than one.
+    if listen.parse::<SocketAddr>().is_ok() || listen.matches(':').count() == 1 {
+        return Err(refused(
+            "expected a host name or IP address; set the port with `port` (-p)".to_owned(),
+        ));
+    }
+    let bare = listen.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(listen);
+    let port = settings.port.expect(HAS_DEFAULT);
+    Ok(Address::Tcp { host: bare.to_owned(), port })
+}
+
+/// The address of `metrics` as HOST:PORT. A port alone is one of this machine's own.
+fn metrics_address(settings: &Settings) -> Result<Option<String>, ConfigError> {
+    let Some(typed) = &settings.metrics else { return Ok(None) };
+    if let Ok(port) = typed.trim().parse::<u16>() {
+        return Ok(Some(format!("{}:{port}", Ipv4Addr::LOCALHOST)));
+    }
+    let address = typed.clone();
+    let refused = |why| ConfigError::Address { key: "metrics", address, why };
+    read_listened(typed).map(Some).map_err(refused)
+}
+
+/// Reads the password of the console, and refuses a console without a port.
+fn console_password(settings: &Settings) -> Result<Option<Password>, ConfigError> {
+    if settings.console && settings.metrics.is_none() {
+        return Err(ConfigError::Needs { key: "console", other: "metrics" });
+    }
+    let Some(path) = &settings.console_password else { return Ok(None) };
+    Ok(Some(Password::read(path)?))
+}
+
+fn unix_path(settings: &Settings) -> Option<&str> {
+    settings.listen.as_deref()?.strip_prefix("unix:")
+}
+
+fn warnings(unknown_variables: &[String], in_force: &Layer, config: &Config) -> Vec<String> {
+    let mut warnings = Vec::new();
+    if !unknown_variables.is_empty() {
+        let names = unknown_variables.join(", ");
+        warnings.push(format!("ignoring unknown variables: {names}"));
+    }
+    if let Some((dir, source)) = in_force.relative_data_dir() {
+        let dir = std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned());
+        warnings.push(format!(
+            "data_dir ({source}) is relative to the working directory, and now \
+             resolves to {}",
+            dir.display()
+        ));
+    }
+    if in_force.settings().cluster.as_ref().is_some_and(cluster::is_secret_fragile) {
+        let text = "the secret has bytes that editors may silently change (a byte-order mark, line \
+                    endings, non-ASCII characters): copy the file to the other members unchanged";
+        warnings.push(text.to_owned());
+    }
+    warnings.extend(config.tls.iter().flat_map(|config| config.tls.warnings()));
+    if config.data_dir.is_none() && config.sync != SyncPolicy::Always {
+        warnings.push("-f and -F have no effect without -b".to_owned());
+    }
+    warnings
+}
+
+/// Warnings about sizes that are too large.
+fn warnings_of_sizes(settings: &Settings, config: &Config, machine: &Machine) -> Vec<String> {
+    let mut warnings = Vec::new();
+    let (asked, most) = (settings.job_size_max.expect(HAS_DEFAULT), config.job_size_max);
+    if asked > most.into() {
+        warnings.push(format!(
+            "job_size_max (-z) is lowered to {most} bytes from {asked}: it cannot exceed \
+             {JOB_SIZE_MAX_LIMIT} or 1/32 of --memory"
+        ));
+    }
+    let there = machine.bytes.min(machine.group_bytes.unwrap_or(u64::MAX));
+    if config.memory > there {
+        warnings.push(format!(
+            "memory is {} MiB, but this machine or cgroup has only {} MiB: the kernel may kill the \
+             server before it reaches its budget",
+            config.memory >> 20,
+            there >> 20
+        ));
+    }
+    warnings
+}

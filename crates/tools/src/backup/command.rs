@@ -1,0 +1,123 @@
+//! Runs `beanpole backup`, `restore`, `recover` and `cluster recover`.
+
+use std::io::Write;
+use std::path::Path;
+
+use serde_json::{Value, json};
+
+use super::error::BackupError;
+use super::make::make;
+use super::note::BackupNote;
+use super::reading::check;
+use super::restore::{self, Restored};
+use super::salvage;
+use beanpole_admin::AtMember;
+use beanpole_admin::table::utc;
+
+/// The result of a command.
+pub struct Outcome {
+    /// For people.
+    pub text: String,
+    /// For `--json`.
+    pub json: Value,
+}
+
+/// Backs up a member to the directory `to`, or for `-` as an archive to `out`. `is_stale` allows a backup without a quorum.
+///
+/// # Errors
+///
+/// [`BackupError`].
+pub fn back_up(
+    member: &AtMember,
+    to: &Path,
+    is_stale: bool,
+    out: &mut dyn Write,
+) -> Result<Outcome, BackupError> {
+    let note = make(member, to, is_stale, out)?;
+    Ok(Outcome { text: described(&note), json: note_json(&note) })
+}
+
+/// Checks a backup.
+///
+/// # Errors
+///
+/// [`BackupError`].
+pub fn verify(from: &Path) -> Result<Outcome, BackupError> {
+    let (note, backup) = check(from)?;
+    let (jobs, tubes, mut json) = (backup.jobs(), backup.tubes(), note_json(&note));
+    (json["jobs"], json["tubes"]) = (jobs.into(), tubes.into());
+    let text = format!("The backup is valid. Jobs: {jobs}, tubes: {tubes}.\n{}", described(&note));
+    Ok(Outcome { text, json })
+}
+
+/// Makes a data directory from a backup.
+///
+/// # Errors
+///
+/// [`BackupError`]. The directory is as before.
+pub fn restore(from: &Path, to: &Path) -> Result<Outcome, BackupError> {
+    let Restored { jobs, complete_to_ms } = restore::restore(from, to)?;
+    let (dir, at) = (to.display(), utc(complete_to_ms));
+    let text = format!("{dir} has {jobs} jobs, as they were at {at} UTC. Start a server with it.");
+    Ok(Outcome { text, json: json!({"jobs": jobs, "complete_to_ms": complete_to_ms}) })
+}
+
+/// Makes a data directory from a damaged one. First tells `say` what is missing. Of the log entries from `until` on,
+/// only the puts are kept.
+///
+/// # Errors
+///
+/// [`BackupError`]. The new directory is as before.
+pub fn recover_damaged(
+    from: &Path,
+    to: &Path,
+    until: Option<u64>,
+    say: &dyn Fn(&str),
+) -> Result<Outcome, BackupError> {
+    let jobs = salvage::recover_damaged(from, to, until, say)?;
+    let (from, to) = (from.display(), to.display());
+    let text = format!(
+        "{to} has {jobs} jobs. Start a server with it, and keep {from} until you have verified \
+         the result."
+    );
+    Ok(Outcome { text, json: json!({"jobs": jobs}) })
+}
+
+/// Makes a new cluster from a member whose cluster is lost. Tells `say` of damage.
+///
+/// # Errors
+///
+/// [`BackupError`]. The new directory is as before.
+pub fn recover_member(
+    from: &Path,
+    to: &Path,
+    confirm: Option<&str>,
+    say: &dyn Fn(&str),
+) -> Result<Outcome, BackupError> {
+    let Restored { jobs, complete_to_ms } = salvage::recover_member(from, to, confirm, say)?;
+    let (dir, at) = (to.display(), utc(complete_to_ms));
+    let text = format!(
+        "{dir} has {jobs} jobs, including all writes acknowledged before {at} UTC; later ones may \
+         be missing. Start the first member of the new cluster with it, and `add` the others with \
+         empty directories."
+    );
+    Ok(Outcome { text, json: json!({"jobs": jobs, "complete_to_ms": complete_to_ms}) })
+}
+
+fn note_json(
+    BackupNote { cluster, entry, complete_to_ms, is_confirmed, .. }: &BackupNote,
+) -> Value {
+    json!({"cluster": cluster, "entry": entry, "complete_to_ms": complete_to_ms, "is_confirmed": is_confirmed})
+}
+
+fn described(note: &BackupNote) -> String {
+    let at = utc(note.complete_to_ms);
+    match note.is_confirmed {
+        true => format!("It contains all writes acknowledged before {at} UTC."),
+        false => format!(
+            "Not confirmed by a quorum. It contains all writes acknowledged before {at} UTC; \
+             later changes may be missing. `beanpole cluster recover` may find more in the log of \
+             this member."
+        ),
+    }
+}

@@ -1,0 +1,147 @@
+//! Runs the tools with the arguments and signatures of 0.2.0.
+
+/// `beanpole backup`, `restore` and `recover`.
+pub mod backup {
+    use std::ffi::OsString;
+    use std::io::Write;
+
+    use crate::cli::cluster::{ClusterArguments, RecoverArguments};
+    use crate::cli::{BackupArguments, BackupCommand, RestoreArguments, SalvageArguments};
+    use beanpole_admin::{AtMember, Route};
+    use beanpole_config::data_dir_of_server;
+    pub use beanpole_tools::backup::BackupError;
+    use beanpole_tools::backup::{self, Outcome};
+
+    /// Makes or checks a backup. An archive is written to `out`. `data_dir` is the value of `BEANPOLE_DATA_DIR`.
+    ///
+    /// # Errors
+    ///
+    /// [`BackupError`].
+    pub fn back_up(
+        arguments: BackupArguments,
+        data_dir: Option<OsString>,
+        out: &mut dyn Write,
+    ) -> Result<String, BackupError> {
+        if let Some(BackupCommand::Check { dir }) = &arguments.command {
+            return Ok(backup::verify(dir)?.text);
+        }
+        let dir = data_dir_of_server(arguments.data_dir, data_dir, arguments.config)?;
+        let route = Route::Socket(dir.ok_or(BackupError::NoDirectory)?);
+        let to = arguments.to.expect("clap requires it without a command");
+        Ok(backup::back_up(&AtMember { route, limit: None }, &to, arguments.stale, out)?.text)
+    }
+
+    /// Makes a data directory from a backup.
+    ///
+    /// # Errors
+    ///
+    /// [`BackupError`]. The directory is as before.
+    pub fn restore(arguments: &RestoreArguments) -> Result<String, BackupError> {
+        Ok(backup::restore(&arguments.from, &arguments.data_dir)?.text)
+    }
+
+    /// Makes a data directory from a damaged one. First tells `say` what is missing.
+    ///
+    /// # Errors
+    ///
+    /// [`BackupError`]. The new directory is as before.
+    pub fn recover_damaged(
+        arguments: &SalvageArguments,
+        say: &dyn Fn(&str),
+    ) -> Result<String, BackupError> {
+        Ok(backup::recover_damaged(&arguments.from, &arguments.to, None, say)?.text)
+    }
+
+    /// Makes a new cluster from a member whose cluster is lost. Tells `say` of damage. `data_dir` is the value
+    /// of `BEANPOLE_DATA_DIR`.
+    ///
+    /// # Errors
+    ///
+    /// [`BackupError`]. The new directory is as before.
+    pub fn recover(
+        member: ClusterArguments,
+        arguments: &RecoverArguments,
+        data_dir: Option<OsString>,
+        say: &dyn Fn(&str),
+    ) -> Result<String, BackupError> {
+        Ok(recover_member(member, arguments, data_dir, say)?.text)
+    }
+
+    /// As [`recover`].
+    pub(crate) fn recover_member(
+        member: ClusterArguments,
+        RecoverArguments { to, confirm }: &RecoverArguments,
+        data_dir: Option<OsString>,
+        say: &dyn Fn(&str),
+    ) -> Result<Outcome, BackupError> {
+        let dir = data_dir_of_server(member.data_dir, data_dir, member.config)?;
+        backup::recover_member(&dir.ok_or(BackupError::NoDirectory)?, to, confirm.as_deref(), say)
+    }
+}
+
+/// `beanpole import`.
+pub mod import {
+    use std::io::Write;
+
+    use crate::cli::ImportArguments;
+    use beanpole_tools::ClientPorts;
+    pub use beanpole_tools::import::ImportError;
+
+    /// Runs the command, and prints what was found and done to `out`.
+    ///
+    /// # Errors
+    ///
+    /// [`ImportError`]. No data directory was made then. A running server may have got some of the jobs.
+    pub fn run(arguments: &ImportArguments, out: &mut dyn Write) -> Result<(), ImportError> {
+        arguments.order(arguments.to.as_deref().map(ClientPorts::plain), false).run(out)
+    }
+}
+
+/// `beanpole move`.
+pub mod mover {
+    use std::io::Write;
+
+    use crate::cli::MoveArguments;
+    use beanpole_tools::ClientPorts;
+    pub use beanpole_tools::mover::MoveError;
+    use beanpole_tools::mover::Order;
+
+    /// Moves the jobs, and prints how many to `out`.
+    ///
+    /// # Errors
+    ///
+    /// [`MoveError`]. The command can be repeated.
+    pub fn run(arguments: &MoveArguments, out: &mut impl Write) -> Result<(), MoveError> {
+        let [from, to] =
+            [&arguments.from, &arguments.to].map(|address| ClientPorts::plain(address));
+        Order { from, to, tubes: &arguments.tube, is_dry_run: false, is_json: false }.run(out)
+    }
+}
+
+/// `beanpole top`.
+pub mod top {
+    use std::ffi::OsString;
+    use std::io::Write;
+
+    use crate::cli::TopArguments;
+    use beanpole_admin::{AtMember, Route};
+    use beanpole_config::data_dir_of_server;
+    use beanpole_tools::ClientPorts;
+    pub use beanpole_tools::top::TopError;
+
+    /// Shows the server until the user quits. `data_dir` is the value of `BEANPOLE_DATA_DIR`.
+    ///
+    /// # Errors
+    ///
+    /// [`TopError`].
+    pub fn run(
+        arguments: &TopArguments,
+        data_dir: Option<OsString>,
+        out: &mut impl Write,
+    ) -> Result<(), TopError> {
+        let dir =
+            data_dir_of_server(arguments.data_dir.clone(), data_dir, arguments.config.clone())?;
+        let member = dir.map(|dir| AtMember { route: Route::Socket(dir), limit: None });
+        arguments.order(ClientPorts::plain(&arguments.address), member, false).run(out)
+    }
+}
