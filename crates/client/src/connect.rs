@@ -57,8 +57,8 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// [`ClientError::Ended`], if no member can be reached for as long as [`Options::patience`], or
-    /// a limit of the cluster is reached.
+    /// [`ClientError::Ended`], if no member can be reached for as long as [`Options::patience`], most
+    /// members reject the token, or a limit of the cluster is reached.
     pub async fn session(&self) -> Result<Session, ClientError> {
         let mut token = [0; 16];
         random::fill(&mut token);

@@ -42,7 +42,7 @@ pub(super) struct Roster {
     pub(super) trunks: Vec<Arc<Trunk>>,
     /// Sessions that no connection carries, those that have waited longest first.
     pub(super) detached: VecDeque<Detached>,
-    /// The members that rejected the token at the last attempt.
+    /// The members that rejected the token, and have since done nothing but close connections.
     pub(super) denying: BTreeSet<usize>,
     pub(super) is_shut: bool,
 }

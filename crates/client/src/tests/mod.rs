@@ -1,5 +1,6 @@
 //! The client against members that are killed, frozen and out of room.
 
+mod denial;
 mod fake;
 mod slow;
 
