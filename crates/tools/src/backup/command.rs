@@ -34,7 +34,9 @@ pub fn back_up(
     out: &mut dyn Write,
 ) -> Result<Outcome, BackupError> {
     let note = make(member, to, is_stale, out)?;
-    Ok(Outcome { text: described(&note), json: note_json(&note) })
+    let to = if to == Path::new("-") { Path::new("standard output") } else { to };
+    let text = format!("Backup written to {}.\n{}", to.display(), described(&note));
+    Ok(Outcome { text, json: note_json(&note) })
 }
 
 /// Checks a backup.
