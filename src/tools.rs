@@ -1,4 +1,4 @@
-//! Runs the tools with the arguments and signatures of 0.2.0.
+//! Calls the tools with parsed arguments. The public signatures are those of 0.2.0.
 
 /// `beanpole backup`, `restore` and `recover`.
 pub mod backup {

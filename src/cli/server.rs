@@ -120,7 +120,7 @@ fn usage_error(error: &clap::Error) -> UsageError {
     }
 }
 
-/// The error for a value that a function of [`crate::config`] has refused.
+/// The error for a value that a function of [`beanpole_config`] has refused.
 fn invalid_value(error: &clap::Error, flag: &str, value: String) -> UsageError {
     let source = std::error::Error::source(error);
     if let Some(NumberError::TooLarge { most }) = source.and_then(|it| it.downcast_ref()) {
