@@ -405,7 +405,7 @@ impl Host for ReplicatedLog {
 
     async fn checkpoint_made(&self, purge: Option<u64>) {
         if let Err(fatal) = self.raft.trigger().snapshot().await {
-            tracing::error!(%fatal, "the log has stopped");
+            tracing::error!(%fatal, "the log has stopped: fatal Raft error, so this member exits");
         }
         // openraft purges only what the snapshot covers, and waits for it.
         if let Some(index) = purge {
@@ -416,7 +416,7 @@ impl Host for ReplicatedLog {
     /// May be called again for the same `index`: openraft ignores that.
     async fn purge(&self, index: u64) {
         if let Err(fatal) = self.raft.trigger().purge_log(index).await {
-            tracing::error!(%fatal, "the log has stopped");
+            tracing::error!(%fatal, "the log has stopped: fatal Raft error, so this member exits");
         }
     }
 }
