@@ -40,7 +40,7 @@ fn killed_server(scratch: &Path) -> PathBuf {
     data
 }
 
-/// A server that is killed with two checkpoints and most jobs in run files. The log has only the last one.
+/// A server that is killed with two checkpoints and most jobs in run files. Its log may not be purged yet.
 fn killed_server_with_cold_jobs(scratch: &Path) -> PathBuf {
     let data = scratch.join("killed");
     let mut server = server(Target::Beanpole, &data, &["-s", "1048576", "--memory", "96M"]);
@@ -205,13 +205,16 @@ fn a_damaged_run_file_costs_only_the_jobs_in_it_and_the_report_counts_them() {
         let lost = count(before_count).unwrap_or_else(|| panic!("{report}"));
         assert!(lost > 0, "{damage:?}: {report}");
         // The log may still have the puts of some.
-        let put_again = count("  Of ").unwrap_or(0);
+        let put_again = report.lines().find_map(|line| {
+            line.trim().split_once(" recovered jobs may have been")?.0.parse::<usize>().ok()
+        });
+        let put_again = put_again.unwrap_or(0);
         assert_eq!(found.len(), COLD_JOBS - lost + put_again, "{damage:?}: {report}");
     }
     // The first block of each checkpoint has the names of the tubes, and the first jobs that are in memory.
     let (report, found) = recover(&data, Text("checkpoints", "cold 1 "));
     assert!(report.contains("invalid block 0"), "{report}");
-    assert!((COLD_JOBS - 2..COLD_JOBS).contains(&found.len()), "{}: {report}", found.len());
+    assert!((COLD_JOBS - 2..=COLD_JOBS).contains(&found.len()), "{}: {report}", found.len());
 }
 
 #[test]

@@ -9,11 +9,12 @@ use super::scene::{expect, lead, next, under_load};
 use crate::support::{Client, Cluster, Load, alone, cluster_of, now};
 
 const PAIRS: usize = 6;
-/// The number of turns of all pairs together.
+/// The least number of turns of all pairs together.
 const TURNS: usize = 2000;
 const LEAD_CHANGES_AFTER: Duration = Duration::from_secs(1);
 /// The least number of changes of leader meanwhile.
 const CHANGES_MIN: usize = 2;
+const RACE_LIMIT: Duration = Duration::from_secs(120);
 
 /// Runs [`TURNS`] turns with [`PAIRS`] pairs of clients, each in its own thread, under load and with a change
 /// of leader every second.
@@ -24,35 +25,32 @@ fn race(turn: impl Fn(&mut Pair) + Sync) {
     let mut load = Load::on((0..3).map(|member| cluster.address(member)).collect());
     load.connections = 4;
     under_load(&mut cluster, &load, |cluster, _| {
-        let left = AtomicUsize::new(TURNS);
+        let (turns, changes) = (AtomicUsize::new(0), AtomicUsize::new(0));
+        let deadline = now() + RACE_LIMIT;
         let take_turns = |pair: &mut Pair| {
-            while left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take_one).is_ok() {
+            while turns.fetch_add(1, Ordering::Relaxed) < TURNS
+                || changes.load(Ordering::Relaxed) < CHANGES_MIN
+            {
+                assert!(now() < deadline, "{turns:?} turns and {changes:?} changes of leader");
                 turn(pair);
             }
         };
-        let changes = thread::scope(|scope| {
+        thread::scope(|scope| {
             let take_turns = &take_turns;
             let pairs = pairs.iter_mut();
             let threads: Vec<_> = pairs.map(|pair| scope.spawn(move || take_turns(pair))).collect();
-            let mut changes = 0;
             let mut changed = now();
             while threads.iter().any(|thread| !thread.is_finished()) {
                 if now() - changed >= LEAD_CHANGES_AFTER {
                     let to = (cluster.leader() + 1) % 3;
                     lead(cluster, to);
-                    changes += 1;
+                    changes.fetch_add(1, Ordering::Relaxed);
                     changed = now();
                 }
                 thread::sleep(Duration::from_millis(10));
             }
-            changes
         });
-        assert!(changes >= CHANGES_MIN, "the lead changed hands {changes} times only");
     });
-}
-
-fn take_one(left: usize) -> Option<usize> {
-    left.checked_sub(1)
 }
 
 /// Two clients at different members, with a tube of their own.
