@@ -43,8 +43,9 @@ struct Run {
 pub async fn run(seed: u64, command: String, lines: SyncSender<Line>) -> Result<()> {
     let mut plan = Plan::draw();
     tracing::info!("{plan:?}");
-    let tokens = plan.has_tokens.then(actors::TokensFile::new).transpose()?;
-    plan.setup.tokens_file = tokens.as_ref().map(actors::TokensFile::path);
+    // Servers start until the end of the run, and each reads this file.
+    let tokens = plan.has_tokens.then(actors::TokensFile::new).transpose()?.map(Rc::new);
+    plan.setup.tokens_file = tokens.as_deref().map(actors::TokensFile::path);
     lines.send(Line::Head(Head {
         format: history::FORMAT,
         seed,
@@ -70,7 +71,7 @@ pub async fn run(seed: u64, command: String, lines: SyncSender<Line>) -> Result<
         run.cluster.start_agent(AGENT, None).await?;
     }
     let (workload, clients) = run.start_clients(seed).await;
-    let actors = Actors::start(&run.plan, &run.cluster, tokens, &run.lines).await?;
+    let actors = Actors::start(&run.plan, &run.cluster, tokens.clone(), &run.lines).await?;
     run.enter(PhaseName::Warm)?;
     sleep(WARM).await;
     run.enter(PhaseName::Faults)?;

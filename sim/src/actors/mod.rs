@@ -49,7 +49,7 @@ impl Actors {
     pub async fn start(
         plan: &Plan,
         cluster: &Rc<Cluster>,
-        tokens: Option<TokensFile>,
+        tokens: Option<Rc<TokensFile>>,
         lines: &SyncSender<Line>,
     ) -> Result<Self> {
         let (is_over, tasks) = Default::default();
