@@ -7,8 +7,8 @@ pub trait Host: Send + Sync {
     /// The last entry that is durable here.
     fn synced_index(&self) -> u64;
 
-    /// The memory of all entries appended since the process started, bytes.
-    fn appended_bytes(&self) -> u64;
+    /// Without a data directory, completes when the log has grown enough to be cut.
+    fn cut_due(&self) -> impl Future<Output = ()> + Send;
 
     /// The memory of the entries that are in memory, bytes.
     fn recent_bytes(&self) -> u64;

@@ -19,9 +19,6 @@ use crate::state::SharedState;
 
 const INTERVAL: Duration = Duration::from_millis(100);
 
-/// Without a data directory, the log is cut after so many bytes.
-const MEMORY_LOG_BYTES_MAX: u64 = 4 << 20;
-
 /// How long to wait after a failed checkpoint, and between two checkpoints on a full disk.
 const PAUSE: Duration = Duration::from_millis(500);
 
@@ -70,14 +67,8 @@ impl Upkeep {
 }
 
 async fn cut_memory<H: Host>(state: &SharedState, host: &H) {
-    let mut cut_at = 0;
     loop {
-        tokio::time::sleep(INTERVAL).await;
-        let appended = host.appended_bytes();
-        if appended - cut_at < MEMORY_LOG_BYTES_MAX {
-            continue;
-        }
-        cut_at = appended;
+        host.cut_due().await;
         let applied = {
             let mut state = state.lock();
             let Some(applied) = state.applied else { continue };

@@ -18,7 +18,7 @@ use bytes::Bytes;
 use futures_util::Stream;
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use parking_lot::Mutex;
-use tokio::sync::oneshot;
+use tokio::sync::{Notify, oneshot};
 
 use super::encoding::{self, EntryPayload};
 use super::types::{Entry, LogId, Payload, TypeConfig, Vote};
@@ -38,6 +38,10 @@ const RECENT_PART: u64 = 2;
 /// How many times as much memory entries get that are not applied, within the same part of the
 /// share.
 const UNAPPLIED_FACTOR: u64 = 4;
+
+/// Without a data directory, the log is cut each time that it has grown by this many bytes. A timer would
+/// not bound it, because its size would depend on how fast clients write.
+const CUT_BYTES: u64 = 4 << 20;
 
 /// The most that one read takes from the write-ahead log, bytes. It returns at least one entry.
 const READ_BYTES_MAX: usize = 2 << 20;
@@ -65,6 +69,7 @@ struct Shared {
     state: Arc<Mutex<State>>,
     applied: AtomicU64,
     appended_bytes: AtomicU64,
+    cut_due: Notify,
     /// Other members get entries from this one, or soon will: each is synced before anybody is told.
     syncs_all: AtomicBool,
 }
@@ -110,6 +115,7 @@ impl LogStore {
                 state: Arc::new(Mutex::new(state)),
                 applied: AtomicU64::new(0),
                 appended_bytes: AtomicU64::new(0),
+                cut_due: Notify::new(),
                 syncs_all: AtomicBool::new(false),
             }),
         }
@@ -118,6 +124,11 @@ impl LogStore {
     /// The memory of all entries appended since the process started, bytes.
     pub(super) fn appended_bytes(&self) -> u64 {
         self.shared.appended_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Without a data directory, completes each time that the log has grown by [`CUT_BYTES`].
+    pub(super) async fn cut_due(&self) {
+        self.shared.cut_due.notified().await;
     }
 
     /// The last entry on disk.
@@ -340,6 +351,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let shared = &self.shared;
         let mut records: Vec<(_, Arc<dyn beanpole_storage::wal::Payload>)> = Vec::new();
         let mut state = shared.state.lock();
+        let cuts = self.appended_bytes() / CUT_BYTES;
         for entry in entries {
             let bytes = entry_bytes(&entry);
             shared.appended_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
@@ -354,6 +366,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let Some(wal) = &shared.wal else {
             state.synced = last;
             drop(state);
+            if self.appended_bytes() / CUT_BYTES > cuts {
+                shared.cut_due.notify_one();
+            }
             callback.io_completed(Ok(()));
             return Ok(());
         };

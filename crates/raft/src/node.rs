@@ -386,8 +386,8 @@ impl Host for ReplicatedLog {
         self.log.synced_index()
     }
 
-    fn appended_bytes(&self) -> u64 {
-        self.log.appended_bytes()
+    async fn cut_due(&self) {
+        self.log.cut_due().await;
     }
 
     fn recent_bytes(&self) -> u64 {

@@ -61,8 +61,8 @@ impl Host for NoLog {
         u64::MAX
     }
 
-    fn appended_bytes(&self) -> u64 {
-        0
+    async fn cut_due(&self) {
+        std::future::pending().await
     }
 
     fn recent_bytes(&self) -> u64 {
