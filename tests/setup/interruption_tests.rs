@@ -60,14 +60,10 @@ fn join_can_be_repeated_after_a_kill_at_any_step_with_a_token_for_one_use() {
     let (first, _server) = first_member("");
     let line = |machine: &Machine| machine.on_loopback(&format!("join {}", first.invite("")));
     for_each_step(line, JOINED, |machine, line| {
-        let mut server = machine.start(line, JOINED);
-        // A member is a voter from the joint configuration on, so the last entry of the change may still be on its way.
-        let settled = server.wait_for(PATIENCE, || {
-            let status = machine.json("cluster status");
-            (status["voters"][0].as_array().unwrap().len() == 2).then_some(status)
-        });
-        let status = settled.unwrap_or_else(|_| panic!("{}", machine.json("cluster status")));
+        let _server = machine.start(line, JOINED);
+        let status = machine.json("cluster status");
         assert_eq!(status["members"].as_array().unwrap().len(), 2, "{status}");
+        assert_eq!(status["voters"][0].as_array().unwrap().len(), 2, "{status}");
         first.output(&format!("cluster remove {}", status["this_member"]));
     });
 }

@@ -67,8 +67,7 @@ pub async fn join(
     let step = async || {
         let own = status(layout, |_| true).await?;
         let has = |id: &u64| own.members.iter().any(|it| it.id == *id);
-        let is_voter = matches!(&own.voters[..], [voters] if voters.contains(&own.this_member));
-        let request = match (is_voter, replaced) {
+        let request = match (is_voter(&own), replaced) {
             (_, Some(member)) if member == own.this_member => {
                 let dir = layout.data_dir.display();
                 return Err(SetupError::Invalid(format!(
@@ -89,15 +88,21 @@ pub async fn join(
             reply => Err(SetupError::of_reply(reply)),
         }
     };
+    let has_joined = |own: &ClusterStatus| own.phase == PHASE_SERVING && is_voter(own);
     for _ in 0..REPEATED_MAX {
         match patiently(step).await? {
             Some(report) => progress(&report),
-            None => return Ok(status(layout, |it| it.phase == PHASE_SERVING).await?.this_member),
+            None => return Ok(status(layout, has_joined).await?.this_member),
         }
     }
     Err(SetupError::Refused(
         "this member is still catching up: see `beanpole cluster status`".to_owned(),
     ))
+}
+
+/// False during a joint configuration.
+fn is_voter(own: &ClusterStatus) -> bool {
+    matches!(&own.voters[..], [voters] if voters.contains(&own.this_member))
 }
 
 async fn patiently<T>(step: impl AsyncFn() -> Result<T, SetupError>) -> Result<T, SetupError> {

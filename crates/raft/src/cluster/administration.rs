@@ -221,6 +221,9 @@ impl Cluster {
                 return delegate.change(other).await;
             }
         };
+        if !matches!(request, Request::Transfer { .. }) {
+            self.wait_until_committed().await?;
+        }
         tracing::info!(target: "beanpole", "{text}");
         Ok(Reply::Done { text })
     }

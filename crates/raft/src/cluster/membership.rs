@@ -176,6 +176,19 @@ impl Cluster {
         written.unwrap_or(Err(Refusal::TimedOut("the membership change")))
     }
 
+    /// Waits until the newest membership is committed. A repeated request finds no step left to take as soon as the
+    /// last entry of the change is appended, but a new leader could still discard that entry.
+    pub(super) async fn wait_until_committed(&self) -> Result<(), Refusal> {
+        let newest = self.with_metrics(|metrics| *metrics.membership_config.log_id());
+        let is_committed =
+            || self.with_metrics(|metrics| *metrics.committed_membership_config.log_id() >= newest);
+        match until(CHANGE_LIMIT, || !self.leads() || is_committed()).await {
+            _ if !self.leads() => Err(Refusal::Moved),
+            true => Ok(()),
+            false => Err(Refusal::TimedOut("the membership change")),
+        }
+    }
+
     /// Waits until the log has recorded that the members in `gone` are removed.
     pub(super) async fn wait_until_removed(&self, gone: &Members) -> Result<(), Refusal> {
         let is_out = |member: &u64| {
