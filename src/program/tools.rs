@@ -173,7 +173,7 @@ fn back_up(arguments: &BackupArguments, shared: &Shared) -> Step<ExitCode> {
     }
     let mut out = stdout().lock();
     let to = arguments.to.as_ref().expect("clap requires it without a command");
-    let is_archive = to.as_os_str() == "-";
+    let is_archive = to.as_os_str() == backup::STANDARD_STREAM;
     if is_archive && shared.json {
         return Err(usage(
             "--json cannot be combined with --to -, because both write to standard output",

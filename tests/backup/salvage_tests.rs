@@ -3,10 +3,12 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::thread;
+use std::time::Duration;
 
 use super::{run, run_well};
 use crate::import::scene::server;
-use crate::support::{Client, PATIENCE, Target};
+use crate::support::{Client, PATIENCE, Target, now};
 
 /// Some jobs of this length fill a segment of 1 MiB.
 const LONG_BYTES: usize = 60_000;
@@ -40,7 +42,7 @@ fn killed_server(scratch: &Path) -> PathBuf {
     data
 }
 
-/// A server that is killed with two checkpoints and most jobs in run files. Its log may not be purged yet.
+/// A server that is killed with two checkpoints and most jobs in run files. The first jobs are no longer in its log.
 fn killed_server_with_cold_jobs(scratch: &Path) -> PathBuf {
     let data = scratch.join("killed");
     let mut server = server(Target::Beanpole, &data, &["-s", "1048576", "--memory", "96M"]);
@@ -51,6 +53,11 @@ fn killed_server_with_cold_jobs(scratch: &Path) -> PathBuf {
     checkpoint(&data, 1);
     put(&mut client, "the last");
     checkpoint(&data, 2);
+    let deadline = now() + PATIENCE;
+    while data.join("wal/log-1").exists() {
+        assert!(now() < deadline, "the log is not purged: {}", server.log());
+        thread::sleep(Duration::from_millis(5));
+    }
     server.kill();
     data
 }
@@ -214,7 +221,7 @@ fn a_damaged_run_file_costs_only_the_jobs_in_it_and_the_report_counts_them() {
     // The first block of each checkpoint has the names of the tubes, and the first jobs that are in memory.
     let (report, found) = recover(&data, Text("checkpoints", "cold 1 "));
     assert!(report.contains("invalid block 0"), "{report}");
-    assert!((COLD_JOBS - 2..=COLD_JOBS).contains(&found.len()), "{}: {report}", found.len());
+    assert!((COLD_JOBS - 2..COLD_JOBS).contains(&found.len()), "{}: {report}", found.len());
 }
 
 #[test]

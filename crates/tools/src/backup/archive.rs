@@ -11,7 +11,7 @@ use beanpole_system::disk::{Disk, RealDisk, open_stream};
 use beanpole_system::random;
 
 /// The path that means standard input or standard output.
-pub(super) const STANDARD_STREAM: &str = "-";
+pub const STANDARD_STREAM: &str = "-";
 
 /// The subdirectories of a backup.
 pub(super) const PARTS: [&str; 2] = ["checkpoints", "runs"];

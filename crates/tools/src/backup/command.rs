@@ -34,7 +34,8 @@ pub fn back_up(
     out: &mut dyn Write,
 ) -> Result<Outcome, BackupError> {
     let note = make(member, to, is_stale, out)?;
-    let to = if to == Path::new("-") { Path::new("standard output") } else { to };
+    let to =
+        if to == Path::new(super::STANDARD_STREAM) { Path::new("standard output") } else { to };
     let text = format!("Backup written to {}.\n{}", to.display(), described(&note));
     Ok(Outcome { text, json: note_json(&note) })
 }
@@ -59,8 +60,8 @@ pub fn verify(from: &Path) -> Result<Outcome, BackupError> {
 /// [`BackupError`]. The directory is as before.
 pub fn restore(from: &Path, to: &Path) -> Result<Outcome, BackupError> {
     let Restored { jobs, complete_to_ms } = restore::restore(from, to)?;
-    let (dir, at) = (to.display(), utc(complete_to_ms));
-    let text = format!("{dir} has {jobs} jobs, as they were at {at} UTC. Start a server with it.");
+    let (has, at) = (has_jobs(to, jobs), utc(complete_to_ms));
+    let text = format!("{has}, as of {at} UTC. Start a server with it.");
     Ok(Outcome { text, json: json!({"jobs": jobs, "complete_to_ms": complete_to_ms}) })
 }
 
@@ -77,9 +78,9 @@ pub fn recover_damaged(
     say: &dyn Fn(&str),
 ) -> Result<Outcome, BackupError> {
     let jobs = salvage::recover_damaged(from, to, until, say)?;
-    let (from, to) = (from.display(), to.display());
+    let (from, has) = (from.display(), has_jobs(to, jobs));
     let text = format!(
-        "{to} has {jobs} jobs. Start a server with it, and keep {from} until you have verified \
+        "{has}. Start a server with it, and keep {from} until you have verified \
          the result."
     );
     Ok(Outcome { text, json: json!({"jobs": jobs}) })
@@ -97,13 +98,17 @@ pub fn recover_member(
     say: &dyn Fn(&str),
 ) -> Result<Outcome, BackupError> {
     let Restored { jobs, complete_to_ms } = salvage::recover_member(from, to, confirm, say)?;
-    let (dir, at) = (to.display(), utc(complete_to_ms));
+    let (has, at) = (has_jobs(to, jobs), utc(complete_to_ms));
     let text = format!(
-        "{dir} has {jobs} jobs, including all writes acknowledged before {at} UTC; later ones may \
+        "{has}, including all writes acknowledged before {at} UTC; later ones may \
          be missing. Start the first member of the new cluster with it, and `add` the others with \
          empty directories."
     );
     Ok(Outcome { text, json: json!({"jobs": jobs, "complete_to_ms": complete_to_ms}) })
+}
+
+fn has_jobs(dir: &Path, jobs: u64) -> String {
+    format!("{} has {jobs} {}", dir.display(), if jobs == 1 { "job" } else { "jobs" })
 }
 
 fn note_json(

@@ -19,5 +19,6 @@ mod report;
 mod restore;
 mod salvage;
 
+pub use archive::STANDARD_STREAM;
 pub use command::{Outcome, back_up, recover_damaged, recover_member, restore, verify};
 pub use error::BackupError;
