@@ -128,14 +128,14 @@ impl JobWalk {
         let mut searched_bytes = 0;
         let jobs = self.next_jobs(queue);
         let are_last = jobs.len() < LISTED_JOBS_MAX;
-        for (at, id, job) in jobs {
+        for (place @ (_, id), job) in jobs {
             if self.selects(queue, now, id, &job, &mut searched_bytes)
                 && take(id, &job) == Take::Full
             {
                 return false;
             }
             self.looked_at += 1;
-            self.at = at;
+            self.at.advance(place);
             if searched_bytes >= SEARCHED_BYTES_MAX {
                 return true;
             }
@@ -179,7 +179,7 @@ impl JobWalk {
 }
 
 impl JobWalk {
-    fn next_jobs(&self, queue: &Queue) -> Vec<(Position, JobId, Job)> {
+    fn next_jobs(&self, queue: &Queue) -> Vec<(Place, Job)> {
         match &self.at {
             Position::Over => Vec::new(),
             Position::Tube { name, order, behind } => {
@@ -190,21 +190,17 @@ impl JobWalk {
                 {
                     return Vec::new();
                 }
-                let jobs = queue.jobs_behind(Shelf { tube, order: *order }, *behind);
-                let at = |behind| Position::Tube { name: name.clone(), order: *order, behind };
-                jobs.into_iter().map(|(place, job)| (at(place), place.1, job)).collect()
+                queue.jobs_behind(Shelf { tube, order: *order }, *behind)
             }
             Position::Reserved { session: id, behind } => {
                 let Some(session) = queue.sessions.get(id) else { return Vec::new() };
                 let held =
                     session.reserved.range((Excluded(*behind), Unbounded)).take(LISTED_JOBS_MAX);
-                let at = |behind| Position::Reserved { session: *id, behind };
-                held.map(|place| (at(*place), place.1, queue.job(place.1).clone())).collect()
+                held.map(|(deadline, id)| ((deadline.0, *id), queue.job(*id).clone())).collect()
             }
             Position::Listed { behind } => {
                 let ids = self.ids.range((Excluded(*behind), Unbounded));
-                let found = ids.filter_map(|id| Some((*id, queue.find_job(*id)?.into_owned())));
-                found.map(|(id, job)| (Position::Listed { behind: id }, id, job)).collect()
+                ids.filter_map(|id| Some(((0, *id), queue.find_job(*id)?.into_owned()))).collect()
             }
         }
     }
@@ -271,6 +267,18 @@ impl JobWalk {
         let Some(text) = self.contains.as_ref().filter(|_| is_meant) else { return is_meant };
         *searched_bytes += job.body.length();
         text.find(&queue.body(&job.body)).is_some()
+    }
+}
+
+impl Position {
+    /// Moves to a place that [`JobWalk::next_jobs`] has returned.
+    fn advance(&mut self, (key, id): Place) {
+        match self {
+            Self::Tube { behind, .. } => *behind = (key, id),
+            Self::Reserved { behind, .. } => *behind = (LogicalTime(key), id),
+            Self::Listed { behind } => *behind = id,
+            Self::Over => {}
+        }
     }
 }
 

@@ -4,6 +4,8 @@
 
 use std::collections::HashMap;
 
+use hashlink::DefaultHashBuilder;
+
 use super::active::Handle;
 
 /// At least this many hints are kept: enough for the jobs of one log entry and their successors.
@@ -12,8 +14,8 @@ const GENERATION_HINTS: usize = 3500;
 /// Handles by id. Two generations approximate LRU eviction without any bookkeeping on reads.
 #[derive(Default)]
 pub(super) struct Hints {
-    current: HashMap<u64, Handle>,
-    previous: HashMap<u64, Handle>,
+    current: HashMap<u64, Handle, DefaultHashBuilder>,
+    previous: HashMap<u64, Handle, DefaultHashBuilder>,
 }
 
 impl Hints {

@@ -1,67 +1,53 @@
 //! A bounded map that removes the least recently used entries.
 
-use std::collections::{BTreeMap, HashMap};
 use std::hash::Hash;
+
+use hashlink::LruCache;
+
+/// The memory of an entry besides its key and value, bytes: two links, the allocator's header, and two slots of a
+/// table that may be half empty.
+const ENTRY_OVERHEAD_BYTES: usize = 56;
 
 /// A map whose values have costs. The sum of the costs is bounded.
 pub(super) struct Lru<K, V> {
-    entries: HashMap<K, Entry<V>>,
-    /// Keys by their last use.
-    uses: BTreeMap<u64, K>,
-    clock: u64,
+    entries: LruCache<K, (V, usize)>,
     cost: usize,
     cost_max: usize,
 }
 
-struct Entry<V> {
-    value: V,
-    cost: usize,
-    used: u64,
-}
-
-impl<K: Copy + Eq + Hash, V> Lru<K, V> {
+impl<K: Eq + Hash, V> Lru<K, V> {
     /// An empty map. A value that costs more than `cost_max` is kept as the only one.
     pub(super) fn new(cost_max: usize) -> Self {
-        Self { entries: HashMap::new(), uses: BTreeMap::new(), clock: 0, cost: 0, cost_max }
+        Self { entries: LruCache::new_unbounded(), cost: 0, cost_max }
     }
 
-    /// The overhead of an entry, bytes. Both maps may be half empty.
+    /// The overhead of an entry, bytes.
     pub(super) const fn entry_bytes() -> usize {
-        2 * (size_of::<K>() + size_of::<Entry<V>>() + size_of::<(u64, K)>())
+        size_of::<(K, V, usize)>() + ENTRY_OVERHEAD_BYTES
     }
 
     pub(super) fn get(&mut self, key: &K) -> Option<&V> {
-        let entry = self.entries.get_mut(key)?;
-        self.uses.remove(&entry.used);
-        self.clock += 1;
-        entry.used = self.clock;
-        self.uses.insert(self.clock, *key);
-        Some(&entry.value)
+        self.entries.get(key).map(|(value, _)| value)
     }
 
     /// Inserts or replaces a value, and removes old entries if the costs are too high.
     pub(super) fn insert(&mut self, key: K, value: V, cost: usize) {
-        self.remove(&key);
-        self.clock += 1;
-        self.uses.insert(self.clock, key);
-        self.entries.insert(key, Entry { value, cost, used: self.clock });
-        self.cost += cost;
+        let replaced = self.entries.insert(key, (value, cost));
+        self.cost = self.cost + cost - replaced.map_or(0, |(_, cost)| cost);
         while self.cost > self.cost_max && self.entries.len() > 1 {
-            let oldest = self.uses.values().next().copied().expect("there are two entries");
-            self.remove(&oldest);
+            let (_, (_, cost)) = self.entries.remove_lru().expect("there are two entries");
+            self.cost -= cost;
         }
     }
 
     pub(super) fn remove(&mut self, key: &K) -> Option<V> {
-        let entry = self.entries.remove(key)?;
-        self.uses.remove(&entry.used);
-        self.cost -= entry.cost;
-        Some(entry.value)
+        let (value, cost) = self.entries.remove(key)?;
+        self.cost -= cost;
+        Some(value)
     }
 
     pub(super) fn clear(&mut self) {
         self.entries.clear();
-        self.uses.clear();
         self.cost = 0;
     }
 
@@ -90,7 +76,9 @@ mod tests {
         assert_eq!(lru.get(&4), Some(&40));
         assert_eq!(lru.get(&0), None);
         assert_eq!(lru.cost(), 9);
-        assert_eq!(lru.remove(&4), Some(40));
-        assert_eq!((lru.cost(), lru.entries.len(), lru.uses.len()), (0, 0, 0));
+        lru.insert(4, 41, 2);
+        assert_eq!(lru.cost(), 2);
+        assert_eq!(lru.remove(&4), Some(41));
+        assert_eq!((lru.cost(), lru.entries.len()), (0, 0));
     }
 }
