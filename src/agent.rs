@@ -20,6 +20,7 @@ use beanpole_setup::Profile;
 use beanpole_system::clock::SystemClock;
 use beanpole_system::listener::Listener;
 use beanpole_system::open_files;
+use beanpole_system::task;
 use beanpole_tls::{FileError, Tls};
 
 /// Why an agent cannot run.
@@ -84,7 +85,7 @@ pub(crate) fn run_with(
         .enable_all()
         .build()
         .map_err(|source| AgentError::System { what: "start the runtime", source })?;
-    runtime.block_on(serve(arguments, metrics, profile))
+    task::block_on(&runtime, serve(arguments, metrics, profile))
 }
 
 async fn serve(
@@ -119,7 +120,7 @@ async fn serve(
     let client = Client::connect_with(members.clone(), options, security)?;
     // The profile's certificate is for a client only, so metrics are served without TLS.
     let tls = tls.filter(|_| profile.is_none());
-    drop(profile.map(|profile| tokio::spawn(profile.follow(client.clone()))));
+    drop(profile.map(|profile| task::spawn(profile.follow(client.clone()))));
     let libraries = Arc::new(Libraries::default());
     if let Some(address) = metrics {
         let board = Arc::new(Board::of_agent(Arc::new(SystemClock::new(None))));
@@ -129,7 +130,7 @@ async fn serve(
             })
             .map_err(|source| AgentError::Listen { address, source })?;
         let figures = Figures::new(client.clone(), Arc::clone(&libraries));
-        drop(tokio::spawn(figures.keep_posted(board)));
+        drop(task::spawn(figures.keep_posted(board)));
     }
     tracing::info!(
         target: "beanpole",

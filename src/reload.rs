@@ -13,6 +13,7 @@ use tokio::time::timeout;
 use crate::signals::Signals;
 use beanpole_config::Issuing;
 use beanpole_server::access::Names;
+use beanpole_system::task;
 use beanpole_tls::Tls;
 
 /// How often it is checked whether they have changed.
@@ -66,7 +67,7 @@ pub(crate) fn start(
         let reload = move || names.reload().map_err(|error| error.to_string());
         all.push(Watched::new("tokens", "tokens and permissions", Arc::new(reload)));
     }
-    drop(tokio::spawn(watch(all, hangups)));
+    drop(task::spawn(watch(all, hangups)));
     Ok(())
 }
 

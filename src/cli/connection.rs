@@ -12,6 +12,7 @@ use beanpole_config::{ConfigError, PORT_DEFAULT, data_dir_of_server, path_parser
 use beanpole_protocol::admin::SOCKET_NAME;
 use beanpole_setup::{Layout, MEMBER_PORT_OFFSET, Profile, SetupError, state_dir};
 use beanpole_system::disk::read_small_file;
+use beanpole_system::task;
 use beanpole_system::text::decode;
 use beanpole_tls::{FileError, Files, Tls};
 use beanpole_tools::ClientPorts;
@@ -269,7 +270,7 @@ pub(crate) fn read_token(path: &Path) -> Result<Credentials, FileError> {
 /// Runs the requests of a command.
 pub(crate) fn block_on<T>(requests: impl Future<Output = T>) -> T {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    runtime.expect("a new process has the descriptors for a runtime").block_on(requests)
+    task::block_on(&runtime.expect("a new process has the descriptors for a runtime"), requests)
 }
 
 fn read_server(text: &str) -> Result<String, &'static str> {

@@ -15,6 +15,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use beanpole_config::{ConfigError, metrics_of_server, path_parser};
+use beanpole_system::task;
 
 /// How long the server may take.
 const ANSWER_LIMIT: Duration = Duration::from_secs(5);
@@ -83,7 +84,7 @@ pub fn ask(
     let path = if arguments.ready { "/readyz" } else { "/livez" };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let answered = runtime.and_then(|runtime| {
-        runtime.block_on(async { timeout(ANSWER_LIMIT, get(&address, path)).await? })
+        task::block_on(&runtime, async { timeout(ANSWER_LIMIT, get(&address, path)).await? })
     });
     answered.map_err(|source| HealthError::Nobody { address, source })
 }
@@ -92,7 +93,7 @@ async fn get(address: &str, path: &str) -> io::Result<(bool, String)> {
     let stream = TcpStream::connect(address).await?;
     let (mut sender, connection) =
         http1::handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
-    let connection = tokio::spawn(connection);
+    let connection = task::spawn(connection);
     let request = Request::get(path).header("host", address).body(Empty::<Bytes>::new());
     let reply = sender.send_request(request.map_err(io::Error::other)?).await;
     let reply = reply.map_err(io::Error::other)?;

@@ -23,6 +23,7 @@ use crate::signals::Signals;
 use beanpole_config::shell_word;
 use beanpole_system::clock::{Clock, SystemClock};
 use beanpole_system::disk::{Disk, RealDisk, replace_file};
+use beanpole_system::task;
 pub use error::DemoError;
 use layout::{Layout, MEMBERS, Place};
 use process::Process;
@@ -57,7 +58,7 @@ pub fn run(arguments: &DemoArguments) -> Result<(), DemoError> {
     let failed = |source| DemoError::Io { action: "run in", path: arguments.dir.clone(), source };
     // This thread starts the members, and must not end before them: the kernel would kill them.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    runtime.map_err(failed)?.block_on(async {
+    task::block_on(&runtime.map_err(failed)?, async {
         let stop = [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()];
         let mut signals = Signals::new(&stop).map_err(failed)?;
         let layout = Layout::prepare(&arguments.dir, arguments.port)?;

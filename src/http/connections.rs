@@ -5,6 +5,7 @@
 use std::collections::VecDeque;
 use std::sync::{Arc, OnceLock, Weak};
 
+use beanpole_system::task;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::{JoinHandle, yield_now};
 
@@ -40,7 +41,7 @@ impl<T: Send + 'static> Connections<T> {
     {
         let slot = Slot { requests: Arc::clone(&self.requests), permit: Arc::default() };
         let permit = Arc::downgrade(&slot.permit);
-        self.tasks.push_back((tokio::spawn(connection(slot)), permit));
+        self.tasks.push_back((task::spawn(connection(slot)), permit));
         // In a burst, requests that have arrived must be read before their connections count as idle.
         yield_now().await;
         self.tasks.retain(|(task, _)| !task.is_finished());

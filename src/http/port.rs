@@ -21,6 +21,7 @@ use crate::reload;
 use beanpole_config::TlsConfig;
 use beanpole_console::{self as console, Console};
 use beanpole_metrics::{Board, Family, Format, Selection};
+use beanpole_system::task;
 use beanpole_system::throttle::Throttle;
 use beanpole_tls::{Clients, FIRST_BYTE, Stream};
 
@@ -94,7 +95,7 @@ impl MetricsPort {
         let scheme = if tls.is_some() { "https" } else { "http" };
         let has_console = console.is_some();
         let shown = Arc::new(Shown { board, tls, console, denials: Throttle::default() });
-        let work = move || runtime.block_on(accept(&listener, &shown));
+        let work = move || task::block_on(&runtime, accept(&listener, &shown));
         thread::Builder::new().name("metrics".to_owned()).spawn(work)?;
         tracing::info!(target: "beanpole", "metrics are at {scheme}://{address}/metrics");
         if has_console {
@@ -106,7 +107,7 @@ impl MetricsPort {
 
 async fn accept(listener: &tokio::net::TcpListener, shown: &Arc<Shown>) {
     if let Some(console) = &shown.console {
-        drop(tokio::spawn(Arc::clone(console).watch()));
+        drop(task::spawn(Arc::clone(console).watch()));
     }
     let mut connections = Connections::new();
     loop {

@@ -15,6 +15,7 @@ use beanpole_server::{BindError, Machine, Options, Ports, Server};
 use beanpole_system::clock::{Clock, SystemClock};
 use beanpole_system::disk::{RealDisk, read_small_file};
 use beanpole_system::open_files;
+use beanpole_system::task;
 
 /// Descriptors for the runtime of the metrics port, its listener and its connections.
 const METRICS_FILES: u64 = 8 + CONNECTIONS_MAX as u64;
@@ -48,7 +49,7 @@ pub(crate) fn run_with(config: Config, extras: &Extras) -> Result<(), RunError> 
         .enable_all()
         .build()
         .map_err(RunError::cannot("start the runtime"))?;
-    runtime.block_on(serve(config, extras))
+    task::block_on(&runtime, serve(config, extras))
 }
 
 async fn serve(config: Config, extras: &Extras) -> Result<(), RunError> {
@@ -103,7 +104,7 @@ fn console(config: &Config, server: &Server, clock: Arc<dyn Clock>) -> Arc<Conso
     let console = Arc::new(Console::new(server.board(), clock, config.console_password.clone()));
     let (connected, running, administrator) =
         (Arc::clone(&console), server.running(), server.administrator());
-    drop(tokio::spawn(async move {
+    drop(task::spawn(async move {
         running.await;
         connected.connect(administrator);
     }));

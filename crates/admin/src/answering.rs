@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::time::timeout;
 
-use super::json::{read_request, reply_line};
+use beanpole_json::{decode_request, encode_reply};
 use beanpole_protocol::admin::{
     AccessRequest, Administrator, FilesRequest, MESSAGE_BYTES_MAX, REQUEST_LIMIT, Reply, Request,
 };
@@ -48,7 +48,9 @@ pub async fn answer_all(
 ///
 /// The connection has failed.
 pub async fn write_reply(stream: &mut (impl AsyncWrite + Unpin), reply: &Reply) -> io::Result<()> {
-    stream.write_all(&reply_line(reply)?).await?;
+    let mut line = encode_reply(reply)?;
+    line.push(b'\n');
+    stream.write_all(&line).await?;
     stream.flush().await
 }
 
@@ -89,7 +91,7 @@ fn logged(request: &Request) -> String {
 }
 
 async fn answer(line: &[u8], administrator: &dyn Administrator, caller: &str) -> Reply {
-    let request = match read_request(line) {
+    let request = match decode_request(line) {
         Ok(request) => request,
         Err(error) => return Reply::refused(format!("invalid request: {error}")),
     };

@@ -8,8 +8,8 @@ use socket2::SockAddr;
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
 
-use super::json::{read_reply, request_line};
 use super::socket::too_long;
+use beanpole_json::{decode_reply, encode_request};
 use beanpole_protocol::admin::{MESSAGE_BYTES_MAX, REQUEST_LIMIT, Reply, Request, SOCKET_NAME};
 
 /// After [`REQUEST_LIMIT`], a member has this much more time to answer that the request took too long.
@@ -98,7 +98,7 @@ async fn ask_at(path: PathBuf, request: &Request) -> Result<Reply, AskError> {
     let line = exchange(&mut stream, request)
         .await
         .map_err(|source| AskError::Broken { path: path.clone(), source })?;
-    read_reply(&line).map_err(|source| AskError::NotUnderstood { path, source })
+    decode_reply(&line).map_err(|source| AskError::NotUnderstood { path, source })
 }
 
 /// Sends the request and reads the line that comes back.
@@ -106,7 +106,9 @@ pub(super) async fn exchange(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     request: &Request,
 ) -> io::Result<Vec<u8>> {
-    stream.write_all(&request_line(request)?).await?;
+    let mut line = encode_request(request)?;
+    line.push(b'\n');
+    stream.write_all(&line).await?;
     read_line(stream).await
 }
 

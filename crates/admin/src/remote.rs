@@ -12,7 +12,7 @@ use tokio::sync::Mutex;
 use tokio::time::timeout;
 
 use super::ask::{AskError, exchange, limit_of, read_line};
-use super::json::read_reply;
+use beanpole_json::decode_reply;
 use beanpole_protocol::Credentials;
 use beanpole_protocol::admin::{Reply, Request};
 use beanpole_system::endpoint::{Endpoint, Unreached};
@@ -71,7 +71,7 @@ impl Remote {
             Err(_) => return Err(AskError::TimedOut { path, limit }),
         };
         *open = Some((address, stream));
-        read_reply(&line).map_err(|source| AskError::NotUnderstood { path, source })
+        decode_reply(&line).map_err(|source| AskError::NotUnderstood { path, source })
     }
 
     /// A connection with the reply to its token. A member that lags may not know a token yet, so one that accepts it
@@ -95,7 +95,7 @@ impl Remote {
     async fn authenticate(&self, mut stream: Stream, address: &str) -> io::Result<(Stream, Reply)> {
         self.tls.dial(&mut stream, address).await?;
         stream.write_all(&self.credentials.line()).await?;
-        let reply = read_reply(&read_line(&mut stream).await?).map_err(|_| {
+        let reply = decode_reply(&read_line(&mut stream).await?).map_err(|_| {
             io::Error::other("this is not the member port of a server with remote administration")
         })?;
         Ok((stream, reply))

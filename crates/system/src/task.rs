@@ -1,16 +1,20 @@
 //! Starts tasks. All tasks of a member, an agent and a client start here, so that the simulation can freeze and kill
 //! them with their process.
+//!
+//! tokio gets every future as a trait object, because it would otherwise be compiled again for each type of future.
 
+use std::pin::{Pin, pin};
+
+use tokio::runtime::Runtime;
 use tokio::task::{AbortHandle, JoinHandle, JoinSet};
 
 use crate::simulated::world;
 
+type Boxed<T> = Pin<Box<dyn Future<Output = T> + Send>>;
+
 /// Like [`tokio::spawn`].
 pub fn spawn<T: Send + 'static>(task: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
-    match world() {
-        None => tokio::spawn(task),
-        Some(_) => tokio::spawn(adopted(task)),
-    }
+    tokio::spawn(adopted(Box::pin(task)))
 }
 
 /// Like [`JoinSet::spawn`].
@@ -18,14 +22,12 @@ pub fn spawn_in<T: Send + 'static>(
     set: &mut JoinSet<T>,
     task: impl Future<Output = T> + Send + 'static,
 ) -> AbortHandle {
-    match world() {
-        None => set.spawn(task),
-        Some(_) => set.spawn(adopted(task)),
-    }
+    set.spawn(adopted(Box::pin(task)))
 }
 
 /// Like [`tokio::task::spawn_blocking`], for work that waits for the disk.
 pub fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
+    let work: Box<dyn FnOnce() -> T + Send> = Box::new(work);
     let Some(world) = world() else { return tokio::task::spawn_blocking(work) };
     let disk_time = world.disk_time();
     spawn(async move {
@@ -34,20 +36,31 @@ pub fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) ->
     })
 }
 
+/// Like [`Runtime::block_on`].
+pub fn block_on<T>(runtime: &Runtime, task: impl Future<Output = T>) -> T {
+    let mut output = None;
+    drive(runtime, pin!(async { output = Some(task.await) }));
+    output.expect("the task has completed")
+}
+
+/// Not generic, so the scheduler's loop is compiled here, with full optimization, whichever crate calls it.
+#[inline(never)]
+fn drive(runtime: &Runtime, task: Pin<&mut dyn Future<Output = ()>>) {
+    runtime.block_on(task);
+}
+
 #[cfg(not(beanpole_sim))]
-fn adopted<F>(task: F) -> F {
+fn adopted<T>(task: Boxed<T>) -> Boxed<T> {
     task
 }
 
 #[cfg(beanpole_sim)]
-fn adopted<T: Send + 'static>(
-    task: impl Future<Output = T> + Send + 'static,
-) -> impl Future<Output = T> {
+fn adopted<T: Send + 'static>(task: Boxed<T>) -> Boxed<T> {
+    let Some(world) = world() else { return task };
     let (sender, mut receiver) = tokio::sync::oneshot::channel();
-    let world = world().expect("the caller has checked");
     let adopted = world.adopt(Box::pin(async move { drop(sender.send(task.await)) }));
-    async move {
+    Box::pin(async move {
         adopted.await;
         receiver.try_recv().expect("the task has sent its result")
-    }
+    })
 }

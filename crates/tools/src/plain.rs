@@ -13,6 +13,7 @@ use tokio::runtime::Runtime;
 
 use beanpole_client::Security;
 use beanpole_protocol::{AUTHORIZED, Command, Credentials, DENIED, Reply, ReplyDecoder, TubeName};
+use beanpole_system::task;
 use beanpole_tls::Tls;
 
 /// How much is read at once, bytes.
@@ -109,7 +110,7 @@ fn wait<T>(
     limit: Duration,
     work: impl Future<Output = io::Result<T>>,
 ) -> io::Result<T> {
-    runtime.block_on(async { tokio::time::timeout(limit, work).await? })
+    task::block_on(runtime, async { tokio::time::timeout(limit, work).await? })
 }
 
 /// A blocking connection to a client port.

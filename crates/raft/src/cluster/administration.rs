@@ -83,10 +83,10 @@ impl Cluster {
     /// Asks all members for their usage. Those that are unreachable or older than 0.3.0 are left out.
     async fn usage(&self) -> Reply {
         let ask = async |(member, address): (u64, String)| {
-            let body = serde_json::to_vec(&Request::Usage).ok()?;
+            let body = beanpole_json::encode_request(&Request::Usage).ok()?;
             let asked = self.links.ask((member, &address), Purpose::Control, kind::ADMIN, body);
             let answer = timeout(STATUS_LIMIT, asked).await.ok()??;
-            match serde_json::from_slice(&answer.body) {
+            match beanpole_json::decode_reply(&answer.body) {
                 Ok(Reply::Usage { members }) if answer.kind == kind::ADMIN => {
                     members.first().copied()
                 }
@@ -144,7 +144,7 @@ impl Cluster {
     /// Answers a request that another member has passed on. `None` if it cannot be read, or this
     /// member does not lead.
     pub(super) async fn serve_admin(self: &Arc<Self>, body: &[u8]) -> Option<Vec<u8>> {
-        let reply = match serde_json::from_slice(body).ok()? {
+        let reply = match beanpole_json::decode_request(body).ok()? {
             Request::Status => Reply::Status(self.own_status()),
             Request::Usage => Reply::Usage { members: vec![self.own_usage()] },
             Request::Findings => Reply::Findings(self.findings().await),
@@ -155,7 +155,7 @@ impl Cluster {
                 changed => changed.unwrap_or_else(Reply::from),
             },
         };
-        serde_json::to_vec(&reply).ok()
+        beanpole_json::encode_reply(&reply).ok()
     }
 
     pub(super) async fn forward_to_leader(
@@ -170,7 +170,7 @@ impl Cluster {
             true => Refusal::LeaderSilent(leader),
             false => Refusal::Uncertain,
         };
-        let body = serde_json::to_vec(request).map_err(|_| silent())?;
+        let body = beanpole_json::encode_request(request).map_err(|_| silent())?;
         let answer = match request {
             // Over a pooled link: where members are far apart, opening one takes longer than the
             // limit.
@@ -188,7 +188,7 @@ impl Cluster {
         if answer.kind != kind::ADMIN {
             return Err(Refusal::Moved);
         }
-        serde_json::from_slice(&answer.body).map_err(|_| silent())
+        beanpole_json::decode_reply(&answer.body).map_err(|_| silent())
     }
 
     /// Carries out a change as the leader, and finishes it even if the caller gives up.

@@ -112,9 +112,10 @@ impl Cluster {
 
     /// True if `third` answers, and its newest configuration has no majority without this member.
     async fn is_needed_by(&self, (third, address): &(u64, String)) -> bool {
-        let body = serde_json::to_vec(&Request::Status).unwrap_or_default();
+        let body = beanpole_json::encode_request(&Request::Status).unwrap_or_default();
         let answer = ask_frame(self, (*third, address), kind::ADMIN, &body, DIAL_LIMIT).await;
-        let Some(Ok(Reply::Status(status))) = answer.map(|it| serde_json::from_slice(&it.body))
+        let Some(Ok(Reply::Status(status))) =
+            answer.map(|it| beanpole_json::decode_reply(&it.body))
         else {
             return false;
         };

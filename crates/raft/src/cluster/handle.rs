@@ -66,14 +66,18 @@ impl Administration {
     }
 
     /// Refuses a request of this level while a member that may lead runs an older version.
-    pub async fn require_members(&self, needed: Level) -> Result<(), Refusal> {
-        self.cluster.require_members(needed).await
+    pub fn require_members(&self, needed: Level) -> BoxFuture<'_, Result<(), Refusal>> {
+        Box::pin(self.cluster.require_members(needed))
+    }
+
+    fn correct_address(&self) -> BoxFuture<'_, ()> {
+        Box::pin(self.cluster.correct_address())
     }
 
     /// Ends the time in which a single server can be downgraded, because it becomes a cluster.
     /// It also stores this member's address, which a converted single server does not have yet.
     pub async fn prepare_to_invite(&self) {
-        self.cluster.correct_address().await;
+        self.correct_address().await;
         let store = Arc::clone(&self.cluster.store);
         if self.cluster.others().is_empty()
             && let Ok(Err(error)) = task::blocking(move || store.raise_level(Level::NEWEST)).await

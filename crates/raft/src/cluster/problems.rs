@@ -60,13 +60,13 @@ impl Cluster {
 
     /// `None` if the member is too old, or unreachable, which this member's own findings show.
     async fn findings_of(&self, member: u64, address: &str) -> Option<Findings> {
-        let body = serde_json::to_vec(&Request::Findings).ok()?;
+        let body = beanpole_json::encode_request(&Request::Findings).ok()?;
         // A link of its own, because pings and reads must not wait behind this request.
         let dialled =
             tokio::time::timeout(DIAL_LIMIT, self.dial(member, address, Purpose::Control));
         let mut caller = Caller::new(dialled.await.ok()?.ok()?);
         match caller.call(kind::ADMIN, &body, ANSWER_LIMIT).await {
-            Ok(answer) => match serde_json::from_slice(&answer.body) {
+            Ok(answer) => match beanpole_json::decode_reply(&answer.body) {
                 Ok(Reply::Findings(findings)) => Some(findings),
                 _ => None,
             },

@@ -91,7 +91,7 @@ pub(super) fn changed(
         return Err(RulesError::TooMany);
     }
     let reply = told(others().chain([(&pattern, &rules)]));
-    let length = beanpole_admin::reply_line(&reply).map_or(usize::MAX, |line| line.len());
+    let length = beanpole_json::encode_reply(&reply).map_or(usize::MAX, |json| json.len() + 1);
     if length as u64 > MESSAGE_BYTES_MAX {
         return Err(RulesError::TooLong);
     }

@@ -10,6 +10,7 @@ use super::copy::Target;
 use super::error::BackupError;
 use beanpole_admin::AtMember;
 use beanpole_protocol::admin::{FilePiece, FilesReply, FilesRequest, Reply, Request};
+use beanpole_system::task;
 
 /// Sends requests from blocking code. A remote connection belongs to the one runtime.
 pub(super) struct Asker<'a> {
@@ -20,7 +21,7 @@ pub(super) struct Asker<'a> {
 impl Asker<'_> {
     /// Any reply but a refusal.
     pub(super) fn ask(&self, request: &Request) -> Result<Reply, BackupError> {
-        match self.runtime.block_on(self.member.ask(request))? {
+        match task::block_on(&self.runtime, self.member.ask(request))? {
             Reply::Refused { reason, .. } => Err(BackupError::Refused(reason)),
             reply => Ok(reply),
         }

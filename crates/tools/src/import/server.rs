@@ -8,6 +8,7 @@ use std::sync::Arc;
 use beanpole_binlog::{Job, Log, State, Survey};
 use beanpole_client::{Client, Command, Options, Pending, PutKey, Request, Session, TubeName};
 use beanpole_system::clock::Clock;
+use beanpole_system::task;
 
 use super::ImportError;
 use super::journal::Journal;
@@ -35,7 +36,7 @@ pub(super) fn put(
     let journal = Journal::open(&ports.name, log, survey, Arc::clone(clock))?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(ImportError::Runtime)?;
-    runtime.block_on(async {
+    task::block_on(&runtime, async {
         let client = Client::connect_with(&ports.addresses, Options::default(), ports.security())?;
         let jobs = log.jobs(survey, true);
         let mut target =

@@ -28,6 +28,7 @@ use beanpole_admin::{AtMember, Client, RequestError};
 use beanpole_config::ConfigError;
 use beanpole_protocol::admin::{ClusterStatus, RefusedPuts, Reply};
 use beanpole_system::clock::{Clock, SystemClock};
+use beanpole_system::task;
 
 /// How often keys are looked at.
 const KEYS_EVERY: Duration = Duration::from_millis(100);
@@ -131,11 +132,11 @@ fn ask(ports: &ClientPorts, member: Option<AtMember>, every: Duration, looks: &S
     let mut asker = None;
     loop {
         // An older release does not report waits.
-        let waits = member.as_ref().and_then(|it| runtime.block_on(it.waits()).ok());
+        let waits = member.as_ref().and_then(|it| task::block_on(&runtime, it.waits()).ok());
         let mut figures = look(&mut asker, ports, &clock, &waits.unwrap_or_default());
-        let status = member.as_ref().map(|it| runtime.block_on(it.status()));
+        let status = member.as_ref().map(|it| task::block_on(&runtime, it.status()));
         if let (Ok(figures), Some(member)) = (&mut figures, &member) {
-            figures.refused = runtime.block_on(refused(member));
+            figures.refused = task::block_on(&runtime, refused(member));
         }
         if looks.send(Look { figures, status }).is_err() {
             return;
