@@ -22,6 +22,10 @@ pub use machine::{Machine, resident_bytes};
 /// the allocator keeps.
 pub const PROCESS_BYTES: u64 = 48 << 20;
 
+/// Hot jobs give way when the resident size comes this close to the budget, bytes. Waiting until it exceeds the budget
+/// would be too late, because the allocator reuses freed memory but rarely returns it.
+const HEADROOM_BYTES: u64 = 12 << 20;
+
 /// The smallest allowed budget, bytes.
 pub const BUDGET_FLOOR_BYTES: u64 = 96 << 20;
 
@@ -94,7 +98,7 @@ pub struct Memory {
     is_careful: AtomicBool,
     /// Whether another member cannot move jobs to run files as fast as they come.
     is_pressed: AtomicBool,
-    /// By how much the resident memory exceeds the budget, bytes.
+    /// By how much the resident memory exceeds the budget less [`HEADROOM_BYTES`], bytes.
     overrun: AtomicU64,
     /// The number of connections whose puts wait for memory.
     waiting: AtomicUsize,
@@ -258,8 +262,12 @@ impl Memory {
             None => resident_bytes().unwrap_or_default(),
             Some(world) => world.resident_bytes(),
         };
-        self.overrun.store(resident.saturating_sub(self.budget), Ordering::Relaxed);
+        self.set_resident(resident);
         resident
+    }
+
+    fn set_resident(&self, bytes: u64) {
+        self.overrun.store(bytes.saturating_sub(self.budget - HEADROOM_BYTES), Ordering::Relaxed);
     }
 
     /// Sets whether jobs should take up only half of their memory.
@@ -284,8 +292,8 @@ impl Memory {
         jobs <= self.beside_tables(self.jobs_limit() / 2)
     }
 
-    /// By how much hot jobs should stay below their limit, bytes: as much as connections or the
-    /// whole process exceed theirs, at most half.
+    /// By how much hot jobs should stay below their limit, bytes: as much as connections exceed
+    /// theirs or the process lacks headroom, at most half.
     pub fn squeeze(&self) -> u64 {
         let most = self.hot.limit / 2;
         if self.is_careful.load(Ordering::Relaxed) {
@@ -322,6 +330,15 @@ impl Memory {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn hot_jobs_give_way_before_the_budget_is_reached() {
+        let memory = Memory::new(96 << 20, true);
+        for (resident_mib, squeeze) in [(84, 0), (90, 6 << 20), (200, memory.hot.limit / 2)] {
+            memory.set_resident(resident_mib << 20);
+            assert_eq!(memory.squeeze(), squeeze, "{resident_mib} MiB");
+        }
+    }
 
     #[test]
     fn the_shares_and_the_process_are_the_budget() {
