@@ -1,7 +1,7 @@
-//! Without a data directory, the log is in memory, and must not grow there.
+//! The memory of a server that has few jobs.
 
-use super::process::resident_bytes;
-use crate::support::{Client, PATIENCE, Server, Target, alone};
+use super::process::{anonymous_bytes, resident_bytes};
+use crate::support::{Client, PATIENCE, Server, ServerOptions, Target, alone};
 
 /// The bodies of the jobs that exist at one time, bytes.
 const BACKLOG_BYTES: usize = 500_000;
@@ -28,6 +28,18 @@ fn put_and_delete(client: &mut Client, body_bytes: usize) {
     }
 }
 
+/// Below the 20 MiB that the statistics of sled or openraft would each take.
+#[test]
+fn an_empty_server_needs_little_memory() {
+    let scratch = tempfile::tempdir().expect("a temporary directory");
+    let options = ServerOptions { data: Some(scratch.path().join("data")), ..Default::default() };
+    let mut server = Server::start(Target::Beanpole, options);
+    put_and_delete(&mut server.connect(), 50_000);
+    let bytes = anonymous_bytes(server.pid());
+    assert!(bytes < 20 << 20, "{bytes}");
+}
+
+/// Without a data directory, the log is in memory.
 #[test]
 #[ignore = "long: .ci/run long"]
 fn memory_does_not_grow_with_the_jobs_that_went_through() {

@@ -20,8 +20,17 @@ pub(super) fn processor_time(pid: u32) -> Duration {
 
 /// Memory in use, bytes.
 pub(super) fn resident_bytes(pid: u32) -> u64 {
+    status_bytes(pid, "VmRSS:")
+}
+
+/// Memory in use without the program's code, bytes.
+pub(super) fn anonymous_bytes(pid: u32) -> u64 {
+    status_bytes(pid, "RssAnon:")
+}
+
+fn status_bytes(pid: u32, field: &str) -> u64 {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).expect("the process runs");
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).expect("proc(5) has it");
+    let line = status.lines().find_map(|line| line.strip_prefix(field)).expect("proc(5) has it");
     let kib: u64 = line.trim().trim_end_matches(" kB").parse().expect("a number");
     kib << 10
 }
