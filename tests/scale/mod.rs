@@ -28,20 +28,22 @@ const CPU_MIN: Duration = Duration::from_millis(50);
 fn bulk_work_scales_linearly_within_the_memory_budget() {
     let _alone = alone();
     let jobs: u64 = number_from_environment("BEANPOLE_JOBS").unwrap_or(1_000_000);
-    let (small, large) = (scenario::run(jobs / 10), scenario::run(jobs));
+    // The smaller size runs before and after the larger one, because the machine's speed drifts.
+    let [small, large, again] = [jobs / 10, jobs, jobs / 10].map(scenario::run);
     let mut table = format!(
         "| Step | CPU s, {} jobs | CPU s, {jobs} jobs | Ratio | Peak MiB of {BUDGET_MIB} | Longest wait, ms |\n\
          |---|---|---|---|---|---|\n",
         jobs / 10
     );
     let mut failed = Vec::new();
-    for ((step, small), (_, large)) in small.iter().zip(&large) {
-        let ratio = large.cpu.div_duration_f64(small.cpu.max(CPU_MIN));
-        let peak = small.peak_bytes.max(large.peak_bytes).div_ceil(1 << 20);
-        let wait = small.longest_wait.max(large.longest_wait);
+    for (((step, small), (_, large)), (_, again)) in small.iter().zip(&large).zip(&again) {
+        let small_cpu = (small.cpu + again.cpu) / 2;
+        let ratio = large.cpu.div_duration_f64(small_cpu.max(CPU_MIN));
+        let peak = small.peak_bytes.max(large.peak_bytes).max(again.peak_bytes).div_ceil(1 << 20);
+        let wait = small.longest_wait.max(large.longest_wait).max(again.longest_wait);
         let is_slow = wait > Some(WAIT_MAX);
         let wait = wait.map_or("-".to_owned(), |wait| wait.as_millis().to_string());
-        let (small, large) = (small.cpu.as_secs_f64(), large.cpu.as_secs_f64());
+        let (small, large) = (small_cpu.as_secs_f64(), large.cpu.as_secs_f64());
         table += &format!(
             "| {step:28} | {small:6.2} | {large:6.2} | {ratio:5.1} | {peak:4} | {wait:>5} |\n"
         );
