@@ -10,7 +10,8 @@ use anyhow::{Context, Result, bail, ensure};
 const RELEASED: &str = "af7effba0ab5202d3b6c46f46bc2851aa8e5a8b1";
 
 /// Gives the released commit the profiles of this checkout, so that compiled dependencies can be reused.
-const PROFILES: [(&str, &str); 4] = [
+const PROFILES: [(&str, &str); 5] = [
+    ("CARGO_PROFILE_RELEASE_OPT_LEVEL", "2"),
     ("CARGO_PROFILE_RELEASE_LTO", "false"),
     ("CARGO_PROFILE_RELEASE_DEBUG", "false"),
     ("CARGO_PROFILE_RELEASE_CODEGEN_UNITS", "1"),
