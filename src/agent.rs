@@ -81,9 +81,7 @@ pub(crate) fn run_with(
     let variable = metrics.map(|address| ("BEANPOLE_METRICS".into(), address));
     let metrics = metrics_of_server(arguments.metrics.clone(), variable.into_iter(), None)?;
     open_files::raise_limit();
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
+    let runtime = task::runtime()
         .map_err(|source| AgentError::System { what: "start the runtime", source })?;
     task::block_on(&runtime, serve(arguments, metrics, profile))
 }

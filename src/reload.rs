@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::signal::unix::SignalKind;
-use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use crate::signals::Signals;
@@ -98,7 +97,7 @@ impl Watched {
     async fn check(&mut self, is_asked: bool) {
         let (what, reload) = (self.what, Arc::clone(&self.reload));
         // The disk may hang.
-        let Ok(read) = spawn_blocking(move || reload()).await else { return };
+        let Ok(read) = task::blocking(move || reload()).await else { return };
         FAILED.lock().insert(self.label, read.is_err());
         match &read {
             Ok(true) => tracing::info!(target: "beanpole", "reloaded the {what}"),

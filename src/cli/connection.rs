@@ -269,7 +269,7 @@ pub(crate) fn read_token(path: &Path) -> Result<Credentials, FileError> {
 
 /// Runs the requests of a command.
 pub(crate) fn block_on<T>(requests: impl Future<Output = T>) -> T {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = task::runtime();
     task::block_on(&runtime.expect("a new process has the descriptors for a runtime"), requests)
 }
 

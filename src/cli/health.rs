@@ -82,7 +82,7 @@ pub fn ask(
     let address = metrics_of_server(arguments.metrics.clone(), variables, config)?
         .ok_or(HealthError::NoAddress)?;
     let path = if arguments.ready { "/readyz" } else { "/livez" };
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = task::runtime();
     let answered = runtime.and_then(|runtime| {
         task::block_on(&runtime, async { timeout(ANSWER_LIMIT, get(&address, path)).await? })
     });

@@ -57,7 +57,7 @@ struct Listed<'a> {
 pub fn run(arguments: &DemoArguments) -> Result<(), DemoError> {
     let failed = |source| DemoError::Io { action: "run in", path: arguments.dir.clone(), source };
     // This thread starts the members, and must not end before them: the kernel would kill them.
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = task::runtime();
     task::block_on(&runtime.map_err(failed)?, async {
         let stop = [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()];
         let mut signals = Signals::new(&stop).map_err(failed)?;

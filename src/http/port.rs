@@ -86,7 +86,7 @@ impl MetricsPort {
         tls: Option<TlsConfig>,
         console: Option<Arc<Console>>,
     ) -> io::Result<()> {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let runtime = task::runtime()?;
         let address = self.address;
         let listener = {
             let _entered = runtime.enter();

@@ -45,10 +45,7 @@ pub fn run(config: Config) -> Result<(), RunError> {
 /// As [`run`].
 pub(crate) fn run_with(config: Config, extras: &Extras) -> Result<(), RunError> {
     open_files::raise_limit();
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .map_err(RunError::cannot("start the runtime"))?;
+    let runtime = task::runtime().map_err(RunError::cannot("start the runtime"))?;
     task::block_on(&runtime, serve(config, extras))
 }
 

@@ -3,9 +3,10 @@
 //!
 //! tokio gets every future as a trait object, because it would otherwise be compiled again for each type of future.
 
+use std::io;
 use std::pin::{Pin, pin};
 
-use tokio::runtime::Runtime;
+use tokio::runtime::{Builder, Runtime};
 use tokio::task::{AbortHandle, JoinHandle, JoinSet};
 
 use crate::simulated::world;
@@ -34,6 +35,15 @@ pub fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) ->
         disk_time.await;
         work()
     })
+}
+
+/// A single-threaded runtime with I/O and timers.
+///
+/// # Errors
+///
+/// The process has no file descriptors left.
+pub fn runtime() -> io::Result<Runtime> {
+    Builder::new_current_thread().enable_all().build()
 }
 
 /// Like [`Runtime::block_on`].

@@ -60,7 +60,7 @@ struct Encrypted {
 
 impl Encrypted {
     fn open(socket: TcpStream, address: &str, tls: &Tls, limit: Duration) -> io::Result<Self> {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let runtime = task::runtime()?;
         socket.set_nonblocking(true)?;
         let stream = wait(&runtime, limit, async {
             let mut stream = tokio::net::TcpStream::from_std(socket)?.into();

@@ -14,6 +14,7 @@ use beanpole_datadir::{CheckpointFiles, OpenFile};
 use beanpole_protocol::admin::{CheckpointRequest, NewestCheckpoint, Reply, Request};
 use beanpole_system::clock::{Clock, SystemClock};
 use beanpole_system::disk::{Disk, RealDisk};
+use beanpole_system::task;
 
 /// How often a member is asked for the same checkpoint. It answers after 10 s at the latest.
 const ASKED_MAX: u32 = 1000;
@@ -41,7 +42,7 @@ pub(super) fn make(
     out: &mut dyn Write,
 ) -> Result<BackupNote, BackupError> {
     let disk: Arc<dyn Disk> = Arc::new(RealDisk);
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = task::runtime();
     let asker = Asker { member, runtime: runtime.map_err(failed("start a runtime for", to))? };
     let wall_ms = || SystemClock::new(None).wall_nanos() / 1_000_000;
     let began_at_ms = wall_ms();

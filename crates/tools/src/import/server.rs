@@ -34,7 +34,7 @@ pub(super) fn put(
     clock: &Arc<dyn Clock>,
 ) -> Result<u64, ImportError> {
     let journal = Journal::open(&ports.name, log, survey, Arc::clone(clock))?;
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = task::runtime();
     let runtime = runtime.map_err(ImportError::Runtime)?;
     task::block_on(&runtime, async {
         let client = Client::connect_with(&ports.addresses, Options::default(), ports.security())?;

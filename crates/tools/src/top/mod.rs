@@ -126,7 +126,7 @@ fn print_json(address: &str, look: Look, out: &mut impl Write) -> Result<(), Top
 /// Asks the server again and again.
 fn ask(ports: &ClientPorts, member: Option<AtMember>, every: Duration, looks: &SyncSender<Look>) {
     let clock = SystemClock::new(None);
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = task::runtime();
     let runtime = runtime.expect("a runtime without threads can be made");
     let member = member.map(|member| Client(AtMember { limit: Some(ADMIN_LIMIT), ..member }));
     let mut asker = None;
