@@ -148,7 +148,7 @@ fn history_text(HistoryStatus { starts, checkpoints }: &HistoryStatus) -> String
     let start = |start: &StartStatus| {
         let ended = match start.stopped_at_ms {
             Some(at) => format!("stopped {}", utc(at)),
-            None if Some(start.incarnation) == last => "runs".to_owned(),
+            None if Some(start.incarnation) == last => "running".to_owned(),
             None => "killed or crashed".to_owned(),
         };
         let torn = start.torn_bytes.to_string();
@@ -387,7 +387,7 @@ downgraded";
 START  AT (UTC)             FROM CHECKPOINT  TORN BYTES  END
 1      2026-09-21 14:14:20  -                0           stopped 2026-09-21 14:14:30
 2      2026-09-21 14:15:20  900              0           killed or crashed
-4      2026-09-21 14:17:20  900              0           runs
+4      2026-09-21 14:17:20  900              0           running
 
 CHECKPOINT  AT (UTC)             JOBS  MIB  SECONDS
 900         2026-09-21 14:13:20  12    3.0  1.2
