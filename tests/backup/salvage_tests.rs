@@ -3,12 +3,10 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::thread;
-use std::time::Duration;
 
 use super::{run, run_well};
 use crate::import::scene::server;
-use crate::support::{Client, PATIENCE, Target, now};
+use crate::support::{Client, PATIENCE, Target, wait_until};
 
 /// Some jobs of this length fill a segment of 1 MiB.
 const LONG_BYTES: usize = 60_000;
@@ -53,11 +51,7 @@ fn killed_server_with_cold_jobs(scratch: &Path) -> PathBuf {
     checkpoint(&data, 1);
     put(&mut client, "the last");
     checkpoint(&data, 2);
-    let deadline = now() + PATIENCE;
-    while data.join("wal/log-1").exists() {
-        assert!(now() < deadline, "the log is not purged: {}", server.log());
-        thread::sleep(Duration::from_millis(5));
-    }
+    wait_until("the log is purged", || !data.join("wal/log-1").exists());
     server.kill();
     data
 }

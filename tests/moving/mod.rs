@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use tokio::runtime::Runtime;
 use tokio::task::JoinSet;
 
-use crate::support::{Cluster, PATIENCE, alone, cluster_of, now};
+use crate::support::{Cluster, alone, cluster_of, now, wait_until};
 
 /// The longest pause, on a machine that is busy with other tests.
 const LONGEST_PAUSE: Duration = Duration::from_secs(5);
@@ -221,13 +221,5 @@ fn heal(cluster: &mut Cluster, member: usize, harm: Harm) {
             cluster.wait_serving(member);
         }
         Harm::Freeze => cluster.thaw(member),
-    }
-}
-
-fn wait_until(what: &str, is_so: impl Fn() -> bool) {
-    let deadline = now() + 4 * PATIENCE;
-    while !is_so() {
-        assert!(now() < deadline, "it does not come to this: {what}");
-        std::thread::sleep(Duration::from_millis(5));
     }
 }

@@ -27,4 +27,4 @@ pub(crate) use log::wait_for_log;
 pub(crate) use machine::{Machine, PORT_OFFSETS};
 pub(crate) use missing::{left_out, number_from_environment};
 pub(crate) use server::{Ended, Target, run_to_end};
-pub(crate) use time::now;
+pub(crate) use time::{now, wait_until};
