@@ -105,7 +105,6 @@ fn an_unpacked_archive_is_a_backup() {
 
 #[test]
 fn without_a_majority_a_backup_is_refused_unless_it_may_be_stale() {
-    let _alone = alone();
     let scratch = tempfile::tempdir().expect("a temporary directory can be made");
     let backup = scratch.path().join("backup");
     let mut cluster = cluster_of(2);

@@ -120,7 +120,6 @@ fn a_member_whose_disk_is_slow_goes_on() {
 
 #[test]
 fn a_member_whose_disk_is_full_has_room_again_when_healed() {
-    let _alone = alone();
     suffer(Kind::FullDisk, Target::Follower, with_disks(), |cluster, installed| {
         let disk = cluster.disk(only(installed)).expect("it has one");
         let refused = std::fs::write(disk.path().join("more"), vec![1; 1 << 16]);

@@ -39,7 +39,6 @@ fn a_leader_that_is_restarted_is_another_process() {
 
 #[test]
 fn all_that_are_frozen_answer_nobody() {
-    let _alone = alone();
     suffer_plainly(Kind::Freeze, Target::All, |cluster, installed| {
         for member in hurt(installed) {
             assert!(cluster.is_running(member) && cluster.status(member).is_err());

@@ -26,7 +26,6 @@ fn expect_it_deposed(cluster: &mut Cluster, installed: &Installed) {
 
 #[test]
 fn a_leader_that_hears_nobody_or_is_not_heard_is_deposed() {
-    let _alone = alone();
     suffer(Kind::CutOneWay, Target::Leader, cabled(), expect_it_deposed);
 }
 
@@ -43,7 +42,6 @@ fn a_leader_that_is_cut_off_is_deposed() {
 
 #[test]
 fn a_fault_names_the_two_members_that_do_not_hear_each_other() {
-    let _alone = alone();
     suffer(Kind::CutTwoWays, Target::Follower, cabled(), |_, installed| {
         assert_eq!(installed.members.len(), 2, "{installed:?}");
     });
@@ -51,7 +49,6 @@ fn a_fault_names_the_two_members_that_do_not_hear_each_other() {
 
 #[test]
 fn a_leader_that_refuses_one_member_and_is_heard_by_another_goes_on_leading() {
-    let _alone = alone();
     suffer(Kind::Refuse, Target::Leader, cabled(), |cluster, installed| {
         let leader = cluster.leader();
         let term = |cluster: &Cluster| cluster.status(leader).map(|it| it.term);

@@ -6,7 +6,7 @@ use std::process::Command;
 use serde_json::{Value, json};
 
 use crate::import::scene::server;
-use crate::support::{Ended, Target, alone, cluster_command, cluster_of, run_to_end};
+use crate::support::{Ended, Target, cluster_command, cluster_of, run_to_end};
 
 /// Runs a command in `dir`, which is also its state directory.
 fn run(dir: &Path, line: &str) -> Ended {
@@ -175,7 +175,6 @@ fn recover_and_certificates_print_json() {
 
 #[test]
 fn remove_warns_when_one_more_failure_would_stop_the_cluster() {
-    let _alone = alone();
     let mut cluster = cluster_of(4);
     cluster.wait_in_step();
     for (member, is_fragile) in [("4", false), ("3", true)] {

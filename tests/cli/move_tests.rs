@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
 use super::for_both;
-use crate::support::{Client, Ended, Server, ServerOptions, Target, alone, cluster_of, run_to_end};
+use crate::support::{Client, Ended, Server, ServerOptions, Target, cluster_of, run_to_end};
 
 /// How many jobs are put while others are moved.
 const JOBS: usize = 200;
@@ -67,7 +67,6 @@ fn a_server_is_not_moved_to_itself() {
 
 #[test]
 fn a_cluster_is_not_moved_to_itself() {
-    let _alone = alone();
     let cluster = cluster_of(2);
     cluster.client(0).put("0 0 60", b"stays").expect("the member serves");
     let [from, to] = [0, 1].map(|member| cluster.address(member).to_string());

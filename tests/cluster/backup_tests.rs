@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use crate::support::{PATIENCE, alone, cluster_of};
+use crate::support::{PATIENCE, cluster_of};
 
 /// The puts between the two copies. There are several, so that a member that used old numbers again would not
 /// answer some commands.
@@ -16,7 +16,6 @@ pub(super) fn copy(from: &Path, to: &Path) {
 
 #[test]
 fn each_member_of_a_restored_cluster_answers_its_first_command() {
-    let _alone = alone();
     let backup = tempfile::tempdir().expect("a temporary directory can be made");
     let mut cluster = cluster_of(3);
     for member in [0, 1] {

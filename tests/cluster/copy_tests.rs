@@ -7,9 +7,7 @@ use tempfile::TempDir;
 
 use super::backup_tests::copy;
 use super::scene::{Keepers, lead};
-use crate::support::{
-    Cluster, PATIENCE, alone, cluster_command, cluster_of, run_to_end, wait_for_log,
-};
+use crate::support::{Cluster, PATIENCE, cluster_command, cluster_of, run_to_end, wait_for_log};
 
 const EXPELLED: i32 = 78;
 const ROLLED_BACK: &str = "member 3 must not vote: its data directory was rolled back";
@@ -44,7 +42,6 @@ fn expect_exit(cluster: &mut Cluster, member: usize, reason: &str) {
 
 #[test]
 fn a_rolled_back_member_exits_at_every_start_until_it_is_replaced() {
-    let _alone = alone();
     let mut cluster = cluster_of(3);
     let snapshot = snapshot(&mut cluster);
     // Without the second member, the put needs the acknowledgement of the third.
@@ -69,7 +66,6 @@ fn a_rolled_back_member_exits_at_every_start_until_it_is_replaced() {
 
 #[test]
 fn a_rolled_back_member_does_not_help_to_elect_a_leader() {
-    let _alone = alone();
     let mut cluster = cluster_of(3);
     let snapshot = snapshot(&mut cluster);
     cluster.kill(1);
@@ -89,7 +85,6 @@ fn a_rolled_back_member_does_not_help_to_elect_a_leader() {
 
 #[test]
 fn a_clone_exits_and_the_original_keeps_its_clients() {
-    let _alone = alone();
     let mut cluster = cluster_of(3);
     let snapshot = snapshot(&mut cluster);
     let clone = cluster.newcomer();

@@ -99,7 +99,6 @@ fn puts(mut client: Client) -> bool {
 
 #[test]
 fn a_leader_is_replaced_and_rejoins_while_all_lookups_fail() {
-    let _alone = alone();
     let mut named = Named::start();
     (0..3).for_each(|member| named.answer(member, "fail"));
     named.fail_over(Cluster::kill);
@@ -128,7 +127,6 @@ fn hanging_lookups_of_the_dead_leader_delay_nobody() {
 
 #[test]
 fn a_leader_is_replaced_while_names_point_to_the_wrong_members() {
-    let _alone = alone();
     let mut named = Named::start();
     (0..3).for_each(|member| named.answer(member, &named.ip((member + 1) % 3)));
     named.fail_over(Cluster::kill);
@@ -136,7 +134,6 @@ fn a_leader_is_replaced_while_names_point_to_the_wrong_members() {
 
 #[test]
 fn a_member_that_has_moved_is_found_while_its_name_is_stale() {
-    let _alone = alone();
     let mut named = Named::start();
     named.cluster.kill(2);
     let old = named.cluster.member_address(2);
@@ -181,7 +178,6 @@ fn an_agent_reconnects_while_lookups_hang() {
 
 #[test]
 fn check_fails_if_the_remaining_members_cannot_open_new_links() {
-    let _alone = alone();
     let mut named = Named::start();
     let rule = named.outage.path().join(format!("block-{}-{}", named.cluster.pid(1), named.ip(2)));
     fs::write(&rule, "").unwrap();

@@ -11,7 +11,6 @@ use crate::support::{Client, PATIENCE, alone, cluster_of};
 
 #[test]
 fn a_process_with_another_secret_is_not_taken_in() {
-    let _alone = alone();
     let mut cluster = cluster_of(1);
     let stranger = cluster.stranger();
     let reason = cluster.add(0, stranger).expect_err("it is refused");
@@ -23,7 +22,6 @@ fn a_process_with_another_secret_is_not_taken_in() {
 
 #[test]
 fn a_member_of_another_cluster_is_not_taken_in() {
-    let _alone = alone();
     let mut cluster = cluster_of(1);
     let other = cluster.newcomer();
     cluster.init(other).unwrap_or_else(|why| panic!("init: {why}"));
@@ -39,7 +37,6 @@ fn a_member_of_another_cluster_is_not_taken_in() {
 
 #[test]
 fn a_known_member_with_an_empty_directory_does_not_vote() {
-    let _alone = alone();
     let mut cluster = cluster_of(3);
     let leader = cluster.leader();
     let emptied = cluster.follower_beside(leader);
@@ -78,7 +75,6 @@ fn two_empty_disks_of_three_never_make_a_new_queue() {
 
 #[test]
 fn strangers_on_the_member_port_disturb_nobody() {
-    let _alone = alone();
     let mut cluster = cluster_of(3);
     let mut address = cluster.address(0);
     address.set_port(11400);
@@ -101,7 +97,6 @@ fn strangers_on_the_member_port_disturb_nobody() {
 
 #[test]
 fn invalid_requests_are_refused() {
-    let _alone = alone();
     let cluster = cluster_of(1);
     for request in [json!({"do": "nonsense"}), json!({}), json!("init"), json!({"do": "add"})] {
         assert!(cluster.change(0, &request).is_err(), "{request}");

@@ -189,7 +189,6 @@ fn the_second_of_two_goes_on_alone_when_the_first_has_lost_its_disk() {
 
 #[test]
 fn a_replacement_can_be_requested_again_after_the_leader_has_failed() {
-    let _alone = alone();
     let mut cluster = cluster_of(3);
     let leader = cluster.leader();
     let gone = cluster.follower_beside(leader);

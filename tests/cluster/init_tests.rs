@@ -1,8 +1,6 @@
 //! `cluster init` with addresses asks the other servers before it changes anything.
 
-use crate::support::{
-    Cluster, Ended, PATIENCE, alone, cluster_command, cluster_options, run_to_end,
-};
+use crate::support::{Cluster, Ended, PATIENCE, cluster_command, cluster_options, run_to_end};
 
 fn init(cluster: &Cluster) -> Ended {
     let [second, third] = [1, 2].map(|member| cluster.member_address(member));
@@ -22,7 +20,6 @@ fn expect_refusal(cluster: &Cluster, cause: &str) {
 
 #[test]
 fn a_repeated_init_on_an_emptied_member_creates_no_second_cluster() {
-    let _alone = alone();
     let mut cluster = Cluster::waiting(cluster_options()).unwrap();
     let first = init(&cluster);
     assert_eq!(first.code, Some(0), "{}", first.stdout);
@@ -35,7 +32,6 @@ fn a_repeated_init_on_an_emptied_member_creates_no_second_cluster() {
 
 #[test]
 fn init_changes_nothing_while_a_server_is_down() {
-    let _alone = alone();
     let mut cluster = Cluster::waiting(cluster_options()).unwrap();
     cluster.kill(2);
     expect_refusal(&cluster, "connection refused");

@@ -11,7 +11,6 @@ const CLOSED_WITHIN: Duration = Duration::from_secs(6);
 
 #[test]
 fn the_last_of_three_closes_its_clients_and_comes_back_by_itself() {
-    let _alone = alone();
     let mut cluster = cluster_of(3);
     let last = cluster.leader();
     let others: Vec<usize> = (0..3).filter(|&member| member != last).collect();

@@ -9,7 +9,6 @@ use crate::support::{Cluster, Load, PATIENCE, alone, cluster_command, cluster_of
 
 #[test]
 fn one_member_grows_to_three_while_it_serves() {
-    let _alone = alone();
     let mut cluster = cluster_of(1);
     let keepers = Keepers::at(&cluster, &[0]);
     let load = Load::on(vec![cluster.address(0)]);
@@ -149,7 +148,6 @@ fn a_removed_members_clients_are_gone_before_their_jobs_come_back() {
 
 #[test]
 fn unsafe_changes_are_refused_with_a_reason() {
-    let _alone = alone();
     let mut cluster = cluster_of(3);
     let refused = |cluster: &Cluster, request: serde_json::Value| {
         let reason = cluster.change(0, &request).expect_err("it is refused");

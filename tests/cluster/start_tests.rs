@@ -58,7 +58,6 @@ fn one_of_three_alone_serves_nobody() {
 
 #[test]
 fn a_member_that_is_missing_for_ever_is_not_needed() {
-    let _alone = alone();
     let mut cluster = cluster_of(3);
     cluster.kill(2);
     for round in 0..3 {

@@ -43,7 +43,6 @@ fn other_members_and_operators_see_an_early_reply_at_once() {
 
 #[test]
 fn a_tube_that_passes_between_members_keeps_its_pause_only_while_somebody_has_it() {
-    let _alone = alone();
     let cluster = cluster_of(3);
     let [mut monitor, mut first, mut second] = [0, 1, 2].map(|member| cluster.client(member));
     expect(&mut first, "watch a", "WATCHING 2");
@@ -58,7 +57,6 @@ fn a_tube_that_passes_between_members_keeps_its_pause_only_while_somebody_has_it
 
 #[test]
 fn a_pause_survives_a_failover_while_its_tube_passes_between_members() {
-    let _alone = alone();
     let mut cluster = cluster_of(3);
     let leader = cluster.leader();
     let [one, other] = [1, 2].map(|step| (leader + step) % 3);

@@ -14,8 +14,8 @@ use serde_json::Value;
 use crate::console::{Visitor, guarded};
 use crate::metrics::{get, get_until, member_port, port};
 use crate::support::{
-    Agent, Client, Cluster, ClusterOptions, Ended, Target, alone, cluster_of, cluster_options,
-    run_to_end, wait_for_log,
+    Agent, Client, Cluster, ClusterOptions, Ended, Target, cluster_of, cluster_options, run_to_end,
+    wait_for_log,
 };
 
 type Surface = BTreeSet<String>;
@@ -76,7 +76,6 @@ fn released_json_keeps_its_keys_and_types() {
 
 #[test]
 fn released_metrics_keep_their_names_types_and_labels() {
-    let _alone = alone();
     let scratch = tempfile::tempdir().expect("a temporary directory");
     let tokens = scratch.path().join("tokens");
     fs::write(&tokens, "anonymous: put=* work=* look=*\n").expect("the directory is writable");

@@ -1,11 +1,10 @@
 //! Failures to reach another member are counted and logged with their cause.
 
 use super::{get_until, member_port};
-use crate::support::{Cluster, ClusterOptions, alone, cluster_options, wait_for_log};
+use crate::support::{Cluster, ClusterOptions, cluster_options, wait_for_log};
 
 #[test]
 fn a_follower_reports_why_it_cannot_reach_the_other_follower() {
-    let _alone = alone();
     let flags = ["--metrics", "0"].map(str::to_owned).to_vec();
     let mut cluster = Cluster::start_with(ClusterOptions { flags, ..cluster_options() }).unwrap();
     let expect = |cluster: &Cluster, cause: &str, text: &str| {

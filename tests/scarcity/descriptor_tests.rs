@@ -20,7 +20,6 @@ const PROCESSOR_TIME_MAX: Duration = Duration::from_millis(100);
 
 #[test]
 fn clients_beyond_the_descriptors_wait_and_are_served_when_others_leave() {
-    let _alone = alone();
     let mut server = Server::with_flags(Target::Beanpole, &[]);
     lower_limit(&server, DESCRIPTORS);
     let time = processor_time(server.pid());
