@@ -50,6 +50,9 @@ impl Window {
     }
 
     fn fill(&mut self, offset: u64, length: usize) -> Result<(), LogError> {
+        // A short file does not need a whole step of zeroed memory.
+        let rest = self.file_length()?.saturating_sub(offset);
+        let length = usize::try_from(rest).map_or(length, |rest| rest.min(length));
         self.start = offset;
         self.buffer.resize(length, 0);
         let mut filled = 0;
