@@ -46,6 +46,7 @@ fn a_power_failure_loses_unsynced_jobs() {
     if Target::Beanstalkd.program().is_none() {
         return left_out("the check of the file system going down: beanstalkd is not installed");
     }
+    let _alone = alone();
     match Disk::mount(Target::Beanstalkd) {
         Ok(mut disk) => expect_broken(&course(Target::Beanstalkd, &["-F"]), &mut disk, LOST),
         Err(why) => left_out(&format!("the check of the file system going down: {why}")),
@@ -92,7 +93,6 @@ fn expect_kept(course: &Course, crash: &mut dyn Crash) {
 
 /// At least one of `promises` must be broken.
 fn expect_broken(course: &Course, crash: &mut dyn Crash, promises: &[&str]) {
-    let _alone = alone();
     let course = &Course { rounds: ROUNDS_OF_BROKEN, ..course.clone() };
     let verdict = match run(course, crash) {
         Ok(verdict) => verdict,

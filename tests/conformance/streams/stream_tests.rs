@@ -51,6 +51,7 @@ fn beanstalkd_answers_random_streams_as_itself() {
     }
     let flags = size_flags(BODY_SIZE_MAX);
     let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
+    let _alone = alone();
     compare_streams([(BEANSTALKD, &flags), (BEANSTALKD, &flags)], STREAMS / 4);
 }
 
@@ -79,11 +80,11 @@ fn compare_cluster(contender: Contender) {
     }
     let flags = size_flags(BODY_SIZE_MAX);
     let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
+    let _alone = alone();
     compare_streams([(BEANSTALKD, &flags), (contender, &flags)], CLUSTER_STREAMS);
 }
 
 fn compare_streams(contenders: [Flagged<'_>; 2], streams: u64) {
-    let _alone = alone();
     let first = number_from_environment("BEANPOLE_SEED").unwrap_or_else(Random::fresh_seed);
     let streams = number_from_environment("BEANPOLE_STREAMS").unwrap_or(streams);
     for seed in (first..).take(usize::try_from(streams).expect("a small number")) {
