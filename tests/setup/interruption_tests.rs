@@ -1,9 +1,10 @@
 //! Each set-up command is killed before each file it publishes and each connection it opens, and then repeated.
 
+use std::cell::Cell;
 use std::process::Command;
 
 use super::scene::{AGENT, AGENT_READY, CREATED, JOINED, first_member};
-use crate::support::{Client, Machine, PATIENCE, free_port, left_out, run_to_end};
+use crate::support::{Client, Machine, PATIENCE, left_out, run_to_end};
 
 /// strace counts these for each thread.
 const CALLS: [&str; 2] = ["/^rename", "connect"];
@@ -89,8 +90,11 @@ fn an_agent_can_join_again_after_a_kill_at_any_step_with_a_token_for_one_use() {
 #[ignore = "long: runs many commands"]
 fn login_can_be_repeated_after_a_kill_at_any_step() {
     let (first, _server) = first_member("");
-    let line =
-        |_: &Machine| format!("login {}", first.invite(&format!("--admin ops-{}", free_port())));
+    let invited = Cell::new(0);
+    let line = |_: &Machine| {
+        invited.set(invited.get() + 1);
+        format!("login {}", first.invite(&format!("--admin ops-{}", invited.get())))
+    };
     for_each_step(line, "Logged in", |machine, line| {
         machine.output(line);
         assert_eq!(machine.json("cluster status")["phase"], "serving");
