@@ -51,7 +51,7 @@ fn killed_server_with_cold_jobs(scratch: &Path) -> PathBuf {
     checkpoint(&data, 1);
     put(&mut client, "the last");
     checkpoint(&data, 2);
-    wait_until("the log is purged", || !data.join("wal/log-1").exists());
+    wait_until("the log is purged", PATIENCE, || !data.join("wal/log-1").exists());
     server.kill();
     data
 }

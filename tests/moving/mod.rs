@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use tokio::runtime::Runtime;
 use tokio::task::JoinSet;
 
-use crate::support::{Cluster, alone, cluster_of, now, wait_until};
+use crate::support::{Cluster, PATIENCE, alone, cluster_of, now, wait_until};
 
 /// The longest pause, on a machine that is busy with other tests.
 const LONGEST_PAUSE: Duration = Duration::from_secs(5);
@@ -68,14 +68,16 @@ fn jobs_are_put_and_worked_off_once_while_each_member_is_hurt_in_turn() {
         let member = if round % 2 == 0 { leader } else { cluster.follower_beside(leader) };
         let before = seen.lock().put.len();
         hurt(&mut cluster, member, harm);
-        wait_until("jobs are put meanwhile", || seen.lock().put.len() > before + 50);
+        wait_until("jobs are put meanwhile", 4 * PATIENCE, || seen.lock().put.len() > before + 50);
         heal(&mut cluster, member, harm);
         cluster.wait_in_step();
-        wait_until("it is reached again", || client.sessions().iter().all(Option::is_some));
+        wait_until("it is reached again", 4 * PATIENCE, || {
+            client.sessions().iter().all(Option::is_some)
+        });
     }
     stop.send_replace(true);
     runtime.block_on(producers.join_all());
-    wait_until("all is worked off", || seen.lock().is_worked_off());
+    wait_until("all is worked off", 4 * PATIENCE, || seen.lock().is_worked_off());
     workers.abort_all();
     let seen = seen.lock();
     assert!(seen.longest_put < LONGEST_PAUSE, "a put took {:?}", seen.longest_put);
@@ -203,7 +205,7 @@ fn request(runtime: &Runtime, session: &Session, command: Command) -> Pending {
 fn move_on(cluster: &mut Cluster, client: &Client) {
     let carries = client.sessions().iter().position(|count| *count == Some(1));
     cluster.kill(carries.expect("some member carries it"));
-    wait_until("another carries it", || client.sessions().contains(&Some(1)));
+    wait_until("another carries it", 4 * PATIENCE, || client.sessions().contains(&Some(1)));
 }
 
 fn hurt(cluster: &mut Cluster, member: usize, harm: Harm) {
