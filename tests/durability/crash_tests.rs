@@ -11,6 +11,8 @@ use crate::support::{Random, Server, Target, alone, left_out, number_from_enviro
 const ROUNDS: usize = 10;
 /// With two rounds, there is an old copy of the directory.
 const ROUNDS_OF_BROKEN: usize = 2;
+/// Enough for the second round to delete some jobs of the first, however slow the machine is.
+const WRITES_OF_BROKEN: u64 = 500;
 const CLIENTS: u32 = 16;
 /// The promises that a lost job breaks.
 const LOST: &[&str] = &["Q1"];
@@ -59,7 +61,7 @@ fn a_lost_directory_is_noticed() {
         return left_out("the check of lost directories: beanstalkd is not installed");
     }
     let mut forgetful = Forgetful(kill());
-    expect_broken(&course(Target::Beanstalkd, &["-f0"]), &mut forgetful, LOST);
+    expect_broken(&course(Target::Beanstalkd, &["-F"]), &mut forgetful, LOST);
 }
 
 #[test]
@@ -68,7 +70,7 @@ fn an_old_copy_of_the_directory_is_noticed() {
         return left_out("the check of lost directories: beanstalkd is not installed");
     }
     let mut rewinding = Rewinding { kill: kill(), saved: tempfile::tempdir().unwrap() };
-    expect_broken(&course(Target::Beanstalkd, &["-f0"]), &mut rewinding, BACK);
+    expect_broken(&course(Target::Beanstalkd, &["-F"]), &mut rewinding, BACK);
 }
 
 fn kill() -> Kill {
@@ -80,6 +82,7 @@ fn course(target: Target, flags: &[&str]) -> Course {
         target,
         flags: flags.iter().map(|&flag| flag.to_owned()).collect(),
         rounds: number_from_environment("BEANPOLE_ROUNDS").unwrap_or(ROUNDS),
+        writes: 1,
         clients: CLIENTS,
         seed: number_from_environment("BEANPOLE_SEED").unwrap_or_else(Random::fresh_seed),
     }
@@ -93,7 +96,7 @@ fn expect_kept(course: &Course, crash: &mut dyn Crash) {
 
 /// At least one of `promises` must be broken.
 fn expect_broken(course: &Course, crash: &mut dyn Crash, promises: &[&str]) {
-    let course = &Course { rounds: ROUNDS_OF_BROKEN, ..course.clone() };
+    let course = &Course { rounds: ROUNDS_OF_BROKEN, writes: WRITES_OF_BROKEN, ..course.clone() };
     let verdict = match run(course, crash) {
         Ok(verdict) => verdict,
         // beanstalkd can end up with jobs that cannot be drained after an old copy has come back. The run has then

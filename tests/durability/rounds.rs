@@ -21,6 +21,8 @@ pub(super) struct Course {
     pub(super) target: Target,
     pub(super) flags: Vec<String>,
     pub(super) rounds: usize,
+    /// The load of a round lasts for at least this many acknowledged writes.
+    pub(super) writes: u64,
     pub(super) clients: u32,
     pub(super) seed: u64,
 }
@@ -78,9 +80,10 @@ pub(super) fn run(course: &Course, crash: &mut dyn Crash) -> Result<Verdict, Str
     let load = Load { addresses: vec![address], connections: course.clients, work };
     let traffic = Traffic::start(&load);
     for round in 0..course.rounds {
-        traffic.wait_for_writes(1, PATIENCE).map_err(|why| format!("round {round}: {why}"))?;
+        let in_round = |why| format!("round {round}: {why}");
+        traffic.wait_for_writes(course.writes, PATIENCE).map_err(in_round)?;
         thread::sleep(Duration::from_millis(random.within(LOAD_MILLISECONDS)));
-        crash.crash(&mut server).map_err(|why| format!("round {round}: {why}"))?;
+        crash.crash(&mut server).map_err(in_round)?;
         make_data()?;
         server.restart();
     }

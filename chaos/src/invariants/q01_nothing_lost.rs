@@ -2,7 +2,8 @@
 //!
 //! At the end of a run, one client reserves and deletes all jobs, until every tube is empty: the drain. A job
 //! is lost if it surely existed (its put was answered, or a reply showed it), and was neither deleted before
-//! nor found in the drain. If a delete was not answered, its job may be gone.
+//! nor found in the drain. If a delete was not answered, its job may be gone. A server that has lost jobs may
+//! assign their ids again, so each acknowledged put of an id is a separate job.
 //!
 //! Losses are counted by their position among the answered puts of their client: at the beginning (the whole
 //! state was lost), at the end (its last part was not synced), or in the middle (damage, or members that
@@ -14,7 +15,7 @@ use std::collections::BTreeMap;
 
 use super::Finding;
 use super::fate;
-use super::index::{self, Index, Job};
+use super::index::{self, Index};
 use crate::clock::Moment;
 use crate::history::{Command, History, PhaseName};
 
@@ -27,16 +28,16 @@ pub(super) fn check(history: &History) -> Finding {
     };
     let index = Index::new(history);
     let mut losses: BTreeMap<u32, Vec<bool>> = BTreeMap::new();
-    for (id, job) in by_put(&index) {
+    for Life { id, put, records } in by_put(&index) {
         finding.cases += 1;
-        let is_lost = !is_accounted_for(&index, job, drained_from);
-        let client = job.put.map_or(u32::MAX, |place| index.record(place).client);
+        let is_lost = !is_accounted_for(&index, records, drained_from);
+        let client = put.map_or(u32::MAX, |place| index.record(place).client);
         losses.entry(client).or_default().push(is_lost);
         if is_lost {
-            let last = job.records.last().map_or(Moment(0), |&place| index.record(place).returned);
+            let last = records.last().map_or(Moment(0), |&place| index.record(place).returned);
             let what =
                 format!("job {id} is lost: it was there and never deleted, last seen {last}");
-            finding.break_with(what, job.records.clone());
+            finding.break_with(what, records.to_vec());
         }
     }
     let [prefix, middle, suffix] = split(&losses);
@@ -46,18 +47,35 @@ pub(super) fn check(history: &History) -> Finding {
     finding
 }
 
-/// All jobs that surely existed, in the order of their puts.
-fn by_put<'b>(index: &'b Index<'_>) -> Vec<(u64, &'b Job)> {
-    let was_there =
-        |job: &Job| job.records.iter().any(|&place| fate::shows_job(index.record(place)));
-    let mut jobs: Vec<(u64, &Job)> =
-        index.jobs.iter().filter(|(_, job)| was_there(job)).map(|(&id, job)| (id, job)).collect();
-    jobs.sort_by_key(|(_, job)| job.put);
-    jobs
+/// One job, and the records of its id until that id was assigned again.
+struct Life<'a> {
+    id: u64,
+    put: Option<usize>,
+    records: &'a [usize],
 }
 
-fn is_accounted_for(index: &Index<'_>, job: &Job, drained_from: Moment) -> bool {
-    job.records.iter().map(|&place| index.record(place)).any(|record| match record.command {
+/// All jobs that surely existed, in the order of their puts.
+fn by_put<'a>(index: &'a Index<'_>) -> Vec<Life<'a>> {
+    // A put with an idempotency key may return the id of an existing job.
+    let creates_job = |place: usize| {
+        let record = index.record(place);
+        matches!(record.command, Command::Put { under: None, .. }) && fate::has_effect(record)
+    };
+    let mut lives = Vec::new();
+    for (&id, job) in &index.jobs {
+        let is_reuse = |place: usize| job.put != Some(place) && creates_job(place);
+        for records in job.records.chunk_by(|_, &next| !is_reuse(next)) {
+            let put = if is_reuse(records[0]) { Some(records[0]) } else { job.put };
+            lives.push(Life { id, put, records });
+        }
+    }
+    lives.retain(|life| life.records.iter().any(|&place| fate::shows_job(index.record(place))));
+    lives.sort_by_key(|life| life.put);
+    lives
+}
+
+fn is_accounted_for(index: &Index<'_>, records: &[usize], drained_from: Moment) -> bool {
+    records.iter().map(|&place| index.record(place)).any(|record| match record.command {
         Command::Delete { .. } => fate::may_have_effect(record),
         _ => index::is_delivery(record) && record.invoked >= drained_from,
     })
@@ -80,7 +98,7 @@ fn split(losses: &BTreeMap<u32, Vec<bool>>) -> [usize; 3] {
 
 #[cfg(test)]
 mod tests {
-    use super::super::testing::{Story, measure};
+    use super::super::testing::{Story, inserted, keyed, measure, put};
     use super::check;
     use crate::history::{Command, PhaseName};
 
@@ -123,6 +141,28 @@ mod tests {
         story.phase(PhaseName::Over, 200);
         let finding = check(&story.history());
         assert_eq!((finding.cases, finding.broken), (3, 0));
+    }
+
+    #[test]
+    fn a_job_is_lost_although_a_later_job_with_its_id_is_deleted() {
+        let mut story = begun();
+        // Job 3 was deleted before its id is reused. Job 1 was not.
+        story.told(4, 60, put(4), inserted(1)).told(4, 70, put(5), inserted(3));
+        story.phase(PhaseName::Drain, 100).delete(9, 110, 1).delete(9, 120, 2).delete(9, 130, 3);
+        story.phase(PhaseName::Over, 200);
+        let finding = check(&story.history());
+        assert_eq!((finding.cases, finding.broken), (5, 1));
+        assert!(finding.violations[0].what.contains("job 1 "));
+        assert_eq!(finding.violations[0].records, [0]);
+    }
+
+    #[test]
+    fn a_repeated_put_with_an_idempotency_key_is_no_second_job() {
+        let mut story = Story::new();
+        story.told(1, 10, keyed("k", 1), inserted(1)).told(1, 20, keyed("k", 2), inserted(1));
+        story.phase(PhaseName::Drain, 100).delete(9, 110, 1).phase(PhaseName::Over, 200);
+        let finding = check(&story.history());
+        assert_eq!((finding.cases, finding.broken), (1, 0));
     }
 
     #[test]
