@@ -244,15 +244,24 @@ impl<'a> Term<'a> {
                 Event::Woken => {}
                 Event::Answered(answer) => self.answered(answer).await?,
             }
+            if self.in_flight.len() < PROPOSALS_ALWAYS && self.awaited_ops() > 0 {
+                // The runtime polls its sockets before it resumes this task. Ops that have already arrived then
+                // share the next entry and its fsync.
+                tokio::task::yield_now().await;
+            }
         }
         Ok(())
     }
 
+    /// The number of ops that wait for the next entry.
+    fn awaited_ops(&self) -> usize {
+        let Proposer { outbox, inbox, .. } = self.proposer;
+        self.next.awaited_ops() + outbox.waiting_ops() + inbox.waiting_ops()
+    }
+
     /// True if another entry may be proposed.
     fn has_room(&self, now: LogicalTime) -> bool {
-        let Proposer { outbox, inbox, .. } = self.proposer;
-        let is_filled =
-            || self.next.awaited_ops() + outbox.waiting_ops() + inbox.waiting_ops() >= FILLED_OPS;
+        let is_filled = || self.awaited_ops() >= FILLED_OPS;
         match self.in_flight.len() {
             few if few < PROPOSALS_ALWAYS => true,
             many if many >= PROPOSALS_MAX => false,
