@@ -176,34 +176,54 @@ fn a_trunk_with_too_much_output_is_closed_and_no_job_is_lost() {
     assert!(trunk.frame().starts_with("re 1 2 FOUND 1 60000|xxx"));
 }
 
+/// A put whose body has not been sent completely.
+struct PartialPut {
+    trunk: Trunk,
+    missing_bytes: usize,
+}
+
+impl PartialPut {
+    /// `None` if the server refuses the session.
+    fn begin(server: &mut Server, session: u32) -> Option<Self> {
+        let mut trunk = Trunk::to(server);
+        trunk.send(&format!("open 1 {} 10000\r\n", token(session)));
+        if trunk.frame() == "refused 1" {
+            return None;
+        }
+        let line = format!("put 0 0 600 {BODY_BYTES}\r\n");
+        trunk.send(&format!("do 1 1 0 {}\r\n{line}", line.len() + BODY_BYTES + 2));
+        let mut put = Self { trunk, missing_bytes: BODY_BYTES };
+        put.send(50_000);
+        Some(put)
+    }
+
+    fn send(&mut self, bytes: usize) {
+        self.trunk.send(&"x".repeat(bytes));
+        self.missing_bytes -= bytes;
+    }
+
+    /// Sends another byte, so the server checks its memory again and does not close the trunk as silent.
+    fn is_answered(&mut self) -> bool {
+        self.send(1);
+        self.trunk.client.receive_at_least(1, Duration::from_millis(1))
+    }
+}
+
 #[test]
 fn puts_that_are_not_whole_are_refused_when_memory_is_short() {
     let mut server = server(&["--memory", "96M"]);
-    let mut halves = Vec::new();
-    let line = format!("put 0 0 600 {BODY_BYTES}\r\n");
-    let payload_bytes = line.len() + BODY_BYTES + 2;
-    let (first, second) = ("x".repeat(50_000), "x".repeat(5_000));
-    let _refused = loop {
-        assert!(halves.len() < 2 * JOBS as usize, "they are not counted");
-        let mut trunk = Trunk::to(&mut server);
-        trunk.send(&format!("open 1 {} 10000\r\n", token(halves.len() as u32)));
-        if trunk.frame() == "refused 1" {
-            break trunk;
+    let mut sessions = 0..2 * JOBS;
+    let mut begin = || PartialPut::begin(&mut server, sessions.next().expect("memory gets short"));
+    let mut puts: Vec<PartialPut> = std::iter::from_fn(&mut begin).collect();
+    // Any of the puts may be the refused one. Freed reply buffers can also leave room for a few more.
+    let mut refused = loop {
+        match puts.iter_mut().position(PartialPut::is_answered) {
+            Some(place) => break puts.swap_remove(place),
+            None => puts.extend(begin()),
         }
-        trunk.send(&format!("do 1 1 0 {payload_bytes}\r\n{line}{first}"));
-        halves.push(trunk);
     };
-    // Buffers of replies that are gone can leave room for the next few.
-    let mut waiting = Vec::new();
-    let mut trunk = loop {
-        let mut trunk = halves.pop().expect("one is refused");
-        trunk.send(&second);
-        if trunk.client.receive_at_least(1, Duration::from_secs(1)) {
-            break trunk;
-        }
-        waiting.push(trunk);
-    };
-    assert_eq!(trunk.frame(), "re 1 1 OUT_OF_MEMORY|");
-    trunk.send(&format!("{second}\r\n"));
-    trunk.expect((1, 2), "use a", "USING a");
+    assert_eq!(refused.trunk.frame(), "re 1 1 OUT_OF_MEMORY|");
+    refused.send(refused.missing_bytes);
+    refused.trunk.send("\r\n");
+    refused.trunk.expect((1, 2), "use a", "USING a");
 }
