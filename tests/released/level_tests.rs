@@ -14,7 +14,7 @@ use crate::support::{
 };
 
 /// The level and data format of this build.
-const NEWEST: u32 = 3;
+const NEWEST: u32 = 4;
 
 /// The format that a version must know to start with this directory.
 fn format_of(directory: &Path) -> u32 {

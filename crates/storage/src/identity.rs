@@ -28,7 +28,7 @@ const FORMAT_FIRST: u32 = 1;
 
 /// The newest format that this version knows. Older versions refuse a directory of this format,
 /// because they cannot read all records in it.
-pub const FORMAT_NEWEST: u32 = 3;
+pub const FORMAT_NEWEST: u32 = 4;
 
 const FILE_BYTES: usize = 64;
 
@@ -368,14 +368,14 @@ mod tests {
         assert_eq!(open(&disk, true).unwrap().identity().format, 2);
         let file = Path::new("/data/identity");
         disk.edit(file, |bytes| {
-            bytes[12] = 4;
+            bytes[12] = 5;
             let crc = head_crc(bytes);
             bytes[8..12].copy_from_slice(&crc.to_le_bytes());
         });
         let refused = open(&disk, true).err().unwrap();
-        assert!(matches!(refused.fault, Fault::UnknownVersion { found: 4, known: 3 }));
+        assert!(matches!(refused.fault, Fault::UnknownVersion { found: 5, known: 4 }));
         let text = refused.to_string();
-        assert!(text.contains("format version 4, but this beanpole supports at most 3"), "{text}");
+        assert!(text.contains("format version 5, but this beanpole supports at most 4"), "{text}");
     }
 
     #[test]
