@@ -29,7 +29,7 @@ impl Queue {
                 Timer::Pause(tube) => {
                     self.end_pause(tube, moves_kept, work);
                     // The pauses of all tubes can end at the same time.
-                    work.spend(u32::from(self.level >= Level(3)));
+                    work.spend(u32::from(self.level >= Level::PAUSE_END_COSTS_WORK));
                 }
                 Timer::DeadlineSoon(session) => {
                     self.fire_wait_end(session, Reply::DeadlineSoon, work);

@@ -214,7 +214,7 @@ impl Queue {
     pub(super) fn raise_level(&mut self, level: Level) {
         assert!(level <= Level::NEWEST, "{level:?} is in force, known is {:?}", Level::NEWEST);
         if level > self.level {
-            if self.level < Level(3) && level >= Level(3) {
+            if self.level < Level::OPERATOR_PAUSES && level >= Level::OPERATOR_PAUSES {
                 self.adopt_operator_pauses();
             }
             self.level = level;

@@ -182,7 +182,7 @@ impl Queue {
         for name in names {
             outcome.looked_at += 1;
             // An empty tube does not exist while its workers restart, and must be paused all the same.
-            let creates = seconds > 0 && self.level >= Level(3);
+            let creates = seconds > 0 && self.level >= Level::OPERATOR_PAUSES;
             let tube =
                 if creates { self.tube_named(name) } else { self.tube_ids.get(name).copied() };
             outcome.lacks_room |= creates && tube.is_none();

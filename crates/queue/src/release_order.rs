@@ -10,7 +10,7 @@ impl Queue {
     /// The state of a job that is reserved now.
     pub(super) fn new_reservation(&mut self, by: SessionId, ttr: u32) -> JobState {
         let mut sequence = 0;
-        if self.level >= Level(3) {
+        if self.level >= Level::RESERVATION_SEQUENCE {
             // The header of a checkpoint cannot gain a counter, and waits tolerate gaps in theirs.
             sequence = self.next.wait;
             self.next.wait += 1;
@@ -26,7 +26,7 @@ impl Queue {
     pub(super) fn next_to_release(&mut self, session: SessionId) -> JobId {
         let held = &self.session(session).reserved;
         let (_, soonest) = *held.first().expect("an ending session that is asked holds a job");
-        if self.level < Level(2) || held.len() == 1 {
+        if self.level < Level::RELEASE_IN_RESERVATION_ORDER || held.len() == 1 {
             return soonest;
         }
         if self.release_order.session != Some(session) {

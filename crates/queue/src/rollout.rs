@@ -32,7 +32,7 @@ impl Queue {
     ) {
         let previous = self.rule_book.get(pattern).map(|facts| Arc::clone(&facts.rules));
         let is_repeat = previous.as_deref().map_or(rules.is_empty(), |previous| previous == rules);
-        if is_repeat && self.level >= Level(3) {
+        if is_repeat && self.level >= Level::SLICED_ROLLOUT {
             return;
         }
         // Rarely needed: the leader waits for the end of one rollout before it proposes the next.
@@ -43,7 +43,7 @@ impl Queue {
         let text: String = rules.iter().map(|rule| format!("{rule}\n")).collect();
         self.running_digest.add_rules(digest::of_text(pattern.as_str()), digest::of_text(&text));
         self.rollout = Some(Rollout { pattern: pattern.clone(), previous, reached: None });
-        let moves = if self.level >= Level(3) { work.moves_left } else { u32::MAX };
+        let moves = if self.level >= Level::SLICED_ROLLOUT { work.moves_left } else { u32::MAX };
         self.continue_rollout(moves, work);
     }
 

@@ -77,7 +77,7 @@ impl Queue {
     /// Pauses a tube for an operator, whatever pause it has. With 0 seconds its pause ends.
     pub(super) fn pause_for_operator(&mut self, id: TubeId, seconds: u32, work: &mut Work) {
         let until = self.after_seconds(seconds);
-        let operator_until = (self.level >= Level(3)).then_some(until);
+        let operator_until = (self.level >= Level::OPERATOR_PAUSES).then_some(until);
         self.replace_pause(id, Pause { until, length: seconds, operator_until }, work);
     }
 

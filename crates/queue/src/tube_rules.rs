@@ -154,7 +154,7 @@ impl Queue {
             {
                 return;
             }
-            None if self.level >= Level(3) => Box::new(failure),
+            None if self.level >= Level::FAILURE_RECORDS => Box::new(failure),
             None => return,
         };
         self.set_failure(id, Some(record));
@@ -167,7 +167,7 @@ impl Queue {
         let tube = self.job(id).tube;
         let name = &self.tube(tube).facts.name;
         // A job that left the trash could be retried.
-        let must_stay = self.level >= Level(3)
+        let must_stay = self.level >= Level::FAILED_TO_GUARDS
             && (self.rule_book.cyclic.contains(name) || name.as_str().starts_with(TRASH_PREFIX));
         let rules = self.tube(tube).rules.clone().filter(|_| !must_stay);
         let to = rules.and_then(|rules| self.tube_named(rules.failed_to()?));
@@ -254,7 +254,7 @@ impl Queue {
         let ttr = rules.schedule_ttr().copied().unwrap_or(SCHEDULED_TTR_DEFAULT);
         let new = NewJob { priority: SCHEDULED_PRIORITY, delay: 0, ttr, body: &body };
         self.put_into(tube, &new, work);
-        if self.level >= Level(3) {
+        if self.level >= Level::LAST_SCHEDULED_RUN {
             self.rule_book.last_runs.insert(name.clone(), minute);
         }
     }

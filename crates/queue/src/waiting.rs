@@ -38,7 +38,7 @@ impl Queue {
         match self.next_waiter(tube).filter(|_| self.has_room()) {
             Some(waiter) => self.hand_over(id, waiter, work),
             None => {
-                let since = match self.level >= Level(3) {
+                let since = match self.level >= Level::READY_TIMES {
                     true => ReadySince::Recorded(self.clock),
                     false => ReadySince::Observed(self.clock),
                 };

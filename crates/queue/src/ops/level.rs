@@ -2,12 +2,12 @@
 //!
 //! During an upgrade, members of several versions work side by side, and all of them must come to the
 //! same state. So the level in the state chooses between an old rule and a new one, and whether a
-//! record is written that older versions do not understand: `if self.level >= Level(2)`. The leader
-//! raises the level when all members know the next one.
+//! record is written that older versions do not understand: `if self.level >= Level::FAILURE_RECORDS`.
+//! The leader raises the level when all members know the next one.
 //!
-//! A new rule gets a row here. If the last row was released, it is a new level: [`Level::NEWEST`], the
-//! format of a data directory, the version in `Cargo.toml` and the table of versions rise together,
-//! which the compiler and a test see to.
+//! A new rule gets a row here, and a named constant for the code that tests for it. If the last row was
+//! released, it is a new level: [`Level::NEWEST`], the format of a data directory, the version in
+//! `Cargo.toml` and the table of versions rise together, which the compiler and a test see to.
 //!
 //! | Level | From then on |
 //! |---|---|
@@ -29,10 +29,46 @@ impl Level {
     /// The greatest that this version knows.
     pub const NEWEST: Self = Self(4);
 
+    /// Operators set tube rules, change jobs in bulk and pause tubes.
+    pub const OPERATOR_CHANGES: Self = Self(2);
+
+    /// An ended session's jobs are released in order of reservation, not of deadline.
+    pub(crate) const RELEASE_IN_RESERVATION_ORDER: Self = Self(2);
+
+    /// The steps of a bulk command carry a [`Precondition`](crate::Precondition).
+    pub const PRECONDITIONS: Self = Self(3);
+
+    /// An operator's pause keeps its tube in existence, and clients cannot shorten it.
+    pub const OPERATOR_PAUSES: Self = Self(3);
+
+    /// A job that a rule buries or moves has a failure record, and operators can retry it.
+    pub const FAILURE_RECORDS: Self = Self(3);
+
+    /// The replicated state holds tokens and invitations.
+    pub const CREDENTIALS: Self = Self(3);
+
+    /// A job that fails in the trash or on a `failed_to` cycle is buried instead of moved.
+    pub(crate) const FAILED_TO_GUARDS: Self = Self(3);
+
+    /// A job records when it became ready, so `expire` ignores a delay that ended early.
+    pub(crate) const READY_TIMES: Self = Self(3);
+
+    /// A rule change reaches its tubes over several entries, and a repeated one is ignored.
+    pub(crate) const SLICED_ROLLOUT: Self = Self(3);
+
+    /// The end of a pause counts against the entry's work quota.
+    pub(crate) const PAUSE_END_COSTS_WORK: Self = Self(3);
+
+    /// Reservations are numbered, so `touch` does not change their order.
+    pub(crate) const RESERVATION_SEQUENCE: Self = Self(3);
+
+    /// A schedule records its last run.
+    pub(crate) const LAST_SCHEDULED_RUN: Self = Self(3);
+
     /// Whether a queue that is rebuilt from a backup or a damaged directory starts at this level. Jobs can expire
     /// before it would raise its level, and would get no failure record.
     pub(crate) fn is_kept_by_recovery(self) -> bool {
-        self >= Self(3)
+        self >= Self::FAILURE_RECORDS
     }
 
     /// The one after this, if this version knows it.
