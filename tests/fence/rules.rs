@@ -52,7 +52,7 @@ pub(super) const RULES: &[Rule] = &[
             "crates/server/",
             "crates/storage/",
         ],
-        except: &["crates/server/src/listener.rs"],
+        except: &["crates/server/src/listener/socket.rs"],
         names: &[
             "std::thread::Builder",
             "std::thread::sleep",

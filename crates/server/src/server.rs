@@ -4,11 +4,10 @@ use std::sync::Arc;
 
 use tokio::task::JoinHandle;
 
-use super::control::{Control, Stage};
 use super::error::ServerError;
-use super::life::Life;
+use super::lifecycle::{Control, Life, Stage};
+use super::listener::Ports;
 use super::options::{Machine, Options};
-use super::ports::Ports;
 use beanpole_metrics::Board;
 use beanpole_protocol::admin::Administrator;
 use beanpole_system::task;

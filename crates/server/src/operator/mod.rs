@@ -12,6 +12,7 @@ mod failed;
 mod files;
 mod findings;
 mod jobs;
+mod remote;
 mod rule_checks;
 mod rules;
 mod state;
@@ -23,13 +24,13 @@ use std::sync::atomic::Ordering;
 use futures_util::future::BoxFuture;
 
 use self::files::Checkpoints;
-use crate::hub::Hub;
+use super::context::Hub;
 use crate::options::Options;
 use beanpole_protocol::admin::{Administrator, Findings, RefusedPuts, Reply, Request};
 use beanpole_raft::{Administration, Delegate, Refusal, Scope};
 use beanpole_system::disk::Disk;
 
-pub(crate) use credentials::is_stale;
+pub(crate) use remote::Remote;
 pub(crate) use state::Operator;
 
 impl Administrator for Operator {

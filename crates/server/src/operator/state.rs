@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::files::Checkpoints;
-use crate::hub::Hub;
+use crate::context::Hub;
 use crate::options::Enrolment;
 use beanpole_protocol::admin::PAGE_MAX;
 use beanpole_raft::Administration;

@@ -1,0 +1,298 @@
+//! Decides what a client may do, before its command becomes an op or is answered.
+//!
+//! Most commands are judged by what the connection knows. For the others the state is asked: which tube a job
+//! is in, or which tubes the session uses and watches. Only the session changes its own tubes, so those answers
+//! can be cached. A job can move at any time, so its op carries the permitted tubes to where it is applied.
+
+use std::fmt;
+use std::sync::Arc;
+
+use beanpole_protocol::{Command, CommandName, Reply, TUBE_NAME_LENGTH_MAX, TubeName};
+
+use crate::access::{Access, Right};
+use crate::context::{LocalCounters, ReadContext};
+use beanpole_metrics::Cause;
+use beanpole_planted::{self as planted, Bug};
+use beanpole_queue::{Action, JobCommand, JobId, Queue, SessionScope};
+
+const ALL: &[Right] = &[Right::Put, Right::Work, Right::Look, Right::Manage];
+const PUT: &[Right] = &[Right::Put];
+const WORK: &[Right] = &[Right::Work];
+
+/// The most bytes of patterns in one op. The bounds on queued ops allow for one tube name each.
+const SCOPE_BYTES_MAX: usize = TUBE_NAME_LENGTH_MAX;
+
+/// The permissions of a client, and what is known about its session after all accepted commands. The flags
+/// cannot become stale, because a connection ends when its client loses a permission.
+#[derive(Debug)]
+pub(super) struct Clearance {
+    access: Arc<Access>,
+    /// It may put into the used tube, whichever of the pending `use` commands succeed.
+    may_put: bool,
+    /// It may work on all watched tubes.
+    may_reserve: bool,
+}
+
+/// What a command needs: one of some rights for the tubes at a place.
+#[derive(Clone, Debug)]
+pub(super) struct Need {
+    name: CommandName,
+    rights: &'static [Right],
+    place: Place,
+}
+
+#[derive(Clone, Debug)]
+enum Place {
+    /// Any tube.
+    Any,
+    Tube(TubeName),
+    /// The tube that the session uses.
+    Used,
+    /// All tubes that the session watches.
+    Watched,
+    /// The tube of a job.
+    Job(u64),
+    /// The tube of a job that the session must have reserved, which needed the same permission.
+    Reserved(u64),
+}
+
+/// What is decided.
+#[derive(Debug)]
+pub(super) enum Judgement {
+    Allowed,
+    Refused(Reply),
+    /// The state has to be asked.
+    Open(Need),
+}
+
+impl Need {
+    /// The table of rights.
+    fn of(command: &Command) -> Self {
+        let (rights, place) = match command {
+            Command::Put { .. } => (PUT, Place::Used),
+            // Every connection starts in `default`, and libraries return to it. That grants nothing.
+            Command::Use(tube) if is_default(tube) => (ALL, Place::Any),
+            Command::Watch(tube) if is_default(tube) => (WORK, Place::Any),
+            // Symfony's workers send `use` before each `delete`.
+            Command::Use(tube) => (ALL, Place::Tube(tube.clone())),
+            Command::Watch(tube) => (WORK, Place::Tube(tube.clone())),
+            Command::Reserve | Command::ReserveWithTimeout(_) => (WORK, Place::Watched),
+            Command::ReserveJob(id) | Command::Delete(id) => (WORK, Place::Job(*id)),
+            Command::Release { id, .. } | Command::Bury { id, .. } | Command::Touch(id) => {
+                (WORK, Place::Reserved(*id))
+            }
+            // Workers look at the jobs that they have reserved.
+            Command::Peek(id) | Command::StatsJob(id) => {
+                (&[Right::Look, Right::Work][..], Place::Job(*id))
+            }
+            Command::PeekReady | Command::PeekDelayed | Command::PeekBuried => {
+                (&[Right::Look][..], Place::Used)
+            }
+            Command::StatsTube(tube) => {
+                (&[Right::Put, Right::Work, Right::Look][..], Place::Tube(tube.clone()))
+            }
+            Command::Stats => (&[Right::Look][..], Place::Any),
+            Command::Kick(_) => (&[Right::Manage][..], Place::Used),
+            Command::KickJob(id) => (&[Right::Manage][..], Place::Job(*id)),
+            Command::PauseTube { tube, .. } => (&[Right::Manage][..], Place::Tube(tube.clone())),
+            Command::Ignore(_)
+            | Command::ListTubes
+            | Command::ListTubeUsed
+            | Command::ListTubesWatched
+            | Command::Key(_)
+            | Command::Trunk { .. }
+            | Command::Quit => (ALL, Place::Any),
+        };
+        Self { name: command.name(), rights, place }
+    }
+
+    /// The reply if the right is missing. It is the same whether there is such a job or tube, or not.
+    fn refusal(&self) -> Reply {
+        match (&self.place, self.name) {
+            (Place::Job(_) | Place::Reserved(_), _)
+            | (_, CommandName::PeekReady | CommandName::PeekDelayed | CommandName::PeekBuried) => {
+                Reply::NotFound
+            }
+            _ => Reply::UnknownCommand,
+        }
+    }
+}
+
+/// The command, for the log.
+impl fmt::Display for Need {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}", self.name)?;
+        match &self.place {
+            Place::Tube(tube) => write!(f, " {tube}"),
+            Place::Job(id) | Place::Reserved(id) => write!(f, " {id}"),
+            Place::Any | Place::Used | Place::Watched => Ok(()),
+        }
+    }
+}
+
+impl Clearance {
+    pub(super) fn new(access: Arc<Access>) -> Self {
+        Self { access, may_put: false, may_reserve: false }
+    }
+
+    /// The name of the client.
+    pub(super) fn name(&self) -> &str {
+        self.access.name()
+    }
+
+    /// The same rights for another session.
+    pub(super) fn for_another(&self) -> Self {
+        Self::new(Arc::clone(&self.access))
+    }
+
+    /// Judges a command by what the connection knows. `used` is the tube that it uses, if that is known.
+    pub(super) fn judge(
+        &mut self,
+        command: &Command,
+        used: Option<&TubeName>,
+        local: &LocalCounters,
+    ) -> Judgement {
+        let need = Need::of(command);
+        if let (Command::Use(_), Some(used)) = (command, used) {
+            self.may_put = self.access.allows(PUT, used);
+        }
+        let is_allowed = match (&need.place, used) {
+            _ if need.name == CommandName::Quit => true,
+            (Place::Any | Place::Reserved(_), _) => self.access.has(need.rights),
+            (Place::Tube(tube), _) | (Place::Used, Some(tube)) => {
+                self.access.allows(need.rights, tube)
+            }
+            (Place::Used, None) if need.name == CommandName::Put && self.may_put => true,
+            (Place::Watched, _) if self.may_reserve => true,
+            _ if self.access.allows_everywhere(need.rights) => true,
+            _ => return Judgement::Open(need),
+        };
+        let tube = used.filter(|_| matches!(need.place, Place::Used));
+        match is_allowed {
+            true => Judgement::Allowed,
+            false => Judgement::Refused(self.refuse(&need, tube, local)),
+        }
+    }
+
+    /// Tracks the session's next op. Returns true if it is known to be permitted without a look at the state.
+    pub(super) fn follow(&mut self, action: &Action) -> bool {
+        match action {
+            Action::Put { .. } => return self.may_put,
+            Action::Reserve { .. } => return self.may_reserve,
+            Action::Use { tube } => self.may_put &= self.access.allows(PUT, tube),
+            Action::Watch { tube } => self.may_reserve &= self.access.allows(WORK, tube),
+            _ => {}
+        }
+        false
+    }
+
+    /// Adds the permitted tubes to an action on a job. `queue` may be stale, because apply checks again.
+    /// Returns `None` if the job is not in a permitted tube there, or the cluster's level is too low.
+    pub(super) fn scoped(&self, need: &Need, action: &Action, queue: &Queue) -> Option<Action> {
+        let (command, job) = match *action {
+            Action::Delete { job } => (JobCommand::Delete, job),
+            Action::ReserveJob { job } => (JobCommand::Reserve, job),
+            Action::KickJob { job } => (JobCommand::Kick, job),
+            _ => return None,
+        };
+        let tubes = self.access.scope(need.rights, queue.tube_of_job(job)?, SCOPE_BYTES_MAX)?;
+        Some(Action::Scoped { command, job, tubes }).filter(|it| it.level() <= queue.level())
+    }
+
+    /// Judges the session's oldest pending op with the current state, and restricts it to the permitted tubes.
+    /// Returns the reply if it is refused. The caller must then [`follow`](Self::follow) all later ops again.
+    pub(super) fn judge_op(
+        &mut self,
+        need: &Need,
+        action: &mut Action,
+        queue: &Queue,
+        context: &ReadContext<'_>,
+    ) -> Option<Reply> {
+        self.may_put = self.access.allows(PUT, &context.used(queue));
+        let restricted = match *action {
+            Action::Reserve { wait, half_closed } => {
+                let ignoring = Action::ReserveIgnoringDefault { wait, half_closed };
+                let watched = context.watched(queue);
+                (ignoring.level() <= queue.level() && self.lacks_only_default(&watched))
+                    .then_some(ignoring)
+            }
+            _ => self.scoped(need, action, queue),
+        };
+        let refusal = match restricted {
+            Some(restricted) => {
+                *action = restricted;
+                None
+            }
+            None => self.judge_in(need, queue, context),
+        };
+        if matches!(need.place, Place::Watched) {
+            self.may_reserve = refusal.is_none();
+        }
+        refusal
+    }
+
+    /// Judges a read.
+    pub(super) fn judge_read(
+        &self,
+        command: &Command,
+        queue: &Queue,
+        context: &ReadContext<'_>,
+    ) -> Option<Reply> {
+        self.judge_in(&Need::of(command), queue, context)
+    }
+
+    /// Whether the client may resume a session, which may have started with other permissions.
+    pub(super) fn may_resume(&self, scope: &SessionScope<'_>, local: &LocalCounters) -> bool {
+        // A forbidden `default` is harmless until the next `reserve`, which drops it.
+        let watched = scope.watched.iter().filter(|tube| scope.is_waiting || !is_default(tube));
+        let forbidden = watched.chain(&scope.reserved).find(|tube| !self.access.allows(WORK, tube));
+        let Some(tube) = forbidden.filter(|_| !planted::is(Bug::ResumeUnauthorised)) else {
+            return true;
+        };
+        local.refusals.count(Cause::Permission, None);
+        self.access.refuse(&format_args!("resume a session (tube {tube})"));
+        false
+    }
+
+    /// Whether a list shows this tube.
+    pub(super) fn sees(&self, tube: &TubeName) -> bool {
+        self.access.allows(ALL, tube)
+    }
+
+    /// Whether `default` is the only forbidden tube of several. pheanstalk 4 keeps watching it after a reconnect.
+    fn lacks_only_default(&self, watched: &[TubeName]) -> bool {
+        let forbidden = watched.iter().filter(|tube| !self.access.allows(WORK, tube));
+        watched.len() > 1 && forbidden.eq([&TubeName::default_tube()])
+    }
+
+    /// Judges with the state. Returns the reply if the command is refused.
+    fn judge_in(&self, need: &Need, queue: &Queue, context: &ReadContext<'_>) -> Option<Reply> {
+        let refuse = |tube: Option<&TubeName>| self.refuse(need, tube, context.local);
+        let forbids = |tube: &TubeName| !self.access.allows(need.rights, tube);
+        let check = |tube: &TubeName| forbids(tube).then(|| refuse(Some(tube)));
+        match &need.place {
+            Place::Any | Place::Reserved(_) => {
+                (!self.access.has(need.rights)).then(|| refuse(None))
+            }
+            Place::Tube(tube) => forbids(tube).then(|| refuse(None)),
+            Place::Used => check(&context.used(queue)),
+            Place::Watched => context.watched(queue).iter().find_map(check),
+            // An unknown job stays out of the log: somebody else may put it in the meantime.
+            Place::Job(id) => queue.tube_of_job(JobId(*id)).map_or(Some(Reply::NotFound), check),
+        }
+    }
+
+    /// Counts and logs a refusal. `tube` is the forbidden tube, if the command does not name it.
+    fn refuse(&self, need: &Need, tube: Option<&TubeName>, local: &LocalCounters) -> Reply {
+        local.refusals.count(Cause::Permission, Some(need.name));
+        match tube {
+            Some(tube) => self.access.refuse(&format_args!("{need} (tube {tube})")),
+            None => self.access.refuse(need),
+        }
+        need.refusal()
+    }
+}
+
+fn is_default(tube: &TubeName) -> bool {
+    tube.as_str() == "default"
+}

@@ -1,0 +1,211 @@
+//! Passes on each request: as an op into the log, as a read, or with an answer at once.
+
+use std::time::Duration;
+
+use beanpole_protocol::trunk::{TRUNK_VERSION, TRUNK_VERSION_EARLY};
+use beanpole_protocol::{Command, CommandName, Refusal, Reply, Request};
+use sha2::{Digest, Sha256};
+
+use super::authorizer::{Clearance, Judgement, Need};
+use super::pipeline::{Identity, Pipeline};
+use crate::context::{Hub, PutVerdict};
+use beanpole_queue::{Action, Peer, PutKey};
+
+/// What became of a request.
+pub(super) enum Dispatched {
+    /// It was accepted, and gets its reply through the pipeline.
+    Accepted,
+    /// It is a put that has to wait for memory. The caller tries again when there is some.
+    WaitsForMemory(Request),
+    /// It is a put that has to wait for [`SLOWDOWN`](crate::context::SLOWDOWN). The caller then tries again.
+    TooEarly(Request),
+    /// The client has sent `quit`.
+    Quit,
+    /// The connection becomes a trunk.
+    BecomesTrunk,
+}
+
+/// Handles one request of a connection. `waited` is how long it has waited already.
+pub(super) fn dispatch(
+    hub: &Hub,
+    pipeline: &mut Pipeline,
+    request: Request,
+    waited: Duration,
+) -> Dispatched {
+    let mut need = None;
+    if let Request::Command(command) = &request
+        && !command.is_read()
+    {
+        match pipeline.judge(command, hub.local()) {
+            Judgement::Allowed => {}
+            Judgement::Refused(reply) => {
+                pipeline.take_key();
+                pipeline.answer(reply, None, hub.local());
+                return Dispatched::Accepted;
+            }
+            Judgement::Open(open) => need = Some(open),
+        }
+    }
+    if let Request::Command(Command::Put { body, .. }) = &request {
+        match hub.judge_put(body.len(), waited) {
+            PutVerdict::TooEarly => return Dispatched::TooEarly(request),
+            PutVerdict::Waits => return Dispatched::WaitsForMemory(request),
+            PutVerdict::Refused(reply) => {
+                refuse_put(hub, pipeline, reply);
+                return Dispatched::Accepted;
+            }
+            PutVerdict::Admitted => {}
+        }
+    }
+    let mut dispatcher = Dispatcher { hub, pipeline, need };
+    match request {
+        Request::Command(command) => dispatcher.command(command),
+        Request::Refused(refusal) => {
+            dispatcher.refuse(refusal);
+            Dispatched::Accepted
+        }
+    }
+}
+
+/// Refuses a put that was read completely. Its connection counts as a producer nevertheless.
+pub(super) fn refuse_put(hub: &Hub, pipeline: &mut Pipeline, reply: Reply) {
+    pipeline.refused_put(reply, hub.local());
+}
+
+/// The action that ends a session, on behalf of its client or of a server.
+pub(super) fn end_of(hub: &Hub, pipeline: &Pipeline, by_client: bool) -> Action {
+    let early = hub.if_early(|queue| pipeline.early_end(queue, hub.session(pipeline.connection())));
+    early.unwrap_or_else(|| if by_client { hub.end_by_client() } else { Action::Close })
+}
+
+/// The hashes by which the queue recognises a repeated put. With tokens, each client has keys of its own: another
+/// could use them up.
+fn hashes_of(key: &beanpole_protocol::PutKey, client: Option<&str>, body: &[u8]) -> PutKey {
+    let whole: [u8; 32] = Sha256::digest(body).into();
+    let body = whole.first_chunk().expect("a hash is longer than its part");
+    let client = client.map(|name| format!("{name} ")).unwrap_or_default();
+    PutKey { key: Sha256::digest(client + key.as_str()).into(), body: *body }
+}
+
+/// Handles a request that is not a put, or a put that was admitted.
+struct Dispatcher<'a> {
+    hub: &'a Hub,
+    pipeline: &'a mut Pipeline,
+    /// A right that the state has to confirm.
+    need: Option<Need>,
+}
+
+impl Dispatcher<'_> {
+    fn command(&mut self, command: Command) -> Dispatched {
+        let name = command.name();
+        tracing::trace!(command = name.as_str());
+        match Action::try_from(command) {
+            // As a member answers that does not know the command.
+            Ok(action) if !self.hub.admits(&action) => self.answer(Reply::UnknownCommand, None),
+            Ok(action) => match self.pipeline.repeated(&action) {
+                Some(reply) => self.answer(reply, Some(name)),
+                None => self.op(name, action),
+            },
+            Err(Command::Quit) => return Dispatched::Quit,
+            Err(Command::Key(key)) => {
+                self.pipeline.set_key(key);
+                self.answer(Reply::Keyed, None);
+            }
+            // Only the first command of a connection can make it a trunk. Later the command is unknown.
+            Err(Command::Trunk { version: version @ (TRUNK_VERSION | TRUNK_VERSION_EARLY) })
+                if self.pipeline.is_fresh() =>
+            {
+                self.pipeline.allow_early(version == TRUNK_VERSION_EARLY);
+                return Dispatched::BecomesTrunk;
+            }
+            Err(Command::Trunk { .. }) => self.answer(Reply::UnknownCommand, None),
+            Err(read) => self.read(read),
+        }
+        Dispatched::Accepted
+    }
+
+    fn read(&mut self, command: Command) {
+        let Self { hub, pipeline, .. } = self;
+        let is_local = command == Command::ListTubesWatched && pipeline.may_answer_early();
+        pipeline.read(command);
+        if is_local {
+            hub.glance(|queue| {
+                pipeline.settle_watched(queue, &hub.context(pipeline.connection(), queue.now()));
+                Some(())
+            });
+        }
+    }
+
+    /// Sends an op into the log. If it is a put, it was admitted before.
+    fn op(&mut self, name: CommandName, mut action: Action) {
+        if let Action::Put { body, key, .. } = &mut action {
+            let own = self.pipeline.take_key();
+            let client = self.pipeline.clearance().map(Clearance::name);
+            *key = own.map(|key| Box::new(hashes_of(&key, client, body)));
+        }
+        if matches!(action, Action::Reserve { .. } | Action::ReserveJob { .. })
+            && matches!(self.pipeline.identity, Identity::Unasked)
+        {
+            self.identify();
+        }
+        if let (Some(need), Some(clearance)) = (&self.need, self.pipeline.clearance())
+            && let Some(scoped) = self.hub.glance(|queue| clearance.scoped(need, &action, queue))
+        {
+            (action, self.need) = (scoped, None);
+        }
+        let Self { hub, pipeline, need } = self;
+        let (mut early, mut is_empty_poll) = (None, false);
+        if need.is_none() && pipeline.may_answer_early() {
+            let number = pipeline.connection();
+            match name {
+                CommandName::Use | CommandName::Watch | CommandName::Ignore => {
+                    early = hub.if_early(|queue| {
+                        pipeline.early_op(name, &action, (queue, hub.session(number)))
+                    });
+                }
+                CommandName::ReserveWithTimeout => {
+                    let poll = |queue: &_| {
+                        Some(pipeline.is_empty_poll(&action, (queue, hub.session(number))))
+                    };
+                    is_empty_poll = hub.glance(poll).unwrap_or(false);
+                }
+                _ => {}
+            }
+        }
+        if let Some(op) = early.or_else(|| pipeline.op(name, action, need.take(), is_empty_poll)) {
+            hub.submit(op);
+            if let Some(identity) = pipeline.identity_op() {
+                hub.submit(identity);
+            }
+        }
+    }
+
+    /// Prepares the op that says who the worker is, once all members can read it.
+    fn identify(&mut self) {
+        let Self { hub, pipeline, .. } = self;
+        if hub.admits(&Action::Identify(Peer::default())) {
+            let address =
+                hub.clients.find(pipeline.connection()).and_then(|it| it.peer().parse().ok());
+            let peer = Peer::new(pipeline.clearance().map(Clearance::name), address);
+            pipeline.identity = Identity::Due(Box::new(peer));
+        }
+    }
+
+    fn refuse(&mut self, refusal: Refusal) {
+        // This may have been the put that the key was for: the next put must not get it.
+        self.pipeline.take_key();
+        self.hub.local().refusals.report_input(refusal);
+        match refusal {
+            Refusal::OutOfMemory => {
+                self.hub.admission().refuse_for_connections(self.hub.uptime());
+                refuse_put(self.hub, self.pipeline, refusal.reply());
+            }
+            Refusal::ExpectedCrlf => refuse_put(self.hub, self.pipeline, refusal.reply()),
+            other => self.answer(other.reply(), other.counts()),
+        }
+    }
+
+    fn answer(&mut self, reply: Reply, counts: Option<CommandName>) {
+        self.pipeline.answer(reply, counts, self.hub.local());
+    }
+}

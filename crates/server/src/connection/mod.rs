@@ -1,0 +1,585 @@
+//! One client connection: bytes in, commands to the pipeline, replies out.
+//!
+//! Each connection has a task that reads and decodes, and stops reading while the client is faster than the
+//! queue, or does not read its replies. The thread that applies the log writes replies right after each batch
+//! ([`Client::flush`]); the task writes those that did not need the log.
+
+mod authorizer;
+mod buffer;
+mod dispatch;
+mod pipeline;
+pub(crate) mod serving;
+mod trunk;
+mod wire;
+
+use std::io;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use beanpole_protocol::{Command, CommandDecoder, CommandName, Reply, Request};
+use bytes::BytesMut;
+use parking_lot::Mutex;
+use tokio::io::Interest;
+
+use self::authorizer::Clearance;
+use self::buffer::give_up_empty;
+use self::dispatch::Dispatched;
+use self::pipeline::Pipeline;
+use crate::context::{
+    CONNECTION_BYTES, Client, Hub, PutWait, ReadContext, SLOWDOWN, WAIT_MAX, Wake,
+};
+use beanpole_queue::{ConnectionNumber, Outcome, Queue};
+use beanpole_raft::{Ask, Scope};
+use beanpole_system::net::READ_BYTES_MAX;
+use beanpole_tls::Stream;
+
+/// The same when memory is short. An incomplete body that is longer is dropped then.
+const SHORT_READ_BYTES_MAX: usize = 4 << 10;
+
+/// The most memory that an empty input buffer keeps, bytes.
+const INPUT_BYTES_KEPT_MAX: usize = 4 << 10;
+
+/// A connection, shared by its task and by the thread that applies the log.
+struct Connection {
+    number: ConnectionNumber,
+    stream: Stream,
+    hub: Arc<Hub>,
+    state: Mutex<ConnectionState>,
+    wake: Arc<Wake>,
+    /// Set when the client can get no more replies, with the reason.
+    broken: OnceLock<End>,
+}
+
+/// How a connection was served.
+#[derive(Debug)]
+enum Served {
+    /// To its end.
+    Ended(End),
+    /// Until the client made it a trunk. Contains the input after that command.
+    BecomesTrunk(BytesMut),
+}
+
+/// Why a connection has ended, for the log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum End {
+    /// The client has left, and all its commands are answered.
+    Left,
+    /// The server stops, and all commands of the client are answered.
+    Stopped,
+    /// This member has closed all connections of clients.
+    Cut,
+    /// Only for a trunk: nothing came from its client for too long.
+    Silent,
+    /// The socket has failed. The error was logged then.
+    Broken,
+}
+
+/// What the mutex of a connection guards.
+#[derive(Debug)]
+struct ConnectionState {
+    /// The commands that are not answered yet.
+    pub pipeline: Pipeline,
+    /// The queue has a session for this connection.
+    pub opened: bool,
+    /// Its last op was refused because there is no room for its session.
+    pub turned_down: bool,
+    /// It is a trunk: its channels have sessions, and it has none itself.
+    pub is_trunk: bool,
+    /// It is in the list of connections to flush after this batch of the log.
+    pub touched: bool,
+    /// The task does not wait for input, and has to be woken.
+    asleep: bool,
+    /// A put that waits.
+    parked: Option<Parked>,
+    /// Input that is not decoded yet, bytes.
+    input_bytes: usize,
+    /// The first command after the last reply, and when it was read, for metrics.
+    timed: Option<(CommandName, Duration)>,
+    /// How much this connection counts in the memory for connections, bytes.
+    counted_bytes: u64,
+}
+
+/// A put that waits for memory.
+#[derive(Debug)]
+struct Parked {
+    put: Request,
+    wait: PutWait,
+    /// The put is tried again after this time, even if nothing wakes the task.
+    retry_after: Duration,
+}
+
+/// How the input is treated.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Input {
+    /// It is decoded.
+    Open,
+    /// It is thrown away, because it came after `quit`.
+    Ignored,
+    /// It belongs to the trunk that this connection becomes.
+    Trunk,
+    /// The client will send no more, or the server stops.
+    Ended,
+}
+
+/// What has woken the task of a connection.
+enum Woken {
+    /// All input is read.
+    InputEnded,
+    /// The client will send no more, and some input is not read yet.
+    InputEndsLater,
+    /// There may be something to do.
+    Other,
+}
+
+impl Connection {
+    /// A new connection.
+    fn new(
+        number: ConnectionNumber,
+        stream: Stream,
+        hub: Arc<Hub>,
+        clearance: Option<Clearance>,
+    ) -> Self {
+        let mut counted_bytes = 0;
+        hub.clients.count(&mut counted_bytes, CONNECTION_BYTES);
+        let state = ConnectionState {
+            pipeline: Pipeline::new(number).with_clearance(clearance),
+            opened: false,
+            turned_down: false,
+            is_trunk: false,
+            touched: false,
+            asleep: false,
+            parked: None,
+            input_bytes: 0,
+            timed: None,
+            counted_bytes,
+        };
+        Self {
+            number,
+            stream,
+            hub,
+            state: Mutex::new(state),
+            wake: Arc::default(),
+            broken: OnceLock::new(),
+        }
+    }
+
+    /// Its number, which is unique in this incarnation of the member.
+    fn number(&self) -> ConnectionNumber {
+        self.number
+    }
+
+    /// Runs `work` under the lock. It must be short, and lock no other connection.
+    fn with_state<R>(&self, work: impl FnOnce(&mut ConnectionState) -> R) -> R {
+        work(&mut self.state.lock())
+    }
+
+    /// The hub that the connection belongs to.
+    fn hub(&self) -> &Arc<Hub> {
+        &self.hub
+    }
+
+    /// Returns the number of a new read index request, if one is needed (see [`Pipeline::ask_reads`]).
+    fn ask_reads(&self, state: &mut ConnectionState) -> Option<(Ask, Scope)> {
+        if self.wake.awaits_list() {
+            return None;
+        }
+        state.pipeline.ask_reads()
+    }
+
+    /// Updates how much the connection counts in the memory for connections.
+    fn count(&self, state: &mut ConnectionState) {
+        let held = state.pipeline.held_bytes(u64::from(self.hub.job_size_max()));
+        let parked = state.parked.as_ref().map_or(0, |parked| body_bytes(&parked.put));
+        let own = state.input_bytes + parked + self.stream.memory_bytes();
+        let bytes = CONNECTION_BYTES + held + own as u64;
+        self.hub.clients.count(&mut state.counted_bytes, bytes);
+    }
+
+    /// Ends the session of a client that is gone.
+    fn leave(&self) {
+        let Self { hub, wake, .. } = self;
+        if wake.awaits_list() {
+            hub.lists.forget(wake);
+        }
+        let by_server = hub.is_stopping() || self.end() == Some(End::Cut);
+        let mut state = self.state.lock();
+        let end = dispatch::end_of(hub, &state.pipeline, !by_server);
+        hub.end_session(state.pipeline.end(end));
+        if !state.opened && !state.is_trunk {
+            hub.local().unopened.fetch_sub(1, Ordering::Relaxed);
+        }
+        if (!state.pipeline.is_numbered() || state.turned_down) && !state.is_trunk {
+            hub.local().never_opened.fetch_add(1, Ordering::Relaxed);
+        }
+        state.pipeline.forget_refused(hub.local());
+        hub.clients.count(&mut state.counted_bytes, 0);
+    }
+
+    fn is_full(&self, state: &ConnectionState) -> bool {
+        state.parked.is_some() || state.pipeline.is_full(self.hub.clients.is_short())
+    }
+
+    /// Sends the replies, as far as the socket takes them.
+    fn send(&self, state: &mut ConnectionState) {
+        if !state.pipeline.output().is_empty() {
+            let count = self.write_some(state.pipeline.output());
+            state.pipeline.sent(count);
+            if let Some((name, read_at)) = state.timed.take() {
+                self.hub.local().time(name, self.hub.uptime().saturating_sub(read_at));
+            }
+        }
+    }
+
+    fn fail(&self, error: &io::Error) -> End {
+        tracing::debug!(connection = self.number.0, %error, "broken");
+        *self.broken.get_or_init(|| End::Broken)
+    }
+
+    /// Why the connection has ended, if it has.
+    fn end(&self) -> Option<End> {
+        self.broken.get().copied()
+    }
+
+    /// Completes when the task was woken. Cancel-safe.
+    async fn woken(&self) {
+        self.wake.woken().await;
+    }
+
+    /// Completes when the socket is ready. Cancel-safe.
+    async fn ready(&self, interest: Interest) -> io::Result<()> {
+        self.stream.ready(interest).await.map(drop)
+    }
+
+    /// Reads once from the socket, without waiting. Returns true at the end of the input.
+    fn read_some(&self, buffer: &mut BytesMut) -> io::Result<bool> {
+        Ok(matches!(self.read(buffer, self.read_bytes_max())?, Woken::InputEnded))
+    }
+
+    /// Writes what the socket takes, without waiting. Returns how many bytes it took.
+    fn write_some(&self, output: &[u8]) -> usize {
+        let mut written = 0;
+        while written < output.len() {
+            match self.stream.try_write(&output[written..]) {
+                Ok(count) => written += count,
+                Err(error) => {
+                    if !is_passing(&error) {
+                        self.fail(&error);
+                    }
+                    break;
+                }
+            }
+        }
+        written
+    }
+
+    /// Whether the socket has not taken all that was written.
+    fn has_unsent(&self) -> bool {
+        self.stream.has_unsent()
+    }
+
+    /// Whether the client can get no more replies.
+    fn is_broken(&self) -> bool {
+        self.broken.get().is_some()
+    }
+
+    /// Serves the client until it leaves or the server stops. Commands that came before are answered first.
+    /// Also returns when the connection becomes a trunk. `buffer` has the input that was read before.
+    async fn serve(&self, mut buffer: BytesMut) -> Served {
+        let hub = &self.hub;
+        let mut decoder = CommandDecoder::new(hub.job_size_max());
+        let mut input = Input::Open;
+        loop {
+            if let Some(end) = self.broken.get() {
+                return Served::Ended(*end);
+            }
+            if hub.is_stopping() {
+                input = Input::Ended;
+            }
+            let may_have_more = self.accept_commands(&mut decoder, &mut buffer, &mut input);
+            if input == Input::Trunk {
+                return Served::BecomesTrunk(buffer);
+            }
+            self.keep_small(&mut decoder, &mut buffer);
+            let may_answer = hub.may_answer();
+            let asked = self.with_state(|state| {
+                if input != Input::Open && !may_have_more && !hub.is_stopping() {
+                    // The session ends before the replies are sent: when the client has read them and connects
+                    // again, the jobs that it had reserved are ready.
+                    let end = dispatch::end_of(hub, &state.pipeline, true);
+                    hub.end_session(state.pipeline.end_early(end));
+                }
+                if self.wake.awaits_list() {
+                    state.pipeline.begin_list();
+                }
+                if may_answer {
+                    self.send(state);
+                }
+                state.input_bytes = decoder.held_bytes() + buffer.capacity();
+                self.count(state);
+                self.ask_reads(state)
+            });
+            if let Some(ask) = asked {
+                hub.want_read(self.number, ask);
+            }
+            if let Some(end) = self.broken.get() {
+                return Served::Ended(*end);
+            }
+            if self.is_finished(input) {
+                let end = if hub.is_stopping() { End::Stopped } else { End::Left };
+                return Served::Ended(end);
+            }
+            if may_have_more && !self.with_state(|state| self.is_full(state)) {
+                continue;
+            }
+            match self.wait(&mut buffer, input, may_answer).await {
+                Ok(Woken::InputEnded) => {
+                    input = Input::Ended;
+                    self.end_wait();
+                }
+                Ok(Woken::InputEndsLater) => self.end_wait(),
+                Ok(Woken::Other) => {}
+                Err(error) => return Served::Ended(self.fail(&error)),
+            }
+        }
+    }
+
+    /// Accepts the commands that have arrived. Returns true if it stopped because there is no room for more:
+    /// then the buffer may contain further commands.
+    fn accept_commands(
+        &self,
+        decoder: &mut CommandDecoder,
+        buffer: &mut BytesMut,
+        input: &mut Input,
+    ) -> bool {
+        let hub = &self.hub;
+        let mut state = self.state.lock();
+        while !hub.is_stopping() {
+            if state.pipeline.is_full(self.hub.clients.is_short()) {
+                return true;
+            }
+            let (request, wait) = match state.parked.take() {
+                Some(Parked { put, wait, .. }) => (Some(put), Some(wait)),
+                None => (decoder.next_request(buffer), None),
+            };
+            let Some(request) = request else { break };
+            let waited = wait.map_or(Duration::ZERO, |it| hub.uptime().saturating_sub(it.since));
+            if let Request::Command(command) = &request
+                && state.pipeline.is_idle()
+            {
+                let read_at = hub.uptime().saturating_sub(waited);
+                state.timed = Some((command.name(), read_at));
+            }
+            match dispatch::dispatch(hub, &mut state.pipeline, request, waited) {
+                // Counted at once, because the next command may need the same memory.
+                Dispatched::Accepted if state.pipeline.awaits_bodies() => self.count(&mut state),
+                Dispatched::Accepted => {}
+                Dispatched::TooEarly(put) => {
+                    let wait = wait.unwrap_or_else(|| hub.admission().begin_wait(hub.uptime()));
+                    state.parked = Some(Parked { put, wait, retry_after: SLOWDOWN });
+                    return true;
+                }
+                Dispatched::WaitsForMemory(put) => match self.wait_on(wait) {
+                    Some(wait) => {
+                        state.parked = Some(Parked { put, wait, retry_after: WAIT_MAX });
+                        return true;
+                    }
+                    None => dispatch::refuse_put(hub, &mut state.pipeline, Reply::OutOfMemory),
+                },
+                Dispatched::Quit => {
+                    buffer.clear();
+                    *input = Input::Ignored;
+                    break;
+                }
+                Dispatched::BecomesTrunk => {
+                    *input = Input::Trunk;
+                    break;
+                }
+            }
+        }
+        false
+    }
+
+    /// Lets a put wait for memory. Returns `None` if it has waited for too long.
+    fn wait_on(&self, wait: Option<PutWait>) -> Option<PutWait> {
+        let admission = self.hub.admission();
+        let wait = admission.wait_on(self.hub.uptime(), wait)?;
+        admission.park(&self.wake);
+        Some(wait)
+    }
+
+    /// When memory is short, drops an incomplete body: its put is refused. Frees empty buffers.
+    fn keep_small(&self, decoder: &mut CommandDecoder, buffer: &mut BytesMut) {
+        let is_large = decoder.held_bytes() + buffer.len() > SHORT_READ_BYTES_MAX;
+        if is_large && self.hub.clients.is_short() && decoder.refuse_body() {
+            // Drops the part of the body that is in the buffer.
+            let next = decoder.next_request(buffer);
+            assert!(next.is_none(), "the body was incomplete");
+        }
+        give_up_empty(buffer, INPUT_BYTES_KEPT_MAX);
+    }
+
+    fn end_wait(&self) {
+        let stop = self.state.lock().pipeline.half_close();
+        if let Some(op) = stop {
+            self.hub.submit(op);
+        }
+    }
+
+    /// Whether the connection can be closed. The buffer then contains at most an incomplete command: an idle
+    /// pipeline has accepted all others.
+    fn is_finished(&self, input: Input) -> bool {
+        let is_stopping = self.hub.is_stopping();
+        let state = self.state.lock();
+        let waits = state.pipeline.is_waiting() && state.pipeline.output().is_empty();
+        let is_idle = state.pipeline.is_idle() && (state.parked.is_none() || is_stopping);
+        input != Input::Open && (is_idle || (is_stopping && waits)) && !self.has_unsent()
+    }
+
+    /// Waits for something to do, and reads if there is input. Also notices that a client has gone while the
+    /// connection is not read from: its reserved jobs have to become ready.
+    async fn wait(
+        &self,
+        buffer: &mut BytesMut,
+        input: Input,
+        may_answer: bool,
+    ) -> io::Result<Woken> {
+        let read_max = self.read_bytes_max();
+        let (reads, writes, has_said_all, parked) = {
+            let mut state = self.state.lock();
+            let full = self.is_full(&state);
+            state.asleep = !may_answer || full || buffer.len() >= read_max || input != Input::Open;
+            // While a command waits, none is accepted, but only reading shows that the client is gone.
+            let room = buffer.len() < read_max && (!full || state.pipeline.is_waiting());
+            let writes = may_answer && !state.pipeline.output().is_empty();
+            let has_said_all = input == Input::Ended || state.pipeline.is_half_closed();
+            let parked = state.parked.as_ref().map(|parked| parked.retry_after);
+            (input != Input::Ended && room, writes, has_said_all, parked)
+        };
+        let woken = async {
+            match parked {
+                Some(pause) => drop(tokio::time::timeout(pause, self.wake.woken()).await),
+                None => self.wake.woken().await,
+            }
+        };
+        let watched = match (reads, has_said_all) {
+            (true, _) => Interest::READABLE,
+            // With `PRIORITY`, tokio also reports the end of the input.
+            (false, false) => Interest::PRIORITY | Interest::ERROR,
+            (false, true) => Interest::ERROR,
+        };
+        let interest = if writes { watched | Interest::WRITABLE } else { watched };
+        let ready = tokio::select! {
+            biased;
+            ready = self.stream.ready(interest) => ready?,
+            () = woken => return Ok(Woken::Other),
+        };
+        if !reads {
+            let ends = !has_said_all && ready.is_read_closed();
+            return Ok(if ends { Woken::InputEndsLater } else { Woken::Other });
+        }
+        let woken = self.read(buffer, read_max);
+        if input == Input::Ignored {
+            buffer.clear();
+        }
+        woken
+    }
+
+    fn read_bytes_max(&self) -> usize {
+        if self.hub.clients.is_short() { SHORT_READ_BYTES_MAX } else { READ_BYTES_MAX }
+    }
+
+    fn read(&self, buffer: &mut BytesMut, bytes_max: usize) -> io::Result<Woken> {
+        match self.stream.try_append(buffer, bytes_max) {
+            Ok(0) => Ok(Woken::InputEnded),
+            Ok(_) => Ok(Woken::Other),
+            Err(error) if is_passing(&error) => Ok(Woken::Other),
+            Err(error) => Err(error),
+        }
+    }
+}
+
+impl Client for Connection {
+    fn wake(&self) {
+        self.wake.wake();
+    }
+
+    fn peer(&self) -> String {
+        self.stream.peer()
+    }
+
+    fn cut(&self) {
+        self.broken.get_or_init(|| End::Cut);
+        self.wake.wake();
+    }
+
+    fn before_op(&self, queue: &Queue, context: &ReadContext<'_>) {
+        let mut state = self.state.lock();
+        state.pipeline.settle(queue, context);
+        state.turned_down = !queue.admits(context.session);
+        if !state.opened && !state.turned_down {
+            state.opened = true;
+            context.local.unopened.fetch_sub(1, Ordering::Relaxed);
+        }
+    }
+
+    fn outcome(&self, _: ConnectionNumber, outcome: Outcome) -> bool {
+        let mut state = self.state.lock();
+        if self.is_broken() {
+            return false;
+        }
+        let ops = state.pipeline.outcome(outcome, self.hub.local());
+        ops.into_iter().for_each(|op| self.hub.submit(op));
+        if state.pipeline.is_waiting() {
+            state.timed = None;
+        }
+        !std::mem::replace(&mut state.touched, true)
+    }
+
+    fn sequenced(&self, _: ConnectionNumber) -> bool {
+        let mut state = self.state.lock();
+        state.pipeline.sequenced(self.hub.local()).into_iter().for_each(|op| self.hub.submit(op));
+        !std::mem::replace(&mut state.touched, true)
+    }
+
+    fn answer_reads(&self, queue: &Queue, context: &ReadContext<'_>, ask: Ask) -> bool {
+        let mut state = self.state.lock();
+        let ops = state.pipeline.settle_look(queue, context, ask);
+        ops.into_iter().for_each(|op| self.hub.submit(op));
+        if !state.pipeline.settle_asked(queue, context, ask) {
+            self.hub.lists.park(&self.wake);
+        }
+        // Counted at once, because the next reply may need the same memory.
+        self.count(&mut state);
+        !std::mem::replace(&mut state.touched, true)
+    }
+
+    fn flush(&self) {
+        let mut state = self.state.lock();
+        state.touched = false;
+        if !self.is_broken() {
+            self.send(&mut state);
+        }
+        self.count(&mut state);
+        let is_sent = state.pipeline.output().is_empty() && !self.has_unsent();
+        if state.asleep || self.is_broken() || !is_sent {
+            state.asleep = false;
+            self.wake.wake();
+        }
+        if let Some(ask) = self.ask_reads(&mut state) {
+            self.hub.want_read(self.number, ask);
+        }
+    }
+}
+
+fn body_bytes(put: &Request) -> usize {
+    match put {
+        Request::Command(Command::Put { body, .. }) => body.len(),
+        _ => 0,
+    }
+}
+
+/// Whether the same call can succeed later.
+fn is_passing(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted)
+}

@@ -1,0 +1,85 @@
+//! Replies that need no commit: to changes of a session's tubes, and to polls that find no job.
+//!
+//! These paths are taken only when the connection has no other pending command. The local queue then has all ops of
+//! the session except its early ones, so the reply can be predicted.
+
+use std::sync::Arc;
+
+use beanpole_protocol::CommandName;
+use beanpole_protocol::trunk::EARLY_REPLIES_MAX;
+use beanpole_queue::{Action, EarlyAction, Op, Queue, SessionId, SessionTubes, Wait};
+use beanpole_system::simulated::reached;
+
+use super::pending::{Pending, PendingOp, Stage};
+use super::{Flow, Pipeline};
+use crate::context::LocalCounters;
+
+impl Pipeline {
+    /// Sets whether the client accepts early replies.
+    pub(crate) fn allow_early(&mut self, is_allowed: bool) {
+        self.early.is_allowed = is_allowed;
+    }
+
+    /// True if the next command could be answered without a commit.
+    pub(crate) fn may_answer_early(&self) -> bool {
+        self.early.is_allowed && self.pending.is_empty() && self.flow == Flow::Free
+    }
+
+    /// Accepts a `use`, `watch` or `ignore` as an early op. Returns `None`, and changes nothing, if it has to be an
+    /// ordinary one.
+    pub(crate) fn early_op(
+        &mut self,
+        name: CommandName,
+        action: &Action,
+        (queue, session): (&Queue, SessionId),
+    ) -> Option<Op> {
+        if self.early.unapplied >= EARLY_REPLIES_MAX || queue.takes_paused_tube(action) {
+            return None;
+        }
+        let mut tubes = match &self.early.tubes {
+            Some(tubes) => SessionTubes::clone(tubes),
+            None => queue.session_tubes(session)?,
+        };
+        let (early, reply) = tubes.predict(action)?;
+        self.early.predicted = Some(Box::new((tubes, reply)));
+        self.accept(action);
+        let number = self.wire.number();
+        self.push(Pending::Op(PendingOp::new(Stage::Sent, name, number, 0)));
+        Some(self.sign(number, Action::Early(early)))
+    }
+
+    /// Answers the pending early op, which the leader has sequenced. Returns the ops that waited for it.
+    pub(crate) fn sequenced(&mut self, local: &LocalCounters) -> Vec<Op> {
+        let Some(predicted) = self.early.predicted.take() else { return Vec::new() };
+        let (tubes, reply) = *predicted;
+        self.early.tubes = Some(Arc::new(tubes));
+        reached("early reply");
+        self.early.unapplied += 1;
+        self.answered(&reply, local);
+        self.send_deferred()
+    }
+
+    /// Records that the session was opened by an early op, whose outcome is still to come.
+    pub(crate) fn opened_early(&mut self) {
+        self.early.unapplied = 1;
+    }
+
+    /// True if `action` is a poll that finds nothing in the local queue, so that a read will probably answer it.
+    pub(crate) fn is_empty_poll(
+        &self,
+        action: &Action,
+        (queue, session): (&Queue, SessionId),
+    ) -> bool {
+        is_poll(action) && queue.poll(session, self.early.tubes.as_deref(), queue.now()).is_some()
+    }
+
+    /// The early op that ends the session, if the end changes no job.
+    pub(crate) fn early_end(&self, queue: &Queue, session: SessionId) -> Option<Action> {
+        (self.may_answer_early() && !queue.holds_jobs(session))
+            .then_some(Action::Early(EarlyAction::Close))
+    }
+}
+
+pub(super) fn is_poll(action: &Action) -> bool {
+    matches!(action, Action::Reserve { wait: Wait::Seconds(0), .. })
+}

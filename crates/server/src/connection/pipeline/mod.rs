@@ -1,0 +1,578 @@
+//! The commands of one connection, from the request to the reply, in order. No I/O.
+//!
+//! Replies keep the order of the commands, while many ops of a connection are on their way through the log. A
+//! read sees all earlier ops of its connection and no later one. If the outcome of a `reserve` is that it
+//! waits, the ops sent after it come back as deferred, and are sent again when the wait is over (see
+//! [`Turn`]).
+
+mod early;
+mod early_ops;
+mod identity;
+mod known_tubes;
+mod limits;
+mod pending;
+mod reading;
+#[cfg(test)]
+mod tests;
+
+use std::collections::VecDeque;
+
+use beanpole_protocol::trunk::ChannelNumber;
+use beanpole_protocol::{Command, CommandName, PutKey, Reply, Rules};
+use bytes::{Buf, BytesMut};
+
+use self::early_ops::EarlyOps;
+pub(super) use self::identity::Identity;
+use self::known_tubes::KnownTubes;
+use self::limits::Limit;
+use self::pending::{Counts, Pending, PendingOp, Stage};
+use super::authorizer::{Clearance, Judgement, Need};
+use super::buffer::give_up_empty;
+use super::wire::Wire;
+use crate::context::{ListPass, LocalCounters};
+use beanpole_planted::{self as planted, Bug};
+use beanpole_queue::{Action, ConnectionNumber, Numbered, Op, Outcome, Turn};
+use beanpole_raft::Ask;
+use beanpole_system::simulated::reached;
+
+/// The most unanswered commands of one connection.
+pub(super) const PENDING_MAX: usize = 256;
+
+/// The most reads among them, because the reply may be much longer than the command. A list of tubes has to
+/// be sent before anything else is accepted.
+const READS_MAX: usize = 8;
+
+/// The most reserves and kicks among them. The reply to a reserve has a body.
+const RESERVES_MAX: usize = 64;
+
+/// A connection with this much unsent output, bytes, is not read from.
+pub(super) const OUTPUT_BYTES_MAX: usize = 64 << 10;
+
+/// The most bytes of bodies that one connection has on their way into the log.
+pub(super) const BODY_BYTES_MAX: usize = 256 << 10;
+
+/// The most memory that an empty output buffer keeps, bytes.
+const OUTPUT_BYTES_KEPT_MAX: usize = 4 << 10;
+
+/// An empty list of pending commands keeps memory for this many.
+const PENDING_KEPT_MAX: usize = 16;
+
+/// Whether new ops are sent at once.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Flow {
+    /// They are.
+    Free,
+    /// An op waits. Ops that were sent after it come back as deferred, and new ones are kept here.
+    Waiting,
+    /// New ops are kept: the wait is over, but some ops that were sent after the one that waited have not come
+    /// back yet. Or an op waits for a look at the state.
+    Draining,
+}
+
+/// The commands of one connection, or of one channel of a trunk.
+#[derive(Debug)]
+pub(super) struct Pipeline {
+    connection: ConnectionNumber,
+    wire: Wire,
+    /// An op was sent, so that the log knows the connection.
+    is_numbered: bool,
+    has_answered: bool,
+    turn: Turn,
+    flow: Flow,
+    pending: VecDeque<Pending>,
+    counts: Counts,
+    output: BytesMut,
+    /// The permit for the list in the output.
+    list: Option<ListPass>,
+    /// How many reads at the front wait for the read index that was requested last.
+    reads_asked: usize,
+    /// The number of that request.
+    ask: Ask,
+    /// The first command asks for a list, and [`LIST_BEGINS`] is in the output or was sent.
+    list_begun: bool,
+    half_closed: bool,
+    /// The end of the session was sent: no op may follow.
+    has_ended: bool,
+    /// The key for the next put.
+    key: Option<PutKey>,
+    tubes: KnownTubes,
+    limit: Limit,
+    early: EarlyOps,
+    /// A put was accepted, so that the queue counts this connection as a producer.
+    has_put: bool,
+    /// A put was refused, and none accepted: this member counts the producer.
+    refused_producer: bool,
+    /// What the client may do; `None`: everything.
+    clearance: Option<Box<Clearance>>,
+    pub(super) identity: Identity,
+}
+
+impl Pipeline {
+    /// The pipeline of a new connection.
+    pub(super) fn new(connection: ConnectionNumber) -> Self {
+        Self {
+            connection,
+            wire: Wire::Plain,
+            is_numbered: false,
+            has_answered: false,
+            turn: Turn(0),
+            flow: Flow::Free,
+            pending: VecDeque::new(),
+            counts: Counts::default(),
+            output: BytesMut::new(),
+            list: None,
+            reads_asked: 0,
+            ask: Ask(0),
+            list_begun: false,
+            half_closed: false,
+            has_ended: false,
+            key: None,
+            tubes: KnownTubes::of_new_session(),
+            limit: Limit::default(),
+            early: EarlyOps::new(true),
+            has_put: false,
+            refused_producer: false,
+            clearance: None,
+            identity: Identity::default(),
+        }
+    }
+
+    /// Gives the client these rights.
+    pub(super) fn with_clearance(self, clearance: Option<Clearance>) -> Self {
+        Self { clearance: clearance.map(Box::new), ..self }
+    }
+
+    /// What the client may do; `None`: everything.
+    pub(super) fn clearance(&self) -> Option<&Clearance> {
+        self.clearance.as_deref()
+    }
+
+    /// Judges a command that is no read.
+    pub(super) fn judge(&mut self, command: &Command, local: &LocalCounters) -> Judgement {
+        match &mut self.clearance {
+            Some(clearance) => clearance.judge(command, self.tubes.used(), local),
+            None => Judgement::Allowed,
+        }
+    }
+
+    /// The pipeline of a channel that has its session. `waiting` is the number of the command that waits.
+    pub(super) fn of_channel(
+        connection: ConnectionNumber,
+        channel: ChannelNumber,
+        turn: Turn,
+        waiting: Option<u64>,
+        allows_early: bool,
+    ) -> Self {
+        let wire = Wire::of_channel(channel);
+        let tubes = KnownTubes::default();
+        let mut pipeline = Self { wire, turn, tubes, is_numbered: true, ..Self::new(connection) };
+        pipeline.early = EarlyOps::new(allows_early);
+        if let Some(number) = waiting {
+            let waiting = PendingOp::new(Stage::Waiting, CommandName::Reserve, number, 0);
+            pipeline.push(Pending::Op(waiting));
+            pipeline.flow = Flow::Waiting;
+        }
+        pipeline
+    }
+
+    /// The number of the connection or channel at this member.
+    pub(super) fn connection(&self) -> ConnectionNumber {
+        self.connection
+    }
+
+    /// Sets the number of the channel's next command.
+    pub(super) fn begin_command(&mut self, next: Numbered) {
+        self.wire.begin_command(next);
+    }
+
+    /// Whether an op was sent, so that the log knows the connection.
+    pub(super) fn is_numbered(&self) -> bool {
+        self.is_numbered
+    }
+
+    /// Takes the output, and the permit for the list in it: keep that until the list is sent.
+    pub(super) fn take_output(&mut self) -> (BytesMut, Option<ListPass>) {
+        let output = self.output.split();
+        let list = self.list.take();
+        self.sent(0);
+        (output, list)
+    }
+
+    fn push(&mut self, pending: Pending) {
+        self.counts.add(&pending);
+        self.pending.push_back(pending);
+    }
+
+    fn pop_front(&mut self) -> Option<Pending> {
+        let first = self.pending.pop_front()?;
+        self.counts.remove(&first);
+        Some(first)
+    }
+
+    /// Whether no more commands may be accepted for now. When memory `is_short`, one command that may get a
+    /// body, or one unsent reply, is enough.
+    pub(super) fn is_full(&self, is_short: bool) -> bool {
+        let Counts { reads, lists, blockers, body_bytes, .. } = self.counts;
+        lists > 0
+            || self.list.is_some()
+            || self.pending.len() >= PENDING_MAX
+            || reads >= READS_MAX
+            || blockers >= RESERVES_MAX
+            || self.output.len() >= OUTPUT_BYTES_MAX
+            || body_bytes >= BODY_BYTES_MAX
+            || is_short && (reads + blockers > 0 || !self.output.is_empty())
+    }
+
+    /// Whether more than one pending command may get a reply with a body.
+    pub(super) fn awaits_bodies(&self) -> bool {
+        self.counts.reads + self.counts.blockers > 1
+    }
+
+    /// How many replies with bodies may come soon. Commands after one that waits do not count: it may wait for
+    /// ever.
+    pub(super) fn bodies_awaited(&self) -> usize {
+        if self.is_waiting() { self.in_front().count() } else { self.counts.bodies }
+    }
+
+    /// The commands before the first op.
+    fn in_front(&self) -> impl Iterator<Item = &Pending> {
+        self.pending.iter().take_while(|pending| !matches!(pending, Pending::Op(_)))
+    }
+
+    /// The memory of commands and replies, bytes. Each expected reply with a body counts `reply_bytes`, except
+    /// for the first. The outbox of the log counts the bodies of puts that were sent.
+    pub(super) fn held_bytes(&self, reply_bytes: u64) -> u64 {
+        let Counts { reads, blockers, deferred, body_bytes, .. } = self.counts;
+        let held_bodies = if deferred > 0 { body_bytes } else { 0 };
+        let pending = self.pending.capacity() * size_of::<Pending>();
+        let bytes = pending
+            + self.output.capacity()
+            + held_bodies
+            + self.tubes.bytes()
+            + self.early.bytes();
+        bytes as u64 + (reads + blockers).saturating_sub(1) as u64 * reply_bytes
+    }
+
+    /// Whether the connection has had no command yet.
+    pub(super) fn is_fresh(&self) -> bool {
+        !self.is_numbered && self.is_idle() && self.wire == Wire::Plain && !self.has_answered
+    }
+
+    /// Whether all commands are answered, and the replies sent.
+    pub(super) fn is_idle(&self) -> bool {
+        self.pending.is_empty() && self.output.is_empty()
+    }
+
+    /// Whether a command waits: a `reserve` for a job, or a long `kick` for its rest.
+    pub(super) fn is_waiting(&self) -> bool {
+        self.flow == Flow::Waiting
+    }
+
+    /// Replies ready to be sent.
+    pub(super) fn output(&self) -> &[u8] {
+        &self.output
+    }
+
+    /// Removes the first `count` bytes of the output, which were sent.
+    pub(super) fn sent(&mut self, count: usize) {
+        self.output.advance(count);
+        if !self.output.is_empty() {
+            return;
+        }
+        give_up_empty(&mut self.output, OUTPUT_BYTES_KEPT_MAX);
+        if self.pending.is_empty() && self.pending.capacity() > PENDING_KEPT_MAX {
+            self.pending = VecDeque::new();
+        }
+        self.list = None;
+    }
+
+    /// The reply to a command that changes nothing, because it names a tube again.
+    pub(super) fn repeated(&self, action: &Action) -> Option<Reply> {
+        // A channel's client remembers a bounded number of such replies, and must not forget an early one for this.
+        let is_counted = self.wire != Wire::Plain
+            && (self.early.unapplied > 0 || self.early.predicted.is_some());
+        self.tubes.repeated(action).filter(|_| !is_counted)
+    }
+
+    /// Accepts a command that changes the queue by `action`. Returns the op to send, or `None` if it has to be
+    /// sent later. `need` is a right that the state has to confirm.
+    pub(super) fn op(
+        &mut self,
+        name: CommandName,
+        action: Action,
+        need: Option<Need>,
+        is_empty_poll: bool,
+    ) -> Option<Op> {
+        self.accept(&action);
+        if need.is_some() && matches!(action, Action::Reserve { .. }) {
+            // It may drop a forbidden `default`.
+            self.tubes.forget_watched();
+        }
+        let number = self.wire.number();
+        if self.flow != Flow::Free {
+            let mut op = PendingOp::new(Stage::Deferred, name, number, action.body_bytes());
+            (op.action, op.need) = (Some(action), need.map(Box::new));
+            self.push(Pending::Op(op));
+            return None;
+        }
+        if need.is_some() || is_empty_poll {
+            let mut op = PendingOp::new(Stage::Looks, name, number, action.body_bytes());
+            (op.action, op.need) = (Some(action), need.map(Box::new));
+            self.push(Pending::Op(op));
+            self.flow = Flow::Draining;
+            return None;
+        }
+        let mut op = PendingOp::new(Stage::Sent, name, number, action.body_bytes());
+        op.action = (self.counts.blockers > 0).then(|| action.clone());
+        self.push(Pending::Op(op));
+        Some(self.sign(number, action))
+    }
+
+    /// The op that identifies the worker, if it is due. To be called after another op was sent.
+    pub(super) fn identity_op(&mut self) -> Option<Op> {
+        let action = self.identity.take().filter(|_| !self.has_ended)?;
+        Some(self.sign_plain(action))
+    }
+
+    /// Tracks what an accepted op will do to the session.
+    fn accept(&mut self, action: &Action) {
+        self.is_numbered = true;
+        if let Some(clearance) = &mut self.clearance {
+            clearance.follow(action);
+        }
+        self.tubes.accepted(action, self.pending.is_empty());
+    }
+
+    /// Accepts a command whose reply is known. `stats` counts the command `counts` when the reply is sent.
+    pub(super) fn answer(
+        &mut self,
+        reply: Reply,
+        counts: Option<CommandName>,
+        local: &LocalCounters,
+    ) {
+        let number = self.wire.number();
+        self.pending.push_back(Pending::Answer { number, reply, counts });
+        self.settle_answers(local);
+    }
+
+    /// Sets the key for the next put.
+    pub(super) fn set_key(&mut self, key: PutKey) {
+        self.key = Some(key);
+    }
+
+    /// Takes the key for a put.
+    pub(super) fn take_key(&mut self) -> Option<PutKey> {
+        self.key.take()
+    }
+
+    /// Accepts a put that is refused. As in beanstalkd, it counts in `cmd-put`, and its client as a
+    /// producer.
+    pub(super) fn refused_put(&mut self, reply: Reply, local: &LocalCounters) {
+        let number = self.wire.number();
+        self.key = None;
+        self.pending.push_back(Pending::RefusedPut { number, reply });
+        self.settle_answers(local);
+    }
+
+    /// Stops counting this connection as a producer whose puts were all refused: it ends, or one was accepted.
+    pub(super) fn forget_refused(&mut self, local: &LocalCounters) {
+        if std::mem::take(&mut self.refused_producer) {
+            local.forget_refused_producer();
+        }
+    }
+
+    /// Notes that the client will send no more. Returns the op that ends a wait, if a command waits. Later
+    /// calls return `None`: a client may say it again and again.
+    pub(super) fn half_close(&mut self) -> Option<Op> {
+        if std::mem::replace(&mut self.half_closed, true) {
+            return None;
+        }
+        self.is_waiting().then(|| self.sign_plain(Action::StopWaiting))
+    }
+
+    /// Whether the client is known to send no more.
+    pub(super) fn is_half_closed(&self) -> bool {
+        self.half_closed
+    }
+
+    /// Returns the ops that end the session right after the last command, before the replies are sent.
+    /// Returns none if the session is still needed: by a read, by a reserve, or by an op that may have to be
+    /// sent again.
+    pub(super) fn end_early(&mut self, end: Action) -> Vec<Op> {
+        let Counts { reads, sent, deferred, blockers, .. } = self.counts;
+        let may_return = if self.flow == Flow::Free { 0 } else { sent };
+        let is_last = |pending: &Pending| match pending {
+            Pending::Op(op) => {
+                let Rules { may_wait, has_body, .. } = op.name.rules();
+                Some(may_wait && has_body)
+            }
+            _ => None,
+        };
+        // If the last command is a reserve and the client sends no more, the reserve is answered at once.
+        let ends_in_wait =
+            self.half_closed && self.pending.iter().rev().find_map(is_last).unwrap_or(false);
+        if self.has_ended
+            || reads + deferred + may_return > 0
+            || blockers > usize::from(ends_in_wait)
+        {
+            return Vec::new();
+        }
+        let may_wait = blockers > 0 && !self.is_waiting();
+        let stop = may_wait.then(|| self.sign_plain(Action::StopWaiting));
+        stop.into_iter().chain(self.end(end)).collect()
+    }
+
+    /// Returns the op that ends the session by `end`, unless there is no session or the op was sent already.
+    pub(super) fn end(&mut self, end: Action) -> Option<Op> {
+        let ends = self.is_numbered && !std::mem::replace(&mut self.has_ended, true);
+        ends.then(|| Op::plain(self.connection, Turn(0), end))
+    }
+
+    /// Handles the outcome of an op. Returns the ops that follow from it.
+    pub(super) fn outcome(&mut self, outcome: Outcome, local: &LocalCounters) -> Vec<Op> {
+        if self.early.absorb_outcome() {
+            return Vec::new();
+        }
+        match outcome {
+            Outcome::Waiting => return self.wait_begins().into_iter().collect(),
+            Outcome::Deferred => self.deferred(),
+            Outcome::Reply(Reply::Inserted(id)) => {
+                self.has_put = true;
+                self.forget_refused(local);
+                let is_hidden = planted::is(Bug::RefusedButDone) && id.is_multiple_of(64);
+                let reply = if is_hidden { Reply::OutOfMemory } else { Reply::Inserted(id) };
+                self.answered(&reply, local);
+            }
+            Outcome::Reply(reply) => self.answered(&reply, local),
+            Outcome::Reserved { job, body } => {
+                self.answered(&Reply::Reserved { id: job.0, body: body.here() }, local);
+            }
+            Outcome::Attached(_) | Outcome::Detached | Outcome::Closed => {
+                unreachable!("none of these ends a command")
+            }
+        }
+        self.send_deferred()
+    }
+
+    fn sign(&self, number: u64, mut action: Action) -> Op {
+        if let Action::Reserve { half_closed, .. }
+        | Action::ReserveIgnoringDefault { half_closed, .. } = &mut action
+        {
+            *half_closed = self.half_closed;
+        }
+        Op { numbered: self.wire.place_of(number), ..self.sign_plain(action) }
+    }
+
+    /// An op that is not the action of a command.
+    fn sign_plain(&self, action: Action) -> Op {
+        Op::plain(self.connection, self.turn, action)
+    }
+
+    fn push_reply(&mut self, number: u64, reply: &Reply) {
+        self.has_answered = true;
+        self.wire.push_reply(number, reply, &mut self.output);
+    }
+
+    /// Returns the op that ends the wait if the client will send no more.
+    fn wait_begins(&mut self) -> Option<Op> {
+        let Some(Pending::Op(first)) = self.pending.front_mut() else {
+            unreachable!("an op that waits is the first of its connection");
+        };
+        assert_eq!(first.stage, Stage::Sent, "an op waits once");
+        self.counts.set_stage(first, Stage::Waiting);
+        self.flow = Flow::Waiting;
+        self.turn.0 = self.turn.0.wrapping_add(1);
+        (self.half_closed && !self.has_ended).then(|| self.sign_plain(Action::StopWaiting))
+    }
+
+    fn deferred(&mut self) {
+        let sent = self.pending.iter_mut().find_map(|pending| match pending {
+            Pending::Op(op) if op.stage == Stage::Sent => Some(op),
+            _ => None,
+        });
+        let op = sent.expect("an op that comes back as deferred was sent");
+        assert!(op.action.is_some(), "the action of an op after one that may wait is kept");
+        reached("op deferred");
+        self.counts.set_stage(op, Stage::Deferred);
+    }
+
+    /// Passes on the reply to the first op, and the known replies after it.
+    fn answered(&mut self, reply: &Reply, local: &LocalCounters) {
+        let place = self.in_front().count();
+        let Some(Pending::Op(op)) = self.pending.remove(place) else {
+            unreachable!("a reply belongs to the first op: {reply:?}");
+        };
+        assert_ne!(op.stage, Stage::Deferred, "an op with an outcome was sent");
+        assert!(place == 0 || op.stage == Stage::Waiting, "reads before an op are answered first");
+        if op.stage == Stage::Waiting {
+            self.flow = Flow::Draining;
+        }
+        self.tubes.answered(reply);
+        std::mem::take(&mut self.limit).report(op.name, reply, &local.refusals);
+        self.push_reply(op.number, reply);
+        self.counts.remove(&Pending::Op(op));
+        self.settle_answers(local);
+    }
+
+    /// Returns the deferred ops when the wait is over and all ops that were sent meanwhile have come back.
+    fn send_deferred(&mut self) -> Vec<Op> {
+        if self.flow != Flow::Draining || self.counts.sent > 0 || self.looks() {
+            return Vec::new();
+        }
+        self.flow = Flow::Free;
+        let mut actions = Vec::new();
+        let mut blocked = false;
+        for pending in &mut self.pending {
+            let Pending::Op(op) = pending else { continue };
+            if op.need.is_some() {
+                self.counts.set_stage(op, Stage::Looks);
+                self.flow = Flow::Draining;
+                break;
+            }
+            self.counts.set_stage(op, Stage::Sent);
+            let action = op.action.take().expect("the action of a deferred op is kept");
+            op.action = blocked.then(|| action.clone());
+            blocked |= op.name.rules().may_wait;
+            actions.push((op.number, action));
+        }
+        let identity = if actions.is_empty() { None } else { self.identity_op() };
+        actions
+            .into_iter()
+            .map(|(number, action)| self.sign(number, action))
+            .chain(identity)
+            .collect()
+    }
+
+    /// Whether the first op that is not sent waits for a look at the state.
+    fn looks(&self) -> bool {
+        let mut ops = self.pending.iter().filter_map(|pending| match pending {
+            Pending::Op(op) => Some(op.stage),
+            _ => None,
+        });
+        ops.find(|stage| *stage != Stage::Sent) == Some(Stage::Looks)
+    }
+
+    fn settle_answers(&mut self, local: &LocalCounters) {
+        let is_answer = |pending: &mut Pending| {
+            matches!(pending, Pending::Answer { .. } | Pending::RefusedPut { .. })
+        };
+        while let Some(answer) = self.pending.pop_front_if(is_answer) {
+            match answer {
+                Pending::Answer { number, reply, counts } => {
+                    if let Some(name) = counts {
+                        local.count(name);
+                    }
+                    self.push_reply(number, &reply);
+                }
+                Pending::RefusedPut { number, reply } => {
+                    local.count(CommandName::Put);
+                    if !self.has_put && !std::mem::replace(&mut self.refused_producer, true) {
+                        local.remember_refused_producer();
+                    }
+                    self.push_reply(number, &reply);
+                }
+                Pending::Op(_) | Pending::Read { .. } => unreachable!("it is an answer"),
+            }
+        }
+    }
+}

@@ -1,0 +1,118 @@
+//! The unanswered commands of a connection, and how many there are of each kind.
+
+use std::ops::{AddAssign, SubAssign};
+
+use beanpole_protocol::{Command, CommandName, Reply, Rules};
+
+use crate::connection::authorizer::Need;
+use beanpole_queue::Action;
+
+/// An unanswered command.
+#[derive(Debug)]
+pub(super) enum Pending {
+    /// A change.
+    Op(PendingOp),
+    /// A read.
+    Read { number: u64, command: Command },
+    /// A command whose reply is known, but has to be sent after others.
+    Answer { number: u64, reply: Reply, counts: Option<CommandName> },
+    /// A put that is refused.
+    RefusedPut { number: u64, reply: Reply },
+}
+
+#[derive(Debug)]
+pub(super) struct PendingOp {
+    pub(super) stage: Stage,
+    pub(super) name: CommandName,
+    /// The number of its command, if the connection is a channel (see
+    /// [`Numbered`](beanpole_queue::Numbered)).
+    pub(super) number: u64,
+    /// Kept while the op may have to be sent, or sent again.
+    pub(super) action: Option<Action>,
+    /// The length of the body that it brings.
+    pub(super) body_bytes: usize,
+    /// The right that the state has to confirm before it is sent.
+    pub(super) need: Option<Box<Need>>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Stage {
+    /// On its way through the log.
+    Sent,
+    /// It waits, and its reply is still to come.
+    Waiting,
+    /// To be sent after the wait of another.
+    Deferred,
+    /// To be sent after a look at the state: a poll only if it finds something, and others only if the client
+    /// has the right.
+    Looks,
+}
+
+impl PendingOp {
+    /// An op that brings a body of `body_bytes`. Its action is not kept yet.
+    pub(super) fn new(stage: Stage, name: CommandName, number: u64, body_bytes: usize) -> Self {
+        Self { stage, name, number, action: None, body_bytes, need: None }
+    }
+
+    /// Whether it waits, and its command came after the one with this `number`.
+    pub(super) fn waits_behind(&self, number: u64) -> bool {
+        self.stage == Stage::Waiting && self.number > number
+    }
+}
+
+/// How many commands of each kind are pending. Has to be updated with each change of the list of them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Counts {
+    /// Reads.
+    pub(super) reads: usize,
+    /// Reads of a list of tubes: at most one, and no command after it.
+    pub(super) lists: usize,
+    /// Ops in the stage `Sent`.
+    pub(super) sent: usize,
+    /// Ops in the stage `Deferred` or `Looks`.
+    pub(super) deferred: usize,
+    /// Ops that wait, or are sent and may turn out to wait.
+    pub(super) blockers: usize,
+    /// Commands whose replies can have a body.
+    pub(super) bodies: usize,
+    /// Bytes of the bodies of puts.
+    pub(super) body_bytes: usize,
+}
+
+impl Counts {
+    pub(super) fn add(&mut self, pending: &Pending) {
+        self.change(pending, AddAssign::add_assign);
+    }
+
+    pub(super) fn remove(&mut self, pending: &Pending) {
+        self.change(pending, SubAssign::sub_assign);
+    }
+
+    /// Changes the stage of an op in the list.
+    pub(super) fn set_stage(&mut self, op: &mut PendingOp, stage: Stage) {
+        self.change_op(op, SubAssign::sub_assign);
+        op.stage = stage;
+        self.change_op(op, AddAssign::add_assign);
+    }
+
+    fn change(&mut self, pending: &Pending, by: fn(&mut usize, usize)) {
+        match pending {
+            Pending::Op(op) => self.change_op(op, by),
+            Pending::Read { command, .. } => {
+                by(&mut self.reads, 1);
+                by(&mut self.lists, usize::from(command.name().rules().is_list));
+                by(&mut self.bodies, 1);
+            }
+            Pending::Answer { .. } | Pending::RefusedPut { .. } => {}
+        }
+    }
+
+    fn change_op(&mut self, op: &PendingOp, by: fn(&mut usize, usize)) {
+        let Rules { may_wait, has_body, .. } = op.name.rules();
+        by(&mut self.sent, usize::from(op.stage == Stage::Sent));
+        by(&mut self.deferred, usize::from(matches!(op.stage, Stage::Deferred | Stage::Looks)));
+        by(&mut self.blockers, usize::from(may_wait && op.stage != Stage::Deferred));
+        by(&mut self.bodies, usize::from(has_body));
+        by(&mut self.body_bytes, op.body_bytes);
+    }
+}

@@ -1,0 +1,99 @@
+//! Serves one client, from its connection to its end.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bytes::BytesMut;
+
+use super::authorizer::Clearance;
+use super::trunk::Trunk;
+use super::{Connection, End, Served};
+use crate::context::{Client as _, Hub};
+use crate::options::TlsConfig;
+use beanpole_metrics::{Cause, RefusalCounters};
+use beanpole_tls::{Failure, Stream};
+
+/// The time for the handshake of TLS.
+const TLS_LIMIT: Duration = Duration::from_secs(10);
+
+/// Serves a client until it leaves, in the clear or with TLS.
+pub(crate) async fn serve(hub: Arc<Hub>, mut stream: Stream, tls: Option<&TlsConfig>) {
+    let refusals = &hub.local().refusals;
+    if hub.turns_away() {
+        refusals.report(Cause::Unavailable, None, None);
+        return;
+    }
+    if let Some(config) = tls
+        && !encrypt(&mut stream, config, refusals).await
+    {
+        return;
+    }
+    let (access, input) = match &hub.greeter {
+        None => (None, BytesMut::new()),
+        Some(greeter) => match greeter.greet(&stream, refusals).await {
+            Some((access, input)) => (Some(access), input),
+            None => return,
+        },
+    };
+    // The client may have taken its time.
+    if hub.turns_away() {
+        refusals.report(Cause::Unavailable, None, None);
+        return;
+    }
+    let clients = &hub.clients;
+    if clients.is_crowded() {
+        refusals.count(Cause::Connections, None);
+        return;
+    }
+    let number = clients.next_number();
+    let losses = access.as_ref().map(|access| access.losses());
+    let clearance = access.map(Clearance::new);
+    let connection = Arc::new(Connection::new(number, stream, Arc::clone(&hub), clearance));
+    clients.add(number, Arc::clone(&connection) as _);
+    hub.local().accepted.fetch_add(1, Ordering::Relaxed);
+    hub.local().unopened.fetch_add(1, Ordering::Relaxed);
+    tracing::debug!(connection = number.0, "connected");
+    let mut serving = pin!(serve_to_the_end(&hub, &connection, input));
+    let end = match losses {
+        None => serving.await,
+        Some(mut losses) => tokio::select! {
+            end = &mut serving => end,
+            _ = losses.changed() => {
+                connection.cut();
+                serving.await
+            }
+        },
+    };
+    connection.leave();
+    clients.remove(number);
+    tracing::debug!(connection = number.0, ?end, "gone");
+}
+
+async fn serve_to_the_end(hub: &Hub, connection: &Arc<Connection>, input: BytesMut) -> End {
+    match connection.serve(input).await {
+        Served::Ended(end) => end,
+        Served::BecomesTrunk(rest) => {
+            // The sessions of a trunk are counted, and not the trunk.
+            hub.local().unopened.fetch_sub(1, Ordering::Relaxed);
+            connection.with_state(|state| state.is_trunk = true);
+            let trunk = Arc::new(Trunk::new(Arc::clone(connection)));
+            trunk.serve(rest).await
+        }
+    }
+}
+
+/// Returns false if TLS does not let the client in, or it is too slow.
+async fn encrypt(stream: &mut Stream, config: &TlsConfig, refusals: &RefusalCounters) -> bool {
+    let address = stream.peer();
+    let encrypted = tokio::time::timeout(TLS_LIMIT, config.accept(stream)).await;
+    if let Ok(Err(error)) = &encrypted {
+        // A TCP health check that connects and leaves is not refused.
+        if Failure::is_cause_of(error) {
+            refusals.count(Cause::Tls, None);
+        }
+        config.tls.tell("TLS handshake failed on the client port", address, error);
+    }
+    matches!(encrypted, Ok(Ok(())))
+}

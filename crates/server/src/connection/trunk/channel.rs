@@ -1,0 +1,227 @@
+//! One channel of a trunk, which carries one session.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use beanpole_protocol::trunk::ChannelNumber;
+use beanpole_protocol::{Command, CommandDecoder, PutKey, Reply, Request};
+use bytes::{Bytes, BytesMut};
+
+use super::sequence::{PutOff, Sequence};
+use crate::connection::dispatch::{self, Dispatched};
+use crate::connection::pipeline::Pipeline;
+use crate::context::{Hub, SLOWDOWN};
+use beanpole_queue::{ConnectionNumber, Numbered, TokenHash};
+
+/// The most commands that a client may send before it knows whether there is a session.
+const EARLY_MAX: usize = 32;
+
+/// The most bytes of those commands. A single command may have more.
+const EARLY_BYTES_MAX: usize = 128 << 10;
+
+/// A client repeats a command for which there was no room after this pause.
+pub(super) const ROOM_PAUSE: Duration = Duration::from_millis(50);
+
+/// A command that is not decoded yet.
+#[derive(Debug)]
+pub(super) struct RawCommand {
+    /// Its number in the session.
+    pub(super) numbered: Numbered,
+    /// The same bytes as on a plain connection.
+    pub(super) payload: Bytes,
+}
+
+/// A channel.
+#[derive(Debug)]
+pub(super) struct Channel {
+    /// Its number in this incarnation of the member.
+    pub(super) number: ConnectionNumber,
+    /// Its number on the trunk.
+    pub(super) channel: ChannelNumber,
+    pub(super) stage: Stage,
+    /// How much it counts in the memory for connections, bytes.
+    pub(super) counted_bytes: u64,
+    /// How many replies with bodies may come for it.
+    pub(super) bodies: usize,
+}
+
+/// The stage of a channel determines how frames and outcomes are handled:
+///
+/// | Stage | `do` | `stop` | `close` | Outcome |
+/// |---|---|---|---|---|
+/// | `Attaching` | kept | noted | noted | `Attached`: next stage. Any other ends the channel |
+/// | `Attached` | accepted, or put off | ends a wait | next stage | a reply. `Detached` ends the channel |
+/// | `Closing` | dropped | ignored | ignored | `Closed` or `Detached` ends the channel. Others are dropped |
+#[derive(Debug)]
+pub(super) enum Stage {
+    /// The op that attaches the session is on its way through the log.
+    Attaching(Early),
+    /// The channel has its session.
+    Attached(Box<Attached>),
+    /// The op that ends the session is on its way through the log.
+    Closing { is_early: bool },
+}
+
+/// What the client has sent before it is known whether there is a session.
+#[derive(Debug)]
+pub(super) struct Early {
+    /// Identifies the session.
+    pub(super) token: TokenHash,
+    /// The session exists, and works on a tube for which the client has no permission.
+    pub(super) is_forbidden: bool,
+    /// The client wants a new session.
+    pub(super) opens: bool,
+    /// Its commands. `None` if there was no memory for one of them: then a new session is refused.
+    pub(super) commands: Option<VecDeque<RawCommand>>,
+    /// The client will send no more commands.
+    pub(super) has_stopped: bool,
+    /// The client wants the session to end.
+    pub(super) closes: bool,
+}
+
+/// A channel that has its session.
+#[derive(Debug)]
+pub(super) struct Attached {
+    pub(super) pipeline: Pipeline,
+    pub(super) sequence: Sequence,
+}
+
+impl Channel {
+    pub(super) fn new(
+        number: ConnectionNumber,
+        channel: ChannelNumber,
+        token: TokenHash,
+        opens: bool,
+    ) -> Self {
+        let commands = Some(VecDeque::new());
+        let early = Early {
+            token,
+            is_forbidden: false,
+            opens,
+            commands,
+            has_stopped: false,
+            closes: false,
+        };
+        Self { number, channel, stage: Stage::Attaching(early), counted_bytes: 0, bodies: 0 }
+    }
+
+    pub(super) fn attached(&mut self) -> Option<&mut Attached> {
+        match &mut self.stage {
+            Stage::Attached(attached) => Some(attached),
+            Stage::Attaching(_) | Stage::Closing { .. } => None,
+        }
+    }
+
+    /// Whether all commands are answered, except for one that waits.
+    pub(super) fn is_idle(&self) -> bool {
+        match &self.stage {
+            Stage::Attached(attached) => {
+                attached.pipeline.is_idle() || attached.pipeline.is_waiting()
+            }
+            Stage::Attaching(early) => early.commands().next().is_none(),
+            Stage::Closing { .. } => false,
+        }
+    }
+
+    /// The memory of its commands and replies, bytes. Each expected body counts `reply_bytes`.
+    pub(super) fn held_bytes(&self, reply_bytes: u64) -> u64 {
+        match &self.stage {
+            Stage::Attached(attached) => {
+                let pipeline = &attached.pipeline;
+                pipeline.held_bytes(0) + pipeline.bodies_awaited() as u64 * reply_bytes
+            }
+            Stage::Attaching(early) => early.bytes() as u64,
+            Stage::Closing { .. } => 0,
+        }
+    }
+}
+
+impl Early {
+    fn commands(&self) -> impl Iterator<Item = &RawCommand> {
+        self.commands.iter().flatten()
+    }
+
+    fn bytes(&self) -> usize {
+        self.commands().map(|raw| raw.payload.len()).sum()
+    }
+
+    /// Whether the client may send no more commands for now.
+    pub(super) fn is_full(&self) -> bool {
+        self.commands().count() >= EARLY_MAX || self.bytes() > EARLY_BYTES_MAX
+    }
+
+    /// Keeps a command, unless one before it was dropped.
+    pub(super) fn keep(&mut self, raw: RawCommand) {
+        if let Some(commands) = &mut self.commands {
+            commands.push_back(raw);
+        }
+    }
+}
+
+impl Attached {
+    /// Notes that the client will send no more commands. A waiting `reserve` is answered without a job.
+    pub(super) fn stop(&mut self, hub: &Hub) {
+        if let Some(op) = self.pipeline.half_close() {
+            hub.submit(op);
+        }
+    }
+
+    /// Sets the number of the next command. Returns its earlier delay, if it was put off before.
+    pub(super) fn begin(&mut self, numbered: Numbered) -> Option<PutOff> {
+        self.pipeline.begin_command(numbered);
+        self.sequence.begin(numbered.number)
+    }
+
+    /// Accepts a command. If it is a put that has to wait for memory, returns the pause after which the client
+    /// has to repeat it. Returns `Err` if sessions do not have this command.
+    pub(super) fn accept(
+        &mut self,
+        hub: &Hub,
+        numbered: Numbered,
+        (key, request): (Option<PutKey>, Request),
+    ) -> Result<Option<Duration>, ()> {
+        if let Some(key) = key {
+            self.pipeline.set_key(key);
+        }
+        let before = self.begin(numbered);
+        let waited = before.map_or(Duration::ZERO, |it| hub.uptime().saturating_sub(it.since));
+        let dispatched = dispatch::dispatch(hub, &mut self.pipeline, request, waited);
+        let put_off = || before.unwrap_or_else(|| PutOff::new(numbered.number, hub.uptime()));
+        match dispatched {
+            Dispatched::Accepted => Ok(None),
+            Dispatched::TooEarly(_) => {
+                self.sequence.put_off(put_off());
+                Ok(Some(SLOWDOWN))
+            }
+            Dispatched::WaitsForMemory(_) => {
+                let put_off = put_off();
+                let wait = hub.admission().wait_on(hub.uptime(), put_off.wait);
+                if wait.is_none() {
+                    dispatch::refuse_put(hub, &mut self.pipeline, Reply::OutOfMemory);
+                    return Ok(None);
+                }
+                self.sequence.put_off(PutOff { wait, ..put_off });
+                Ok(Some(ROOM_PAUSE))
+            }
+            Dispatched::Quit | Dispatched::BecomesTrunk => Err(()),
+        }
+    }
+}
+
+/// Whether the reply to a request may have a body.
+pub(super) fn asks_for_body(request: &Request) -> bool {
+    matches!(request, Request::Command(command) if command.name().rules().has_body)
+}
+
+/// Decodes a payload: one request, and before a put also its key. Returns `None` for anything else.
+pub(super) fn request_of(payload: Bytes, job_size_max: u32) -> Option<(Option<PutKey>, Request)> {
+    let mut bytes = payload.try_into_mut().unwrap_or_else(|shared| BytesMut::from(&shared[..]));
+    let mut decoder = CommandDecoder::new(job_size_max);
+    let (key, request) = match decoder.next_request(&mut bytes)? {
+        Request::Command(Command::Key(key)) => (Some(key), decoder.next_request(&mut bytes)?),
+        other => (None, other),
+    };
+    let is_put = matches!(request, Request::Command(Command::Put { .. }));
+    let is_one = bytes.is_empty() && decoder.is_idle() && (key.is_none() || is_put);
+    is_one.then_some((key, request))
+}

@@ -1,0 +1,293 @@
+//! A trunk: one connection that carries the leased sessions of many clients, each on a channel.
+//!
+//! The protocol is in docs/PROTOCOL.md. A channel has a connection number and a pipeline of its own, as if it
+//! were a connection. No channel waits for another: a command for which there is no room is dropped, and the
+//! client is asked to repeat it (`later`).
+//!
+//! `state` has the channels and the output, `channel` one channel, `sequence` the order of its commands, and
+//! `silence` detects a client that does not answer.
+
+mod channel;
+mod sequence;
+mod silence;
+mod state;
+
+use std::sync::Arc;
+
+use beanpole_protocol::trunk::ClientFrameDecoder;
+use bytes::BytesMut;
+use parking_lot::Mutex;
+use tokio::io::Interest;
+
+use super::buffer::give_up_empty;
+use super::{Connection, End, INPUT_BYTES_KEPT_MAX, SHORT_READ_BYTES_MAX};
+use crate::context::{Client, Hub, ReadContext, TRUNK_OUTPUT_BYTES_MAX};
+use beanpole_queue::{ConnectionNumber, Outcome, Queue};
+use beanpole_raft::Ask;
+use silence::Silence;
+use state::{Breach, TrunkState};
+
+/// More than the length of any command line, bytes. A body may follow it.
+const LINE_BYTES_MAX: usize = 1 << 10;
+
+/// What has woken the task of a trunk.
+enum Event {
+    /// The socket was ready, and was read.
+    Ready,
+    /// The client will send no more.
+    InputEnded,
+    /// A tick of [`Silence`] has passed.
+    Tick,
+    /// There may be something to do.
+    Woken,
+}
+
+/// A trunk, shared by its task and by the thread that applies the log.
+pub(super) struct Trunk {
+    /// The connection that has become the trunk.
+    transport: Arc<Connection>,
+    state: Mutex<TrunkState>,
+}
+
+impl Trunk {
+    /// Makes a new connection a trunk.
+    pub(super) fn new(transport: Arc<Connection>) -> Self {
+        let state = Mutex::new(TrunkState::new(Arc::clone(transport.hub()), &transport));
+        Self { transport, state }
+    }
+
+    /// Handles an event from the log. Returns true if it is the first since the last flush.
+    fn handle(&self, event: impl FnOnce(&mut TrunkState) -> Result<(), Breach>) -> bool {
+        let mut state = self.state.lock();
+        if !self.has_room(&mut state) {
+            return false;
+        }
+        if let Err(breach) = event(&mut state) {
+            self.log_breach(&breach);
+            self.cut();
+        }
+        !std::mem::replace(&mut state.touched, true)
+    }
+
+    fn hub(&self) -> &Hub {
+        self.transport.hub()
+    }
+
+    /// Serves the channels until the client leaves, or until the server stops and all commands are answered.
+    /// `buffer` has the input after the command that made the connection a trunk.
+    pub(super) async fn serve(self: Arc<Self>, mut buffer: BytesMut) -> End {
+        let end = self.serve_channels(&mut buffer).await;
+        self.state.lock().leave();
+        end
+    }
+
+    async fn serve_channels(self: &Arc<Self>, buffer: &mut BytesMut) -> End {
+        let hub = self.hub();
+        let payload_bytes_max = hub.job_size_max() as usize + LINE_BYTES_MAX;
+        let mut decoder = ClientFrameDecoder::new(payload_bytes_max);
+        let mut silence = Silence::new();
+        loop {
+            if let Some(end) = self.transport.end() {
+                return end;
+            }
+            let may_have_more = match self.take_frames(&mut decoder, buffer) {
+                Ok(may_have_more) => may_have_more,
+                Err(breach) => return self.log_breach(&breach),
+            };
+            if let Err(breach) = self.keep_small(&mut decoder, buffer) {
+                return self.log_breach(&breach);
+            }
+            let may_answer = hub.may_answer();
+            let (is_idle, is_full, writes) = {
+                let mut state = self.state.lock();
+                if may_answer {
+                    state.send(&self.transport);
+                }
+                state.input_bytes = decoder.held_bytes() + buffer.capacity();
+                state.count();
+                let is_full = state.output_bytes() >= TRUNK_OUTPUT_BYTES_MAX;
+                // The thread that applies the log sends replies itself. It wakes this task only if that has
+                // more to do.
+                state.asleep = !may_answer || is_full || hub.is_stopping();
+                let is_idle = state.is_idle() && !self.transport.has_unsent();
+                (is_idle, is_full, may_answer && state.output_bytes() > 0)
+            };
+            if hub.is_stopping() && is_idle {
+                return End::Stopped;
+            }
+            if may_have_more && !is_full && !hub.is_stopping() {
+                continue;
+            }
+            let reads = !is_full && !hub.is_stopping();
+            match self.wait(buffer, &mut silence, reads, writes).await {
+                Ok(Event::Ready | Event::Woken) => {}
+                Ok(Event::Tick) if self.is_silence_excused() => silence.end(),
+                Ok(Event::Tick) if silence.grow() => return End::Silent,
+                Ok(Event::Tick) => {}
+                Ok(Event::InputEnded) => return End::Left,
+                Err(error) => return self.transport.fail(&error),
+            }
+        }
+    }
+
+    /// Whether silence does not mean that the client is dead: it gets no replies without a valid lease, or it
+    /// is still reading much output, and its input is not read meanwhile.
+    fn is_silence_excused(&self) -> bool {
+        let mut state = self.state.lock();
+        let has_sent = std::mem::take(&mut state.has_sent);
+        !self.hub().may_answer() || has_sent && state.output_bytes() >= TRUNK_OUTPUT_BYTES_MAX
+    }
+
+    /// Accepts the frames that have arrived. Returns true if it stopped because of too much unsent output: then
+    /// the buffer may contain further frames.
+    fn take_frames(
+        self: &Arc<Self>,
+        decoder: &mut ClientFrameDecoder,
+        buffer: &mut BytesMut,
+    ) -> Result<bool, Breach> {
+        let hub = self.hub();
+        let trunk = Arc::clone(self) as Arc<dyn Client>;
+        let mut state = self.state.lock();
+        while !hub.is_stopping() {
+            if state.output_bytes() >= TRUNK_OUTPUT_BYTES_MAX {
+                return Ok(true);
+            }
+            let Some(frame) = decoder.next_frame(buffer)? else { break };
+            state.accept(&trunk, frame)?;
+        }
+        Ok(false)
+    }
+
+    /// When memory is short, drops an incomplete payload: its put is refused. Frees empty buffers.
+    fn keep_small(
+        &self,
+        decoder: &mut ClientFrameDecoder,
+        buffer: &mut BytesMut,
+    ) -> Result<(), Breach> {
+        let is_large = decoder.held_bytes() + buffer.len() > SHORT_READ_BYTES_MAX;
+        if is_large
+            && self.hub().clients.is_short()
+            && let Some(refused) = decoder.refuse_payload(buffer)
+        {
+            self.state.lock().refuse(refused)?;
+        }
+        give_up_empty(buffer, INPUT_BYTES_KEPT_MAX);
+        Ok(())
+    }
+
+    fn log_breach(&self, breach: &Breach) -> End {
+        tracing::debug!(connection = self.transport.number().0, %breach, "a trunk is closed");
+        End::Broken
+    }
+
+    /// Waits for something to do, and reads if there is input. Input comes before a tick: after a pause of the
+    /// member itself, it reads what has arrived meanwhile before it counts the client as silent.
+    async fn wait(
+        &self,
+        buffer: &mut BytesMut,
+        silence: &mut Silence,
+        reads: bool,
+        writes: bool,
+    ) -> std::io::Result<Event> {
+        tokio::select! {
+            biased;
+            ready = self.ready(reads, writes) => ready?,
+            () = silence.tick() => return Ok(Event::Tick),
+            () = self.transport.woken() => return Ok(Event::Woken),
+        }
+        if !reads {
+            return Ok(Event::Ready);
+        }
+        let before = buffer.len();
+        if self.transport.read_some(buffer)? {
+            return Ok(Event::InputEnded);
+        }
+        if buffer.len() > before {
+            silence.end();
+        }
+        Ok(Event::Ready)
+    }
+
+    /// Completes when the socket is ready for reading or writing. If neither is wanted, completes when it
+    /// fails.
+    async fn ready(&self, reads: bool, writes: bool) -> std::io::Result<()> {
+        let interest = match (reads, writes) {
+            (true, true) => Interest::READABLE | Interest::WRITABLE,
+            (true, false) => Interest::READABLE,
+            (false, true) => Interest::WRITABLE,
+            (false, false) => Interest::ERROR,
+        };
+        self.transport.ready(interest).await
+    }
+
+    /// Whether there is room for one more reply. Closes a trunk whose client does not read its replies. That
+    /// loses nothing: its sessions keep their jobs, and can be resumed at another member.
+    fn has_room(&self, state: &mut TrunkState) -> bool {
+        let hub = self.hub();
+        if self.transport.is_broken() {
+            return false;
+        }
+        if state.output_bytes() >= TRUNK_OUTPUT_BYTES_MAX && hub.may_answer() {
+            state.send(&self.transport);
+        }
+        if state.output_bytes() <= hub.clients.trunk_output_bytes_max() {
+            return true;
+        }
+        tracing::debug!(
+            connection = self.transport.number().0,
+            "a trunk does not take its replies"
+        );
+        self.transport.cut();
+        false
+    }
+}
+
+impl Client for Trunk {
+    fn wake(&self) {
+        self.transport.wake();
+    }
+
+    fn peer(&self) -> String {
+        self.transport.peer()
+    }
+
+    fn cut(&self) {
+        self.transport.cut();
+    }
+
+    fn before_op(&self, queue: &Queue, context: &ReadContext<'_>) {
+        let mut state = self.state.lock();
+        if self.has_room(&mut state) {
+            state.settle(queue, context);
+        }
+    }
+
+    fn outcome(&self, number: ConnectionNumber, outcome: Outcome) -> bool {
+        self.handle(|state| state.outcome(number, outcome))
+    }
+
+    fn sequenced(&self, number: ConnectionNumber) -> bool {
+        self.handle(|state| state.sequenced(number))
+    }
+
+    fn answer_reads(&self, queue: &Queue, context: &ReadContext<'_>, ask: Ask) -> bool {
+        self.handle(|state| {
+            state.settle_asked(queue, context, ask);
+            Ok(())
+        })
+    }
+
+    fn flush(&self) {
+        let mut state = self.state.lock();
+        state.touched = false;
+        if !self.transport.is_broken() {
+            state.send(&self.transport);
+        }
+        state.count();
+        let is_sent = state.output_bytes() == 0 && !self.transport.has_unsent();
+        if state.asleep || self.transport.is_broken() || !is_sent {
+            state.asleep = false;
+            self.wake();
+        }
+    }
+}

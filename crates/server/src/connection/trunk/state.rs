@@ -1,0 +1,568 @@
+//! The state of a trunk under its lock: the channels, and the output.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use beanpole_protocol::trunk::{
+    ChannelNumber, ClientFrame, FrameError, MemberFrame, RefusedDo, Token,
+};
+use beanpole_protocol::{Command, Reply, Request};
+use bytes::{Buf, BytesMut};
+use sha2::{Digest, Sha256};
+
+use super::channel::{
+    Attached, Channel, Early, ROOM_PAUSE, RawCommand, Stage, asks_for_body, request_of,
+};
+use super::sequence::{PutOff, Sequence};
+use crate::connection::Connection;
+use crate::connection::authorizer::Clearance;
+use crate::connection::buffer::give_up_empty;
+use crate::connection::dispatch;
+use crate::connection::pipeline::Pipeline;
+use crate::context::{CHANNEL_BYTES, Client, Hub, ListPass, ReadContext, TRUNK_OUTPUT_BYTES_MAX};
+use beanpole_metrics::Cause;
+use beanpole_queue::{
+    Action, Attachment, ConnectionNumber, EarlyAction, KeptOutcome, Numbered, Op, Outcome, Queue,
+    TokenHash, Turn,
+};
+use beanpole_raft::Ask;
+use beanpole_system::simulated::reached;
+
+/// The most channels of one trunk.
+const CHANNELS_MAX: usize = 64 << 10;
+
+/// The most memory that an empty output buffer keeps, bytes.
+const OUTPUT_BYTES_KEPT_MAX: usize = 64 << 10;
+
+/// The client has broken the protocol. Its trunk is closed.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Breach {
+    /// The input is no frame.
+    #[error(transparent)]
+    Frame(#[from] FrameError),
+    /// It has opened a channel that exists.
+    #[error("channel {0} is in use")]
+    InUse(u32),
+    /// A number did not rise.
+    #[error(
+        "command {number} of channel {channel} is out of sequence: the previous one was {last}"
+    )]
+    Number { channel: u32, number: u64, last: u64 },
+    /// It has sent too many commands before it could know whether there is a session.
+    #[error("too many commands before channel {0} has a session")]
+    Early(u32),
+    /// A payload is not exactly one command, or is one that sessions do not have.
+    #[error("the payload of command {number} on channel {channel} is not exactly one command")]
+    Payload { channel: u32, number: u64 },
+}
+
+/// What a trunk's task shares with the thread that applies the log.
+pub(super) struct TrunkState {
+    hub: Arc<Hub>,
+    channels: BTreeMap<ConnectionNumber, Channel>,
+    /// How many replies with bodies may come for all channels.
+    bodies: usize,
+    /// The channels by the numbers that the client gave them.
+    numbers: BTreeMap<ChannelNumber, ConnectionNumber>,
+    output: BytesMut,
+    /// The permits for the lists in the output.
+    lists: Vec<ListPass>,
+    /// It is in the list of connections to flush after this batch of the log.
+    pub(super) touched: bool,
+    /// The task does not wait for input, and has to be woken.
+    pub(super) asleep: bool,
+    /// The socket has accepted some output since this was last checked.
+    pub(super) has_sent: bool,
+    /// How much the trunk counts in the memory for connections, without its channels, bytes.
+    counted_bytes: u64,
+    /// Input that is not decoded yet, bytes.
+    pub(super) input_bytes: usize,
+    /// What the client may do; `None`: everything.
+    clearance: Option<Clearance>,
+    /// The client accepts early replies.
+    allows_early: bool,
+}
+
+impl TrunkState {
+    /// Without channels. Their sessions have the rights of the connection.
+    pub(super) fn new(hub: Arc<Hub>, transport: &Connection) -> Self {
+        let mut output = BytesMut::new();
+        Reply::Trunk { member: hub.member(), job_size_max: hub.job_size_max() }.encode(&mut output);
+        Self {
+            hub,
+            channels: BTreeMap::new(),
+            bodies: 0,
+            numbers: BTreeMap::new(),
+            output,
+            lists: Vec::new(),
+            touched: false,
+            asleep: false,
+            has_sent: false,
+            counted_bytes: 0,
+            input_bytes: 0,
+            allows_early: transport.with_state(|state| state.pipeline.may_answer_early()),
+            clearance: transport
+                .with_state(|state| state.pipeline.clearance().map(Clearance::for_another)),
+        }
+    }
+
+    pub(super) fn output_bytes(&self) -> usize {
+        self.output.len()
+    }
+
+    /// Whether all commands are answered, except for those that wait, and the replies sent.
+    pub(super) fn is_idle(&self) -> bool {
+        self.output.is_empty() && self.channels.values().all(Channel::is_idle)
+    }
+
+    /// Sends the output, as far as the socket takes it.
+    pub(super) fn send(&mut self, transport: &Connection) {
+        let count = transport.write_some(&self.output);
+        self.output.advance(count);
+        self.has_sent |= count > 0;
+        if self.output.is_empty() {
+            self.lists.clear();
+            give_up_empty(&mut self.output, OUTPUT_BYTES_KEPT_MAX);
+        }
+    }
+
+    /// Updates how much the trunk counts in the memory for connections, without its channels.
+    pub(super) fn count(&mut self) {
+        let bytes = (self.output.capacity() + self.input_bytes) as u64;
+        self.hub.clients.count(&mut self.counted_bytes, bytes);
+    }
+
+    /// Accepts one frame.
+    pub(super) fn accept(
+        &mut self,
+        trunk: &Arc<dyn Client>,
+        frame: ClientFrame,
+    ) -> Result<(), Breach> {
+        match frame {
+            ClientFrame::Open { channel, token, lease_millis } => {
+                self.begin(trunk, channel, attach(token, lease_millis, 0, true))
+            }
+            ClientFrame::Resume { channel, token, lease_millis, answered } => {
+                self.begin(trunk, channel, attach(token, lease_millis, answered, false))
+            }
+            ClientFrame::Do { channel, number, answered, payload } => self.accept_command(
+                channel,
+                RawCommand { numbered: Numbered { number, answered }, payload },
+            ),
+            ClientFrame::Stop { channel } => {
+                self.stop(channel);
+                Ok(())
+            }
+            ClientFrame::Close { channel } => {
+                self.close(channel);
+                Ok(())
+            }
+            ClientFrame::Ping(number) => {
+                // Without an answer, the client moves its sessions to another member.
+                if self.hub.keeps_up() {
+                    self.push(&MemberFrame::Pong(number));
+                }
+                Ok(())
+            }
+        }
+    }
+
+    fn begin(
+        &mut self,
+        trunk: &Arc<dyn Client>,
+        channel: ChannelNumber,
+        attach: Action,
+    ) -> Result<(), Breach> {
+        if self.numbers.contains_key(&channel) {
+            return Err(Breach::InUse(channel.0));
+        }
+        if self.channels.len() >= CHANNELS_MAX || !self.hub.clients.has_room_for_channel() {
+            self.hub.local().refusals.report(Cause::Connections, None, None);
+            self.push(&MemberFrame::Refused { channel });
+            return Ok(());
+        }
+        let Action::Attach { token, opens, lease_millis, .. } = attach else {
+            unreachable!("a channel begins by attaching a session")
+        };
+        if self.waits_on_forbidden_tube(&token) {
+            self.push(&self.forbidden(channel));
+            return Ok(());
+        }
+        let number = self.hub.clients.add_channel(trunk);
+        self.numbers.insert(channel, number);
+        let mut begun = Channel::new(number, channel, token, opens);
+        self.hub.clients.count(&mut begun.counted_bytes, CHANNEL_BYTES);
+        self.channels.insert(number, begun);
+        let early = self.hub.if_early(|queue| {
+            (opens && self.allows_early && !queue.has_leased_session(&token))
+                .then_some(Action::Early(EarlyAction::Open { token, lease_millis }))
+        });
+        self.hub.submit(Op::plain(number, Turn(0), early.unwrap_or(attach)));
+        Ok(())
+    }
+
+    /// Attaching such a session would reserve a job for it. [`Self::settle`] keeps that job from the client,
+    /// but Laravel would count the reservation as a failed attempt.
+    fn waits_on_forbidden_tube(&self, token: &TokenHash) -> bool {
+        let Some(clearance) = &self.clearance else { return false };
+        let may_resume = self.hub.glance(|queue| {
+            let scope = queue.session_scope(token).filter(|scope| scope.is_waiting)?;
+            Some(clearance.may_resume(&scope, self.hub.local()))
+        });
+        may_resume == Some(false)
+    }
+
+    /// The answer to a client that may not resume its session. After `lapsed`, a client that accepts early replies
+    /// could conclude that the session was never opened, and repeat its commands.
+    fn forbidden(&self, channel: ChannelNumber) -> MemberFrame {
+        match self.allows_early {
+            true => MemberFrame::Closed { channel },
+            false => MemberFrame::Lapsed { channel },
+        }
+    }
+
+    fn find(&mut self, channel: ChannelNumber) -> Option<&mut Channel> {
+        self.channels.get_mut(self.numbers.get(&channel)?)
+    }
+
+    fn stop(&mut self, channel: ChannelNumber) {
+        let hub = Arc::clone(&self.hub);
+        match self.find(channel).map(|found| &mut found.stage) {
+            Some(Stage::Attaching(early)) => early.has_stopped = true,
+            Some(Stage::Attached(attached)) => attached.stop(&hub),
+            Some(Stage::Closing { .. }) | None => {}
+        }
+    }
+
+    /// Ends a session. The channel counts until the end is in the log, so that a client that opens and closes
+    /// channels without a pause reaches the limit, and does not fill the log.
+    fn close(&mut self, channel: ChannelNumber) {
+        let hub = Arc::clone(&self.hub);
+        let Some(found) = self.find(channel) else {
+            return self.push(&MemberFrame::Closed { channel });
+        };
+        match &mut found.stage {
+            Stage::Attaching(early) => early.closes = true,
+            Stage::Attached(attached) => {
+                attached.pipeline.forget_refused(hub.local());
+                // Without a `stop` before, a relay ends the session, and not its client.
+                let by_client = attached.pipeline.is_half_closed();
+                let end = dispatch::end_of(&hub, &attached.pipeline, by_client);
+                found.stage = Stage::Closing { is_early: end.is_early() };
+                let number = found.number;
+                self.await_bodies(number, 0);
+                self.channel_changed(number);
+                hub.submit(Op::plain(number, Turn(0), end));
+            }
+            Stage::Closing { .. } => {}
+        }
+    }
+
+    fn accept_command(&mut self, channel: ChannelNumber, raw: RawCommand) -> Result<(), Breach> {
+        let is_short = self.hub.clients.is_short();
+        // The channel may have ended before the command arrived.
+        let Some(found) = self.find(channel) else { return Ok(()) };
+        let number = found.number;
+        match &mut found.stage {
+            Stage::Attaching(early) if early.is_full() => return Err(Breach::Early(channel.0)),
+            Stage::Attaching(early) if is_short => early.commands = None,
+            Stage::Attaching(early) => early.keep(raw),
+            Stage::Attached(_) => return self.command(number, raw),
+            Stage::Closing { .. } => return Ok(()),
+        }
+        self.channel_changed(number);
+        Ok(())
+    }
+
+    /// Refuses a command whose payload was dropped for lack of memory. It was a put, because no other command
+    /// is so long.
+    pub(super) fn refuse(&mut self, refused: RefusedDo) -> Result<(), Breach> {
+        let RefusedDo { channel, number: place, answered } = refused;
+        let hub = Arc::clone(&self.hub);
+        let Some(found) = self.find(channel) else { return Ok(()) };
+        let number = found.number;
+        match &mut found.stage {
+            Stage::Attaching(early) => early.commands = None,
+            Stage::Attached(attached) if attached.sequence.drops(place) => {}
+            Stage::Attached(attached) => {
+                check_number(channel, place, &attached.sequence)?;
+                if attached.pipeline.is_full(false) {
+                    self.put_off(number, place, ROOM_PAUSE);
+                } else {
+                    attached.begin(Numbered { number: place, answered });
+                    hub.admission().refuse_for_connections(hub.uptime());
+                    dispatch::refuse_put(&hub, &mut attached.pipeline, Reply::OutOfMemory);
+                }
+            }
+            Stage::Closing { .. } => {}
+        }
+        self.channel_changed(number);
+        Ok(())
+    }
+
+    /// Accepts a command of a channel that has its session, or puts it off.
+    fn command(&mut self, number: ConnectionNumber, raw: RawCommand) -> Result<(), Breach> {
+        let has_room_for_body = self.has_room_for_body();
+        let hub = &self.hub;
+        let found = self.channels.get_mut(&number).expect("the caller has found the channel");
+        let channel = found.channel;
+        let attached = found.attached().expect("the caller has found its session");
+        let RawCommand { numbered, payload } = raw;
+        let place = numbered.number;
+        if attached.sequence.drops(place) {
+            return Ok(());
+        }
+        let breach = || Breach::Payload { channel: channel.0, number: place };
+        let (key, request) = request_of(payload, hub.job_size_max()).ok_or_else(breach)?;
+        if !matches!(request, Request::Command(Command::Peek(_))) {
+            check_number(channel, place, &attached.sequence)?;
+        }
+        let is_short = hub.clients.is_short() && !attached.pipeline.is_idle();
+        let has_room = !is_short
+            && !attached.pipeline.is_full(false)
+            && (has_room_for_body || !asks_for_body(&request));
+        let pause = match has_room {
+            true => attached.accept(hub, numbered, (key, request)).map_err(|()| breach())?,
+            false => Some(ROOM_PAUSE),
+        };
+        if let Some(pause) = pause {
+            self.put_off(number, place, pause);
+        }
+        self.channel_changed(number);
+        Ok(())
+    }
+
+    /// Handles the outcome of an op of a channel.
+    pub(super) fn outcome(
+        &mut self,
+        number: ConnectionNumber,
+        outcome: Outcome,
+    ) -> Result<(), Breach> {
+        let Some(found) = self.channels.get_mut(&number) else { return Ok(()) };
+        let channel = found.channel;
+        let last_word = match (&mut found.stage, outcome) {
+            (Stage::Attaching(early), Outcome::Attached(session)) if early.is_forbidden => {
+                // A session with unreported outcomes must last for its lease, in case this answer is lost.
+                let stays = self.allows_early && !session.kept.is_empty();
+                let end = if stays { Action::Detach } else { Action::Close };
+                self.hub.submit(Op::plain(number, Turn(0), end));
+                self.forbidden(channel)
+            }
+            (Stage::Attaching(_), Outcome::Attached(attachment)) => {
+                return self.attached(number, Some(*attachment));
+            }
+            (Stage::Attaching(_), Outcome::Reply(Reply::OutOfMemory)) => {
+                self.hub.local().refusals.report(Cause::SessionsLimit, None, None);
+                MemberFrame::Refused { channel }
+            }
+            (_, Outcome::Detached) => MemberFrame::Moved { channel },
+            (Stage::Attaching(_), _) => MemberFrame::Lapsed { channel },
+            (Stage::Closing { .. }, Outcome::Closed) => MemberFrame::Closed { channel },
+            // The client expects no replies for a session that it has closed.
+            (Stage::Closing { .. }, _) => return Ok(()),
+            (Stage::Attached(attached), outcome) => {
+                let ops = attached.pipeline.outcome(outcome, self.hub.local());
+                ops.into_iter().for_each(|op| self.hub.submit(op));
+                self.channel_changed(number);
+                return Ok(());
+            }
+        };
+        self.forget(number);
+        self.push(&last_word);
+        Ok(())
+    }
+
+    /// Answers the early op of a channel, which the leader has sequenced.
+    pub(super) fn sequenced(&mut self, number: ConnectionNumber) -> Result<(), Breach> {
+        let Some(found) = self.channels.get_mut(&number) else { return Ok(()) };
+        let channel = found.channel;
+        match &mut found.stage {
+            Stage::Attaching(_) => return self.attached(number, None),
+            Stage::Attached(attached) => {
+                let ops = attached.pipeline.sequenced(self.hub.local());
+                ops.into_iter().for_each(|op| self.hub.submit(op));
+                self.channel_changed(number);
+            }
+            Stage::Closing { is_early: true } => {
+                self.forget(number);
+                self.push(&MemberFrame::Closed { channel });
+            }
+            Stage::Closing { is_early: false } => {}
+        }
+        Ok(())
+    }
+
+    /// Moves a channel to the stage `Attached`. Without an `attachment`, an early op opens its session.
+    fn attached(
+        &mut self,
+        number: ConnectionNumber,
+        attachment: Option<Attachment>,
+    ) -> Result<(), Breach> {
+        let found = self.channels.get_mut(&number).expect("the caller has found the channel");
+        let channel = found.channel;
+        let is_early = attachment.is_none();
+        let Attachment { is_resumed, turn, last, waiting, kept } = attachment.unwrap_or_default();
+        let clearance = self.clearance.as_ref().map(Clearance::for_another);
+        let mut pipeline = Pipeline::of_channel(number, channel, turn, waiting, self.allows_early)
+            .with_clearance(clearance);
+        if is_early {
+            pipeline.opened_early();
+        }
+        let attached = Box::new(Attached { pipeline, sequence: Sequence::after(last) });
+        let before = std::mem::replace(&mut found.stage, Stage::Attached(attached));
+        let Stage::Attaching(Early { opens, commands, has_stopped, closes, .. }) = before else {
+            unreachable!("a channel is attached once")
+        };
+        if has_stopped {
+            self.stop(channel);
+        }
+        if closes {
+            self.close(channel);
+            return Ok(());
+        }
+        // A client that did not get the answer opens the same session again. If the session has had no command
+        // yet, it still counts as new.
+        let is_new = !is_resumed || opens && last == 0;
+        if !is_new {
+            let line = |(number, kept): &(u64, KeptOutcome)| (*number, kept.line());
+            let kept = kept.iter().map(line).collect();
+            reached("session moved");
+            self.push(&MemberFrame::Resumed { channel, last, waiting, kept });
+            return Ok(());
+        }
+        let Some(commands) = commands else {
+            self.hub.local().refusals.report(Cause::Connections, None, None);
+            self.hub.submit(Op::plain(number, Turn(0), Action::Close));
+            self.forget(number);
+            self.push(&MemberFrame::Refused { channel });
+            return Ok(());
+        };
+        self.push(&MemberFrame::Opened { channel });
+        commands.into_iter().try_for_each(|raw| self.command(number, raw))
+    }
+
+    /// An op of a channel is about to be applied: authorizes the session that it attaches, or answers the reads
+    /// before it.
+    pub(super) fn settle(&mut self, queue: &Queue, context: &ReadContext<'_>) {
+        let number = context.session.connection;
+        match (self.channels.get_mut(&number).map(|it| &mut it.stage), &self.clearance) {
+            (Some(Stage::Attaching(early)), Some(clearance)) => {
+                let scope = queue.session_scope(&early.token);
+                early.is_forbidden =
+                    scope.is_some_and(|scope| !clearance.may_resume(&scope, context.local));
+            }
+            (Some(Stage::Attached(attached)), _) => {
+                attached.pipeline.settle(queue, context);
+                self.collect(number);
+            }
+            _ => {}
+        }
+    }
+
+    /// Answers the reads of a channel for which `ask` has fetched the read index, and requests one for later
+    /// reads.
+    pub(super) fn settle_asked(&mut self, queue: &Queue, context: &ReadContext<'_>, ask: Ask) {
+        let number = context.session.connection;
+        let Some(attached) = self.channels.get_mut(&number).and_then(Channel::attached) else {
+            return;
+        };
+        let ops = attached.pipeline.settle_look(queue, context, ask);
+        ops.into_iter().for_each(|op| self.hub.submit(op));
+        if !attached.pipeline.settle_asked(queue, context, ask) {
+            let place = attached.pipeline.give_up_list();
+            attached.sequence.put_off(PutOff::new(place, self.hub.uptime()));
+            self.put_off(number, place, ROOM_PAUSE);
+        }
+        self.channel_changed(number);
+    }
+
+    /// Detaches all sessions from a trunk that has ended. The client resumes them at another member, or their
+    /// leases expire.
+    pub(super) fn leave(&mut self) {
+        let numbers: Vec<ConnectionNumber> = self.channels.keys().copied().collect();
+        for number in numbers {
+            self.hub.submit(Op::plain(number, Turn(0), Action::Detach));
+            self.forget(number);
+        }
+        // A late outcome may still call `count`, which must find no memory then.
+        (self.output, self.input_bytes) = (BytesMut::new(), 0);
+        self.count();
+    }
+
+    /// Has to be called after each change of a channel. Collects its replies, updates its memory, and
+    /// requests a read index if its reads need one.
+    fn channel_changed(&mut self, number: ConnectionNumber) {
+        self.collect(number);
+        let Some(found) = self.channels.get_mut(&number) else { return };
+        let bytes = CHANNEL_BYTES + found.held_bytes(u64::from(self.hub.job_size_max()));
+        self.hub.clients.count(&mut found.counted_bytes, bytes);
+        if let Some(ask) = found.attached().and_then(|it| it.pipeline.ask_reads()) {
+            self.hub.want_read(number, ask);
+        }
+    }
+
+    /// Moves the replies of a channel to the output of the trunk.
+    fn collect(&mut self, number: ConnectionNumber) {
+        let Some(found) = self.channels.get_mut(&number) else { return };
+        let Some(attached) = found.attached() else { return };
+        let (output, list) = attached.pipeline.take_output();
+        let bodies = attached.pipeline.bodies_awaited();
+        self.await_bodies(number, bodies);
+        self.output.extend_from_slice(&output);
+        self.lists.extend(list);
+    }
+
+    /// Sets how many replies with bodies may come for a channel.
+    fn await_bodies(&mut self, number: ConnectionNumber, bodies: usize) {
+        let Some(found) = self.channels.get_mut(&number) else { return };
+        let before = std::mem::replace(&mut found.bodies, bodies);
+        self.bodies = self.bodies + bodies - before;
+        self.hub.clients.await_bodies(before, bodies);
+    }
+
+    /// Removes a channel.
+    fn forget(&mut self, number: ConnectionNumber) {
+        self.await_bodies(number, 0);
+        let Some(mut found) = self.channels.remove(&number) else { return };
+        self.numbers.remove(&found.channel);
+        if let Some(attached) = found.attached() {
+            attached.pipeline.forget_refused(self.hub.local());
+        }
+        self.hub.clients.count(&mut found.counted_bytes, 0);
+        self.hub.clients.remove_channel(number);
+    }
+
+    /// Whether a command may be accepted whose reply has a body. One such command is always possible.
+    fn has_room_for_body(&self) -> bool {
+        let has_room = self.output.len() < TRUNK_OUTPUT_BYTES_MAX;
+        has_room && (self.bodies == 0 || self.hub.clients.has_room_for_body())
+    }
+
+    /// Puts off a command, and asks the client to repeat it after `pause`.
+    fn put_off(&mut self, number: ConnectionNumber, place: u64, pause: Duration) {
+        let Some(found) = self.channels.get_mut(&number) else { return };
+        let channel = found.channel;
+        let Some(attached) = found.attached() else { return };
+        attached.sequence.put_off_again(place, self.hub.uptime());
+        let millis = u32::try_from(pause.as_millis()).unwrap_or(u32::MAX);
+        self.push(&MemberFrame::Later { channel, number: place, millis });
+    }
+
+    fn push(&mut self, frame: &MemberFrame) {
+        frame.encode(&mut self.output);
+    }
+}
+
+/// Checks that the next command may have this number.
+fn check_number(channel: ChannelNumber, number: u64, sequence: &Sequence) -> Result<(), Breach> {
+    match sequence.admits(number) {
+        true => Ok(()),
+        false => Err(Breach::Number { channel: channel.0, number, last: sequence.last() }),
+    }
+}
+
+fn attach(token: Token, lease_millis: u32, answered: u64, opens: bool) -> Action {
+    let token = TokenHash(Sha256::digest(token.as_bytes()).into());
+    Action::Attach { token, lease_millis, answered, opens }
+}

@@ -1,0 +1,320 @@
+//! Decides whether there is memory for another job, and which connections wait for it.
+//!
+//! When jobs have used up their memory, only puts suffer: each waits, and its connection with it, in order of
+//! arrival, while jobs are written to run files. If that frees no memory for a while, puts are refused at
+//! once until there is room again.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+
+use beanpole_protocol::Reply;
+use parking_lot::Mutex;
+
+use super::facts::MemberFacts;
+use super::refusals::{Refusals, Spell};
+use super::wake::Wake;
+use beanpole_raft::StorageGauges;
+use beanpole_system::memory::Memory;
+
+/// If a put has waited this long and no other was admitted meanwhile, all puts are refused.
+pub(crate) const WAIT_MAX: Duration = Duration::from_millis(500);
+
+/// A put is refused after this many periods of [`WAIT_MAX`], even if others were admitted in each: 10 s.
+const WAITS_MAX: u32 = 20;
+
+/// How long a put waits while another member is short of memory.
+pub(crate) const SLOWDOWN: Duration = Duration::from_millis(20);
+
+/// What a job needs beside its body, bytes, until it is in the queue and counted there.
+const JOB_BYTES: u64 = 512;
+
+/// Refused puts are accepted again when this part of the memory for jobs is free: 1/32.
+const RESUME_PART: u64 = 32;
+
+/// How often to check whether puts are accepted again.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How many connections are woken at a time when there is room: each may have many puts.
+const WOKEN_MAX: usize = 16;
+
+/// Decides which puts are accepted.
+pub(crate) struct Admission {
+    memory: Arc<Memory>,
+    /// Connections whose puts wait, in order of arrival.
+    parked: Mutex<VecDeque<Arc<Wake>>>,
+    /// A put has waited in vain: all are refused until there is room.
+    refuses: AtomicBool,
+    /// How many puts were admitted.
+    admitted: AtomicU64,
+    /// Puts that were refused because jobs have used up their memory.
+    without_memory: Refusals,
+    /// Puts that were refused because connections have used up theirs.
+    without_connection_memory: Refusals,
+    /// Puts that were refused because the disk is full.
+    without_disk: Refusals,
+}
+
+/// How long a put has waited.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct PutWait {
+    /// When the current period of [`WAIT_MAX`] began, as time since the start.
+    pub(crate) since: Duration,
+    /// How many puts had been admitted then.
+    admitted: u64,
+    /// In how many periods before it others were admitted.
+    overtaken: u32,
+}
+
+/// Whether a put may go into the log.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum PutVerdict {
+    /// It may.
+    Admitted,
+    /// It has to wait for a moment, because another member is short of memory.
+    TooEarly,
+    /// It has to wait for memory.
+    Waits,
+    /// It gets this reply.
+    Refused(Reply),
+}
+
+impl Admission {
+    /// Accepts puts as long as `memory` has room for jobs.
+    pub(crate) fn new(memory: Arc<Memory>) -> Self {
+        Self {
+            memory,
+            parked: Mutex::default(),
+            refuses: AtomicBool::new(false),
+            admitted: AtomicU64::new(0),
+            without_memory: Refusals::default(),
+            without_connection_memory: Refusals::default(),
+            without_disk: Refusals::default(),
+        }
+    }
+
+    /// Judges a put whose body has `body_bytes`, and which has waited for `waited`.
+    pub(crate) fn judge(&self, body_bytes: usize, waited: Duration) -> PutVerdict {
+        if self.memory.is_pressed() && waited < SLOWDOWN {
+            return PutVerdict::TooEarly;
+        }
+        let room = self.memory.jobs_room();
+        if self.refuses.load(Ordering::Relaxed) && room < self.memory.jobs_limit() / RESUME_PART {
+            return PutVerdict::Refused(Reply::OutOfMemory);
+        }
+        self.refuses.store(false, Ordering::Relaxed);
+        if room >= JOB_BYTES + body_bytes as u64 {
+            self.admitted.fetch_add(1, Ordering::Relaxed);
+            return PutVerdict::Admitted;
+        }
+        match self.memory.has_cold() {
+            true => PutVerdict::Waits,
+            false => PutVerdict::Refused(Reply::OutOfMemory),
+        }
+    }
+
+    /// Wakes the connection, whose next put waits, as soon as there may be room.
+    pub(crate) fn park(&self, connection: &Arc<Wake>) {
+        if !connection.park() {
+            return;
+        }
+        let mut parked = self.parked.lock();
+        parked.push_back(Arc::clone(connection));
+        self.memory.set_waiting(parked.len());
+    }
+
+    /// Begins the wait of a put. `now` is the time since the start, here and below.
+    pub(crate) fn begin_wait(&self, now: Duration) -> PutWait {
+        PutWait { since: now, admitted: self.admitted.load(Ordering::Relaxed), overtaken: 0 }
+    }
+
+    /// Begins or goes on with the wait of a put. Returns `None` if it has waited for too long.
+    pub(crate) fn wait_on(&self, now: Duration, wait: Option<PutWait>) -> Option<PutWait> {
+        let begun = self.begin_wait(now);
+        let mut wait = wait.unwrap_or(begun);
+        if now.saturating_sub(wait.since) >= WAIT_MAX {
+            if wait.admitted == begun.admitted {
+                self.give_up();
+                self.refuse_for_memory(now);
+                return None;
+            }
+            wait = PutWait { overtaken: wait.overtaken + 1, ..begun };
+        }
+        if wait.overtaken >= WAITS_MAX {
+            self.refuse_for_memory(now);
+            return None;
+        }
+        Some(wait)
+    }
+
+    /// Refuses all puts until there is room.
+    fn give_up(&self) {
+        self.refuses.store(true, Ordering::Relaxed);
+        self.wake(usize::MAX);
+    }
+
+    /// Notes that a put is refused because jobs have used up their memory.
+    pub(super) fn refuse_for_memory(&self, now: Duration) {
+        if !self.without_memory.count(now) {
+            return;
+        }
+        let (tables, limit) = (self.memory.tables(), self.memory.jobs_limit());
+        match tables > self.memory.tables_limit() {
+            true => tracing::warn!(
+                tables,
+                limit,
+                "tubes, sessions and watches take up most of the memory for jobs: puts are refused \
+                 until there are fewer, or a larger budget (--memory)"
+            ),
+            false => tracing::warn!(
+                used = limit - self.memory.jobs_room(),
+                limit,
+                "job memory is full, and no jobs can be evicted to disk: puts are refused. Add \
+                 workers, or raise --memory"
+            ),
+        }
+    }
+
+    /// Notes that a put is refused because connections have used up their memory.
+    pub(crate) fn refuse_for_connections(&self, now: Duration) {
+        if self.without_connection_memory.count(now) {
+            let (used, limit) = (self.memory.connections.used(), self.memory.connections.limit);
+            tracing::warn!(
+                used,
+                limit,
+                "connection memory is full: puts with large bodies are refused. Close clients, or \
+                 raise --memory"
+            );
+        }
+    }
+
+    /// Notes that a put is refused because the disk is full.
+    pub(super) fn refuse_for_disk(&self, now: Duration, storage: &StorageGauges) {
+        if self.without_disk.count(now) {
+            let (free, kept) = storage.free_and_kept_bytes();
+            tracing::warn!(
+                free,
+                kept,
+                "the disk is nearly full: puts are refused, and other commands still work. Free \
+                 disk space"
+            );
+        }
+    }
+
+    /// How many puts were refused since the start, by reason.
+    pub(crate) fn refused(&self) -> [(&'static str, u64); 3] {
+        [
+            ("memory", self.without_memory.total()),
+            ("connection memory", self.without_connection_memory.total()),
+            ("disk", self.without_disk.total()),
+        ]
+    }
+
+    /// The reasons for which puts are refused.
+    pub(crate) fn spells(&self) -> impl Iterator<Item = (&'static str, Spell)> {
+        let all = [
+            ("memory", &self.without_memory),
+            ("connection memory", &self.without_connection_memory),
+            ("disk", &self.without_disk),
+        ];
+        all.into_iter().filter_map(|(reason, refusals)| Some((reason, refusals.spell()?)))
+    }
+
+    /// Wakes waiting connections when there may be room, and logs when puts are accepted again. Never
+    /// completes.
+    pub(crate) async fn run(&self, facts: &MemberFacts) {
+        let mut check = tokio::time::interval(CHECK_INTERVAL);
+        check.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        loop {
+            tokio::select! {
+                () = self.memory.freed() => {
+                    if self.memory.jobs_room() >= JOB_BYTES {
+                        self.wake(WOKEN_MAX);
+                    }
+                }
+                _ = check.tick() => self.tell_of_ends(facts),
+            }
+        }
+    }
+
+    fn tell_of_ends(&self, facts: &MemberFacts) {
+        let has_memory = self.memory.jobs_room() >= self.memory.jobs_limit() / RESUME_PART;
+        let can_connect = !self.memory.connections.is_over();
+        for (refusals, has_room, what) in [
+            (&self.without_memory, has_memory, "job memory is available again"),
+            (&self.without_connection_memory, can_connect, "connection memory is available again"),
+            (&self.without_disk, facts.storage.has_room(), "disk space is available again"),
+        ] {
+            if let Some(spell) = refusals.end(facts.uptime(), has_room) {
+                let (refused, seconds) = (spell.count, spell.duration().as_secs());
+                tracing::info!(refused, seconds, "{what}: puts are accepted");
+            }
+        }
+    }
+
+    fn wake(&self, count: usize) {
+        let mut parked = self.parked.lock();
+        let count = count.min(parked.len());
+        let woken: Vec<_> = parked.drain(..count).collect();
+        self.memory.set_waiting(parked.len());
+        drop(parked);
+        woken.iter().for_each(|connection| connection.unpark());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use beanpole_system::memory::BUDGET_FLOOR_BYTES;
+
+    const NOT_YET: Duration = Duration::ZERO;
+
+    fn full(has_disk: bool) -> (Arc<Memory>, Admission) {
+        let memory = Arc::new(Memory::new(BUDGET_FLOOR_BYTES, has_disk));
+        memory.hot.set(memory.jobs_limit());
+        (Arc::clone(&memory), Admission::new(memory))
+    }
+
+    #[test]
+    fn puts_wait_where_jobs_can_become_cold_and_are_refused_where_not() {
+        assert_eq!(full(true).1.judge(10, NOT_YET), PutVerdict::Waits);
+        assert_eq!(full(false).1.judge(10, NOT_YET), PutVerdict::Refused(Reply::OutOfMemory));
+    }
+
+    #[test]
+    fn after_waiting_in_vain_puts_are_refused_until_there_is_some_room() {
+        let (memory, admission) = full(true);
+        admission.give_up();
+        let resumed = memory.jobs_limit() / RESUME_PART;
+        memory.hot.set(memory.jobs_limit() - resumed + 1);
+        assert_eq!(admission.judge(10, NOT_YET), PutVerdict::Refused(Reply::OutOfMemory));
+        memory.hot.set(memory.jobs_limit() - resumed);
+        assert_eq!(
+            (admission.judge(10, NOT_YET), admission.admitted.load(Ordering::Relaxed)),
+            (PutVerdict::Admitted, 1)
+        );
+        memory.hot.set(memory.jobs_limit());
+        assert_eq!(admission.judge(10, NOT_YET), PutVerdict::Waits);
+    }
+
+    #[test]
+    fn puts_slow_down_for_another_member_and_are_not_refused() {
+        let memory = Arc::new(Memory::new(BUDGET_FLOOR_BYTES, true));
+        let admission = Admission::new(Arc::clone(&memory));
+        memory.set_pressed(true);
+        assert_eq!(admission.judge(10, NOT_YET), PutVerdict::TooEarly);
+        assert_eq!(admission.judge(10, SLOWDOWN), PutVerdict::Admitted);
+        memory.set_pressed(false);
+        assert_eq!(admission.judge(10, NOT_YET), PutVerdict::Admitted);
+    }
+
+    #[test]
+    fn puts_on_their_way_into_the_queue_count() {
+        let memory = Arc::new(Memory::new(BUDGET_FLOOR_BYTES, true));
+        let admission = Admission::new(Arc::clone(&memory));
+        memory.queued.set(memory.jobs_limit() - JOB_BYTES - 10);
+        assert_eq!(admission.judge(10, NOT_YET), PutVerdict::Admitted);
+        assert_eq!(admission.judge(11, NOT_YET), PutVerdict::Waits);
+    }
+}

@@ -1,0 +1,230 @@
+//! The connections of a member, and the memory that they may use.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use super::reads::ReadContext;
+use beanpole_queue::{ConnectionNumber, Outcome, Queue};
+use beanpole_raft::Ask;
+use beanpole_system::memory::Memory;
+
+/// The memory of an idle connection, bytes.
+pub(crate) const CONNECTION_BYTES: u64 = 2048;
+
+/// The memory of an idle channel of a trunk, bytes.
+pub(crate) const CHANNEL_BYTES: u64 = 1024;
+
+/// A trunk with this much unsent output, bytes, is not read from, and accepts no command whose reply has a
+/// body.
+pub(crate) const TRUNK_OUTPUT_BYTES_MAX: usize = 1 << 20;
+
+/// The part of the memory for connections that bodies on their way to channels may use: a quarter.
+const BODIES_PART: u64 = 4;
+
+/// A connection. A trunk has several numbers: one for each of its channels.
+pub(crate) trait Client: Send + Sync {
+    /// Wakes the task that serves it.
+    fn wake(&self);
+
+    /// The address of the other side.
+    fn peer(&self) -> String;
+
+    /// Closes the connection without another reply.
+    fn cut(&self);
+
+    /// Answers the reads before an op of this client that is about to be applied.
+    fn before_op(&self, queue: &Queue, context: &ReadContext<'_>);
+
+    /// Handles the outcome of an op. Returns true if it is the first since the last `flush`: the caller has to
+    /// call `flush` after the batch.
+    fn outcome(&self, number: ConnectionNumber, outcome: Outcome) -> bool;
+
+    /// Answers an early op that the leader has sequenced. Returns the same as [`Self::outcome`].
+    fn sequenced(&self, number: ConnectionNumber) -> bool;
+
+    /// Answers the reads for which `ask` has fetched the read index. Returns the same as [`Self::outcome`].
+    fn answer_reads(&self, queue: &Queue, context: &ReadContext<'_>, ask: Ask) -> bool;
+
+    /// Sends the replies, and wakes the task if the socket does not take them all.
+    fn flush(&self);
+}
+
+/// All connections, and the channels of those that are trunks.
+pub(crate) struct Clients {
+    memory: Arc<Memory>,
+    /// The longest reply, bytes.
+    reply_bytes: u64,
+    by_number: Mutex<BTreeMap<ConnectionNumber, Arc<dyn Client>>>,
+    /// Clients with replies to send after the batch that is being applied.
+    touched: Mutex<Vec<Arc<dyn Client>>>,
+    next: AtomicU64,
+    /// How many are channels of trunks.
+    channels: AtomicU64,
+    /// How many replies with bodies may come for channels.
+    bodies: AtomicU64,
+    /// It was logged that there is no memory for more connections.
+    is_crowd_logged: AtomicBool,
+    emptied: Notify,
+}
+
+impl Clients {
+    /// No connections yet. Replies have at most `reply_bytes`.
+    pub(crate) fn new(memory: Arc<Memory>, reply_bytes: u64) -> Self {
+        Self {
+            memory,
+            reply_bytes,
+            by_number: Mutex::default(),
+            touched: Mutex::default(),
+            next: AtomicU64::new(1),
+            channels: AtomicU64::new(0),
+            bodies: AtomicU64::new(0),
+            is_crowd_logged: AtomicBool::new(false),
+            emptied: Notify::new(),
+        }
+    }
+
+    /// Adds a connection under its number.
+    pub(crate) fn add(&self, number: ConnectionNumber, client: Arc<dyn Client>) {
+        self.by_number.lock().insert(number, client);
+    }
+
+    /// Removes a connection.
+    pub(crate) fn remove(&self, number: ConnectionNumber) {
+        let mut clients = self.by_number.lock();
+        clients.remove(&number);
+        if clients.is_empty() {
+            self.emptied.notify_waiters();
+        }
+    }
+
+    /// A number that no connection of this incarnation has had.
+    pub(crate) fn next_number(&self) -> ConnectionNumber {
+        ConnectionNumber(self.next.fetch_add(1, Ordering::Relaxed))
+    }
+
+    /// Adds a channel of a trunk. Returns its number.
+    pub(crate) fn add_channel(&self, trunk: &Arc<dyn Client>) -> ConnectionNumber {
+        let number = self.next_number();
+        self.channels.fetch_add(1, Ordering::Relaxed);
+        self.by_number.lock().insert(number, Arc::clone(trunk));
+        number
+    }
+
+    /// Removes a channel of a trunk.
+    pub(crate) fn remove_channel(&self, number: ConnectionNumber) {
+        if self.by_number.lock().remove(&number).is_some() {
+            self.channels.fetch_sub(1, Ordering::Relaxed);
+        }
+    }
+
+    /// Whether there is memory for another channel. All channels together may use half of the memory for
+    /// connections: one client with thousands of channels leaves the other half to others.
+    pub(crate) fn has_room_for_channel(&self) -> bool {
+        let bytes = (self.channels.load(Ordering::Relaxed) + 1) * CHANNEL_BYTES;
+        bytes <= self.memory.connections.limit / 2 && !self.is_short()
+    }
+
+    /// Changes how many replies with bodies may come for a channel.
+    pub(crate) fn await_bodies(&self, before: usize, bodies: usize) {
+        match bodies > before {
+            true => self.bodies.fetch_add((bodies - before) as u64, Ordering::Relaxed),
+            false => self.bodies.fetch_sub((before - bodies) as u64, Ordering::Relaxed),
+        };
+    }
+
+    /// Whether there is memory for another body on its way to a channel. Each counts as if it had the largest
+    /// size.
+    pub(crate) fn has_room_for_body(&self) -> bool {
+        let bodies = self.bodies.load(Ordering::Relaxed) + 1;
+        let bytes = bodies * self.reply_bytes;
+        bytes <= self.memory.connections.limit / BODIES_PART && !self.is_short()
+    }
+
+    /// A trunk with more unsent output than this, bytes, is closed. Replies that [`Self::has_room_for_body`]
+    /// admits fit; more can come only when many `reserve` commands that waited get their jobs at once. Two
+    /// such trunks must not use up the memory for connections, although a buffer grows to twice its size.
+    pub(crate) fn trunk_output_bytes_max(&self) -> usize {
+        let part = self.memory.connections.limit / BODIES_PART;
+        usize::try_from(part)
+            .unwrap_or(usize::MAX)
+            .saturating_add(TRUNK_OUTPUT_BYTES_MAX + TRUNK_OUTPUT_BYTES_MAX / 4)
+    }
+
+    /// Counts `bytes` in the memory for connections, instead of `counted`.
+    pub(crate) fn count(&self, counted: &mut u64, bytes: u64) {
+        let before = std::mem::replace(counted, bytes);
+        match bytes > before {
+            true => self.memory.connections.add(bytes - before),
+            false => self.memory.connections.remove(before - bytes),
+        }
+    }
+
+    /// Whether connections have used up their memory.
+    pub(crate) fn is_short(&self) -> bool {
+        self.memory.connections.is_over()
+    }
+
+    /// Whether there is no memory for another connection.
+    pub(crate) fn is_crowded(&self) -> bool {
+        let clients = self.by_number.lock().len() as u64;
+        let count = clients.saturating_sub(self.channels.load(Ordering::Relaxed));
+        let is_crowded = (count + 1) * CONNECTION_BYTES > self.memory.connections.limit;
+        if is_crowded && !self.is_crowd_logged.swap(true, Ordering::Relaxed) {
+            tracing::warn!(
+                count,
+                "no memory for more connections: new ones are closed. Raise --memory"
+            );
+        }
+        if !is_crowded {
+            self.is_crowd_logged.store(false, Ordering::Relaxed);
+        }
+        is_crowded
+    }
+
+    /// The client that has this number.
+    pub(crate) fn find(&self, number: ConnectionNumber) -> Option<Arc<dyn Client>> {
+        self.by_number.lock().get(&number).cloned()
+    }
+
+    /// Flushes a client after the batch that is being applied.
+    pub(super) fn touch(&self, client: Arc<dyn Client>) {
+        self.touched.lock().push(client);
+    }
+
+    /// Flushes the clients with new replies.
+    pub(super) fn flush(&self) {
+        let touched = std::mem::take(&mut *self.touched.lock());
+        touched.iter().for_each(|client| client.flush());
+    }
+
+    /// Wakes the tasks of all connections.
+    pub(crate) fn wake(&self) {
+        self.by_number.lock().values().for_each(|client| client.wake());
+    }
+
+    /// Closes all connections without another reply.
+    pub(crate) fn cut(&self) {
+        {
+            let clients = self.by_number.lock();
+            tracing::debug!(clients = clients.len(), "all clients are closed");
+            clients.values().for_each(|client| client.cut());
+        }
+        self.touched.lock().clear();
+    }
+
+    /// Wakes the tasks of all connections, and completes when there is none left.
+    pub(super) async fn emptied(&self) {
+        loop {
+            let emptied = self.emptied.notified();
+            if self.by_number.lock().is_empty() {
+                return;
+            }
+            self.wake();
+            emptied.await;
+        }
+    }
+}

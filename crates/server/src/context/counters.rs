@@ -1,0 +1,121 @@
+//! What a member counts itself: commands that are no ops, and connections that have no session. `stats` adds
+//! them to the counters of the replicated queue.
+
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use beanpole_protocol::CommandName;
+
+use beanpole_metrics::RefusalCounters;
+use beanpole_queue::Counters;
+use beanpole_system::histogram::{Histogram, HistogramFigures, REPLY_TIMES};
+
+/// How many commands there are: each has a counter.
+const COMMANDS: usize = CommandName::ALL.len();
+
+/// Counters of this incarnation of the member.
+#[derive(Debug)]
+pub(crate) struct LocalCounters {
+    commands: [AtomicU64; COMMANDS],
+    /// Connections of clients that this member has accepted.
+    pub accepted: AtomicU64,
+    /// Open connections that have no session in the queue.
+    pub unopened: AtomicU64,
+    /// Connections that came and went without ever having a session.
+    pub never_opened: AtomicU64,
+    /// When the last backup was complete, milliseconds since 1970; 0: none was made since the start.
+    pub backed_up_at_ms: AtomicU64,
+    /// Refused commands and connections.
+    pub refusals: RefusalCounters,
+    refused_producers: AtomicU64,
+    command_times: [Histogram; COMMANDS],
+    /// What the queue had counted when this process began to serve.
+    start: OnceLock<Counters>,
+}
+
+impl LocalCounters {
+    /// All at zero.
+    pub(crate) fn new() -> Self {
+        Self {
+            commands: [const { AtomicU64::new(0) }; COMMANDS],
+            accepted: AtomicU64::new(0),
+            unopened: AtomicU64::new(0),
+            never_opened: AtomicU64::new(0),
+            backed_up_at_ms: AtomicU64::new(0),
+            refusals: RefusalCounters::default(),
+            refused_producers: AtomicU64::new(0),
+            command_times: [const { Histogram::new(REPLY_TIMES) }; COMMANDS],
+            start: OnceLock::new(),
+        }
+    }
+
+    /// Sets what the queue had counted when this process began to serve.
+    pub(crate) fn begin(&self, queue: Counters) {
+        self.start.get_or_init(|| queue);
+    }
+
+    /// The counters of the queue. Commands and connections count only since this process began to serve, like
+    /// its own: so the sum of both never falls.
+    pub(super) fn since_start(&self, queue: Counters) -> Counters {
+        let Some(start) = self.start.get() else { return queue };
+        let mut since = queue;
+        for (count, before) in since.commands.iter_mut().zip(start.commands) {
+            *count = count.saturating_sub(before);
+        }
+        since.total_connections = since.total_connections.saturating_sub(start.total_connections);
+        since
+    }
+
+    /// The same for metrics, where every total begins at zero: those of jobs, too.
+    pub(crate) fn all_since_start(&self, queue: Counters) -> Counters {
+        let mut since = self.since_start(queue);
+        let Some(start) = self.start.get() else { return since };
+        since.total_jobs = since.total_jobs.saturating_sub(start.total_jobs);
+        since.job_timeouts = since.job_timeouts.saturating_sub(start.job_timeouts);
+        since
+    }
+
+    /// Counts a command that this member answers without the log.
+    pub(crate) fn count(&self, name: CommandName) {
+        self.commands[name as usize].fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Counts a connection whose first put was refused: beanstalkd counts it as a producer, too.
+    pub(crate) fn remember_refused_producer(&self) {
+        self.refused_producers.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Stops counting such a connection: it has left, or the queue counts it because a put was accepted.
+    pub(crate) fn forget_refused_producer(&self) {
+        self.refused_producers.fetch_sub(1, Ordering::Relaxed);
+    }
+
+    /// Open connections whose puts were all refused.
+    pub(crate) fn refused_producers(&self) -> u64 {
+        self.refused_producers.load(Ordering::Relaxed)
+    }
+
+    /// Counts how long a command took.
+    pub(crate) fn time(&self, name: CommandName, time: Duration) {
+        self.command_times[name as usize].add(time);
+    }
+
+    /// How long the commands took of which there were any.
+    pub(crate) fn command_times(&self) -> impl Iterator<Item = (CommandName, HistogramFigures)> {
+        let all = CommandName::ALL.into_iter();
+        let figures = all.map(|name| (name, self.command_times[name as usize].figures()));
+        figures.filter(|(_, figures)| figures.count() > 0)
+    }
+
+    /// How often [`count`](Self::count) was called for `name`.
+    pub(crate) fn counted(&self, name: CommandName) -> u64 {
+        self.commands[name as usize].load(Ordering::Relaxed)
+    }
+}
+
+impl Default for LocalCounters {
+    fn default() -> Self {
+        Self::new()
+    }
+}

@@ -1,0 +1,124 @@
+//! Limits the memory for lists of tubes: with 100,000 tubes, a command of a few bytes gets a reply of up to
+//! 20 MB.
+//!
+//! A connection has at most one list in its output (see `pipeline`), and all lists together may use half of
+//! the memory for connections. One list is always admitted, however long it is. Others wait until there is
+//! room: where there is none for two, a client that does not read its list delays those of others.
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use super::wake::Wake;
+
+/// The part of the memory for connections that lists may use: half.
+const LISTS_PART: u64 = 2;
+
+/// Admits lists, and wakes connections whose lists wait.
+#[derive(Debug)]
+pub(crate) struct Lists {
+    /// The most bytes of lists that are not sent yet. A single list may be longer.
+    bytes_max: u64,
+    inner: Mutex<Inner>,
+}
+
+#[derive(Debug, Default)]
+struct Inner {
+    /// The lists that are not sent yet.
+    bytes: u64,
+    /// The size of the last list that was measured. To measure one for each connection that waits would take
+    /// long.
+    last_bytes: u64,
+    /// Connections whose lists wait, each at most once.
+    waiting: Vec<Arc<Wake>>,
+}
+
+/// The permit for one list. Dropping it makes room for others.
+#[derive(Debug)]
+pub(crate) struct ListPass {
+    lists: Arc<Lists>,
+    bytes: u64,
+}
+
+impl Lists {
+    /// `connections_bytes_max` is the memory for connections.
+    pub(crate) fn new(connections_bytes_max: u64) -> Arc<Self> {
+        let bytes_max = connections_bytes_max / LISTS_PART;
+        Arc::new(Self { bytes_max, inner: Mutex::default() })
+    }
+
+    /// Admits a list whose length is the result of `measure`. Returns `None` if it has to wait.
+    pub(crate) fn admit(self: &Arc<Self>, measure: impl FnOnce() -> u64) -> Option<ListPass> {
+        let mut inner = self.inner.lock();
+        if !self.has_room(&inner) {
+            return None;
+        }
+        inner.last_bytes = measure();
+        if !self.has_room(&inner) {
+            return None;
+        }
+        let bytes = inner.last_bytes;
+        inner.bytes += bytes;
+        Some(ListPass { lists: Arc::clone(self), bytes })
+    }
+
+    /// Wakes `connection`, whose list has to wait, as soon as there may be room.
+    pub(crate) fn park(&self, connection: &Arc<Wake>) {
+        connection.park_list();
+        self.inner.lock().waiting.push(Arc::clone(connection));
+        self.wake();
+    }
+
+    /// Removes a connection that has left while its list waited.
+    pub(crate) fn forget(&self, connection: &Arc<Wake>) {
+        self.inner.lock().waiting.retain(|waiting| !Arc::ptr_eq(waiting, connection));
+    }
+
+    fn has_room(&self, inner: &Inner) -> bool {
+        inner.bytes == 0 || inner.bytes + inner.last_bytes <= self.bytes_max
+    }
+
+    fn wake(&self) {
+        let mut inner = self.inner.lock();
+        if !self.has_room(&inner) {
+            return;
+        }
+        let woken = std::mem::take(&mut inner.waiting);
+        drop(inner);
+        woken.iter().for_each(|connection| connection.unpark_list());
+    }
+}
+
+impl Drop for ListPass {
+    fn drop(&mut self) {
+        self.lists.inner.lock().bytes -= self.bytes;
+        self.lists.wake();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lists_have_half_of_the_memory_for_connections_and_the_others_wait() {
+        let lists = Lists::new(200);
+        let first = lists.admit(|| 40).expect("nothing is under way");
+        let second = lists.admit(|| 60).expect("there is room");
+        assert!(lists.admit(|| 1).is_none());
+        drop((first, second));
+        assert!(lists.admit(|| 60).is_some());
+    }
+
+    #[test]
+    fn a_list_larger_than_the_limit_is_admitted_alone() {
+        let lists = Lists::new(200);
+        let large = lists.admit(|| 1000).expect("it is alone");
+        assert!(lists.admit(|| 1).is_none(), "measured again only when there is room");
+        drop(large);
+        let small = lists.admit(|| 1).expect("it is alone");
+        assert!(lists.admit(|| 1000).is_none());
+        drop(small);
+        assert!(lists.admit(|| 1000).is_some());
+    }
+}

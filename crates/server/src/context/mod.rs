@@ -1,0 +1,27 @@
+//! What the connections of a member share: the registry of clients, authentication, the admission of puts, counters
+//! and the replies to reads. Start with [`ServerContext`].
+//!
+//! This layer knows a connection only as a [`Client`], and must not import `connection`.
+
+mod admission;
+mod authenticator;
+mod clients;
+mod counters;
+mod facts;
+mod lists;
+pub(crate) mod reads;
+mod refusals;
+mod server_context;
+mod slots;
+mod wake;
+
+pub(crate) use admission::{PutVerdict, PutWait, SLOWDOWN, WAIT_MAX};
+pub(crate) use authenticator::{Greeter, first_line};
+pub(crate) use clients::{CHANNEL_BYTES, CONNECTION_BYTES, Client, TRUNK_OUTPUT_BYTES_MAX};
+pub(crate) use counters::LocalCounters;
+pub(crate) use facts::MemberFacts;
+pub(crate) use lists::ListPass;
+pub(crate) use reads::{COUNTED, ReadContext};
+pub(crate) use server_context::Hub;
+pub(crate) use slots::Slots;
+pub(crate) use wake::Wake;

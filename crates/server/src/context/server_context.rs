@@ -1,0 +1,327 @@
+//! Connects clients with the replicated queue: sends their ops, and passes outcomes to their connections.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use beanpole_protocol::{CommandName, Reply};
+
+use super::admission::{Admission, PutVerdict};
+use super::authenticator::Greeter;
+use super::clients::Clients;
+use super::counters::LocalCounters;
+use super::facts::MemberFacts;
+use super::lists::Lists;
+use super::reads::ReadContext;
+use super::slots::Slots;
+use crate::access::Names;
+use beanpole_datadir::SharedState;
+use beanpole_metrics::Cause;
+use beanpole_planted::{self as planted, Bug};
+use beanpole_queue::{
+    Action, ConnectionNumber, Counters, LogicalTime, Op, Outcome, Queue, SessionId,
+};
+use beanpole_raft::{
+    Ask, Lease, LeaseState, Opened, Outbox, OwnIncarnation, ReadRequests, Scope, SessionHost,
+    Signature,
+};
+use beanpole_system::memory::Memory;
+
+/// After this many crashes in a row, each within a minute of the start, the server is careful with memory.
+const SHORT_LIVES_MAX: u32 = 3;
+
+/// How often it then checks whether there is enough free memory.
+const RECOVERY_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// What all connections of a member share.
+pub(crate) struct Hub {
+    incarnation: Arc<OwnIncarnation>,
+    lease: Arc<Lease>,
+    pub(crate) facts: MemberFacts,
+    pub(crate) memory: Arc<Memory>,
+    admission: Admission,
+    outbox: Arc<Outbox>,
+    reads: Arc<ReadRequests>,
+    state: Weak<SharedState>,
+    local: LocalCounters,
+    /// The permits for lists of tubes.
+    pub(crate) lists: Arc<Lists>,
+    /// The file descriptors for clients.
+    pub(crate) slots: Arc<Slots>,
+    /// Checks the names of clients; `None`: everybody may do everything.
+    pub(crate) greeter: Option<Greeter>,
+    /// The connections, and the memory for them.
+    pub(crate) clients: Clients,
+    draining: AtomicBool,
+    /// Puts are refused after crashes, until there is enough free memory.
+    recovering: AtomicBool,
+    /// New connections are closed.
+    turns_away: AtomicBool,
+    stopping: AtomicBool,
+}
+
+impl Hub {
+    /// Has no connections yet.
+    pub(crate) fn new(
+        opened: &Opened,
+        facts: MemberFacts,
+        memory: Arc<Memory>,
+        slots: Arc<Slots>,
+        names: Option<Arc<Names>>,
+    ) -> Self {
+        Self {
+            incarnation: opened.incarnation(),
+            lease: opened.lease(),
+            admission: Admission::new(Arc::clone(&memory)),
+            lists: Lists::new(memory.connections.limit),
+            slots,
+            greeter: names.map(Greeter::new),
+            clients: Clients::new(Arc::clone(&memory), u64::from(facts.job_size_max)),
+            memory,
+            facts,
+            outbox: opened.outbox(),
+            reads: opened.reads(),
+            state: opened.state(),
+            local: LocalCounters::new(),
+            draining: AtomicBool::new(false),
+            recovering: AtomicBool::new(false),
+            turns_away: AtomicBool::new(false),
+            stopping: AtomicBool::new(false),
+        }
+    }
+
+    /// What this member counts itself, because the log does not.
+    pub(crate) fn local(&self) -> &LocalCounters {
+        &self.local
+    }
+
+    /// Sets what the queue had counted when the server began to serve.
+    pub(crate) fn count_from(&self, state: Counters) {
+        self.local.begin(state);
+    }
+
+    /// The largest body of a put, bytes.
+    pub(crate) fn job_size_max(&self) -> u32 {
+        self.facts.job_size_max
+    }
+
+    /// Whether new connections are closed, because this member could not answer them. Clients go to another
+    /// member, or try again.
+    pub(crate) fn turns_away(&self) -> bool {
+        self.incarnation.is_over() || self.turns_away.load(Ordering::Relaxed)
+    }
+
+    /// The id of this member.
+    pub(crate) fn member(&self) -> u64 {
+        self.incarnation.member().0
+    }
+
+    /// Whether all members can read `action`, so that it may go into the log.
+    pub(crate) fn admits(&self, action: &Action) -> bool {
+        self.outbox.admits(action)
+    }
+
+    /// Reads the local queue without asking the leader. It may be stale, so the result is only a hint.
+    /// Returns `None` while an entry is being applied.
+    pub(crate) fn glance<R>(&self, read: impl FnOnce(&Queue) -> Option<R>) -> Option<R> {
+        read(&self.state.upgrade()?.try_lock()?.queue)
+    }
+
+    /// As [`Self::glance`], but only if this member may send another early op.
+    pub(crate) fn if_early<R>(&self, read: impl FnOnce(&Queue) -> Option<R>) -> Option<R> {
+        let unapplied = self.outbox.early_ops() as u64;
+        let accepts = |queue: &Queue| !self.is_stopping() && queue.accepts_early_ops(unapplied);
+        self.glance(|queue| accepts(queue).then(|| read(queue))?)
+    }
+
+    /// Sends an op into the log.
+    pub(crate) fn submit(&self, op: Op) {
+        self.outbox.push(op);
+    }
+
+    /// Requests a read index from the leader for the reads of `connection`.
+    pub(crate) fn want_read(&self, connection: ConnectionNumber, (ask, scope): (Ask, Scope)) {
+        self.reads.push(connection, ask, scope);
+    }
+
+    /// Whether this member has a valid lease, so that clients may be answered.
+    pub(crate) fn may_answer(&self) -> bool {
+        self.lease.state() == LeaseState::Valid
+    }
+
+    /// Whether ops are applied without delay. Otherwise they wait for a majority or for the disk.
+    pub(crate) fn keeps_up(&self) -> bool {
+        self.lease.keeps_up()
+    }
+
+    /// Whether the server is stopping.
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.stopping.load(Ordering::Relaxed)
+    }
+
+    /// Accepts no more commands. Completes when all earlier ones are answered and all connections closed.
+    pub(crate) async fn stop(&self) {
+        self.stopping.store(true, Ordering::Relaxed);
+        self.clients.emptied().await;
+    }
+
+    /// Judges a put whose body has `body_bytes`, and which has waited for `waited`. If it is admitted, its room
+    /// on the disk is reserved.
+    pub(crate) fn judge_put(&self, body_bytes: usize, waited: Duration) -> PutVerdict {
+        if self.is_draining() {
+            self.local.refusals.report(Cause::Draining, Some(CommandName::Put), None);
+            return PutVerdict::Refused(Reply::Draining);
+        }
+        match self.admission.judge(body_bytes, waited) {
+            PutVerdict::Admitted if !self.has_disk_for(body_bytes) => {
+                self.admission.refuse_for_disk(self.uptime(), &self.facts.storage);
+                PutVerdict::Refused(Reply::OutOfMemory)
+            }
+            PutVerdict::Refused(reply) => {
+                self.admission.refuse_for_memory(self.uptime());
+                PutVerdict::Refused(reply)
+            }
+            verdict => verdict,
+        }
+    }
+
+    fn has_disk_for(&self, body_bytes: usize) -> bool {
+        self.facts.storage.admits(body_bytes) || planted::is(Bug::FullDiskIgnored)
+    }
+
+    /// Wakes connections whose puts wait when there is memory. Never completes.
+    pub(crate) async fn admit(&self) {
+        self.admission.run(&self.facts).await;
+    }
+
+    /// Decides which puts are accepted.
+    pub(crate) fn admission(&self) -> &Admission {
+        &self.admission
+    }
+
+    /// How long the process has been running.
+    pub(crate) fn uptime(&self) -> Duration {
+        self.facts.uptime()
+    }
+
+    /// Sets whether new connections are closed.
+    pub(crate) fn turn_away(&self, turns_away: bool) {
+        self.turns_away.store(turns_away, Ordering::Relaxed);
+    }
+
+    /// Refuses all further puts.
+    pub(crate) fn drain(&self) {
+        tracing::info!("draining: new jobs are refused");
+        self.draining.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether puts are refused because of a signal, or after crashes.
+    pub(crate) fn is_draining(&self) -> bool {
+        self.draining.load(Ordering::Relaxed) || self.recovering.load(Ordering::Relaxed)
+    }
+
+    /// Refuses puts after `short_lives` crashes soon after a start, if jobs have used up much memory. Returns
+    /// whether it does; then call [`Self::recover`].
+    pub(crate) fn recovers(&self, short_lives: u32) -> bool {
+        let recovers = short_lives >= SHORT_LIVES_MAX && !self.memory.is_roomy();
+        if recovers {
+            tracing::warn!(
+                target: "beanpole",
+                short_lives,
+                "crash loop with high memory use (recent runs all lasted under a minute): puts \
+                 get DRAINING until half of the job memory is free"
+            );
+            self.recovering.store(true, Ordering::Relaxed);
+            self.memory.set_careful(true);
+        }
+        recovers
+    }
+
+    /// Accepts puts again as soon as there is enough free memory, and completes then.
+    pub(crate) async fn recover(&self) {
+        while !self.memory.is_roomy() {
+            tokio::time::sleep(RECOVERY_CHECK_INTERVAL).await;
+        }
+        self.memory.set_careful(false);
+        self.recovering.store(false, Ordering::Relaxed);
+        tracing::info!(target: "beanpole", "memory is available: accepting jobs again");
+    }
+
+    /// The action by which a client ends its session. Older members do not know that it was the client.
+    pub(crate) fn end_by_client(&self) -> Action {
+        match self.admits(&Action::Leave) {
+            true => Action::Leave,
+            false => Action::Close,
+        }
+    }
+
+    /// Sends the ops that end a session.
+    pub(crate) fn end_session(&self, ops: impl IntoIterator<Item = Op>) {
+        if !planted::is(Bug::CloseForgotten) {
+            ops.into_iter().for_each(|op| self.submit(op));
+        }
+    }
+
+    /// The id of a connection in the queue.
+    pub(crate) fn session(&self, connection: ConnectionNumber) -> SessionId {
+        let Signature { member, incarnation } = self.incarnation.signature();
+        SessionId { member, incarnation, connection }
+    }
+
+    /// What the replies to the reads of a connection depend on.
+    pub(crate) fn context(&self, number: ConnectionNumber, now: LogicalTime) -> ReadContext<'_> {
+        let session = self.session(number);
+        let draining = self.is_draining();
+        let Self { local, facts, lists, .. } = self;
+        ReadContext { session, tubes: None, now, local, facts, draining, lists }
+    }
+}
+
+impl SessionHost for Hub {
+    fn before_op(&self, queue: &Queue, now: LogicalTime, number: ConnectionNumber) {
+        if let Some(client) = self.clients.find(number) {
+            client.before_op(queue, &self.context(number, now));
+        }
+    }
+
+    fn outcome(&self, number: ConnectionNumber, outcome: Outcome) {
+        let Some(client) = self.clients.find(number) else { return };
+        if client.outcome(number, outcome) {
+            self.clients.touch(client);
+        }
+    }
+
+    fn sequenced(&self, number: ConnectionNumber) {
+        let Some(client) = self.clients.find(number) else { return };
+        if client.sequenced(number) {
+            self.clients.touch(client);
+        }
+    }
+
+    fn answer_reads(&self, queue: &Queue, now: LogicalTime, asked: (ConnectionNumber, Ask)) {
+        let (number, ask) = asked;
+        let Some(client) = self.clients.find(number) else { return };
+        if client.answer_reads(queue, &self.context(number, now), ask) {
+            self.clients.touch(client);
+        }
+    }
+
+    fn applied(&self, queue: &Queue) {
+        self.greeter.iter().for_each(|greeter| greeter.names.follow(queue.credentials()));
+    }
+
+    fn send_replies(&self) {
+        if self.may_answer() {
+            self.clients.flush();
+        }
+    }
+
+    fn speak_again(&self) {
+        self.send_replies();
+        self.clients.wake();
+    }
+
+    fn close_all(&self) {
+        self.clients.cut();
+    }
+}

@@ -1,0 +1,147 @@
+//! Limits clients by file descriptors: they get what the process does not need itself.
+//!
+//! A member has to stop if it cannot open a run file or a log segment, and loses its cluster if it cannot
+//! connect to others. So a client waits in the kernel's backlog until there is a slot for it.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use tokio::sync::Notify;
+
+use crate::options::Options;
+use beanpole_link::HANDSHAKES_MAX;
+use beanpole_runs::OPEN_FILES_MAX;
+use beanpole_system::open_files;
+
+/// Descriptors for standard streams, the runtime, signals, the listener, and files that are open briefly.
+const OWN_FILES: u64 = 24;
+
+/// Descriptors for the log, a checkpoint, the catalog, reserves, run files that are being merged, and the
+/// admin socket.
+const DISK_FILES: u64 = 64;
+
+/// Descriptors for links with seven other members: five each way with each, and as many that replace them.
+const LINK_FILES: u64 = 128;
+
+/// Descriptors for remote operators and joining hosts.
+const REMOTE_FILES: u64 = 32;
+
+/// This many clients are always accepted, however few descriptors there are.
+const SLOTS_MIN: u64 = 8;
+
+/// With fewer slots, the server logs a warning.
+const SLOTS_FEW: u64 = 1000;
+
+/// Counts the slots for clients.
+#[derive(Debug)]
+pub(crate) struct Slots {
+    /// Descriptors that the process needs itself.
+    reserved: u64,
+    taken: AtomicU64,
+    freed: Notify,
+    /// It was logged that there is no free slot.
+    is_logged: AtomicBool,
+}
+
+/// The slot of one client. Dropping it frees it for another.
+#[derive(Debug)]
+pub(crate) struct Slot(Arc<Slots>);
+
+impl Slots {
+    /// Keeps `reserved` descriptors for the process.
+    pub(crate) fn new(reserved: u64) -> Arc<Self> {
+        Arc::new(Self {
+            reserved,
+            taken: AtomicU64::new(0),
+            freed: Notify::new(),
+            is_logged: AtomicBool::new(false),
+        })
+    }
+
+    /// The slots of a server with these settings. Logs a warning if they are few.
+    pub(crate) fn of(options: &Options) -> Arc<Self> {
+        let own = reserved(options.data_dir.is_some(), options.cluster.is_some());
+        let is_remote = options.cluster.is_some() && options.tls.is_some();
+        let slots = Self::new(options.other_files + own + if is_remote { REMOTE_FILES } else { 0 });
+        let room = slots.room(open_files::limit());
+        if room < SLOTS_FEW {
+            tracing::warn!(
+                target: "beanpole",
+                open_files = open_files::limit(),
+                reserved = slots.reserved,
+                "the open file limit allows only {room} connections: raise it (ulimit -n)"
+            );
+        }
+        slots
+    }
+
+    /// Waits for a slot, and takes it. Cancel-safe.
+    pub(crate) async fn take(self: &Arc<Self>) -> Slot {
+        loop {
+            // An operator can change the limit while the process runs.
+            let room = self.room(open_files::limit());
+            let taken = self.taken.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |taken| {
+                (taken < room).then_some(taken + 1)
+            });
+            if taken.is_ok() {
+                return Slot(Arc::clone(self));
+            }
+            if !self.is_logged.swap(true, Ordering::Relaxed) {
+                tracing::warn!(
+                    room,
+                    "cannot accept connections: out of file descriptors. Raise the open file limit \
+                     (ulimit -n)"
+                );
+            }
+            self.freed.notified().await;
+        }
+    }
+
+    fn room(&self, open_files_max: u64) -> u64 {
+        open_files_max.saturating_sub(self.reserved).max(SLOTS_MIN)
+    }
+}
+
+impl Drop for Slot {
+    fn drop(&mut self) {
+        let Slots { taken, freed, is_logged, .. } = &*self.0;
+        taken.fetch_sub(1, Ordering::Relaxed);
+        is_logged.store(false, Ordering::Relaxed);
+        freed.notify_one();
+    }
+}
+
+/// Descriptors that the process needs itself. A snapshot that is being received has run files of its own.
+fn reserved(has_disk: bool, has_cluster: bool) -> u64 {
+    let runs = OPEN_FILES_MAX as u64;
+    let disk = if has_disk { runs + DISK_FILES } else { 0 };
+    let cluster = if has_cluster { runs + HANDSHAKES_MAX as u64 + LINK_FILES } else { 0 };
+    OWN_FILES + disk + cluster
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn run_files_and_members_have_descriptors_of_their_own() {
+        let room = |limit, disk, cluster| Slots::new(reserved(disk, cluster)).room(limit);
+        assert_eq!(room(1024, false, false), 1000);
+        assert!(room(1024, true, false) + (OPEN_FILES_MAX as u64) < 1000);
+        assert!(room(1024, true, true) + 2 * (OPEN_FILES_MAX as u64) < 1000);
+        assert_eq!(room(64, true, true), SLOTS_MIN);
+    }
+
+    #[tokio::test]
+    async fn a_client_without_a_slot_gets_the_next_free_one() {
+        let slots = Slots::new(u64::MAX);
+        let mut taken = Vec::new();
+        for _ in 0..SLOTS_MIN {
+            taken.push(slots.take().await);
+        }
+        let mut next = std::pin::pin!(slots.take());
+        assert!(futures_util::poll!(next.as_mut()).is_pending());
+        taken.pop();
+        assert!(futures_util::poll!(next.as_mut()).is_ready());
+    }
+}

@@ -1,0 +1,54 @@
+//! Wakes the task of a connection when there is room for what it waits for.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use tokio::sync::Notify;
+
+/// A handle to the task of a connection.
+#[derive(Debug, Default)]
+pub(crate) struct Wake {
+    notify: Notify,
+    /// Its put waits for memory.
+    awaits_memory: AtomicBool,
+    /// Its list of tubes waits until others are sent.
+    awaits_list: AtomicBool,
+}
+
+impl Wake {
+    /// Wakes the task.
+    pub(crate) fn wake(&self) {
+        self.notify.notify_one();
+    }
+
+    /// Completes when the task was woken. Cancel-safe.
+    pub(crate) async fn woken(&self) {
+        self.notify.notified().await;
+    }
+
+    /// Notes that the put waits for memory. Returns false if it did already.
+    pub(crate) fn park(&self) -> bool {
+        !self.awaits_memory.swap(true, Ordering::Relaxed)
+    }
+
+    /// Wakes the task, because there may be memory for the put.
+    pub(super) fn unpark(&self) {
+        self.awaits_memory.store(false, Ordering::Relaxed);
+        self.wake();
+    }
+
+    /// Notes that the list waits.
+    pub(super) fn park_list(&self) {
+        self.awaits_list.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether the list waits.
+    pub(crate) fn awaits_list(&self) -> bool {
+        self.awaits_list.load(Ordering::Relaxed)
+    }
+
+    /// Wakes the task, because there may be room for the list.
+    pub(super) fn unpark_list(&self) {
+        self.awaits_list.store(false, Ordering::Relaxed);
+        self.wake();
+    }
+}

@@ -1,0 +1,293 @@
+//! The life of a server: it becomes a member, opens its data directory, serves clients, and stops.
+
+mod control;
+mod waiting;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::task::JoinSet;
+
+pub(super) use self::control::{Control, Stage};
+use crate::context::{Hub, MemberFacts, Slots};
+use crate::error::{OPEN_SOCKET, ServerError};
+use crate::listener::{Door, Port, Ports};
+use crate::metrics::{keep_copied, keep_posted};
+use crate::operator::{Operator, Remote};
+use crate::options::{Machine, Options};
+use beanpole_admin::AdminSocket;
+use beanpole_link::MemberPort;
+use beanpole_metrics::{Board, PHASE_ENDING};
+use beanpole_planted::{self as planted, Bug};
+use beanpole_protocol::admin::{PHASE_REPLAYING, PHASE_WAITING};
+use beanpole_raft::{
+    ClusterOptions, Durability, LeaseState, Node, OpenError, OpenOptions, Opened, StartError,
+    first_member,
+};
+use beanpole_storage::{Owner, identity};
+use beanpole_system::disk::replace_file;
+use beanpole_system::memory::Memory;
+use beanpole_system::task;
+
+/// How long a clean stop waits for another leader, and for the last replies.
+const STOP_MAX: Duration = Duration::from_secs(5);
+
+/// If the server is not ready after this time, it logs a warning.
+const READY_WARNING_AFTER: Duration = Duration::from_secs(5);
+
+pub(super) struct Life {
+    options: Options,
+    machine: Machine,
+    control: Arc<Control>,
+    board: Arc<Board>,
+    /// They end with the server.
+    tasks: JoinSet<()>,
+}
+
+impl Drop for Life {
+    fn drop(&mut self) {
+        // The administrator would keep the data directory locked.
+        self.control.answer_with(None);
+    }
+}
+
+impl Life {
+    pub(super) fn new(
+        options: Options,
+        machine: Machine,
+        control: Arc<Control>,
+        board: Arc<Board>,
+    ) -> Self {
+        Self { options, machine, control, board, tasks: JoinSet::new() }
+    }
+
+    /// Runs until the server is told to stop, or fails.
+    pub(super) async fn run(mut self, ports: Ports) -> Result<(), ServerError> {
+        let Some(owner) = self.owner(&ports).await? else { return Ok(()) };
+        self.board.enter(PHASE_REPLAYING);
+        let Ports { plain, with_tls, members } = ports;
+        let remote = Remote::of(&self.options);
+        let members = members.map(|port| match &remote {
+            Some(remote) => port.with_guests(Arc::clone(remote) as _),
+            None => port,
+        });
+        let cluster = members.map(|port| self.cluster_options(&plain, port));
+        let memory = Arc::new(Memory::new(self.options.memory, self.options.data_dir.is_some()));
+        let opened = Opened::open(self.open_options(owner, &memory), cluster)?;
+        let facts =
+            MemberFacts::new(&self.options, opened.gauges(), Arc::clone(&self.machine.clock));
+        self.write_port_file(&plain);
+        let admin = self.admin_socket()?;
+        let (lease, short_lives) = (opened.lease(), opened.short_lives());
+        let (slots, names) = (Slots::of(&self.options), self.options.names.clone());
+        let hub = Arc::new(Hub::new(&opened, facts, memory, slots, names));
+        let starting = opened.start(Arc::clone(&hub) as _);
+        let gate = Arc::clone(&hub);
+        task::spawn_in(&mut self.tasks, async move { gate.admit().await });
+        let mut node = tokio::select! {
+            node = starting => node?,
+            () = self.control.stopped(|| hub.drain()) => return Ok(()),
+        };
+        let (member, disk) = (node.administration(), Arc::clone(&self.machine.disk));
+        let operator = Operator::new(Arc::clone(&hub), member, &self.options, disk, plain.name());
+        remote.inspect(|remote| remote.answer_with(&operator));
+        self.control.answer_with(Some(Arc::clone(&operator) as _));
+        if let Some(admin) = admin {
+            task::spawn_in(&mut self.tasks, admin.run(Arc::clone(&operator) as _));
+        }
+        self.control.stage.send_replace(Stage::Running);
+        tokio::select! {
+            ready = until_ready(&mut node) => ready?,
+            () = self.control.stopped(|| hub.drain()) => return Ok(()),
+        }
+        node.warn_of_limits();
+        if hub.recovers(short_lives) {
+            let careful = Arc::clone(&hub);
+            task::spawn_in(&mut self.tasks, async move { careful.recover().await });
+        }
+        hub.count_from(node.counters());
+        let closes = self.options.cluster.as_ref().is_some_and(|it| it.close_without_majority)
+            && !planted::is(Bug::ServesWithoutQuorum);
+        let ports = [plain].into_iter().chain(with_tls).collect();
+        self.serve_clients(Door { closes, hub, lease, ports }, node, operator).await
+    }
+
+    /// Who owns the data directory if it is new. A member waits for that; `None` if it is stopped meanwhile.
+    async fn owner(&self, ports: &Ports) -> Result<Option<Owner>, ServerError> {
+        let Options { cluster: Some(cluster), data_dir: Some(dir), must_exist: false, .. } =
+            &self.options
+        else {
+            return Ok(Some(first_member()));
+        };
+        let disk = self.machine.disk.as_ref();
+        if identity::is_there(disk, dir).map_err(ServerError::cannot("read the data directory"))? {
+            return Ok(Some(first_member()));
+        }
+        identity::refuse_foreign_data(disk, dir)
+            .map_err(OpenError::from)
+            .map_err(StartError::from)?;
+        self.board.enter(PHASE_WAITING);
+        disk.create_dir(dir).map_err(ServerError::cannot("create the data directory"))?;
+        self.write_port_file(&ports.plain);
+        let port = ports.members.as_ref().expect("a member has a port for the others");
+        Ok(waiting::member(cluster, port, self.admin_socket()?, &self.control).await)
+    }
+
+    async fn serve_clients(
+        &self,
+        mut door: Door,
+        mut node: Node,
+        operator: Arc<Operator>,
+    ) -> Result<(), ServerError> {
+        door.open()?;
+        let mut posting = JoinSet::new();
+        if self.options.posts_metrics {
+            let (board, hub, lease) = (&self.board, &door.hub, Arc::clone(&door.lease));
+            task::spawn_in(&mut posting, keep_copied(Arc::clone(board), operator));
+            task::spawn_in(
+                &mut posting,
+                keep_posted(Arc::clone(board), Arc::clone(hub), node.administration(), lease),
+            );
+        }
+        tracing::info!(target: "beanpole", "ready, listening on {}", door.names());
+        self.control.stage.send_replace(Stage::Ready);
+        let mut lease_state = door.lease.watch();
+        let hub = Arc::clone(&door.hub);
+        let mut stop = std::pin::pin!(self.control.stopped(|| hub.drain()));
+        loop {
+            tokio::select! {
+                ended = node.failed() => return Err(ended.into()),
+                () = &mut stop => break,
+                changed = lease_state.changed() => {
+                    changed.expect("the lease exists as long as the node");
+                    let now = *lease_state.borrow_and_update();
+                    door.lease_changed(now).await?;
+                }
+            }
+        }
+        tracing::info!("shutting down: finishing in-flight commands");
+        drop(posting);
+        self.board.enter(PHASE_ENDING);
+        door.close();
+        answer_the_rest(&door, &node).await;
+        node.stop().await;
+        Ok(())
+    }
+
+    fn open_options(&self, newcomer: Owner, memory: &Arc<Memory>) -> OpenOptions {
+        let options = &self.options;
+        let durability = match &options.data_dir {
+            None => {
+                tracing::warn!(
+                    "no data directory (-b): jobs are kept in memory only, and are lost when the \
+                     process exits"
+                );
+                Durability::Memory
+            }
+            Some(dir) => Durability::Disk {
+                disk: Arc::clone(&self.machine.disk),
+                dir: dir.clone(),
+                must_exist: options.must_exist,
+                sync: options.sync,
+                segment_size_max: options.segment_size_max,
+                free_min: options.disk_free_min,
+            },
+        };
+        OpenOptions {
+            durability,
+            clock: Arc::clone(&self.machine.clock),
+            newcomer,
+            checkpoints: options.checkpoints,
+            hot_bytes_max: memory
+                .has_cold()
+                .then(|| options.hot_bytes_max.unwrap_or(memory.hot.limit / 8 * 7)),
+            memory: Arc::clone(memory),
+        }
+    }
+
+    /// The addresses at which this member and the others reach each other.
+    fn cluster_options(&self, clients: &Port, port: MemberPort) -> ClusterOptions {
+        let cluster = self.options.cluster.as_ref().expect("only a member has a member port");
+        let address = cluster.address.clone().unwrap_or_else(|| port.local_addr().to_string());
+        let client_address =
+            cluster.client_address.clone().unwrap_or_else(|| clients.name().to_owned());
+        let mut timing = cluster.timing.clone();
+        timing.silent_release |= planted::is(Bug::SilenceIsDeath);
+        if planted::is(Bug::DeadAtOnce) {
+            timing.dead_after = Duration::from_millis(100);
+        }
+        tracing::info!(target: "beanpole", "advertised member address: {address}");
+        ClusterOptions { port, address, client_address, secret: cluster.secret.clone(), timing }
+    }
+
+    /// Opens the admin socket, unless the disk is simulated. A server that is no member of a cluster can do without.
+    fn admin_socket(&self) -> Result<Option<AdminSocket>, ServerError> {
+        let dir = self.options.data_dir.as_ref();
+        let Some(dir) = dir.and_then(|dir| self.machine.disk.machine_path(dir)) else {
+            return Ok(None);
+        };
+        match AdminSocket::bind(&dir) {
+            Ok(socket) => Ok(Some(socket)),
+            Err(source) if self.options.cluster.is_some() => {
+                Err(ServerError::cannot(OPEN_SOCKET)(source))
+            }
+            Err(error) => {
+                tracing::warn!(%error, "no admin.sock: `beanpole cluster` cannot connect to this server");
+                Ok(None)
+            }
+        }
+    }
+
+    /// Writes the port into the data directory, for scripts that let the system choose it.
+    fn write_port_file(&self, clients: &Port) {
+        let (Some(dir), Some(port)) = (&self.options.data_dir, clients.number()) else { return };
+        let contents = format!("{port}\n");
+        if let Err(error) =
+            replace_file(self.machine.disk.as_ref(), dir, "port", contents.as_bytes())
+        {
+            tracing::warn!(%error, "cannot write the port file");
+        }
+    }
+}
+
+/// Waits until clients can be served: the log is replayed, and the member is part of a majority.
+async fn until_ready(node: &mut Node) -> Result<(), ServerError> {
+    let mut ready = std::pin::pin!(node.ready());
+    let mut pause = READY_WARNING_AFTER;
+    loop {
+        tokio::select! {
+            () = &mut ready => return Ok(()),
+            ended = node.failed() => return Err(ended.into()),
+            () = tokio::time::sleep(pause) => {
+                tracing::warn!(
+                    target: "beanpole",
+                    "not serving yet: replaying the log, or waiting for a leader. Check that a \
+                     majority of the members is running"
+                );
+                pause = READY_WARNING_AFTER * 6;
+            }
+        }
+    }
+}
+
+/// Hands the leadership to another member, and waits until all commands are answered. Without a majority
+/// nothing can be answered: then it returns at once, so that clients go to another member.
+async fn answer_the_rest(door: &Door, node: &Node) {
+    let answered = async {
+        if node.leads_others() {
+            node.hand_over().await;
+        }
+        door.hub.stop().await;
+    };
+    let mut lease_state = door.lease.watch();
+    tokio::select! {
+        biased;
+        () = answered => {}
+        () = async { drop(lease_state.wait_for(|now| *now == LeaseState::Expired).await) } => {
+            tracing::warn!("no quorum: in-flight commands get no reply");
+        }
+        () = tokio::time::sleep(STOP_MAX) => {
+            tracing::warn!("some clients did not read their replies in time");
+        }
+    }
+}

@@ -1,0 +1,156 @@
+//! Opens and closes the ports for clients: they are open while this member is part of a majority.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::task::JoinHandle;
+
+use super::socket::{self, BindError, Bound};
+use crate::context::Hub;
+use crate::options::TlsConfig;
+use beanpole_raft::{Lease, LeaseState, SessionHost as _};
+use beanpole_system::task;
+
+/// The pause before another attempt to listen.
+const RETRY: Duration = Duration::from_millis(100);
+
+/// The most attempts.
+const RETRIES_MAX: u32 = 50;
+
+/// The ports for clients, and what opens and closes them.
+pub(crate) struct Door {
+    /// Whether clients are disconnected while there is no quorum.
+    pub(crate) closes: bool,
+    pub(crate) hub: Arc<Hub>,
+    pub(crate) lease: Arc<Lease>,
+    pub(crate) ports: Vec<Port>,
+}
+
+/// A port for clients.
+pub(crate) struct Port {
+    bound: Bound,
+    /// `None`: in the clear.
+    tls: Option<TlsConfig>,
+    accepting: Option<JoinHandle<()>>,
+}
+
+impl Port {
+    /// A port that is not open yet.
+    pub(super) fn new(bound: Bound, tls: Option<TlsConfig>) -> Self {
+        Self { bound, tls, accepting: None }
+    }
+
+    /// The address, as a client would write it.
+    pub(crate) fn name(&self) -> &str {
+        self.bound.name()
+    }
+
+    /// The TCP port; `None` for a Unix socket.
+    pub(crate) fn number(&self) -> Option<u16> {
+        self.bound.port()
+    }
+
+    fn open(&mut self, hub: &Arc<Hub>) -> Result<(), BindError> {
+        if self.accepting.is_none() {
+            let listener = self.bound.listen()?;
+            let accepting = socket::run(listener, Arc::clone(hub), self.tls.clone());
+            self.accepting = Some(task::spawn(accepting));
+        }
+        Ok(())
+    }
+
+    fn close(&mut self) {
+        if self.bound.is_inherited() {
+            return;
+        }
+        if let Some(accepting) = self.accepting.take() {
+            accepting.abort();
+            if let Err(error) = self.bound.stop() {
+                tracing::warn!(%error, "cannot stop listening");
+            }
+        }
+    }
+}
+
+impl Drop for Port {
+    fn drop(&mut self) {
+        self.accepting.iter().for_each(JoinHandle::abort);
+    }
+}
+
+impl Drop for Door {
+    /// The process may go on without the server, and its clients must not wait for it.
+    fn drop(&mut self) {
+        self.hub.close_all();
+    }
+}
+
+impl Door {
+    /// Begins to accept clients.
+    pub(crate) fn open(&mut self) -> Result<(), BindError> {
+        self.ports.iter_mut().try_for_each(|port| port.open(&self.hub))
+    }
+
+    /// Stops accepting clients. Open connections stay open, and so does a socket of the service manager.
+    pub(crate) fn close(&mut self) {
+        self.ports.iter_mut().for_each(Port::close);
+    }
+
+    /// The addresses, as clients would write them.
+    pub(crate) fn names(&self) -> String {
+        let name = |port: &Port| match port.tls {
+            Some(_) => format!("{} with TLS", port.bound.name()),
+            None => port.bound.name().to_owned(),
+        };
+        self.ports.iter().map(name).collect::<Vec<_>>().join(" and ")
+    }
+
+    /// Acts on a change of the lease. When the lease expires, the member closes its connections, so that
+    /// clients go to another member, and its port, so that they do not come back. A socket that could not be
+    /// opened again stays open, and its new connections are closed at once.
+    pub(crate) async fn lease_changed(&mut self, lease_state: LeaseState) -> Result<(), BindError> {
+        let closes = self.closes;
+        if lease_state == LeaseState::Valid {
+            self.hub.turn_away(false);
+        }
+        match lease_state {
+            LeaseState::Expired => {
+                tracing::warn!(
+                    target: "beanpole",
+                    closes,
+                    "this member has no quorum or cannot serve: client connections are closed or \
+                     blocked until it recovers"
+                );
+                if closes {
+                    self.hub.turn_away(true);
+                    self.hub.close_all();
+                    self.ports
+                        .iter_mut()
+                        .filter(|port| port.bound.can_stop())
+                        .for_each(Port::close);
+                }
+            }
+            LeaseState::Valid => {
+                if self.ports.iter().any(|port| port.accepting.is_none()) {
+                    tracing::info!(target: "beanpole", "quorum restored: accepting clients again");
+                    self.open_again().await?;
+                }
+                self.hub.speak_again();
+            }
+            LeaseState::Suspect => {}
+        }
+        Ok(())
+    }
+
+    /// Begins to accept clients again. Tries for a while, because another process may have the port.
+    async fn open_again(&mut self) -> Result<(), BindError> {
+        for _ in 0..RETRIES_MAX {
+            match self.open() {
+                Ok(()) => return Ok(()),
+                Err(error) => tracing::warn!(%error, "cannot bind the client address, retrying"),
+            }
+            tokio::time::sleep(RETRY).await;
+        }
+        self.open()
+    }
+}

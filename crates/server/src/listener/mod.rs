@@ -1,0 +1,12 @@
+//! The client ports.
+//!
+//! [`Ports`] binds them before the server starts. [`Listeners`] accepts clients on them while the member can serve,
+//! and hands each one to `connection`.
+
+mod listeners;
+mod ports;
+mod socket;
+
+pub(crate) use listeners::{Door, Port};
+pub use ports::Ports;
+pub use socket::BindError;

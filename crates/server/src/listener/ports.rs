@@ -1,0 +1,55 @@
+//! The ports of a server. They are bound before it starts, so that the process can drop its privileges in between.
+
+use socket2::Socket;
+
+use super::listeners::Port;
+use super::socket::{BindError, Bound};
+use crate::options::{Options, TlsConfig};
+use beanpole_link::MemberPort;
+
+/// The ports for clients and for other members. Clients cannot connect yet.
+pub struct Ports {
+    pub(crate) plain: Port,
+    pub(crate) with_tls: Option<Port>,
+    pub(crate) members: Option<MemberPort>,
+}
+
+impl Ports {
+    /// Binds the addresses of `options`. `inherited` is a listening socket that replaces [`Options::listen`].
+    ///
+    /// # Errors
+    ///
+    /// [`BindError`].
+    pub async fn bind(options: &Options, inherited: Option<Socket>) -> Result<Self, BindError> {
+        Ok(Self {
+            plain: Port::new(Bound::new(&options.listen, inherited)?, None),
+            with_tls: tls_port(options)?,
+            members: member_port(options).await?,
+        })
+    }
+
+    /// The plaintext address for clients, with the real port.
+    pub fn client_address(&self) -> String {
+        self.plain.name().to_owned()
+    }
+
+    /// The local address of the port for other members.
+    pub fn member_address(&self) -> Option<String> {
+        self.members.as_ref().map(|port| port.local_addr().to_string())
+    }
+}
+
+async fn member_port(options: &Options) -> Result<Option<MemberPort>, BindError> {
+    let Some(cluster) = &options.cluster else { return Ok(None) };
+    let bound = MemberPort::bind(&cluster.listen).await;
+    let port =
+        bound.map_err(|source| BindError::Bind { address: cluster.listen.clone(), source })?;
+    let encryption = options.tls.as_ref().map(TlsConfig::of_members).unwrap_or_default();
+    Ok(Some(port.encrypted(encryption)))
+}
+
+fn tls_port(options: &Options) -> Result<Option<Port>, BindError> {
+    let Some(tls) = &options.tls else { return Ok(None) };
+    let Some(address) = &tls.listen else { return Ok(None) };
+    Ok(Some(Port::new(Bound::tcp(address)?, Some(tls.clone()))))
+}

@@ -1,0 +1,372 @@
+//! The socket that clients connect to.
+//!
+//! It is bound at the start, so that a bad address is reported at once, and accepts connections only when the
+//! queue is ready to serve. It stays bound while the server accepts nobody: the server may have become a user
+//! who cannot bind the port again.
+
+use std::io;
+use std::net::{Shutdown, SocketAddr};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use socket2::{Domain, SockAddr, Socket, Type};
+use tokio::net::{TcpListener, UnixListener};
+
+use crate::connection::serving::serve;
+use crate::context::Hub;
+use crate::options::{Address, TlsConfig};
+use beanpole_system::listener::Listener;
+use beanpole_system::net;
+use beanpole_system::simulated::{Port, world};
+use beanpole_system::task;
+
+/// The most connections that wait to be accepted (as in beanstalkd).
+const BACKLOG: i32 = 1024;
+
+/// What the kernel buffers for a client in each direction, bytes. Its default is more than a megabyte for
+/// each client that does not read.
+const SOCKET_BUFFER_BYTES: usize = 128 << 10;
+
+/// The pause after a connection could not be accepted. Mostly there are no file descriptors left, and trying
+/// again at once would use up the processor.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// An address cannot be bound.
+#[derive(Debug, thiserror::Error)]
+pub enum BindError {
+    /// The name has no address.
+    #[error("getaddrinfo(): {host}: {source}")]
+    Resolve {
+        /// The name.
+        host: String,
+        /// What the resolver said.
+        source: io::Error,
+    },
+    /// The address is in use, or belongs to another machine.
+    #[error("bind(): {address}: {source}")]
+    Bind {
+        /// The address.
+        address: String,
+        /// What the kernel said.
+        source: io::Error,
+    },
+    /// The path of the Unix socket is taken by a file of another kind.
+    #[error("{0} exists and is not a socket")]
+    NotASocket(PathBuf),
+    /// The service manager handed over something else than a listening stream socket.
+    #[error("inherited socket: {0}")]
+    Inherited(io::Error),
+}
+
+/// A bound socket. It does not accept connections yet, unless it is inherited.
+#[derive(Debug)]
+pub(super) struct Bound {
+    socket: Holder,
+    is_inherited: bool,
+    address: SockAddr,
+    name: String,
+}
+
+#[derive(Debug)]
+enum Holder {
+    Kernel(Socket),
+    Simulation(Arc<dyn Port>),
+}
+
+impl Bound {
+    /// Takes the socket of the service manager if there is one, or else binds `address`.
+    ///
+    /// # Errors
+    ///
+    /// [`BindError`]. An existing Unix socket is replaced, a file of another kind is not.
+    pub(super) fn new(address: &Address, inherited: Option<Socket>) -> Result<Self, BindError> {
+        if let Some(socket) = inherited {
+            return inherit(socket);
+        }
+        match address {
+            Address::Tcp { host, port } => bind_tcp(host, *port),
+            Address::Unix(path) => bind_unix(path),
+        }
+    }
+
+    /// Binds `address`, HOST:PORT.
+    ///
+    /// # Errors
+    ///
+    /// [`BindError`].
+    pub(super) fn tcp(address: &str) -> Result<Self, BindError> {
+        let (host, port) = address.rsplit_once(':').unwrap_or((address, "0"));
+        let host = host.trim_start_matches('[').trim_end_matches(']');
+        bind_tcp(host, port.parse().unwrap_or_default())
+    }
+
+    fn over(socket: Socket, is_inherited: bool) -> io::Result<Self> {
+        let address = socket.local_addr()?;
+        let name = name_of(&address);
+        Ok(Self { socket: Holder::Kernel(socket), is_inherited, address, name })
+    }
+
+    /// Whether it belongs to the service manager.
+    pub(super) fn is_inherited(&self) -> bool {
+        self.is_inherited
+    }
+
+    /// Whether it can listen again after [`Self::stop`]. A Unix socket cannot.
+    pub(super) fn can_stop(&self) -> bool {
+        !self.is_inherited && self.port().is_some()
+    }
+
+    /// The address, as a client would write it.
+    pub(super) fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// The TCP port; `None` for a Unix socket.
+    pub(super) fn port(&self) -> Option<u16> {
+        self.address.as_socket().map(|address| address.port())
+    }
+
+    /// Begins to accept connections, the first time or again.
+    ///
+    /// # Errors
+    ///
+    /// [`BindError::Bind`]: another process listens there.
+    pub(super) fn listen(&self) -> Result<Listener, BindError> {
+        self.try_listen().map_err(|source| BindError::Bind { address: self.name.clone(), source })
+    }
+
+    fn try_listen(&self) -> io::Result<Listener> {
+        let socket = match &self.socket {
+            Holder::Kernel(socket) => socket,
+            Holder::Simulation(port) => {
+                port.set_listening(true);
+                return Ok(Listener::Simulated(Arc::clone(port)));
+            }
+        };
+        if !self.is_inherited {
+            socket.listen(BACKLOG)?;
+        }
+        let socket = socket.try_clone()?;
+        socket.set_nonblocking(true)?;
+        if socket.domain()? == Domain::UNIX {
+            return UnixListener::from_std(socket.into()).map(Listener::Unix);
+        }
+        TcpListener::from_std(socket.into()).map(Listener::Tcp)
+    }
+
+    /// Refuses new connections, and keeps the address.
+    ///
+    /// # Errors
+    ///
+    /// What the kernel says.
+    pub(super) fn stop(&self) -> io::Result<()> {
+        let socket = match &self.socket {
+            Holder::Kernel(socket) => socket,
+            Holder::Simulation(port) => {
+                port.set_listening(false);
+                return Ok(());
+            }
+        };
+        socket.shutdown(Shutdown::Both)?;
+        if self.port().is_none() {
+            return Ok(());
+        }
+        // The shutdown unbinds a port that the kernel has chosen. Any other is still bound.
+        match socket.bind(&self.address) {
+            Err(error) if error.kind() == io::ErrorKind::InvalidInput => Ok(()),
+            bound => bound,
+        }
+    }
+}
+
+/// Accepts clients, and serves each in a task of its own. Never completes.
+pub(super) async fn run(listener: Listener, hub: Arc<Hub>, tls: Option<TlsConfig>) {
+    // Many attempts in a row fail for the same reason: only the first is logged.
+    let mut is_logged = false;
+    loop {
+        let slot = hub.slots.take().await;
+        match accept(&listener).await {
+            Ok(socket) => {
+                is_logged = false;
+                let (hub, tls) = (Arc::clone(&hub), tls.clone());
+                drop(task::spawn(async move {
+                    serve(hub, socket.into(), tls.as_ref()).await;
+                    drop(slot);
+                }));
+            }
+            Err(error) if is_of_one_client(&error) => {}
+            Err(error) => {
+                if !std::mem::replace(&mut is_logged, true) {
+                    tracing::warn!(%error, "cannot accept connections, retrying");
+                }
+                tokio::time::sleep(ACCEPT_PAUSE).await;
+            }
+        }
+    }
+}
+
+async fn accept(listener: &Listener) -> io::Result<net::Socket> {
+    let (socket, _) = listener.accept().await?;
+    if let Some(options) = socket.options() {
+        options.set_send_buffer_size(SOCKET_BUFFER_BYTES)?;
+        // On a Unix socket, the client's own buffer limits the other direction.
+        if matches!(listener, Listener::Tcp(_)) {
+            options.set_recv_buffer_size(SOCKET_BUFFER_BYTES)?;
+            options.set_keepalive(true)?;
+        }
+    }
+    Ok(socket)
+}
+
+/// True if only the new connection has failed, and not the listening socket.
+fn is_of_one_client(error: &io::Error) -> bool {
+    matches!(
+        error.kind(),
+        io::ErrorKind::ConnectionAborted
+            | io::ErrorKind::ConnectionReset
+            | io::ErrorKind::Interrupted
+            | io::ErrorKind::NotConnected
+    )
+}
+
+fn inherit(socket: Socket) -> Result<Bound, BindError> {
+    if !socket.is_listener().map_err(BindError::Inherited)? {
+        return Err(BindError::Inherited(io::Error::other("not a listening socket")));
+    }
+    let bound = Bound::over(socket, true).map_err(BindError::Inherited)?;
+    tracing::warn!(name = bound.name, "using the inherited socket: -l and -p are ignored");
+    Ok(bound)
+}
+
+fn bind_tcp(host: &str, port: u16) -> Result<Bound, BindError> {
+    if let Some(world) = world() {
+        let name = format!("{host}:{port}");
+        let failed = |source| BindError::Bind { address: name.clone(), source };
+        let port = world.bind(&name).map_err(failed)?;
+        let address = port.address().into();
+        return Ok(Bound { socket: Holder::Simulation(port), is_inherited: false, address, name });
+    }
+    let mut refused = None;
+    for address in addresses(host, port)? {
+        match bind_one(address) {
+            Ok(bound) => return Ok(bound),
+            Err(source) => refused = Some((address.to_string(), source)),
+        }
+    }
+    let (address, source) =
+        refused.unwrap_or_else(|| (host.to_owned(), io::ErrorKind::AddrNotAvailable.into()));
+    Err(BindError::Bind { address, source })
+}
+
+fn addresses(host: &str, port: u16) -> Result<Vec<SocketAddr>, BindError> {
+    let resolved = std::net::ToSocketAddrs::to_socket_addrs(&(host, port))
+        .map_err(|source| BindError::Resolve { host: host.to_owned(), source })?;
+    Ok(resolved.collect())
+}
+
+fn bind_one(address: SocketAddr) -> io::Result<Bound> {
+    let socket = Socket::new(Domain::for_address(address), Type::STREAM.cloexec(), None)?;
+    socket.set_reuse_address(true)?;
+    socket.bind(&address.into())?;
+    Bound::over(socket, false)
+}
+
+fn bind_unix(path: &Path) -> Result<Bound, BindError> {
+    let name = format!("unix:{}", path.display());
+    let failed = |source| BindError::Bind { address: name.clone(), source };
+    if let Ok(found) = rustix::fs::lstat(path) {
+        let kind = rustix::fs::FileType::from_raw_mode(found.st_mode);
+        if kind != rustix::fs::FileType::Socket {
+            return Err(BindError::NotASocket(path.to_owned()));
+        }
+        match has_server(path) {
+            true => tracing::warn!(
+                %name,
+                "replacing the Unix socket of a running server, which gets no new clients"
+            ),
+            false => tracing::info!(%name, "replacing a stale Unix socket"),
+        }
+        rustix::fs::unlink(path).map_err(|error| failed(error.into()))?;
+    }
+    let socket = Socket::new(Domain::UNIX, Type::STREAM.cloexec(), None).map_err(&failed)?;
+    socket.bind(&SockAddr::unix(path).map_err(&failed)?).map_err(&failed)?;
+    Bound::over(socket, false).map_err(&failed)
+}
+
+/// Whether a process listens on a Unix socket.
+fn has_server(path: &Path) -> bool {
+    let connected = Socket::new(Domain::UNIX, Type::STREAM.cloexec(), None).and_then(|socket| {
+        // A blocking `connect` would wait while the backlog of that server is full.
+        socket.set_nonblocking(true)?;
+        socket.connect(&SockAddr::unix(path)?)
+    });
+    !connected.is_err_and(|error| error.kind() == io::ErrorKind::ConnectionRefused)
+}
+
+fn name_of(address: &SockAddr) -> String {
+    match (address.as_socket(), address.as_pathname()) {
+        (Some(address), _) => address.to_string(),
+        (None, Some(path)) => format!("unix:{}", path.display()),
+        (None, None) => "unix".to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_closed_port_stays_bound_and_can_be_opened_again() {
+        let bound = bind_tcp("127.0.0.1", 0).expect("there is a free port");
+        let address = ("127.0.0.1", bound.port().expect("it is TCP"));
+        assert!(bound.can_stop());
+        for _ in 0..3 {
+            let listener = bound.listen().expect("it is ours");
+            let client = tokio::net::TcpStream::connect(address).await.expect("it listens");
+            listener.accept().await.expect("there is one");
+            bound.stop().expect("it listened");
+            drop(client);
+            let refused = tokio::net::TcpStream::connect(address).await;
+            assert_eq!(
+                refused.expect_err("not a listening socket").kind(),
+                io::ErrorKind::ConnectionRefused
+            );
+        }
+    }
+
+    #[tokio::test]
+    async fn a_unix_socket_stops_listening_once() {
+        let scratch = tempfile::tempdir().expect("a temporary directory");
+        let path = scratch.path().join("socket");
+        let bound = bind_unix(&path).expect("it is free");
+        let _listener = bound.listen().expect("it is ours");
+        assert!(!bound.can_stop(), "it could not listen again");
+        bound.stop().expect("it listened");
+        assert!(tokio::net::UnixStream::connect(&path).await.is_err());
+    }
+
+    #[tokio::test]
+    async fn the_send_buffer_of_a_unix_socket_is_bounded() {
+        let scratch = tempfile::tempdir().expect("a temporary directory");
+        let path = scratch.path().join("socket");
+        let bound = bind_unix(&path).expect("it is free");
+        let listener = bound.listen().expect("it listens");
+        let _client = tokio::net::UnixStream::connect(&path).await.expect("it connects");
+        let socket = accept(&listener).await.expect("there is one");
+        let bytes =
+            socket.options().expect("it is real").send_buffer_size().expect("the kernel tells");
+        assert_eq!(bytes, 2 * SOCKET_BUFFER_BYTES, "Linux doubles the size for its bookkeeping");
+    }
+
+    #[tokio::test]
+    async fn a_unix_socket_shows_whether_its_server_still_runs() {
+        let path = std::env::temp_dir().join(format!("beanpole-{}.socket", std::process::id()));
+        let bound = bind_unix(&path).expect("the directory is writable");
+        let listener = bound.listen().expect("nobody else listens");
+        assert!(has_server(&path));
+        drop((bound, listener));
+        assert!(!has_server(&path));
+        rustix::fs::unlink(&path).expect("it is left behind");
+    }
+}

@@ -1,0 +1,9 @@
+//! Posts snapshots of the metrics on the [`Board`](beanpole_metrics::Board).
+//!
+//! The HTTP port runs on another thread and reads only these snapshots, so it answers even while the server is busy.
+
+mod figures;
+mod tubes;
+
+pub(crate) use figures::keep_posted;
+pub(crate) use tubes::keep_copied;

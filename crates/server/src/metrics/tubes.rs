@@ -1,0 +1,46 @@
+//! The copy of the figures of all tubes for the metrics port.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use crate::context::Hub;
+use crate::operator::Operator;
+use beanpole_metrics::{Board, TubeCopy, TubeFigures};
+use beanpole_protocol::TubeName;
+use beanpole_queue::TubeStats;
+
+/// Posts a copy whenever one is wanted.
+pub(crate) async fn keep_copied(board: Arc<Board>, operator: Arc<Operator>) {
+    let hub = &operator.hub;
+    loop {
+        let at = board.tubes_wanted().await;
+        let mut copy = TubeCopy::new(at, Arc::clone(&hub.memory));
+        let add = |tubes: &[(_, TubeStats)]| {
+            copy.add(tubes.iter().map(|(_, tube)| (tube.name.as_str(), figures(tube, hub))));
+        };
+        operator.each_tube(add).await;
+        board.post_tubes(copy);
+    }
+}
+
+fn figures(tube: &TubeStats, hub: &Hub) -> TubeFigures {
+    // As in `stats-tube`: a connection without a session uses and watches `default`.
+    let unopened = match tube.name == TubeName::default_tube() {
+        true => hub.local().unopened.load(Ordering::Relaxed),
+        false => 0,
+    };
+    TubeFigures {
+        ready: tube.current_jobs_ready,
+        reserved: tube.current_jobs_reserved,
+        delayed: tube.current_jobs_delayed,
+        buried: tube.current_jobs_buried,
+        created: tube.total_jobs,
+        deletes: tube.cmd_delete,
+        using: tube.current_using + unopened,
+        watching: tube.current_watching + unopened,
+        waiting: tube.current_waiting,
+        pause: Duration::from_secs(tube.pause_time_left),
+        head_wait: tube.head_wait.unwrap_or_default(),
+    }
+}

@@ -1,0 +1,194 @@
+//! Operators and joining hosts on the member port, which is open even without a quorum.
+//!
+//! Until it has authenticated, a connection counts as one of the port's handshakes, and may send one short line.
+//! After that its requests go to the same handler as those of the admin socket, if `permission` allows them.
+
+mod permission;
+
+use std::fmt;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
+
+use bytes::BytesMut;
+use futures_util::future::BoxFuture;
+use subtle::ConstantTimeEq;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::sync::Semaphore;
+
+use self::permission::Standing;
+use super::credentials::is_stale;
+use super::state::Operator;
+use crate::access::{Names, hash};
+use crate::context::first_line;
+use crate::options::{Options, TlsConfig};
+use beanpole_admin::{CA_REQUEST, answer_all, write_reply};
+use beanpole_link::Guests;
+use beanpole_metrics::Cause;
+use beanpole_protocol::Credentials;
+use beanpole_protocol::admin::{AccessReply, AccessRequest, Administrator, Reply, Request};
+use beanpole_queue::CredentialKind;
+use beanpole_system::task;
+use beanpole_system::throttle::Throttle;
+use beanpole_tls::{Clients, FIRST_BYTE, Stream};
+
+/// The most authenticated connections of administrators, and of all others. Agents cannot lock out an operator.
+const CONNECTIONS_MAX: usize = 16;
+
+const INVALID: &str = "authentication failed: the token is wrong, revoked or expired";
+
+pub(crate) struct Remote {
+    tls: TlsConfig,
+    names: Arc<Names>,
+    /// Unset while the member starts.
+    operator: OnceLock<Weak<Operator>>,
+    administrators: Arc<Semaphore>,
+    others: Arc<Semaphore>,
+    log: Throttle,
+}
+
+/// An authenticated connection.
+struct Caller {
+    remote: Arc<Remote>,
+    credentials: Credentials,
+    is_certified: bool,
+    has_claimed_membership: AtomicBool,
+}
+
+impl Remote {
+    /// `None` unless the member has TLS and tokens.
+    pub(crate) fn of(options: &Options) -> Option<Arc<Self>> {
+        let slots = || Arc::new(Semaphore::new(CONNECTIONS_MAX));
+        Some(Arc::new(Self {
+            tls: options.tls.clone().filter(|config| config.tls.is_mutual())?,
+            names: options.names.clone()?,
+            operator: OnceLock::new(),
+            administrators: slots(),
+            others: slots(),
+            log: Throttle::default(),
+        }))
+    }
+
+    pub(crate) fn answer_with(&self, operator: &Arc<Operator>) {
+        self.operator.get_or_init(|| Arc::downgrade(operator));
+    }
+
+    fn operator(&self) -> Option<Arc<Operator>> {
+        self.operator.get()?.upgrade()
+    }
+
+    async fn greet(self: Arc<Self>, mut stream: Stream) -> Option<()> {
+        let operator = self.operator()?;
+        if stream.first_byte().await.ok()? == Some(CA_REQUEST) {
+            stream.read_u8().await.ok()?;
+            let ca = operator.enrolment.as_ref()?.issuer.certificate();
+            return stream.write_all(ca.as_bytes()).await.ok();
+        }
+        let address = stream.peer();
+        if let Err(error) = self.tls.tls.accept_optional(&mut stream).await {
+            self.tls.tls.tell("TLS handshake of a remote operator failed", address, &error);
+            return None;
+        }
+        let line = first_line(&stream, &mut BytesMut::new()).await.ok()??;
+        let caller = Caller {
+            credentials: Credentials::new(&line).ok()?,
+            is_certified: self.tls.clients == Clients::All || stream.has_peer_certificate(),
+            has_claimed_membership: AtomicBool::new(false),
+            remote: Arc::clone(&self),
+        };
+        if caller.standing(&operator).is_none() {
+            // It may have been created a moment ago, at another member.
+            operator.current_credentials().await;
+        }
+        let slots = match caller.standing(&operator) {
+            Some(Standing::Token { is_admin: true, .. }) => &self.administrators,
+            Some(_) => &self.others,
+            None => {
+                operator.hub.local().refusals.count(Cause::Authentication, None);
+                if let Some(suppressed) = self.log.due() {
+                    tracing::warn!(
+                        address,
+                        suppressed,
+                        "remote authentication failed: invalid token"
+                    );
+                }
+                return write_reply(&mut stream, &Reply::refused(INVALID)).await.ok();
+            }
+        };
+        let slot = Arc::clone(slots).acquire_owned().await.ok()?;
+        write_reply(&mut stream, &Reply::Done { text: "authenticated".to_owned() }).await.ok()?;
+        task::spawn(async move {
+            let name = format!("{} at {address}", caller.credentials.name());
+            drop((answer_all(stream, &caller, &name).await, slot));
+        });
+        Some(())
+    }
+}
+
+impl Guests for Remote {
+    fn accepts(&self, first_byte: u8) -> bool {
+        [FIRST_BYTE, CA_REQUEST].contains(&first_byte)
+    }
+
+    fn receive(self: Arc<Self>, stream: Stream) -> BoxFuture<'static, ()> {
+        Box::pin(async move { _ = self.greet(stream).await })
+    }
+}
+
+impl fmt::Debug for Remote {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Remote").finish_non_exhaustive()
+    }
+}
+
+impl Caller {
+    /// It is found again for each request, so that a revocation also affects open connections.
+    fn standing(&self, operator: &Operator) -> Option<Standing> {
+        let (book, names) = (operator.credentials(), &self.remote.names);
+        names.follow(&book);
+        let entry = book.entries.get(self.credentials.name());
+        let entry = entry.filter(|it| it.hash.ct_eq(&hash(self.credentials.token())).into());
+        if let Some(access) = names.of_token(&self.credentials) {
+            let is_invited = entry.is_some_and(|it| it.kind == CredentialKind::Invited);
+            let (is_admin, is_certified) = (access.is_admin(), self.is_certified);
+            return Some(Standing::Token { is_admin, is_invited, is_certified });
+        }
+        entry.filter(|it| !is_stale(it, operator.wall_seconds()))?;
+        Some(match self.has_claimed_membership.load(Ordering::Relaxed) {
+            true => Standing::JoiningMember,
+            false => Standing::Invitation,
+        })
+    }
+
+    async fn answer(&self, mut request: Request) -> Result<Reply, &'static str> {
+        let operator = self.remote.operator().ok_or("the server has stopped")?;
+        permission::check(self.standing(&operator).ok_or(INVALID)?, &request)?;
+        if let Request::Access(
+            AccessRequest::Redeem { invitation: name, .. } | AccessRequest::Renew { name, .. },
+        ) = &mut request
+        {
+            self.credentials.name().clone_into(name);
+        }
+        let reply = operator.execute(request).await;
+        if matches!(reply, Reply::Access(AccessReply::Member { .. })) {
+            self.has_claimed_membership.store(true, Ordering::Relaxed);
+        }
+        Ok(reply)
+    }
+}
+
+impl Administrator for Caller {
+    fn execute(&self, request: Request) -> BoxFuture<'_, Reply> {
+        Box::pin(async move {
+            self.answer(request).await.unwrap_or_else(|why| {
+                if let Some(suppressed) = self.remote.log.due() {
+                    tracing::warn!(
+                        caller = self.credentials.name(),
+                        suppressed,
+                        "admin request refused: {why}"
+                    );
+                }
+                Reply::refused(format!("permission denied: {why}"))
+            })
+        })
+    }
+}
