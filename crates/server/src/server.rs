@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tokio::task::JoinHandle;
 
 use super::error::ServerError;
-use super::lifecycle::{Control, Life, Stage};
+use super::lifecycle::{Control, Lifecycle, Stage};
 use super::listener::Ports;
 use super::options::{Machine, Options};
 use beanpole_metrics::Board;
@@ -26,8 +26,8 @@ impl Server {
     pub fn start(options: Options, machine: Machine, ports: Ports) -> Self {
         let control = Arc::new(Control::default());
         let board = Arc::new(Board::new(Arc::clone(&machine.clock)));
-        let life = Life::new(options, machine, Arc::clone(&control), Arc::clone(&board));
-        Self { control, board, task: Some(task::spawn(life.run(ports))) }
+        let lifecycle = Lifecycle::new(options, machine, Arc::clone(&control), Arc::clone(&board));
+        Self { control, board, task: Some(task::spawn(lifecycle.run(ports))) }
     }
 
     /// Answers an operator's requests at every stage, also while the server waits to become a member.

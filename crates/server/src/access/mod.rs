@@ -1,7 +1,7 @@
 //! Who may do what: names with tokens, and their rights by patterns of tubes.
 //!
 //! [`Names`] is the file that says it, and [`Access`] what a connection has of it. The server decides with
-//! that in `clearance`.
+//! that in `authorizer`.
 
 mod names;
 mod rights;

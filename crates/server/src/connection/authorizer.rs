@@ -25,7 +25,7 @@ const SCOPE_BYTES_MAX: usize = TUBE_NAME_LENGTH_MAX;
 /// The permissions of a client, and what is known about its session after all accepted commands. The flags
 /// cannot become stale, because a connection ends when its client loses a permission.
 #[derive(Debug)]
-pub(super) struct Clearance {
+pub(super) struct Authorizer {
     access: Arc<Access>,
     /// It may put into the used tube, whichever of the pending `use` commands succeed.
     may_put: bool,
@@ -58,7 +58,7 @@ enum Place {
 
 /// What is decided.
 #[derive(Debug)]
-pub(super) enum Judgement {
+pub(super) enum Decision {
     Allowed,
     Refused(Reply),
     /// The state has to be asked.
@@ -130,7 +130,7 @@ impl fmt::Display for Need {
     }
 }
 
-impl Clearance {
+impl Authorizer {
     pub(super) fn new(access: Arc<Access>) -> Self {
         Self { access, may_put: false, may_reserve: false }
     }
@@ -146,12 +146,12 @@ impl Clearance {
     }
 
     /// Judges a command by what the connection knows. `used` is the tube that it uses, if that is known.
-    pub(super) fn judge(
+    pub(super) fn authorize(
         &mut self,
         command: &Command,
         used: Option<&TubeName>,
         local: &LocalCounters,
-    ) -> Judgement {
+    ) -> Decision {
         let need = Need::of(command);
         if let (Command::Use(_), Some(used)) = (command, used) {
             self.may_put = self.access.allows(PUT, used);
@@ -165,12 +165,12 @@ impl Clearance {
             (Place::Used, None) if need.name == CommandName::Put && self.may_put => true,
             (Place::Watched, _) if self.may_reserve => true,
             _ if self.access.allows_everywhere(need.rights) => true,
-            _ => return Judgement::Open(need),
+            _ => return Decision::Open(need),
         };
         let tube = used.filter(|_| matches!(need.place, Place::Used));
         match is_allowed {
-            true => Judgement::Allowed,
-            false => Judgement::Refused(self.refuse(&need, tube, local)),
+            true => Decision::Allowed,
+            false => Decision::Refused(self.refuse(&need, tube, local)),
         }
     }
 
@@ -201,7 +201,7 @@ impl Clearance {
 
     /// Judges the session's oldest pending op with the current state, and restricts it to the permitted tubes.
     /// Returns the reply if it is refused. The caller must then [`follow`](Self::follow) all later ops again.
-    pub(super) fn judge_op(
+    pub(super) fn authorize_op(
         &mut self,
         need: &Need,
         action: &mut Action,
@@ -223,7 +223,7 @@ impl Clearance {
                 *action = restricted;
                 None
             }
-            None => self.judge_in(need, queue, context),
+            None => self.authorize_in(need, queue, context),
         };
         if matches!(need.place, Place::Watched) {
             self.may_reserve = refusal.is_none();
@@ -232,13 +232,13 @@ impl Clearance {
     }
 
     /// Judges a read.
-    pub(super) fn judge_read(
+    pub(super) fn authorize_read(
         &self,
         command: &Command,
         queue: &Queue,
         context: &ReadContext<'_>,
     ) -> Option<Reply> {
-        self.judge_in(&Need::of(command), queue, context)
+        self.authorize_in(&Need::of(command), queue, context)
     }
 
     /// Whether the client may resume a session, which may have started with other permissions.
@@ -266,7 +266,7 @@ impl Clearance {
     }
 
     /// Judges with the state. Returns the reply if the command is refused.
-    fn judge_in(&self, need: &Need, queue: &Queue, context: &ReadContext<'_>) -> Option<Reply> {
+    fn authorize_in(&self, need: &Need, queue: &Queue, context: &ReadContext<'_>) -> Option<Reply> {
         let refuse = |tube: Option<&TubeName>| self.refuse(need, tube, context.local);
         let forbids = |tube: &TubeName| !self.access.allows(need.rights, tube);
         let check = |tube: &TubeName| forbids(tube).then(|| refuse(Some(tube)));

@@ -6,9 +6,9 @@ use beanpole_protocol::trunk::{TRUNK_VERSION, TRUNK_VERSION_EARLY};
 use beanpole_protocol::{Command, CommandName, Refusal, Reply, Request};
 use sha2::{Digest, Sha256};
 
-use super::authorizer::{Clearance, Judgement, Need};
+use super::authorizer::{Authorizer, Decision, Need};
 use super::pipeline::{Identity, Pipeline};
-use crate::context::{Hub, PutVerdict};
+use crate::context::{PutVerdict, ServerContext};
 use beanpole_queue::{Action, Peer, PutKey};
 
 /// What became of a request.
@@ -27,7 +27,7 @@ pub(super) enum Dispatched {
 
 /// Handles one request of a connection. `waited` is how long it has waited already.
 pub(super) fn dispatch(
-    hub: &Hub,
+    server: &ServerContext,
     pipeline: &mut Pipeline,
     request: Request,
     waited: Duration,
@@ -36,28 +36,28 @@ pub(super) fn dispatch(
     if let Request::Command(command) = &request
         && !command.is_read()
     {
-        match pipeline.judge(command, hub.local()) {
-            Judgement::Allowed => {}
-            Judgement::Refused(reply) => {
+        match pipeline.authorize(command, server.local()) {
+            Decision::Allowed => {}
+            Decision::Refused(reply) => {
                 pipeline.take_key();
-                pipeline.answer(reply, None, hub.local());
+                pipeline.answer(reply, None, server.local());
                 return Dispatched::Accepted;
             }
-            Judgement::Open(open) => need = Some(open),
+            Decision::Open(open) => need = Some(open),
         }
     }
     if let Request::Command(Command::Put { body, .. }) = &request {
-        match hub.judge_put(body.len(), waited) {
+        match server.admit_put(body.len(), waited) {
             PutVerdict::TooEarly => return Dispatched::TooEarly(request),
             PutVerdict::Waits => return Dispatched::WaitsForMemory(request),
             PutVerdict::Refused(reply) => {
-                refuse_put(hub, pipeline, reply);
+                refuse_put(server, pipeline, reply);
                 return Dispatched::Accepted;
             }
             PutVerdict::Admitted => {}
         }
     }
-    let mut dispatcher = Dispatcher { hub, pipeline, need };
+    let mut dispatcher = Dispatcher { server, pipeline, need };
     match request {
         Request::Command(command) => dispatcher.command(command),
         Request::Refused(refusal) => {
@@ -68,14 +68,15 @@ pub(super) fn dispatch(
 }
 
 /// Refuses a put that was read completely. Its connection counts as a producer nevertheless.
-pub(super) fn refuse_put(hub: &Hub, pipeline: &mut Pipeline, reply: Reply) {
-    pipeline.refused_put(reply, hub.local());
+pub(super) fn refuse_put(server: &ServerContext, pipeline: &mut Pipeline, reply: Reply) {
+    pipeline.refused_put(reply, server.local());
 }
 
 /// The action that ends a session, on behalf of its client or of a server.
-pub(super) fn end_of(hub: &Hub, pipeline: &Pipeline, by_client: bool) -> Action {
-    let early = hub.if_early(|queue| pipeline.early_end(queue, hub.session(pipeline.connection())));
-    early.unwrap_or_else(|| if by_client { hub.end_by_client() } else { Action::Close })
+pub(super) fn end_of(server: &ServerContext, pipeline: &Pipeline, by_client: bool) -> Action {
+    let early =
+        server.if_early(|queue| pipeline.early_end(queue, server.session(pipeline.connection())));
+    early.unwrap_or_else(|| if by_client { server.end_by_client() } else { Action::Close })
 }
 
 /// The hashes by which the queue recognises a repeated put. With tokens, each client has keys of its own: another
@@ -89,7 +90,7 @@ fn hashes_of(key: &beanpole_protocol::PutKey, client: Option<&str>, body: &[u8])
 
 /// Handles a request that is not a put, or a put that was admitted.
 struct Dispatcher<'a> {
-    hub: &'a Hub,
+    server: &'a ServerContext,
     pipeline: &'a mut Pipeline,
     /// A right that the state has to confirm.
     need: Option<Need>,
@@ -101,7 +102,7 @@ impl Dispatcher<'_> {
         tracing::trace!(command = name.as_str());
         match Action::try_from(command) {
             // As a member answers that does not know the command.
-            Ok(action) if !self.hub.admits(&action) => self.answer(Reply::UnknownCommand, None),
+            Ok(action) if !self.server.admits(&action) => self.answer(Reply::UnknownCommand, None),
             Ok(action) => match self.pipeline.repeated(&action) {
                 Some(reply) => self.answer(reply, Some(name)),
                 None => self.op(name, action),
@@ -125,12 +126,15 @@ impl Dispatcher<'_> {
     }
 
     fn read(&mut self, command: Command) {
-        let Self { hub, pipeline, .. } = self;
+        let Self { server, pipeline, .. } = self;
         let is_local = command == Command::ListTubesWatched && pipeline.may_answer_early();
         pipeline.read(command);
         if is_local {
-            hub.glance(|queue| {
-                pipeline.settle_watched(queue, &hub.context(pipeline.connection(), queue.now()));
+            server.try_read_local(|queue| {
+                pipeline.answer_watched(
+                    queue,
+                    &server.read_context(pipeline.connection(), queue.now()),
+                );
                 Some(())
             });
         }
@@ -140,7 +144,7 @@ impl Dispatcher<'_> {
     fn op(&mut self, name: CommandName, mut action: Action) {
         if let Action::Put { body, key, .. } = &mut action {
             let own = self.pipeline.take_key();
-            let client = self.pipeline.clearance().map(Clearance::name);
+            let client = self.pipeline.authorizer().map(Authorizer::name);
             *key = own.map(|key| Box::new(hashes_of(&key, client, body)));
         }
         if matches!(action, Action::Reserve { .. } | Action::ReserveJob { .. })
@@ -148,45 +152,46 @@ impl Dispatcher<'_> {
         {
             self.identify();
         }
-        if let (Some(need), Some(clearance)) = (&self.need, self.pipeline.clearance())
-            && let Some(scoped) = self.hub.glance(|queue| clearance.scoped(need, &action, queue))
+        if let (Some(need), Some(authorizer)) = (&self.need, self.pipeline.authorizer())
+            && let Some(scoped) =
+                self.server.try_read_local(|queue| authorizer.scoped(need, &action, queue))
         {
             (action, self.need) = (scoped, None);
         }
-        let Self { hub, pipeline, need } = self;
+        let Self { server, pipeline, need } = self;
         let (mut early, mut is_empty_poll) = (None, false);
         if need.is_none() && pipeline.may_answer_early() {
             let number = pipeline.connection();
             match name {
                 CommandName::Use | CommandName::Watch | CommandName::Ignore => {
-                    early = hub.if_early(|queue| {
-                        pipeline.early_op(name, &action, (queue, hub.session(number)))
+                    early = server.if_early(|queue| {
+                        pipeline.early_op(name, &action, (queue, server.session(number)))
                     });
                 }
                 CommandName::ReserveWithTimeout => {
                     let poll = |queue: &_| {
-                        Some(pipeline.is_empty_poll(&action, (queue, hub.session(number))))
+                        Some(pipeline.is_empty_poll(&action, (queue, server.session(number))))
                     };
-                    is_empty_poll = hub.glance(poll).unwrap_or(false);
+                    is_empty_poll = server.try_read_local(poll).unwrap_or(false);
                 }
                 _ => {}
             }
         }
         if let Some(op) = early.or_else(|| pipeline.op(name, action, need.take(), is_empty_poll)) {
-            hub.submit(op);
+            server.submit(op);
             if let Some(identity) = pipeline.identity_op() {
-                hub.submit(identity);
+                server.submit(identity);
             }
         }
     }
 
     /// Prepares the op that says who the worker is, once all members can read it.
     fn identify(&mut self) {
-        let Self { hub, pipeline, .. } = self;
-        if hub.admits(&Action::Identify(Peer::default())) {
+        let Self { server, pipeline, .. } = self;
+        if server.admits(&Action::Identify(Peer::default())) {
             let address =
-                hub.clients.find(pipeline.connection()).and_then(|it| it.peer().parse().ok());
-            let peer = Peer::new(pipeline.clearance().map(Clearance::name), address);
+                server.clients.find(pipeline.connection()).and_then(|it| it.peer().parse().ok());
+            let peer = Peer::new(pipeline.authorizer().map(Authorizer::name), address);
             pipeline.identity = Identity::Due(Box::new(peer));
         }
     }
@@ -194,18 +199,18 @@ impl Dispatcher<'_> {
     fn refuse(&mut self, refusal: Refusal) {
         // This may have been the put that the key was for: the next put must not get it.
         self.pipeline.take_key();
-        self.hub.local().refusals.report_input(refusal);
+        self.server.local().refusals.report_input(refusal);
         match refusal {
             Refusal::OutOfMemory => {
-                self.hub.admission().refuse_for_connections(self.hub.uptime());
-                refuse_put(self.hub, self.pipeline, refusal.reply());
+                self.server.admission().refuse_for_connections(self.server.uptime());
+                refuse_put(self.server, self.pipeline, refusal.reply());
             }
-            Refusal::ExpectedCrlf => refuse_put(self.hub, self.pipeline, refusal.reply()),
+            Refusal::ExpectedCrlf => refuse_put(self.server, self.pipeline, refusal.reply()),
             other => self.answer(other.reply(), other.counts()),
         }
     }
 
     fn answer(&mut self, reply: Reply, counts: Option<CommandName>) {
-        self.pipeline.answer(reply, counts, self.hub.local());
+        self.pipeline.answer(reply, counts, self.server.local());
     }
 }

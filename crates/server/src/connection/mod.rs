@@ -22,12 +22,12 @@ use bytes::BytesMut;
 use parking_lot::Mutex;
 use tokio::io::Interest;
 
-use self::authorizer::Clearance;
+use self::authorizer::Authorizer;
 use self::buffer::give_up_empty;
 use self::dispatch::Dispatched;
 use self::pipeline::Pipeline;
 use crate::context::{
-    CONNECTION_BYTES, Client, Hub, PutWait, ReadContext, SLOWDOWN, WAIT_MAX, Wake,
+    CONNECTION_BYTES, Client, PutWait, ReadContext, SLOWDOWN, ServerContext, WAIT_MAX, Wake,
 };
 use beanpole_queue::{ConnectionNumber, Outcome, Queue};
 use beanpole_raft::{Ask, Scope};
@@ -44,7 +44,7 @@ const INPUT_BYTES_KEPT_MAX: usize = 4 << 10;
 struct Connection {
     number: ConnectionNumber,
     stream: Stream,
-    hub: Arc<Hub>,
+    server: Arc<ServerContext>,
     state: Mutex<ConnectionState>,
     wake: Arc<Wake>,
     /// Set when the client can get no more replies, with the reason.
@@ -137,13 +137,13 @@ impl Connection {
     fn new(
         number: ConnectionNumber,
         stream: Stream,
-        hub: Arc<Hub>,
-        clearance: Option<Clearance>,
+        server: Arc<ServerContext>,
+        authorizer: Option<Authorizer>,
     ) -> Self {
         let mut counted_bytes = 0;
-        hub.clients.count(&mut counted_bytes, CONNECTION_BYTES);
+        server.clients.count(&mut counted_bytes, CONNECTION_BYTES);
         let state = ConnectionState {
-            pipeline: Pipeline::new(number).with_clearance(clearance),
+            pipeline: Pipeline::new(number).with_authorizer(authorizer),
             opened: false,
             turned_down: false,
             is_trunk: false,
@@ -157,7 +157,7 @@ impl Connection {
         Self {
             number,
             stream,
-            hub,
+            server,
             state: Mutex::new(state),
             wake: Arc::default(),
             broken: OnceLock::new(),
@@ -174,9 +174,9 @@ impl Connection {
         work(&mut self.state.lock())
     }
 
-    /// The hub that the connection belongs to.
-    fn hub(&self) -> &Arc<Hub> {
-        &self.hub
+    /// The server that the connection belongs to.
+    fn server(&self) -> &Arc<ServerContext> {
+        &self.server
     }
 
     /// Returns the number of a new read index request, if one is needed (see [`Pipeline::ask_reads`]).
@@ -189,35 +189,35 @@ impl Connection {
 
     /// Updates how much the connection counts in the memory for connections.
     fn count(&self, state: &mut ConnectionState) {
-        let held = state.pipeline.held_bytes(u64::from(self.hub.job_size_max()));
+        let held = state.pipeline.held_bytes(u64::from(self.server.job_size_max()));
         let parked = state.parked.as_ref().map_or(0, |parked| body_bytes(&parked.put));
         let own = state.input_bytes + parked + self.stream.memory_bytes();
         let bytes = CONNECTION_BYTES + held + own as u64;
-        self.hub.clients.count(&mut state.counted_bytes, bytes);
+        self.server.clients.count(&mut state.counted_bytes, bytes);
     }
 
     /// Ends the session of a client that is gone.
     fn leave(&self) {
-        let Self { hub, wake, .. } = self;
+        let Self { server, wake, .. } = self;
         if wake.awaits_list() {
-            hub.lists.forget(wake);
+            server.lists.forget(wake);
         }
-        let by_server = hub.is_stopping() || self.end() == Some(End::Cut);
+        let by_server = server.is_stopping() || self.end() == Some(End::Cut);
         let mut state = self.state.lock();
-        let end = dispatch::end_of(hub, &state.pipeline, !by_server);
-        hub.end_session(state.pipeline.end(end));
+        let end = dispatch::end_of(server, &state.pipeline, !by_server);
+        server.end_session(state.pipeline.end(end));
         if !state.opened && !state.is_trunk {
-            hub.local().unopened.fetch_sub(1, Ordering::Relaxed);
+            server.local().unopened.fetch_sub(1, Ordering::Relaxed);
         }
         if (!state.pipeline.is_numbered() || state.turned_down) && !state.is_trunk {
-            hub.local().never_opened.fetch_add(1, Ordering::Relaxed);
+            server.local().never_opened.fetch_add(1, Ordering::Relaxed);
         }
-        state.pipeline.forget_refused(hub.local());
-        hub.clients.count(&mut state.counted_bytes, 0);
+        state.pipeline.forget_refused(server.local());
+        server.clients.count(&mut state.counted_bytes, 0);
     }
 
     fn is_full(&self, state: &ConnectionState) -> bool {
-        state.parked.is_some() || state.pipeline.is_full(self.hub.clients.is_short())
+        state.parked.is_some() || state.pipeline.is_full(self.server.clients.is_short())
     }
 
     /// Sends the replies, as far as the socket takes them.
@@ -226,7 +226,7 @@ impl Connection {
             let count = self.write_some(state.pipeline.output());
             state.pipeline.sent(count);
             if let Some((name, read_at)) = state.timed.take() {
-                self.hub.local().time(name, self.hub.uptime().saturating_sub(read_at));
+                self.server.local().time(name, self.server.uptime().saturating_sub(read_at));
             }
         }
     }
@@ -286,14 +286,14 @@ impl Connection {
     /// Serves the client until it leaves or the server stops. Commands that came before are answered first.
     /// Also returns when the connection becomes a trunk. `buffer` has the input that was read before.
     async fn serve(&self, mut buffer: BytesMut) -> Served {
-        let hub = &self.hub;
-        let mut decoder = CommandDecoder::new(hub.job_size_max());
+        let server = &self.server;
+        let mut decoder = CommandDecoder::new(server.job_size_max());
         let mut input = Input::Open;
         loop {
             if let Some(end) = self.broken.get() {
                 return Served::Ended(*end);
             }
-            if hub.is_stopping() {
+            if server.is_stopping() {
                 input = Input::Ended;
             }
             let may_have_more = self.accept_commands(&mut decoder, &mut buffer, &mut input);
@@ -301,13 +301,13 @@ impl Connection {
                 return Served::BecomesTrunk(buffer);
             }
             self.keep_small(&mut decoder, &mut buffer);
-            let may_answer = hub.may_answer();
+            let may_answer = server.may_answer();
             let asked = self.with_state(|state| {
-                if input != Input::Open && !may_have_more && !hub.is_stopping() {
+                if input != Input::Open && !may_have_more && !server.is_stopping() {
                     // The session ends before the replies are sent: when the client has read them and connects
                     // again, the jobs that it had reserved are ready.
-                    let end = dispatch::end_of(hub, &state.pipeline, true);
-                    hub.end_session(state.pipeline.end_early(end));
+                    let end = dispatch::end_of(server, &state.pipeline, true);
+                    server.end_session(state.pipeline.end_early(end));
                 }
                 if self.wake.awaits_list() {
                     state.pipeline.begin_list();
@@ -320,13 +320,13 @@ impl Connection {
                 self.ask_reads(state)
             });
             if let Some(ask) = asked {
-                hub.want_read(self.number, ask);
+                server.want_read(self.number, ask);
             }
             if let Some(end) = self.broken.get() {
                 return Served::Ended(*end);
             }
             if self.is_finished(input) {
-                let end = if hub.is_stopping() { End::Stopped } else { End::Left };
+                let end = if server.is_stopping() { End::Stopped } else { End::Left };
                 return Served::Ended(end);
             }
             if may_have_more && !self.with_state(|state| self.is_full(state)) {
@@ -352,10 +352,10 @@ impl Connection {
         buffer: &mut BytesMut,
         input: &mut Input,
     ) -> bool {
-        let hub = &self.hub;
+        let server = &self.server;
         let mut state = self.state.lock();
-        while !hub.is_stopping() {
-            if state.pipeline.is_full(self.hub.clients.is_short()) {
+        while !server.is_stopping() {
+            if state.pipeline.is_full(self.server.clients.is_short()) {
                 return true;
             }
             let (request, wait) = match state.parked.take() {
@@ -363,19 +363,20 @@ impl Connection {
                 None => (decoder.next_request(buffer), None),
             };
             let Some(request) = request else { break };
-            let waited = wait.map_or(Duration::ZERO, |it| hub.uptime().saturating_sub(it.since));
+            let waited = wait.map_or(Duration::ZERO, |it| server.uptime().saturating_sub(it.since));
             if let Request::Command(command) = &request
                 && state.pipeline.is_idle()
             {
-                let read_at = hub.uptime().saturating_sub(waited);
+                let read_at = server.uptime().saturating_sub(waited);
                 state.timed = Some((command.name(), read_at));
             }
-            match dispatch::dispatch(hub, &mut state.pipeline, request, waited) {
+            match dispatch::dispatch(server, &mut state.pipeline, request, waited) {
                 // Counted at once, because the next command may need the same memory.
                 Dispatched::Accepted if state.pipeline.awaits_bodies() => self.count(&mut state),
                 Dispatched::Accepted => {}
                 Dispatched::TooEarly(put) => {
-                    let wait = wait.unwrap_or_else(|| hub.admission().begin_wait(hub.uptime()));
+                    let wait =
+                        wait.unwrap_or_else(|| server.admission().begin_wait(server.uptime()));
                     state.parked = Some(Parked { put, wait, retry_after: SLOWDOWN });
                     return true;
                 }
@@ -384,7 +385,7 @@ impl Connection {
                         state.parked = Some(Parked { put, wait, retry_after: WAIT_MAX });
                         return true;
                     }
-                    None => dispatch::refuse_put(hub, &mut state.pipeline, Reply::OutOfMemory),
+                    None => dispatch::refuse_put(server, &mut state.pipeline, Reply::OutOfMemory),
                 },
                 Dispatched::Quit => {
                     buffer.clear();
@@ -402,8 +403,8 @@ impl Connection {
 
     /// Lets a put wait for memory. Returns `None` if it has waited for too long.
     fn wait_on(&self, wait: Option<PutWait>) -> Option<PutWait> {
-        let admission = self.hub.admission();
-        let wait = admission.wait_on(self.hub.uptime(), wait)?;
+        let admission = self.server.admission();
+        let wait = admission.wait_on(self.server.uptime(), wait)?;
         admission.park(&self.wake);
         Some(wait)
     }
@@ -411,7 +412,7 @@ impl Connection {
     /// When memory is short, drops an incomplete body: its put is refused. Frees empty buffers.
     fn keep_small(&self, decoder: &mut CommandDecoder, buffer: &mut BytesMut) {
         let is_large = decoder.held_bytes() + buffer.len() > SHORT_READ_BYTES_MAX;
-        if is_large && self.hub.clients.is_short() && decoder.refuse_body() {
+        if is_large && self.server.clients.is_short() && decoder.refuse_body() {
             // Drops the part of the body that is in the buffer.
             let next = decoder.next_request(buffer);
             assert!(next.is_none(), "the body was incomplete");
@@ -422,14 +423,14 @@ impl Connection {
     fn end_wait(&self) {
         let stop = self.state.lock().pipeline.half_close();
         if let Some(op) = stop {
-            self.hub.submit(op);
+            self.server.submit(op);
         }
     }
 
     /// Whether the connection can be closed. The buffer then contains at most an incomplete command: an idle
     /// pipeline has accepted all others.
     fn is_finished(&self, input: Input) -> bool {
-        let is_stopping = self.hub.is_stopping();
+        let is_stopping = self.server.is_stopping();
         let state = self.state.lock();
         let waits = state.pipeline.is_waiting() && state.pipeline.output().is_empty();
         let is_idle = state.pipeline.is_idle() && (state.parked.is_none() || is_stopping);
@@ -486,7 +487,7 @@ impl Connection {
     }
 
     fn read_bytes_max(&self) -> usize {
-        if self.hub.clients.is_short() { SHORT_READ_BYTES_MAX } else { READ_BYTES_MAX }
+        if self.server.clients.is_short() { SHORT_READ_BYTES_MAX } else { READ_BYTES_MAX }
     }
 
     fn read(&self, buffer: &mut BytesMut, bytes_max: usize) -> io::Result<Woken> {
@@ -515,7 +516,7 @@ impl Client for Connection {
 
     fn before_op(&self, queue: &Queue, context: &ReadContext<'_>) {
         let mut state = self.state.lock();
-        state.pipeline.settle(queue, context);
+        state.pipeline.answer_before_op(queue, context);
         state.turned_down = !queue.admits(context.session);
         if !state.opened && !state.turned_down {
             state.opened = true;
@@ -528,8 +529,8 @@ impl Client for Connection {
         if self.is_broken() {
             return false;
         }
-        let ops = state.pipeline.outcome(outcome, self.hub.local());
-        ops.into_iter().for_each(|op| self.hub.submit(op));
+        let ops = state.pipeline.outcome(outcome, self.server.local());
+        ops.into_iter().for_each(|op| self.server.submit(op));
         if state.pipeline.is_waiting() {
             state.timed = None;
         }
@@ -538,16 +539,20 @@ impl Client for Connection {
 
     fn sequenced(&self, _: ConnectionNumber) -> bool {
         let mut state = self.state.lock();
-        state.pipeline.sequenced(self.hub.local()).into_iter().for_each(|op| self.hub.submit(op));
+        state
+            .pipeline
+            .sequenced(self.server.local())
+            .into_iter()
+            .for_each(|op| self.server.submit(op));
         !std::mem::replace(&mut state.touched, true)
     }
 
     fn answer_reads(&self, queue: &Queue, context: &ReadContext<'_>, ask: Ask) -> bool {
         let mut state = self.state.lock();
-        let ops = state.pipeline.settle_look(queue, context, ask);
-        ops.into_iter().for_each(|op| self.hub.submit(op));
-        if !state.pipeline.settle_asked(queue, context, ask) {
-            self.hub.lists.park(&self.wake);
+        let ops = state.pipeline.answer_or_send_op(queue, context, ask);
+        ops.into_iter().for_each(|op| self.server.submit(op));
+        if !state.pipeline.answer_reads(queue, context, ask) {
+            self.server.lists.park(&self.wake);
         }
         // Counted at once, because the next reply may need the same memory.
         self.count(&mut state);
@@ -567,7 +572,7 @@ impl Client for Connection {
             self.wake.wake();
         }
         if let Some(ask) = self.ask_reads(&mut state) {
-            self.hub.want_read(self.number, ask);
+            self.server.want_read(self.number, ask);
         }
     }
 }

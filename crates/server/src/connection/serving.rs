@@ -7,21 +7,21 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 
-use super::authorizer::Clearance;
+use super::authorizer::Authorizer;
 use super::trunk::Trunk;
 use super::{Connection, End, Served};
-use crate::context::{Client as _, Hub};
+use crate::context::{Client as _, ServerContext};
 use crate::options::TlsConfig;
 use beanpole_metrics::{Cause, RefusalCounters};
 use beanpole_tls::{Failure, Stream};
 
 /// The time for the handshake of TLS.
-const TLS_LIMIT: Duration = Duration::from_secs(10);
+const TLS_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Serves a client until it leaves, in the clear or with TLS.
-pub(crate) async fn serve(hub: Arc<Hub>, mut stream: Stream, tls: Option<&TlsConfig>) {
-    let refusals = &hub.local().refusals;
-    if hub.turns_away() {
+pub(crate) async fn serve(server: Arc<ServerContext>, mut stream: Stream, tls: Option<&TlsConfig>) {
+    let refusals = &server.local().refusals;
+    if server.turns_away() {
         refusals.report(Cause::Unavailable, None, None);
         return;
     }
@@ -30,32 +30,32 @@ pub(crate) async fn serve(hub: Arc<Hub>, mut stream: Stream, tls: Option<&TlsCon
     {
         return;
     }
-    let (access, input) = match &hub.greeter {
+    let (access, input) = match &server.authenticator {
         None => (None, BytesMut::new()),
-        Some(greeter) => match greeter.greet(&stream, refusals).await {
+        Some(authenticator) => match authenticator.greet(&stream, refusals).await {
             Some((access, input)) => (Some(access), input),
             None => return,
         },
     };
     // The client may have taken its time.
-    if hub.turns_away() {
+    if server.turns_away() {
         refusals.report(Cause::Unavailable, None, None);
         return;
     }
-    let clients = &hub.clients;
+    let clients = &server.clients;
     if clients.is_crowded() {
         refusals.count(Cause::Connections, None);
         return;
     }
     let number = clients.next_number();
     let losses = access.as_ref().map(|access| access.losses());
-    let clearance = access.map(Clearance::new);
-    let connection = Arc::new(Connection::new(number, stream, Arc::clone(&hub), clearance));
+    let authorizer = access.map(Authorizer::new);
+    let connection = Arc::new(Connection::new(number, stream, Arc::clone(&server), authorizer));
     clients.add(number, Arc::clone(&connection) as _);
-    hub.local().accepted.fetch_add(1, Ordering::Relaxed);
-    hub.local().unopened.fetch_add(1, Ordering::Relaxed);
+    server.local().accepted.fetch_add(1, Ordering::Relaxed);
+    server.local().unopened.fetch_add(1, Ordering::Relaxed);
     tracing::debug!(connection = number.0, "connected");
-    let mut serving = pin!(serve_to_the_end(&hub, &connection, input));
+    let mut serving = pin!(serve_to_the_end(&server, &connection, input));
     let end = match losses {
         None => serving.await,
         Some(mut losses) => tokio::select! {
@@ -71,12 +71,16 @@ pub(crate) async fn serve(hub: Arc<Hub>, mut stream: Stream, tls: Option<&TlsCon
     tracing::debug!(connection = number.0, ?end, "gone");
 }
 
-async fn serve_to_the_end(hub: &Hub, connection: &Arc<Connection>, input: BytesMut) -> End {
+async fn serve_to_the_end(
+    server: &ServerContext,
+    connection: &Arc<Connection>,
+    input: BytesMut,
+) -> End {
     match connection.serve(input).await {
         Served::Ended(end) => end,
         Served::BecomesTrunk(rest) => {
             // The sessions of a trunk are counted, and not the trunk.
-            hub.local().unopened.fetch_sub(1, Ordering::Relaxed);
+            server.local().unopened.fetch_sub(1, Ordering::Relaxed);
             connection.with_state(|state| state.is_trunk = true);
             let trunk = Arc::new(Trunk::new(Arc::clone(connection)));
             trunk.serve(rest).await
@@ -87,7 +91,7 @@ async fn serve_to_the_end(hub: &Hub, connection: &Arc<Connection>, input: BytesM
 /// Returns false if TLS does not let the client in, or it is too slow.
 async fn encrypt(stream: &mut Stream, config: &TlsConfig, refusals: &RefusalCounters) -> bool {
     let address = stream.peer();
-    let encrypted = tokio::time::timeout(TLS_LIMIT, config.accept(stream)).await;
+    let encrypted = tokio::time::timeout(TLS_TIMEOUT, config.accept(stream)).await;
     if let Ok(Err(error)) = &encrypted {
         // A TCP health check that connects and leaves is not refused.
         if Failure::is_cause_of(error) {

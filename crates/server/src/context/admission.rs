@@ -95,7 +95,7 @@ impl Admission {
     }
 
     /// Judges a put whose body has `body_bytes`, and which has waited for `waited`.
-    pub(crate) fn judge(&self, body_bytes: usize, waited: Duration) -> PutVerdict {
+    pub(crate) fn admit_put(&self, body_bytes: usize, waited: Duration) -> PutVerdict {
         if self.memory.is_pressed() && waited < SLOWDOWN {
             return PutVerdict::TooEarly;
         }
@@ -278,8 +278,8 @@ mod tests {
 
     #[test]
     fn puts_wait_where_jobs_can_become_cold_and_are_refused_where_not() {
-        assert_eq!(full(true).1.judge(10, NOT_YET), PutVerdict::Waits);
-        assert_eq!(full(false).1.judge(10, NOT_YET), PutVerdict::Refused(Reply::OutOfMemory));
+        assert_eq!(full(true).1.admit_put(10, NOT_YET), PutVerdict::Waits);
+        assert_eq!(full(false).1.admit_put(10, NOT_YET), PutVerdict::Refused(Reply::OutOfMemory));
     }
 
     #[test]
@@ -288,14 +288,14 @@ mod tests {
         admission.give_up();
         let resumed = memory.jobs_limit() / RESUME_PART;
         memory.hot.set(memory.jobs_limit() - resumed + 1);
-        assert_eq!(admission.judge(10, NOT_YET), PutVerdict::Refused(Reply::OutOfMemory));
+        assert_eq!(admission.admit_put(10, NOT_YET), PutVerdict::Refused(Reply::OutOfMemory));
         memory.hot.set(memory.jobs_limit() - resumed);
         assert_eq!(
-            (admission.judge(10, NOT_YET), admission.admitted.load(Ordering::Relaxed)),
+            (admission.admit_put(10, NOT_YET), admission.admitted.load(Ordering::Relaxed)),
             (PutVerdict::Admitted, 1)
         );
         memory.hot.set(memory.jobs_limit());
-        assert_eq!(admission.judge(10, NOT_YET), PutVerdict::Waits);
+        assert_eq!(admission.admit_put(10, NOT_YET), PutVerdict::Waits);
     }
 
     #[test]
@@ -303,10 +303,10 @@ mod tests {
         let memory = Arc::new(Memory::new(BUDGET_FLOOR_BYTES, true));
         let admission = Admission::new(Arc::clone(&memory));
         memory.set_pressed(true);
-        assert_eq!(admission.judge(10, NOT_YET), PutVerdict::TooEarly);
-        assert_eq!(admission.judge(10, SLOWDOWN), PutVerdict::Admitted);
+        assert_eq!(admission.admit_put(10, NOT_YET), PutVerdict::TooEarly);
+        assert_eq!(admission.admit_put(10, SLOWDOWN), PutVerdict::Admitted);
         memory.set_pressed(false);
-        assert_eq!(admission.judge(10, NOT_YET), PutVerdict::Admitted);
+        assert_eq!(admission.admit_put(10, NOT_YET), PutVerdict::Admitted);
     }
 
     #[test]
@@ -314,7 +314,7 @@ mod tests {
         let memory = Arc::new(Memory::new(BUDGET_FLOOR_BYTES, true));
         let admission = Admission::new(Arc::clone(&memory));
         memory.queued.set(memory.jobs_limit() - JOB_BYTES - 10);
-        assert_eq!(admission.judge(10, NOT_YET), PutVerdict::Admitted);
-        assert_eq!(admission.judge(11, NOT_YET), PutVerdict::Waits);
+        assert_eq!(admission.admit_put(10, NOT_YET), PutVerdict::Admitted);
+        assert_eq!(admission.admit_put(11, NOT_YET), PutVerdict::Waits);
     }
 }

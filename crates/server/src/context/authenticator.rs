@@ -25,13 +25,13 @@ const DENIALS_MAX: usize = 16;
 
 /// Checks the names of clients.
 #[derive(Debug)]
-pub(crate) struct Greeter {
+pub(crate) struct Authenticator {
     pub(crate) names: Arc<Names>,
     denials: Semaphore,
     log: Throttle,
 }
 
-impl Greeter {
+impl Authenticator {
     pub(crate) fn new(names: Arc<Names>) -> Self {
         Self { names, denials: Semaphore::new(DENIALS_MAX), log: Throttle::default() }
     }

@@ -16,12 +16,12 @@ mod slots;
 mod wake;
 
 pub(crate) use admission::{PutVerdict, PutWait, SLOWDOWN, WAIT_MAX};
-pub(crate) use authenticator::{Greeter, first_line};
+pub(crate) use authenticator::{Authenticator, first_line};
 pub(crate) use clients::{CHANNEL_BYTES, CONNECTION_BYTES, Client, TRUNK_OUTPUT_BYTES_MAX};
 pub(crate) use counters::LocalCounters;
 pub(crate) use facts::MemberFacts;
 pub(crate) use lists::ListPass;
 pub(crate) use reads::{COUNTED, ReadContext};
-pub(crate) use server_context::Hub;
+pub(crate) use server_context::ServerContext;
 pub(crate) use slots::Slots;
 pub(crate) use wake::Wake;

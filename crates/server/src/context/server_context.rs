@@ -7,7 +7,7 @@ use std::time::Duration;
 use beanpole_protocol::{CommandName, Reply};
 
 use super::admission::{Admission, PutVerdict};
-use super::authenticator::Greeter;
+use super::authenticator::Authenticator;
 use super::clients::Clients;
 use super::counters::LocalCounters;
 use super::facts::MemberFacts;
@@ -34,7 +34,7 @@ const SHORT_LIVES_MAX: u32 = 3;
 const RECOVERY_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// What all connections of a member share.
-pub(crate) struct Hub {
+pub(crate) struct ServerContext {
     incarnation: Arc<OwnIncarnation>,
     lease: Arc<Lease>,
     pub(crate) facts: MemberFacts,
@@ -49,7 +49,7 @@ pub(crate) struct Hub {
     /// The file descriptors for clients.
     pub(crate) slots: Arc<Slots>,
     /// Checks the names of clients; `None`: everybody may do everything.
-    pub(crate) greeter: Option<Greeter>,
+    pub(crate) authenticator: Option<Authenticator>,
     /// The connections, and the memory for them.
     pub(crate) clients: Clients,
     draining: AtomicBool,
@@ -60,7 +60,7 @@ pub(crate) struct Hub {
     stopping: AtomicBool,
 }
 
-impl Hub {
+impl ServerContext {
     /// Has no connections yet.
     pub(crate) fn new(
         opened: &Opened,
@@ -75,7 +75,7 @@ impl Hub {
             admission: Admission::new(Arc::clone(&memory)),
             lists: Lists::new(memory.connections.limit),
             slots,
-            greeter: names.map(Greeter::new),
+            authenticator: names.map(Authenticator::new),
             clients: Clients::new(Arc::clone(&memory), u64::from(facts.job_size_max)),
             memory,
             facts,
@@ -123,15 +123,15 @@ impl Hub {
 
     /// Reads the local queue without asking the leader. It may be stale, so the result is only a hint.
     /// Returns `None` while an entry is being applied.
-    pub(crate) fn glance<R>(&self, read: impl FnOnce(&Queue) -> Option<R>) -> Option<R> {
+    pub(crate) fn try_read_local<R>(&self, read: impl FnOnce(&Queue) -> Option<R>) -> Option<R> {
         read(&self.state.upgrade()?.try_lock()?.queue)
     }
 
-    /// As [`Self::glance`], but only if this member may send another early op.
+    /// As [`Self::try_read_local`], but only if this member may send another early op.
     pub(crate) fn if_early<R>(&self, read: impl FnOnce(&Queue) -> Option<R>) -> Option<R> {
         let unapplied = self.outbox.early_ops() as u64;
         let accepts = |queue: &Queue| !self.is_stopping() && queue.accepts_early_ops(unapplied);
-        self.glance(|queue| accepts(queue).then(|| read(queue))?)
+        self.try_read_local(|queue| accepts(queue).then(|| read(queue))?)
     }
 
     /// Sends an op into the log.
@@ -167,12 +167,12 @@ impl Hub {
 
     /// Judges a put whose body has `body_bytes`, and which has waited for `waited`. If it is admitted, its room
     /// on the disk is reserved.
-    pub(crate) fn judge_put(&self, body_bytes: usize, waited: Duration) -> PutVerdict {
+    pub(crate) fn admit_put(&self, body_bytes: usize, waited: Duration) -> PutVerdict {
         if self.is_draining() {
             self.local.refusals.report(Cause::Draining, Some(CommandName::Put), None);
             return PutVerdict::Refused(Reply::Draining);
         }
-        match self.admission.judge(body_bytes, waited) {
+        match self.admission.admit_put(body_bytes, waited) {
             PutVerdict::Admitted if !self.has_disk_for(body_bytes) => {
                 self.admission.refuse_for_disk(self.uptime(), &self.facts.storage);
                 PutVerdict::Refused(Reply::OutOfMemory)
@@ -269,7 +269,11 @@ impl Hub {
     }
 
     /// What the replies to the reads of a connection depend on.
-    pub(crate) fn context(&self, number: ConnectionNumber, now: LogicalTime) -> ReadContext<'_> {
+    pub(crate) fn read_context(
+        &self,
+        number: ConnectionNumber,
+        now: LogicalTime,
+    ) -> ReadContext<'_> {
         let session = self.session(number);
         let draining = self.is_draining();
         let Self { local, facts, lists, .. } = self;
@@ -277,10 +281,10 @@ impl Hub {
     }
 }
 
-impl SessionHost for Hub {
+impl SessionHost for ServerContext {
     fn before_op(&self, queue: &Queue, now: LogicalTime, number: ConnectionNumber) {
         if let Some(client) = self.clients.find(number) {
-            client.before_op(queue, &self.context(number, now));
+            client.before_op(queue, &self.read_context(number, now));
         }
     }
 
@@ -301,13 +305,15 @@ impl SessionHost for Hub {
     fn answer_reads(&self, queue: &Queue, now: LogicalTime, asked: (ConnectionNumber, Ask)) {
         let (number, ask) = asked;
         let Some(client) = self.clients.find(number) else { return };
-        if client.answer_reads(queue, &self.context(number, now), ask) {
+        if client.answer_reads(queue, &self.read_context(number, now), ask) {
             self.clients.touch(client);
         }
     }
 
     fn applied(&self, queue: &Queue) {
-        self.greeter.iter().for_each(|greeter| greeter.names.follow(queue.credentials()));
+        self.authenticator
+            .iter()
+            .for_each(|authenticator| authenticator.names.follow(queue.credentials()));
     }
 
     fn send_replies(&self) {

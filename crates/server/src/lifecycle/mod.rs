@@ -9,9 +9,9 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 
 pub(super) use self::control::{Control, Stage};
-use crate::context::{Hub, MemberFacts, Slots};
+use crate::context::{MemberFacts, ServerContext, Slots};
 use crate::error::{OPEN_SOCKET, ServerError};
-use crate::listener::{Door, Port, Ports};
+use crate::listener::{Listeners, Port, Ports};
 use crate::metrics::{keep_copied, keep_posted};
 use crate::operator::{Operator, Remote};
 use crate::options::{Machine, Options};
@@ -35,7 +35,7 @@ const STOP_MAX: Duration = Duration::from_secs(5);
 /// If the server is not ready after this time, it logs a warning.
 const READY_WARNING_AFTER: Duration = Duration::from_secs(5);
 
-pub(super) struct Life {
+pub(super) struct Lifecycle {
     options: Options,
     machine: Machine,
     control: Arc<Control>,
@@ -44,14 +44,14 @@ pub(super) struct Life {
     tasks: JoinSet<()>,
 }
 
-impl Drop for Life {
+impl Drop for Lifecycle {
     fn drop(&mut self) {
         // The administrator would keep the data directory locked.
         self.control.answer_with(None);
     }
 }
 
-impl Life {
+impl Lifecycle {
     pub(super) fn new(
         options: Options,
         machine: Machine,
@@ -80,16 +80,17 @@ impl Life {
         let admin = self.admin_socket()?;
         let (lease, short_lives) = (opened.lease(), opened.short_lives());
         let (slots, names) = (Slots::of(&self.options), self.options.names.clone());
-        let hub = Arc::new(Hub::new(&opened, facts, memory, slots, names));
-        let starting = opened.start(Arc::clone(&hub) as _);
-        let gate = Arc::clone(&hub);
+        let server = Arc::new(ServerContext::new(&opened, facts, memory, slots, names));
+        let starting = opened.start(Arc::clone(&server) as _);
+        let gate = Arc::clone(&server);
         task::spawn_in(&mut self.tasks, async move { gate.admit().await });
         let mut node = tokio::select! {
             node = starting => node?,
-            () = self.control.stopped(|| hub.drain()) => return Ok(()),
+            () = self.control.stopped(|| server.drain()) => return Ok(()),
         };
         let (member, disk) = (node.administration(), Arc::clone(&self.machine.disk));
-        let operator = Operator::new(Arc::clone(&hub), member, &self.options, disk, plain.name());
+        let operator =
+            Operator::new(Arc::clone(&server), member, &self.options, disk, plain.name());
         remote.inspect(|remote| remote.answer_with(&operator));
         self.control.answer_with(Some(Arc::clone(&operator) as _));
         if let Some(admin) = admin {
@@ -98,18 +99,18 @@ impl Life {
         self.control.stage.send_replace(Stage::Running);
         tokio::select! {
             ready = until_ready(&mut node) => ready?,
-            () = self.control.stopped(|| hub.drain()) => return Ok(()),
+            () = self.control.stopped(|| server.drain()) => return Ok(()),
         }
         node.warn_of_limits();
-        if hub.recovers(short_lives) {
-            let careful = Arc::clone(&hub);
+        if server.recovers(short_lives) {
+            let careful = Arc::clone(&server);
             task::spawn_in(&mut self.tasks, async move { careful.recover().await });
         }
-        hub.count_from(node.counters());
+        server.count_from(node.counters());
         let closes = self.options.cluster.as_ref().is_some_and(|it| it.close_without_majority)
             && !planted::is(Bug::ServesWithoutQuorum);
         let ports = [plain].into_iter().chain(with_tls).collect();
-        self.serve_clients(Door { closes, hub, lease, ports }, node, operator).await
+        self.serve_clients(Listeners { closes, server, lease, ports }, node, operator).await
     }
 
     /// Who owns the data directory if it is new. A member waits for that; `None` if it is stopped meanwhile.
@@ -135,25 +136,26 @@ impl Life {
 
     async fn serve_clients(
         &self,
-        mut door: Door,
+        mut listeners: Listeners,
         mut node: Node,
         operator: Arc<Operator>,
     ) -> Result<(), ServerError> {
-        door.open()?;
+        listeners.open()?;
         let mut posting = JoinSet::new();
         if self.options.posts_metrics {
-            let (board, hub, lease) = (&self.board, &door.hub, Arc::clone(&door.lease));
+            let (board, server, lease) =
+                (&self.board, &listeners.server, Arc::clone(&listeners.lease));
             task::spawn_in(&mut posting, keep_copied(Arc::clone(board), operator));
             task::spawn_in(
                 &mut posting,
-                keep_posted(Arc::clone(board), Arc::clone(hub), node.administration(), lease),
+                keep_posted(Arc::clone(board), Arc::clone(server), node.administration(), lease),
             );
         }
-        tracing::info!(target: "beanpole", "ready, listening on {}", door.names());
+        tracing::info!(target: "beanpole", "ready, listening on {}", listeners.names());
         self.control.stage.send_replace(Stage::Ready);
-        let mut lease_state = door.lease.watch();
-        let hub = Arc::clone(&door.hub);
-        let mut stop = std::pin::pin!(self.control.stopped(|| hub.drain()));
+        let mut lease_state = listeners.lease.watch();
+        let server = Arc::clone(&listeners.server);
+        let mut stop = std::pin::pin!(self.control.stopped(|| server.drain()));
         loop {
             tokio::select! {
                 ended = node.failed() => return Err(ended.into()),
@@ -161,15 +163,15 @@ impl Life {
                 changed = lease_state.changed() => {
                     changed.expect("the lease exists as long as the node");
                     let now = *lease_state.borrow_and_update();
-                    door.lease_changed(now).await?;
+                    listeners.lease_changed(now).await?;
                 }
             }
         }
         tracing::info!("shutting down: finishing in-flight commands");
         drop(posting);
         self.board.enter(PHASE_ENDING);
-        door.close();
-        answer_the_rest(&door, &node).await;
+        listeners.close();
+        answer_the_rest(&listeners, &node).await;
         node.stop().await;
         Ok(())
     }
@@ -272,14 +274,14 @@ async fn until_ready(node: &mut Node) -> Result<(), ServerError> {
 
 /// Hands the leadership to another member, and waits until all commands are answered. Without a majority
 /// nothing can be answered: then it returns at once, so that clients go to another member.
-async fn answer_the_rest(door: &Door, node: &Node) {
+async fn answer_the_rest(listeners: &Listeners, node: &Node) {
     let answered = async {
         if node.leads_others() {
             node.hand_over().await;
         }
-        door.hub.stop().await;
+        listeners.server.stop().await;
     };
-    let mut lease_state = door.lease.watch();
+    let mut lease_state = listeners.lease.watch();
     tokio::select! {
         biased;
         () = answered => {}

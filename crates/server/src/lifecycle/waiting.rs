@@ -15,7 +15,7 @@ use beanpole_raft::first_member;
 use beanpole_storage::Owner;
 
 /// How long a future member may take to answer before a cluster is created.
-const DIAL_LIMIT: Duration = Duration::from_secs(5);
+const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Waits until an operator begins a cluster here, or another member adds this process. Returns `None` if the
 /// server is told to stop.
@@ -66,7 +66,7 @@ impl Waiting {
     /// member of that one which has lost its disk, and its clients would put jobs into a second queue.
     async fn init(&self, addresses: Vec<String>) -> Reply {
         for address in &addresses {
-            let Err(error) = dial(&self.us, 0, address, Purpose::Join, DIAL_LIMIT).await else {
+            let Err(error) = dial(&self.us, 0, address, Purpose::Join, DIAL_TIMEOUT).await else {
                 continue;
             };
             let cause = match error {

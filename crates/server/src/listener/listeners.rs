@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::task::JoinHandle;
 
 use super::socket::{self, BindError, Bound};
-use crate::context::Hub;
+use crate::context::ServerContext;
 use crate::options::TlsConfig;
 use beanpole_raft::{Lease, LeaseState, SessionHost as _};
 use beanpole_system::task;
@@ -18,10 +18,10 @@ const RETRY: Duration = Duration::from_millis(100);
 const RETRIES_MAX: u32 = 50;
 
 /// The ports for clients, and what opens and closes them.
-pub(crate) struct Door {
+pub(crate) struct Listeners {
     /// Whether clients are disconnected while there is no quorum.
     pub(crate) closes: bool,
-    pub(crate) hub: Arc<Hub>,
+    pub(crate) server: Arc<ServerContext>,
     pub(crate) lease: Arc<Lease>,
     pub(crate) ports: Vec<Port>,
 }
@@ -50,10 +50,10 @@ impl Port {
         self.bound.port()
     }
 
-    fn open(&mut self, hub: &Arc<Hub>) -> Result<(), BindError> {
+    fn open(&mut self, server: &Arc<ServerContext>) -> Result<(), BindError> {
         if self.accepting.is_none() {
             let listener = self.bound.listen()?;
-            let accepting = socket::run(listener, Arc::clone(hub), self.tls.clone());
+            let accepting = socket::run(listener, Arc::clone(server), self.tls.clone());
             self.accepting = Some(task::spawn(accepting));
         }
         Ok(())
@@ -78,17 +78,17 @@ impl Drop for Port {
     }
 }
 
-impl Drop for Door {
+impl Drop for Listeners {
     /// The process may go on without the server, and its clients must not wait for it.
     fn drop(&mut self) {
-        self.hub.close_all();
+        self.server.close_all();
     }
 }
 
-impl Door {
+impl Listeners {
     /// Begins to accept clients.
     pub(crate) fn open(&mut self) -> Result<(), BindError> {
-        self.ports.iter_mut().try_for_each(|port| port.open(&self.hub))
+        self.ports.iter_mut().try_for_each(|port| port.open(&self.server))
     }
 
     /// Stops accepting clients. Open connections stay open, and so does a socket of the service manager.
@@ -111,7 +111,7 @@ impl Door {
     pub(crate) async fn lease_changed(&mut self, lease_state: LeaseState) -> Result<(), BindError> {
         let closes = self.closes;
         if lease_state == LeaseState::Valid {
-            self.hub.turn_away(false);
+            self.server.turn_away(false);
         }
         match lease_state {
             LeaseState::Expired => {
@@ -122,8 +122,8 @@ impl Door {
                      blocked until it recovers"
                 );
                 if closes {
-                    self.hub.turn_away(true);
-                    self.hub.close_all();
+                    self.server.turn_away(true);
+                    self.server.close_all();
                     self.ports
                         .iter_mut()
                         .filter(|port| port.bound.can_stop())
@@ -135,7 +135,7 @@ impl Door {
                     tracing::info!(target: "beanpole", "quorum restored: accepting clients again");
                     self.open_again().await?;
                 }
-                self.hub.speak_again();
+                self.server.speak_again();
             }
             LeaseState::Suspect => {}
         }

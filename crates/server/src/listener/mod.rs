@@ -7,6 +7,6 @@ mod listeners;
 mod ports;
 mod socket;
 
-pub(crate) use listeners::{Door, Port};
+pub(crate) use listeners::{Listeners, Port};
 pub use ports::Ports;
 pub use socket::BindError;

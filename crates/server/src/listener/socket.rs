@@ -14,7 +14,7 @@ use socket2::{Domain, SockAddr, Socket, Type};
 use tokio::net::{TcpListener, UnixListener};
 
 use crate::connection::serving::serve;
-use crate::context::Hub;
+use crate::context::ServerContext;
 use crate::options::{Address, TlsConfig};
 use beanpole_system::listener::Listener;
 use beanpole_system::net;
@@ -181,17 +181,17 @@ impl Bound {
 }
 
 /// Accepts clients, and serves each in a task of its own. Never completes.
-pub(super) async fn run(listener: Listener, hub: Arc<Hub>, tls: Option<TlsConfig>) {
+pub(super) async fn run(listener: Listener, server: Arc<ServerContext>, tls: Option<TlsConfig>) {
     // Many attempts in a row fail for the same reason: only the first is logged.
     let mut is_logged = false;
     loop {
-        let slot = hub.slots.take().await;
+        let slot = server.slots.take().await;
         match accept(&listener).await {
             Ok(socket) => {
                 is_logged = false;
-                let (hub, tls) = (Arc::clone(&hub), tls.clone());
+                let (server, tls) = (Arc::clone(&server), tls.clone());
                 drop(task::spawn(async move {
-                    serve(hub, socket.into(), tls.as_ref()).await;
+                    serve(server, socket.into(), tls.as_ref()).await;
                     drop(slot);
                 }));
             }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use crate::context::{COUNTED, Greeter, Hub};
+use crate::context::{Authenticator, COUNTED, ServerContext};
 use beanpole_metrics::{Board, Family};
 use beanpole_protocol::admin::{Contact, LimitStatus, LimitsStatus};
 use beanpole_queue::Counters;
@@ -18,15 +18,15 @@ const COPY_INTERVAL: Duration = Duration::from_secs(1);
 /// Posts the phase and the figures of this member every second, and at each change of the lease.
 pub(crate) async fn keep_posted(
     board: Arc<Board>,
-    hub: Arc<Hub>,
+    server: Arc<ServerContext>,
     member: Administration,
     lease: Arc<Lease>,
 ) {
     let mut lease_state = lease.watch();
     loop {
         let figures = member.figures();
-        let mut families = of_server(&hub, &figures.counters);
-        families.extend(of_member(&hub, &figures));
+        let mut families = of_server(&server, &figures.counters);
+        families.extend(of_member(&server, &figures));
         board.post(figures.status.phase, families);
         // The lease has not ended: this function has it.
         drop(tokio::time::timeout(COPY_INTERVAL, lease_state.changed()).await);
@@ -34,8 +34,8 @@ pub(crate) async fn keep_posted(
 }
 
 /// The figures of the queue, which all members report alike, and of this member's connections.
-fn of_server(hub: &Hub, queue: &Counters) -> Vec<Family> {
-    let local = hub.local();
+fn of_server(server: &ServerContext, queue: &Counters) -> Vec<Family> {
+    let local = server.local();
     let all = local.all_since_start(*queue);
     let jobs = [
         ("ready", all.current_jobs_ready),
@@ -57,7 +57,7 @@ fn of_server(hub: &Hub, queue: &Counters) -> Vec<Family> {
         ),
         Family::counter("jobs_created", "Jobs that were put.", all.total_jobs),
         Family::counter("job_timeouts", "Reservations whose TTR expired.", all.job_timeouts),
-        Family::gauge("job_size_max_bytes", "Maximum job size.", u64::from(hub.job_size_max())),
+        Family::gauge("job_size_max_bytes", "Maximum job size.", u64::from(server.job_size_max())),
         Family::counters("commands", "Commands, by name.", "command", commands),
         Family::gauge("tubes", "Tubes.", all.current_tubes),
         Family::gauge("connections", "Open client connections.", connections),
@@ -82,20 +82,20 @@ fn of_server(hub: &Hub, queue: &Counters) -> Vec<Family> {
         Family::gauge(
             "keeps_up",
             "0 if commands are blocked on the disk or on replication.",
-            hub.keeps_up(),
+            server.keeps_up(),
         ),
-        Family::gauge("draining", "1 if this member refuses all puts.", hub.is_draining()),
+        Family::gauge("draining", "1 if this member refuses all puts.", server.is_draining()),
         Family::counters(
             "commands_forbidden",
             "Commands refused for lack of permission, by client name.",
             "name",
-            hub.greeter.as_ref().map(Greeter::refused).unwrap_or_default(),
+            server.authenticator.as_ref().map(Authenticator::refused).unwrap_or_default(),
         ),
     ]
 }
 
 /// The figures of this member: its place in the cluster, disk, memory and limits.
-fn of_member(hub: &Hub, figures: &MemberFigures) -> Vec<Family> {
+fn of_member(server: &ServerContext, figures: &MemberFigures) -> Vec<Family> {
     let MemberFigures { status, limits, leader_changes, jobs_waited, jobs_held, .. } = figures;
     let leads = status.leader == Some(status.this_member);
     let others = || status.members.iter().filter(|member| member.id != status.this_member);
@@ -135,10 +135,10 @@ fn of_member(hub: &Hub, figures: &MemberFigures) -> Vec<Family> {
         ),
     ];
     families.extend(of_failures(&figures.job_failures));
-    families.extend(of_refusals(hub));
-    families.extend(of_memory(&hub.memory));
+    families.extend(of_refusals(server));
+    families.extend(of_memory(&server.memory));
     families.extend(of_limits(limits));
-    families.extend(of_disk(hub));
+    families.extend(of_disk(server));
     families
 }
 
@@ -162,8 +162,8 @@ fn of_failures(all: &[FailureFigures]) -> [Family; 2] {
     ]
 }
 
-fn of_refusals(hub: &Hub) -> [Family; 2] {
-    let (admission, others) = (hub.admission().refused(), &hub.local().refusals);
+fn of_refusals(server: &ServerContext) -> [Family; 2] {
+    let (admission, others) = (server.admission().refused(), &server.local().refusals);
     let puts = admission.into_iter().chain(others.puts());
     let all = admission.into_iter().chain(others.totals());
     [
@@ -194,13 +194,13 @@ fn of_limits(limits: &LimitsStatus) -> [Family; 2] {
 }
 
 /// Empty without a data directory.
-fn of_disk(hub: &Hub) -> Vec<Family> {
-    let storage = &hub.facts.storage;
+fn of_disk(server: &ServerContext) -> Vec<Family> {
+    let storage = &server.facts.storage;
     let Some(sync_times) = storage.sync_times() else { return Vec::new() };
     let (free, kept) = storage.free_and_kept_bytes();
     let log = storage.log_figures();
     let segments = log.current_segment + 1 - log.oldest_segment;
-    let backed_up = Duration::from_millis(hub.local().backed_up_at_ms.load(Ordering::Relaxed));
+    let backed_up = Duration::from_millis(server.local().backed_up_at_ms.load(Ordering::Relaxed));
     let help = "Completion time of the last backup, as a Unix timestamp.";
     let backup = Family::gauge("last_backup_time_seconds", help, backed_up);
     let mut families = vec![

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use crate::context::Hub;
+use crate::context::ServerContext;
 use crate::operator::Operator;
 use beanpole_metrics::{Board, TubeCopy, TubeFigures};
 use beanpole_protocol::TubeName;
@@ -12,22 +12,22 @@ use beanpole_queue::TubeStats;
 
 /// Posts a copy whenever one is wanted.
 pub(crate) async fn keep_copied(board: Arc<Board>, operator: Arc<Operator>) {
-    let hub = &operator.hub;
+    let server = &operator.server;
     loop {
         let at = board.tubes_wanted().await;
-        let mut copy = TubeCopy::new(at, Arc::clone(&hub.memory));
+        let mut copy = TubeCopy::new(at, Arc::clone(&server.memory));
         let add = |tubes: &[(_, TubeStats)]| {
-            copy.add(tubes.iter().map(|(_, tube)| (tube.name.as_str(), figures(tube, hub))));
+            copy.add(tubes.iter().map(|(_, tube)| (tube.name.as_str(), figures(tube, server))));
         };
         operator.each_tube(add).await;
         board.post_tubes(copy);
     }
 }
 
-fn figures(tube: &TubeStats, hub: &Hub) -> TubeFigures {
+fn figures(tube: &TubeStats, server: &ServerContext) -> TubeFigures {
     // As in `stats-tube`: a connection without a session uses and watches `default`.
     let unopened = match tube.name == TubeName::default_tube() {
-        true => hub.local().unopened.load(Ordering::Relaxed),
+        true => server.local().unopened.load(Ordering::Relaxed),
         false => 0,
     };
     TubeFigures {

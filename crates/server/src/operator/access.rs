@@ -106,7 +106,8 @@ impl Operator {
     async fn revoke(&self, name: &str, request: &AccessRequest) -> Result<Reply, Refusal> {
         let book = self.current_credentials().await;
         if revoked_with(&book, name).next().is_none() {
-            let is_in_file = self.hub.greeter.as_ref().is_some_and(|it| it.names.is_in_file(name));
+            let is_in_file =
+                self.server.authenticator.as_ref().is_some_and(|it| it.names.is_in_file(name));
             return Ok(Reply::refused(match is_in_file {
                 true => format!("{name} is in the tokens file: remove its line on every member"),
                 false => format!("there is no token {name:?}: see `beanpole token list`"),
@@ -165,7 +166,7 @@ impl Operator {
     }
 
     fn require_free_name(&self, name: &str) -> Result<(), Refusal> {
-        Err(Refusal::Request(match &self.hub.greeter {
+        Err(Refusal::Request(match &self.server.authenticator {
             None => "this server does not check tokens: set `tokens` to a file, which may be empty"
                 .to_owned(),
             Some(it) if it.names.is_in_file(name) => {

@@ -15,7 +15,7 @@ use beanpole_queue::{
 use beanpole_raft::{Refusal, until};
 
 /// How long new jobs wait for memory.
-const MEMORY_LIMIT: Duration = Duration::from_secs(5);
+const MEMORY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What a job needs beside its body, bytes, until the queue counts it.
 const JOB_BYTES: u64 = 512;
@@ -199,11 +199,11 @@ impl Operator {
     /// Waits until there is room for jobs with bodies of these lengths, as a `put` does.
     async fn require_room(&self, bodies: &[u64]) -> Result<(), Refusal> {
         let bytes: u64 = bodies.iter().map(|bytes| JOB_BYTES + bytes).sum();
-        let memory = &self.hub.memory;
-        if !until(MEMORY_LIMIT, || memory.jobs_room() >= bytes && !memory.is_pressed()).await {
+        let memory = &self.server.memory;
+        if !until(MEMORY_TIMEOUT, || memory.jobs_room() >= bytes && !memory.is_pressed()).await {
             return Err(no_capacity("job memory is full"));
         }
-        match bodies.iter().all(|bytes| self.hub.facts.storage.admits(*bytes as usize)) {
+        match bodies.iter().all(|bytes| self.server.facts.storage.admits(*bytes as usize)) {
             true => Ok(()),
             false => Err(no_capacity("the disk is full")),
         }

@@ -23,7 +23,7 @@ pub(super) const WALK_LIMIT: Duration = Duration::from_millis(500);
 const SLICE_LIMIT: Duration = Duration::from_millis(1);
 
 /// How long the sorting of a page may take. Each page looks at all selected jobs.
-const SORT_LIMIT: Duration = Duration::from_secs(30);
+const SORT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// So many bytes of bodies are read in one go, and one body more: they may be on the disk.
 const READ_BYTES_MAX: usize = 256 << 10;
@@ -117,7 +117,7 @@ impl Operator {
             }
             Take::Taken
         };
-        self.walk_on(&mut walk, SORT_LIMIT, take).await;
+        self.walk_on(&mut walk, SORT_TIMEOUT, take).await;
         if walk.next().is_some() {
             return Err(Refusal::Request(format!(
                 "too many jobs to sort ({} scanned): select fewer, or list them in queue order",

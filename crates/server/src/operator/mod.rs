@@ -24,7 +24,7 @@ use std::sync::atomic::Ordering;
 use futures_util::future::BoxFuture;
 
 use self::files::Checkpoints;
-use super::context::Hub;
+use super::context::ServerContext;
 use crate::options::Options;
 use beanpole_protocol::admin::{Administrator, Findings, RefusedPuts, Reply, Request};
 use beanpole_raft::{Administration, Delegate, Refusal, Scope};
@@ -61,7 +61,7 @@ impl Delegate for Operator {
 impl Operator {
     /// While the result exists, it also carries out the changes that other members pass on.
     pub(crate) fn new(
-        hub: Arc<Hub>,
+        server: Arc<ServerContext>,
         member: Administration,
         options: &Options,
         disk: Arc<dyn Disk>,
@@ -73,7 +73,7 @@ impl Operator {
         let client_address =
             socket.map_or_else(|| client_address.to_owned(), |it| format!("unix:{}", it.display()));
         let operator = Arc::new(Self {
-            hub,
+            server,
             member,
             enrolment: options.enrolment.clone(),
             tls: options.tls.as_ref().map(|config| Arc::clone(&config.tls)),
@@ -99,14 +99,14 @@ impl Operator {
             | Request::Schedules => self.member.observe(Scope::NOTHING).await,
             _ => {}
         }
-        let job_size_max = self.hub.job_size_max();
+        let job_size_max = self.server.job_size_max();
         Ok(match request {
             Request::Access(request) => self.access(request).await?,
             Request::Files(request) => self.checkpoints.answer(request).await,
             Request::ClientAddress => Reply::ClientAddress { address: self.client_address.clone() },
             Request::Refusals => self.refusals(),
             Request::BackedUp { at_ms } => {
-                self.hub.local().backed_up_at_ms.fetch_max(at_ms, Ordering::Relaxed);
+                self.server.local().backed_up_at_ms.fetch_max(at_ms, Ordering::Relaxed);
                 Reply::Done { text: "noted".to_owned() }
             }
             Request::Waits => self.longest_waits().await,
@@ -131,13 +131,13 @@ impl Operator {
     }
 
     fn refusals(&self) -> Reply {
-        let now = self.hub.facts.uptime();
-        let spells = self.hub.admission().spells();
+        let now = self.server.facts.uptime();
+        let spells = self.server.admission().spells();
         let puts = spells.map(|(reason, spell)| RefusedPuts {
             reason: reason.to_owned(),
             count: spell.count,
             seconds: now.saturating_sub(spell.began).as_secs(),
         });
-        Reply::Refusals { puts: puts.collect(), recent: self.hub.local().refusals.recent() }
+        Reply::Refusals { puts: puts.collect(), recent: self.server.local().refusals.recent() }
     }
 }

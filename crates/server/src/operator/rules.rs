@@ -13,7 +13,7 @@ use beanpole_queue::{Part, Queue};
 use beanpole_raft::{Refusal, until};
 
 /// How long new rules may take to reach all tubes. Twice this fits into the time limit of a request.
-const ROLLOUT_LIMIT: Duration = Duration::from_secs(25);
+const ROLLOUT_TIMEOUT: Duration = Duration::from_secs(25);
 
 impl Operator {
     /// The rules in the applied state.
@@ -60,7 +60,7 @@ impl Operator {
     /// Waits until all tubes have the latest rules.
     async fn rolled_out(&self) -> Result<(), Refusal> {
         let is_done = || self.member.read(|queue, _| !queue.is_rolling_out_rules());
-        until(ROLLOUT_LIMIT, is_done)
+        until(ROLLOUT_TIMEOUT, is_done)
             .await
             .then_some(())
             .ok_or(Refusal::TimedOut("changing the rules"))

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::files::Checkpoints;
-use crate::context::Hub;
+use crate::context::ServerContext;
 use crate::options::Enrolment;
 use beanpole_protocol::admin::PAGE_MAX;
 use beanpole_raft::Administration;
@@ -22,7 +22,7 @@ pub(super) fn page_length(limit: Option<NonZeroUsize>) -> usize {
 
 /// Answers the requests of the admin socket and the console.
 pub(crate) struct Operator {
-    pub(crate) hub: Arc<Hub>,
+    pub(crate) server: Arc<ServerContext>,
     pub(super) member: Administration,
     pub(crate) enrolment: Option<Arc<Enrolment>>,
     pub(super) tls: Option<Arc<Tls>>,

@@ -186,9 +186,10 @@ impl Operator {
         let Some(SessionId { member, incarnation, connection: number }) = worker.connection else {
             return format!("session {} without a connection", id.connection.0);
         };
-        let ours = self.hub.session(number);
+        let ours = self.server.session(number);
         let is_here = (member, incarnation) == (ours.member, ours.incarnation);
-        let local = self.hub.clients.find(number).filter(|_| is_here).map(|client| client.peer());
+        let local =
+            self.server.clients.find(number).filter(|_| is_here).map(|client| client.peer());
         let peer = local.or_else(|| Some(worker.peer.as_ref()?.address()?.to_string()));
         let from = peer.map_or(String::new(), |peer| format!(" from {peer}"));
         format!("member {}, connection {}{from}", member.0, number.0)

@@ -26,7 +26,7 @@ pub(super) use self::identity::Identity;
 use self::known_tubes::KnownTubes;
 use self::limits::Limit;
 use self::pending::{Counts, Pending, PendingOp, Stage};
-use super::authorizer::{Clearance, Judgement, Need};
+use super::authorizer::{Authorizer, Decision, Need};
 use super::buffer::give_up_empty;
 use super::wire::Wire;
 use crate::context::{ListPass, LocalCounters};
@@ -103,7 +103,7 @@ pub(super) struct Pipeline {
     /// A put was refused, and none accepted: this member counts the producer.
     refused_producer: bool,
     /// What the client may do; `None`: everything.
-    clearance: Option<Box<Clearance>>,
+    authorizer: Option<Box<Authorizer>>,
     pub(super) identity: Identity,
 }
 
@@ -132,26 +132,26 @@ impl Pipeline {
             early: EarlyOps::new(true),
             has_put: false,
             refused_producer: false,
-            clearance: None,
+            authorizer: None,
             identity: Identity::default(),
         }
     }
 
     /// Gives the client these rights.
-    pub(super) fn with_clearance(self, clearance: Option<Clearance>) -> Self {
-        Self { clearance: clearance.map(Box::new), ..self }
+    pub(super) fn with_authorizer(self, authorizer: Option<Authorizer>) -> Self {
+        Self { authorizer: authorizer.map(Box::new), ..self }
     }
 
     /// What the client may do; `None`: everything.
-    pub(super) fn clearance(&self) -> Option<&Clearance> {
-        self.clearance.as_deref()
+    pub(super) fn authorizer(&self) -> Option<&Authorizer> {
+        self.authorizer.as_deref()
     }
 
     /// Judges a command that is no read.
-    pub(super) fn judge(&mut self, command: &Command, local: &LocalCounters) -> Judgement {
-        match &mut self.clearance {
-            Some(clearance) => clearance.judge(command, self.tubes.used(), local),
-            None => Judgement::Allowed,
+    pub(super) fn authorize(&mut self, command: &Command, local: &LocalCounters) -> Decision {
+        match &mut self.authorizer {
+            Some(authorizer) => authorizer.authorize(command, self.tubes.used(), local),
+            None => Decision::Allowed,
         }
     }
 
@@ -316,7 +316,7 @@ impl Pipeline {
             return None;
         }
         if need.is_some() || is_empty_poll {
-            let mut op = PendingOp::new(Stage::Looks, name, number, action.body_bytes());
+            let mut op = PendingOp::new(Stage::AwaitsReadIndex, name, number, action.body_bytes());
             (op.action, op.need) = (Some(action), need.map(Box::new));
             self.push(Pending::Op(op));
             self.flow = Flow::Draining;
@@ -337,8 +337,8 @@ impl Pipeline {
     /// Tracks what an accepted op will do to the session.
     fn accept(&mut self, action: &Action) {
         self.is_numbered = true;
-        if let Some(clearance) = &mut self.clearance {
-            clearance.follow(action);
+        if let Some(authorizer) = &mut self.authorizer {
+            authorizer.follow(action);
         }
         self.tubes.accepted(action, self.pending.is_empty());
     }
@@ -352,7 +352,7 @@ impl Pipeline {
     ) {
         let number = self.wire.number();
         self.pending.push_back(Pending::Answer { number, reply, counts });
-        self.settle_answers(local);
+        self.answer_known(local);
     }
 
     /// Sets the key for the next put.
@@ -371,7 +371,7 @@ impl Pipeline {
         let number = self.wire.number();
         self.key = None;
         self.pending.push_back(Pending::RefusedPut { number, reply });
-        self.settle_answers(local);
+        self.answer_known(local);
     }
 
     /// Stops counting this connection as a producer whose puts were all refused: it ends, or one was accepted.
@@ -511,12 +511,12 @@ impl Pipeline {
         std::mem::take(&mut self.limit).report(op.name, reply, &local.refusals);
         self.push_reply(op.number, reply);
         self.counts.remove(&Pending::Op(op));
-        self.settle_answers(local);
+        self.answer_known(local);
     }
 
     /// Returns the deferred ops when the wait is over and all ops that were sent meanwhile have come back.
     fn send_deferred(&mut self) -> Vec<Op> {
-        if self.flow != Flow::Draining || self.counts.sent > 0 || self.looks() {
+        if self.flow != Flow::Draining || self.counts.sent > 0 || self.awaits_read_index() {
             return Vec::new();
         }
         self.flow = Flow::Free;
@@ -525,7 +525,7 @@ impl Pipeline {
         for pending in &mut self.pending {
             let Pending::Op(op) = pending else { continue };
             if op.need.is_some() {
-                self.counts.set_stage(op, Stage::Looks);
+                self.counts.set_stage(op, Stage::AwaitsReadIndex);
                 self.flow = Flow::Draining;
                 break;
             }
@@ -544,15 +544,15 @@ impl Pipeline {
     }
 
     /// Whether the first op that is not sent waits for a look at the state.
-    fn looks(&self) -> bool {
+    fn awaits_read_index(&self) -> bool {
         let mut ops = self.pending.iter().filter_map(|pending| match pending {
             Pending::Op(op) => Some(op.stage),
             _ => None,
         });
-        ops.find(|stage| *stage != Stage::Sent) == Some(Stage::Looks)
+        ops.find(|stage| *stage != Stage::Sent) == Some(Stage::AwaitsReadIndex)
     }
 
-    fn settle_answers(&mut self, local: &LocalCounters) {
+    fn answer_known(&mut self, local: &LocalCounters) {
         let is_answer = |pending: &mut Pending| {
             matches!(pending, Pending::Answer { .. } | Pending::RefusedPut { .. })
         };

@@ -45,7 +45,7 @@ pub(super) enum Stage {
     Deferred,
     /// To be sent after a look at the state: a poll only if it finds something, and others only if the client
     /// has the right.
-    Looks,
+    AwaitsReadIndex,
 }
 
 impl PendingOp {
@@ -69,7 +69,7 @@ pub(super) struct Counts {
     pub(super) lists: usize,
     /// Ops in the stage `Sent`.
     pub(super) sent: usize,
-    /// Ops in the stage `Deferred` or `Looks`.
+    /// Ops in the stage `Deferred` or `AwaitsReadIndex`.
     pub(super) deferred: usize,
     /// Ops that wait, or are sent and may turn out to wait.
     pub(super) blockers: usize,
@@ -110,7 +110,10 @@ impl Counts {
     fn change_op(&mut self, op: &PendingOp, by: fn(&mut usize, usize)) {
         let Rules { may_wait, has_body, .. } = op.name.rules();
         by(&mut self.sent, usize::from(op.stage == Stage::Sent));
-        by(&mut self.deferred, usize::from(matches!(op.stage, Stage::Deferred | Stage::Looks)));
+        by(
+            &mut self.deferred,
+            usize::from(matches!(op.stage, Stage::Deferred | Stage::AwaitsReadIndex)),
+        );
         by(&mut self.blockers, usize::from(may_wait && op.stage != Stage::Deferred));
         by(&mut self.bodies, usize::from(has_body));
         by(&mut self.body_bytes, op.body_bytes);

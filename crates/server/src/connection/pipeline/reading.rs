@@ -61,7 +61,7 @@ impl Pipeline {
         });
         self.reads_asked = match first_op {
             // The reads before it come first.
-            Some(Stage::Looks) => reads.max(1),
+            Some(Stage::AwaitsReadIndex) => reads.max(1),
             Some(Stage::Sent) => 0,
             _ => reads,
         };
@@ -85,12 +85,12 @@ impl Pipeline {
 
     /// Answers the reads at the front, because the op after them is about to be applied. A list is not
     /// answered: no command is accepted after it, so this op can only be one that was sent to end a wait.
-    pub(crate) fn settle(&mut self, queue: &Queue, context: &ReadContext<'_>) {
+    pub(crate) fn answer_before_op(&mut self, queue: &Queue, context: &ReadContext<'_>) {
         // An op that was answered early came before the reads, so its entry may be older than they are.
         if self.early.unapplied > 0 {
             return;
         }
-        while !self.begins_with_list() && self.settle_first(queue, context) {}
+        while !self.begins_with_list() && self.answer_first_read(queue, context) {}
         if let Some(Pending::Op(op)) = self.pending.front() {
             self.limit = Limit::before(op.name, queue, context.session);
         }
@@ -98,9 +98,9 @@ impl Pipeline {
 
     /// Answers a `list-tubes-watched` that is the only pending command. Only the session changes its own tubes, so
     /// this needs no read index. A long list takes the usual path, which bounds its memory.
-    pub(crate) fn settle_watched(&mut self, queue: &Queue, context: &ReadContext<'_>) {
+    pub(crate) fn answer_watched(&mut self, queue: &Queue, context: &ReadContext<'_>) {
         if self.early.tubes.is_some() || queue.session_tubes(context.session).is_some() {
-            self.settle_first(queue, context);
+            self.answer_first_read(queue, context);
         }
     }
 
@@ -112,7 +112,7 @@ impl Pipeline {
     /// Answers the reads for which request `ask` has fetched the read index: `queue` has applied the log up to
     /// it. Later reads need a later index. Returns false if there is no room for a list: it needs a new
     /// request, too.
-    pub(crate) fn settle_asked(
+    pub(crate) fn answer_reads(
         &mut self,
         queue: &Queue,
         context: &ReadContext<'_>,
@@ -131,7 +131,10 @@ impl Pipeline {
                 self.reads_asked = 0;
                 return false;
             }
-            assert!(self.settle_first(queue, context), "reads that wait for an index are in front");
+            assert!(
+                self.answer_first_read(queue, context),
+                "reads that wait for an index are in front"
+            );
         }
         true
     }
@@ -139,22 +142,24 @@ impl Pipeline {
     /// Looks at the state for the op at the front, for which request `ask` has fetched the read index. Answers a
     /// poll that finds nothing, and a command without the right for it. Returns the ops to send: else that one,
     /// and those after it.
-    pub(crate) fn settle_look(
+    pub(crate) fn answer_or_send_op(
         &mut self,
         queue: &Queue,
         context: &ReadContext<'_>,
         ask: Ask,
     ) -> Vec<Op> {
         let Some(Pending::Op(op)) = self.pending.front_mut() else { return Vec::new() };
-        if op.stage != Stage::Looks || ask != self.ask || self.has_ended {
+        if op.stage != Stage::AwaitsReadIndex || ask != self.ask || self.has_ended {
             return Vec::new();
         }
         self.reads_asked = 0;
         let tubes = self.early.tubes.clone();
         let context = &ReadContext { tubes: tubes.as_deref(), ..*context };
         let action = op.action.as_mut().expect("the action of an unsent op is kept");
-        let mut reply = match (op.need.take(), &mut self.clearance) {
-            (Some(need), Some(clearance)) => clearance.judge_op(&need, action, queue, context),
+        let mut reply = match (op.need.take(), &mut self.authorizer) {
+            (Some(need), Some(authorizer)) => {
+                authorizer.authorize_op(&need, action, queue, context)
+            }
             _ => None,
         };
         if reply.is_none() && self.early.is_allowed && is_poll(action) {
@@ -171,10 +176,11 @@ impl Pipeline {
 
     /// Applies the result of a look to the ops behind it, so that they can share one log entry.
     fn clear_needs(&mut self) {
-        let Some(clearance) = &mut self.clearance else { return };
+        let Some(authorizer) = &mut self.authorizer else { return };
         for pending in &mut self.pending {
             if let Pending::Op(op) = pending
-                && clearance.follow(op.action.as_ref().expect("the action of an unsent op is kept"))
+                && authorizer
+                    .follow(op.action.as_ref().expect("the action of an unsent op is kept"))
             {
                 op.need = None;
             }
@@ -195,13 +201,13 @@ impl Pipeline {
 
     /// Answers the first command if it is a read, and those after it whose replies are known. Returns false if
     /// the first is no read.
-    fn settle_first(&mut self, queue: &Queue, context: &ReadContext<'_>) -> bool {
+    fn answer_first_read(&mut self, queue: &Queue, context: &ReadContext<'_>) -> bool {
         let Some(Pending::Read { number, command }) = self.pending.front() else { return false };
         let tubes = self.early.tubes.clone();
         let context = &ReadContext { tubes: tubes.as_deref(), ..*context };
-        let clearance = self.clearance();
-        let refused = clearance.and_then(|it| it.judge_read(command, queue, context));
-        let sees = |tube: &TubeName| self.clearance.as_ref().is_none_or(|it| it.sees(tube));
+        let authorizer = self.authorizer();
+        let refused = authorizer.and_then(|it| it.authorize_read(command, queue, context));
+        let sees = |tube: &TubeName| self.authorizer.as_ref().is_none_or(|it| it.sees(tube));
         let reply = refused.unwrap_or_else(|| reads::answer(command, queue, context, &sees));
         let number = *number;
         let begun = self.take_back_beginning();
@@ -209,7 +215,7 @@ impl Pipeline {
         self.output.advance(begun);
         self.pop_front();
         self.reads_asked = self.reads_asked.saturating_sub(1);
-        self.settle_answers(context.local);
+        self.answer_known(context.local);
         true
     }
 

@@ -10,7 +10,7 @@ use bytes::{Bytes, BytesMut};
 use super::sequence::{PutOff, Sequence};
 use crate::connection::dispatch::{self, Dispatched};
 use crate::connection::pipeline::Pipeline;
-use crate::context::{Hub, SLOWDOWN};
+use crate::context::{SLOWDOWN, ServerContext};
 use beanpole_queue::{ConnectionNumber, Numbered, TokenHash};
 
 /// The most commands that a client may send before it knows whether there is a session.
@@ -160,9 +160,9 @@ impl Early {
 
 impl Attached {
     /// Notes that the client will send no more commands. A waiting `reserve` is answered without a job.
-    pub(super) fn stop(&mut self, hub: &Hub) {
+    pub(super) fn stop(&mut self, server: &ServerContext) {
         if let Some(op) = self.pipeline.half_close() {
-            hub.submit(op);
+            server.submit(op);
         }
     }
 
@@ -176,7 +176,7 @@ impl Attached {
     /// has to repeat it. Returns `Err` if sessions do not have this command.
     pub(super) fn accept(
         &mut self,
-        hub: &Hub,
+        server: &ServerContext,
         numbered: Numbered,
         (key, request): (Option<PutKey>, Request),
     ) -> Result<Option<Duration>, ()> {
@@ -184,9 +184,9 @@ impl Attached {
             self.pipeline.set_key(key);
         }
         let before = self.begin(numbered);
-        let waited = before.map_or(Duration::ZERO, |it| hub.uptime().saturating_sub(it.since));
-        let dispatched = dispatch::dispatch(hub, &mut self.pipeline, request, waited);
-        let put_off = || before.unwrap_or_else(|| PutOff::new(numbered.number, hub.uptime()));
+        let waited = before.map_or(Duration::ZERO, |it| server.uptime().saturating_sub(it.since));
+        let dispatched = dispatch::dispatch(server, &mut self.pipeline, request, waited);
+        let put_off = || before.unwrap_or_else(|| PutOff::new(numbered.number, server.uptime()));
         match dispatched {
             Dispatched::Accepted => Ok(None),
             Dispatched::TooEarly(_) => {
@@ -195,9 +195,9 @@ impl Attached {
             }
             Dispatched::WaitsForMemory(_) => {
                 let put_off = put_off();
-                let wait = hub.admission().wait_on(hub.uptime(), put_off.wait);
+                let wait = server.admission().wait_on(server.uptime(), put_off.wait);
                 if wait.is_none() {
-                    dispatch::refuse_put(hub, &mut self.pipeline, Reply::OutOfMemory);
+                    dispatch::refuse_put(server, &mut self.pipeline, Reply::OutOfMemory);
                     return Ok(None);
                 }
                 self.sequence.put_off(PutOff { wait, ..put_off });

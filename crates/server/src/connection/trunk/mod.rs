@@ -21,7 +21,7 @@ use tokio::io::Interest;
 
 use super::buffer::give_up_empty;
 use super::{Connection, End, INPUT_BYTES_KEPT_MAX, SHORT_READ_BYTES_MAX};
-use crate::context::{Client, Hub, ReadContext, TRUNK_OUTPUT_BYTES_MAX};
+use crate::context::{Client, ReadContext, ServerContext, TRUNK_OUTPUT_BYTES_MAX};
 use beanpole_queue::{ConnectionNumber, Outcome, Queue};
 use beanpole_raft::Ask;
 use silence::Silence;
@@ -52,7 +52,7 @@ pub(super) struct Trunk {
 impl Trunk {
     /// Makes a new connection a trunk.
     pub(super) fn new(transport: Arc<Connection>) -> Self {
-        let state = Mutex::new(TrunkState::new(Arc::clone(transport.hub()), &transport));
+        let state = Mutex::new(TrunkState::new(Arc::clone(transport.server()), &transport));
         Self { transport, state }
     }
 
@@ -69,8 +69,8 @@ impl Trunk {
         !std::mem::replace(&mut state.touched, true)
     }
 
-    fn hub(&self) -> &Hub {
-        self.transport.hub()
+    fn server(&self) -> &ServerContext {
+        self.transport.server()
     }
 
     /// Serves the channels until the client leaves, or until the server stops and all commands are answered.
@@ -82,8 +82,8 @@ impl Trunk {
     }
 
     async fn serve_channels(self: &Arc<Self>, buffer: &mut BytesMut) -> End {
-        let hub = self.hub();
-        let payload_bytes_max = hub.job_size_max() as usize + LINE_BYTES_MAX;
+        let server = self.server();
+        let payload_bytes_max = server.job_size_max() as usize + LINE_BYTES_MAX;
         let mut decoder = ClientFrameDecoder::new(payload_bytes_max);
         let mut silence = Silence::new();
         loop {
@@ -97,7 +97,7 @@ impl Trunk {
             if let Err(breach) = self.keep_small(&mut decoder, buffer) {
                 return self.log_breach(&breach);
             }
-            let may_answer = hub.may_answer();
+            let may_answer = server.may_answer();
             let (is_idle, is_full, writes) = {
                 let mut state = self.state.lock();
                 if may_answer {
@@ -108,17 +108,17 @@ impl Trunk {
                 let is_full = state.output_bytes() >= TRUNK_OUTPUT_BYTES_MAX;
                 // The thread that applies the log sends replies itself. It wakes this task only if that has
                 // more to do.
-                state.asleep = !may_answer || is_full || hub.is_stopping();
+                state.asleep = !may_answer || is_full || server.is_stopping();
                 let is_idle = state.is_idle() && !self.transport.has_unsent();
                 (is_idle, is_full, may_answer && state.output_bytes() > 0)
             };
-            if hub.is_stopping() && is_idle {
+            if server.is_stopping() && is_idle {
                 return End::Stopped;
             }
-            if may_have_more && !is_full && !hub.is_stopping() {
+            if may_have_more && !is_full && !server.is_stopping() {
                 continue;
             }
-            let reads = !is_full && !hub.is_stopping();
+            let reads = !is_full && !server.is_stopping();
             match self.wait(buffer, &mut silence, reads, writes).await {
                 Ok(Event::Ready | Event::Woken) => {}
                 Ok(Event::Tick) if self.is_silence_excused() => silence.end(),
@@ -135,7 +135,7 @@ impl Trunk {
     fn is_silence_excused(&self) -> bool {
         let mut state = self.state.lock();
         let has_sent = std::mem::take(&mut state.has_sent);
-        !self.hub().may_answer() || has_sent && state.output_bytes() >= TRUNK_OUTPUT_BYTES_MAX
+        !self.server().may_answer() || has_sent && state.output_bytes() >= TRUNK_OUTPUT_BYTES_MAX
     }
 
     /// Accepts the frames that have arrived. Returns true if it stopped because of too much unsent output: then
@@ -145,10 +145,10 @@ impl Trunk {
         decoder: &mut ClientFrameDecoder,
         buffer: &mut BytesMut,
     ) -> Result<bool, Breach> {
-        let hub = self.hub();
+        let server = self.server();
         let trunk = Arc::clone(self) as Arc<dyn Client>;
         let mut state = self.state.lock();
-        while !hub.is_stopping() {
+        while !server.is_stopping() {
             if state.output_bytes() >= TRUNK_OUTPUT_BYTES_MAX {
                 return Ok(true);
             }
@@ -166,7 +166,7 @@ impl Trunk {
     ) -> Result<(), Breach> {
         let is_large = decoder.held_bytes() + buffer.len() > SHORT_READ_BYTES_MAX;
         if is_large
-            && self.hub().clients.is_short()
+            && self.server().clients.is_short()
             && let Some(refused) = decoder.refuse_payload(buffer)
         {
             self.state.lock().refuse(refused)?;
@@ -223,14 +223,14 @@ impl Trunk {
     /// Whether there is room for one more reply. Closes a trunk whose client does not read its replies. That
     /// loses nothing: its sessions keep their jobs, and can be resumed at another member.
     fn has_room(&self, state: &mut TrunkState) -> bool {
-        let hub = self.hub();
+        let server = self.server();
         if self.transport.is_broken() {
             return false;
         }
-        if state.output_bytes() >= TRUNK_OUTPUT_BYTES_MAX && hub.may_answer() {
+        if state.output_bytes() >= TRUNK_OUTPUT_BYTES_MAX && server.may_answer() {
             state.send(&self.transport);
         }
-        if state.output_bytes() <= hub.clients.trunk_output_bytes_max() {
+        if state.output_bytes() <= server.clients.trunk_output_bytes_max() {
             return true;
         }
         tracing::debug!(
@@ -258,7 +258,7 @@ impl Client for Trunk {
     fn before_op(&self, queue: &Queue, context: &ReadContext<'_>) {
         let mut state = self.state.lock();
         if self.has_room(&mut state) {
-            state.settle(queue, context);
+            state.before_op(queue, context);
         }
     }
 
@@ -272,7 +272,7 @@ impl Client for Trunk {
 
     fn answer_reads(&self, queue: &Queue, context: &ReadContext<'_>, ask: Ask) -> bool {
         self.handle(|state| {
-            state.settle_asked(queue, context, ask);
+            state.answer_reads(queue, context, ask);
             Ok(())
         })
     }

@@ -16,11 +16,13 @@ use super::channel::{
 };
 use super::sequence::{PutOff, Sequence};
 use crate::connection::Connection;
-use crate::connection::authorizer::Clearance;
+use crate::connection::authorizer::Authorizer;
 use crate::connection::buffer::give_up_empty;
 use crate::connection::dispatch;
 use crate::connection::pipeline::Pipeline;
-use crate::context::{CHANNEL_BYTES, Client, Hub, ListPass, ReadContext, TRUNK_OUTPUT_BYTES_MAX};
+use crate::context::{
+    CHANNEL_BYTES, Client, ListPass, ReadContext, ServerContext, TRUNK_OUTPUT_BYTES_MAX,
+};
 use beanpole_metrics::Cause;
 use beanpole_queue::{
     Action, Attachment, ConnectionNumber, EarlyAction, KeptOutcome, Numbered, Op, Outcome, Queue,
@@ -59,7 +61,7 @@ pub(super) enum Breach {
 
 /// What a trunk's task shares with the thread that applies the log.
 pub(super) struct TrunkState {
-    hub: Arc<Hub>,
+    server: Arc<ServerContext>,
     channels: BTreeMap<ConnectionNumber, Channel>,
     /// How many replies with bodies may come for all channels.
     bodies: usize,
@@ -79,18 +81,19 @@ pub(super) struct TrunkState {
     /// Input that is not decoded yet, bytes.
     pub(super) input_bytes: usize,
     /// What the client may do; `None`: everything.
-    clearance: Option<Clearance>,
+    authorizer: Option<Authorizer>,
     /// The client accepts early replies.
     allows_early: bool,
 }
 
 impl TrunkState {
     /// Without channels. Their sessions have the rights of the connection.
-    pub(super) fn new(hub: Arc<Hub>, transport: &Connection) -> Self {
+    pub(super) fn new(server: Arc<ServerContext>, transport: &Connection) -> Self {
         let mut output = BytesMut::new();
-        Reply::Trunk { member: hub.member(), job_size_max: hub.job_size_max() }.encode(&mut output);
+        Reply::Trunk { member: server.member(), job_size_max: server.job_size_max() }
+            .encode(&mut output);
         Self {
-            hub,
+            server,
             channels: BTreeMap::new(),
             bodies: 0,
             numbers: BTreeMap::new(),
@@ -102,8 +105,8 @@ impl TrunkState {
             counted_bytes: 0,
             input_bytes: 0,
             allows_early: transport.with_state(|state| state.pipeline.may_answer_early()),
-            clearance: transport
-                .with_state(|state| state.pipeline.clearance().map(Clearance::for_another)),
+            authorizer: transport
+                .with_state(|state| state.pipeline.authorizer().map(Authorizer::for_another)),
         }
     }
 
@@ -130,7 +133,7 @@ impl TrunkState {
     /// Updates how much the trunk counts in the memory for connections, without its channels.
     pub(super) fn count(&mut self) {
         let bytes = (self.output.capacity() + self.input_bytes) as u64;
-        self.hub.clients.count(&mut self.counted_bytes, bytes);
+        self.server.clients.count(&mut self.counted_bytes, bytes);
     }
 
     /// Accepts one frame.
@@ -160,7 +163,7 @@ impl TrunkState {
             }
             ClientFrame::Ping(number) => {
                 // Without an answer, the client moves its sessions to another member.
-                if self.hub.keeps_up() {
+                if self.server.keeps_up() {
                     self.push(&MemberFrame::Pong(number));
                 }
                 Ok(())
@@ -177,8 +180,8 @@ impl TrunkState {
         if self.numbers.contains_key(&channel) {
             return Err(Breach::InUse(channel.0));
         }
-        if self.channels.len() >= CHANNELS_MAX || !self.hub.clients.has_room_for_channel() {
-            self.hub.local().refusals.report(Cause::Connections, None, None);
+        if self.channels.len() >= CHANNELS_MAX || !self.server.clients.has_room_for_channel() {
+            self.server.local().refusals.report(Cause::Connections, None, None);
             self.push(&MemberFrame::Refused { channel });
             return Ok(());
         }
@@ -189,26 +192,26 @@ impl TrunkState {
             self.push(&self.forbidden(channel));
             return Ok(());
         }
-        let number = self.hub.clients.add_channel(trunk);
+        let number = self.server.clients.add_channel(trunk);
         self.numbers.insert(channel, number);
         let mut begun = Channel::new(number, channel, token, opens);
-        self.hub.clients.count(&mut begun.counted_bytes, CHANNEL_BYTES);
+        self.server.clients.count(&mut begun.counted_bytes, CHANNEL_BYTES);
         self.channels.insert(number, begun);
-        let early = self.hub.if_early(|queue| {
+        let early = self.server.if_early(|queue| {
             (opens && self.allows_early && !queue.has_leased_session(&token))
                 .then_some(Action::Early(EarlyAction::Open { token, lease_millis }))
         });
-        self.hub.submit(Op::plain(number, Turn(0), early.unwrap_or(attach)));
+        self.server.submit(Op::plain(number, Turn(0), early.unwrap_or(attach)));
         Ok(())
     }
 
-    /// Attaching such a session would reserve a job for it. [`Self::settle`] keeps that job from the client,
+    /// Attaching such a session would reserve a job for it. [`Self::before_op`] keeps that job from the client,
     /// but Laravel would count the reservation as a failed attempt.
     fn waits_on_forbidden_tube(&self, token: &TokenHash) -> bool {
-        let Some(clearance) = &self.clearance else { return false };
-        let may_resume = self.hub.glance(|queue| {
+        let Some(authorizer) = &self.authorizer else { return false };
+        let may_resume = self.server.try_read_local(|queue| {
             let scope = queue.session_scope(token).filter(|scope| scope.is_waiting)?;
-            Some(clearance.may_resume(&scope, self.hub.local()))
+            Some(authorizer.may_resume(&scope, self.server.local()))
         });
         may_resume == Some(false)
     }
@@ -227,10 +230,10 @@ impl TrunkState {
     }
 
     fn stop(&mut self, channel: ChannelNumber) {
-        let hub = Arc::clone(&self.hub);
+        let server = Arc::clone(&self.server);
         match self.find(channel).map(|found| &mut found.stage) {
             Some(Stage::Attaching(early)) => early.has_stopped = true,
-            Some(Stage::Attached(attached)) => attached.stop(&hub),
+            Some(Stage::Attached(attached)) => attached.stop(&server),
             Some(Stage::Closing { .. }) | None => {}
         }
     }
@@ -238,29 +241,29 @@ impl TrunkState {
     /// Ends a session. The channel counts until the end is in the log, so that a client that opens and closes
     /// channels without a pause reaches the limit, and does not fill the log.
     fn close(&mut self, channel: ChannelNumber) {
-        let hub = Arc::clone(&self.hub);
+        let server = Arc::clone(&self.server);
         let Some(found) = self.find(channel) else {
             return self.push(&MemberFrame::Closed { channel });
         };
         match &mut found.stage {
             Stage::Attaching(early) => early.closes = true,
             Stage::Attached(attached) => {
-                attached.pipeline.forget_refused(hub.local());
+                attached.pipeline.forget_refused(server.local());
                 // Without a `stop` before, a relay ends the session, and not its client.
                 let by_client = attached.pipeline.is_half_closed();
-                let end = dispatch::end_of(&hub, &attached.pipeline, by_client);
+                let end = dispatch::end_of(&server, &attached.pipeline, by_client);
                 found.stage = Stage::Closing { is_early: end.is_early() };
                 let number = found.number;
                 self.await_bodies(number, 0);
                 self.channel_changed(number);
-                hub.submit(Op::plain(number, Turn(0), end));
+                server.submit(Op::plain(number, Turn(0), end));
             }
             Stage::Closing { .. } => {}
         }
     }
 
     fn accept_command(&mut self, channel: ChannelNumber, raw: RawCommand) -> Result<(), Breach> {
-        let is_short = self.hub.clients.is_short();
+        let is_short = self.server.clients.is_short();
         // The channel may have ended before the command arrived.
         let Some(found) = self.find(channel) else { return Ok(()) };
         let number = found.number;
@@ -279,7 +282,7 @@ impl TrunkState {
     /// is so long.
     pub(super) fn refuse(&mut self, refused: RefusedDo) -> Result<(), Breach> {
         let RefusedDo { channel, number: place, answered } = refused;
-        let hub = Arc::clone(&self.hub);
+        let server = Arc::clone(&self.server);
         let Some(found) = self.find(channel) else { return Ok(()) };
         let number = found.number;
         match &mut found.stage {
@@ -291,8 +294,8 @@ impl TrunkState {
                     self.put_off(number, place, ROOM_PAUSE);
                 } else {
                     attached.begin(Numbered { number: place, answered });
-                    hub.admission().refuse_for_connections(hub.uptime());
-                    dispatch::refuse_put(&hub, &mut attached.pipeline, Reply::OutOfMemory);
+                    server.admission().refuse_for_connections(server.uptime());
+                    dispatch::refuse_put(&server, &mut attached.pipeline, Reply::OutOfMemory);
                 }
             }
             Stage::Closing { .. } => {}
@@ -304,7 +307,7 @@ impl TrunkState {
     /// Accepts a command of a channel that has its session, or puts it off.
     fn command(&mut self, number: ConnectionNumber, raw: RawCommand) -> Result<(), Breach> {
         let has_room_for_body = self.has_room_for_body();
-        let hub = &self.hub;
+        let server = &self.server;
         let found = self.channels.get_mut(&number).expect("the caller has found the channel");
         let channel = found.channel;
         let attached = found.attached().expect("the caller has found its session");
@@ -314,16 +317,16 @@ impl TrunkState {
             return Ok(());
         }
         let breach = || Breach::Payload { channel: channel.0, number: place };
-        let (key, request) = request_of(payload, hub.job_size_max()).ok_or_else(breach)?;
+        let (key, request) = request_of(payload, server.job_size_max()).ok_or_else(breach)?;
         if !matches!(request, Request::Command(Command::Peek(_))) {
             check_number(channel, place, &attached.sequence)?;
         }
-        let is_short = hub.clients.is_short() && !attached.pipeline.is_idle();
+        let is_short = server.clients.is_short() && !attached.pipeline.is_idle();
         let has_room = !is_short
             && !attached.pipeline.is_full(false)
             && (has_room_for_body || !asks_for_body(&request));
         let pause = match has_room {
-            true => attached.accept(hub, numbered, (key, request)).map_err(|()| breach())?,
+            true => attached.accept(server, numbered, (key, request)).map_err(|()| breach())?,
             false => Some(ROOM_PAUSE),
         };
         if let Some(pause) = pause {
@@ -346,14 +349,14 @@ impl TrunkState {
                 // A session with unreported outcomes must last for its lease, in case this answer is lost.
                 let stays = self.allows_early && !session.kept.is_empty();
                 let end = if stays { Action::Detach } else { Action::Close };
-                self.hub.submit(Op::plain(number, Turn(0), end));
+                self.server.submit(Op::plain(number, Turn(0), end));
                 self.forbidden(channel)
             }
             (Stage::Attaching(_), Outcome::Attached(attachment)) => {
                 return self.attached(number, Some(*attachment));
             }
             (Stage::Attaching(_), Outcome::Reply(Reply::OutOfMemory)) => {
-                self.hub.local().refusals.report(Cause::SessionsLimit, None, None);
+                self.server.local().refusals.report(Cause::SessionsLimit, None, None);
                 MemberFrame::Refused { channel }
             }
             (_, Outcome::Detached) => MemberFrame::Moved { channel },
@@ -362,8 +365,8 @@ impl TrunkState {
             // The client expects no replies for a session that it has closed.
             (Stage::Closing { .. }, _) => return Ok(()),
             (Stage::Attached(attached), outcome) => {
-                let ops = attached.pipeline.outcome(outcome, self.hub.local());
-                ops.into_iter().for_each(|op| self.hub.submit(op));
+                let ops = attached.pipeline.outcome(outcome, self.server.local());
+                ops.into_iter().for_each(|op| self.server.submit(op));
                 self.channel_changed(number);
                 return Ok(());
             }
@@ -380,8 +383,8 @@ impl TrunkState {
         match &mut found.stage {
             Stage::Attaching(_) => return self.attached(number, None),
             Stage::Attached(attached) => {
-                let ops = attached.pipeline.sequenced(self.hub.local());
-                ops.into_iter().for_each(|op| self.hub.submit(op));
+                let ops = attached.pipeline.sequenced(self.server.local());
+                ops.into_iter().for_each(|op| self.server.submit(op));
                 self.channel_changed(number);
             }
             Stage::Closing { is_early: true } => {
@@ -403,9 +406,9 @@ impl TrunkState {
         let channel = found.channel;
         let is_early = attachment.is_none();
         let Attachment { is_resumed, turn, last, waiting, kept } = attachment.unwrap_or_default();
-        let clearance = self.clearance.as_ref().map(Clearance::for_another);
+        let authorizer = self.authorizer.as_ref().map(Authorizer::for_another);
         let mut pipeline = Pipeline::of_channel(number, channel, turn, waiting, self.allows_early)
-            .with_clearance(clearance);
+            .with_authorizer(authorizer);
         if is_early {
             pipeline.opened_early();
         }
@@ -432,8 +435,8 @@ impl TrunkState {
             return Ok(());
         }
         let Some(commands) = commands else {
-            self.hub.local().refusals.report(Cause::Connections, None, None);
-            self.hub.submit(Op::plain(number, Turn(0), Action::Close));
+            self.server.local().refusals.report(Cause::Connections, None, None);
+            self.server.submit(Op::plain(number, Turn(0), Action::Close));
             self.forget(number);
             self.push(&MemberFrame::Refused { channel });
             return Ok(());
@@ -444,16 +447,16 @@ impl TrunkState {
 
     /// An op of a channel is about to be applied: authorizes the session that it attaches, or answers the reads
     /// before it.
-    pub(super) fn settle(&mut self, queue: &Queue, context: &ReadContext<'_>) {
+    pub(super) fn before_op(&mut self, queue: &Queue, context: &ReadContext<'_>) {
         let number = context.session.connection;
-        match (self.channels.get_mut(&number).map(|it| &mut it.stage), &self.clearance) {
-            (Some(Stage::Attaching(early)), Some(clearance)) => {
+        match (self.channels.get_mut(&number).map(|it| &mut it.stage), &self.authorizer) {
+            (Some(Stage::Attaching(early)), Some(authorizer)) => {
                 let scope = queue.session_scope(&early.token);
                 early.is_forbidden =
-                    scope.is_some_and(|scope| !clearance.may_resume(&scope, context.local));
+                    scope.is_some_and(|scope| !authorizer.may_resume(&scope, context.local));
             }
             (Some(Stage::Attached(attached)), _) => {
-                attached.pipeline.settle(queue, context);
+                attached.pipeline.answer_before_op(queue, context);
                 self.collect(number);
             }
             _ => {}
@@ -462,16 +465,16 @@ impl TrunkState {
 
     /// Answers the reads of a channel for which `ask` has fetched the read index, and requests one for later
     /// reads.
-    pub(super) fn settle_asked(&mut self, queue: &Queue, context: &ReadContext<'_>, ask: Ask) {
+    pub(super) fn answer_reads(&mut self, queue: &Queue, context: &ReadContext<'_>, ask: Ask) {
         let number = context.session.connection;
         let Some(attached) = self.channels.get_mut(&number).and_then(Channel::attached) else {
             return;
         };
-        let ops = attached.pipeline.settle_look(queue, context, ask);
-        ops.into_iter().for_each(|op| self.hub.submit(op));
-        if !attached.pipeline.settle_asked(queue, context, ask) {
+        let ops = attached.pipeline.answer_or_send_op(queue, context, ask);
+        ops.into_iter().for_each(|op| self.server.submit(op));
+        if !attached.pipeline.answer_reads(queue, context, ask) {
             let place = attached.pipeline.give_up_list();
-            attached.sequence.put_off(PutOff::new(place, self.hub.uptime()));
+            attached.sequence.put_off(PutOff::new(place, self.server.uptime()));
             self.put_off(number, place, ROOM_PAUSE);
         }
         self.channel_changed(number);
@@ -482,7 +485,7 @@ impl TrunkState {
     pub(super) fn leave(&mut self) {
         let numbers: Vec<ConnectionNumber> = self.channels.keys().copied().collect();
         for number in numbers {
-            self.hub.submit(Op::plain(number, Turn(0), Action::Detach));
+            self.server.submit(Op::plain(number, Turn(0), Action::Detach));
             self.forget(number);
         }
         // A late outcome may still call `count`, which must find no memory then.
@@ -495,10 +498,10 @@ impl TrunkState {
     fn channel_changed(&mut self, number: ConnectionNumber) {
         self.collect(number);
         let Some(found) = self.channels.get_mut(&number) else { return };
-        let bytes = CHANNEL_BYTES + found.held_bytes(u64::from(self.hub.job_size_max()));
-        self.hub.clients.count(&mut found.counted_bytes, bytes);
+        let bytes = CHANNEL_BYTES + found.held_bytes(u64::from(self.server.job_size_max()));
+        self.server.clients.count(&mut found.counted_bytes, bytes);
         if let Some(ask) = found.attached().and_then(|it| it.pipeline.ask_reads()) {
-            self.hub.want_read(number, ask);
+            self.server.want_read(number, ask);
         }
     }
 
@@ -518,7 +521,7 @@ impl TrunkState {
         let Some(found) = self.channels.get_mut(&number) else { return };
         let before = std::mem::replace(&mut found.bodies, bodies);
         self.bodies = self.bodies + bodies - before;
-        self.hub.clients.await_bodies(before, bodies);
+        self.server.clients.await_bodies(before, bodies);
     }
 
     /// Removes a channel.
@@ -527,16 +530,16 @@ impl TrunkState {
         let Some(mut found) = self.channels.remove(&number) else { return };
         self.numbers.remove(&found.channel);
         if let Some(attached) = found.attached() {
-            attached.pipeline.forget_refused(self.hub.local());
+            attached.pipeline.forget_refused(self.server.local());
         }
-        self.hub.clients.count(&mut found.counted_bytes, 0);
-        self.hub.clients.remove_channel(number);
+        self.server.clients.count(&mut found.counted_bytes, 0);
+        self.server.clients.remove_channel(number);
     }
 
     /// Whether a command may be accepted whose reply has a body. One such command is always possible.
     fn has_room_for_body(&self) -> bool {
         let has_room = self.output.len() < TRUNK_OUTPUT_BYTES_MAX;
-        has_room && (self.bodies == 0 || self.hub.clients.has_room_for_body())
+        has_room && (self.bodies == 0 || self.server.clients.has_room_for_body())
     }
 
     /// Puts off a command, and asks the client to repeat it after `pause`.
@@ -544,7 +547,7 @@ impl TrunkState {
         let Some(found) = self.channels.get_mut(&number) else { return };
         let channel = found.channel;
         let Some(attached) = found.attached() else { return };
-        attached.sequence.put_off_again(place, self.hub.uptime());
+        attached.sequence.put_off_again(place, self.server.uptime());
         let millis = u32::try_from(pause.as_millis()).unwrap_or(u32::MAX);
         self.push(&MemberFrame::Later { channel, number: place, millis });
     }

@@ -103,7 +103,7 @@ impl Remote {
             Some(Standing::Token { is_admin: true, .. }) => &self.administrators,
             Some(_) => &self.others,
             None => {
-                operator.hub.local().refusals.count(Cause::Authentication, None);
+                operator.server.local().refusals.count(Cause::Authentication, None);
                 if let Some(suppressed) = self.log.due() {
                     tracing::warn!(
                         address,
