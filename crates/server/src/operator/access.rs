@@ -92,7 +92,7 @@ impl Operator {
 
     /// The name of the entry that the leader has changed, or its refusal.
     async fn at_leader(&self, request: &AccessRequest) -> Result<Result<String, Reply>, Refusal> {
-        self.member.require_members(Level(3)).await?;
+        self.member.require_members(Level::CREDENTIALS).await?;
         match self.member.ask_leader(&Request::Access(request.clone()), true).await? {
             Reply::Done { text } => {
                 // The caller may use the result at this member at once.
@@ -135,7 +135,7 @@ impl Operator {
             }
             (false, None) => return Ok(Reply::refused("this join token is not for a member")),
         }
-        self.member.require_members(Level(3)).await?;
+        self.member.require_members(Level::CREDENTIALS).await?;
         let book = self.current_credentials().await;
         decide(&book, request, self.wall_seconds()).map_err(Refusal::Request)?;
         let name = match self.at_leader(request).await {

@@ -59,10 +59,11 @@ impl Operator {
             // A leader of 0.2.0 would ignore the condition, and no precondition checks it.
             return Err(Refusal::Request("only a retry can select failed jobs".to_owned()));
         }
-        self.member.require_members(if is_retry { Level(3) } else { Level(2) }).await?;
+        let level = if is_retry { Level::FAILURE_RECORDS } else { Level::OPERATOR_CHANGES };
+        self.member.require_members(level).await?;
         if let Request::ChangeJobs(step) = &mut request
             && step.after.is_none()
-            && self.member.level() >= Level(3)
+            && self.member.level() >= Level::PRECONDITIONS
         {
             let start = start_request(step);
             match self.member.ask_leader(&start, is_repeatable(&start)).await? {
@@ -151,7 +152,7 @@ impl Operator {
         let (mut names, mut changed) = (Vec::new(), 0);
         self.member.require_applied().await?;
         self.each_tube_named(&pattern, None, usize::MAX, |tube| names.push(tube.name)).await;
-        if names.is_empty() && self.member.level() >= Level(3) {
+        if names.is_empty() && self.member.level() >= Level::OPERATOR_PAUSES {
             names.extend(pattern.name());
         }
         for tubes in names.chunks(STEP_MAX) {
