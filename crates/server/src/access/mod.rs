@@ -1,7 +1,7 @@
-//! Who may do what: names with tokens, and their rights by patterns of tubes.
+//! Tokens, and the permissions that they grant on patterns of tubes.
 //!
-//! [`Names`] is the file that says it, and [`Access`] what a connection has of it. The server decides with
-//! that in `authorizer`.
+//! [`Names`] is the file that defines them, and [`Access`] holds those of one client. Connections enforce them in
+//! `authorizer`.
 
 mod names;
 mod rights;

@@ -1,8 +1,8 @@
-//! Decides what a client may do, before its command becomes an op or is answered.
+//! Checks a client's permissions before its command becomes an op or is answered.
 //!
-//! Most commands are judged by what the connection knows. For the others the state is asked: which tube a job
-//! is in, or which tubes the session uses and watches. Only the session changes its own tubes, so those answers
-//! can be cached. A job can move at any time, so its op carries the permitted tubes to where it is applied.
+//! Most commands can be decided from what the connection knows. The others need the replicated state: the tube of a
+//! job, or the tubes that the session uses and watches. Only the session changes its own tubes, so those results can be
+//! cached. A job can move at any time, so its op carries the permitted tubes and is checked when it is applied.
 
 use std::fmt;
 use std::sync::Arc;
@@ -19,11 +19,11 @@ const ALL: &[Right] = &[Right::Put, Right::Work, Right::Look, Right::Manage];
 const PUT: &[Right] = &[Right::Put];
 const WORK: &[Right] = &[Right::Work];
 
-/// The most bytes of patterns in one op. The bounds on queued ops allow for one tube name each.
+/// The most bytes of patterns in one op. The memory bounds for queued ops assume one tube name per op.
 const SCOPE_BYTES_MAX: usize = TUBE_NAME_LENGTH_MAX;
 
-/// The permissions of a client, and what is known about its session after all accepted commands. The flags
-/// cannot become stale, because a connection ends when its client loses a permission.
+/// The permissions of a client, and what is known about its session after all accepted commands. The cached flags
+/// cannot become stale, because a connection is closed when its client loses a permission.
 #[derive(Debug)]
 pub(super) struct Authorizer {
     access: Arc<Access>,
@@ -33,7 +33,7 @@ pub(super) struct Authorizer {
     may_reserve: bool,
 }
 
-/// What a command needs: one of some rights for the tubes at a place.
+/// What a command requires: any one of `rights`, on the tubes that `place` selects.
 #[derive(Clone, Debug)]
 pub(super) struct Need {
     name: CommandName,
@@ -52,21 +52,21 @@ enum Place {
     Watched,
     /// The tube of a job.
     Job(u64),
-    /// The tube of a job that the session must have reserved, which needed the same permission.
+    /// The tube of a job that the session must hold. Reserving it already required the same permission.
     Reserved(u64),
 }
 
-/// What is decided.
+/// The result of authorizing a command without the replicated state.
 #[derive(Debug)]
 pub(super) enum Decision {
     Allowed,
     Refused(Reply),
-    /// The state has to be asked.
+    /// It depends on the replicated state.
     Open(Need),
 }
 
 impl Need {
-    /// The table of rights.
+    /// The permission table.
     fn of(command: &Command) -> Self {
         let (rights, place) = match command {
             Command::Put { .. } => (PUT, Place::Used),
@@ -81,7 +81,7 @@ impl Need {
             Command::Release { id, .. } | Command::Bury { id, .. } | Command::Touch(id) => {
                 (WORK, Place::Reserved(*id))
             }
-            // Workers look at the jobs that they have reserved.
+            // Workers inspect the jobs that they have reserved.
             Command::Peek(id) | Command::StatsJob(id) => {
                 (&[Right::Look, Right::Work][..], Place::Job(*id))
             }
@@ -106,7 +106,7 @@ impl Need {
         Self { name: command.name(), rights, place }
     }
 
-    /// The reply if the right is missing. It is the same whether there is such a job or tube, or not.
+    /// The reply if the permission is missing. It does not reveal whether the job or tube exists.
     fn refusal(&self) -> Reply {
         match (&self.place, self.name) {
             (Place::Job(_) | Place::Reserved(_), _)
@@ -140,12 +140,12 @@ impl Authorizer {
         self.access.name()
     }
 
-    /// The same rights for another session.
+    /// An authorizer with the same permissions, for another session.
     pub(super) fn for_another(&self) -> Self {
         Self::new(Arc::clone(&self.access))
     }
 
-    /// Judges a command by what the connection knows. `used` is the tube that it uses, if that is known.
+    /// Authorizes a command without the replicated state. `used` is the session's current tube, if that is known.
     pub(super) fn authorize(
         &mut self,
         command: &Command,
@@ -174,7 +174,7 @@ impl Authorizer {
         }
     }
 
-    /// Tracks the session's next op. Returns true if it is known to be permitted without a look at the state.
+    /// Updates the cached flags for the session's next op. Returns true if they show that the op is permitted.
     pub(super) fn follow(&mut self, action: &Action) -> bool {
         match action {
             Action::Put { .. } => return self.may_put,
@@ -199,7 +199,7 @@ impl Authorizer {
         Some(Action::Scoped { command, job, tubes }).filter(|it| it.level() <= queue.level())
     }
 
-    /// Judges the session's oldest pending op with the current state, and restricts it to the permitted tubes.
+    /// Authorizes the session's oldest pending op against the current state, and restricts it to the permitted tubes.
     /// Returns the reply if it is refused. The caller must then [`follow`](Self::follow) all later ops again.
     pub(super) fn authorize_op(
         &mut self,
@@ -231,7 +231,7 @@ impl Authorizer {
         refusal
     }
 
-    /// Judges a read.
+    /// Authorizes a read. Returns the reply if it is refused.
     pub(super) fn authorize_read(
         &self,
         command: &Command,
@@ -254,7 +254,7 @@ impl Authorizer {
         false
     }
 
-    /// Whether a list shows this tube.
+    /// Whether `list-tubes` may show this tube to the client.
     pub(super) fn sees(&self, tube: &TubeName) -> bool {
         self.access.allows(ALL, tube)
     }
@@ -265,7 +265,7 @@ impl Authorizer {
         watched.len() > 1 && forbidden.eq([&TubeName::default_tube()])
     }
 
-    /// Judges with the state. Returns the reply if the command is refused.
+    /// Authorizes against the state in `queue`. Returns the reply if the command is refused.
     fn authorize_in(&self, need: &Need, queue: &Queue, context: &ReadContext<'_>) -> Option<Reply> {
         let refuse = |tube: Option<&TubeName>| self.refuse(need, tube, context.local);
         let forbids = |tube: &TubeName| !self.access.allows(need.rights, tube);
@@ -277,7 +277,7 @@ impl Authorizer {
             Place::Tube(tube) => forbids(tube).then(|| refuse(None)),
             Place::Used => check(&context.used(queue)),
             Place::Watched => context.watched(queue).iter().find_map(check),
-            // An unknown job stays out of the log: somebody else may put it in the meantime.
+            // An op on an unknown job must not enter the log: a job with that id may be put before it is applied.
             Place::Job(id) => queue.tube_of_job(JobId(*id)).map_or(Some(Reply::NotFound), check),
         }
     }

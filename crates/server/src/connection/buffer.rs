@@ -7,8 +7,8 @@ pub(super) fn give_up_empty(buffer: &mut BytesMut, kept_bytes_max: usize) {
     if !buffer.is_empty() {
         return;
     }
-    // `capacity` does not count the room of bytes that were taken from the front. `try_reclaim` regains it if
-    // asked for more than `capacity`. It never allocates.
+    // `capacity` excludes the space of bytes that were consumed from the front. `try_reclaim` regains that space if
+    // asked for more than `capacity`, and never allocates.
     let _ = buffer.try_reclaim(buffer.capacity() + 1);
     if buffer.capacity() > kept_bytes_max {
         *buffer = BytesMut::new();

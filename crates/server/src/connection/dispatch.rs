@@ -1,4 +1,4 @@
-//! Passes on each request: as an op into the log, as a read, or with an answer at once.
+//! Routes each request: it becomes an op in the log, a read, or an immediate reply.
 
 use std::time::Duration;
 
@@ -11,13 +11,13 @@ use super::pipeline::{Identity, Pipeline};
 use crate::context::{PutVerdict, ServerContext};
 use beanpole_queue::{Action, Peer, PutKey};
 
-/// What became of a request.
+/// The result of dispatching a request.
 pub(super) enum Dispatched {
     /// It was accepted, and gets its reply through the pipeline.
     Accepted,
-    /// It is a put that has to wait for memory. The caller tries again when there is some.
+    /// A put that has to wait for memory. The caller retries when some is freed.
     WaitsForMemory(Request),
-    /// It is a put that has to wait for [`SLOWDOWN`](crate::context::SLOWDOWN). The caller then tries again.
+    /// A put that is throttled. The caller retries after [`SLOWDOWN`](crate::context::SLOWDOWN).
     TooEarly(Request),
     /// The client has sent `quit`.
     Quit,
@@ -67,20 +67,20 @@ pub(super) fn dispatch(
     }
 }
 
-/// Refuses a put that was read completely. Its connection counts as a producer nevertheless.
+/// Refuses a put that was read completely. Its connection still counts as a producer.
 pub(super) fn refuse_put(server: &ServerContext, pipeline: &mut Pipeline, reply: Reply) {
     pipeline.refused_put(reply, server.local());
 }
 
-/// The action that ends a session, on behalf of its client or of a server.
+/// The action that ends a session. `by_client` is false if the server ends it.
 pub(super) fn end_of(server: &ServerContext, pipeline: &Pipeline, by_client: bool) -> Action {
     let early =
         server.if_early(|queue| pipeline.early_end(queue, server.session(pipeline.connection())));
     early.unwrap_or_else(|| if by_client { server.end_by_client() } else { Action::Close })
 }
 
-/// The hashes by which the queue recognises a repeated put. With tokens, each client has keys of its own: another
-/// could use them up.
+/// The hashes by which the queue recognizes a repeated put. With tokens, idempotency keys are scoped by client name, so
+/// that one client cannot take the keys of another.
 fn hashes_of(key: &beanpole_protocol::PutKey, client: Option<&str>, body: &[u8]) -> PutKey {
     let whole: [u8; 32] = Sha256::digest(body).into();
     let body = whole.first_chunk().expect("a hash is longer than its part");
@@ -92,7 +92,7 @@ fn hashes_of(key: &beanpole_protocol::PutKey, client: Option<&str>, body: &[u8])
 struct Dispatcher<'a> {
     server: &'a ServerContext,
     pipeline: &'a mut Pipeline,
-    /// A right that the state has to confirm.
+    /// A permission that remains to be checked against the replicated state.
     need: Option<Need>,
 }
 
@@ -101,7 +101,7 @@ impl Dispatcher<'_> {
         let name = command.name();
         tracing::trace!(command = name.as_str());
         match Action::try_from(command) {
-            // As a member answers that does not know the command.
+            // The level is too low, so reply like an older member that does not know the command.
             Ok(action) if !self.server.admits(&action) => self.answer(Reply::UnknownCommand, None),
             Ok(action) => match self.pipeline.repeated(&action) {
                 Some(reply) => self.answer(reply, Some(name)),
@@ -140,7 +140,7 @@ impl Dispatcher<'_> {
         }
     }
 
-    /// Sends an op into the log. If it is a put, it was admitted before.
+    /// Submits the op of a command. A put has already been admitted.
     fn op(&mut self, name: CommandName, mut action: Action) {
         if let Action::Put { body, key, .. } = &mut action {
             let own = self.pipeline.take_key();
@@ -185,7 +185,7 @@ impl Dispatcher<'_> {
         }
     }
 
-    /// Prepares the op that says who the worker is, once all members can read it.
+    /// Prepares the op that identifies the worker, if the cluster's level allows it.
     fn identify(&mut self) {
         let Self { server, pipeline, .. } = self;
         if server.admits(&Action::Identify(Peer::default())) {
@@ -197,7 +197,7 @@ impl Dispatcher<'_> {
     }
 
     fn refuse(&mut self, refusal: Refusal) {
-        // This may have been the put that the key was for: the next put must not get it.
+        // The refused input may be the put that the key was for, and the next put must not inherit it.
         self.pipeline.take_key();
         self.server.local().refusals.report_input(refusal);
         match refusal {

@@ -1,8 +1,8 @@
-//! One client connection: bytes in, commands to the pipeline, replies out.
+//! Serves client connections: decodes commands, authorizes them, and writes the replies in order.
 //!
-//! Each connection has a task that reads and decodes, and stops reading while the client is faster than the
-//! queue, or does not read its replies. The thread that applies the log writes replies right after each batch
-//! ([`Client::flush`]); the task writes those that did not need the log.
+//! `serving` is the entry point. A [`Connection`]'s task passes each command through `dispatch` to its [`Pipeline`],
+//! and stops reading while the client outpaces the queue or does not read its replies. The apply path writes replies
+//! after each batch ([`Client::flush`]), and the task writes those that did not need the log.
 
 mod authorizer;
 mod buffer;
@@ -34,13 +34,13 @@ use beanpole_raft::{Ask, Scope};
 use beanpole_system::net::READ_BYTES_MAX;
 use beanpole_tls::Stream;
 
-/// The same when memory is short. An incomplete body that is longer is dropped then.
+/// Replaces [`READ_BYTES_MAX`] while memory is short. A longer incomplete body is dropped then.
 const SHORT_READ_BYTES_MAX: usize = 4 << 10;
 
 /// The most memory that an empty input buffer keeps, bytes.
 const INPUT_BYTES_KEPT_MAX: usize = 4 << 10;
 
-/// A connection, shared by its task and by the thread that applies the log.
+/// A connection, shared by its task and the apply path.
 struct Connection {
     number: ConnectionNumber,
     stream: Stream,
@@ -51,12 +51,12 @@ struct Connection {
     broken: OnceLock<End>,
 }
 
-/// How a connection was served.
+/// Why [`Connection::serve`] has returned.
 #[derive(Debug)]
 enum Served {
-    /// To its end.
+    /// The connection has ended.
     Ended(End),
-    /// Until the client made it a trunk. Contains the input after that command.
+    /// The client has made it a trunk. Contains the input after that command.
     BecomesTrunk(BytesMut),
 }
 
@@ -67,36 +67,36 @@ enum End {
     Left,
     /// The server stops, and all commands of the client are answered.
     Stopped,
-    /// This member has closed all connections of clients.
+    /// This member has closed all client connections.
     Cut,
-    /// Only for a trunk: nothing came from its client for too long.
+    /// A trunk's client has sent nothing for too long.
     Silent,
-    /// The socket has failed. The error was logged then.
+    /// The socket has failed, and the error has been logged.
     Broken,
 }
 
-/// What the mutex of a connection guards.
+/// The mutable state of a connection.
 #[derive(Debug)]
 struct ConnectionState {
     /// The commands that are not answered yet.
     pub pipeline: Pipeline,
     /// The queue has a session for this connection.
     pub opened: bool,
-    /// Its last op was refused because there is no room for its session.
+    /// Its last op was refused, because the session limit is reached.
     pub turned_down: bool,
     /// It is a trunk: its channels have sessions, and it has none itself.
     pub is_trunk: bool,
     /// It is in the list of connections to flush after this batch of the log.
     pub touched: bool,
-    /// The task does not wait for input, and has to be woken.
+    /// The task is not polling for input, so a flush has to wake it.
     asleep: bool,
-    /// A put that waits.
+    /// A put that waits for admission.
     parked: Option<Parked>,
     /// Input that is not decoded yet, bytes.
     input_bytes: usize,
-    /// The first command after the last reply, and when it was read, for metrics.
+    /// The oldest unanswered command and the time when it was read, for the latency metric.
     timed: Option<(CommandName, Duration)>,
-    /// How much this connection counts in the memory for connections, bytes.
+    /// Its current charge to the connection memory, bytes.
     counted_bytes: u64,
 }
 
@@ -105,7 +105,7 @@ struct ConnectionState {
 struct Parked {
     put: Request,
     wait: PutWait,
-    /// The put is tried again after this time, even if nothing wakes the task.
+    /// The put is retried after this time, even if nothing wakes the task.
     retry_after: Duration,
 }
 
@@ -114,7 +114,7 @@ struct Parked {
 enum Input {
     /// It is decoded.
     Open,
-    /// It is thrown away, because it came after `quit`.
+    /// It is discarded, because it came after `quit`.
     Ignored,
     /// It belongs to the trunk that this connection becomes.
     Trunk,
@@ -174,12 +174,12 @@ impl Connection {
         work(&mut self.state.lock())
     }
 
-    /// The server that the connection belongs to.
+    /// The context that all connections share.
     fn server(&self) -> &Arc<ServerContext> {
         &self.server
     }
 
-    /// Returns the number of a new read index request, if one is needed (see [`Pipeline::ask_reads`]).
+    /// Returns a new read index request, if one is needed (see [`Pipeline::ask_reads`]).
     fn ask_reads(&self, state: &mut ConnectionState) -> Option<(Ask, Scope)> {
         if self.wake.awaits_list() {
             return None;
@@ -187,7 +187,7 @@ impl Connection {
         state.pipeline.ask_reads()
     }
 
-    /// Updates how much the connection counts in the memory for connections.
+    /// Updates its charge to the connection memory.
     fn count(&self, state: &mut ConnectionState) {
         let held = state.pipeline.held_bytes(u64::from(self.server.job_size_max()));
         let parked = state.parked.as_ref().map_or(0, |parked| body_bytes(&parked.put));
@@ -220,7 +220,7 @@ impl Connection {
         state.parked.is_some() || state.pipeline.is_full(self.server.clients.is_short())
     }
 
-    /// Sends the replies, as far as the socket takes them.
+    /// Writes as much of the replies as the socket accepts.
     fn send(&self, state: &mut ConnectionState) {
         if !state.pipeline.output().is_empty() {
             let count = self.write_some(state.pipeline.output());
@@ -256,7 +256,7 @@ impl Connection {
         Ok(matches!(self.read(buffer, self.read_bytes_max())?, Woken::InputEnded))
     }
 
-    /// Writes what the socket takes, without waiting. Returns how many bytes it took.
+    /// Writes without blocking. Returns how many bytes the socket accepted.
     fn write_some(&self, output: &[u8]) -> usize {
         let mut written = 0;
         while written < output.len() {
@@ -273,7 +273,7 @@ impl Connection {
         written
     }
 
-    /// Whether the socket has not taken all that was written.
+    /// Whether the stream still buffers written bytes that the socket has not accepted.
     fn has_unsent(&self) -> bool {
         self.stream.has_unsent()
     }
@@ -283,8 +283,8 @@ impl Connection {
         self.broken.get().is_some()
     }
 
-    /// Serves the client until it leaves or the server stops. Commands that came before are answered first.
-    /// Also returns when the connection becomes a trunk. `buffer` has the input that was read before.
+    /// Serves the client until it leaves, becomes a trunk or the server stops. Accepted commands are answered first.
+    /// `buffer` has the input that was already read.
     async fn serve(&self, mut buffer: BytesMut) -> Served {
         let server = &self.server;
         let mut decoder = CommandDecoder::new(server.job_size_max());
@@ -304,8 +304,8 @@ impl Connection {
             let may_answer = server.may_answer();
             let asked = self.with_state(|state| {
                 if input != Input::Open && !may_have_more && !server.is_stopping() {
-                    // The session ends before the replies are sent: when the client has read them and connects
-                    // again, the jobs that it had reserved are ready.
+                    // End the session before sending the replies, so that a client that reads them and reconnects finds
+                    // its reserved jobs ready again.
                     let end = dispatch::end_of(server, &state.pipeline, true);
                     server.end_session(state.pipeline.end_early(end));
                 }
@@ -344,8 +344,8 @@ impl Connection {
         }
     }
 
-    /// Accepts the commands that have arrived. Returns true if it stopped because there is no room for more:
-    /// then the buffer may contain further commands.
+    /// Accepts the commands that have arrived. Returns true if it stopped for backpressure, in which case the buffer
+    /// may contain more commands.
     fn accept_commands(
         &self,
         decoder: &mut CommandDecoder,
@@ -371,7 +371,7 @@ impl Connection {
                 state.timed = Some((command.name(), read_at));
             }
             match dispatch::dispatch(server, &mut state.pipeline, request, waited) {
-                // Counted at once, because the next command may need the same memory.
+                // Charged at once, because the next command may need the same memory.
                 Dispatched::Accepted if state.pipeline.awaits_bodies() => self.count(&mut state),
                 Dispatched::Accepted => {}
                 Dispatched::TooEarly(put) => {
@@ -401,7 +401,7 @@ impl Connection {
         false
     }
 
-    /// Lets a put wait for memory. Returns `None` if it has waited for too long.
+    /// Parks a put until there is memory. Returns `None` if it has waited too long.
     fn wait_on(&self, wait: Option<PutWait>) -> Option<PutWait> {
         let admission = self.server.admission();
         let wait = admission.wait_on(self.server.uptime(), wait)?;
@@ -427,8 +427,8 @@ impl Connection {
         }
     }
 
-    /// Whether the connection can be closed. The buffer then contains at most an incomplete command: an idle
-    /// pipeline has accepted all others.
+    /// Whether the connection can be closed. An idle pipeline has accepted every complete command, so the buffer then
+    /// contains at most an incomplete one.
     fn is_finished(&self, input: Input) -> bool {
         let is_stopping = self.server.is_stopping();
         let state = self.state.lock();
@@ -437,8 +437,8 @@ impl Connection {
         input != Input::Open && (is_idle || (is_stopping && waits)) && !self.has_unsent()
     }
 
-    /// Waits for something to do, and reads if there is input. Also notices that a client has gone while the
-    /// connection is not read from: its reserved jobs have to become ready.
+    /// Waits for an event, and reads if there is input. It detects a disconnect even while reading is paused, because
+    /// the client's reserved jobs must be released.
     async fn wait(
         &self,
         buffer: &mut BytesMut,
@@ -450,7 +450,7 @@ impl Connection {
             let mut state = self.state.lock();
             let full = self.is_full(&state);
             state.asleep = !may_answer || full || buffer.len() >= read_max || input != Input::Open;
-            // While a command waits, none is accepted, but only reading shows that the client is gone.
+            // A full pipeline is still read while a command is blocked, to detect a disconnect.
             let room = buffer.len() < read_max && (!full || state.pipeline.is_waiting());
             let writes = may_answer && !state.pipeline.output().is_empty();
             let has_said_all = input == Input::Ended || state.pipeline.is_half_closed();
@@ -554,7 +554,7 @@ impl Client for Connection {
         if !state.pipeline.answer_reads(queue, context, ask) {
             self.server.lists.park(&self.wake);
         }
-        // Counted at once, because the next reply may need the same memory.
+        // Charged at once, because the next reply may need the same memory.
         self.count(&mut state);
         !std::mem::replace(&mut state.touched, true)
     }
@@ -584,7 +584,7 @@ fn body_bytes(put: &Request) -> usize {
     }
 }
 
-/// Whether the same call can succeed later.
+/// Whether a retry of the same call can succeed.
 fn is_passing(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted)
 }

@@ -1,4 +1,4 @@
-//! Serves one client, from its connection to its end.
+//! Serves one client from accept to close: TLS, authentication, registration, and then its commands.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -15,10 +15,10 @@ use crate::options::TlsConfig;
 use beanpole_metrics::{Cause, RefusalCounters};
 use beanpole_tls::{Failure, Stream};
 
-/// The time for the handshake of TLS.
+/// How long the TLS handshake may take.
 const TLS_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Serves a client until it leaves, in the clear or with TLS.
+/// Serves a client until it disconnects, in plaintext or with TLS.
 pub(crate) async fn serve(server: Arc<ServerContext>, mut stream: Stream, tls: Option<&TlsConfig>) {
     let refusals = &server.local().refusals;
     if server.turns_away() {
@@ -37,7 +37,7 @@ pub(crate) async fn serve(server: Arc<ServerContext>, mut stream: Stream, tls: O
             None => return,
         },
     };
-    // The client may have taken its time.
+    // Checked again, because the handshake and the authentication may have taken long.
     if server.turns_away() {
         refusals.report(Cause::Unavailable, None, None);
         return;
@@ -79,7 +79,7 @@ async fn serve_to_the_end(
     match connection.serve(input).await {
         Served::Ended(end) => end,
         Served::BecomesTrunk(rest) => {
-            // The sessions of a trunk are counted, and not the trunk.
+            // `stats` counts the sessions of a trunk as connections, but not the trunk itself.
             server.local().unopened.fetch_sub(1, Ordering::Relaxed);
             connection.with_state(|state| state.is_trunk = true);
             let trunk = Arc::new(Trunk::new(Arc::clone(connection)));
@@ -88,12 +88,12 @@ async fn serve_to_the_end(
     }
 }
 
-/// Returns false if TLS does not let the client in, or it is too slow.
+/// Performs the TLS handshake. Returns false if it fails or times out.
 async fn encrypt(stream: &mut Stream, config: &TlsConfig, refusals: &RefusalCounters) -> bool {
     let address = stream.peer();
     let encrypted = tokio::time::timeout(TLS_TIMEOUT, config.accept(stream)).await;
     if let Ok(Err(error)) = &encrypted {
-        // A TCP health check that connects and leaves is not refused.
+        // A TCP health check that connects and disconnects does not count as a refusal.
         if Failure::is_cause_of(error) {
             refusals.count(Cause::Tls, None);
         }

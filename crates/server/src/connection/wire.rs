@@ -13,10 +13,10 @@ const CRLF: &[u8] = b"\r\n";
 /// The most bytes that come before a reply on a trunk.
 const FRAME_HEAD_BYTES: usize = 64;
 
-/// What a pipeline writes its replies to.
+/// How a pipeline encodes its replies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Wire {
-    /// A connection of its own.
+    /// A plain connection.
     Plain,
     /// A channel of a trunk. Its commands have numbers, which are in the replies.
     Channel {
@@ -48,7 +48,7 @@ impl Wire {
         }
     }
 
-    /// The number that the log needs for an op of command `number`; `None` on a plain connection.
+    /// The sequence number that the op of command `number` carries in the log; `None` on a plain connection.
     pub(super) fn place_of(self, number: u64) -> Option<Numbered> {
         match self {
             Self::Plain => None,

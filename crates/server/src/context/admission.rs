@@ -1,8 +1,7 @@
-//! Decides whether there is memory for another job, and which connections wait for it.
+//! Admission control for puts: decides whether there is memory for another job, and queues the connections that wait.
 //!
-//! When jobs have used up their memory, only puts suffer: each waits, and its connection with it, in order of
-//! arrival, while jobs are written to run files. If that frees no memory for a while, puts are refused at
-//! once until there is room again.
+//! When job memory is full, only puts are affected. They wait in order of arrival, each blocking its connection, while
+//! jobs are evicted to run files. If that frees no memory for a while, puts are refused at once until some is free.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -27,16 +26,16 @@ const WAITS_MAX: u32 = 20;
 /// How long a put waits while another member is short of memory.
 pub(crate) const SLOWDOWN: Duration = Duration::from_millis(20);
 
-/// What a job needs beside its body, bytes, until it is in the queue and counted there.
+/// The overhead charged for a job in addition to its body, bytes, until the queue accounts for it.
 const JOB_BYTES: u64 = 512;
 
-/// Refused puts are accepted again when this part of the memory for jobs is free: 1/32.
+/// After refusals, puts are accepted again when this fraction of the job memory is free: 1/32.
 const RESUME_PART: u64 = 32;
 
 /// How often to check whether puts are accepted again.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How many connections are woken at a time when there is room: each may have many puts.
+/// How many connections are woken at a time when memory is freed. Each may have many puts.
 const WOKEN_MAX: usize = 16;
 
 /// Decides which puts are accepted.
@@ -44,13 +43,13 @@ pub(crate) struct Admission {
     memory: Arc<Memory>,
     /// Connections whose puts wait, in order of arrival.
     parked: Mutex<VecDeque<Arc<Wake>>>,
-    /// A put has waited in vain: all are refused until there is room.
+    /// A put has timed out, so all are refused until enough memory is free.
     refuses: AtomicBool,
     /// How many puts were admitted.
     admitted: AtomicU64,
-    /// Puts that were refused because jobs have used up their memory.
+    /// Puts that were refused because job memory is full.
     without_memory: Refusals,
-    /// Puts that were refused because connections have used up theirs.
+    /// Puts that were refused because connection memory is full.
     without_connection_memory: Refusals,
     /// Puts that were refused because the disk is full.
     without_disk: Refusals,
@@ -59,11 +58,11 @@ pub(crate) struct Admission {
 /// How long a put has waited.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PutWait {
-    /// When the current period of [`WAIT_MAX`] began, as time since the start.
+    /// When the current period of [`WAIT_MAX`] began, as uptime.
     pub(crate) since: Duration,
     /// How many puts had been admitted then.
     admitted: u64,
-    /// In how many periods before it others were admitted.
+    /// The number of earlier periods, in each of which other puts were admitted.
     overtaken: u32,
 }
 
@@ -72,7 +71,7 @@ pub(crate) struct PutWait {
 pub(crate) enum PutVerdict {
     /// It may.
     Admitted,
-    /// It has to wait for a moment, because another member is short of memory.
+    /// It has to wait for [`SLOWDOWN`], because another member is short of memory.
     TooEarly,
     /// It has to wait for memory.
     Waits,
@@ -81,7 +80,7 @@ pub(crate) enum PutVerdict {
 }
 
 impl Admission {
-    /// Accepts puts as long as `memory` has room for jobs.
+    /// Accepts puts as long as `memory` has capacity for jobs.
     pub(crate) fn new(memory: Arc<Memory>) -> Self {
         Self {
             memory,
@@ -94,7 +93,7 @@ impl Admission {
         }
     }
 
-    /// Judges a put whose body has `body_bytes`, and which has waited for `waited`.
+    /// Decides whether there is memory for a put with a body of `body_bytes` that has waited for `waited`.
     pub(crate) fn admit_put(&self, body_bytes: usize, waited: Duration) -> PutVerdict {
         if self.memory.is_pressed() && waited < SLOWDOWN {
             return PutVerdict::TooEarly;
@@ -114,7 +113,7 @@ impl Admission {
         }
     }
 
-    /// Wakes the connection, whose next put waits, as soon as there may be room.
+    /// Queues a connection whose put waits, to be woken when memory is freed.
     pub(crate) fn park(&self, connection: &Arc<Wake>) {
         if !connection.park() {
             return;
@@ -124,12 +123,12 @@ impl Admission {
         self.memory.set_waiting(parked.len());
     }
 
-    /// Begins the wait of a put. `now` is the time since the start, here and below.
+    /// Starts the wait of a put. Here and below, `now` is the uptime.
     pub(crate) fn begin_wait(&self, now: Duration) -> PutWait {
         PutWait { since: now, admitted: self.admitted.load(Ordering::Relaxed), overtaken: 0 }
     }
 
-    /// Begins or goes on with the wait of a put. Returns `None` if it has waited for too long.
+    /// Starts or continues the wait of a put. Returns `None` if it has waited too long.
     pub(crate) fn wait_on(&self, now: Duration, wait: Option<PutWait>) -> Option<PutWait> {
         let begun = self.begin_wait(now);
         let mut wait = wait.unwrap_or(begun);
@@ -148,13 +147,13 @@ impl Admission {
         Some(wait)
     }
 
-    /// Refuses all puts until there is room.
+    /// Refuses all puts until enough memory is free.
     fn give_up(&self) {
         self.refuses.store(true, Ordering::Relaxed);
         self.wake(usize::MAX);
     }
 
-    /// Notes that a put is refused because jobs have used up their memory.
+    /// Records that a put is refused because job memory is full.
     pub(super) fn refuse_for_memory(&self, now: Duration) {
         if !self.without_memory.count(now) {
             return;
@@ -176,7 +175,7 @@ impl Admission {
         }
     }
 
-    /// Notes that a put is refused because connections have used up their memory.
+    /// Records that a put is refused because connection memory is full.
     pub(crate) fn refuse_for_connections(&self, now: Duration) {
         if self.without_connection_memory.count(now) {
             let (used, limit) = (self.memory.connections.used(), self.memory.connections.limit);
@@ -189,7 +188,7 @@ impl Admission {
         }
     }
 
-    /// Notes that a put is refused because the disk is full.
+    /// Records that a put is refused because the disk is full.
     pub(super) fn refuse_for_disk(&self, now: Duration, storage: &StorageGauges) {
         if self.without_disk.count(now) {
             let (free, kept) = storage.free_and_kept_bytes();
@@ -211,7 +210,7 @@ impl Admission {
         ]
     }
 
-    /// The reasons for which puts are refused.
+    /// The ongoing periods of refusals, by reason.
     pub(crate) fn spells(&self) -> impl Iterator<Item = (&'static str, Spell)> {
         let all = [
             ("memory", &self.without_memory),
@@ -221,8 +220,7 @@ impl Admission {
         all.into_iter().filter_map(|(reason, refusals)| Some((reason, refusals.spell()?)))
     }
 
-    /// Wakes waiting connections when there may be room, and logs when puts are accepted again. Never
-    /// completes.
+    /// Wakes waiting connections when memory is freed, and logs when puts are accepted again. Never completes.
     pub(crate) async fn run(&self, facts: &MemberFacts) {
         let mut check = tokio::time::interval(CHECK_INTERVAL);
         check.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);

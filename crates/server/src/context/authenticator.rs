@@ -1,4 +1,4 @@
-//! The first line of a client that says who it is: `auth NAME TOKEN`.
+//! Authenticates a client by its first line: `auth NAME TOKEN`.
 
 use std::io;
 use std::sync::Arc;
@@ -17,13 +17,13 @@ use beanpole_tls::Stream;
 /// The longest line, bytes.
 const LINE_BYTES_MAX: usize = 256;
 
-/// A wrong token is answered after this time, so that guessing takes for ever. An agent waits for a second.
+/// Delays the reply to a wrong token, to slow down guessing. It must be below the second for which an agent waits.
 const DENIAL_PAUSE: Duration = Duration::from_millis(500);
 
-/// So many wait for that answer at a time. Others are closed without one.
+/// The most clients that wait for that reply at a time. Further ones are closed without a reply.
 const DENIALS_MAX: usize = 16;
 
-/// Checks the names of clients.
+/// Checks the tokens of new connections.
 #[derive(Debug)]
 pub(crate) struct Authenticator {
     pub(crate) names: Arc<Names>,
@@ -36,13 +36,13 @@ impl Authenticator {
         Self { names, denials: Semaphore::new(DENIALS_MAX), log: Throttle::default() }
     }
 
-    /// How many commands were refused, by name.
+    /// How many commands were refused for lack of permission, by client name.
     pub(crate) fn refused(&self) -> Vec<(String, u64)> {
         self.names.refused()
     }
 
-    /// Waits for the first bytes of a client. Returns what it may do, and those of its bytes that belong to
-    /// commands. `None`: its token was refused, or it has left.
+    /// Waits for a client's first bytes. Returns its permissions, and the input that belongs to its commands. Returns
+    /// `None` if its token is refused or the connection fails.
     pub(crate) async fn greet(
         &self,
         stream: &Stream,
@@ -58,7 +58,7 @@ impl Authenticator {
         if let Some(access) =
             credentials.ok().filter(|_| stream.is_private()).and_then(|it| self.names.of_token(&it))
         {
-            // The socket of a new connection has room for it.
+            // The send buffer of a new connection is empty, so this cannot block.
             let _ = stream.try_write(AUTHORIZED);
             return Some((access, input));
         }
@@ -80,8 +80,8 @@ impl Authenticator {
     }
 }
 
-/// What follows the word on the first line, without the end of the line. `None` if the client begins with
-/// something else.
+/// Reads the `auth` line, and returns its arguments without the line ending. Returns `None` if the input starts with
+/// anything else.
 pub(crate) async fn first_line(
     stream: &Stream,
     input: &mut BytesMut,

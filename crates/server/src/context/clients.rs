@@ -1,4 +1,4 @@
-//! The connections of a member, and the memory that they may use.
+//! The registry of a member's connections, and the accounting of their memory.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,34 +22,34 @@ pub(crate) const CHANNEL_BYTES: u64 = 1024;
 /// body.
 pub(crate) const TRUNK_OUTPUT_BYTES_MAX: usize = 1 << 20;
 
-/// The part of the memory for connections that bodies on their way to channels may use: a quarter.
+/// Job bodies in transit to channels may use this fraction of the connection memory: a quarter.
 const BODIES_PART: u64 = 4;
 
-/// A connection. A trunk has several numbers: one for each of its channels.
+/// A connection, as the apply path sees it. A trunk is registered under several numbers, one for each channel.
 pub(crate) trait Client: Send + Sync {
     /// Wakes the task that serves it.
     fn wake(&self);
 
-    /// The address of the other side.
+    /// The client's address.
     fn peer(&self) -> String;
 
     /// Closes the connection without another reply.
     fn cut(&self);
 
-    /// Answers the reads before an op of this client that is about to be applied.
+    /// Called just before an op of this client is applied. Answers the reads that precede the op.
     fn before_op(&self, queue: &Queue, context: &ReadContext<'_>);
 
-    /// Handles the outcome of an op. Returns true if it is the first since the last `flush`: the caller has to
-    /// call `flush` after the batch.
+    /// Handles the outcome of an op. Returns true for the first one since the last [`Self::flush`], which the caller
+    /// must then call after the batch.
     fn outcome(&self, number: ConnectionNumber, outcome: Outcome) -> bool;
 
     /// Answers an early op that the leader has sequenced. Returns the same as [`Self::outcome`].
     fn sequenced(&self, number: ConnectionNumber) -> bool;
 
-    /// Answers the reads for which `ask` has fetched the read index. Returns the same as [`Self::outcome`].
+    /// Answers the reads that waited for the read index request `ask`. Returns the same as [`Self::outcome`].
     fn answer_reads(&self, queue: &Queue, context: &ReadContext<'_>, ask: Ask) -> bool;
 
-    /// Sends the replies, and wakes the task if the socket does not take them all.
+    /// Writes the replies, and wakes the task if the socket does not accept them all.
     fn flush(&self);
 }
 
@@ -62,17 +62,17 @@ pub(crate) struct Clients {
     /// Clients with replies to send after the batch that is being applied.
     touched: Mutex<Vec<Arc<dyn Client>>>,
     next: AtomicU64,
-    /// How many are channels of trunks.
+    /// How many of the numbers belong to channels of trunks.
     channels: AtomicU64,
-    /// How many replies with bodies may come for channels.
+    /// How many replies with bodies all channels still expect.
     bodies: AtomicU64,
-    /// It was logged that there is no memory for more connections.
+    /// The lack of memory for more connections has been logged.
     is_crowd_logged: AtomicBool,
     emptied: Notify,
 }
 
 impl Clients {
-    /// No connections yet. Replies have at most `reply_bytes`.
+    /// An empty registry. Replies have at most `reply_bytes`.
     pub(crate) fn new(memory: Arc<Memory>, reply_bytes: u64) -> Self {
         Self {
             memory,
@@ -101,7 +101,7 @@ impl Clients {
         }
     }
 
-    /// A number that no connection of this incarnation has had.
+    /// A connection number that is unique in this incarnation.
     pub(crate) fn next_number(&self) -> ConnectionNumber {
         ConnectionNumber(self.next.fetch_add(1, Ordering::Relaxed))
     }
@@ -121,14 +121,14 @@ impl Clients {
         }
     }
 
-    /// Whether there is memory for another channel. All channels together may use half of the memory for
-    /// connections: one client with thousands of channels leaves the other half to others.
+    /// Whether there is memory for another channel. All channels together may use half of the connection memory, so
+    /// that one client with thousands of channels cannot lock out the others.
     pub(crate) fn has_room_for_channel(&self) -> bool {
         let bytes = (self.channels.load(Ordering::Relaxed) + 1) * CHANNEL_BYTES;
         bytes <= self.memory.connections.limit / 2 && !self.is_short()
     }
 
-    /// Changes how many replies with bodies may come for a channel.
+    /// Changes the number of replies with bodies that a channel expects, from `before` to `bodies`.
     pub(crate) fn await_bodies(&self, before: usize, bodies: usize) {
         match bodies > before {
             true => self.bodies.fetch_add((bodies - before) as u64, Ordering::Relaxed),
@@ -136,17 +136,16 @@ impl Clients {
         };
     }
 
-    /// Whether there is memory for another body on its way to a channel. Each counts as if it had the largest
-    /// size.
+    /// Whether there is memory for another body in transit to a channel. Each is assumed to have the maximum size.
     pub(crate) fn has_room_for_body(&self) -> bool {
         let bodies = self.bodies.load(Ordering::Relaxed) + 1;
         let bytes = bodies * self.reply_bytes;
         bytes <= self.memory.connections.limit / BODIES_PART && !self.is_short()
     }
 
-    /// A trunk with more unsent output than this, bytes, is closed. Replies that [`Self::has_room_for_body`]
-    /// admits fit; more can come only when many `reserve` commands that waited get their jobs at once. Two
-    /// such trunks must not use up the memory for connections, although a buffer grows to twice its size.
+    /// A trunk with more unsent output than this, bytes, is closed. The replies that [`Self::has_room_for_body`] admits
+    /// always fit; only many blocked `reserve` commands that get their jobs at once can exceed it. Two such trunks must
+    /// not exhaust the connection memory, even though a buffer doubles when it grows.
     pub(crate) fn trunk_output_bytes_max(&self) -> usize {
         let part = self.memory.connections.limit / BODIES_PART;
         usize::try_from(part)
@@ -154,7 +153,7 @@ impl Clients {
             .saturating_add(TRUNK_OUTPUT_BYTES_MAX + TRUNK_OUTPUT_BYTES_MAX / 4)
     }
 
-    /// Counts `bytes` in the memory for connections, instead of `counted`.
+    /// Changes a connection's charge to the connection memory from `counted` to `bytes`, and updates `counted`.
     pub(crate) fn count(&self, counted: &mut u64, bytes: u64) {
         let before = std::mem::replace(counted, bytes);
         match bytes > before {
@@ -163,7 +162,7 @@ impl Clients {
         }
     }
 
-    /// Whether connections have used up their memory.
+    /// Whether the connection memory is exhausted.
     pub(crate) fn is_short(&self) -> bool {
         self.memory.connections.is_over()
     }
@@ -190,7 +189,7 @@ impl Clients {
         self.by_number.lock().get(&number).cloned()
     }
 
-    /// Flushes a client after the batch that is being applied.
+    /// Schedules a client to be flushed after the batch that is being applied.
     pub(super) fn touch(&self, client: Arc<dyn Client>) {
         self.touched.lock().push(client);
     }

@@ -1,5 +1,5 @@
-//! What a member counts itself: commands that are no ops, and connections that have no session. `stats` adds
-//! them to the counters of the replicated queue.
+//! The counters that are not replicated: commands that bypass the log, and connections without a session. `stats` adds
+//! them to the counters of the queue.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -22,7 +22,7 @@ pub(crate) struct LocalCounters {
     pub accepted: AtomicU64,
     /// Open connections that have no session in the queue.
     pub unopened: AtomicU64,
-    /// Connections that came and went without ever having a session.
+    /// Closed connections that never had a session.
     pub never_opened: AtomicU64,
     /// When the last backup was complete, milliseconds since 1970; 0: none was made since the start.
     pub backed_up_at_ms: AtomicU64,
@@ -30,7 +30,7 @@ pub(crate) struct LocalCounters {
     pub refusals: RefusalCounters,
     refused_producers: AtomicU64,
     command_times: [Histogram; COMMANDS],
-    /// What the queue had counted when this process began to serve.
+    /// The queue's counters when this process started serving.
     start: OnceLock<Counters>,
 }
 
@@ -50,13 +50,13 @@ impl LocalCounters {
         }
     }
 
-    /// Sets what the queue had counted when this process began to serve.
+    /// Records the queue's counters as the baseline, when this process starts serving.
     pub(crate) fn begin(&self, queue: Counters) {
         self.start.get_or_init(|| queue);
     }
 
-    /// The counters of the queue. Commands and connections count only since this process began to serve, like
-    /// its own: so the sum of both never falls.
+    /// The queue's counters, with commands and connections relative to the baseline. The local counters start at the
+    /// same time, so the sum of both never decreases.
     pub(super) fn since_start(&self, queue: Counters) -> Counters {
         let Some(start) = self.start.get() else { return queue };
         let mut since = queue;
@@ -67,7 +67,7 @@ impl LocalCounters {
         since
     }
 
-    /// The same for metrics, where every total begins at zero: those of jobs, too.
+    /// Like [`Self::since_start`], and also for the totals of jobs, because every metric counter starts at zero.
     pub(crate) fn all_since_start(&self, queue: Counters) -> Counters {
         let mut since = self.since_start(queue);
         let Some(start) = self.start.get() else { return since };
@@ -96,12 +96,12 @@ impl LocalCounters {
         self.refused_producers.load(Ordering::Relaxed)
     }
 
-    /// Counts how long a command took.
+    /// Records the latency of a command.
     pub(crate) fn time(&self, name: CommandName, time: Duration) {
         self.command_times[name as usize].add(time);
     }
 
-    /// How long the commands took of which there were any.
+    /// The latency histograms of the commands that have occurred.
     pub(crate) fn command_times(&self) -> impl Iterator<Item = (CommandName, HistogramFigures)> {
         let all = CommandName::ALL.into_iter();
         let figures = all.map(|name| (name, self.command_times[name as usize].figures()));

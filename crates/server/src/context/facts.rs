@@ -14,7 +14,7 @@ use beanpole_system::simulated::world;
 /// The release of beanpole, as `stats` shows it.
 pub(super) const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// Facts that do not change while the process runs, and the gauges of those that do.
+/// Values that are constant while the process runs, and the storage gauges.
 pub(crate) struct MemberFacts {
     /// The largest body of a job, bytes.
     pub job_size_max: u32,
@@ -38,11 +38,11 @@ pub(crate) struct MemberFacts {
 pub(crate) struct Host {
     /// The id of the process.
     pub pid: u32,
-    /// The name of the machine.
+    /// The host name.
     pub name: String,
-    /// The version of its system.
+    /// The version of the operating system.
     pub os: String,
-    /// Its kind.
+    /// The hardware architecture.
     pub platform: String,
 }
 

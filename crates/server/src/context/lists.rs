@@ -1,9 +1,8 @@
-//! Limits the memory for lists of tubes: with 100,000 tubes, a command of a few bytes gets a reply of up to
-//! 20 MB.
+//! Limits the memory for lists of tubes: with 100,000 tubes, a command of a few bytes gets a reply of up to 20 MB.
 //!
-//! A connection has at most one list in its output (see `pipeline`), and all lists together may use half of
-//! the memory for connections. One list is always admitted, however long it is. Others wait until there is
-//! room: where there is none for two, a client that does not read its list delays those of others.
+//! A connection has at most one list in its output (see `pipeline`), and all lists together may use half of the
+//! connection memory. A single list is always admitted, however long it is, and others wait for capacity. So if two do
+//! not fit, a client that does not read its list delays the lists of others.
 
 use std::sync::Arc;
 
@@ -11,7 +10,7 @@ use parking_lot::Mutex;
 
 use super::wake::Wake;
 
-/// The part of the memory for connections that lists may use: half.
+/// Lists may use this fraction of the connection memory: half.
 const LISTS_PART: u64 = 2;
 
 /// Admits lists, and wakes connections whose lists wait.
@@ -24,16 +23,16 @@ pub(crate) struct Lists {
 
 #[derive(Debug, Default)]
 struct Inner {
-    /// The lists that are not sent yet.
+    /// The total size of the unsent lists.
     bytes: u64,
-    /// The size of the last list that was measured. To measure one for each connection that waits would take
-    /// long.
+    /// The size of the last list that was measured. It serves as an estimate, because measuring the list of every
+    /// waiting connection would be slow.
     last_bytes: u64,
     /// Connections whose lists wait, each at most once.
     waiting: Vec<Arc<Wake>>,
 }
 
-/// The permit for one list. Dropping it makes room for others.
+/// The permit for one list. Dropping it frees its bytes for others.
 #[derive(Debug)]
 pub(crate) struct ListPass {
     lists: Arc<Lists>,
@@ -62,7 +61,7 @@ impl Lists {
         Some(ListPass { lists: Arc::clone(self), bytes })
     }
 
-    /// Wakes `connection`, whose list has to wait, as soon as there may be room.
+    /// Queues a connection whose list has to wait, to be woken when there may be capacity.
     pub(crate) fn park(&self, connection: &Arc<Wake>) {
         connection.park_list();
         self.inner.lock().waiting.push(Arc::clone(connection));

@@ -1,4 +1,4 @@
-//! The replies to reads. Keys, order and quoting of the YAML are those of beanstalkd 1.13, or of 1.12.
+//! Builds the replies to reads. The YAML has the keys, order and quoting of beanstalkd 1.13 or 1.12.
 
 use std::fmt::{Display, Write};
 use std::sync::Arc;
@@ -15,15 +15,15 @@ use beanpole_queue::{
 };
 use beanpole_raft::Scope;
 
-/// What a reply depends on, beside the queue.
+/// What a reply depends on, besides the queue.
 pub(crate) struct ReadContext<'a> {
     /// The session of the client.
     pub session: SessionId,
     /// Its tubes, if early ops have changed them since the applied state.
     pub tubes: Option<&'a SessionTubes>,
-    /// The time at which the reply is true.
+    /// The logical time of the read.
     pub now: LogicalTime,
-    /// The counts of this member.
+    /// The local counters of this member.
     pub local: &'a LocalCounters,
     /// Facts about this member.
     pub facts: &'a MemberFacts,
@@ -54,7 +54,7 @@ pub(crate) fn scope(command: &Command) -> Scope {
     }
 }
 
-/// Makes the reply to a read, and counts the read. Lists show the tubes that the client `sees`.
+/// Builds the reply to a read, and counts the read. `list-tubes` shows only the tubes that the client `sees`.
 pub(crate) fn answer(
     command: &Command,
     queue: &Queue,
@@ -244,7 +244,7 @@ fn job_stats(stats: &JobStats, context: &ReadContext<'_>) -> Bytes {
 }
 
 fn tube_stats(stats: &TubeStats, context: &ReadContext<'_>) -> Bytes {
-    // A connection gets its session with its first op. Before, it uses and watches `default`.
+    // A connection gets its session with its first op. Until then, it uses and watches `default`.
     let unopened = match stats.name == TubeName::default_tube() {
         true => context.local.unopened.load(Ordering::Relaxed),
         false => 0,

@@ -1,12 +1,12 @@
-//! Turns many refused puts into two lines of the log: one when refusals begin, one when they are over.
+//! Summarizes refused puts in two log lines: one when the refusals start, and one when they end.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 
-/// Refusals are over after this time without one. With a shorter time, clients that try again would cause two
-/// lines each time.
+/// A period of refusals ends after this long without one. With a shorter time, every retry of a client would log two
+/// more lines.
 const CALM: Duration = Duration::from_secs(10);
 
 /// Counts puts that were refused for one reason.
@@ -19,16 +19,16 @@ pub(crate) struct Refusals {
 /// A period in which puts are refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Spell {
-    /// When the first was refused, as time since the start.
+    /// The uptime at the first refusal.
     pub(crate) began: Duration,
-    /// When the last was refused.
+    /// The uptime at the latest refusal.
     last: Duration,
-    /// How many there were.
+    /// The number of refusals.
     pub(crate) count: u64,
 }
 
 impl Refusals {
-    /// Counts a refused put. Returns true if it is the first of a spell. `now` is the time since the start.
+    /// Counts a refused put. Returns true if it starts a new period. `now` is the uptime.
     pub(crate) fn count(&self, now: Duration) -> bool {
         self.total.fetch_add(1, Ordering::Relaxed);
         let mut spell = self.spell.lock();
@@ -39,13 +39,13 @@ impl Refusals {
         begins
     }
 
-    /// Returns the spell if it is over: there is room again, and no put was refused for a while.
+    /// Ends and returns the current period if there is capacity again, and no put was refused for [`CALM`].
     pub(crate) fn end(&self, now: Duration, has_room: bool) -> Option<Spell> {
         let is_over = |spell: &mut Spell| has_room && now.saturating_sub(spell.last) >= CALM;
         self.spell.lock().take_if(is_over)
     }
 
-    /// The spell that is not over yet.
+    /// The current period, if there is one.
     pub(super) fn spell(&self) -> Option<Spell> {
         *self.spell.lock()
     }

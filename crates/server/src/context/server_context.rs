@@ -1,4 +1,4 @@
-//! Connects clients with the replicated queue: sends their ops, and passes outcomes to their connections.
+//! Connects clients to the replicated queue: submits their ops, and passes the outcomes to their connections.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
@@ -27,10 +27,11 @@ use beanpole_raft::{
 };
 use beanpole_system::memory::Memory;
 
-/// After this many crashes in a row, each within a minute of the start, the server is careful with memory.
+/// After this many consecutive crashes, each within a minute of the start, the server assumes that it ran out of
+/// memory, and refuses puts until enough is free.
 const SHORT_LIVES_MAX: u32 = 3;
 
-/// How often it then checks whether there is enough free memory.
+/// How often it then checks the free memory.
 const RECOVERY_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// What all connections of a member share.
@@ -48,20 +49,20 @@ pub(crate) struct ServerContext {
     pub(crate) lists: Arc<Lists>,
     /// The file descriptors for clients.
     pub(crate) slots: Arc<Slots>,
-    /// Checks the names of clients; `None`: everybody may do everything.
+    /// `None`: clients need no authentication, and may do everything.
     pub(crate) authenticator: Option<Authenticator>,
-    /// The connections, and the memory for them.
+    /// The registry of connections, which also accounts for their memory.
     pub(crate) clients: Clients,
     draining: AtomicBool,
     /// Puts are refused after crashes, until there is enough free memory.
     recovering: AtomicBool,
-    /// New connections are closed.
+    /// New connections are closed at once.
     turns_away: AtomicBool,
     stopping: AtomicBool,
 }
 
 impl ServerContext {
-    /// Has no connections yet.
+    /// A context without connections.
     pub(crate) fn new(
         opened: &Opened,
         facts: MemberFacts,
@@ -90,12 +91,12 @@ impl ServerContext {
         }
     }
 
-    /// What this member counts itself, because the log does not.
+    /// The counters that are local to this member, and not replicated.
     pub(crate) fn local(&self) -> &LocalCounters {
         &self.local
     }
 
-    /// Sets what the queue had counted when the server began to serve.
+    /// Records the queue's counters at the time when the server starts serving, as the baseline for `stats`.
     pub(crate) fn count_from(&self, state: Counters) {
         self.local.begin(state);
     }
@@ -105,8 +106,8 @@ impl ServerContext {
         self.facts.job_size_max
     }
 
-    /// Whether new connections are closed, because this member could not answer them. Clients go to another
-    /// member, or try again.
+    /// Whether new connections are closed at once, because this member could not answer them. Clients then fail over or
+    /// retry.
     pub(crate) fn turns_away(&self) -> bool {
         self.incarnation.is_over() || self.turns_away.load(Ordering::Relaxed)
     }
@@ -116,7 +117,7 @@ impl ServerContext {
         self.incarnation.member().0
     }
 
-    /// Whether all members can read `action`, so that it may go into the log.
+    /// Whether the cluster's level allows `action` in the log, which means that all members can decode it.
     pub(crate) fn admits(&self, action: &Action) -> bool {
         self.outbox.admits(action)
     }
@@ -127,14 +128,14 @@ impl ServerContext {
         read(&self.state.upgrade()?.try_lock()?.queue)
     }
 
-    /// As [`Self::try_read_local`], but only if this member may send another early op.
+    /// Like [`Self::try_read_local`], but only if this member may send another early op.
     pub(crate) fn if_early<R>(&self, read: impl FnOnce(&Queue) -> Option<R>) -> Option<R> {
         let unapplied = self.outbox.early_ops() as u64;
         let accepts = |queue: &Queue| !self.is_stopping() && queue.accepts_early_ops(unapplied);
         self.try_read_local(|queue| accepts(queue).then(|| read(queue))?)
     }
 
-    /// Sends an op into the log.
+    /// Submits an op for replication.
     pub(crate) fn submit(&self, op: Op) {
         self.outbox.push(op);
     }
@@ -149,7 +150,7 @@ impl ServerContext {
         self.lease.state() == LeaseState::Valid
     }
 
-    /// Whether ops are applied without delay. Otherwise they wait for a majority or for the disk.
+    /// Whether ops are applied without delay, and not blocked on a quorum or on the disk.
     pub(crate) fn keeps_up(&self) -> bool {
         self.lease.keeps_up()
     }
@@ -165,8 +166,8 @@ impl ServerContext {
         self.clients.emptied().await;
     }
 
-    /// Judges a put whose body has `body_bytes`, and which has waited for `waited`. If it is admitted, its room
-    /// on the disk is reserved.
+    /// Decides whether to accept a put with a body of `body_bytes` that has waited for `waited`. If it is admitted, its
+    /// disk space is reserved.
     pub(crate) fn admit_put(&self, body_bytes: usize, waited: Duration) -> PutVerdict {
         if self.is_draining() {
             self.local.refusals.report(Cause::Draining, Some(CommandName::Put), None);
@@ -189,7 +190,7 @@ impl ServerContext {
         self.facts.storage.admits(body_bytes) || planted::is(Bug::FullDiskIgnored)
     }
 
-    /// Wakes connections whose puts wait when there is memory. Never completes.
+    /// Wakes the connections with waiting puts whenever memory is freed. Never completes.
     pub(crate) async fn admit(&self) {
         self.admission.run(&self.facts).await;
     }
@@ -215,13 +216,13 @@ impl ServerContext {
         self.draining.store(true, Ordering::Relaxed);
     }
 
-    /// Whether puts are refused because of a signal, or after crashes.
+    /// Whether puts are refused on request, or because of a crash loop.
     pub(crate) fn is_draining(&self) -> bool {
         self.draining.load(Ordering::Relaxed) || self.recovering.load(Ordering::Relaxed)
     }
 
-    /// Refuses puts after `short_lives` crashes soon after a start, if jobs have used up much memory. Returns
-    /// whether it does; then call [`Self::recover`].
+    /// Starts refusing puts if `short_lives` indicates a crash loop and jobs use much memory. If it returns true, the
+    /// caller must run [`Self::recover`].
     pub(crate) fn recovers(&self, short_lives: u32) -> bool {
         let recovers = short_lives >= SHORT_LIVES_MAX && !self.memory.is_roomy();
         if recovers {
@@ -237,7 +238,7 @@ impl ServerContext {
         recovers
     }
 
-    /// Accepts puts again as soon as there is enough free memory, and completes then.
+    /// Waits until there is enough free memory, and then accepts puts again.
     pub(crate) async fn recover(&self) {
         while !self.memory.is_roomy() {
             tokio::time::sleep(RECOVERY_CHECK_INTERVAL).await;
@@ -247,7 +248,8 @@ impl ServerContext {
         tracing::info!(target: "beanpole", "memory is available: accepting jobs again");
     }
 
-    /// The action by which a client ends its session. Older members do not know that it was the client.
+    /// The action for a session that its client has ended. Lower levels have only `Close`, which does not record who
+    /// ended it.
     pub(crate) fn end_by_client(&self) -> Action {
         match self.admits(&Action::Leave) {
             true => Action::Leave,
@@ -262,13 +264,13 @@ impl ServerContext {
         }
     }
 
-    /// The id of a connection in the queue.
+    /// The id of a connection's session in the queue.
     pub(crate) fn session(&self, connection: ConnectionNumber) -> SessionId {
         let Signature { member, incarnation } = self.incarnation.signature();
         SessionId { member, incarnation, connection }
     }
 
-    /// What the replies to the reads of a connection depend on.
+    /// The context for answering the reads of a connection.
     pub(crate) fn read_context(
         &self,
         number: ConnectionNumber,

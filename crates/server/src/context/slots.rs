@@ -1,7 +1,7 @@
-//! Limits clients by file descriptors: they get what the process does not need itself.
+//! Limits the number of clients to the file descriptors that the process does not need itself.
 //!
-//! A member has to stop if it cannot open a run file or a log segment, and loses its cluster if it cannot
-//! connect to others. So a client waits in the kernel's backlog until there is a slot for it.
+//! A member has to stop if it cannot open a run file or a log segment, and is cut off if it cannot connect to its
+//! peers. So a client waits in the kernel's backlog until there is a slot for it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -20,13 +20,13 @@ const OWN_FILES: u64 = 24;
 /// admin socket.
 const DISK_FILES: u64 = 64;
 
-/// Descriptors for links with seven other members: five each way with each, and as many that replace them.
+/// Descriptors for links to seven peers: five per peer in each direction, and their replacements.
 const LINK_FILES: u64 = 128;
 
 /// Descriptors for remote operators and joining hosts.
 const REMOTE_FILES: u64 = 32;
 
-/// This many clients are always accepted, however few descriptors there are.
+/// The minimum number of slots, however low the descriptor limit is.
 const SLOTS_MIN: u64 = 8;
 
 /// With fewer slots, the server logs a warning.
@@ -39,11 +39,11 @@ pub(crate) struct Slots {
     reserved: u64,
     taken: AtomicU64,
     freed: Notify,
-    /// It was logged that there is no free slot.
+    /// The lack of slots has been logged.
     is_logged: AtomicBool,
 }
 
-/// The slot of one client. Dropping it frees it for another.
+/// The slot of one client, which is freed when it is dropped.
 #[derive(Debug)]
 pub(crate) struct Slot(Arc<Slots>);
 
@@ -111,7 +111,7 @@ impl Drop for Slot {
     }
 }
 
-/// Descriptors that the process needs itself. A snapshot that is being received has run files of its own.
+/// The descriptors that the process needs itself. An incoming snapshot has its own run files.
 fn reserved(has_disk: bool, has_cluster: bool) -> u64 {
     let runs = OPEN_FILES_MAX as u64;
     let disk = if has_disk { runs + DISK_FILES } else { 0 };

@@ -1,4 +1,4 @@
-//! Wakes the task of a connection when there is room for what it waits for.
+//! Wakes a connection's task when the memory that it waits for may be available.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -25,7 +25,7 @@ impl Wake {
         self.notify.notified().await;
     }
 
-    /// Notes that the put waits for memory. Returns false if it did already.
+    /// Marks the connection as waiting for job memory. Returns false if it already was.
     pub(crate) fn park(&self) -> bool {
         !self.awaits_memory.swap(true, Ordering::Relaxed)
     }
@@ -36,17 +36,17 @@ impl Wake {
         self.wake();
     }
 
-    /// Notes that the list waits.
+    /// Marks the connection as waiting for a list permit.
     pub(super) fn park_list(&self) {
         self.awaits_list.store(true, Ordering::Relaxed);
     }
 
-    /// Whether the list waits.
+    /// Whether the connection waits for a list permit.
     pub(crate) fn awaits_list(&self) -> bool {
         self.awaits_list.load(Ordering::Relaxed)
     }
 
-    /// Wakes the task, because there may be room for the list.
+    /// Wakes the task, because a list permit may be available.
     pub(super) fn unpark_list(&self) {
         self.awaits_list.store(false, Ordering::Relaxed);
         self.wake();

@@ -1,4 +1,4 @@
-//! What a running server shares with its handle: commands one way, and progress the other.
+//! The state that a running server shares with its handle: stop and drain requests, and the progress of the start.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -8,15 +8,15 @@ use tokio::sync::{Notify, watch};
 
 use beanpole_protocol::admin::{Administrator, ClusterStatus, PHASE_REPLAYING, Reply, Request};
 
-/// How far a server has come.
+/// The progress of the start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Stage {
-    /// It waits to become a member, or opens its data directory.
+    /// Waiting to become a member, or opening the data directory.
     #[default]
     Starting,
-    /// It votes, and answers all of an operator's requests.
+    /// Taking part in Raft, and answering all admin requests.
     Running,
-    /// It accepts clients.
+    /// Accepting clients.
     Ready,
 }
 
@@ -25,7 +25,7 @@ pub(crate) struct Control {
     pub(crate) stage: watch::Sender<Stage>,
     pub(crate) stop: Notify,
     pub(crate) drain: Notify,
-    /// Answers operators at the present stage.
+    /// Answers admin requests at the current stage.
     administrator: Mutex<Option<Arc<dyn Administrator>>>,
 }
 

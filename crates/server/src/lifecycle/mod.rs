@@ -1,4 +1,8 @@
-//! The life of a server: it becomes a member, opens its data directory, serves clients, and stops.
+//! Runs a server from start to stop: it joins a cluster if necessary, opens its data directory, serves clients, and
+//! shuts down.
+//!
+//! [`Lifecycle`] wires the other modules together. [`Control`] connects it to the [`Server`](crate::Server) handle, and
+//! `waiting` covers the time before a process is a member.
 
 mod control;
 mod waiting;
@@ -29,7 +33,7 @@ use beanpole_system::disk::replace_file;
 use beanpole_system::memory::Memory;
 use beanpole_system::task;
 
-/// How long a clean stop waits for another leader, and for the last replies.
+/// How long a clean stop waits for the leadership transfer and the last replies.
 const STOP_MAX: Duration = Duration::from_secs(5);
 
 /// If the server is not ready after this time, it logs a warning.
@@ -40,13 +44,13 @@ pub(super) struct Lifecycle {
     machine: Machine,
     control: Arc<Control>,
     board: Arc<Board>,
-    /// They end with the server.
+    /// Background tasks, which are aborted when the server ends.
     tasks: JoinSet<()>,
 }
 
 impl Drop for Lifecycle {
     fn drop(&mut self) {
-        // The administrator would keep the data directory locked.
+        // The handle outlives the server, and its administrator would keep the data directory locked.
         self.control.answer_with(None);
     }
 }
@@ -113,7 +117,8 @@ impl Lifecycle {
         self.serve_clients(Listeners { closes, server, lease, ports }, node, operator).await
     }
 
-    /// Who owns the data directory if it is new. A member waits for that; `None` if it is stopped meanwhile.
+    /// The identity to give the data directory if it is new. A future member waits here until it creates or joins a
+    /// cluster. Returns `None` if it is stopped meanwhile.
     async fn owner(&self, ports: &Ports) -> Result<Option<Owner>, ServerError> {
         let Options { cluster: Some(cluster), data_dir: Some(dir), must_exist: false, .. } =
             &self.options
@@ -207,7 +212,7 @@ impl Lifecycle {
         }
     }
 
-    /// The addresses at which this member and the others reach each other.
+    /// Completes the cluster settings with the addresses that were actually bound.
     fn cluster_options(&self, clients: &Port, port: MemberPort) -> ClusterOptions {
         let cluster = self.options.cluster.as_ref().expect("only a member has a member port");
         let address = cluster.address.clone().unwrap_or_else(|| port.local_addr().to_string());
@@ -222,7 +227,7 @@ impl Lifecycle {
         ClusterOptions { port, address, client_address, secret: cluster.secret.clone(), timing }
     }
 
-    /// Opens the admin socket, unless the disk is simulated. A server that is no member of a cluster can do without.
+    /// Opens the admin socket, unless the disk is simulated. A failure is fatal only for a cluster member.
     fn admin_socket(&self) -> Result<Option<AdminSocket>, ServerError> {
         let dir = self.options.data_dir.as_ref();
         let Some(dir) = dir.and_then(|dir| self.machine.disk.machine_path(dir)) else {
@@ -252,7 +257,7 @@ impl Lifecycle {
     }
 }
 
-/// Waits until clients can be served: the log is replayed, and the member is part of a majority.
+/// Waits until clients can be served: the log is replayed, and the member is part of a quorum.
 async fn until_ready(node: &mut Node) -> Result<(), ServerError> {
     let mut ready = std::pin::pin!(node.ready());
     let mut pause = READY_WARNING_AFTER;
@@ -272,8 +277,8 @@ async fn until_ready(node: &mut Node) -> Result<(), ServerError> {
     }
 }
 
-/// Hands the leadership to another member, and waits until all commands are answered. Without a majority
-/// nothing can be answered: then it returns at once, so that clients go to another member.
+/// Transfers the leadership, and waits until all accepted commands are answered. Without a quorum nothing can be
+/// answered, so it returns at once and clients can fail over.
 async fn answer_the_rest(listeners: &Listeners, node: &Node) {
     let answered = async {
         if node.leads_others() {

@@ -1,4 +1,4 @@
-//! A process with a `[cluster]` table and an empty data directory: it waits until it becomes a member.
+//! Waits until a process with a `[cluster]` table and an empty data directory becomes a member.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -17,8 +17,8 @@ use beanpole_storage::Owner;
 /// How long a future member may take to answer before a cluster is created.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Waits until an operator begins a cluster here, or another member adds this process. Returns `None` if the
-/// server is told to stop.
+/// Waits until an operator creates a cluster here, or another member adds this process. Returns `None` if the server is
+/// told to stop.
 pub(super) async fn member(
     cluster: &ClusterConfig,
     port: &MemberPort,
@@ -56,14 +56,14 @@ pub(super) async fn member(
 /// Answers an operator's requests while the process waits.
 struct Waiting {
     init: Arc<Notify>,
-    /// This process as the first member of the cluster that it would create.
+    /// The identity that this process would have as the first member of a new cluster.
     us: Us,
     address: String,
 }
 
 impl Waiting {
-    /// Creates a cluster, unless one of its future members may belong to another. This process could be a
-    /// member of that one which has lost its disk, and its clients would put jobs into a second queue.
+    /// Creates a cluster, unless one of its future members may already belong to one. This process could be a member of
+    /// that cluster which has lost its disk, and its clients would then put jobs into a second queue.
     async fn init(&self, addresses: Vec<String>) -> Reply {
         for address in &addresses {
             let Err(error) = dial(&self.us, 0, address, Purpose::Join, DIAL_TIMEOUT).await else {

@@ -1,4 +1,4 @@
-//! Opens and closes the ports for clients: they are open while this member is part of a majority.
+//! Opens the client ports while this member is part of a quorum, and closes them while it is not.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,10 +14,10 @@ use beanpole_system::task;
 /// The pause before another attempt to listen.
 const RETRY: Duration = Duration::from_millis(100);
 
-/// The most attempts.
+/// The maximum number of such retries.
 const RETRIES_MAX: u32 = 50;
 
-/// The ports for clients, and what opens and closes them.
+/// All client ports of a server.
 pub(crate) struct Listeners {
     /// Whether clients are disconnected while there is no quorum.
     pub(crate) closes: bool,
@@ -29,7 +29,7 @@ pub(crate) struct Listeners {
 /// A port for clients.
 pub(crate) struct Port {
     bound: Bound,
-    /// `None`: in the clear.
+    /// `None`: plaintext.
     tls: Option<TlsConfig>,
     accepting: Option<JoinHandle<()>>,
 }
@@ -79,19 +79,19 @@ impl Drop for Port {
 }
 
 impl Drop for Listeners {
-    /// The process may go on without the server, and its clients must not wait for it.
+    /// The process may outlive the server, so clients are disconnected rather than left waiting.
     fn drop(&mut self) {
         self.server.close_all();
     }
 }
 
 impl Listeners {
-    /// Begins to accept clients.
+    /// Starts accepting clients.
     pub(crate) fn open(&mut self) -> Result<(), BindError> {
         self.ports.iter_mut().try_for_each(|port| port.open(&self.server))
     }
 
-    /// Stops accepting clients. Open connections stay open, and so does a socket of the service manager.
+    /// Stops accepting clients. Established connections stay open, and so does an inherited socket.
     pub(crate) fn close(&mut self) {
         self.ports.iter_mut().for_each(Port::close);
     }
@@ -105,9 +105,9 @@ impl Listeners {
         self.ports.iter().map(name).collect::<Vec<_>>().join(" and ")
     }
 
-    /// Acts on a change of the lease. When the lease expires, the member closes its connections, so that
-    /// clients go to another member, and its port, so that they do not come back. A socket that could not be
-    /// opened again stays open, and its new connections are closed at once.
+    /// Reacts to a change of the lease. When it expires, the member closes its connections, so that clients fail over,
+    /// and its ports, so that they do not reconnect here. A socket that could not listen again stays open, and its new
+    /// connections are closed at once.
     pub(crate) async fn lease_changed(&mut self, lease_state: LeaseState) -> Result<(), BindError> {
         let closes = self.closes;
         if lease_state == LeaseState::Valid {
@@ -142,7 +142,7 @@ impl Listeners {
         Ok(())
     }
 
-    /// Begins to accept clients again. Tries for a while, because another process may have the port.
+    /// Reopens the ports. Retries for a while, because another process may be listening there.
     async fn open_again(&mut self) -> Result<(), BindError> {
         for _ in 0..RETRIES_MAX {
             match self.open() {

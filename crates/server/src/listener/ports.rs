@@ -1,4 +1,5 @@
-//! The ports of a server. They are bound before it starts, so that the process can drop its privileges in between.
+//! Binds the ports of a server. This is a separate step before the start, so that the process can drop its privileges
+//! in between.
 
 use socket2::Socket;
 

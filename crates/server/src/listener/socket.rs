@@ -1,8 +1,8 @@
-//! The socket that clients connect to.
+//! The socket that clients connect to, and the loop that accepts them.
 //!
-//! It is bound at the start, so that a bad address is reported at once, and accepts connections only when the
-//! queue is ready to serve. It stays bound while the server accepts nobody: the server may have become a user
-//! who cannot bind the port again.
+//! It is bound at the start, so that a bad address is reported at once, but listens only when the queue is ready to
+//! serve. It stays bound while it does not listen, because the process may have dropped the privileges to bind it
+//! again.
 
 use std::io;
 use std::net::{Shutdown, SocketAddr};
@@ -24,23 +24,22 @@ use beanpole_system::task;
 /// The most connections that wait to be accepted (as in beanstalkd).
 const BACKLOG: i32 = 1024;
 
-/// What the kernel buffers for a client in each direction, bytes. Its default is more than a megabyte for
-/// each client that does not read.
+/// The kernel's buffer for a client in each direction, bytes. By default it grows to more than a megabyte for each
+/// client that does not read.
 const SOCKET_BUFFER_BYTES: usize = 128 << 10;
 
-/// The pause after a connection could not be accepted. Mostly there are no file descriptors left, and trying
-/// again at once would use up the processor.
+/// The pause after a failed `accept`. The usual cause is a lack of file descriptors, and an immediate retry would spin.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// An address cannot be bound.
 #[derive(Debug, thiserror::Error)]
 pub enum BindError {
-    /// The name has no address.
+    /// The host name cannot be resolved.
     #[error("getaddrinfo(): {host}: {source}")]
     Resolve {
         /// The name.
         host: String,
-        /// What the resolver said.
+        /// The resolver's error.
         source: io::Error,
     },
     /// The address is in use, or belongs to another machine.
@@ -48,13 +47,13 @@ pub enum BindError {
     Bind {
         /// The address.
         address: String,
-        /// What the kernel said.
+        /// The kernel's error.
         source: io::Error,
     },
     /// The path of the Unix socket is taken by a file of another kind.
     #[error("{0} exists and is not a socket")]
     NotASocket(PathBuf),
-    /// The service manager handed over something else than a listening stream socket.
+    /// The service manager passed something other than a listening stream socket.
     #[error("inherited socket: {0}")]
     Inherited(io::Error),
 }
@@ -127,11 +126,7 @@ impl Bound {
         self.address.as_socket().map(|address| address.port())
     }
 
-    /// Begins to accept connections, the first time or again.
-    ///
-    /// # Errors
-    ///
-    /// [`BindError::Bind`]: another process listens there.
+    /// Starts listening, for the first time or after [`Self::stop`].
     pub(super) fn listen(&self) -> Result<Listener, BindError> {
         self.try_listen().map_err(|source| BindError::Bind { address: self.name.clone(), source })
     }
@@ -155,11 +150,11 @@ impl Bound {
         TcpListener::from_std(socket.into()).map(Listener::Tcp)
     }
 
-    /// Refuses new connections, and keeps the address.
+    /// Refuses new connections, but keeps the address bound.
     ///
     /// # Errors
     ///
-    /// What the kernel says.
+    /// The kernel's error.
     pub(super) fn stop(&self) -> io::Result<()> {
         let socket = match &self.socket {
             Holder::Kernel(socket) => socket,
@@ -172,7 +167,7 @@ impl Bound {
         if self.port().is_none() {
             return Ok(());
         }
-        // The shutdown unbinds a port that the kernel has chosen. Any other is still bound.
+        // The shutdown releases an ephemeral port, so it is bound again. A fixed port is still bound: `EINVAL`.
         match socket.bind(&self.address) {
             Err(error) if error.kind() == io::ErrorKind::InvalidInput => Ok(()),
             bound => bound,
@@ -180,9 +175,9 @@ impl Bound {
     }
 }
 
-/// Accepts clients, and serves each in a task of its own. Never completes.
+/// Accepts clients, and serves each in its own task. Never completes.
 pub(super) async fn run(listener: Listener, server: Arc<ServerContext>, tls: Option<TlsConfig>) {
-    // Many attempts in a row fail for the same reason: only the first is logged.
+    // Consecutive failures have the same cause, so only the first is logged.
     let mut is_logged = false;
     loop {
         let slot = server.slots.take().await;

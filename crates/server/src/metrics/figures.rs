@@ -1,4 +1,4 @@
-//! The copy of this member's figures for the metrics port.
+//! The snapshot of this member's metrics.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -12,10 +12,10 @@ use beanpole_raft::{Administration, FailureFigures, Lease, MemberFigures};
 use beanpole_system::endpoint::failed_lookups;
 use beanpole_system::memory::Memory;
 
-/// The time between two copies.
+/// The time between two snapshots.
 const COPY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Posts the phase and the figures of this member every second, and at each change of the lease.
+/// Posts the phase and the metrics of this member every second, and whenever the lease changes.
 pub(crate) async fn keep_posted(
     board: Arc<Board>,
     server: Arc<ServerContext>,
@@ -28,12 +28,12 @@ pub(crate) async fn keep_posted(
         let mut families = of_server(&server, &figures.counters);
         families.extend(of_member(&server, &figures));
         board.post(figures.status.phase, families);
-        // The lease has not ended: this function has it.
+        // `changed` cannot fail, because this function keeps the lease alive.
         drop(tokio::time::timeout(COPY_INTERVAL, lease_state.changed()).await);
     }
 }
 
-/// The figures of the queue, which all members report alike, and of this member's connections.
+/// The metrics of the replicated queue, which are the same on all members, and of this member's connections.
 fn of_server(server: &ServerContext, queue: &Counters) -> Vec<Family> {
     let local = server.local();
     let all = local.all_since_start(*queue);
@@ -94,7 +94,7 @@ fn of_server(server: &ServerContext, queue: &Counters) -> Vec<Family> {
     ]
 }
 
-/// The figures of this member: its place in the cluster, disk, memory and limits.
+/// The metrics of this member: its role in the cluster, disk, memory and limits.
 fn of_member(server: &ServerContext, figures: &MemberFigures) -> Vec<Family> {
     let MemberFigures { status, limits, leader_changes, jobs_waited, jobs_held, .. } = figures;
     let leads = status.leader == Some(status.this_member);
@@ -210,7 +210,7 @@ fn of_disk(server: &ServerContext) -> Vec<Family> {
         Family::counter("log_records_written", "Records written to the log.", log.records_written),
         Family::histogram("log_sync_seconds", "Fsync latency of the write-ahead log.", sync_times),
     ];
-    // Who makes no backups here is not to be told that the last one is old.
+    // Omitted if no backup was made here, so that it does not raise an alert about an old one.
     families.extend((!backed_up.is_zero()).then_some(backup));
     families
 }

@@ -1,4 +1,4 @@
-//! The copy of the figures of all tubes for the metrics port.
+//! The snapshot of the metrics of all tubes.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -10,7 +10,7 @@ use beanpole_metrics::{Board, TubeCopy, TubeFigures};
 use beanpole_protocol::TubeName;
 use beanpole_queue::TubeStats;
 
-/// Posts a copy whenever one is wanted.
+/// Posts a snapshot whenever the board requests one.
 pub(crate) async fn keep_copied(board: Arc<Board>, operator: Arc<Operator>) {
     let server = &operator.server;
     loop {

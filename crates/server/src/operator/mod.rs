@@ -1,9 +1,8 @@
-//! An operator's requests to a running server. Each arrives here, and those about the cluster go on to
-//! `beanpole_raft`.
+//! Answers admin requests to a running server, and passes those about the cluster itself on to `beanpole_raft`.
 //!
-//! Lists (`tubes`, `jobs`, `failed`) come from this member's own state. Changes (`changes`, `rules`) are sent to the leader, and
-//! arrive there through [`Delegate`]. `rule_checks` validates new rules. `files` serves remote backups, and
-//! `findings` looks for problems.
+//! Listings (`tubes`, `jobs`, `failed`) come from this member's own state. Changes (`changes`, `rules`) are sent to the
+//! leader, and arrive there through [`Delegate`]. `rule_checks` validates new rules, `files` serves remote backups, and
+//! `findings` looks for problems. `remote` authenticates callers on the member port.
 
 mod access;
 mod changes;

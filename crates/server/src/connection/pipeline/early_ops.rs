@@ -14,7 +14,7 @@ pub(super) struct EarlyOps {
     pub(super) predicted: Option<Box<(SessionTubes, Reply)>>,
     /// How many ops are answered and not applied. Their outcomes come before those of all pending ops.
     pub(super) unapplied: usize,
-    /// The session's tubes after those ops. `None` if the applied state has them.
+    /// The session's tubes after those ops. `None` if the applied state is up to date.
     pub(super) tubes: Option<Arc<SessionTubes>>,
 }
 

@@ -2,13 +2,13 @@
 
 use beanpole_queue::{Action, Peer};
 
-/// How far the identification of a connection has come.
+/// The progress of a connection's identification.
 #[derive(Debug, Default)]
 pub(crate) enum Identity {
     /// The client has not tried to reserve a job.
     #[default]
     Unasked,
-    /// It is sent behind the next op, which opens the session if necessary. So it needs no commit of its own.
+    /// It is submitted behind the next op, which opens the session if necessary, so it needs no commit of its own.
     Due(Box<Peer>),
     Sent,
 }

@@ -1,21 +1,21 @@
-//! The tubes that a session is known to use and to watch. Many clients name them again before each command,
-//! and need not wait for the log then.
+//! Caches the tubes that a session uses and watches. Many clients repeat `use` or `watch` before each command, and the
+//! cache answers that without the log.
 
 use beanpole_protocol::{Reply, TubeName};
 use beanpole_queue::Action;
 
-/// What the outcomes of a session have told about its tubes.
+/// What earlier replies have shown about a session's tubes.
 #[derive(Debug, Default)]
 pub(super) struct KnownTubes {
     used: Option<TubeName>,
-    /// One that is watched, and the number of all.
+    /// The most recently watched tube, and the number of all watched tubes.
     watched: Option<(TubeName, u64)>,
-    /// The only op under way, if it is `use` or `watch`.
+    /// The only op in flight, if it is `use` or `watch`.
     asked: Option<Action>,
 }
 
 impl KnownTubes {
-    /// Those of a new session.
+    /// The tubes of a new session.
     pub(super) fn of_new_session() -> Self {
         let default = TubeName::default_tube();
         Self { used: Some(default.clone()), watched: Some((default, 1)), asked: None }
@@ -39,7 +39,7 @@ impl KnownTubes {
         }
     }
 
-    /// An op was accepted. `is_alone` says that no other command is unanswered.
+    /// Invalidates what an accepted op may change. `is_alone` means that no other command is pending.
     pub(super) fn accepted(&mut self, action: &Action, is_alone: bool) {
         match action {
             Action::Use { .. } => self.used = None,
@@ -49,13 +49,13 @@ impl KnownTubes {
         self.asked = is_alone.then(|| action.clone());
     }
 
-    /// An op other than `watch` or `ignore` may change the watched tubes.
+    /// Invalidates the watched tubes, for an op other than `watch` or `ignore` that may change them.
     pub(super) fn forget_watched(&mut self) {
         self.watched = None;
         self.asked.take_if(|asked| matches!(asked, Action::Watch { .. }));
     }
 
-    /// The oldest op was answered.
+    /// Updates the cache from the reply to the oldest op.
     pub(super) fn answered(&mut self, reply: &Reply) {
         match (self.asked.take(), reply) {
             (Some(Action::Use { tube }), Reply::Using(_)) => self.used = Some(tube),

@@ -5,8 +5,8 @@ use beanpole_queue::{Queue, SessionId};
 
 use beanpole_metrics::{Cause, RefusalCounters};
 
-/// The limit that is to blame if the op being applied is refused. Any op can fail to open its session, so that is
-/// the default.
+/// The limit to report if the op being applied is refused. The default is the session limit, because any op can fail to
+/// open its session.
 #[derive(Debug, Default)]
 pub(super) struct Limit(Option<(Cause, Option<TubeName>)>);
 

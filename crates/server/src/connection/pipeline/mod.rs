@@ -1,9 +1,8 @@
-//! The commands of one connection, from the request to the reply, in order. No I/O.
+//! Orders the commands and replies of one connection, without I/O.
 //!
-//! Replies keep the order of the commands, while many ops of a connection are on their way through the log. A
-//! read sees all earlier ops of its connection and no later one. If the outcome of a `reserve` is that it
-//! waits, the ops sent after it come back as deferred, and are sent again when the wait is over (see
-//! [`Turn`]).
+//! Many ops of a connection can be in flight, but replies keep the order of the commands. A read sees all earlier ops
+//! of its connection and no later one. If a `reserve` blocks, the ops that were submitted after it return `Deferred`,
+//! and are resubmitted when the wait is over (see [`Turn`]).
 
 mod early;
 mod early_ops;
@@ -38,8 +37,8 @@ use beanpole_system::simulated::reached;
 /// The most unanswered commands of one connection.
 pub(super) const PENDING_MAX: usize = 256;
 
-/// The most reads among them, because the reply may be much longer than the command. A list of tubes has to
-/// be sent before anything else is accepted.
+/// The most reads among them, because a reply may be much longer than its command. After a list of tubes, nothing is
+/// accepted until the list is sent.
 const READS_MAX: usize = 8;
 
 /// The most reserves and kicks among them. The reply to a reserve has a body.
@@ -48,24 +47,24 @@ const RESERVES_MAX: usize = 64;
 /// A connection with this much unsent output, bytes, is not read from.
 pub(super) const OUTPUT_BYTES_MAX: usize = 64 << 10;
 
-/// The most bytes of bodies that one connection has on their way into the log.
+/// The most bytes of job bodies that one connection has in flight to the log.
 pub(super) const BODY_BYTES_MAX: usize = 256 << 10;
 
 /// The most memory that an empty output buffer keeps, bytes.
 const OUTPUT_BYTES_KEPT_MAX: usize = 4 << 10;
 
-/// An empty list of pending commands keeps memory for this many.
+/// The most capacity that the queue of pending commands keeps while it is empty.
 const PENDING_KEPT_MAX: usize = 16;
 
-/// Whether new ops are sent at once.
+/// Whether new ops are submitted at once, or held back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Flow {
-    /// They are.
+    /// New ops are submitted at once.
     Free,
-    /// An op waits. Ops that were sent after it come back as deferred, and new ones are kept here.
+    /// An op is blocked. Ops that were submitted after it return `Deferred`, and new ones are held back.
     Waiting,
-    /// New ops are kept: the wait is over, but some ops that were sent after the one that waited have not come
-    /// back yet. Or an op waits for a look at the state.
+    /// New ops are held back, either because the wait is over but some deferred ops have not returned yet, or because
+    /// an op waits for a read index.
     Draining,
 }
 
@@ -74,7 +73,7 @@ enum Flow {
 pub(super) struct Pipeline {
     connection: ConnectionNumber,
     wire: Wire,
-    /// An op was sent, so that the log knows the connection.
+    /// An op was accepted, so there is a session to end.
     is_numbered: bool,
     has_answered: bool,
     turn: Turn,
@@ -86,23 +85,23 @@ pub(super) struct Pipeline {
     list: Option<ListPass>,
     /// How many reads at the front wait for the read index that was requested last.
     reads_asked: usize,
-    /// The number of that request.
+    /// The id of that request.
     ask: Ask,
     /// The first command asks for a list, and [`LIST_BEGINS`] is in the output or was sent.
     list_begun: bool,
     half_closed: bool,
-    /// The end of the session was sent: no op may follow.
+    /// The op that ends the session was submitted: no op may follow.
     has_ended: bool,
     /// The key for the next put.
     key: Option<PutKey>,
     tubes: KnownTubes,
     limit: Limit,
     early: EarlyOps,
-    /// A put was accepted, so that the queue counts this connection as a producer.
+    /// A put has succeeded, so the queue counts this connection as a producer.
     has_put: bool,
-    /// A put was refused, and none accepted: this member counts the producer.
+    /// All its puts were refused, so this member counts it as a producer locally.
     refused_producer: bool,
-    /// What the client may do; `None`: everything.
+    /// The client's permissions; `None`: it may do everything.
     authorizer: Option<Box<Authorizer>>,
     pub(super) identity: Identity,
 }
@@ -137,17 +136,17 @@ impl Pipeline {
         }
     }
 
-    /// Gives the client these rights.
+    /// Sets the client's permissions.
     pub(super) fn with_authorizer(self, authorizer: Option<Authorizer>) -> Self {
         Self { authorizer: authorizer.map(Box::new), ..self }
     }
 
-    /// What the client may do; `None`: everything.
+    /// The client's permissions; `None`: it may do everything.
     pub(super) fn authorizer(&self) -> Option<&Authorizer> {
         self.authorizer.as_deref()
     }
 
-    /// Judges a command that is no read.
+    /// Authorizes a command that is not a read.
     pub(super) fn authorize(&mut self, command: &Command, local: &LocalCounters) -> Decision {
         match &mut self.authorizer {
             Some(authorizer) => authorizer.authorize(command, self.tubes.used(), local),
@@ -155,7 +154,7 @@ impl Pipeline {
         }
     }
 
-    /// The pipeline of a channel that has its session. `waiting` is the number of the command that waits.
+    /// The pipeline of a channel with an attached session. `waiting` is the number of its blocked command.
     pub(super) fn of_channel(
         connection: ConnectionNumber,
         channel: ChannelNumber,
@@ -185,12 +184,12 @@ impl Pipeline {
         self.wire.begin_command(next);
     }
 
-    /// Whether an op was sent, so that the log knows the connection.
+    /// Whether an op was accepted, so that there is a session to end.
     pub(super) fn is_numbered(&self) -> bool {
         self.is_numbered
     }
 
-    /// Takes the output, and the permit for the list in it: keep that until the list is sent.
+    /// Takes the output, and the permit for a list in it. The caller must hold the permit until the list is sent.
     pub(super) fn take_output(&mut self) -> (BytesMut, Option<ListPass>) {
         let output = self.output.split();
         let list = self.list.take();
@@ -209,8 +208,8 @@ impl Pipeline {
         Some(first)
     }
 
-    /// Whether no more commands may be accepted for now. When memory `is_short`, one command that may get a
-    /// body, or one unsent reply, is enough.
+    /// Whether no more commands may be accepted for now. While memory `is_short`, the limit is one command that may get
+    /// a body, or one unsent reply.
     pub(super) fn is_full(&self, is_short: bool) -> bool {
         let Counts { reads, lists, blockers, body_bytes, .. } = self.counts;
         lists > 0
@@ -228,8 +227,8 @@ impl Pipeline {
         self.counts.reads + self.counts.blockers > 1
     }
 
-    /// How many replies with bodies may come soon. Commands after one that waits do not count: it may wait for
-    /// ever.
+    /// How many replies with bodies are expected soon. Commands behind a blocked one do not count, because it may block
+    /// forever.
     pub(super) fn bodies_awaited(&self) -> usize {
         if self.is_waiting() { self.in_front().count() } else { self.counts.bodies }
     }
@@ -239,8 +238,8 @@ impl Pipeline {
         self.pending.iter().take_while(|pending| !matches!(pending, Pending::Op(_)))
     }
 
-    /// The memory of commands and replies, bytes. Each expected reply with a body counts `reply_bytes`, except
-    /// for the first. The outbox of the log counts the bodies of puts that were sent.
+    /// The memory of commands and replies, bytes. Each expected reply with a body counts `reply_bytes`, except for the
+    /// first. The bodies of submitted puts are charged to the outbox instead.
     pub(super) fn held_bytes(&self, reply_bytes: u64) -> u64 {
         let Counts { reads, blockers, deferred, body_bytes, .. } = self.counts;
         let held_bodies = if deferred > 0 { body_bytes } else { 0 };
@@ -263,7 +262,7 @@ impl Pipeline {
         self.pending.is_empty() && self.output.is_empty()
     }
 
-    /// Whether a command waits: a `reserve` for a job, or a long `kick` for its rest.
+    /// Whether a command is blocked: a `reserve` without a job, or a long `kick` that needs more entries.
     pub(super) fn is_waiting(&self) -> bool {
         self.flow == Flow::Waiting
     }
@@ -286,16 +285,16 @@ impl Pipeline {
         self.list = None;
     }
 
-    /// The reply to a command that changes nothing, because it names a tube again.
+    /// The reply to a `use` or `watch` that is known to change nothing.
     pub(super) fn repeated(&self, action: &Action) -> Option<Reply> {
-        // A channel's client remembers a bounded number of such replies, and must not forget an early one for this.
+        // A channel's client keeps a bounded history of these replies, and this one must not evict an early reply.
         let is_counted = self.wire != Wire::Plain
             && (self.early.unapplied > 0 || self.early.predicted.is_some());
         self.tubes.repeated(action).filter(|_| !is_counted)
     }
 
-    /// Accepts a command that changes the queue by `action`. Returns the op to send, or `None` if it has to be
-    /// sent later. `need` is a right that the state has to confirm.
+    /// Accepts a command that changes the queue by `action`. Returns the op to submit, or `None` if it is held back.
+    /// `need` is a permission that remains to be checked against the replicated state.
     pub(super) fn op(
         &mut self,
         name: CommandName,
@@ -305,7 +304,7 @@ impl Pipeline {
     ) -> Option<Op> {
         self.accept(&action);
         if need.is_some() && matches!(action, Action::Reserve { .. }) {
-            // It may drop a forbidden `default`.
+            // Authorization may make it drop a forbidden `default` from the watched tubes.
             self.tubes.forget_watched();
         }
         let number = self.wire.number();
@@ -328,7 +327,7 @@ impl Pipeline {
         Some(self.sign(number, action))
     }
 
-    /// The op that identifies the worker, if it is due. To be called after another op was sent.
+    /// The op that identifies the worker, if it is due. Call this after submitting another op.
     pub(super) fn identity_op(&mut self) -> Option<Op> {
         let action = self.identity.take().filter(|_| !self.has_ended)?;
         Some(self.sign_plain(action))
@@ -343,7 +342,7 @@ impl Pipeline {
         self.tubes.accepted(action, self.pending.is_empty());
     }
 
-    /// Accepts a command whose reply is known. `stats` counts the command `counts` when the reply is sent.
+    /// Accepts a command whose reply is already known. `stats` counts it as `counts` when its turn comes.
     pub(super) fn answer(
         &mut self,
         reply: Reply,
@@ -381,8 +380,8 @@ impl Pipeline {
         }
     }
 
-    /// Notes that the client will send no more. Returns the op that ends a wait, if a command waits. Later
-    /// calls return `None`: a client may say it again and again.
+    /// Records that the client will send no more. Returns the op that ends the wait of a blocked command. Later calls
+    /// return `None`, because a client can repeat this without limit.
     pub(super) fn half_close(&mut self) -> Option<Op> {
         if std::mem::replace(&mut self.half_closed, true) {
             return None;
@@ -395,9 +394,8 @@ impl Pipeline {
         self.half_closed
     }
 
-    /// Returns the ops that end the session right after the last command, before the replies are sent.
-    /// Returns none if the session is still needed: by a read, by a reserve, or by an op that may have to be
-    /// sent again.
+    /// Returns the ops that end the session right after the last command, before the replies are sent. Returns none if
+    /// a read, a reserve or an op that may have to be resubmitted still needs the session.
     pub(super) fn end_early(&mut self, end: Action) -> Vec<Op> {
         let Counts { reads, sent, deferred, blockers, .. } = self.counts;
         let may_return = if self.flow == Flow::Free { 0 } else { sent };
@@ -408,7 +406,7 @@ impl Pipeline {
             }
             _ => None,
         };
-        // If the last command is a reserve and the client sends no more, the reserve is answered at once.
+        // A final reserve of a half-closed connection does not block, so it does not delay the end.
         let ends_in_wait =
             self.half_closed && self.pending.iter().rev().find_map(is_last).unwrap_or(false);
         if self.has_ended
@@ -422,7 +420,7 @@ impl Pipeline {
         stop.into_iter().chain(self.end(end)).collect()
     }
 
-    /// Returns the op that ends the session by `end`, unless there is no session or the op was sent already.
+    /// Returns the op that ends the session by `end`, unless there is no session or it has already ended.
     pub(super) fn end(&mut self, end: Action) -> Option<Op> {
         let ends = self.is_numbered && !std::mem::replace(&mut self.has_ended, true);
         ends.then(|| Op::plain(self.connection, Turn(0), end))
@@ -463,7 +461,7 @@ impl Pipeline {
         Op { numbered: self.wire.place_of(number), ..self.sign_plain(action) }
     }
 
-    /// An op that is not the action of a command.
+    /// An op without a command number.
     fn sign_plain(&self, action: Action) -> Op {
         Op::plain(self.connection, self.turn, action)
     }
@@ -473,7 +471,7 @@ impl Pipeline {
         self.wire.push_reply(number, reply, &mut self.output);
     }
 
-    /// Returns the op that ends the wait if the client will send no more.
+    /// Marks the first op as blocked. Returns the op that ends the wait, if the client will send no more.
     fn wait_begins(&mut self) -> Option<Op> {
         let Some(Pending::Op(first)) = self.pending.front_mut() else {
             unreachable!("an op that waits is the first of its connection");
@@ -496,7 +494,7 @@ impl Pipeline {
         self.counts.set_stage(op, Stage::Deferred);
     }
 
-    /// Passes on the reply to the first op, and the known replies after it.
+    /// Outputs the reply to the first op, and the known replies behind it.
     fn answered(&mut self, reply: &Reply, local: &LocalCounters) {
         let place = self.in_front().count();
         let Some(Pending::Op(op)) = self.pending.remove(place) else {
@@ -514,7 +512,7 @@ impl Pipeline {
         self.answer_known(local);
     }
 
-    /// Returns the deferred ops when the wait is over and all ops that were sent meanwhile have come back.
+    /// Returns the held-back ops for submission, once the wait is over and no op is in flight.
     fn send_deferred(&mut self) -> Vec<Op> {
         if self.flow != Flow::Draining || self.counts.sent > 0 || self.awaits_read_index() {
             return Vec::new();
@@ -543,7 +541,7 @@ impl Pipeline {
             .collect()
     }
 
-    /// Whether the first op that is not sent waits for a look at the state.
+    /// Whether the first unsubmitted op waits for a read index.
     fn awaits_read_index(&self) -> bool {
         let mut ops = self.pending.iter().filter_map(|pending| match pending {
             Pending::Op(op) => Some(op.stage),

@@ -27,40 +27,40 @@ pub(super) struct PendingOp {
     /// The number of its command, if the connection is a channel (see
     /// [`Numbered`](beanpole_queue::Numbered)).
     pub(super) number: u64,
-    /// Kept while the op may have to be sent, or sent again.
+    /// Kept while the op may have to be submitted or resubmitted.
     pub(super) action: Option<Action>,
-    /// The length of the body that it brings.
+    /// The length of its job body.
     pub(super) body_bytes: usize,
-    /// The right that the state has to confirm before it is sent.
+    /// A permission to check against the replicated state before the op is submitted.
     pub(super) need: Option<Box<Need>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Stage {
-    /// On its way through the log.
+    /// Submitted, and not applied yet.
     Sent,
-    /// It waits, and its reply is still to come.
+    /// Applied and blocked: its reply is still to come.
     Waiting,
-    /// To be sent after the wait of another.
+    /// Held back until the wait of an earlier op is over.
     Deferred,
-    /// To be sent after a look at the state: a poll only if it finds something, and others only if the client
-    /// has the right.
+    /// Held back until the state has reached a read index. Then a poll is submitted only if it finds a job, and any op
+    /// only if the client has the permission.
     AwaitsReadIndex,
 }
 
 impl PendingOp {
-    /// An op that brings a body of `body_bytes`. Its action is not kept yet.
+    /// An op with a job body of `body_bytes`, and without a kept action.
     pub(super) fn new(stage: Stage, name: CommandName, number: u64, body_bytes: usize) -> Self {
         Self { stage, name, number, action: None, body_bytes, need: None }
     }
 
-    /// Whether it waits, and its command came after the one with this `number`.
+    /// Whether it is blocked, and its command came after command `number`.
     pub(super) fn waits_behind(&self, number: u64) -> bool {
         self.stage == Stage::Waiting && self.number > number
     }
 }
 
-/// How many commands of each kind are pending. Has to be updated with each change of the list of them.
+/// How many commands of each kind are pending. Must be updated with every change of the pending commands.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Counts {
     /// Reads.
@@ -71,7 +71,7 @@ pub(super) struct Counts {
     pub(super) sent: usize,
     /// Ops in the stage `Deferred` or `AwaitsReadIndex`.
     pub(super) deferred: usize,
-    /// Ops that wait, or are sent and may turn out to wait.
+    /// Ops that are blocked, or may block when they are applied.
     pub(super) blockers: usize,
     /// Commands whose replies can have a body.
     pub(super) bodies: usize,
@@ -88,7 +88,7 @@ impl Counts {
         self.change(pending, SubAssign::sub_assign);
     }
 
-    /// Changes the stage of an op in the list.
+    /// Changes the stage of a pending op.
     pub(super) fn set_stage(&mut self, op: &mut PendingOp, stage: Stage) {
         self.change_op(op, SubAssign::sub_assign);
         op.stage = stage;

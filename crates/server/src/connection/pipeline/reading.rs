@@ -1,4 +1,4 @@
-//! The reads of a connection: they are answered from the applied state, without the log.
+//! Answers the reads of a connection from the applied state, without the log.
 
 use bytes::Buf;
 
@@ -20,7 +20,7 @@ impl Pipeline {
         let number = self.wire.number();
         let read = Pending::Read { number, command };
         self.counts.add(&read);
-        // After a move, a client repeats reads that came before the command that waits.
+        // After a failover, a client repeats the reads that came before its blocked command.
         let is_later =
             |pending: &Pending| matches!(pending, Pending::Op(op) if op.waits_behind(number));
         match self.pending.iter().position(is_later) {
@@ -29,8 +29,8 @@ impl Pipeline {
         }
     }
 
-    /// Sends the first bytes of a list that waits for room, if the client will send no more. Whether such a
-    /// client is gone shows only when the server sends something.
+    /// Outputs the first bytes of a list that waits for a permit, if the connection is half-closed. Only a write
+    /// reveals whether such a client has disconnected.
     pub(crate) fn begin_list(&mut self) {
         if self.half_closed && self.begins_with_list() && !self.list_begun {
             self.list_begun = true;
@@ -38,7 +38,7 @@ impl Pipeline {
         }
     }
 
-    /// Removes the beginning of a list from the output. Returns how many bytes of it were sent already.
+    /// Removes the bytes of [`Self::begin_list`] from the output. Returns how many of them were already sent.
     pub(super) fn take_back_beginning(&mut self) -> usize {
         if !std::mem::take(&mut self.list_begun) {
             return 0;
@@ -48,8 +48,8 @@ impl Pipeline {
         LIST_BEGINS.len() - unsent
     }
 
-    /// Returns the number of a new read index request if the reads or the poll at the front need one. Reads need
-    /// none if an op after them is on its way: they are answered just before that is applied.
+    /// Returns a new read index request, if the reads or the op at the front need one. Reads need none if an op behind
+    /// them is in flight, because they are answered just before that op is applied.
     pub(crate) fn ask_reads(&mut self) -> Option<(Ask, Scope)> {
         if self.reads_asked > 0 {
             return None;
@@ -83,10 +83,10 @@ impl Pipeline {
         self.early.unapplied > 0 && self.observed() != Scope::NOTHING
     }
 
-    /// Answers the reads at the front, because the op after them is about to be applied. A list is not
-    /// answered: no command is accepted after it, so this op can only be one that was sent to end a wait.
+    /// Answers the reads at the front, because the op behind them is about to be applied. A list is skipped: no command
+    /// is accepted after it, so the op can only be one that ends a wait.
     pub(crate) fn answer_before_op(&mut self, queue: &Queue, context: &ReadContext<'_>) {
-        // An op that was answered early came before the reads, so its entry may be older than they are.
+        // The op being applied is an early op that precedes the reads, so the state may be too old for them.
         if self.early.unapplied > 0 {
             return;
         }
@@ -109,21 +109,20 @@ impl Pipeline {
         matches!(first, Some(Pending::Read { command, .. }) if command.name().rules().is_list)
     }
 
-    /// Answers the reads for which request `ask` has fetched the read index: `queue` has applied the log up to
-    /// it. Later reads need a later index. Returns false if there is no room for a list: it needs a new
-    /// request, too.
+    /// Answers the reads that waited for request `ask`, whose read index `queue` has reached. Later reads need a later
+    /// index. Returns false if a list gets no permit, in which case it needs a new request too.
     pub(crate) fn answer_reads(
         &mut self,
         queue: &Queue,
         context: &ReadContext<'_>,
         ask: Ask,
     ) -> bool {
-        // The reads of an earlier request were answered before an op that followed them.
+        // The reads of an earlier request were already answered, just before an op that followed them.
         if ask != self.ask {
             return true;
         }
         if self.observes_own_early_ops() {
-            // A failover or a slow commit has delayed them, so the reads need another request.
+            // A failover or a slow commit has delayed the early ops, so the reads need another request.
             self.reads_asked = 0;
         }
         while self.reads_asked > 0 {
@@ -139,9 +138,9 @@ impl Pipeline {
         true
     }
 
-    /// Looks at the state for the op at the front, for which request `ask` has fetched the read index. Answers a
-    /// poll that finds nothing, and a command without the right for it. Returns the ops to send: else that one,
-    /// and those after it.
+    /// Decides the op at the front, if it waited for request `ask`, whose read index `queue` has reached. A poll that
+    /// finds no job and a forbidden command are answered here. Returns the ops to submit: that op if it was not
+    /// answered, and those behind it.
     pub(crate) fn answer_or_send_op(
         &mut self,
         queue: &Queue,
@@ -174,7 +173,7 @@ impl Pipeline {
         self.send_deferred()
     }
 
-    /// Applies the result of a look to the ops behind it, so that they can share one log entry.
+    /// Applies the result of an authorization to the ops behind it, so that they can share one log entry.
     fn clear_needs(&mut self) {
         let Some(authorizer) = &mut self.authorizer else { return };
         for pending in &mut self.pending {
@@ -187,7 +186,7 @@ impl Pipeline {
         }
     }
 
-    /// Returns false if the first command is a list for which there is no room.
+    /// Takes a permit if the first command asks for a list. Returns false if there is none.
     fn admit_list(&mut self, queue: &Queue, context: &ReadContext<'_>) -> bool {
         let Some(Pending::Read { command, .. }) = self.pending.front() else { return true };
         if !command.name().rules().is_list {
@@ -199,8 +198,8 @@ impl Pipeline {
         self.list.is_some()
     }
 
-    /// Answers the first command if it is a read, and those after it whose replies are known. Returns false if
-    /// the first is no read.
+    /// Answers the first command if it is a read, and then the commands behind it whose replies are known. Returns
+    /// false if it is not a read.
     fn answer_first_read(&mut self, queue: &Queue, context: &ReadContext<'_>) -> bool {
         let Some(Pending::Read { number, command }) = self.pending.front() else { return false };
         let tubes = self.early.tubes.clone();
@@ -219,8 +218,7 @@ impl Pipeline {
         true
     }
 
-    /// Drops the first command, because there is no room for its list. Returns its number, so that the client
-    /// can be told to repeat it.
+    /// Drops the first command, whose list got no permit. Returns its number, so that the client can be told to retry.
     pub(crate) fn give_up_list(&mut self) -> u64 {
         match self.pop_front() {
             Some(Pending::Read { number, .. }) => number,

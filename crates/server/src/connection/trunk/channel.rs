@@ -13,13 +13,13 @@ use crate::connection::pipeline::Pipeline;
 use crate::context::{SLOWDOWN, ServerContext};
 use beanpole_queue::{ConnectionNumber, Numbered, TokenHash};
 
-/// The most commands that a client may send before it knows whether there is a session.
+/// The most commands that a client may send before its session is attached.
 const EARLY_MAX: usize = 32;
 
 /// The most bytes of those commands. A single command may have more.
 const EARLY_BYTES_MAX: usize = 128 << 10;
 
-/// A client repeats a command for which there was no room after this pause.
+/// After backpressure, a client retries its command after this pause.
 pub(super) const ROOM_PAUSE: Duration = Duration::from_millis(50);
 
 /// A command that is not decoded yet.
@@ -39,9 +39,9 @@ pub(super) struct Channel {
     /// Its number on the trunk.
     pub(super) channel: ChannelNumber,
     pub(super) stage: Stage,
-    /// How much it counts in the memory for connections, bytes.
+    /// Its current charge to the connection memory, bytes.
     pub(super) counted_bytes: u64,
-    /// How many replies with bodies may come for it.
+    /// How many replies with bodies it still expects.
     pub(super) bodies: usize,
 }
 
@@ -54,15 +54,15 @@ pub(super) struct Channel {
 /// | `Closing` | dropped | ignored | ignored | `Closed` or `Detached` ends the channel. Others are dropped |
 #[derive(Debug)]
 pub(super) enum Stage {
-    /// The op that attaches the session is on its way through the log.
+    /// The op that attaches the session is in flight.
     Attaching(Early),
     /// The channel has its session.
     Attached(Box<Attached>),
-    /// The op that ends the session is on its way through the log.
+    /// The op that ends the session is in flight.
     Closing { is_early: bool },
 }
 
-/// What the client has sent before it is known whether there is a session.
+/// What the client has sent before its session is attached.
 #[derive(Debug)]
 pub(super) struct Early {
     /// Identifies the session.
@@ -71,7 +71,7 @@ pub(super) struct Early {
     pub(super) is_forbidden: bool,
     /// The client wants a new session.
     pub(super) opens: bool,
-    /// Its commands. `None` if there was no memory for one of them: then a new session is refused.
+    /// Its commands. `None` if one was dropped for lack of memory, in which case a new session is refused.
     pub(super) commands: Option<VecDeque<RawCommand>>,
     /// The client will send no more commands.
     pub(super) has_stopped: bool,
@@ -112,7 +112,7 @@ impl Channel {
         }
     }
 
-    /// Whether all commands are answered, except for one that waits.
+    /// Whether all commands are answered, except for a blocked one.
     pub(super) fn is_idle(&self) -> bool {
         match &self.stage {
             Stage::Attached(attached) => {
@@ -150,7 +150,7 @@ impl Early {
         self.commands().count() >= EARLY_MAX || self.bytes() > EARLY_BYTES_MAX
     }
 
-    /// Keeps a command, unless one before it was dropped.
+    /// Buffers a command, unless an earlier one was dropped.
     pub(super) fn keep(&mut self, raw: RawCommand) {
         if let Some(commands) = &mut self.commands {
             commands.push_back(raw);
@@ -159,21 +159,21 @@ impl Early {
 }
 
 impl Attached {
-    /// Notes that the client will send no more commands. A waiting `reserve` is answered without a job.
+    /// Records that the client will send no more commands. A blocked `reserve` is answered without a job.
     pub(super) fn stop(&mut self, server: &ServerContext) {
         if let Some(op) = self.pipeline.half_close() {
             server.submit(op);
         }
     }
 
-    /// Sets the number of the next command. Returns its earlier delay, if it was put off before.
+    /// Sets the number of the next command. If the command is a retry, returns how it was postponed.
     pub(super) fn begin(&mut self, numbered: Numbered) -> Option<PutOff> {
         self.pipeline.begin_command(numbered);
         self.sequence.begin(numbered.number)
     }
 
-    /// Accepts a command. If it is a put that has to wait for memory, returns the pause after which the client
-    /// has to repeat it. Returns `Err` if sessions do not have this command.
+    /// Accepts a command. If it is a put that has to wait for memory, returns the pause after which the client must
+    /// retry it. Returns `Err` if the command is not allowed on a channel.
     pub(super) fn accept(
         &mut self,
         server: &ServerContext,

@@ -1,11 +1,11 @@
-//! A trunk: one connection that carries the leased sessions of many clients, each on a channel.
+//! A trunk: one connection that multiplexes the leased sessions of many clients, each on a channel.
 //!
-//! The protocol is in docs/PROTOCOL.md. A channel has a connection number and a pipeline of its own, as if it
-//! were a connection. No channel waits for another: a command for which there is no room is dropped, and the
-//! client is asked to repeat it (`later`).
+//! The protocol is in docs/PROTOCOL.md. Each channel has its own connection number and pipeline, like a plain
+//! connection. No channel blocks another: a command that cannot be accepted yet is dropped, and the client is asked to
+//! retry it (`later`).
 //!
-//! `state` has the channels and the output, `channel` one channel, `sequence` the order of its commands, and
-//! `silence` detects a client that does not answer.
+//! `state` has the channels and the output, `channel` one channel, `sequence` the order of its commands, and `silence`
+//! detects an unresponsive client.
 
 mod channel;
 mod sequence;
@@ -27,7 +27,7 @@ use beanpole_raft::Ask;
 use silence::Silence;
 use state::{Breach, TrunkState};
 
-/// More than the length of any command line, bytes. A body may follow it.
+/// An upper bound for the length of a command line without its body, bytes.
 const LINE_BYTES_MAX: usize = 1 << 10;
 
 /// What has woken the task of a trunk.
@@ -42,7 +42,7 @@ enum Event {
     Woken,
 }
 
-/// A trunk, shared by its task and by the thread that applies the log.
+/// A trunk, shared by its task and the apply path.
 pub(super) struct Trunk {
     /// The connection that has become the trunk.
     transport: Arc<Connection>,
@@ -106,8 +106,7 @@ impl Trunk {
                 state.input_bytes = decoder.held_bytes() + buffer.capacity();
                 state.count();
                 let is_full = state.output_bytes() >= TRUNK_OUTPUT_BYTES_MAX;
-                // The thread that applies the log sends replies itself. It wakes this task only if that has
-                // more to do.
+                // The apply path writes replies itself, and wakes this task only if it has more to do.
                 state.asleep = !may_answer || is_full || server.is_stopping();
                 let is_idle = state.is_idle() && !self.transport.has_unsent();
                 (is_idle, is_full, may_answer && state.output_bytes() > 0)
@@ -130,16 +129,16 @@ impl Trunk {
         }
     }
 
-    /// Whether silence does not mean that the client is dead: it gets no replies without a valid lease, or it
-    /// is still reading much output, and its input is not read meanwhile.
+    /// Whether a healthy client could be silent now: either it gets no replies because the lease is not valid, or its
+    /// input is not being read while it consumes a large output.
     fn is_silence_excused(&self) -> bool {
         let mut state = self.state.lock();
         let has_sent = std::mem::take(&mut state.has_sent);
         !self.server().may_answer() || has_sent && state.output_bytes() >= TRUNK_OUTPUT_BYTES_MAX
     }
 
-    /// Accepts the frames that have arrived. Returns true if it stopped because of too much unsent output: then
-    /// the buffer may contain further frames.
+    /// Accepts the frames that have arrived. Returns true if it stopped because of too much unsent output, in which
+    /// case the buffer may contain more frames.
     fn take_frames(
         self: &Arc<Self>,
         decoder: &mut ClientFrameDecoder,
@@ -180,8 +179,8 @@ impl Trunk {
         End::Broken
     }
 
-    /// Waits for something to do, and reads if there is input. Input comes before a tick: after a pause of the
-    /// member itself, it reads what has arrived meanwhile before it counts the client as silent.
+    /// Waits for an event, and reads if there is input. Input has priority over a tick, so that after its own pause the
+    /// member reads what has arrived before it counts the client as silent.
     async fn wait(
         &self,
         buffer: &mut BytesMut,
@@ -220,8 +219,8 @@ impl Trunk {
         self.transport.ready(interest).await
     }
 
-    /// Whether there is room for one more reply. Closes a trunk whose client does not read its replies. That
-    /// loses nothing: its sessions keep their jobs, and can be resumed at another member.
+    /// Whether the output can take one more reply. Closes a trunk whose client does not read its replies. That loses
+    /// nothing: its sessions keep their jobs, and can be resumed at another member.
     fn has_room(&self, state: &mut TrunkState) -> bool {
         let server = self.server();
         if self.transport.is_broken() {

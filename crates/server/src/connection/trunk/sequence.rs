@@ -4,27 +4,27 @@ use std::time::Duration;
 
 use crate::context::PutWait;
 
-/// The order of a channel's commands. Their numbers rise, but a command that was put off has to be repeated
-/// before all others.
+/// The order of a channel's commands. Their numbers increase, but a postponed command must be retried before any other
+/// is accepted.
 #[derive(Debug)]
 pub(super) struct Sequence {
-    /// The number of the last command that was accepted here, or that the session had before.
+    /// The number of the session's last accepted command, here or before a failover.
     last: u64,
     put_off: Option<PutOff>,
 }
 
-/// A command that the client has to repeat.
+/// A postponed command, which the client must retry.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PutOff {
     pub(super) number: u64,
     /// The wait of a put for memory.
     pub(super) wait: Option<PutWait>,
-    /// When it was first put off, as time since the start.
+    /// The uptime when it was first postponed.
     pub(super) since: Duration,
 }
 
 impl PutOff {
-    /// A command that is put off for the first time. `now` is the time since the start.
+    /// A command that is postponed for the first time. `now` is the uptime.
     pub(super) fn new(number: u64, now: Duration) -> Self {
         Self { number, wait: None, since: now }
     }
@@ -41,7 +41,7 @@ impl Sequence {
         self.last
     }
 
-    /// Whether to drop this command, because an earlier one was put off and has to come first.
+    /// Whether to drop this command, because an earlier one was postponed and must come first.
     pub(super) fn drops(&self, number: u64) -> bool {
         self.put_off.is_some_and(|put_off| put_off.number != number)
     }
@@ -51,18 +51,18 @@ impl Sequence {
         number > self.last || self.put_off.is_some_and(|put_off| put_off.number == number)
     }
 
-    /// Accepts a command. Returns its earlier delay, if it was put off before.
+    /// Accepts a command. If it is a retry, returns how it was postponed.
     pub(super) fn begin(&mut self, number: u64) -> Option<PutOff> {
         self.last = self.last.max(number);
         self.put_off.take()
     }
 
-    /// Requires that this command is repeated next.
+    /// Requires that this command is retried next.
     pub(super) fn put_off(&mut self, command: PutOff) {
         self.put_off = Some(command);
     }
 
-    /// Requires that this command is repeated next. It has waited since it was first put off.
+    /// Requires that this command is retried next, and keeps the time when it was first postponed.
     pub(super) fn put_off_again(&mut self, number: u64, now: Duration) {
         self.put_off.get_or_insert(PutOff::new(number, now));
     }

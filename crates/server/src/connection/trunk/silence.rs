@@ -1,8 +1,8 @@
 //! Detects a trunk whose client is frozen or partitioned. Otherwise its sessions would keep their jobs reserved
-//! for ever.
+//! forever.
 //!
-//! Clients send a ping every 2 s. The member does not measure the time without input, but counts its own ticks:
-//! so a pause of the member itself is only one tick, and it reads what has arrived meanwhile before the next.
+//! Clients send a ping every 2 s. The member counts its own ticks instead of measuring elapsed time. A pause of the
+//! member itself is thus only one tick, and it reads what has arrived before the next.
 
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ pub(super) struct Silence {
 }
 
 impl Silence {
-    /// Begins to count.
+    /// Starts counting.
     pub(super) fn new() -> Self {
         let mut ticks = interval(TICK);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -35,13 +35,13 @@ impl Silence {
         self.ticks.tick().await;
     }
 
-    /// Counts a tick. Returns true if there were too many.
+    /// Counts a tick without input. Returns true if the client now counts as dead.
     pub(super) fn grow(&mut self) -> bool {
         self.silent += 1;
         self.silent > SILENT_TICKS_MAX
     }
 
-    /// Begins to count again from 0.
+    /// Resets the count.
     pub(super) fn end(&mut self) {
         self.silent = 0;
     }

@@ -37,33 +37,33 @@ const CHANNELS_MAX: usize = 64 << 10;
 /// The most memory that an empty output buffer keeps, bytes.
 const OUTPUT_BYTES_KEPT_MAX: usize = 64 << 10;
 
-/// The client has broken the protocol. Its trunk is closed.
+/// A protocol violation by the client, which closes its trunk.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Breach {
-    /// The input is no frame.
+    /// The input is not a valid frame.
     #[error(transparent)]
     Frame(#[from] FrameError),
     /// It has opened a channel that exists.
     #[error("channel {0} is in use")]
     InUse(u32),
-    /// A number did not rise.
+    /// A command number did not increase.
     #[error(
         "command {number} of channel {channel} is out of sequence: the previous one was {last}"
     )]
     Number { channel: u32, number: u64, last: u64 },
-    /// It has sent too many commands before it could know whether there is a session.
+    /// It has sent too many commands before its session was attached.
     #[error("too many commands before channel {0} has a session")]
     Early(u32),
-    /// A payload is not exactly one command, or is one that sessions do not have.
+    /// A payload is not exactly one command, or the command is not allowed on a channel.
     #[error("the payload of command {number} on channel {channel} is not exactly one command")]
     Payload { channel: u32, number: u64 },
 }
 
-/// What a trunk's task shares with the thread that applies the log.
+/// What a trunk's task shares with the apply path.
 pub(super) struct TrunkState {
     server: Arc<ServerContext>,
     channels: BTreeMap<ConnectionNumber, Channel>,
-    /// How many replies with bodies may come for all channels.
+    /// How many replies with bodies its channels still expect.
     bodies: usize,
     /// The channels by the numbers that the client gave them.
     numbers: BTreeMap<ChannelNumber, ConnectionNumber>,
@@ -72,22 +72,22 @@ pub(super) struct TrunkState {
     lists: Vec<ListPass>,
     /// It is in the list of connections to flush after this batch of the log.
     pub(super) touched: bool,
-    /// The task does not wait for input, and has to be woken.
+    /// The task is not polling for input, so a flush has to wake it.
     pub(super) asleep: bool,
     /// The socket has accepted some output since this was last checked.
     pub(super) has_sent: bool,
-    /// How much the trunk counts in the memory for connections, without its channels, bytes.
+    /// The trunk's charge to the connection memory, without that of its channels, bytes.
     counted_bytes: u64,
     /// Input that is not decoded yet, bytes.
     pub(super) input_bytes: usize,
-    /// What the client may do; `None`: everything.
+    /// The client's permissions; `None`: it may do everything.
     authorizer: Option<Authorizer>,
     /// The client accepts early replies.
     allows_early: bool,
 }
 
 impl TrunkState {
-    /// Without channels. Their sessions have the rights of the connection.
+    /// A trunk without channels. Its sessions will have the permissions of `transport`.
     pub(super) fn new(server: Arc<ServerContext>, transport: &Connection) -> Self {
         let mut output = BytesMut::new();
         Reply::Trunk { member: server.member(), job_size_max: server.job_size_max() }
@@ -114,12 +114,12 @@ impl TrunkState {
         self.output.len()
     }
 
-    /// Whether all commands are answered, except for those that wait, and the replies sent.
+    /// Whether all commands except blocked ones are answered, and the replies sent.
     pub(super) fn is_idle(&self) -> bool {
         self.output.is_empty() && self.channels.values().all(Channel::is_idle)
     }
 
-    /// Sends the output, as far as the socket takes it.
+    /// Writes as much of the output as the socket accepts.
     pub(super) fn send(&mut self, transport: &Connection) {
         let count = transport.write_some(&self.output);
         self.output.advance(count);
@@ -130,7 +130,7 @@ impl TrunkState {
         }
     }
 
-    /// Updates how much the trunk counts in the memory for connections, without its channels.
+    /// Updates the trunk's charge to the connection memory, without that of its channels.
     pub(super) fn count(&mut self) {
         let bytes = (self.output.capacity() + self.input_bytes) as u64;
         self.server.clients.count(&mut self.counted_bytes, bytes);
@@ -162,7 +162,7 @@ impl TrunkState {
                 Ok(())
             }
             ClientFrame::Ping(number) => {
-                // Without an answer, the client moves its sessions to another member.
+                // A member that cannot commit sends no pong, so that the client fails over.
                 if self.server.keeps_up() {
                     self.push(&MemberFrame::Pong(number));
                 }
@@ -205,8 +205,8 @@ impl TrunkState {
         Ok(())
     }
 
-    /// Attaching such a session would reserve a job for it. [`Self::before_op`] keeps that job from the client,
-    /// but Laravel would count the reservation as a failed attempt.
+    /// Whether the session is blocked on a tube that the client may not work on. Attaching it could reserve a job.
+    /// [`Self::before_op`] would withhold that job, but Laravel would count the reservation as a failed attempt.
     fn waits_on_forbidden_tube(&self, token: &TokenHash) -> bool {
         let Some(authorizer) = &self.authorizer else { return false };
         let may_resume = self.server.try_read_local(|queue| {
@@ -216,8 +216,8 @@ impl TrunkState {
         may_resume == Some(false)
     }
 
-    /// The answer to a client that may not resume its session. After `lapsed`, a client that accepts early replies
-    /// could conclude that the session was never opened, and repeat its commands.
+    /// The reply to a client that may not resume its session. A client that accepts early replies must not get
+    /// `lapsed`: it could conclude that the session was never opened, and repeat its commands.
     fn forbidden(&self, channel: ChannelNumber) -> MemberFrame {
         match self.allows_early {
             true => MemberFrame::Closed { channel },
@@ -238,8 +238,8 @@ impl TrunkState {
         }
     }
 
-    /// Ends a session. The channel counts until the end is in the log, so that a client that opens and closes
-    /// channels without a pause reaches the limit, and does not fill the log.
+    /// Ends a session. The channel counts towards the limit until the end is in the log, so that a client that opens
+    /// and closes channels in a loop cannot flood the log.
     fn close(&mut self, channel: ChannelNumber) {
         let server = Arc::clone(&self.server);
         let Some(found) = self.find(channel) else {
@@ -249,7 +249,7 @@ impl TrunkState {
             Stage::Attaching(early) => early.closes = true,
             Stage::Attached(attached) => {
                 attached.pipeline.forget_refused(server.local());
-                // Without a `stop` before, a relay ends the session, and not its client.
+                // A `close` without a preceding `stop` comes from a relay, and not from the session's client.
                 let by_client = attached.pipeline.is_half_closed();
                 let end = dispatch::end_of(&server, &attached.pipeline, by_client);
                 found.stage = Stage::Closing { is_early: end.is_early() };
@@ -278,8 +278,8 @@ impl TrunkState {
         Ok(())
     }
 
-    /// Refuses a command whose payload was dropped for lack of memory. It was a put, because no other command
-    /// is so long.
+    /// Refuses a command whose payload was dropped for lack of memory. It must have been a put, because no other
+    /// command is that long.
     pub(super) fn refuse(&mut self, refused: RefusedDo) -> Result<(), Breach> {
         let RefusedDo { channel, number: place, answered } = refused;
         let server = Arc::clone(&self.server);
@@ -304,7 +304,7 @@ impl TrunkState {
         Ok(())
     }
 
-    /// Accepts a command of a channel that has its session, or puts it off.
+    /// Accepts or postpones a command of an attached channel.
     fn command(&mut self, number: ConnectionNumber, raw: RawCommand) -> Result<(), Breach> {
         let has_room_for_body = self.has_room_for_body();
         let server = &self.server;
@@ -346,7 +346,7 @@ impl TrunkState {
         let channel = found.channel;
         let last_word = match (&mut found.stage, outcome) {
             (Stage::Attaching(early), Outcome::Attached(session)) if early.is_forbidden => {
-                // A session with unreported outcomes must last for its lease, in case this answer is lost.
+                // A session with unreported outcomes must survive for its lease, in case this reply is lost.
                 let stays = self.allows_early && !session.kept.is_empty();
                 let end = if stays { Action::Detach } else { Action::Close };
                 self.server.submit(Op::plain(number, Turn(0), end));
@@ -424,8 +424,8 @@ impl TrunkState {
             self.close(channel);
             return Ok(());
         }
-        // A client that did not get the answer opens the same session again. If the session has had no command
-        // yet, it still counts as new.
+        // A client that missed the reply to `open` sends it again. If the session has had no command yet, it still
+        // counts as new.
         let is_new = !is_resumed || opens && last == 0;
         if !is_new {
             let line = |(number, kept): &(u64, KeptOutcome)| (*number, kept.line());
@@ -463,8 +463,8 @@ impl TrunkState {
         }
     }
 
-    /// Answers the reads of a channel for which `ask` has fetched the read index, and requests one for later
-    /// reads.
+    /// Answers the reads of a channel that waited for the read index request `ask`, and requests another index for
+    /// later reads.
     pub(super) fn answer_reads(&mut self, queue: &Queue, context: &ReadContext<'_>, ask: Ask) {
         let number = context.session.connection;
         let Some(attached) = self.channels.get_mut(&number).and_then(Channel::attached) else {
@@ -488,13 +488,13 @@ impl TrunkState {
             self.server.submit(Op::plain(number, Turn(0), Action::Detach));
             self.forget(number);
         }
-        // A late outcome may still call `count`, which must find no memory then.
+        // A late outcome may still call `count`, which must not charge any memory then.
         (self.output, self.input_bytes) = (BytesMut::new(), 0);
         self.count();
     }
 
-    /// Has to be called after each change of a channel. Collects its replies, updates its memory, and
-    /// requests a read index if its reads need one.
+    /// Must be called after each change of a channel. Collects its replies, updates its memory charge, and requests a
+    /// read index if its reads need one.
     fn channel_changed(&mut self, number: ConnectionNumber) {
         self.collect(number);
         let Some(found) = self.channels.get_mut(&number) else { return };
@@ -516,7 +516,7 @@ impl TrunkState {
         self.lists.extend(list);
     }
 
-    /// Sets how many replies with bodies may come for a channel.
+    /// Sets how many replies with bodies a channel still expects.
     fn await_bodies(&mut self, number: ConnectionNumber, bodies: usize) {
         let Some(found) = self.channels.get_mut(&number) else { return };
         let before = std::mem::replace(&mut found.bodies, bodies);
@@ -536,13 +536,13 @@ impl TrunkState {
         self.server.clients.remove_channel(number);
     }
 
-    /// Whether a command may be accepted whose reply has a body. One such command is always possible.
+    /// Whether a command whose reply has a body may be accepted. The memory limit always allows one per trunk.
     fn has_room_for_body(&self) -> bool {
         let has_room = self.output.len() < TRUNK_OUTPUT_BYTES_MAX;
         has_room && (self.bodies == 0 || self.server.clients.has_room_for_body())
     }
 
-    /// Puts off a command, and asks the client to repeat it after `pause`.
+    /// Postpones a command, and asks the client to retry it after `pause`.
     fn put_off(&mut self, number: ConnectionNumber, place: u64, pause: Duration) {
         let Some(found) = self.channels.get_mut(&number) else { return };
         let channel = found.channel;

@@ -1,7 +1,7 @@
-//! Operators and joining hosts on the member port, which is open even without a quorum.
+//! Serves operators and joining hosts on the member port, which is open even without a quorum.
 //!
-//! Until it has authenticated, a connection counts as one of the port's handshakes, and may send one short line.
-//! After that its requests go to the same handler as those of the admin socket, if `permission` allows them.
+//! Until it has authenticated, a connection counts as one of the port's handshakes, and may send one short line. After
+//! that its requests go to the same handler as those of the admin socket, if `permission` allows them.
 
 mod permission;
 
@@ -31,7 +31,8 @@ use beanpole_system::task;
 use beanpole_system::throttle::Throttle;
 use beanpole_tls::{Clients, FIRST_BYTE, Stream};
 
-/// The most authenticated connections of administrators, and of all others. Agents cannot lock out an operator.
+/// The most authenticated connections. Administrators and all others each have this many, so that agents cannot lock
+/// out an operator.
 const CONNECTIONS_MAX: usize = 16;
 
 const INVALID: &str = "authentication failed: the token is wrong, revoked or expired";
@@ -96,7 +97,7 @@ impl Remote {
             remote: Arc::clone(&self),
         };
         if caller.standing(&operator).is_none() {
-            // It may have been created a moment ago, at another member.
+            // The token may have just been created at another member, so catch up with the leader.
             operator.current_credentials().await;
         }
         let slots = match caller.standing(&operator) {
@@ -141,7 +142,7 @@ impl fmt::Debug for Remote {
 }
 
 impl Caller {
-    /// It is found again for each request, so that a revocation also affects open connections.
+    /// Evaluated for each request, so that a revocation also affects open connections.
     fn standing(&self, operator: &Operator) -> Option<Standing> {
         let (book, names) = (operator.credentials(), &self.remote.names);
         names.follow(&book);

@@ -2,7 +2,7 @@
 
 use beanpole_protocol::admin::{AccessRequest, Request};
 
-/// What a caller has proved.
+/// How a caller has authenticated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Standing {
     Token {
@@ -12,21 +12,21 @@ pub(super) enum Standing {
         /// The caller has a client certificate, or the member requires none.
         is_certified: bool,
     },
-    /// The secret of an invitation.
+    /// With the secret of an invitation.
     Invitation,
-    /// That of a member invitation, and on this connection also a claim to one of its uses.
+    /// With the secret of a member invitation, of which it has also claimed a use on this connection.
     JoiningMember,
 }
 
-/// Checks a request. The error is for people.
+/// Checks whether the caller may send a request. The error is the reason to show to the user.
 pub(super) fn check(standing: Standing, request: &Request) -> Result<(), &'static str> {
     let access = if let Request::Access(access) = request { Some(access) } else { None };
     match (standing, access) {
         (Standing::Invitation | Standing::JoiningMember, Some(AccessRequest::Redeem { .. }))
         | (Standing::JoiningMember | Standing::Token { .. }, Some(AccessRequest::Members))
-        // Without a certificate too, because it may have expired.
+        // This needs no certificate, because the old one may have expired.
         | (Standing::Token { is_invited: true, .. }, Some(AccessRequest::Renew { .. })) => Ok(()),
-        // It has the CA key and the secret, so these give it nothing more.
+        // It already has the CA key and the cluster secret, so these requests grant nothing more.
         (Standing::JoiningMember, _) if matches!(request, Request::Add { .. } | Request::Replace { .. } | Request::Remove { .. }) => Ok(()),
         (Standing::Invitation | Standing::JoiningMember, _) => Err("a join token can only be used to join"),
         (_, Some(AccessRequest::Redeem { .. })) => Err("this is not a join token"),
