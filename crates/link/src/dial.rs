@@ -11,7 +11,7 @@ use tokio::time::{sleep, timeout};
 
 use super::error::{DialError, RejectReason};
 use super::handshake::introduce;
-use super::identity::{Purpose, Us};
+use super::identity::{LocalIdentity, Purpose};
 use super::stream::{Link, prepare};
 use beanpole_system::endpoint::{Endpoint, Unreached};
 use beanpole_system::net::Socket;
@@ -45,7 +45,7 @@ static ENDPOINTS: PerProcess<Mutex<Vec<Endpoint>>> = PerProcess::new(Mutex::defa
 ///
 /// [`DialError`].
 pub async fn dial(
-    us: &Us,
+    us: &LocalIdentity,
     target: u64,
     address: &str,
     purpose: Purpose,
@@ -86,13 +86,13 @@ pub(super) fn endpoint(address: &str) -> Endpoint {
 
 /// Like [`dial`], at one `socket`. The certificate must be valid for `address`.
 pub(super) async fn dial_socket(
-    us: &Us,
+    us: &LocalIdentity,
     target: u64,
     (address, socket): (&str, SocketAddr),
     purpose: Purpose,
     limit: Duration,
 ) -> Result<Link, DialError> {
-    let introduced = async |us: &Us, tls| {
+    let introduced = async |us: &LocalIdentity, tls| {
         let mut stream = Stream::from(connect(socket, limit).await?);
         let process = introduce(&mut stream, us, target, purpose, tls).await?;
         Ok(Link::new(stream).with_process(process))
@@ -100,7 +100,7 @@ pub(super) async fn dial_socket(
     let attempt = async |tls| match (introduced(us, tls).await, us.secret.old()) {
         // The other side has not got the new secret yet.
         (Err(DialError::Rejected(RejectReason::BadProof)), Some(secret)) => {
-            introduced(&Us { secret, ..us.clone() }, tls).await
+            introduced(&LocalIdentity { secret, ..us.clone() }, tls).await
         }
         (dialled, _) => dialled,
     };

@@ -11,7 +11,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 
 use super::encryption::Encrypt;
 use super::error::{DialError, RejectReason, is_end};
-use super::identity::{Purpose, Secret, Us};
+use super::identity::{LocalIdentity, Purpose, Secret};
 use beanpole_system::process::PerProcess;
 use beanpole_tls::{Encryption, Failure, Tls};
 
@@ -92,7 +92,7 @@ pub(super) struct Admitted {
 /// offered, with the address that was dialled. Returns the id of the other process.
 pub(super) async fn introduce<S: Encrypt>(
     stream: &mut S,
-    us: &Us,
+    us: &LocalIdentity,
     target: u64,
     purpose: Purpose,
     tls: Option<(&Tls, &str)>,

@@ -78,9 +78,9 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// Our side of all links.
+/// The identity and credentials that this member presents on every link.
 #[derive(Clone, Debug)]
-pub struct Us {
+pub struct LocalIdentity {
     /// Our cluster.
     pub cluster: u128,
     /// Our id in the cluster, never 0.

@@ -65,7 +65,9 @@ pub use dial::dial;
 pub use error::{DialError, LinkError, RejectReason};
 pub use frame::{FRAME_BYTES_MAX, Frame, FrameDecoder, write_frame};
 pub use handshake::PROTOCOL_VERSION;
-pub use identity::{Peer, Purpose, Secret, SecretError, Us};
+#[doc(hidden)]
+pub use identity::LocalIdentity as Us;
+pub use identity::{LocalIdentity, Peer, Purpose, Secret, SecretError};
 pub use pool::{LinkPool, PoolLimits};
 pub use port::{Guests, HANDSHAKES_MAX, MemberPort};
 pub use stream::{BUFFERED_BYTES_MAX, Link, LinkReader, LinkWriter};

@@ -18,7 +18,7 @@ use super::dial::{dial, dial_socket, endpoint};
 use super::error::{DialError, LinkError};
 use super::failures::Failures;
 use super::frame::Frame;
-use super::identity::{Purpose, Us};
+use super::identity::{LocalIdentity, Purpose};
 use super::stream::Link;
 use beanpole_system::task;
 
@@ -36,7 +36,7 @@ struct Inner {
 }
 
 struct Dialer {
-    us: Arc<Us>,
+    us: Arc<LocalIdentity>,
     limits: PoolLimits,
     observer: Observer,
     failures: Failures,
@@ -72,7 +72,7 @@ struct Request {
 impl LinkPool {
     /// A pool without links. After each attempt to dial a member, `observer` is told whether its port refused.
     pub fn new(
-        us: &Arc<Us>,
+        us: &Arc<LocalIdentity>,
         limits: PoolLimits,
         observer: impl Fn(u64, bool) + Send + Sync + 'static,
     ) -> Self {
@@ -252,9 +252,9 @@ mod tests {
     use crate::{MemberPort, Secret, serve};
     use beanpole_tls::Encryption;
 
-    fn member(member: u64) -> Arc<Us> {
+    fn member(member: u64) -> Arc<LocalIdentity> {
         let secret = Secret::new(b"correct horse battery staple").expect("it is long enough");
-        Arc::new(Us { cluster: 7, member, secret, encryption: Encryption::default() })
+        Arc::new(LocalIdentity { cluster: 7, member, secret, encryption: Encryption::default() })
     }
 
     #[tokio::test]

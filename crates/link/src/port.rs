@@ -13,7 +13,7 @@ use tokio::time::timeout;
 
 use super::error::is_end;
 use super::handshake::{Acceptor, Admitted, Rejection, admit};
-use super::identity::{Peer, Secret, Us};
+use super::identity::{LocalIdentity, Peer, Secret};
 use super::refusals::Refusals;
 use super::stream::{Link, prepare};
 use beanpole_system::listener::Listener;
@@ -107,7 +107,7 @@ impl MemberPort {
     /// Handshakes run in their own tasks, at most [`HANDSHAKES_MAX`] at a time and for 2 s each.
     /// `welcome` gets the established links. It runs in the task that polls this, and must not
     /// block.
-    pub async fn run(self, us: Arc<Us>, welcome: Arc<dyn Fn(Peer, Link) + Send + Sync>) {
+    pub async fn run(self, us: Arc<LocalIdentity>, welcome: Arc<dyn Fn(Peer, Link) + Send + Sync>) {
         let member = Some((us.cluster, us.member));
         let acceptor = self.acceptor(&us.secret, member);
         let mut handshakes = Handshakes::default();

@@ -5,7 +5,10 @@ use beanpole_queue::{ConnectionNumber, LogicalTime, Outcome, Queue};
 /// The number of a read request of one connection. With it, a late confirmation does not answer a
 /// read that was requested after it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Ask(pub u64);
+pub struct ReadId(pub u64);
+
+#[doc(hidden)]
+pub use self::ReadId as Ask;
 
 /// Holds the client connections of this member.
 ///
@@ -18,7 +21,7 @@ pub trait SessionHost: Send + Sync {
     /// The leader has sequenced an early op of `connection`: answer it. Its outcome follows later.
     fn sequenced(&self, _connection: ConnectionNumber) {}
     /// The leader has confirmed that `queue` is up to date: answer the reads of this request.
-    fn answer_reads(&self, queue: &Queue, now: LogicalTime, asked: (ConnectionNumber, Ask));
+    fn answer_reads(&self, queue: &Queue, now: LogicalTime, asked: (ConnectionNumber, ReadId));
     /// An entry was applied, which may have changed the tokens.
     fn applied(&self, _queue: &Queue) {}
     /// No more outcomes for now: send the replies.

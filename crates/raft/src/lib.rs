@@ -40,4 +40,6 @@ pub use failures::FailureFigures;
 pub use node::{ClusterOptions, Ended, Node, Opened, StartError};
 pub use proposer::Stopped;
 pub use reads::ReadRequests;
-pub use session_host::{Ask, SessionHost};
+#[doc(hidden)]
+pub use session_host::ReadId as Ask;
+pub use session_host::{ReadId, SessionHost};

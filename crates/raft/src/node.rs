@@ -25,7 +25,7 @@ use super::types::{TypeConfig, leading};
 use beanpole_datadir::{
     FIRST_MEMBER, Host, OpenError, OpenOptions, StorageGauges, Store, Upkeep, codec,
 };
-use beanpole_link::{LinkPool, MemberPort, PoolLimits, Secret, Us};
+use beanpole_link::{LinkPool, LocalIdentity, MemberPort, PoolLimits, Secret};
 use beanpole_member::clock::LogicalClock;
 use beanpole_member::incarnation::{OwnIncarnation, Signature};
 use beanpole_member::outbox::Outbox;
@@ -189,11 +189,12 @@ impl Opened {
             Arc::clone(&store.state),
         ));
         let awaited = replica.awaited();
-        let (port, us, address, timing, info) = identify(meeting, member, store.owner.cluster);
-        let (us, reachability) = (Arc::new(us), Arc::new(Reachability::default()));
+        let (port, identity, address, timing, info) =
+            identify(meeting, member, store.owner.cluster);
+        let (identity, reachability) = (Arc::new(identity), Arc::new(Reachability::default()));
         let limits = PoolLimits { dial: timing.dial_limit(), silence: timing.link_silence_max() };
         let dialled = Arc::clone(&reachability);
-        let links = LinkPool::new(&us, limits, move |member, is_refused| {
+        let links = LinkPool::new(&identity, limits, move |member, is_refused| {
             dialled.dialled(member, is_refused);
         });
         let network = Network::new(&links, &clock, &log, &awaited);
@@ -204,7 +205,7 @@ impl Opened {
             Raft::new(member, config, network, log.clone(), machine).await.map_err(failed)?;
         begin(&raft, member, address.as_deref()).await?;
         let cluster = Cluster::new(cluster::Parts {
-            us,
+            identity,
             raft,
             replica,
             host,
@@ -232,18 +233,18 @@ fn identify(
     meeting: Option<ClusterOptions>,
     member: u64,
     cluster: u128,
-) -> (Option<MemberPort>, Us, Option<String>, Timing, MemberInfo) {
+) -> (Option<MemberPort>, LocalIdentity, Option<String>, Timing, MemberInfo) {
     let version = VERSION.to_owned();
     let Some(meeting) = meeting else {
         let encryption = Encryption::default();
-        let us = Us { cluster, member, secret: Secret::random(), encryption };
+        let identity = LocalIdentity { cluster, member, secret: Secret::random(), encryption };
         let info = MemberInfo { client_address: String::new(), version };
-        return (None, us, None, Timing::default(), info);
+        return (None, identity, None, Timing::default(), info);
     };
     let encryption = meeting.port.encryption().clone();
-    let us = Us { cluster, member, secret: meeting.secret, encryption };
+    let identity = LocalIdentity { cluster, member, secret: meeting.secret, encryption };
     let info = MemberInfo { client_address: meeting.client_address, version };
-    (Some(meeting.port), us, Some(meeting.address), meeting.timing, info)
+    (Some(meeting.port), identity, Some(meeting.address), meeting.timing, info)
 }
 
 /// A member that runs.

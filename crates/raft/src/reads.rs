@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::replica::Replica;
-use super::session_host::Ask;
+use super::session_host::ReadId;
 use beanpole_member::early::Scope;
 use beanpole_member::outbox::Outbox;
 use beanpole_planted::{self as planted, Bug};
@@ -40,16 +40,16 @@ pub struct ReadRequests {
 /// Reads that share their requests to the leader.
 #[derive(Default)]
 struct Lane {
-    waiting: Mutex<(Vec<(ConnectionNumber, Ask)>, Scope)>,
+    waiting: Mutex<(Vec<(ConnectionNumber, ReadId)>, Scope)>,
     woken: Notify,
 }
 
 impl ReadRequests {
     /// Adds a read request of `connection`, which observes `scope`.
-    pub fn push(&self, connection: ConnectionNumber, ask: Ask, scope: Scope) {
+    pub fn push(&self, connection: ConnectionNumber, id: ReadId, scope: Scope) {
         let lane = if scope == Scope::NOTHING { &self.of_jobs } else { &self.of_connections };
         let (waiting, observed) = &mut *lane.waiting.lock();
-        waiting.push((connection, ask));
+        waiting.push((connection, id));
         *observed = *observed | scope;
         lane.woken.notify_one();
     }

@@ -14,7 +14,7 @@ use super::encoding;
 use super::failures::Failures;
 use super::log_store::LogStore;
 use super::operated::Operated;
-use super::session_host::{Ask, SessionHost};
+use super::session_host::{ReadId, SessionHost};
 use super::types::{Entry, Payload};
 use beanpole_datadir::codec;
 use beanpole_datadir::snapshot::LoadedSnapshot;
@@ -255,7 +255,7 @@ impl Replica {
     }
 
     /// Answers the reads of `connections`: the leader has confirmed that the state is up to date.
-    pub(super) fn answer_reads(&self, connections: &[(ConnectionNumber, Ask)]) {
+    pub(super) fn answer_reads(&self, connections: &[(ConnectionNumber, ReadId)]) {
         {
             let state = self.state.lock();
             let now = self.clock.now().max(state.queue.now());

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use beanpole_tls::{Authority, Encryption, Files, Tls};
 
 use super::{Accepting, LONG, member};
-use crate::{DialError, MemberPort, Purpose, Us, dial};
+use crate::{DialError, LocalIdentity, MemberPort, Purpose, dial};
 
 /// A member with a certificate for these hosts.
-fn certified(dir: &Path, number: u64, host: &str, is_required: bool) -> Us {
+fn certified(dir: &Path, number: u64, host: &str, is_required: bool) -> LocalIdentity {
     let (name, authority) = (format!("member-{number}"), Authority::open(dir, 10));
     let authority = authority.expect("the directory is writable");
     authority.issue(&name, &[host.to_owned()], 10).expect("it is new");
@@ -17,16 +17,16 @@ fn certified(dir: &Path, number: u64, host: &str, is_required: bool) -> Us {
     let authority = Some(dir.join("authority.pem"));
     let files = Files { own: Some((file("pem"), file("key"))), authority, revoked: None };
     let tls = Some(Arc::new(Tls::open(files).expect("good files")));
-    Us { encryption: Encryption { tls, is_required }, ..member(number) }
+    LocalIdentity { encryption: Encryption { tls, is_required }, ..member(number) }
 }
 
-async fn accepting(us: Us) -> Accepting {
+async fn accepting(us: LocalIdentity) -> Accepting {
     let port = MemberPort::bind("127.0.0.1:0").await.expect("the system has a port");
     Accepting::on(port.encrypted(us.encryption.clone()), us)
 }
 
 /// Dials member 2. Returns whether both sides say that the link is encrypted.
-async fn is_encrypted(us: &Us, them: &mut Accepting) -> Result<bool, DialError> {
+async fn is_encrypted(us: &LocalIdentity, them: &mut Accepting) -> Result<bool, DialError> {
     let link = dial(us, 2, &them.address(), Purpose::Ops, LONG).await?;
     let (_, their_link) = them.next().await;
     let is_encrypted = link.is_encrypted();
@@ -63,15 +63,17 @@ async fn a_bad_certificate_is_an_error_only_where_tls_is_required() {
     let misnamed = certified(dir.path(), 2, "queue-2", false);
     let mut them = accepting(misnamed).await;
     assert!(!is_encrypted(&one, &mut them).await.expect("a name must not split the cluster"));
-    let strict =
-        Us { encryption: Encryption { is_required: true, ..one.encryption.clone() }, ..one };
+    let strict = LocalIdentity {
+        encryption: Encryption { is_required: true, ..one.encryption.clone() },
+        ..one
+    };
     let refused = is_encrypted(&strict, &mut them).await.expect_err("another name");
     assert!(matches!(refused, DialError::Tls(_)), "{refused}");
     let mut without = accepting(member(2)).await;
     let refused = is_encrypted(&strict, &mut without).await.expect_err("no certificate");
     assert!(matches!(refused, DialError::InTheClear), "{refused}");
     let strict_port = certified(dir.path(), 3, "127.0.0.1", true);
-    let mut them = accepting(Us { member: 2, ..strict_port }).await;
+    let mut them = accepting(LocalIdentity { member: 2, ..strict_port }).await;
     let refused = is_encrypted(&member(1), &mut them).await.expect_err("we have none");
     assert!(matches!(refused, DialError::Closed), "{refused}");
 }

@@ -11,7 +11,8 @@ use tokio::net::{TcpListener, TcpStream};
 use super::{Accepting, CLUSTER, LONG, SECRET, member, secret};
 use crate::handshake::{Acceptor, Admitted, Rejection, admit, introduce};
 use crate::{
-    DialError, HANDSHAKES_MAX, MemberPort, Purpose, RejectReason, Secret, SecretError, Us, dial,
+    DialError, HANDSHAKES_MAX, LocalIdentity, MemberPort, Purpose, RejectReason, Secret,
+    SecretError, dial,
 };
 
 /// The lengths of the four messages of a handshake.
@@ -46,13 +47,13 @@ async fn members_that_share_the_secret_speak_both_ways() {
 async fn each_wrong_dialler_learns_what_is_wrong() {
     let mut accepting = Accepting::start(member(2)).await;
     let address = accepting.address();
-    let to = async |us: &Us, target| {
+    let to = async |us: &LocalIdentity, target| {
         dial(us, target, &address, Purpose::Append, LONG).await.expect_err("it is wrong")
     };
     let other_secret = Secret::new(b"incorrect horse battery staple").expect("long enough");
-    let stranger = to(&Us { secret: other_secret, ..member(1) }, 2).await;
+    let stranger = to(&LocalIdentity { secret: other_secret, ..member(1) }, 2).await;
     assert!(matches!(stranger, DialError::Rejected(RejectReason::BadProof)), "{stranger:?}");
-    let foreign = to(&Us { cluster: 7, ..member(1) }, 2).await;
+    let foreign = to(&LocalIdentity { cluster: 7, ..member(1) }, 2).await;
     assert!(matches!(foreign, DialError::WrongCluster { ours: 7, theirs: CLUSTER }), "{foreign:?}");
     let lost = to(&member(1), 3).await;
     assert!(matches!(lost, DialError::WrongMember { asked: 3, found: 2 }), "{lost:?}");
@@ -62,7 +63,7 @@ async fn each_wrong_dialler_learns_what_is_wrong() {
 #[tokio::test]
 async fn a_secret_is_changed_one_member_at_a_time() {
     let new = Secret::new(b"another battery, staple and horse").expect("long enough");
-    let with = |secret: &Secret, us: Us| Us { secret: secret.clone(), ..us };
+    let with = |secret: &Secret, us: LocalIdentity| LocalIdentity { secret: secret.clone(), ..us };
     let both = new.clone().after(&secret());
     let (old, changing, changed) = (secret(), both, new);
     for (ours, theirs, is_let_in) in [

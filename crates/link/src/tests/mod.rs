@@ -16,7 +16,7 @@ use tokio::task::JoinHandle;
 
 use beanpole_tls::Encryption;
 
-use super::{Link, MemberPort, Peer, Secret, Us};
+use super::{Link, LocalIdentity, MemberPort, Peer, Secret};
 
 const CLUSTER: u128 = 0xBEA9;
 const SECRET: &[u8] = b"correct horse battery staple";
@@ -28,8 +28,8 @@ fn secret() -> Secret {
     Secret::new(SECRET).expect("it is long enough")
 }
 
-fn member(member: u64) -> Us {
-    Us { cluster: CLUSTER, member, secret: secret(), encryption: Encryption::default() }
+fn member(member: u64) -> LocalIdentity {
+    LocalIdentity { cluster: CLUSTER, member, secret: secret(), encryption: Encryption::default() }
 }
 
 /// A member that accepts links.
@@ -40,16 +40,16 @@ struct Accepting {
 }
 
 impl Accepting {
-    async fn start(us: Us) -> Self {
+    async fn start(us: LocalIdentity) -> Self {
         Self::start_with(us, LONG).await
     }
 
-    async fn start_with(us: Us, handshake_max: Duration) -> Self {
+    async fn start_with(us: LocalIdentity, handshake_max: Duration) -> Self {
         let port = MemberPort::bind_with("127.0.0.1:0", handshake_max).await;
         Self::on(port.expect("the system has a port"), us)
     }
 
-    fn on(port: MemberPort, us: Us) -> Self {
+    fn on(port: MemberPort, us: LocalIdentity) -> Self {
         let (established, links) = mpsc::channel(16);
         let address = port.local_addr();
         let welcome = Arc::new(move |peer, link| {

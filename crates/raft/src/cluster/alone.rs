@@ -107,7 +107,7 @@ impl Cluster {
     /// True if a process without data waits at `address`: the member that was there has lost its
     /// data.
     async fn is_empty_at(&self, address: &str) -> bool {
-        link::dial(&self.us, NOBODY, address, Purpose::Join, DIAL_LIMIT).await.is_ok()
+        link::dial(&self.identity, NOBODY, address, Purpose::Join, DIAL_LIMIT).await.is_ok()
     }
 
     /// True if `third` answers, and its newest configuration has no majority without this member.

@@ -32,7 +32,7 @@ impl Cluster {
         })
         .await;
         Ok(Reply::Checkpoint(NewestCheckpoint {
-            cluster: format!("{:032x}", self.us.cluster),
+            cluster: format!("{:032x}", self.identity.cluster),
             needed,
             newest: newest(),
             is_confirmed,

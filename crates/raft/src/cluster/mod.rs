@@ -89,7 +89,7 @@ impl Cluster {
                 while links.try_join_next().is_some() {}
                 task::spawn_in(&mut links, inbound::serve(Arc::clone(&cluster), peer, link));
             };
-            tasks.push(task::spawn(port.run(Arc::clone(&self.us), Arc::new(welcome))));
+            tasks.push(task::spawn(port.run(Arc::clone(&self.identity), Arc::new(welcome))));
         }
         tasks
     }

@@ -307,15 +307,15 @@ mod tests {
 
     use super::*;
     use beanpole_datadir::LogFound;
-    use beanpole_link::{self as link, MemberPort, PoolLimits, Secret, Us};
+    use beanpole_link::{self as link, LocalIdentity, MemberPort, PoolLimits, Secret};
     use beanpole_queue::LogicalTime;
     use beanpole_system::clock::SystemClock;
     use beanpole_tls::Encryption;
 
     /// A member of one cluster.
-    fn member(member: u64) -> Arc<Us> {
+    fn member(member: u64) -> Arc<LocalIdentity> {
         let secret = Secret::new(b"correct horse battery staple").expect("it is long enough");
-        Arc::new(Us { cluster: 7, member, secret, encryption: Encryption::default() })
+        Arc::new(LocalIdentity { cluster: 7, member, secret, encryption: Encryption::default() })
     }
 
     #[tokio::test]

@@ -30,7 +30,8 @@ impl Cluster {
         let _lock = self.lock_changes().await?;
         self.correct_address().await;
         let address = address.to_owned();
-        let member = match link::dial(&self.us, 0, &address, Purpose::Join, JOIN_LIMIT).await {
+        let member = match link::dial(&self.identity, 0, &address, Purpose::Join, JOIN_LIMIT).await
+        {
             Ok(link) => self.welcome(link, &address).await?,
             Err(DialError::WrongMember { found: member, .. }) => member,
             Err(source) => {

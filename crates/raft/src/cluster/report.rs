@@ -122,7 +122,7 @@ impl Cluster {
         let members = nodes.into_iter().map(member).collect();
         let (level_held_back_by, level_rises_in_seconds) = self.level_outlook();
         ClusterStatus {
-            cluster: format!("{:032x}", self.us.cluster),
+            cluster: format!("{:032x}", self.identity.cluster),
             this_member: self.member(),
             leader,
             term,

@@ -18,7 +18,7 @@ use super::super::types::{Metrics, TypeConfig, leading};
 use super::delegate::Delegate;
 use beanpole_datadir::Store;
 use beanpole_datadir::snapshot::Receiver;
-use beanpole_link::{DialError, Link, LinkPool, Purpose, Us};
+use beanpole_link::{DialError, Link, LinkPool, LocalIdentity, Purpose};
 use beanpole_member::applied_indexes::AppliedIndexes;
 use beanpole_member::clock::LogicalClock;
 use beanpole_member::disk_health::DiskHealth;
@@ -70,7 +70,7 @@ pub(crate) struct Cluster {
 
 /// What a [`Cluster`] is made of; it dereferences to this.
 pub(crate) struct Parts {
-    pub(crate) us: Arc<Us>,
+    pub(crate) identity: Arc<LocalIdentity>,
     pub(crate) raft: Raft<TypeConfig, StateMachine>,
     pub(crate) replica: Arc<Replica>,
     pub(crate) host: Arc<dyn SessionHost>,
@@ -140,7 +140,7 @@ impl Cluster {
     }
 
     pub(crate) fn member(&self) -> u64 {
-        self.us.member
+        self.identity.member
     }
 
     /// The leader and its address; `None` if this member leads, or no leader is known.

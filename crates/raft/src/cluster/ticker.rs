@@ -252,7 +252,7 @@ impl Cluster {
 
     /// Has the certificate validated for the address that other members really dial.
     fn update_certificate_host(&self) {
-        let Some(tls) = self.us.encryption.offered() else { return };
+        let Some(tls) = self.identity.encryption.offered() else { return };
         let node = self.with_metrics(|it| it.membership_config.get_node(&self.member()).cloned());
         if let Some(node) = node.filter(|node| !node.addr.is_empty()) {
             tls.set_member_address(&node.addr);

@@ -157,7 +157,7 @@ impl SessionHost for Counter {
         }
     }
 
-    fn answer_reads(&self, _: &Queue, _: LogicalTime, _: (ConnectionNumber, Ask)) {}
+    fn answer_reads(&self, _: &Queue, _: LogicalTime, _: (ConnectionNumber, ReadId)) {}
 
     fn send_replies(&self) {
         self.bytes.lock().0 = 0;

@@ -14,7 +14,9 @@ use beanpole_protocol::Reply;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use super::{Ask, CheckpointLimits, Durability, FIRST_MEMBER, Node, OpenOptions, Opened, Outbox};
+use super::{
+    CheckpointLimits, Durability, FIRST_MEMBER, Node, OpenOptions, Opened, Outbox, ReadId,
+};
 use super::{ReadRequests, SessionHost, Signature, StartError};
 use beanpole_queue::{
     Action, ConnectionNumber, JobId, JobStats, LogicalTime, Op, Outcome, Queue, Turn,
@@ -131,7 +133,7 @@ impl SessionHost for RecordingHost {
         self.outcomes.lock().push_back(outcome);
     }
 
-    fn answer_reads(&self, queue: &Queue, now: LogicalTime, _: (ConnectionNumber, Ask)) {
+    fn answer_reads(&self, queue: &Queue, now: LogicalTime, _: (ConnectionNumber, ReadId)) {
         queue.check_invariants();
         let jobs = (1..=queue.counters().total_jobs)
             .filter_map(|job| queue.job_stats(JobId(job), now))
@@ -223,7 +225,7 @@ impl Member {
 
     /// The queue as a client sees it now.
     async fn view(&self) -> View {
-        self.reads.push(CONNECTION, Ask(0), crate::Scope::NOTHING);
+        self.reads.push(CONNECTION, ReadId(0), crate::Scope::NOTHING);
         self.host.next(&self.host.views).await
     }
 
