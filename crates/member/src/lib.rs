@@ -1,8 +1,8 @@
 //! The rules by which one member lives among others. Nothing here knows openraft, and nothing does I/O.
 //!
 //! - Ops: `outbox` numbers those of this member's clients, `inbox` orders them at the leader, `incarnation`
-//!   says under which number of starts, and `ends` which of them nobody waits for. `passing` says which need
-//!   no sync.
+//!   says under which number of starts, and `ends` which of them nobody waits for. `deferred_sync`
+//!   says which a single server may acknowledge before fsync.
 //! - Time: `clock` is the logical time of the cluster, `timing` how long members wait for each other, and
 //!   `schedule` when tubes get jobs by the wall clock.
 //! - This member: `lease` says whether it may answer clients, `disk_health` how its disk is doing.
@@ -14,6 +14,7 @@
 pub mod applied_indexes;
 pub mod awaited_commits;
 pub mod clock;
+pub mod deferred_sync;
 pub mod disk_health;
 pub mod early;
 pub mod elections;
@@ -25,7 +26,6 @@ pub mod leadership;
 pub mod lease;
 pub mod next_entry;
 pub mod outbox;
-pub mod passing;
 pub mod prechecked;
 pub mod reachability;
 pub mod rollbacks;
@@ -39,3 +39,11 @@ pub use incarnation::{OwnIncarnation, Signature};
 pub use lease::{Lease, LeaseState};
 pub use outbox::Outbox;
 pub use timing::Timing;
+
+/// The paths under which 0.3.0 exports [`deferred_sync`].
+#[doc(hidden)]
+pub mod passing {
+    pub use crate::deferred_sync::{
+        has_only_deferrable_ops as has_only_passing_ops, may_defer_sync as is_passing,
+    };
+}

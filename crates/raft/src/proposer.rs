@@ -20,10 +20,10 @@ use super::replica::Replica;
 use super::state_machine::StateMachine;
 use super::types::{Command, LeaderId, ServerMetrics, TypeConfig, leading};
 use beanpole_member::clock::LogicalClock;
+use beanpole_member::deferred_sync::{has_only_deferrable_ops, may_defer_sync};
 use beanpole_member::inbox::Inbox;
 use beanpole_member::next_entry::NextEntry;
 use beanpole_member::outbox::Outbox;
-use beanpole_member::passing::{has_only_passing_ops, is_passing};
 use beanpole_member::prechecked::Prechecked;
 use beanpole_member::reachability::Reachability;
 use beanpole_queue::{Batch, LogicalTime, MemberId, Part};
@@ -349,8 +349,8 @@ impl<'a> Term<'a> {
         let at = batch.now;
         let has_rules = batch.parts.iter().any(|part| matches!(part, Part::Rules { .. }));
         let (responder, result) = ProgressResponder::complete_only();
-        let command = match self.is_passing(&batch) {
-            true => Command::passing(batch),
+        let command = match self.may_defer_sync(&batch) {
+            true => Command::with_deferred_sync(batch),
             false => Command::new(batch),
         };
         let request = self.proposer.raft.write(command).with_leader(self.leader);
@@ -360,13 +360,14 @@ impl<'a> Term<'a> {
     }
 
     /// True if clients need not wait until `batch` is synced.
-    fn is_passing(&self, batch: &Batch) -> bool {
+    fn may_defer_sync(&self, batch: &Batch) -> bool {
         let is_alone = || self.metrics.borrow_watched().membership_config.nodes().count() == 1;
         let oldest = self.in_flight.front().map(|proposal| proposal.at);
-        let may_be_lost =
-            || self.proposer.replica.with_state(|state| is_passing(batch, &state.queue, oldest));
+        let may_be_lost = || {
+            self.proposer.replica.with_state(|state| may_defer_sync(batch, &state.queue, oldest))
+        };
         let knows_rules = || !self.in_flight.iter().any(|proposal| proposal.has_rules);
-        has_only_passing_ops(batch) && is_alone() && knows_rules() && may_be_lost()
+        has_only_deferrable_ops(batch) && is_alone() && knows_rules() && may_be_lost()
     }
 
     async fn next_event(&mut self, now: LogicalTime) -> Event {

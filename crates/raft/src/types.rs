@@ -47,7 +47,7 @@ impl Command {
     }
 
     /// A batch that a power failure may take back.
-    pub(crate) fn passing(batch: Batch) -> Self {
+    pub(crate) fn with_deferred_sync(batch: Batch) -> Self {
         Self(Arc::new(Shared { batch, is_lasting: false, bytes: OnceLock::new() }))
     }
 

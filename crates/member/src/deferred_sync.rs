@@ -17,7 +17,7 @@ const TIMER_MIN: Duration = Duration::from_secs(1);
 /// True if a power failure may take back everything that `batch` changes.
 ///
 /// `queue` has not applied the entries in flight yet. The oldest of them is of the time `oldest`.
-pub fn is_passing(batch: &Batch, queue: &Queue, oldest: Option<LogicalTime>) -> bool {
+pub fn may_defer_sync(batch: &Batch, queue: &Queue, oldest: Option<LogicalTime>) -> bool {
     let may_have_due = oldest.is_some_and(|oldest| oldest.after(TIMER_MIN) <= batch.now);
     let has_due = queue.work_pending() || queue.next_deadline().is_some_and(|at| at <= batch.now);
     !may_have_due
@@ -39,10 +39,10 @@ fn may_use_rules(batch: &Batch, queue: &Queue, oldest: Option<LogicalTime>) -> b
 }
 
 /// True if `batch` has only changes that end with a plain session.
-pub fn has_only_passing_ops(batch: &Batch) -> bool {
-    let is_passing =
+pub fn has_only_deferrable_ops(batch: &Batch) -> bool {
+    let is_deferrable =
         |part: &Part| matches!(part, Part::Ops { ops, .. } if ops.iter().all(ends_with_session));
-    !batch.parts.is_empty() && batch.parts.iter().all(is_passing)
+    !batch.parts.is_empty() && batch.parts.iter().all(is_deferrable)
 }
 
 fn ends_with_session(op: &Op) -> bool {
@@ -112,7 +112,7 @@ mod tests {
     fn only_what_ends_with_a_plain_session_may_be_lost() {
         let tube = || TubeName::default_tube();
         let reserve = || Action::Reserve { wait: Wait::Forever, half_closed: false };
-        let passing = vec![
+        let deferrable = vec![
             reserve(),
             Action::Touch { job: JobId(1) },
             Action::Use { tube: tube() },
@@ -121,7 +121,7 @@ mod tests {
             Action::StopWaiting,
             Action::Close,
         ];
-        assert!(has_only_passing_ops(&batch(1, passing)));
+        assert!(has_only_deferrable_ops(&batch(1, deferrable)));
         let job = JobId(1);
         let lasting = [
             put(0),
@@ -136,7 +136,7 @@ mod tests {
         ];
         for action in lasting {
             assert!(
-                !has_only_passing_ops(&batch(1, vec![reserve(), action.clone()])),
+                !has_only_deferrable_ops(&batch(1, vec![reserve(), action.clone()])),
                 "{action:?}"
             );
         }
@@ -144,26 +144,26 @@ mod tests {
         let Part::Ops { ops, .. } = &mut leased.parts[0] else { unreachable!("it has ops") };
         *ops =
             ops.iter().map(|op| Op { numbered: Some(Numbered::default()), ..op.clone() }).collect();
-        assert!(!has_only_passing_ops(&leased));
-        assert!(!has_only_passing_ops(&Batch { now: LogicalTime(1), parts: Vec::new() }));
+        assert!(!has_only_deferrable_ops(&leased));
+        assert!(!has_only_deferrable_ops(&Batch { now: LogicalTime(1), parts: Vec::new() }));
     }
 
     #[test]
     fn an_entry_lasts_that_may_fire_a_timer_or_meet_a_leased_session() {
         let reserves = |at| batch(at, vec![Action::Close]);
         let idle = queue(vec![put(0)]);
-        assert!(is_passing(&reserves(11), &idle, None));
-        assert!(is_passing(&reserves(11), &idle, Some(LogicalTime(10_500_000_000))));
-        assert!(!is_passing(&reserves(11), &idle, Some(LogicalTime(10_000_000_000))));
+        assert!(may_defer_sync(&reserves(11), &idle, None));
+        assert!(may_defer_sync(&reserves(11), &idle, Some(LogicalTime(10_500_000_000))));
+        assert!(!may_defer_sync(&reserves(11), &idle, Some(LogicalTime(10_000_000_000))));
         let delayed = queue(vec![put(5)]);
-        assert!(is_passing(&reserves(14), &delayed, None));
-        assert!(!is_passing(&reserves(15), &delayed, None));
+        assert!(may_defer_sync(&reserves(14), &delayed, None));
+        assert!(!may_defer_sync(&reserves(15), &delayed, None));
         let attach = Action::Attach {
             token: TokenHash([1; 32]),
             lease_millis: 10_000,
             answered: 0,
             opens: true,
         };
-        assert!(!is_passing(&reserves(11), &queue(vec![attach]), None));
+        assert!(!may_defer_sync(&reserves(11), &queue(vec![attach]), None));
     }
 }
