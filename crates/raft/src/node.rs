@@ -40,7 +40,7 @@ use beanpole_system::task;
 use beanpole_tls::Encryption;
 
 /// How long a leader that shuts down waits for another to take over.
-const HAND_OVER_LIMIT: Duration = Duration::from_secs(2);
+const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A process that crashes before this time may be in a crash loop.
 const SHORT_LIFE: Duration = Duration::from_secs(60);
@@ -325,7 +325,7 @@ impl Node {
 
     /// Hands over the lead to another voter.
     pub async fn hand_over(&self) {
-        let handed = tokio::time::timeout(HAND_OVER_LIMIT, self.cluster.hand_over_any());
+        let handed = tokio::time::timeout(HAND_OVER_TIMEOUT, self.cluster.hand_over_any());
         if !handed.await.unwrap_or(false) {
             tracing::warn!(
                 "leadership was not transferred before shutdown: the other members will elect a leader"

@@ -22,7 +22,7 @@ use beanpole_queue::ConnectionNumber;
 const RETRY: Duration = Duration::from_millis(5);
 
 /// How long a read waits for ends of connections.
-const ENDS_LIMIT: Duration = Duration::from_secs(1);
+const ENDS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Asks the leader for the read index: the last entry that this member must have applied to be up
 /// to date. `None` without a leader.
@@ -82,7 +82,7 @@ impl Lane {
             let last_end = outbox.last_end();
             if scope != Scope::NOTHING {
                 // Ops use another link, so the request could overtake them.
-                drop(tokio::time::timeout(ENDS_LIMIT, outbox.until_sequenced()).await);
+                drop(tokio::time::timeout(ENDS_TIMEOUT, outbox.until_sequenced()).await);
             }
             let index = match planted::is(Bug::StaleReads) {
                 true => {
@@ -93,7 +93,7 @@ impl Lane {
                 false => confirmed_for(read_index, scope).await,
             };
             replica.applied_to(index).await;
-            replica.settled(last_end.as_slice(), ENDS_LIMIT).await;
+            replica.settled(last_end.as_slice(), ENDS_TIMEOUT).await;
             replica.answer_reads(&waiting);
         }
     }

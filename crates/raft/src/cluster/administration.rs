@@ -12,7 +12,7 @@ use tokio::time::timeout;
 
 use super::Cluster;
 use super::messages::kind;
-use super::refusal::{LEADER_LIMIT, POLL, Refusal, until};
+use super::refusal::{LEADER_TIMEOUT, POLL, Refusal, until};
 use beanpole_link::{Caller, Purpose};
 use beanpole_member::early::Scope;
 use beanpole_protocol::admin::{LimitsRequest, REQUEST_LIMIT, Reply, Request};
@@ -20,7 +20,7 @@ use beanpole_queue::LimitsChange;
 use beanpole_system::task;
 
 /// How long the leader may take to tell the status of the cluster.
-const STATUS_LIMIT: Duration = Duration::from_secs(1);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How often a request is repeated while nobody leads: with [`POLL`] between, for two seconds.
 const ATTEMPTS_MAX: u32 = 200;
@@ -85,7 +85,7 @@ impl Cluster {
         let ask = async |(member, address): (u64, String)| {
             let body = beanpole_json::encode_request(&Request::Usage).ok()?;
             let asked = self.links.ask((member, &address), Purpose::Control, kind::ADMIN, body);
-            let answer = timeout(STATUS_LIMIT, asked).await.ok()??;
+            let answer = timeout(STATUS_TIMEOUT, asked).await.ok()??;
             match beanpole_json::decode_reply(&answer.body) {
                 Ok(Reply::Usage { members }) if answer.kind == kind::ADMIN => {
                     members.first().copied()
@@ -176,7 +176,7 @@ impl Cluster {
             // limit.
             Request::Status => {
                 let asked = self.links.ask((leader, &address), Purpose::Control, kind::ADMIN, body);
-                timeout(STATUS_LIMIT, asked).await.ok().flatten()
+                timeout(STATUS_TIMEOUT, asked).await.ok().flatten()
             }
             _ => {
                 let dialled = self.dial(leader, &address, Purpose::Control).await;
@@ -200,7 +200,7 @@ impl Cluster {
 
     async fn change_members(&self, request: &Request) -> Result<Reply, Refusal> {
         // A new leader may not have heard the others yet.
-        until(LEADER_LIMIT, || !self.leads() || self.leads_a_majority()).await;
+        until(LEADER_TIMEOUT, || !self.leads() || self.leads_a_majority()).await;
         if !self.leads_a_majority() {
             return Err(match self.leads() {
                 true => Refusal::NoMajority(self.member()),

@@ -23,7 +23,7 @@ use openraft::{BasicNode, Instant as _};
 use super::super::encoding;
 use super::super::types::{Entry, Membership, Payload, TypeConfig, Vote};
 use super::Cluster;
-use super::membership::CHANGE_LIMIT;
+use super::membership::CHANGE_TIMEOUT;
 use super::messages::kind;
 use super::queries::ask_frame;
 use super::refusal::{POLL, Refusal, until};
@@ -38,7 +38,7 @@ use beanpole_system::simulated::reached;
 const NOBODY: u64 = 0;
 
 /// How long an empty process at the other's address may take to answer.
-const DIAL_LIMIT: Duration = Duration::from_secs(1);
+const DIAL_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Cluster {
     /// Carries out a request that was refused for want of a majority, if this member may continue
@@ -107,13 +107,13 @@ impl Cluster {
     /// True if a process without data waits at `address`: the member that was there has lost its
     /// data.
     async fn is_empty_at(&self, address: &str) -> bool {
-        link::dial(&self.identity, NOBODY, address, Purpose::Join, DIAL_LIMIT).await.is_ok()
+        link::dial(&self.identity, NOBODY, address, Purpose::Join, DIAL_TIMEOUT).await.is_ok()
     }
 
     /// True if `third` answers, and its newest configuration has no majority without this member.
     async fn is_needed_by(&self, (third, address): &(u64, String)) -> bool {
         let body = beanpole_json::encode_request(&Request::Status).unwrap_or_default();
-        let answer = ask_frame(self, (*third, address), kind::ADMIN, &body, DIAL_LIMIT).await;
+        let answer = ask_frame(self, (*third, address), kind::ADMIN, &body, DIAL_TIMEOUT).await;
         let Some(Ok(Reply::Status(status))) =
             answer.map(|it| beanpole_json::decode_reply(&it.body))
         else {
@@ -143,7 +143,7 @@ impl Cluster {
         tracing::warn!(target: "beanpole", lost, "this member continues as the only voter, with all committed writes");
         let request = self.sole_voter_entry(lost).await?;
         self.raft.append_entries(request).await.map_err(refused)?;
-        match until(CHANGE_LIMIT, || self.leads_a_majority()).await {
+        match until(CHANGE_TIMEOUT, || self.leads_a_majority()).await {
             true => self.wait_until_removed(&[lost].into()).await,
             false => Err(Refusal::TimedOut("electing this member as the only voter")),
         }

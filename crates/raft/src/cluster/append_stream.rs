@@ -26,11 +26,11 @@ const APPENDS_MAX: usize = 64;
 const APPENDS_BYTES_MAX: usize = 2 << 20;
 
 /// How long a member may take to answer short entries, which it does when they are on its disk.
-const APPEND_LIMIT: Duration = Duration::from_secs(2);
+const APPEND_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How much longer it may take for each byte without an answer: 1 MB/s is fast enough for every
 /// entry.
-const APPEND_LIMIT_PER_BYTE: Duration = Duration::from_micros(1);
+const APPEND_TIMEOUT_PER_BYTE: Duration = Duration::from_micros(1);
 
 /// How long a commit waits for the next entry if nobody at the member waits for it.
 pub(super) const COMMIT_DELAY_MAX: Duration = Duration::from_millis(5);
@@ -93,7 +93,7 @@ impl InFlight {
 
     fn limit(&self) -> Duration {
         let bytes = u32::try_from(self.bytes).unwrap_or(u32::MAX);
-        APPEND_LIMIT + APPEND_LIMIT_PER_BYTE * bytes
+        APPEND_TIMEOUT + APPEND_TIMEOUT_PER_BYTE * bytes
     }
 
     fn sent(&mut self, bytes: usize) {

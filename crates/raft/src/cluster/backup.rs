@@ -7,11 +7,11 @@ use tokio::time::timeout;
 
 use super::super::reads::confirmed;
 use super::Cluster;
-use super::refusal::{LEADER_LIMIT, Refusal, until};
+use super::refusal::{LEADER_TIMEOUT, Refusal, until};
 use beanpole_protocol::admin::{CheckpointRequest, NewestCheckpoint, Reply};
 
 /// How long one request waits for the checkpoint. A large one takes longer: it is asked for again.
-const CHECKPOINT_LIMIT: Duration = Duration::from_secs(10);
+const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Cluster {
     /// Has a checkpoint made that covers the request, and waits for it.
@@ -25,10 +25,10 @@ impl Cluster {
         };
         let newest = || self.store.state.lock().snapshot.as_ref().map(|it| it.applied.index);
         // If it takes longer, the reply says how far the member is.
-        let _ = timeout(CHECKPOINT_LIMIT, async {
+        let _ = timeout(CHECKPOINT_TIMEOUT, async {
             self.replica.applied_to(needed).await;
             self.store.state.want_checkpoint(needed);
-            until(CHECKPOINT_LIMIT, || newest() >= Some(needed)).await
+            until(CHECKPOINT_TIMEOUT, || newest() >= Some(needed)).await
         })
         .await;
         Ok(Reply::Checkpoint(NewestCheckpoint {
@@ -43,7 +43,7 @@ impl Cluster {
 
     /// The entry up to which clients may have been answered, and whether that is certain.
     async fn needed_index(self: &Arc<Self>, is_stale: bool) -> Result<(u64, bool), Refusal> {
-        match timeout(LEADER_LIMIT, confirmed(&self.read_index())).await {
+        match timeout(LEADER_TIMEOUT, confirmed(&self.read_index())).await {
             Ok(index) => Ok((index, true)),
             Err(_) if is_stale => Ok((self.replica.applied_index(), false)),
             Err(_) => Err(Refusal::Unconfirmed),

@@ -9,8 +9,8 @@ use tokio::time::timeout;
 use super::super::reads::confirmed;
 use super::Cluster;
 use super::delegate::Delegate;
-use super::membership::{CHANGE_LIMIT, PROPOSED_AGAIN_AFTER};
-use super::refusal::{LEADER_LIMIT, Refusal, until};
+use super::membership::{CHANGE_TIMEOUT, PROPOSED_AGAIN_AFTER};
+use super::refusal::{LEADER_TIMEOUT, Refusal, until};
 use super::report::MemberFigures;
 use beanpole_member::early::Scope;
 use beanpole_planted::{self as planted, Bug};
@@ -105,13 +105,13 @@ impl Administration {
     /// that finds nothing to do writes no entry, so a deposed leader would report it as done from its stale state.
     pub async fn require_applied(&self) -> Result<(), Refusal> {
         let cluster = &self.cluster;
-        if !until(LEADER_LIMIT, || cluster.inbox.is_open()).await {
+        if !until(LEADER_TIMEOUT, || cluster.inbox.is_open()).await {
             return Err(Refusal::Moved);
         }
         if !planted::is(Bug::DeposedSelects) {
             let current =
                 async { cluster.replica.applied_to(confirmed(&cluster.read_index()).await).await };
-            timeout(LEADER_LIMIT, current).await.map_err(|_| Refusal::Moved)?;
+            timeout(LEADER_TIMEOUT, current).await.map_err(|_| Refusal::Moved)?;
         }
         Ok(())
     }
@@ -133,10 +133,10 @@ impl Administration {
         }
         let changed = async {
             // A new leader may not have taken over yet.
-            while until(LEADER_LIMIT, || self.cluster.inbox.push_own(part.clone())).await {
+            while until(LEADER_TIMEOUT, || self.cluster.inbox.push_own(part.clone())).await {
                 self.cluster.outbox.wake();
                 // It is lost if openraft refuses its entry, as without a majority.
-                let limit = if is_once { CHANGE_LIMIT } else { PROPOSED_AGAIN_AFTER };
+                let limit = if is_once { CHANGE_TIMEOUT } else { PROPOSED_AGAIN_AFTER };
                 match timeout(limit, &mut outcome).await {
                     Ok(Ok(outcome)) => return Ok(outcome),
                     Err(_) if !is_once => {}
@@ -146,7 +146,7 @@ impl Administration {
             Err(Refusal::Moved)
         };
         let refusal = if is_once { Refusal::Uncertain } else { Refusal::TimedOut("the change") };
-        timeout(CHANGE_LIMIT + LEADER_LIMIT, changed).await.unwrap_or(Err(refusal))
+        timeout(CHANGE_TIMEOUT + LEADER_TIMEOUT, changed).await.unwrap_or(Err(refusal))
     }
 
     /// As the leader, proposes `part` until `is_done`. `what` names it if that takes too long.

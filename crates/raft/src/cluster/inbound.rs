@@ -31,10 +31,10 @@ use beanpole_system::chain::Chain;
 const APPENDS_MAX: usize = 8;
 
 /// How long a member that has connected to send ops waits for this one to begin to lead.
-const LEAD_LIMIT: Duration = Duration::from_secs(1);
+const LEAD_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How long the answer to a snapshot waits for the log to be synced.
-const SYNC_LIMIT: Duration = Duration::from_secs(1);
+const SYNC_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How long an answer waits for the next one if it says the same as the last. That is so for a
 /// request with only a new commit index, and the answer would wake the leader for nothing.
@@ -42,7 +42,7 @@ const REPEATED_ANSWER_DELAY: Duration = Duration::from_millis(5);
 
 /// How long a read waits for ends of connections that are on their way into the log. The member
 /// that asks gives up a little later.
-const ENDS_LIMIT: Duration = Duration::from_millis(250);
+const ENDS_TIMEOUT: Duration = Duration::from_millis(250);
 
 type Append = openraft::raft::AppendEntriesRequest<TypeConfig>;
 
@@ -241,7 +241,7 @@ async fn install(cluster: &Cluster, received: snapshot::Received) -> Result<Vec<
     let response = installing.await.map_err(text)?;
     // openraft skips a snapshot whose entries are in the log, synced or not. The sender takes them for durable.
     if cluster.log.synced_index() < index {
-        let synced = tokio::time::timeout(SYNC_LIMIT, cluster.log.sync_all()).await;
+        let synced = tokio::time::timeout(SYNC_TIMEOUT, cluster.log.sync_all()).await;
         synced.map_err(|_| "this member's disk is stalled".to_owned())?.map_err(text)?;
     }
     Ok(snapshot::installed(&encoding::plain_vote(&response.vote)))
@@ -379,7 +379,7 @@ impl Cluster {
         }
         let (confirmed, ()) = tokio::join!(
             self.raft.get_read_linearizer(ReadPolicy::ReadIndex),
-            self.replica.settled(&ends, ENDS_LIMIT),
+            self.replica.settled(&ends, ENDS_TIMEOUT),
         );
         // The ends may have been applied after the entry that was confirmed.
         let index = confirmed.ok()?.read_log_id().index().max(self.replica.applied_index());
@@ -390,7 +390,8 @@ impl Cluster {
 /// Puts the ops of a member into the inbox, as long as this one leads.
 async fn serve_ops(cluster: &Cluster, member: MemberId, link: Link) -> Result<(), LinkError> {
     let (mut reader, mut writer) = link.split();
-    let Ok(mut round) = tokio::time::timeout(LEAD_LIMIT, first_round(cluster, member)).await else {
+    let Ok(mut round) = tokio::time::timeout(LEAD_TIMEOUT, first_round(cluster, member)).await
+    else {
         return Ok(());
     };
     start(&mut writer, round).await?;

@@ -8,7 +8,7 @@ use beanpole_member::versions::{MemberInfo, VERSION};
 use beanpole_storage::Owner;
 
 /// How long the member that has dialled may take to send each message.
-const WELCOME_LIMIT: Duration = Duration::from_secs(5);
+const WELCOME_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Waits until the leader of a cluster makes this process a member. Returns the cluster and the
 /// member's number; nothing is on disk yet.
@@ -26,12 +26,12 @@ pub async fn invited(port: &MemberPort, secret: &Secret) -> Owner {
 
 async fn welcomed(link: Link) -> Result<Option<u64>, LinkError> {
     let (mut reader, mut writer) = link.split();
-    let Some(mut frame) = reader.next_within(WELCOME_LIMIT).await? else { return Ok(None) };
+    let Some(mut frame) = reader.next_within(WELCOME_TIMEOUT).await? else { return Ok(None) };
     if frame.kind == kind::HELLO {
         let info = MemberInfo { client_address: String::new(), version: VERSION.to_owned() };
         writer.feed(kind::HELLO, frame.id, &messages::bytes(&info));
         writer.flush().await?;
-        let Some(next) = reader.next_within(WELCOME_LIMIT).await? else { return Ok(None) };
+        let Some(next) = reader.next_within(WELCOME_TIMEOUT).await? else { return Ok(None) };
         frame = next;
     }
     let Ok(message) = messages::read::<WelcomeMessage>(&frame.body) else { return Ok(None) };

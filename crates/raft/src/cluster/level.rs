@@ -36,10 +36,10 @@ const INTERVAL: Duration = Duration::from_millis(100);
 const RETRY: Duration = Duration::from_secs(1);
 
 /// How long a member may take to mark its directory.
-const MARK_LIMIT: Duration = Duration::from_secs(5);
+const MARK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long a newcomer may take to tell its version.
-const HELLO_LIMIT: Duration = Duration::from_secs(3);
+const HELLO_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How long a single server can be downgraded after an upgrade. A cluster needs no such time: one
 /// member that stays at the older version holds the level back.
@@ -233,7 +233,7 @@ impl Cluster {
         let others = self.all_others();
         let message = messages::bytes(&LevelMessage { level });
         let marked = others.iter().map(|(member, address)| {
-            queries::ask_frame(self, (*member, address), kind::LEVEL, &message, MARK_LIMIT)
+            queries::ask_frame(self, (*member, address), kind::LEVEL, &message, MARK_TIMEOUT)
         });
         let marked = futures_util::future::join_all(marked).await;
         let is_unmarked = |answer: &Option<Frame>| {
@@ -309,7 +309,7 @@ impl Cluster {
             return Ok(());
         }
         let info = messages::bytes(&self.info);
-        let version = match caller.call(kind::HELLO, &info, HELLO_LIMIT).await {
+        let version = match caller.call(kind::HELLO, &info, HELLO_TIMEOUT).await {
             Ok(frame) => messages::read::<MemberInfo>(&frame.body).map(|info| info.version).ok(),
             Err(LinkError::Closed) => None,
             Err(source) => return Err(Refusal::Welcome { address: address.to_owned(), source }),

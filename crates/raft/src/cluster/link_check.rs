@@ -13,10 +13,10 @@ use beanpole_link::{Caller, DialError, Link, Purpose};
 use beanpole_member::roster::Members;
 
 /// How long a new link may take. Two in a row must fit into the 5 s that the command waits.
-pub(super) const DIAL_LIMIT: Duration = Duration::from_millis(1700);
+pub(super) const DIAL_TIMEOUT: Duration = Duration::from_millis(1700);
 
 /// How long a member may take to test its links and answer.
-const ANSWER_LIMIT: Duration = Duration::from_secs(2);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Cluster {
     /// Has each of `members` dial the others. Returns those that are too old for this test.
@@ -29,7 +29,7 @@ impl Cluster {
         let asked = self.others_among(members).into_iter().map(|(member, address)| async move {
             let link = self.new_link(member, &address).await?;
             let unanswered = |error| format!("member {member} did not test its links: {error}");
-            let answer = Caller::new(link).call(kind::LINK_CHECK, request, ANSWER_LIMIT).await;
+            let answer = Caller::new(link).call(kind::LINK_CHECK, request, ANSWER_TIMEOUT).await;
             let answer = answer.map_err(|error| unanswered(error.to_string()))?;
             if answer.kind == kind::REFUSED {
                 return Ok(Some(member));
@@ -55,7 +55,7 @@ impl Cluster {
 
     /// Opens a link as a test, while an operator waits.
     pub(super) async fn dial_briefly(&self, member: u64, address: &str) -> Result<Link, DialError> {
-        let dialled = timeout(DIAL_LIMIT, self.dial(member, address, Purpose::Heartbeat)).await;
+        let dialled = timeout(DIAL_TIMEOUT, self.dial(member, address, Purpose::Heartbeat)).await;
         dialled.unwrap_or(Err(DialError::TimedOut))
     }
 

@@ -12,14 +12,14 @@ use tokio::sync::MutexGuard;
 
 use super::super::types::TypeConfig;
 use super::Cluster;
-use super::refusal::{LEADER_LIMIT, POLL, Refusal, until};
+use super::refusal::{LEADER_TIMEOUT, POLL, Refusal, until};
 use beanpole_member::lease::ticks;
 use beanpole_member::roster::{Change, Members, Roster, Step};
 use beanpole_queue::{MemberId, Part};
 use beanpole_system::simulated::reached;
 
 /// How long one entry, or a change of leader, may take.
-pub(super) const CHANGE_LIMIT: Duration = Duration::from_secs(5);
+pub(super) const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long to wait for the effect of a proposed record before it is proposed again.
 pub(super) const PROPOSED_AGAIN_AFTER: Duration = Duration::from_secs(1);
@@ -90,7 +90,7 @@ impl Cluster {
 
     /// Locks the membership for one change, of which each step takes seconds at most.
     pub(super) async fn lock_changes(&self) -> Result<MutexGuard<'_, ()>, Refusal> {
-        let locked = tokio::time::timeout(CHANGE_LIMIT, self.changing.lock()).await;
+        let locked = tokio::time::timeout(CHANGE_TIMEOUT, self.changing.lock()).await;
         locked.map_err(|_| Refusal::Busy)
     }
 
@@ -130,7 +130,7 @@ impl Cluster {
         };
         if gone.contains(&self.member()) {
             // This leader is to leave: the next one continues.
-            until(LEADER_LIMIT, || self.furthest_follower().is_some()).await;
+            until(LEADER_TIMEOUT, || self.furthest_follower().is_some()).await;
             self.hand_over(None).await?;
             return Err(Refusal::Moved);
         }
@@ -172,7 +172,7 @@ impl Cluster {
                 }
             }
         };
-        let written = tokio::time::timeout(CHANGE_LIMIT, written).await;
+        let written = tokio::time::timeout(CHANGE_TIMEOUT, written).await;
         written.unwrap_or(Err(Refusal::TimedOut("the membership change")))
     }
 
@@ -182,7 +182,7 @@ impl Cluster {
         let newest = self.with_metrics(|metrics| *metrics.membership_config.log_id());
         let is_committed =
             || self.with_metrics(|metrics| *metrics.committed_membership_config.log_id() >= newest);
-        match until(CHANGE_LIMIT, || !self.leads() || is_committed()).await {
+        match until(CHANGE_TIMEOUT, || !self.leads() || is_committed()).await {
             _ if !self.leads() => Err(Refusal::Moved),
             true => Ok(()),
             false => Err(Refusal::TimedOut("the membership change")),
@@ -198,7 +198,7 @@ impl Cluster {
             });
             is_over && !self.is_member(*member)
         };
-        match until(CHANGE_LIMIT, || gone.iter().all(is_out)).await {
+        match until(CHANGE_TIMEOUT, || gone.iter().all(is_out)).await {
             true => Ok(()),
             false => Err(Refusal::TimedOut("closing the member's sessions")),
         }
@@ -217,7 +217,7 @@ impl Cluster {
             }
             Some(to) => {
                 // A new leader may not have heard it yet.
-                match self.comes_in_step(to, LEADER_LIMIT, || !self.leads()).await {
+                match self.comes_in_step(to, LEADER_TIMEOUT, || !self.leads()).await {
                     _ if !self.leads() => return Err(Refusal::Moved),
                     false => return Err(Refusal::NotInStep(to)),
                     true => to,
@@ -233,7 +233,7 @@ impl Cluster {
             .transfer_leader(to)
             .await
             .map_err(|fatal| Refusal::Log(fatal.to_string()))?;
-        let led = until(CHANGE_LIMIT, || self.other_leader().is_some()).await;
+        let led = until(CHANGE_TIMEOUT, || self.other_leader().is_some()).await;
         if !led {
             return Err(Refusal::TimedOut("the leadership transfer"));
         }
@@ -251,7 +251,7 @@ impl Cluster {
     ) -> Result<(), Refusal> {
         let proposed = async {
             // A new leader may not have taken over yet.
-            while until(LEADER_LIMIT, || self.inbox.push_own(part.clone())).await {
+            while until(LEADER_TIMEOUT, || self.inbox.push_own(part.clone())).await {
                 self.outbox.wake();
                 // It is lost if openraft refuses its entry, as without a majority.
                 if until(PROPOSED_AGAIN_AFTER, &is_done).await {
@@ -260,7 +260,7 @@ impl Cluster {
             }
             false
         };
-        match tokio::time::timeout(CHANGE_LIMIT, proposed).await {
+        match tokio::time::timeout(CHANGE_TIMEOUT, proposed).await {
             Ok(true) => Ok(()),
             Ok(false) | Err(_) => Err(Refusal::TimedOut(what)),
         }
@@ -273,7 +273,7 @@ impl Cluster {
         }
         let is_in_step = |member| self.is_in_step(member);
         // A new leader may not have heard the others yet.
-        match until(LEADER_LIMIT, || step.is_safe(is_in_step)).await {
+        match until(LEADER_TIMEOUT, || step.is_safe(is_in_step)).await {
             true => Ok(()),
             false => {
                 let up = voters.iter().filter(|voter| is_in_step(**voter)).count();

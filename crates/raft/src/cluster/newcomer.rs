@@ -14,10 +14,10 @@ use beanpole_member::roster::Members;
 use beanpole_queue::{MemberId, Part};
 
 /// How long a newcomer may take for each answer.
-const JOIN_LIMIT: Duration = Duration::from_secs(3);
+const JOIN_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How long the operator waits for a newcomer to catch up. After that it continues by itself.
-const CATCH_UP_LIMIT: Duration = Duration::from_secs(45);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(45);
 
 impl Cluster {
     /// Makes the process at `address` a member without a vote, unless it is a member already.
@@ -30,18 +30,18 @@ impl Cluster {
         let _lock = self.lock_changes().await?;
         self.correct_address().await;
         let address = address.to_owned();
-        let member = match link::dial(&self.identity, 0, &address, Purpose::Join, JOIN_LIMIT).await
-        {
-            Ok(link) => self.welcome(link, &address).await?,
-            Err(DialError::WrongMember { found: member, .. }) => member,
-            Err(source) => {
-                self.links.record_join_failure(&address, &source);
-                return Err(match self.members_at(&address).last() {
-                    Some(&member) => Refusal::Away { address, member },
-                    None => Refusal::Join { address, source },
-                });
-            }
-        };
+        let member =
+            match link::dial(&self.identity, 0, &address, Purpose::Join, JOIN_TIMEOUT).await {
+                Ok(link) => self.welcome(link, &address).await?,
+                Err(DialError::WrongMember { found: member, .. }) => member,
+                Err(source) => {
+                    self.links.record_join_failure(&address, &source);
+                    return Err(match self.members_at(&address).last() {
+                        Some(&member) => Refusal::Away { address, member },
+                        None => Refusal::Join { address, source },
+                    });
+                }
+            };
         if self.is_removed(MemberId(member)) {
             return Err(Refusal::WasRemoved { address, member });
         }
@@ -63,7 +63,7 @@ impl Cluster {
         .await?;
         let welcome = messages::bytes(&WelcomeMessage { member: member.0 });
         caller
-            .call(kind::WELCOME, &welcome, JOIN_LIMIT)
+            .call(kind::WELCOME, &welcome, JOIN_TIMEOUT)
             .await
             .map_err(|source| Refusal::Welcome { address: address.to_owned(), source })?;
         tracing::info!(target: "beanpole", member = member.0, address, "a member is joining");
@@ -77,7 +77,7 @@ impl Cluster {
                 self.failure_detector.liveness(member, &self.reachability, self.lease.tick());
             liveness == Liveness::Dead || !self.is_member(member) || !self.leads()
         };
-        match self.comes_in_step(member, CATCH_UP_LIMIT, is_hopeless).await {
+        match self.comes_in_step(member, CATCH_UP_TIMEOUT, is_hopeless).await {
             true => Ok(()),
             false => Err(self.lag_of(member, address)),
         }

@@ -8,15 +8,15 @@ use std::time::Duration;
 use futures_util::future::join_all;
 
 use super::Cluster;
-use super::link_check::DIAL_LIMIT;
+use super::link_check::DIAL_TIMEOUT;
 use super::messages::kind;
 use beanpole_link::{Caller, Purpose};
 use beanpole_member::disk_health::DiskHealth;
 use beanpole_protocol::admin::{Findings, Problem, Reply, Request};
 use beanpole_system::endpoint::{Endpoint, Unreached};
 
-/// How long a member may take to examine itself. With [`DIAL_LIMIT`], it fits into the 5 s that the command waits.
-const ANSWER_LIMIT: Duration = Duration::from_millis(2500);
+/// How long a member may take to examine itself. With [`DIAL_TIMEOUT`], it fits into the 5 s that the command waits.
+const ANSWER_TIMEOUT: Duration = Duration::from_millis(2500);
 
 /// A disk is slow if its fsyncs take longer than this on average, once there are enough of them.
 const SLOW_SYNC: Duration = Duration::from_millis(100);
@@ -63,9 +63,9 @@ impl Cluster {
         let body = beanpole_json::encode_request(&Request::Findings).ok()?;
         // A link of its own, because pings and reads must not wait behind this request.
         let dialled =
-            tokio::time::timeout(DIAL_LIMIT, self.dial(member, address, Purpose::Control));
+            tokio::time::timeout(DIAL_TIMEOUT, self.dial(member, address, Purpose::Control));
         let mut caller = Caller::new(dialled.await.ok()?.ok()?);
-        match caller.call(kind::ADMIN, &body, ANSWER_LIMIT).await {
+        match caller.call(kind::ADMIN, &body, ANSWER_TIMEOUT).await {
             Ok(answer) => match beanpole_json::decode_reply(&answer.body) {
                 Ok(Reply::Findings(findings)) => Some(findings),
                 _ => None,
@@ -123,7 +123,7 @@ impl Cluster {
 /// Why the name in `address` does not resolve now. Links would hide that, because they remember addresses.
 async fn lookup_failure(address: &str) -> Option<String> {
     let accept = |_| std::future::ready(io::Result::Ok(()));
-    match Endpoint::new(address).dial(DIAL_LIMIT, DIAL_LIMIT, accept).await {
+    match Endpoint::new(address).dial(DIAL_TIMEOUT, DIAL_TIMEOUT, accept).await {
         Err(Unreached::Unresolved(cause)) => Some(cause),
         _ => None,
     }

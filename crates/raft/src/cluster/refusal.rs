@@ -11,7 +11,7 @@ use beanpole_protocol::admin::Reply;
 use beanpole_queue::LIMIT_MAX;
 
 /// How long a new leader may take to hear the others.
-pub(super) const LEADER_LIMIT: Duration = Duration::from_secs(2);
+pub(super) const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Time between two checks of a condition that is waited for.
 pub(super) const POLL: Duration = Duration::from_millis(10);
