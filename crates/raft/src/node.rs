@@ -5,16 +5,18 @@
 //! directory; [`Node`] runs.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::{BasicNode, Config, Raft, SnapshotPolicy};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
 use tokio::task::{JoinError, JoinHandle};
 
 use super::cluster::network::Network;
-use super::cluster::{self, Administration, Cluster};
+use super::cluster::{Administration, Cluster};
 use super::log_store::LogStore;
 use super::proposer::{Proposer, Stopped};
 use super::reads::ReadRequests;
@@ -26,8 +28,12 @@ use beanpole_datadir::{
     FIRST_MEMBER, Host, OpenError, OpenOptions, StorageGauges, Store, Upkeep, codec,
 };
 use beanpole_link::{LinkPool, LocalIdentity, MemberPort, PoolLimits, Secret};
+use beanpole_member::applied_indexes::AppliedIndexes;
 use beanpole_member::clock::LogicalClock;
+use beanpole_member::elections::Elections;
+use beanpole_member::failure_detector::FailureDetector;
 use beanpole_member::incarnation::{OwnIncarnation, Signature};
+use beanpole_member::leadership::Leadership;
 use beanpole_member::outbox::Outbox;
 use beanpole_member::reachability::Reachability;
 use beanpole_member::versions::{MemberInfo, VERSION};
@@ -37,6 +43,7 @@ use beanpole_queue::{Counters, Incarnation, MemberId};
 use beanpole_system::clock::Clock;
 use beanpole_system::memory::Memory;
 use beanpole_system::task;
+use beanpole_system::throttle::Throttle;
 use beanpole_tls::Encryption;
 
 /// How long a leader that shuts down waits for another to take over.
@@ -204,7 +211,24 @@ impl Opened {
         let raft =
             Raft::new(member, config, network, log.clone(), machine).await.map_err(failed)?;
         begin(&raft, member, address.as_deref()).await?;
-        let cluster = Cluster::new(cluster::Parts {
+        let cluster = Arc::new(Cluster {
+            inbox: Arc::default(),
+            leadership: Leadership::default(),
+            elections: Elections::new(&timing),
+            voting: tokio::sync::RwLock::default(),
+            failure_detector: FailureDetector::new(&timing),
+            applied_indexes: AppliedIndexes::default(),
+            metrics: Mutex::new(raft.metrics()),
+            bound: OnceLock::new(),
+            processes: Mutex::default(),
+            clone_warnings: Throttle::default(),
+            rolled_back: Notify::new(),
+            disk_health: Mutex::default(),
+            want_catch_up: Notify::new(),
+            failure: Mutex::new(None),
+            failed: Notify::new(),
+            changing: tokio::sync::Mutex::default(),
+            delegate: OnceLock::new(),
             identity,
             raft,
             replica,

@@ -58,7 +58,7 @@ pub use delegate::Delegate;
 pub use handle::Administration;
 pub use refusal::{Refusal, until};
 pub use report::MemberFigures;
-pub(super) use shared::{Cluster, Parts};
+pub(super) use shared::Cluster;
 
 use beanpole_link::MemberPort;
 use beanpole_system::task;

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::ops::Deref;
 use std::sync::{Arc, OnceLock, Weak};
 
 use openraft::async_runtime::WatchReceiver as _;
@@ -40,36 +39,6 @@ use beanpole_system::throttle::Throttle;
 pub(crate) const REMOVED: &str = "this member was removed from its cluster";
 
 pub(crate) struct Cluster {
-    pub(crate) parts: Parts,
-    pub(crate) inbox: Arc<Inbox>,
-    pub(super) leadership: Leadership,
-    pub(super) elections: Elections,
-    /// Held for reading while a vote is saved. Until then, the metrics show the old term.
-    pub(super) voting: tokio::sync::RwLock<()>,
-    pub(super) failure_detector: FailureDetector,
-    pub(super) applied_indexes: AppliedIndexes,
-    pub(super) metrics: Mutex<Metrics>,
-    /// The local address of the member port.
-    pub(super) bound: OnceLock<SocketAddr>,
-    /// The process that was last accepted as each member.
-    pub(super) processes: Mutex<BTreeMap<u64, Option<u64>>>,
-    pub(super) clone_warnings: Throttle,
-    /// This member has found that it was rolled back.
-    pub(super) rolled_back: Notify,
-    /// At the last tick.
-    pub(super) disk_health: Mutex<DiskHealth>,
-    pub(crate) want_catch_up: Notify,
-    /// Why the process has to end.
-    pub(crate) failure: Mutex<Option<String>>,
-    pub(crate) failed: Notify,
-    /// Held while the membership changes.
-    pub(crate) changing: tokio::sync::Mutex<()>,
-    /// Carries out changes of tubes and jobs while this member leads.
-    pub(super) delegate: OnceLock<Weak<dyn Delegate>>,
-}
-
-/// What a [`Cluster`] is made of; it dereferences to this.
-pub(crate) struct Parts {
     pub(crate) identity: Arc<LocalIdentity>,
     pub(crate) raft: Raft<TypeConfig, StateMachine>,
     pub(crate) replica: Arc<Replica>,
@@ -88,40 +57,34 @@ pub(crate) struct Parts {
     pub(crate) address: Option<String>,
     pub(crate) receiver: tokio::sync::Mutex<Option<Receiver>>,
     pub(crate) store: Arc<Store>,
-}
-
-impl Deref for Cluster {
-    type Target = Parts;
-
-    fn deref(&self) -> &Parts {
-        &self.parts
-    }
+    pub(crate) inbox: Arc<Inbox>,
+    pub(crate) leadership: Leadership,
+    pub(crate) elections: Elections,
+    /// Held for reading while a vote is saved. Until then, the metrics show the old term.
+    pub(crate) voting: tokio::sync::RwLock<()>,
+    pub(crate) failure_detector: FailureDetector,
+    pub(crate) applied_indexes: AppliedIndexes,
+    pub(crate) metrics: Mutex<Metrics>,
+    /// The local address of the member port.
+    pub(crate) bound: OnceLock<SocketAddr>,
+    /// The process that was last accepted as each member.
+    pub(crate) processes: Mutex<BTreeMap<u64, Option<u64>>>,
+    pub(crate) clone_warnings: Throttle,
+    /// This member has found that it was rolled back.
+    pub(crate) rolled_back: Notify,
+    /// At the last tick.
+    pub(crate) disk_health: Mutex<DiskHealth>,
+    pub(crate) want_catch_up: Notify,
+    /// Why the process has to end.
+    pub(crate) failure: Mutex<Option<String>>,
+    pub(crate) failed: Notify,
+    /// Held while the membership changes.
+    pub(crate) changing: tokio::sync::Mutex<()>,
+    /// Carries out changes of tubes and jobs while this member leads.
+    pub(crate) delegate: OnceLock<Weak<dyn Delegate>>,
 }
 
 impl Cluster {
-    pub(crate) fn new(parts: Parts) -> Arc<Self> {
-        Arc::new(Self {
-            inbox: Arc::default(),
-            leadership: Leadership::default(),
-            elections: Elections::new(&parts.timing),
-            voting: tokio::sync::RwLock::default(),
-            failure_detector: FailureDetector::new(&parts.timing),
-            applied_indexes: AppliedIndexes::default(),
-            metrics: Mutex::new(parts.raft.metrics()),
-            parts,
-            bound: OnceLock::new(),
-            processes: Mutex::default(),
-            clone_warnings: Throttle::default(),
-            rolled_back: Notify::new(),
-            disk_health: Mutex::default(),
-            want_catch_up: Notify::new(),
-            failure: Mutex::new(None),
-            failed: Notify::new(),
-            changing: tokio::sync::Mutex::default(),
-            delegate: OnceLock::new(),
-        })
-    }
-
     /// Opens a link to another member for one caller.
     pub(crate) async fn dial(
         &self,
