@@ -11,10 +11,11 @@ use std::io;
 use bytes::Bytes;
 use openraft::vote::RaftLeaderId;
 
+use super::planted::without_deletes;
 use super::types::{Command, Entry, LogId, Payload, StoredMembership, Vote};
 use beanpole_datadir::codec::{self, Membership};
 use beanpole_planted::{self as planted, Bug};
-use beanpole_queue::{Action, Batch, Op, Part};
+use beanpole_queue::Batch;
 use beanpole_storage::wal::{self, EntryId};
 
 const BLANK: u8 = 0;
@@ -84,21 +85,6 @@ pub(crate) fn entry_bytes(entry: &Entry) -> Bytes {
             made(&|out| wal::Payload::encode(&payload, out))
         }
     }
-}
-
-/// For a planted bug: the batch with each delete replaced, so that the number of ops is the same.
-fn without_deletes(batch: &Batch) -> Batch {
-    let kept = |op: &Op| match op.action {
-        Action::Delete { job } => Op { action: Action::Touch { job }, ..op.clone() },
-        _ => op.clone(),
-    };
-    let mut batch = batch.clone();
-    for part in &mut batch.parts {
-        if let Part::Ops { ops, .. } = part {
-            *ops = ops.iter().map(kept).collect();
-        }
-    }
-    batch
 }
 
 fn encode_batch(batch: &Batch, out: &mut Vec<u8>) {

@@ -16,6 +16,7 @@ mod failures;
 mod log_store;
 mod node;
 mod operated;
+mod planted;
 mod proposer;
 mod reads;
 mod replica;
