@@ -1,5 +1,5 @@
-//! The incarnation of this member that signs its ops. See `cluster/incarnations` for how the next
-//! one begins.
+//! The incarnation of this member that signs its ops. See `cluster/liveness/incarnations` for
+//! how the next one begins.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 

@@ -209,7 +209,7 @@ mod tests {
         }
 
         /// Continues with the one voter that is up, if every majority needs it, as the module
-        /// `alone` does.
+        /// `force_single` does.
         fn without_majority(&self) -> Option<Self> {
             let voters = [self.committed.voters.clone(), self.newest.voters.clone()].concat();
             let in_force = Roster { voters, members: self.newest.members.clone() };

@@ -15,8 +15,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::task::{JoinError, JoinHandle};
 
-use super::cluster::network::Network;
-use super::cluster::{Administration, Cluster};
+use super::cluster::{Administration, Cluster, Network};
 use super::log_store::LogStore;
 use super::proposer::{Proposer, Stopped};
 use super::reads::ReadRequests;
@@ -494,10 +493,11 @@ fn config(timing: &Timing) -> Result<Config, StartError> {
     let lease = millis(timing.election_max);
     let config = Config {
         cluster_name: "beanpole".to_owned(),
-        // Also how long openraft waits for the answer to a heartbeat; `cluster/ticker` sends more
-        // of them.
+        // Also how long openraft waits for the answer to a heartbeat; `cluster/liveness/ticker`
+        // sends more of them.
         heartbeat_interval: millis(timing.heartbeat_limit()),
-        // Also how long openraft waits for votes; `cluster/elections` decides when to ask for them.
+        // Also how long openraft waits for votes; `beanpole_member::elections` decides when to
+        // ask for them.
         election_timeout_min: lease - 1,
         election_timeout_max: lease,
         enable_elect: !planted::is(Bug::NoElections),

@@ -148,7 +148,7 @@ impl Proposer {
             self.inbox.open(&state.queue);
         });
         // With its first entry, a new leader opens its incarnation too. If the number is taken,
-        // `cluster/incarnations.rs` begins another one.
+        // `cluster/liveness/incarnations.rs` begins another one.
         self.replica.claim_incarnation().ok();
         self.outbox.restart();
         tracing::debug!(term = leader.term, "this member has taken over the lead");

@@ -399,8 +399,8 @@ impl Replica {
         Ok(())
     }
 
-    /// Ends the present incarnation and closes the clients. `cluster/incarnations` begins the next
-    /// one. Returns false if it had ended already.
+    /// Ends the present incarnation and closes the clients. `cluster/liveness/incarnations` begins
+    /// the next one. Returns false if it had ended already.
     fn end_incarnation(&self) -> bool {
         let ends = self.incarnation.end();
         if ends {

@@ -1,65 +1,41 @@
-//! What a member does because there are others. A single member runs the same code with nobody to
-//! meet.
+//! Everything that involves other members. A single server is a one-member cluster and runs the
+//! same code.
 //!
-//! | Duty | Files |
-//! |---|---|
-//! | openraft's calls to other members, and their bytes | `network`, `inbound`, `messages`, `throttle` |
-//! | short requests to other members | `queries` |
-//! | ops of this member's clients, to the leader | `forwarder` |
-//! | whether a failover would find working links | `probes`, `link_check` |
-//! | members that were started from a copy | `clones`, `probes` |
-//! | what happens at every tick | `ticker` |
-//! | whether this member may answer clients | `pinger`, `incarnations` |
-//! | requests of an operator | `administration`, `report`, `problems`, `limits`, `backup`, `refusal` |
-//! | when schedules put jobs | `schedules` |
-//! | what the server needs for operators' requests about tubes and jobs | `handle`, `delegate` |
-//! | changes of the membership | `membership`, `in_step`, `alone` |
-//! | a new member, from both sides | `newcomer`, `join` |
-//! | what all members of a mixed cluster know | `level` |
+//! [`Cluster`] is the state that a member's tasks share, and [`Cluster::run`] starts those tasks.
+//! Four directories add methods to it: [`rpc`] carries messages between members, [`liveness`]
+//! detects failures and renews the lease, [`membership`] changes the configuration and the level,
+//! and [`admin`] answers operators.
 //!
-//! What is decided without I/O is in [`beanpole_member`].
+//! Each may import from those named before it, and from the files next to this one. Methods of
+//! `Cluster` are called in both directions: [`inbound`], for example, dispatches to all four.
+//!
+//! This module does the I/O. The decisions that need none are in [`beanpole_member`].
 
-mod administration;
-mod alone;
-mod append_stream;
-mod backup;
-mod clones;
+mod admin;
 mod delegate;
-mod forwarder;
-mod handle;
-mod in_step;
-mod inbound;
-mod incarnations;
-pub(super) mod join;
-mod level;
-mod limits;
-mod link_check;
+mod liveness;
 mod membership;
-mod messages;
-pub(super) mod network;
-mod newcomer;
-mod pinger;
-mod probes;
-mod problems;
-mod queries;
 mod refusal;
-mod report;
-mod schedules;
+mod rpc;
 mod shared;
-mod throttle;
-mod ticker;
 
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 use tokio::task::{JoinHandle, JoinSet};
 
+pub use admin::handle::Administration;
+pub use admin::report::MemberFigures;
 pub use delegate::Delegate;
-pub use handle::Administration;
+pub use membership::join::invited;
 pub use refusal::{Refusal, until};
-pub use report::MemberFigures;
+pub(super) use rpc::network::Network;
 pub(super) use shared::Cluster;
 
+use self::admin::schedules;
+use self::liveness::{incarnations, pinger, probes, ticker};
+use self::membership::level;
+use self::rpc::{forwarder, inbound};
 use beanpole_link::MemberPort;
 use beanpole_system::task;
 

@@ -4,13 +4,13 @@
 //! one are open means either a clone, or a reboot that left half-open connections. The process that
 //! answers at the member's registered address decides which.
 
-use super::Cluster;
-use super::messages::kind;
+use crate::cluster::Cluster;
+use crate::cluster::rpc::messages::kind;
 use beanpole_link::{self as link, Frame, Link, Peer, Purpose};
 
 impl Cluster {
     /// Returns `link` if `peer` is the member that it claims to be. A clone is told so, and exits.
-    pub(super) async fn screen(&self, peer: Peer, link: Link) -> Option<Link> {
+    pub(in crate::cluster) async fn screen(&self, peer: Peer, link: Link) -> Option<Link> {
         let is_contested = self.is_superseded(peer) && self.reachability.is_linked(peer.member);
         if let Some(address) = self.address_of(peer.member).filter(|_| is_contested) {
             // Without an answer the original may be frozen. The peer will dial again.
@@ -26,12 +26,12 @@ impl Cluster {
     }
 
     /// True if another process was last accepted as this member.
-    pub(super) fn is_superseded(&self, peer: Peer) -> bool {
+    pub(in crate::cluster) fn is_superseded(&self, peer: Peer) -> bool {
         self.processes.lock().get(&peer.member).is_some_and(|process| *process != peer.process)
     }
 
     /// The answer to any request of a clone. Older releases exit when their `HELLO` is refused.
-    pub(super) fn reject_clone(&self, peer: Peer, request: &Frame) -> (u8, Vec<u8>) {
+    pub(in crate::cluster) fn reject_clone(&self, peer: Peer, request: &Frame) -> (u8, Vec<u8>) {
         let (member, host) = (peer.member, peer.address.ip());
         let address = self.address_of(member).unwrap_or_default();
         let reason = format!(

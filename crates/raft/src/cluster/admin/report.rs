@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use super::Cluster;
 use super::limits::LimitsFit;
+use crate::cluster::Cluster;
 use crate::failures::FailureFigures;
 use beanpole_datadir::{CheckpointMade, Start};
 use beanpole_member::failure_detector::Liveness;
@@ -67,7 +67,7 @@ impl Cluster {
     }
 
     /// How `member` is doing, as far as this member can tell.
-    pub(super) fn contact(&self, member: u64) -> Contact {
+    pub(in crate::cluster) fn contact(&self, member: u64) -> Contact {
         if member == self.member() {
             return Contact::Here;
         }
@@ -86,7 +86,7 @@ impl Cluster {
     }
 
     /// The status of the cluster from the leader; this member's view if the leader does not answer.
-    pub(super) async fn status(&self) -> ClusterStatus {
+    pub(in crate::cluster) async fn status(&self) -> ClusterStatus {
         let own = self.own_status();
         match self.forward_to_leader(&Request::Status, true).await {
             Ok(Reply::Status(status)) => {

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
-use super::super::reads::confirmed;
-use super::Cluster;
-use super::refusal::{LEADER_TIMEOUT, Refusal, until};
+use crate::cluster::Cluster;
+use crate::cluster::refusal::{LEADER_TIMEOUT, Refusal, until};
+use crate::reads::confirmed;
 use beanpole_protocol::admin::{CheckpointRequest, NewestCheckpoint, Reply};
 
 /// How long one request waits for the checkpoint. A large one takes longer: it is asked for again.

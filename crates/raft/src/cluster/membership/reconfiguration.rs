@@ -10,30 +10,30 @@ use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
 use openraft::{BasicNode, ChangeMembers};
 use tokio::sync::MutexGuard;
 
-use super::super::types::TypeConfig;
-use super::Cluster;
-use super::refusal::{LEADER_TIMEOUT, POLL, Refusal, until};
+use crate::cluster::Cluster;
+use crate::cluster::refusal::{LEADER_TIMEOUT, POLL, Refusal, until};
+use crate::types::TypeConfig;
 use beanpole_member::lease::ticks;
 use beanpole_member::roster::{Change, Members, Roster, Step};
 use beanpole_queue::{MemberId, Part};
 use beanpole_system::simulated::reached;
 
 /// How long one entry, or a change of leader, may take.
-pub(super) const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
+pub(in crate::cluster) const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long to wait for the effect of a proposed record before it is proposed again.
-pub(super) const PROPOSED_AGAIN_AFTER: Duration = Duration::from_secs(1);
+pub(in crate::cluster) const PROPOSED_AGAIN_AFTER: Duration = Duration::from_secs(1);
 
 type WriteError = RaftError<TypeConfig, ClientWriteError<TypeConfig>>;
 
 impl Cluster {
-    pub(super) async fn add(&self, address: &str) -> Result<String, Refusal> {
+    pub(in crate::cluster) async fn add(&self, address: &str) -> Result<String, Refusal> {
         let newcomer = self.admit(address).await?;
         self.give_vote(address, newcomer, self.members_at(address)).await?;
         Ok(format!("{address} is member {newcomer}, and is a voter"))
     }
 
-    pub(super) async fn remove(&self, member: u64) -> Result<String, Refusal> {
+    pub(in crate::cluster) async fn remove(&self, member: u64) -> Result<String, Refusal> {
         let _lock = self.lock_changes().await?;
         match self.is_member(member) {
             true => self.carry_out(&Change { newcomer: None, gone: [member].into() }).await?,
@@ -44,7 +44,11 @@ impl Cluster {
         Ok(format!("member {member} was permanently removed"))
     }
 
-    pub(super) async fn replace(&self, member: u64, address: &str) -> Result<String, Refusal> {
+    pub(in crate::cluster) async fn replace(
+        &self,
+        member: u64,
+        address: &str,
+    ) -> Result<String, Refusal> {
         let done = |newcomer| format!("{address} is member {newcomer}, replacing member {member}");
         if !self.is_member(member) {
             // The operator may repeat a request that was carried out.
@@ -102,7 +106,7 @@ impl Cluster {
     }
 
     /// Takes the next step of a change that was interrupted, if there is one.
-    pub(super) async fn finish_left_over(&self) {
+    pub(in crate::cluster) async fn finish_left_over(&self) {
         let Ok(_lock) = self.changing.try_lock() else { return };
         let Some(step) = self.roster().left_over(|member| self.is_in_step(member)) else { return };
         match self.take_step(step.clone()).await {
@@ -178,7 +182,7 @@ impl Cluster {
 
     /// Waits until the newest membership is committed. A repeated request finds no step left to take as soon as the
     /// last entry of the change is appended, but a new leader could still discard that entry.
-    pub(super) async fn wait_until_committed(&self) -> Result<(), Refusal> {
+    pub(in crate::cluster) async fn wait_until_committed(&self) -> Result<(), Refusal> {
         let newest = self.with_metrics(|metrics| *metrics.membership_config.log_id());
         let is_committed =
             || self.with_metrics(|metrics| *metrics.committed_membership_config.log_id() >= newest);
@@ -209,7 +213,7 @@ impl Cluster {
         self.hand_over(None).await.is_ok()
     }
 
-    pub(super) async fn hand_over(&self, to: Option<u64>) -> Result<String, Refusal> {
+    pub(in crate::cluster) async fn hand_over(&self, to: Option<u64>) -> Result<String, Refusal> {
         let to = match to {
             Some(to) if !self.votes(to) => return Err(Refusal::Unknown(to)),
             Some(to) if to == self.member() => {
@@ -243,7 +247,7 @@ impl Cluster {
 
     /// Proposes `part`, again if need be, until `is_done`. The refusal says that `what` was not
     /// done in time.
-    pub(super) async fn propose_until(
+    pub(in crate::cluster) async fn propose_until(
         &self,
         part: Part,
         what: &'static str,
@@ -283,7 +287,7 @@ impl Cluster {
     }
 
     /// The members and voters by the newest entry here, committed or not.
-    pub(super) fn roster(&self) -> Roster {
+    pub(in crate::cluster) fn roster(&self) -> Roster {
         self.with_metrics(|metrics| {
             let membership = metrics.membership_config.membership();
             Roster {
@@ -294,7 +298,7 @@ impl Cluster {
     }
 
     /// [`Self::roster`] with the sets of voters before that entry, until it is committed.
-    pub(super) fn roster_in_force(&self) -> Roster {
+    pub(in crate::cluster) fn roster_in_force(&self) -> Roster {
         let Roster { mut voters, members } = self.roster();
         self.with_metrics(|metrics| {
             for set in metrics.committed_membership_config.membership().get_joint_config() {
@@ -315,7 +319,7 @@ impl Cluster {
         self.replica.with_state(|state| state.queue.member(MemberId(member)).is_some())
     }
 
-    pub(super) fn is_member(&self, member: u64) -> bool {
+    pub(in crate::cluster) fn is_member(&self, member: u64) -> bool {
         self.with_metrics(|metrics| metrics.membership_config.nodes().any(|(id, _)| *id == member))
     }
 }

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver as _;
 
-use super::Cluster;
 use super::messages::{self, SequencedMessage, kind};
+use crate::cluster::Cluster;
 use beanpole_link::{self as link, LinkError, LinkReader, LinkWriter, Purpose};
 use beanpole_member::ends::End;
 use beanpole_member::incarnation::Signature;
@@ -15,7 +15,7 @@ use beanpole_member::incarnation::Signature;
 const RETRY: Duration = Duration::from_millis(10);
 
 /// Sends ops to whoever leads, for as long as it is polled.
-pub(super) async fn run(cluster: Arc<Cluster>) {
+pub(in crate::cluster) async fn run(cluster: Arc<Cluster>) {
     let mut metrics = cluster.raft.server_metrics();
     loop {
         let leader = cluster.other_leader();

@@ -11,14 +11,14 @@ use openraft::raft::{
 };
 use serde::{Deserialize, Serialize, Serializer};
 
-use super::super::encoding::{self, DecodeError, entry_id, log_id, plain_vote, raft_vote};
-use super::super::types::TypeConfig;
+use crate::encoding::{self, DecodeError, entry_id, log_id, plain_vote, raft_vote};
+use crate::types::TypeConfig;
 use beanpole_datadir::codec::{self, Vote};
 use beanpole_member::roster::Members;
 use beanpole_queue::{Incarnation, Level, LogicalTime, OpNumber};
 use beanpole_storage::wal::EntryId;
 
-pub(super) mod kind {
+pub(in crate::cluster) mod kind {
     pub(crate) const APPEND: u8 = 1;
     pub(crate) const VOTE: u8 = 2;
     pub(crate) const PRE_VOTE: u8 = 3;
@@ -112,33 +112,33 @@ enum TransferredMessage {
 
 /// From a member to the leader, which answers with a [`Pong`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Ping {
+pub(in crate::cluster) struct Ping {
     /// The sender's tick.
-    pub(super) sent: u64,
-    pub(super) incarnation: Incarnation,
+    pub(in crate::cluster) sent: u64,
+    pub(in crate::cluster) incarnation: Incarnation,
     /// An entry that the sender has applied.
-    pub(super) applied: u64,
+    pub(in crate::cluster) applied: u64,
     /// Its running digest after that entry.
-    pub(super) chain: u64,
+    pub(in crate::cluster) chain: u64,
     /// Its disk has been full for a while: it wants no lease, so that its clients go elsewhere.
-    pub(super) declines_lease: bool,
+    pub(in crate::cluster) declines_lease: bool,
     /// It cannot write jobs to disk as fast as they come, and has no memory for more.
-    pub(super) is_overfull: bool,
+    pub(in crate::cluster) is_overfull: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Pong {
+pub(in crate::cluster) struct Pong {
     /// [`Ping::sent`].
-    pub(super) sent: u64,
-    pub(super) now: LogicalTime,
+    pub(in crate::cluster) sent: u64,
+    pub(in crate::cluster) now: LogicalTime,
     /// The sender leads a majority, and the ping renews the member's lease.
-    pub(super) leads: bool,
+    pub(in crate::cluster) leads: bool,
     /// Some member cannot write jobs to disk as fast as they come: puts should slow down.
-    pub(super) slows: bool,
+    pub(in crate::cluster) slows: bool,
     /// The member's digest differs from that of a majority that agrees.
-    pub(super) differs: bool,
+    pub(in crate::cluster) differs: bool,
     /// The member was removed, or is about to be: it has to close its clients.
-    pub(super) removed: bool,
+    pub(in crate::cluster) removed: bool,
 }
 
 /// The entry that a member must have applied before it answers a read.
@@ -158,57 +158,57 @@ pub(super) struct ClockMessage {
 
 /// Whether the member that asks was removed.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(super) struct RemovedMessage {
-    pub(super) is_removed: bool,
+pub(in crate::cluster) struct RemovedMessage {
+    pub(in crate::cluster) is_removed: bool,
 }
 
 /// The leader is about to raise the level: the member must mark its directory for it.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(super) struct LevelMessage {
-    pub(super) level: Level,
+pub(in crate::cluster) struct LevelMessage {
+    pub(in crate::cluster) level: Level,
 }
 
 /// Gives a new member its number.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(super) struct WelcomeMessage {
-    pub(super) member: u64,
+pub(in crate::cluster) struct WelcomeMessage {
+    pub(in crate::cluster) member: u64,
 }
 
 /// From each member to every other one, twice a second, and also the answer.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Probe {
+pub(in crate::cluster) struct Probe {
     /// The sender's configured member address.
-    pub(super) address: String,
+    pub(in crate::cluster) address: String,
     /// The local address of its member port.
-    pub(super) bound: Option<SocketAddr>,
+    pub(in crate::cluster) bound: Option<SocketAddr>,
     /// The last entry that is committed and on the sender's disk.
-    pub(super) durable: u64,
+    pub(in crate::cluster) durable: u64,
     /// The highest `durable` that the receiver has ever reported to the sender.
-    pub(super) witnessed: u64,
+    pub(in crate::cluster) witnessed: u64,
     /// The sender has lost entries, and is about to exit.
-    pub(super) is_rolled_back: bool,
+    pub(in crate::cluster) is_rolled_back: bool,
     /// Where the sender has last reached each other member that has a DNS name.
-    pub(super) peers: Vec<(u64, SocketAddr)>,
+    pub(in crate::cluster) peers: Vec<(u64, SocketAddr)>,
 }
 
 /// Asks a member to open a new link to each of these members.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct LinkCheck {
-    pub(super) members: Members,
+pub(in crate::cluster) struct LinkCheck {
+    pub(in crate::cluster) members: Members,
 }
 
 /// The answer to a [`LinkCheck`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct LinkCheckResult {
+pub(in crate::cluster) struct LinkCheckResult {
     /// The first link that failed and its cause, for the operator.
-    pub(super) failure: Option<String>,
+    pub(in crate::cluster) failure: Option<String>,
 }
 
-pub(super) fn bytes<T: Serialize>(message: &T) -> Vec<u8> {
+pub(in crate::cluster) fn bytes<T: Serialize>(message: &T) -> Vec<u8> {
     codec::bytes(message)
 }
 
-pub(super) fn read<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, DecodeError> {
+pub(in crate::cluster) fn read<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, DecodeError> {
     Ok(codec::decode("message", body)?)
 }
 

@@ -7,8 +7,8 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tokio::time::timeout;
 
-use super::Cluster;
-use super::messages::{self, LinkCheck, LinkCheckResult, kind};
+use crate::cluster::Cluster;
+use crate::cluster::rpc::messages::{self, LinkCheck, LinkCheckResult, kind};
 use beanpole_link::{Caller, DialError, Link, Purpose};
 use beanpole_member::roster::Members;
 
@@ -42,7 +42,7 @@ impl Cluster {
     }
 
     /// Opens a new link to each member in `request`.
-    pub(super) async fn check_own_links(&self, request: &LinkCheck) -> LinkCheckResult {
+    pub(in crate::cluster) async fn check_own_links(&self, request: &LinkCheck) -> LinkCheckResult {
         let others = self.others_among(&request.members).into_iter();
         let dialled =
             others.map(|(member, address)| async move { self.new_link(member, &address).await });

@@ -1,8 +1,8 @@
 //! The limits of tubes, watches, reserved jobs and sessions. They are part of the queue's state, so
 //! a change goes through the log.
 
-use super::Cluster;
-use super::refusal::Refusal;
+use crate::cluster::Cluster;
+use crate::cluster::refusal::Refusal;
 use beanpole_queue::{KEYS_BYTES_MAX, Limits, LimitsChange, Part, table_bytes_max};
 use beanpole_system::memory::{Memory, tables_advice};
 

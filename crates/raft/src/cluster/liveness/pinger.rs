@@ -9,11 +9,11 @@ use openraft::async_runtime::WatchReceiver as _;
 use openraft::raft::TransferLeaderRequest;
 use tokio::time::{MissedTickBehavior, sleep};
 
-use super::super::types::Vote;
-use super::Cluster;
-use super::messages::{self, Ping, Pong, RemovedMessage, kind};
-use super::queries::ask;
-use super::shared::REMOVED;
+use crate::cluster::Cluster;
+use crate::cluster::rpc::messages::{self, Ping, Pong, RemovedMessage, kind};
+use crate::cluster::rpc::queries::ask;
+use crate::cluster::shared::REMOVED;
+use crate::types::Vote;
 use beanpole_link::{DialError, LinkError, LinkReader, LinkWriter, Purpose};
 use beanpole_member::disk_health::DiskHealth;
 
@@ -26,7 +26,7 @@ const RETRY: Duration = Duration::from_millis(20);
 const REMOVED_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Pings whoever leads, for as long as it is polled.
-pub(super) async fn run(cluster: Arc<Cluster>) {
+pub(in crate::cluster) async fn run(cluster: Arc<Cluster>) {
     let mut metrics = cluster.raft.server_metrics();
     loop {
         // If the leader is found gone, that concerns no vote that it gets after a restart.
@@ -60,7 +60,7 @@ pub(super) async fn run(cluster: Arc<Cluster>) {
 /// that it knew may be gone, so it asks all members: each that has applied the removal knows. It
 /// asks only after a second without a leader, so that an operator who asked here for the removal
 /// has the answer. Runs for as long as it is polled.
-pub(super) async fn notice_removal(cluster: Arc<Cluster>) {
+pub(in crate::cluster) async fn notice_removal(cluster: Arc<Cluster>) {
     loop {
         tokio::time::sleep(REMOVED_INTERVAL).await;
         if !cluster.leadership.has_leader() && is_removed(&cluster).await {

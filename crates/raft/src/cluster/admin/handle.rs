@@ -6,12 +6,12 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use tokio::time::timeout;
 
-use super::super::reads::confirmed;
-use super::Cluster;
-use super::delegate::Delegate;
-use super::membership::{CHANGE_TIMEOUT, PROPOSED_AGAIN_AFTER};
-use super::refusal::{LEADER_TIMEOUT, Refusal, until};
 use super::report::MemberFigures;
+use crate::cluster::Cluster;
+use crate::cluster::delegate::Delegate;
+use crate::cluster::membership::reconfiguration::{CHANGE_TIMEOUT, PROPOSED_AGAIN_AFTER};
+use crate::cluster::refusal::{LEADER_TIMEOUT, Refusal, until};
+use crate::reads::confirmed;
 use beanpole_member::early::Scope;
 use beanpole_planted::{self as planted, Bug};
 use beanpole_protocol::admin::{Reply, Request};

@@ -20,13 +20,13 @@ use openraft::raft::AppendEntriesRequest;
 use openraft::storage::RaftLogStorage;
 use openraft::{BasicNode, Instant as _};
 
-use super::super::encoding;
-use super::super::types::{Entry, Membership, Payload, TypeConfig, Vote};
-use super::Cluster;
-use super::membership::CHANGE_TIMEOUT;
-use super::messages::kind;
-use super::queries::ask_frame;
-use super::refusal::{POLL, Refusal, until};
+use super::reconfiguration::CHANGE_TIMEOUT;
+use crate::cluster::Cluster;
+use crate::cluster::refusal::{POLL, Refusal, until};
+use crate::cluster::rpc::messages::kind;
+use crate::cluster::rpc::queries::ask_frame;
+use crate::encoding;
+use crate::types::{Entry, Membership, Payload, TypeConfig, Vote};
 use beanpole_link::{self as link, Purpose};
 use beanpole_member::lease::ticks;
 use beanpole_member::roster::Members;
@@ -43,7 +43,7 @@ const DIAL_TIMEOUT: Duration = Duration::from_secs(1);
 impl Cluster {
     /// Carries out a request that was refused for want of a majority, if this member may continue
     /// alone.
-    pub(super) async fn execute_alone(
+    pub(in crate::cluster) async fn execute_alone(
         self: &Arc<Self>,
         request: &Request,
         refusal: Refusal,

@@ -10,9 +10,9 @@ use openraft::error::{NetworkError, RPCError};
 use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult};
 use tokio::time::Sleep;
 
-use super::super::types::{LogId, TypeConfig};
 use super::messages::{self, kind};
 use super::throttle::Throttle;
+use crate::types::{LogId, TypeConfig};
 use beanpole_link::{Frame, LinkError, LinkReader, LinkWriter};
 use beanpole_member::awaited_commits::AwaitedCommits;
 use beanpole_member::clock::LogicalClock;
@@ -269,9 +269,9 @@ pub(super) fn failed<E: std::error::Error + 'static>(error: &E) -> RPCError<Type
 
 #[cfg(test)]
 mod tests {
-    use super::super::super::encoding;
-    use super::super::super::types::{Entry, Payload, Vote};
     use super::*;
+    use crate::encoding;
+    use crate::types::{Entry, Payload, Vote};
     use beanpole_storage::wal::EntryId;
 
     #[test]

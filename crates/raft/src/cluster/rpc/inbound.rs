@@ -9,14 +9,14 @@ use openraft::errors::Fatal;
 use openraft::raft::{AppendEntriesResponse, StreamAppendError, StreamAppendResult, VoteResponse};
 use tokio::sync::mpsc;
 
-use super::super::encoding;
-use super::super::state_machine::received_snapshot;
-use super::super::types::TypeConfig;
-use super::Cluster;
 use super::messages::{
     self, ClockMessage, LevelMessage, Ping, Pong, ReadIndexMessage, RemovedMessage,
     SequencedMessage, kind,
 };
+use crate::cluster::Cluster;
+use crate::encoding;
+use crate::state_machine::received_snapshot;
+use crate::types::TypeConfig;
 use beanpole_datadir::snapshot::{self, Response};
 use beanpole_link::{self as link, Frame, Link, LinkError, LinkReader, LinkWriter, Peer, Purpose};
 use beanpole_member::early::Scope;
@@ -46,7 +46,7 @@ const ENDS_TIMEOUT: Duration = Duration::from_millis(250);
 
 type Append = openraft::raft::AppendEntriesRequest<TypeConfig>;
 
-pub(super) async fn serve(cluster: Arc<Cluster>, peer: Peer, link: Link) {
+pub(in crate::cluster) async fn serve(cluster: Arc<Cluster>, peer: Peer, link: Link) {
     let Some(link) = cluster.screen(peer, link).await else { return };
     let (member, purpose) = (peer.member, peer.purpose);
     tracing::debug!(member, ?purpose, "link opened");

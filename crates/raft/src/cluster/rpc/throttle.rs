@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use super::super::log_store::LogStore;
+use crate::log_store::LogStore;
 
 /// The most that is sent in a second while nothing is appended to the log, bytes.
 const BYTES_PER_SECOND: u64 = 64_000_000;

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 
-use super::Cluster;
 use super::link_check::DIAL_TIMEOUT;
-use super::messages::kind;
+use crate::cluster::Cluster;
+use crate::cluster::rpc::messages::kind;
 use beanpole_link::{Caller, Purpose};
 use beanpole_member::disk_health::DiskHealth;
 use beanpole_protocol::admin::{Findings, Problem, Reply, Request};

@@ -15,8 +15,8 @@ use openraft::async_runtime::WatchReceiver as _;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 
-use super::Cluster;
-use super::messages::{self, Probe, kind};
+use crate::cluster::Cluster;
+use crate::cluster::rpc::messages::{self, Probe, kind};
 use beanpole_link::{Peer, Purpose};
 use beanpole_member::lease::ticks;
 use beanpole_member::rollbacks;
@@ -30,7 +30,7 @@ const INTERVAL: Duration = Duration::from_millis(500);
 const PROBES_PER_NEW_LINK: u32 = 20;
 
 /// Probes all other members, for as long as it is polled.
-pub(super) async fn run(cluster: Arc<Cluster>) {
+pub(in crate::cluster) async fn run(cluster: Arc<Cluster>) {
     let mut metrics = cluster.raft.server_metrics();
     let mut tasks = JoinSet::new();
     let mut probed = BTreeMap::<(u64, String), AbortHandle>::new();
@@ -62,7 +62,7 @@ async fn keep_probing(cluster: Arc<Cluster>, (member, address): (u64, String)) {
 }
 
 /// Ends the process once this member is found rolled back. Never completes.
-pub(super) async fn exit_after_rollback(cluster: Arc<Cluster>) {
+pub(in crate::cluster) async fn exit_after_rollback(cluster: Arc<Cluster>) {
     cluster.rolled_back.notified().await;
     // The others forget at their next restart, and a supervisor may start this process again.
     let store = Arc::clone(&cluster.store);
@@ -79,7 +79,7 @@ pub(super) async fn exit_after_rollback(cluster: Arc<Cluster>) {
 
 impl Cluster {
     /// Records how far the log reaches at the start, and honours the mark of an earlier process.
-    pub(super) fn check_own_directory(&self) {
+    pub(in crate::cluster) fn check_own_directory(&self) {
         self.own_highest_index();
         if self.store.is_rolled_back() {
             self.withdraw();
@@ -87,23 +87,23 @@ impl Cluster {
     }
 
     /// Stops voting at once, because this member was rolled back, and has the process exit.
-    pub(super) fn withdraw(&self) {
+    pub(in crate::cluster) fn withdraw(&self) {
         self.rollbacks.set(self.member(), true);
         self.rolled_back.notify_one();
     }
 
-    pub(super) fn has_withdrawn(&self) -> bool {
+    pub(in crate::cluster) fn has_withdrawn(&self) -> bool {
         self.rollbacks.contains(self.member())
     }
 
     /// True if `candidate` must wait for a vote: this process is new, and the candidate may know that it
     /// was rolled back. Bounded, because an older release sends no probes and may be unreachable.
-    pub(super) fn awaits_probe_of(&self, candidate: u64) -> bool {
+    pub(in crate::cluster) fn awaits_probe_of(&self, candidate: u64) -> bool {
         self.rollbacks.highest(candidate).is_none()
             && self.lease.tick() < ticks(self.timing.dial_limit())
     }
 
-    pub(super) fn answer_probe(&self, peer: Peer, probe: &Probe) -> Vec<u8> {
+    pub(in crate::cluster) fn answer_probe(&self, peer: Peer, probe: &Probe) -> Vec<u8> {
         self.learn_address(peer, probe);
         self.learn_peers(probe);
         self.compare_logs(peer.member, probe);

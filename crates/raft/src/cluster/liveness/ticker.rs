@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use tokio::time::MissedTickBehavior;
 
-use super::Cluster;
-use super::shared::REMOVED;
+use crate::cluster::Cluster;
+use crate::cluster::shared::REMOVED;
 use beanpole_link::Purpose;
 use beanpole_member::disk_health::{DiskHealth, DiskWatch};
 use beanpole_member::failure_detector::{Liveness, Verdict};
@@ -25,7 +25,7 @@ const HAND_OVER_PAUSE: Duration = Duration::from_millis(300);
 /// members, ticks.
 const CHECK_TICKS: u64 = 50;
 
-pub(super) async fn run(cluster: Arc<Cluster>) {
+pub(in crate::cluster) async fn run(cluster: Arc<Cluster>) {
     let mut interval = tokio::time::interval(TICK);
     interval.set_missed_tick_behavior(MissedTickBehavior::Skip);
     let disk = DiskWatch::default();
@@ -44,12 +44,12 @@ pub(super) async fn run(cluster: Arc<Cluster>) {
 
 /// Applies all that is committed when the lease is suspect, and then ends the suspicion. Runs for
 /// as long as it is polled.
-pub(super) async fn catch_up(cluster: Arc<Cluster>) {
+pub(in crate::cluster) async fn catch_up(cluster: Arc<Cluster>) {
     let read_index = cluster.read_index();
     loop {
         cluster.want_catch_up.notified().await;
         let asked = cluster.lease.tick();
-        let index = super::super::reads::confirmed(&read_index).await;
+        let index = crate::reads::confirmed(&read_index).await;
         cluster.replica.applied_to(index).await;
         cluster.lease.caught_up(asked);
         cluster.host.speak_again();
@@ -233,7 +233,7 @@ impl Cluster {
     }
 
     /// The live follower with a vote that has most of the log, and its last entry.
-    pub(super) fn furthest_follower(&self) -> Option<(u64, u64)> {
+    pub(in crate::cluster) fn furthest_follower(&self) -> Option<(u64, u64)> {
         let tick = self.lease.tick();
         let is_heard = |member: u64| {
             self.failure_detector.liveness(member, &self.reachability, tick) == Liveness::Alive
@@ -261,7 +261,7 @@ impl Cluster {
 
     /// Has the membership name this member's address, if it was the only member so far and has got
     /// one, or another one: others will dial it.
-    pub(super) async fn correct_address(&self) {
+    pub(in crate::cluster) async fn correct_address(&self) {
         let Some(address) = &self.address else { return };
         let is_wrong = self.with_metrics(|metrics| {
             let membership = &metrics.membership_config;
@@ -288,7 +288,7 @@ impl Cluster {
 
     /// True if the state of `member` differs from this leader's, and enough others agree with the
     /// leader. They must have applied as much as `member`: before that entry, all may have agreed.
-    pub(super) fn has_wrong_state(&self, member: u64) -> bool {
+    pub(in crate::cluster) fn has_wrong_state(&self, member: u64) -> bool {
         let own = |index| self.replica.digest_at(index);
         let Some(odd) = self.failure_detector.verdict(member, own).filter(|it| !it.agrees) else {
             return false;

@@ -17,15 +17,15 @@ use openraft::raft::{
     StreamAppendResult, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 
-use super::super::encoding;
-use super::super::log_store::LogStore;
-use super::super::types::SnapshotData;
-use super::super::types::{SnapshotOf, TypeConfig, Vote};
 use super::append_stream::{
     AppendStream, COMMIT_DELAY_MAX, Halves, Progress, Rpc, failed, rolled_back,
 };
 use super::messages::{self, kind};
 use super::throttle::Throttle;
+use crate::encoding;
+use crate::log_store::LogStore;
+use crate::types::SnapshotData;
+use crate::types::{SnapshotOf, TypeConfig, Vote};
 use beanpole_datadir::snapshot::{self, Call, CallError};
 use beanpole_link::{DialError, Frame, Link, LinkError, LinkPool, LinkReader, LinkWriter, Purpose};
 use beanpole_member::awaited_commits::AwaitedCommits;

@@ -6,13 +6,13 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use super::super::replica::DIGEST_TOLD_EVERY;
-use super::Cluster;
-use super::refusal::until;
+use crate::cluster::Cluster;
+use crate::cluster::refusal::until;
+use crate::replica::DIGEST_TOLD_EVERY;
 use beanpole_member::lease::ticks;
 
 impl Cluster {
-    pub(super) fn is_in_step(&self, member: u64) -> bool {
+    pub(in crate::cluster) fn is_in_step(&self, member: u64) -> bool {
         if member == self.member() {
             return true;
         }
@@ -50,7 +50,7 @@ impl Cluster {
     }
 
     /// The last entry up to which a member's log is known to equal the leader's.
-    pub(super) fn matched(&self, member: u64) -> Option<u64> {
+    pub(in crate::cluster) fn matched(&self, member: u64) -> Option<u64> {
         self.with_metrics(|metrics| match member == metrics.id {
             true => metrics.last_log_index.filter(|_| metrics.current_leader == Some(member)),
             false => Some(metrics.replication.as_ref()?.get(&member)?.as_ref()?.index),

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use openraft::{BasicNode, ChangeMembers};
 
-use super::Cluster;
-use super::messages::{self, WelcomeMessage, kind};
-use super::refusal::Refusal;
+use crate::cluster::Cluster;
+use crate::cluster::refusal::Refusal;
+use crate::cluster::rpc::messages::{self, WelcomeMessage, kind};
 use beanpole_link::{self as link, Caller, DialError, Link, Purpose};
 use beanpole_member::failure_detector::Liveness;
 use beanpole_member::roster::Members;

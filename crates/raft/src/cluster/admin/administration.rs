@@ -10,9 +10,9 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tokio::time::timeout;
 
-use super::Cluster;
-use super::messages::kind;
-use super::refusal::{LEADER_TIMEOUT, POLL, Refusal, until};
+use crate::cluster::Cluster;
+use crate::cluster::refusal::{LEADER_TIMEOUT, POLL, Refusal, until};
+use crate::cluster::rpc::messages::kind;
 use beanpole_link::{Caller, Purpose};
 use beanpole_member::early::Scope;
 use beanpole_protocol::admin::{LimitsRequest, REQUEST_LIMIT, Reply, Request};
@@ -109,7 +109,7 @@ impl Cluster {
 
     /// Asks the leader, again if need be: for a moment after a start or a change of leader there is
     /// none. A change that was begun continues from where it is.
-    pub(super) async fn ask_leader_patiently(
+    pub(in crate::cluster) async fn ask_leader_patiently(
         self: &Arc<Self>,
         request: &Request,
         is_repeatable: bool,
@@ -143,7 +143,7 @@ impl Cluster {
 
     /// Answers a request that another member has passed on. `None` if it cannot be read, or this
     /// member does not lead.
-    pub(super) async fn serve_admin(self: &Arc<Self>, body: &[u8]) -> Option<Vec<u8>> {
+    pub(in crate::cluster) async fn serve_admin(self: &Arc<Self>, body: &[u8]) -> Option<Vec<u8>> {
         let reply = match beanpole_json::decode_request(body).ok()? {
             Request::Status => Reply::Status(self.own_status()),
             Request::Usage => Reply::Usage { members: vec![self.own_usage()] },

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::messages::{self, WelcomeMessage, kind};
+use crate::cluster::rpc::messages::{self, WelcomeMessage, kind};
 use beanpole_link::{Link, LinkError, MemberPort, Secret};
 use beanpole_member::versions::{MemberInfo, VERSION};
 use beanpole_storage::Owner;

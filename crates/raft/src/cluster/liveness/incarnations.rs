@@ -4,8 +4,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::super::reads::confirmed;
-use super::Cluster;
+use crate::cluster::Cluster;
+use crate::reads::confirmed;
 use beanpole_queue::Incarnation;
 use beanpole_system::chain::Chain;
 use beanpole_system::task;
@@ -14,7 +14,7 @@ use beanpole_system::task;
 const RETRY: Duration = Duration::from_millis(500);
 
 /// Runs for as long as it is polled.
-pub(super) async fn run(cluster: Arc<Cluster>) {
+pub(in crate::cluster) async fn run(cluster: Arc<Cluster>) {
     let read_index = cluster.read_index();
     loop {
         cluster.replica.applied_to(confirmed(&read_index).await).await;

@@ -7,10 +7,10 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use tokio::time::timeout;
 
-use super::super::proposer::Estimates;
-use super::super::reads::{ReadIndex, confirmed_for};
-use super::Cluster;
 use super::messages::{self, ClockMessage, ReadIndexMessage, kind};
+use crate::cluster::Cluster;
+use crate::proposer::Estimates;
+use crate::reads::{ReadIndex, confirmed_for};
 use beanpole_link::{Caller, Frame, Purpose};
 use beanpole_member::early::Scope;
 use beanpole_queue::LogicalTime;
@@ -50,7 +50,11 @@ async fn ask_clock(cluster: &Cluster, member: u64, address: &str) -> Option<Cloc
 
 /// Asks a question that is answered at once, over a pooled link. `None` when the other member
 /// refuses or does not answer in time.
-pub(super) async fn ask(cluster: &Cluster, other: (u64, &str), kind: u8) -> Option<bytes::Bytes> {
+pub(in crate::cluster) async fn ask(
+    cluster: &Cluster,
+    other: (u64, &str),
+    kind: u8,
+) -> Option<bytes::Bytes> {
     ask_with(cluster, other, kind, Vec::new()).await
 }
 
@@ -66,7 +70,7 @@ async fn ask_with(
 }
 
 /// Sends a request that may take long, over a link of its own. The answer may be a refusal.
-pub(super) async fn ask_frame(
+pub(in crate::cluster) async fn ask_frame(
     cluster: &Cluster,
     (member, address): (u64, &str),
     kind: u8,
@@ -89,7 +93,7 @@ impl Cluster {
     /// Waits until the applied state has all acknowledged changes and the early ops of `scope`,
     /// for an operator's request. Without a
     /// quorum, operators get the state as it is.
-    pub(super) async fn observe(self: &Arc<Self>, scope: Scope) {
+    pub(in crate::cluster) async fn observe(self: &Arc<Self>, scope: Scope) {
         let observed = async {
             self.outbox.until_sequenced().await;
             self.replica.applied_to(confirmed_for(&self.read_index(), scope).await).await;

@@ -14,10 +14,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::super::types::{Entry, Payload};
-use super::messages::{self, LevelMessage, kind};
-use super::refusal::Refusal;
-use super::{Cluster, queries};
+use crate::cluster::Cluster;
+use crate::cluster::refusal::Refusal;
+use crate::cluster::rpc::messages::{self, LevelMessage, kind};
+use crate::cluster::rpc::queries;
+use crate::types::{Entry, Payload};
 use beanpole_link::{Caller, Frame, LinkError};
 use beanpole_member::lease::TICK;
 use beanpole_member::versions::{FIRST_VERSION, MemberInfo, TooOld, known_by};
@@ -46,7 +47,7 @@ const HELLO_TIMEOUT: Duration = Duration::from_secs(3);
 const TRIAL: Duration = Duration::from_secs(60 * 60);
 
 #[derive(Debug, thiserror::Error)]
-pub(super) enum MarkError {
+pub(in crate::cluster) enum MarkError {
     #[error(
         "the cluster is at level {asked}, but this beanpole supports at most {known}: upgrade it \
          to the version of the other members",
@@ -100,7 +101,7 @@ impl Facts {
 
 /// Raises the level when this member leads and no member holds it back. Runs for as long as it is
 /// polled.
-pub(super) async fn run(cluster: Arc<Cluster>) {
+pub(in crate::cluster) async fn run(cluster: Arc<Cluster>) {
     cluster.replica.opened().await;
     let mut logged = String::new();
     while let Some(next) = cluster.level().next() {
@@ -127,7 +128,7 @@ pub(super) async fn run(cluster: Arc<Cluster>) {
 
 impl Cluster {
     /// The level in force in the applied state.
-    pub(super) fn level(&self) -> Level {
+    pub(in crate::cluster) fn level(&self) -> Level {
         self.replica.with_state(|state| state.queue.level())
     }
 
@@ -167,7 +168,7 @@ impl Cluster {
     }
 
     /// The members that hold the level back, and else the seconds until it rises.
-    pub(super) fn level_outlook(&self) -> (Vec<HoldsBack>, Option<u64>) {
+    pub(in crate::cluster) fn level_outlook(&self) -> (Vec<HoldsBack>, Option<u64>) {
         match self.decide_on_level() {
             Some(Decision::HeldBack(members)) => (members, None),
             Some(Decision::Wait(left)) => (Vec::new(), Some(left.as_secs())),
@@ -180,7 +181,7 @@ impl Cluster {
     /// # Errors
     ///
     /// [`Refusal::LevelTooLow`], which names the members that hold the level back.
-    pub(super) fn require_level(&self, part: &Part) -> Result<(), Refusal> {
+    pub(in crate::cluster) fn require_level(&self, part: &Part) -> Result<(), Refusal> {
         let needed = part.level();
         if self.level() >= needed {
             return Ok(());
@@ -201,7 +202,7 @@ impl Cluster {
     /// # Errors
     ///
     /// [`Refusal::LevelTooLow`], which names these members.
-    pub(super) async fn require_members(&self, needed: Level) -> Result<(), Refusal> {
+    pub(in crate::cluster) async fn require_members(&self, needed: Level) -> Result<(), Refusal> {
         if self.leads() || self.level() >= needed {
             return Ok(());
         }
@@ -255,7 +256,7 @@ impl Cluster {
 
     /// Marks this member's directory, so that no version can start there that does not know
     /// `level`.
-    pub(super) async fn mark_directory(&self, level: Level) -> Result<(), MarkError> {
+    pub(in crate::cluster) async fn mark_directory(&self, level: Level) -> Result<(), MarkError> {
         if level > Level::NEWEST {
             return Err(MarkError::Unknown { asked: level.0 });
         }
@@ -274,7 +275,7 @@ impl Cluster {
 
     /// Marks this member's directory if one of `entries` raises the level: a member that has joined
     /// since was not asked to.
-    pub(super) async fn mark_for(&self, entries: &[Entry]) -> Result<(), MarkError> {
+    pub(in crate::cluster) async fn mark_for(&self, entries: &[Entry]) -> Result<(), MarkError> {
         let parts = entries.iter().flat_map(|entry| match &entry.payload {
             Payload::Normal(command) => &command.batch().parts[..],
             Payload::Blank | Payload::Membership(_) => &[],
@@ -291,7 +292,7 @@ impl Cluster {
 
     /// The error if a member is too old for the level in force, and could not read the log. `None`
     /// too while its version is unknown.
-    pub(super) fn too_old(&self, member: u64) -> Option<TooOld> {
+    pub(in crate::cluster) fn too_old(&self, member: u64) -> Option<TooOld> {
         let version = self.failure_detector.version(member)?;
         TooOld::check(|| format!("member {member}"), &version, self.level()).err()
     }

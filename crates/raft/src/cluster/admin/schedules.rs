@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver as _;
 
-use super::Cluster;
+use crate::cluster::Cluster;
 use beanpole_member::lease::TICK;
 use beanpole_member::schedule::{minute_of, turns_due};
 
@@ -15,7 +15,7 @@ const RETRY: Duration = Duration::from_secs(1);
 
 /// Looks at the schedules each minute, because turns are whole minutes, and at the beginning of a term. Runs for as
 /// long as it is polled.
-pub(super) async fn run(cluster: Arc<Cluster>) {
+pub(in crate::cluster) async fn run(cluster: Arc<Cluster>) {
     let mut terms = cluster.raft.server_metrics();
     loop {
         let look = async {

@@ -1,0 +1,12 @@
+//! Failure detection, elections, and the lease under which this member may serve clients.
+//!
+//! [`ticker`] drives the periodic work. Followers ping the leader in [`pinger`], and all members
+//! probe each other in [`probes`], which also detects a rolled-back data directory. [`clones`]
+//! rejects a second process with a member's identity. [`incarnations`] starts a new incarnation
+//! when this member's sessions have been lost.
+
+mod clones;
+pub(super) mod incarnations;
+pub(super) mod pinger;
+pub(super) mod probes;
+pub(super) mod ticker;
