@@ -1,22 +1,24 @@
-//! Entries that a power failure may take back, so that clients need not wait for their sync.
+//! Entries that a single server may acknowledge before fsync.
 //!
-//! The session of a plain connection ends with the server, and its jobs are ready again. So nobody was
-//! promised that a reservation, a touched job or a watched tube is there after a crash, and such an entry
-//! may be acknowledged as soon as it is written. Every earlier entry is synced by then, and a later entry
-//! is synced together with it.
+//! The session of a plain connection ends with the server, and its reserved jobs become ready
+//! again. No client can therefore expect a reservation, a touch or a watched tube to survive a
+//! crash, and an entry with only such changes may be acknowledged as soon as it is written. Every
+//! earlier entry is synced by then, and the fsync of a later entry covers it.
 //!
-//! All entries are lasting where there are other members, or leased sessions, which outlive the server.
+//! No fsync is deferred if there are other members or leased sessions, both of which outlive the
+//! server.
 
 use std::time::Duration;
 
 use beanpole_queue::{Action, Batch, EarlyAction, LogicalTime, Op, Part, Queue};
 
-/// No timer of an entry fires sooner after it: delays and times to run are whole seconds.
+/// The shortest timer that an entry can set: delays and TTRs are whole seconds.
 const TIMER_MIN: Duration = Duration::from_secs(1);
 
-/// True if a power failure may take back everything that `batch` changes.
+/// True if applying `batch` has no side effect that must survive a power failure, such as a timer
+/// that fires or a tube rule that acts. Its own ops are checked by [`has_only_deferrable_ops`].
 ///
-/// `queue` has not applied the entries in flight yet. The oldest of them is of the time `oldest`.
+/// `queue` has not applied the entries in flight yet. `oldest` is the time of the oldest of them.
 pub fn may_defer_sync(batch: &Batch, queue: &Queue, oldest: Option<LogicalTime>) -> bool {
     let may_have_due = oldest.is_some_and(|oldest| oldest.after(TIMER_MIN) <= batch.now);
     let has_due = queue.work_pending() || queue.next_deadline().is_some_and(|at| at <= batch.now);
@@ -28,7 +30,7 @@ pub fn may_defer_sync(batch: &Batch, queue: &Queue, oldest: Option<LogicalTime>)
 
 /// True if a rule of a tube may act when `batch` is applied, and bury or delay a job, or move it to another tube.
 fn may_use_rules(batch: &Batch, queue: &Queue, oldest: Option<LogicalTime>) -> bool {
-    // An entry in flight may bring forward a job that is too old already.
+    // An entry in flight may move an already expired job to the head of its tube.
     let may_expire = || oldest.is_some() && queue.has_rule(|rules| rules.expire().is_some());
     let leaves = |part: &Part| matches!(part, Part::Ops { ops, .. } if ops.iter().any(|op| op.action == Action::Leave));
     let may_fail = || {
@@ -38,7 +40,7 @@ fn may_use_rules(batch: &Batch, queue: &Queue, oldest: Option<LogicalTime>) -> b
     may_expire() || may_fail()
 }
 
-/// True if `batch` has only changes that end with a plain session.
+/// True if the effects of all ops in `batch` end with a plain session.
 pub fn has_only_deferrable_ops(batch: &Batch) -> bool {
     let is_deferrable =
         |part: &Part| matches!(part, Part::Ops { ops, .. } if ops.iter().all(ends_with_session));

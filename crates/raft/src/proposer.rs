@@ -1,9 +1,9 @@
-//! Packs the ops in the outbox and the inbox into log entries and proposes them, while this member
-//! leads.
+//! Batches the ops in the outbox and the inbox into log entries, and proposes them while this
+//! member leads.
 //!
-//! One task. It keeps a few proposals in flight, and the next batch fills while the log syncs them:
-//! no client ever waits for a timer to fill a batch. When no ops wait, it proposes an empty batch at
-//! the next deadline of the queue, so that delays and TTRs end.
+//! This is group commit, in a single task: a few proposals are in flight, and the next batch fills
+//! while the log syncs them. No client ever waits for a batching timer. When no ops are pending,
+//! the task proposes an empty batch at the queue's next deadline, so that delays and TTRs expire.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -28,42 +28,44 @@ use beanpole_member::prechecked::Prechecked;
 use beanpole_member::reachability::Reachability;
 use beanpole_queue::{Batch, LogicalTime, MemberId, Part};
 
-/// The number of proposals in flight that may be of any size. With more, entries would be smaller,
-/// and each entry wakes threads at every member.
+/// Up to this many proposals may be in flight regardless of their size. More would make entries
+/// smaller, and each entry wakes threads on every member.
 const PROPOSALS_ALWAYS: usize = 2;
 
-/// The number of proposals in flight if those beyond [`PROPOSALS_ALWAYS`] have [`FILLED_OPS`].
+/// Up to this many may be in flight if those beyond [`PROPOSALS_ALWAYS`] have at least
+/// [`FILLED_OPS`] ops.
 const PROPOSALS_FILLED: usize = 4;
 
-/// The most proposals in flight: one every [`NEXT_AFTER`] for 300 ms.
+/// The hard limit on proposals in flight: enough for one every [`NEXT_AFTER`] for 300 ms.
 const PROPOSALS_MAX: usize = 64;
 
-/// If there is no answer after this time, another proposal of any size may follow. Members are far
-/// away or have slow disks then, and an op that missed the last entry would else wait for two round
-/// trips.
+/// This long after the last proposal, another of any size may follow even though earlier ones are
+/// still in flight. Commits are slow then, because of distance or disks, and an op that just missed
+/// an entry would otherwise wait for two round trips.
 const NEXT_AFTER: Duration = Duration::from_millis(5);
 
-/// The least number of ops of a well-filled entry.
+/// The number of ops at which an entry counts as well filled.
 const FILLED_OPS: usize = 128;
 
-/// How long to wait after a refusal before the next attempt.
+/// The initial backoff after openraft rejects a request.
 const RETRY: Duration = Duration::from_millis(5);
 
-/// The longest such wait, after several refusals in a row.
+/// The maximum backoff, after several rejections in a row.
 const RETRY_MAX: Duration = Duration::from_millis(100);
 
-/// How often that wait is doubled.
+/// The most times that the backoff is doubled.
 const RETRY_DOUBLINGS_MAX: u32 = 5;
 
-/// The longest sleep before deadlines are checked again. Short, because tokio's timers stand still
+/// The longest sleep before deadlines are checked again. It is short because tokio's timers stop
 /// while the machine is suspended, and logical time does not.
 const SLEEP_MAX: Duration = Duration::from_secs(1);
 
-/// The least time from the last entry to one that only moves time forward. Else many jobs that
-/// become due one after the other would each need an entry and a sync.
+/// The minimum gap between an entry and a following one that only advances time. Without it, many
+/// jobs that become due in quick succession would each cost an entry and an fsync.
 const ADVANCE_GAP: Duration = Duration::from_millis(2);
 
-/// Asks the other members for the cluster's time, if this process has heard no leader.
+/// Estimates the logical time from the other members' clocks. Used if this process has had no
+/// leader since it started.
 pub(super) type Estimates =
     Arc<dyn Fn() -> futures_util::future::BoxFuture<'static, Option<LogicalTime>> + Send + Sync>;
 
@@ -75,10 +77,10 @@ pub(super) struct Proposer {
     pub(super) clock: Arc<LogicalClock>,
     pub(super) reachability: Arc<Reachability>,
     pub(super) estimates: Estimates,
-    /// Whether a majority has answered this leader lately.
+    /// Whether a quorum has recently acknowledged this leader.
     pub(super) has_majority: Box<dyn Fn() -> bool + Send + Sync>,
-    /// How long the reserved jobs of a member's last incarnation stay reserved when the next one
-    /// opens, milliseconds. Not used in a cluster of one.
+    /// How long the jobs of a member's previous incarnation stay reserved after its next one opens,
+    /// in milliseconds. Not used if there is only one voter.
     pub(super) grace_millis: u32,
 }
 
@@ -88,12 +90,12 @@ pub(super) struct Proposer {
 pub struct Stopped(String);
 
 impl Proposer {
-    /// Runs until openraft stops. Dropping the future loses nothing: the members' outboxes still
-    /// have all unapplied ops.
+    /// Runs until openraft stops. Cancelling it loses nothing, because each member's outbox keeps
+    /// its ops until they are applied.
     ///
     /// # Errors
     ///
-    /// [`Stopped`] when openraft has ended.
+    /// [`Stopped`] when openraft has stopped.
     pub(super) async fn run(self) -> Result<(), Stopped> {
         loop {
             let leader = self.until_leading().await?;
@@ -119,7 +121,7 @@ impl Proposer {
         }
     }
 
-    /// True if an entry is needed to move time forward.
+    /// True if a timer of the queue is due, which takes an entry to fire.
     fn is_due(&self, now: LogicalTime) -> bool {
         self.replica.deadline(ADVANCE_GAP).is_some_and(|deadline| deadline <= now)
     }
@@ -128,8 +130,9 @@ impl Proposer {
         leading(&self.raft) == Some(leader)
     }
 
-    /// Waits until everything committed before this term is applied, and continues the last
-    /// leader's time. Returns `None` if this member no longer leads.
+    /// Takes over as leader: waits until all entries of earlier terms are applied, resumes logical
+    /// time from the previous leader, and opens the inbox. Returns `None` if leadership was lost
+    /// meanwhile.
     async fn take_over(&self, leader: LeaderId) -> Result<Option<Time>, Stopped> {
         while self.raft.ensure_linearizable(ReadPolicy::ReadIndex).await.is_err() {
             self.raft.is_initialized().await.map_err(|fatal| Stopped(fatal.to_string()))?;
@@ -147,8 +150,8 @@ impl Proposer {
             self.clock.begin_leading(state.queue.now(), estimate);
             self.inbox.open(&state.queue);
         });
-        // With its first entry, a new leader opens its incarnation too. If the number is taken,
-        // `cluster/liveness/incarnations.rs` begins another one.
+        // A new leader's first entry also opens its own incarnation. If that number was used
+        // before, `cluster/liveness/incarnations.rs` starts another.
         self.replica.claim_incarnation().ok();
         self.outbox.restart();
         tracing::debug!(term = leader.term, "this member has taken over the lead");
@@ -156,36 +159,38 @@ impl Proposer {
     }
 }
 
-/// Where a new leader's time comes from.
+/// The source of a new leader's logical time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Time {
-    /// From the last leader.
+    /// The previous leader.
     Known,
-    /// From an estimate: since its start, this process has heard no leader, and all members may
-    /// have been down.
+    /// An estimate. This process has had no leader since it started, so the whole cluster may have
+    /// been down.
     Estimated,
 }
 
 struct Proposal {
     result: oneshot::Receiver<ClientWriteResult<TypeConfig>>,
     at: LogicalTime,
-    /// It was proposed only to move time forward.
+    /// The entry's only purpose is to advance time.
     is_advance: bool,
-    /// It changes rules of tubes, which act on later entries before the applied queue has them.
+    /// The entry changes tube rules. They will affect later entries, but the applied queue does not
+    /// show them yet.
     has_rules: bool,
 }
 
-/// One term of this member as the leader.
+/// The proposer's state during one term as leader.
 struct Term<'a> {
     proposer: &'a Proposer,
     leader: LeaderId,
-    /// The last time at which the cluster was found away, until the log says that it has returned.
+    /// When the cluster was last found to be unavailable. While this is set, entries begin with
+    /// `Part::Returned`; it is cleared when one of them is applied.
     away_at: Option<LogicalTime>,
     next: NextEntry,
     in_flight: VecDeque<Proposal>,
     prechecked: Prechecked,
     proposed_at: LogicalTime,
-    /// An empty batch that only moves time forward is in flight.
+    /// An entry that only advances time is in flight.
     is_advancing: bool,
     refusals: u32,
     metrics: ServerMetrics,
@@ -201,7 +206,8 @@ enum Event {
 impl<'a> Term<'a> {
     fn new(proposer: &'a Proposer, leader: LeaderId, time: Time) -> Self {
         let (metrics, now) = (proposer.raft.server_metrics(), proposer.clock.now());
-        // If a timer is due already, the last leader has told a time at which it could commit nothing.
+        // A timer that is already due means that the previous leader's clock ran on while it could
+        // not commit.
         let was_away = time == Time::Estimated || proposer.is_due(now);
         Self {
             proposer,
@@ -217,13 +223,15 @@ impl<'a> Term<'a> {
         }
     }
 
-    /// Runs until this member no longer leads. Proposals in flight may be lost then: their members
-    /// send the ops again.
+    /// Runs until this member loses leadership. Proposals in flight may be lost then, and the
+    /// members resend their ops.
     async fn run(mut self) -> Result<(), Stopped> {
         while self.proposer.leads(self.leader) {
-            // One reading of the clock for both: a deadline between two readings would be missed.
+            // Read the clock once, for both proposing and sleeping. A deadline between two readings
+            // would be missed.
             let now = self.proposer.clock.now();
-            // A leader's time runs on without a majority, and no client is to blame for what ends meanwhile.
+            // Logical time keeps running without a quorum. Record the outage, so that what expires
+            // during it is not counted against clients.
             if self.proposer.is_due(now) && !(self.proposer.has_majority)() {
                 self.away_at = Some(now);
             }
@@ -232,7 +240,7 @@ impl<'a> Term<'a> {
                 self.proposed_at = now;
                 self.propose(batch, is_advance).await?;
             }
-            // Early ops must not wait for the entries in flight.
+            // Sequence early ops now: their replies must not wait for the entries in flight.
             let Proposer { outbox, inbox, .. } = self.proposer;
             if !self.next.is_full()
                 && !self.has_room(now)
@@ -245,21 +253,21 @@ impl<'a> Term<'a> {
                 Event::Answered(answer) => self.answered(answer).await?,
             }
             if self.in_flight.len() < PROPOSALS_ALWAYS && self.awaited_ops() > 0 {
-                // The runtime polls its sockets before it resumes this task. Ops that have already arrived then
-                // share the next entry and its fsync.
+                // The runtime polls its sockets before it resumes this task, so ops that have
+                // already arrived share the next entry and its fsync.
                 tokio::task::yield_now().await;
             }
         }
         Ok(())
     }
 
-    /// The number of ops that wait for the next entry.
+    /// The number of ops whose clients are waiting for the next entry.
     fn awaited_ops(&self) -> usize {
         let Proposer { outbox, inbox, .. } = self.proposer;
         self.next.awaited_ops() + outbox.waiting_ops() + inbox.waiting_ops()
     }
 
-    /// True if another entry may be proposed.
+    /// True if the limits on proposals in flight allow another one.
     fn has_room(&self, now: LogicalTime) -> bool {
         let is_filled = || self.awaited_ops() >= FILLED_OPS;
         match self.in_flight.len() {
@@ -269,12 +277,13 @@ impl<'a> Term<'a> {
         }
     }
 
-    /// When the next entry of any size may follow the last one.
+    /// The time from which another proposal is allowed regardless of its size.
     fn next_at(&self) -> LogicalTime {
         self.proposed_at.after(NEXT_AFTER)
     }
 
-    /// Adds the waiting parts to the next entry, and answers this member's early ops among them.
+    /// Moves pending parts into the next entry, and acknowledges this member's early ops among
+    /// them.
     fn gather(&mut self, now: LogicalTime) {
         let Proposer { outbox, inbox, replica, .. } = self.proposer;
         if self.next.gather(outbox, inbox, now)
@@ -284,7 +293,7 @@ impl<'a> Term<'a> {
         }
     }
 
-    /// The next batch to propose, and whether its only reason is to move time forward.
+    /// The next batch to propose, and whether its only purpose is to advance time.
     fn next_batch(&mut self, now: LogicalTime) -> Option<(Batch, bool)> {
         let Proposer { replica, outbox, .. } = self.proposer;
         if self.away_at.is_none()
@@ -328,8 +337,9 @@ impl<'a> Term<'a> {
         parts
     }
 
-    /// Records that make the queue skip the waiters of members whose links have ended. They precede the ops
-    /// of an entry: by the failure detector's next tick, jobs would have gone to dead workers.
+    /// Records that make the queue skip the waiters of members whose links have closed. They go
+    /// before the entry's ops. If they waited for the failure detector's next tick, jobs could be
+    /// handed to dead workers.
     fn disconnections(&self) -> Vec<Part> {
         let record = |member| {
             let status = self.proposer.replica.with_state(|state| state.queue.member(member))?;
@@ -359,7 +369,8 @@ impl<'a> Term<'a> {
         Ok(())
     }
 
-    /// True if clients need not wait until `batch` is synced.
+    /// True if `batch` may be acknowledged before its fsync. See
+    /// [`beanpole_member::deferred_sync`].
     fn may_defer_sync(&self, batch: &Batch) -> bool {
         let is_alone = || self.metrics.borrow_watched().membership_config.nodes().count() == 1;
         let oldest = self.in_flight.front().map(|proposal| proposal.at);
@@ -416,7 +427,8 @@ impl<'a> Term<'a> {
             Err(_) => return Err(Stopped("a proposal was dropped".into())),
         }
         if self.settle().await {
-            // All members send their ops again. Slow that down while proposals are refused.
+            // Reopening the inbox makes all members resend their ops. Back off while proposals keep
+            // being rejected.
             tokio::time::sleep((RETRY * (1 << self.refusals)).min(RETRY_MAX)).await;
             self.refusals = (self.refusals + 1).min(RETRY_DOUBLINGS_MAX);
             let Proposer { replica, inbox, outbox, .. } = self.proposer;
@@ -427,9 +439,9 @@ impl<'a> Term<'a> {
         Ok(())
     }
 
-    /// Waits for the answers to all proposals in flight: they follow a refused one, so the state
-    /// ignores their ops. After the last answer, everything that was accepted is applied. Returns
-    /// false if this member no longer leads.
+    /// Drains the proposals in flight after a rejection. They follow a gap in the op numbers, so
+    /// the state machine ignores their ops. Once the last has completed, every accepted entry is
+    /// applied. Returns false if this member no longer leads.
     async fn settle(&mut self) -> bool {
         self.is_advancing = false;
         while let Some(later) = self.in_flight.front_mut() {

@@ -1,7 +1,7 @@
 //! Linearizable reads. One question to the leader serves all connections that wait.
 //!
 //! The leader's read index covers everything that a client was answered. The end of a connection
-//! gets no answer, so a read also waits for those that came before it ([`super::ends`]). A read that can
+//! gets no answer, so a read also waits for those that came before it ([`beanpole_member::ends`]). A read that can
 //! observe other connections also waits for their early ops ([`beanpole_member::early`]).
 
 use std::sync::Arc;

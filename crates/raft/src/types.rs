@@ -46,7 +46,7 @@ impl Command {
         Self(Arc::new(Shared { batch, is_lasting: true, bytes: OnceLock::new() }))
     }
 
-    /// A batch that a power failure may take back.
+    /// A batch that a single server may acknowledge before fsync.
     pub(crate) fn with_deferred_sync(batch: Batch) -> Self {
         Self(Arc::new(Shared { batch, is_lasting: false, bytes: OnceLock::new() }))
     }

@@ -1,13 +1,15 @@
-//! How the leader hands an operator's change of tubes or jobs to the server.
+//! The callback through which the leader passes an operator's change of tubes or jobs to the
+//! server.
 
 use futures_util::future::BoxFuture;
 
 use super::refusal::Refusal;
 use beanpole_protocol::admin::{Findings, Reply, Request};
 
-/// Carries out the changes that do not concern the cluster itself.
+/// Executes the operators' changes that concern tubes and jobs rather than the cluster itself.
 pub trait Delegate: Send + Sync {
-    /// Called on the leader, also for a request that another member has passed on.
+    /// Executes a change. Called only on the leader, also for requests that another member
+    /// forwarded.
     fn change<'a>(&'a self, request: &'a Request) -> BoxFuture<'a, Result<Reply, Refusal>>;
 
     /// The settings and problems that only the server knows. Called on every member, with its id.

@@ -40,7 +40,8 @@ use beanpole_link::MemberPort;
 use beanpole_system::task;
 
 impl Cluster {
-    /// Starts the tasks of a member, and serves the others at `port` if there is one.
+    /// Spawns this member's background tasks. With a `port`, it also accepts links from other
+    /// members.
     pub(super) fn run(self: &Arc<Self>, port: Option<MemberPort>) -> Vec<JoinHandle<()>> {
         let mut tasks = vec![
             task::spawn(ticker::run(Arc::clone(self))),
@@ -58,7 +59,7 @@ impl Cluster {
             tasks.push(task::spawn(probes::exit_after_rollback(Arc::clone(self))));
             tasks.push(task::spawn(probes::run(Arc::clone(self))));
             let cluster = Arc::clone(self);
-            // The links end with the port's task.
+            // The port's task owns this set, so aborting it also closes every inbound link.
             let links = Mutex::new(JoinSet::new());
             let welcome = move |peer, link| {
                 let mut links = links.lock();

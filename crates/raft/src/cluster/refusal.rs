@@ -1,5 +1,5 @@
-//! Why a request of an operator is refused or not finished. These texts are what `beanpole cluster`
-//! prints.
+//! Why an operator's request was refused or did not complete. `beanpole cluster` prints these
+//! messages.
 
 use std::time::Duration;
 
@@ -10,13 +10,13 @@ use beanpole_member::versions::TooOld;
 use beanpole_protocol::admin::Reply;
 use beanpole_queue::LIMIT_MAX;
 
-/// How long a new leader may take to hear the others.
+/// How long to wait for a new leader to establish contact with the other members.
 pub(super) const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Time between two checks of a condition that is waited for.
+/// The interval at which a condition is polled.
 pub(super) const POLL: Duration = Duration::from_millis(10);
 
-/// Why a request is refused or not finished.
+/// Why a request was refused or did not complete.
 #[derive(Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "each variant has its message")]
 pub enum Refusal {
@@ -117,7 +117,7 @@ impl From<Refusal> for Reply {
     }
 }
 
-/// Waits until `condition` is true, for at most `limit`. Returns false if it is not true by then.
+/// Polls `condition` until it is true. Returns false if `limit` elapses first.
 pub async fn until(limit: Duration, condition: impl Fn() -> bool) -> bool {
     let wait = async {
         while !condition() {

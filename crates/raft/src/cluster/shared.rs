@@ -1,4 +1,5 @@
-//! [`Cluster`]: what the tasks of a member share, and who leads and who belongs to the cluster.
+//! [`Cluster`]: the state that a member's tasks share, and lookups of the leader and the
+//! membership.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -35,9 +36,10 @@ use beanpole_member::versions::MemberInfo;
 use beanpole_queue::MemberId;
 use beanpole_system::throttle::Throttle;
 
-/// Why a removed member ends.
+/// The reason that a removed member gives when it exits.
 pub(crate) const REMOVED: &str = "this member was removed from its cluster";
 
+/// One member's view of its cluster, shared by all of its tasks.
 pub(crate) struct Cluster {
     pub(crate) identity: Arc<LocalIdentity>,
     pub(crate) raft: Raft<TypeConfig, StateMachine>,
@@ -53,39 +55,43 @@ pub(crate) struct Cluster {
     pub(crate) links: LinkPool,
     pub(crate) timing: Timing,
     pub(crate) info: MemberInfo,
-    /// Where others dial this member; `None` without a `[cluster]` table.
+    /// The advertised address of the member port; `None` without a `[cluster]` table.
     pub(crate) address: Option<String>,
+    /// Receives snapshots, and is locked while it handles a chunk. `None` without a data directory.
     pub(crate) receiver: tokio::sync::Mutex<Option<Receiver>>,
     pub(crate) store: Arc<Store>,
     pub(crate) inbox: Arc<Inbox>,
     pub(crate) leadership: Leadership,
     pub(crate) elections: Elections,
-    /// Held for reading while a vote is saved. Until then, the metrics show the old term.
+    /// Read-locked while a vote is being persisted. The ticker needs this because openraft's
+    /// metrics show the old term until then.
     pub(crate) voting: tokio::sync::RwLock<()>,
     pub(crate) failure_detector: FailureDetector,
     pub(crate) applied_indexes: AppliedIndexes,
     pub(crate) metrics: Mutex<Metrics>,
     /// The local address of the member port.
     pub(crate) bound: OnceLock<SocketAddr>,
-    /// The process that was last accepted as each member.
+    /// For each member, the process id from its last accepted handshake. Used to detect clones.
     pub(crate) processes: Mutex<BTreeMap<u64, Option<u64>>>,
     pub(crate) clone_warnings: Throttle,
-    /// This member has found that it was rolled back.
+    /// Notified when this member detects that its own data directory was rolled back.
     pub(crate) rolled_back: Notify,
-    /// At the last tick.
+    /// The health of the disk as of the last tick.
     pub(crate) disk_health: Mutex<DiskHealth>,
+    /// Notified when the lease is suspect, so that this member must catch up before it replies
+    /// again.
     pub(crate) want_catch_up: Notify,
-    /// Why the process has to end.
+    /// Why the process must exit, once [`Self::fail`] has been called.
     pub(crate) failure: Mutex<Option<String>>,
     pub(crate) failed: Notify,
-    /// Held while the membership changes.
+    /// Serializes membership changes.
     pub(crate) changing: tokio::sync::Mutex<()>,
-    /// Carries out changes of tubes and jobs while this member leads.
+    /// Executes operators' changes to tubes and jobs while this member leads.
     pub(crate) delegate: OnceLock<Weak<dyn Delegate>>,
 }
 
 impl Cluster {
-    /// Opens a link to another member for one caller.
+    /// Opens a dedicated link to another member, which is not pooled.
     pub(crate) async fn dial(
         &self,
         member: u64,
@@ -139,14 +145,13 @@ impl Cluster {
         self.with_metrics(|metrics| Some(metrics.membership_config.get_node(&member)?.addr.clone()))
     }
 
-    /// True if `member` was removed, which is for good, in the part of the log that is applied
-    /// here.
+    /// True if the locally applied state records the removal of `member`. Removal is permanent.
     pub(crate) fn is_removed(&self, member: MemberId) -> bool {
         self.replica
             .with_state(|state| state.queue.member(member).is_some_and(|status| status.is_removed))
     }
 
-    /// True if this member has a `[cluster]` table, so that it can be one of several.
+    /// True if this member has a `[cluster]` table, without which it cannot have peers.
     pub(crate) fn meets_others(&self) -> bool {
         self.address.is_some()
     }
@@ -156,7 +161,7 @@ impl Cluster {
         leading(&self.raft).is_some()
     }
 
-    /// True if this member leads and a majority has confirmed that within the election timeout.
+    /// True if this member leads, and a quorum has acknowledged it within the election timeout.
     pub(crate) fn leads_a_majority(&self) -> bool {
         let Ok(leader) = self.raft.as_leader() else { return false };
         if !self.leads() {
@@ -167,13 +172,13 @@ impl Cluster {
         alone || acked.is_some_and(|acked| acked.elapsed() < self.timing.election_max)
     }
 
-    /// Has the process end because of `reason`; the first one counts.
+    /// Tells the process to exit. Only the first `reason` is kept.
     pub(crate) fn fail(&self, reason: &str) {
         self.failure.lock().get_or_insert_with(|| reason.to_owned());
         self.failed.notify_one();
     }
 
-    /// Completes when the process has to end, and says why.
+    /// Waits until [`Self::fail`] is called, and returns the reason.
     pub(crate) async fn failed(&self) -> String {
         loop {
             if let Some(reason) = self.failure.lock().clone() {

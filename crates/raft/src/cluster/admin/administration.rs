@@ -1,8 +1,8 @@
-//! Receives the requests of an operator (`beanpole cluster`).
+//! Dispatches operators' requests (`beanpole cluster`).
 //!
-//! A member passes changes on to the leader. There each runs in a task of its own, so that it is
-//! finished even if the operator gives up. `membership` carries them out, `report` answers
-//! questions. Requests about tubes and jobs are the server's work: see `handle`.
+//! A follower forwards changes to the leader. There each change runs in its own task, so that it
+//! completes even if the operator disconnects. `membership` executes changes, and `report` answers
+//! queries. Requests about tubes and jobs are handled by the server: see `handle`.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -19,10 +19,10 @@ use beanpole_protocol::admin::{LimitsRequest, REQUEST_LIMIT, Reply, Request};
 use beanpole_queue::LimitsChange;
 use beanpole_system::task;
 
-/// How long the leader may take to tell the status of the cluster.
+/// The timeout for a status or usage request to another member.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How often a request is repeated while nobody leads: with [`POLL`] between, for two seconds.
+/// The most retries while there is no leader. At intervals of [`POLL`], they take two seconds.
 const ATTEMPTS_MAX: u32 = 200;
 
 impl Cluster {
@@ -63,8 +63,9 @@ impl Cluster {
             Request::Limits(change) if change.is_empty() => {
                 return Reply::Limits(self.limits_status());
             }
-            // Checked here too, because a leader of an older release accepts any limit. A member
-            // without a `[cluster]` table has limits too.
+            // Validated before forwarding too, because a leader of an older release accepts any
+            // limit. This arm precedes the next because a server without a `[cluster]` table also
+            // has limits.
             Request::Limits(change) => match change_of(change).too_large() {
                 Some(limit) => Err(Refusal::LimitTooLarge(limit)),
                 None => self.ask_leader_patiently(&request, true).await,
@@ -107,8 +108,8 @@ impl Cluster {
         }
     }
 
-    /// Asks the leader, again if need be: for a moment after a start or a change of leader there is
-    /// none. A change that was begun continues from where it is.
+    /// Sends a request to the leader, with retries, because there is briefly none after a start or
+    /// during a failover. A partly executed change resumes where it stopped.
     pub(in crate::cluster) async fn ask_leader_patiently(
         self: &Arc<Self>,
         request: &Request,
@@ -116,7 +117,8 @@ impl Cluster {
     ) -> Result<Reply, Refusal> {
         let mut answered = self.ask_leader(request, is_repeatable).await;
         for _ in 0..ATTEMPTS_MAX {
-            // A silent leader may have died: the next one continues.
+            // An unresponsive leader may have died, in which case its successor continues the
+            // change.
             let is_over = !matches!(
                 answered,
                 Err(Refusal::Moved | Refusal::NoLeader | Refusal::LeaderSilent(_))
@@ -141,14 +143,14 @@ impl Cluster {
         }
     }
 
-    /// Answers a request that another member has passed on. `None` if it cannot be read, or this
-    /// member does not lead.
+    /// Handles a request that another member has forwarded. `None` if it cannot be decoded, or
+    /// needs the leader and this member does not lead.
     pub(in crate::cluster) async fn serve_admin(self: &Arc<Self>, body: &[u8]) -> Option<Vec<u8>> {
         let reply = match beanpole_json::decode_request(body).ok()? {
             Request::Status => Reply::Status(self.own_status()),
             Request::Usage => Reply::Usage { members: vec![self.own_usage()] },
             Request::Findings => Reply::Findings(self.findings().await),
-            // A request is passed on only once.
+            // A request is never forwarded a second time.
             _ if !self.leads() => return None,
             request => match self.change(&request).await {
                 Err(Refusal::Moved) => return None,
@@ -165,15 +167,16 @@ impl Cluster {
     ) -> Result<Reply, Refusal> {
         let known = self.other_leader().filter(|_| self.leadership.has_leader());
         let (leader, address) = known.ok_or(Refusal::NoLeader)?;
-        // What must not happen twice is not repeated once the leader may have heard it.
+        // A request that is not idempotent must not be retried once the leader may have received
+        // it.
         let silent = || match is_repeatable {
             true => Refusal::LeaderSilent(leader),
             false => Refusal::Uncertain,
         };
         let body = beanpole_json::encode_request(request).map_err(|_| silent())?;
         let answer = match request {
-            // Over a pooled link: where members are far apart, opening one takes longer than the
-            // limit.
+            // Use a pooled link: between distant members, opening a new one takes longer than the
+            // timeout.
             Request::Status => {
                 let asked = self.links.ask((leader, &address), Purpose::Control, kind::ADMIN, body);
                 timeout(STATUS_TIMEOUT, asked).await.ok().flatten()
@@ -191,7 +194,7 @@ impl Cluster {
         beanpole_json::decode_reply(&answer.body).map_err(|_| silent())
     }
 
-    /// Carries out a change as the leader, and finishes it even if the caller gives up.
+    /// Executes a change on the leader, in a task that completes even if the caller is cancelled.
     async fn change(self: &Arc<Self>, request: &Request) -> Result<Reply, Refusal> {
         let (cluster, request) = (Arc::clone(self), request.clone());
         let changed = task::spawn(async move { cluster.change_members(&request).await });
@@ -199,7 +202,7 @@ impl Cluster {
     }
 
     async fn change_members(&self, request: &Request) -> Result<Reply, Refusal> {
-        // A new leader may not have heard the others yet.
+        // A new leader may not have had contact with the others yet.
         until(LEADER_TIMEOUT, || !self.leads() || self.leads_a_majority()).await;
         if !self.leads_a_majority() {
             return Err(match self.leads() {

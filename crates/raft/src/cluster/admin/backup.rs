@@ -1,4 +1,4 @@
-//! Makes the checkpoint for a backup. Whoever makes the backup copies the files.
+//! Creates the checkpoint for a backup. The backup tool copies the files itself.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,11 +10,12 @@ use crate::cluster::refusal::{LEADER_TIMEOUT, Refusal, until};
 use crate::reads::confirmed;
 use beanpole_protocol::admin::{CheckpointRequest, NewestCheckpoint, Reply};
 
-/// How long one request waits for the checkpoint. A large one takes longer: it is asked for again.
+/// How long one request waits for the checkpoint. For a large one, the caller repeats the request.
 const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Cluster {
-    /// Has a checkpoint made that covers the request, and waits for it.
+    /// Triggers a checkpoint that includes every change acknowledged before the request, and waits
+    /// for it.
     pub(super) async fn checkpoint(
         self: &Arc<Self>,
         request: CheckpointRequest,
@@ -24,7 +25,7 @@ impl Cluster {
             None => self.needed_index(request.is_stale_enough).await?,
         };
         let newest = || self.store.state.lock().snapshot.as_ref().map(|it| it.applied.index);
-        // If it takes longer, the reply says how far the member is.
+        // A timeout is not an error: the reply reports the progress so far.
         let _ = timeout(CHECKPOINT_TIMEOUT, async {
             self.replica.applied_to(needed).await;
             self.store.state.want_checkpoint(needed);
@@ -41,7 +42,8 @@ impl Cluster {
         }))
     }
 
-    /// The entry up to which clients may have been answered, and whether that is certain.
+    /// The index that covers every acknowledged change, and whether a quorum confirmed it. Without
+    /// a quorum, `is_stale` permits the local applied index instead.
     async fn needed_index(self: &Arc<Self>, is_stale: bool) -> Result<(u64, bool), Refusal> {
         match timeout(LEADER_TIMEOUT, confirmed(&self.read_index())).await {
             Ok(index) => Ok((index, true)),

@@ -1,4 +1,4 @@
-//! What the server needs to carry out an operator's requests about tubes and jobs.
+//! [`Administration`]: the interface through which the server executes operators' requests.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -20,7 +20,7 @@ use beanpole_queue::{
 };
 use beanpole_system::task;
 
-/// A running member, for operators' requests.
+/// A handle to a running member, for operators' requests.
 #[derive(Clone)]
 pub struct Administration {
     pub(crate) cluster: Arc<Cluster>,
@@ -32,40 +32,42 @@ impl Administration {
         Box::pin(self.cluster.administer(request))
     }
 
-    /// What this member knows itself.
+    /// This member's metrics, from local state only.
     pub fn figures(&self) -> MemberFigures {
         self.cluster.figures()
     }
 
-    /// Waits until the applied state has all acknowledged changes, and the early ops of `scope`. Without a quorum, it
-    /// stays as it is.
+    /// A read barrier: waits until all acknowledged changes, and the early ops of `scope`, are
+    /// applied. Without a quorum it gives up, and the applied state may be stale.
     pub async fn observe(&self, scope: Scope) {
         self.cluster.observe(scope).await;
     }
 
-    /// Reads the applied state, at the present time. Clients wait meanwhile.
+    /// Calls `read` with the applied state and the current logical time. Clients are blocked
+    /// meanwhile.
     pub fn read<R>(&self, read: impl FnOnce(&Queue, LogicalTime) -> R) -> R {
         self.cluster
             .replica
             .with_state(|state| read(&state.queue, self.now().max(state.queue.now())))
     }
 
-    /// The cluster's time.
+    /// The current logical time.
     pub fn now(&self) -> LogicalTime {
         self.cluster.clock.now()
     }
 
-    /// The time since 1970.
+    /// The wall clock, as the time since the Unix epoch.
     pub fn wall(&self) -> Duration {
         self.cluster.clock.wall()
     }
 
-    /// The level in the applied state.
+    /// The active level, according to the applied state.
     pub fn level(&self) -> Level {
         self.cluster.level()
     }
 
-    /// Refuses a request of this level while a member that may lead runs an older version.
+    /// Refuses a request that needs level `needed` while a member that may become leader runs an
+    /// older version.
     pub fn require_members(&self, needed: Level) -> BoxFuture<'_, Result<(), Refusal>> {
         Box::pin(self.cluster.require_members(needed))
     }
@@ -74,8 +76,9 @@ impl Administration {
         Box::pin(self.cluster.correct_address())
     }
 
-    /// Ends the time in which a single server can be downgraded, because it becomes a cluster.
-    /// It also stores this member's address, which a converted single server does not have yet.
+    /// Prepares a single server to become a cluster: ends the window in which it can be downgraded,
+    /// and records its address in the membership, which has none yet if it began as a standalone
+    /// server.
     pub async fn prepare_to_invite(&self) {
         self.correct_address().await;
         let store = Arc::clone(&self.cluster.store);
@@ -86,13 +89,14 @@ impl Administration {
         }
     }
 
-    /// Sets, once, who carries out changes of tubes and jobs while this member leads.
+    /// Registers the [`Delegate`] that changes tubes and jobs while this member leads. Only the
+    /// first call has an effect.
     pub fn delegate_to(&self, delegate: Weak<dyn Delegate>) {
         self.cluster.delegate.get_or_init(|| delegate);
     }
 
-    /// Has the leader's [`Delegate`] carry out a change, and retries across a failover. Unless the request
-    /// `is_repeatable`, it is not sent again once a leader may have received it.
+    /// Sends a change to the leader's [`Delegate`], and retries across a failover. Unless
+    /// `is_repeatable` is true, the request is not resent once a leader may have received it.
     pub fn ask_leader<'a>(
         &'a self,
         request: &'a Request,
@@ -101,8 +105,9 @@ impl Administration {
         Box::pin(self.cluster.ask_leader_patiently(request, is_repeatable))
     }
 
-    /// Waits until this leader has applied everything that was acknowledged, and a quorum has confirmed that. A change
-    /// that finds nothing to do writes no entry, so a deposed leader would report it as done from its stale state.
+    /// Confirms leadership with a quorum, and waits until every acknowledged change is applied. A
+    /// change that finds nothing to do writes no entry, so without this check a deposed leader
+    /// would report success from its stale state.
     pub async fn require_applied(&self) -> Result<(), Refusal> {
         let cluster = &self.cluster;
         if !until(LEADER_TIMEOUT, || cluster.inbox.is_open()).await {
@@ -116,7 +121,7 @@ impl Administration {
         Ok(())
     }
 
-    /// Has all members apply a change, and returns its outcome.
+    /// Replicates a change, and returns its outcome once it is applied here.
     pub async fn operate(
         &self,
         action: OperatorAction,
@@ -125,17 +130,18 @@ impl Administration {
         let is_once = matches!(action, OperatorAction::Copy { .. } | OperatorAction::Put { .. });
         let (number, mut outcome) = self.cluster.replica.operated().expect();
         let mut part = Part::Operator { number, action: action.clone() };
-        // Level 2 is enough for a precondition too: the proposer checks it then.
+        // Checked before the precondition is added: level 2 suffices for that too, because the
+        // proposer then evaluates it.
         self.cluster.require_level(&part)?;
         if let Some(precondition) = precondition {
             part =
                 Part::OperatorIf { number, action, precondition: Box::new(precondition.clone()) };
         }
         let changed = async {
-            // A new leader may not have taken over yet.
+            // A new leader's inbox stays closed until it has taken over.
             while until(LEADER_TIMEOUT, || self.cluster.inbox.push_own(part.clone())).await {
                 self.cluster.outbox.wake();
-                // It is lost if openraft refuses its entry, as without a majority.
+                // The part is lost if openraft rejects its entry, for example without a quorum.
                 let limit = if is_once { CHANGE_TIMEOUT } else { PROPOSED_AGAIN_AFTER };
                 match timeout(limit, &mut outcome).await {
                     Ok(Ok(outcome)) => return Ok(outcome),
@@ -149,7 +155,8 @@ impl Administration {
         timeout(CHANGE_TIMEOUT + LEADER_TIMEOUT, changed).await.unwrap_or(Err(refusal))
     }
 
-    /// As the leader, proposes `part` until `is_done`. `what` names it if that takes too long.
+    /// On the leader, proposes `part` repeatedly until `is_done` returns true. `what` names the
+    /// operation in the timeout error.
     pub async fn propose_until(
         &self,
         part: Part,

@@ -1,17 +1,17 @@
-//! The limits of tubes, watches, reserved jobs and sessions. They are part of the queue's state, so
-//! a change goes through the log.
+//! The limits on tubes, watches, reserved jobs and sessions. They are replicated state, so a change
+//! goes through the log.
 
 use crate::cluster::Cluster;
 use crate::cluster::refusal::Refusal;
 use beanpole_queue::{KEYS_BYTES_MAX, Limits, LimitsChange, Part, table_bytes_max};
 use beanpole_system::memory::{Memory, tables_advice};
 
-/// Whether the limits fit into the memory of this member, bytes.
+/// How the limits compare with this member's memory budget. All fields are in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct LimitsFit {
-    /// The memory for everything that the limits allow.
+    /// The memory needed if every limit is reached.
     pub bytes_max: u64,
-    /// The most of it that leaves enough memory for jobs.
+    /// The largest `bytes_max` that still leaves enough memory for jobs.
     pub room: u64,
     /// The memory budget (`--memory`) into which `bytes_max` would fit.
     pub enough: u64,
@@ -20,7 +20,7 @@ pub(super) struct LimitsFit {
 impl LimitsFit {
     fn new(limits: Limits, memory: &Memory) -> Self {
         let bytes_max = table_bytes_max(&limits);
-        // The keys of puts take memory beside the limits, up to a bound of their own.
+        // Idempotency keys are not covered by the limits, and have a fixed bound of their own.
         let enough = Memory::budget_for_tables(bytes_max + KEYS_BYTES_MAX, memory.has_cold());
         let room = memory.tables_limit().saturating_sub(KEYS_BYTES_MAX);
         Self { bytes_max, room, enough }
@@ -33,7 +33,7 @@ impl Cluster {
         self.replica.with_state(|state| (state.queue.limits(), state.queue.limits_used()))
     }
 
-    /// Changes the limits that `change` names, as the leader, and waits until that is applied.
+    /// On the leader, changes the limits that `change` sets, and waits until that is applied.
     pub(super) async fn set_limits(&self, change: LimitsChange) -> Result<(), Refusal> {
         if let Some(limit) = change.too_large() {
             return Err(Refusal::LimitTooLarge(limit));

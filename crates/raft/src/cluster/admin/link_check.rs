@@ -12,14 +12,15 @@ use crate::cluster::rpc::messages::{self, LinkCheck, LinkCheckResult, kind};
 use beanpole_link::{Caller, DialError, Link, Purpose};
 use beanpole_member::roster::Members;
 
-/// How long a new link may take. Two in a row must fit into the 5 s that the command waits.
+/// The timeout for opening a link. Two in a row must fit into the command's 5 s timeout.
 pub(super) const DIAL_TIMEOUT: Duration = Duration::from_millis(1700);
 
 /// How long a member may take to test its links and answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Cluster {
-    /// Has each of `members` dial the others. Returns those that are too old for this test.
+    /// Asks each of `members` to connect to the others. Returns those whose version is too old for
+    /// this test.
     ///
     /// # Errors
     ///
@@ -53,7 +54,7 @@ impl Cluster {
         self.others().into_iter().filter(|(member, _)| members.contains(member)).collect()
     }
 
-    /// Opens a link as a test, while an operator waits.
+    /// Opens a test link, with a short timeout because an operator is waiting.
     pub(super) async fn dial_briefly(&self, member: u64, address: &str) -> Result<Link, DialError> {
         let dialled = timeout(DIAL_TIMEOUT, self.dial(member, address, Purpose::Heartbeat)).await;
         dialled.unwrap_or(Err(DialError::TimedOut))

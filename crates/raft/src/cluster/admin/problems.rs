@@ -1,4 +1,5 @@
-//! Finds the problems for `cluster status`: each member examines itself, and the one that was asked compares the results.
+//! Finds the problems that `cluster status` reports. Each member examines itself, and the one that
+//! received the request merges and compares the findings.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -15,10 +16,12 @@ use beanpole_member::disk_health::DiskHealth;
 use beanpole_protocol::admin::{Findings, Problem, Reply, Request};
 use beanpole_system::endpoint::{Endpoint, Unreached};
 
-/// How long a member may take to examine itself. With [`DIAL_TIMEOUT`], it fits into the 5 s that the command waits.
+/// How long a member may take to examine itself. Together with [`DIAL_TIMEOUT`], it must fit into
+/// the command's 5 s timeout.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(2500);
 
-/// A disk is slow if its fsyncs take longer than this on average, once there are enough of them.
+/// A disk counts as slow if its mean fsync latency exceeds this, over at least [`SYNCS_MIN`]
+/// fsyncs.
 const SLOW_SYNC: Duration = Duration::from_millis(100);
 const SYNCS_MIN: u64 = 100;
 
@@ -31,7 +34,8 @@ const SLOW_FIX: &str =
     "check the disk for errors and other load, or move the data directory to a faster one";
 
 impl Cluster {
-    /// The problems of all members. Those before 0.3.0 report none, but the others test their links to them.
+    /// The problems of all members. Members before 0.3.0 report none, but the others still test
+    /// their links to them.
     pub(super) async fn problems(&self) -> Vec<Problem> {
         let ask = async |(member, address): (u64, String)| {
             Some((member, self.findings_of(member, &address).await?))
@@ -58,10 +62,11 @@ impl Cluster {
         .concat()
     }
 
-    /// `None` if the member is too old, or unreachable, which this member's own findings show.
+    /// Fetches the findings of `member`. `None` if its version is too old, or if it is unreachable,
+    /// which this member's own findings report.
     async fn findings_of(&self, member: u64, address: &str) -> Option<Findings> {
         let body = beanpole_json::encode_request(&Request::Findings).ok()?;
-        // A link of its own, because pings and reads must not wait behind this request.
+        // Use a dedicated link, so that pings and reads do not queue behind this request.
         let dialled =
             tokio::time::timeout(DIAL_TIMEOUT, self.dial(member, address, Purpose::Control));
         let mut caller = Caller::new(dialled.await.ok()?.ok()?);
@@ -120,7 +125,8 @@ impl Cluster {
     }
 }
 
-/// Why the name in `address` does not resolve now. Links would hide that, because they remember addresses.
+/// The error if the host in `address` does not resolve right now. Opening a link would hide that,
+/// because links cache addresses.
 async fn lookup_failure(address: &str) -> Option<String> {
     let accept = |_| std::future::ready(io::Result::Ok(()));
     match Endpoint::new(address).dial(DIAL_TIMEOUT, DIAL_TIMEOUT, accept).await {

@@ -1,5 +1,5 @@
-//! Answers the questions of an operator: status, whether a member can be stopped, limits, memory,
-//! history.
+//! Answers operators' queries: status, limits, memory, history, and whether a member can be
+//! stopped.
 
 use std::time::Duration;
 
@@ -21,17 +21,17 @@ use beanpole_system::histogram::HistogramFigures;
 use beanpole_system::memory::ShareFigures;
 use beanpole_system::task;
 
-/// A member that lacks so many entries is not in step. Used only if the leader's release does not
-/// tell `is_in_step`.
+/// The lag at which a member no longer counts as caught up. A fallback for leaders whose release
+/// does not report `is_in_step`.
 const LAG_ENTRIES_MAX: u64 = 10_000;
 
-/// How often it is checked whether a member can be stopped before the answer is no: for a second.
+/// The most attempts, over one second, before `check` reports that a member cannot be stopped.
 const CHECKS_MAX: u32 = 10;
 
-/// Time between two such checks.
+/// The interval between those attempts.
 const CHECK_PAUSE: Duration = Duration::from_millis(100);
 
-/// What a member knows without asking another, for metrics.
+/// The metrics that a member can report without contacting another.
 pub struct MemberFigures {
     /// The counters of the queue.
     pub counters: Counters,
@@ -39,7 +39,7 @@ pub struct MemberFigures {
     pub limits: LimitsStatus,
     /// The cluster as this member sees it.
     pub status: ClusterStatus,
-    /// How often a member has begun to lead since this one started.
+    /// The number of leader changes that this member has seen since it started.
     pub leader_changes: u64,
     /// Failures to reach another member, by cause.
     pub peer_failures: Vec<(&'static str, u64)>,
@@ -66,7 +66,7 @@ impl Cluster {
         }
     }
 
-    /// How `member` is doing, as far as this member can tell.
+    /// Whether `member` is reachable, as far as this member knows.
     pub(in crate::cluster) fn contact(&self, member: u64) -> Contact {
         if member == self.member() {
             return Contact::Here;
@@ -85,13 +85,14 @@ impl Cluster {
         }
     }
 
-    /// The status of the cluster from the leader; this member's view if the leader does not answer.
+    /// The cluster's status according to the leader, or this member's view if the leader does not
+    /// respond.
     pub(in crate::cluster) async fn status(&self) -> ClusterStatus {
         let own = self.own_status();
         match self.forward_to_leader(&Request::Status, true).await {
             Ok(Reply::Status(status)) => {
                 let ClusterStatus { this_member, phase, applied, level, .. } = own;
-                // A leader of the first release does not tell the level.
+                // A leader of the first release does not report the level.
                 let level = status.level.or(level);
                 ClusterStatus { this_member, phase, applied, level, ..status }
             }
@@ -103,7 +104,7 @@ impl Cluster {
         let (jobs, applied, digest) = self.replica.with_state(|state| {
             (state.jobs(), state.applied.map(|id| id.index), state.queue.running_digest())
         });
-        // openraft names the last leader until another member asks for votes.
+        // openraft keeps reporting the last leader, even a dead one, until an election starts.
         let is_led = self.leadership.has_leader() || !self.meets_others();
         let (leader, term, nodes, voters) = self.with_metrics(|metrics| {
             let membership = metrics.membership_config.membership();
@@ -138,7 +139,7 @@ impl Cluster {
         }
     }
 
-    /// The status of one member. `last` is the last entry applied here.
+    /// The status of one member. `last` is this member's applied index.
     fn member_status(&self, id: u64, address: String, role: Role, last: u64) -> MemberStatus {
         let info = match id == self.member() {
             true => Some(self.info.clone()),
@@ -162,8 +163,8 @@ impl Cluster {
     }
 
     fn phase(&self) -> &'static str {
-        // Right after a start the lease is expired because no leader can have heard this member
-        // yet.
+        // The lease also reads as expired right after startup, before any leader could have renewed
+        // it. That is not a lost quorum.
         let is_old = self.lease.tick() > ticks(self.timing.lease);
         match self.lease.state() {
             LeaseState::Expired if self.replica.is_open() || is_old => PHASE_NO_MAJORITY,
@@ -192,7 +193,7 @@ impl Cluster {
         let status = |share: ShareFigures| ShareStatus {
             name: share.name.to_owned(),
             limit: share.limit,
-            // Ops that other members have sent to this leader will soon be in its log.
+            // Forwarded ops in the inbox count toward the log's share, where they will soon be.
             used: share.used + if share.name == memory.log.name { coming } else { 0 },
         };
         Reply::Memory(MemoryStatus {
@@ -242,7 +243,7 @@ impl Cluster {
         })
     }
 
-    /// Whether the other members can continue without this one.
+    /// Checks whether the cluster keeps its quorum if this member is stopped.
     pub(super) async fn check(&self) -> Reply {
         let mut asked = 0;
         loop {
@@ -255,12 +256,13 @@ impl Cluster {
             if asked == CHECKS_MAX {
                 return Reply::Check { can_stop, reason };
             }
-            // On a busy machine a member may fall out of step for a moment.
+            // On a busy machine, a member may lag briefly.
             tokio::time::sleep(CHECK_PAUSE).await;
         }
     }
 
-    /// Completes a check that has found enough voters, as `reason` says: they must also reach each other.
+    /// The second half of [`Self::check`]. Enough voters remain, as `reason` says, but they must
+    /// also be able to connect to each other.
     async fn check_remaining_links(&self, status: &ClusterStatus, mut reason: String) -> Reply {
         let remains = |it: &&MemberStatus| {
             it.id != self.member() && it.role != Role::Learner && could_carry_on(it)
@@ -277,8 +279,8 @@ impl Cluster {
     }
 }
 
-/// Whether the others can continue without `member`, with each set of voters that is in force, and
-/// the reason in words.
+/// Whether every active voter set keeps its quorum without `member`, and the explanation for the
+/// operator.
 fn can_spare(status: &ClusterStatus, member: u64) -> (bool, String) {
     let ids = |is_meant: fn(&MemberStatus) -> bool| -> Members {
         status.members.iter().filter(|it| is_meant(it)).map(|it| it.id).collect()
@@ -287,14 +289,14 @@ fn can_spare(status: &ClusterStatus, member: u64) -> (bool, String) {
     up.remove(&member);
     let mut voters = status.voters.clone();
     if voters.is_empty() {
-        // A leader of an older release does not tell them.
+        // A leader of an older release does not report the voter sets.
         voters.push(ids(|it| it.role != Role::Learner));
     }
     let figures = voters.iter().map(|set| {
         let others = set.iter().filter(|voter| **voter != member).count();
         ((set & &up).len(), set.len() / 2 + 1, others)
     });
-    // Each set needs its majority: report the one that lacks most.
+    // Each set needs its own quorum. Report the one that is furthest from it.
     let scarcest = figures.max_by_key(|(up, needed, _)| needed.saturating_sub(*up));
     let (up, needed, others) = scarcest.unwrap_or_default();
     let reason = match status.leader {
@@ -310,9 +312,9 @@ fn can_spare(status: &ClusterStatus, member: u64) -> (bool, String) {
     (status.leader.is_some() && up >= needed, reason)
 }
 
-/// True if a member is up and in step.
+/// True if a member is reachable and caught up.
 fn could_carry_on(member: &MemberStatus) -> bool {
-    // A leader of an older release tells only the lag in entries.
+    // A leader of an older release reports only the lag in entries.
     member.is_in_step.unwrap_or_else(|| {
         matches!(member.contact, Contact::Here | Contact::Heard)
             && member.lag_entries.is_none_or(|lag| lag < LAG_ENTRIES_MAX)
@@ -323,7 +325,7 @@ fn could_carry_on(member: &MemberStatus) -> bool {
 mod tests {
     use super::*;
 
-    /// The status of four members, of which 4 has no vote.
+    /// The status of four members, of which member 4 is a learner.
     fn status(voters: &[&[u64]], in_step: &[u64]) -> ClusterStatus {
         let member = |id| MemberStatus {
             id,

@@ -1,4 +1,5 @@
-//! Proposes the turns of schedules while this member leads: the queue reads no clock.
+//! Proposes the scheduled runs of tubes while this member leads. The queue cannot start them
+//! itself, because it reads no clock.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,12 +10,12 @@ use crate::cluster::Cluster;
 use beanpole_member::lease::TICK;
 use beanpole_member::schedule::{minute_of, turns_due};
 
-/// Time until a turn is proposed again that the queue does not know yet: its entry may be lost, or there is no
-/// majority.
+/// The delay before a run that is not applied yet is proposed again. Its entry may have been lost,
+/// or there may be no quorum.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// Looks at the schedules each minute, because turns are whole minutes, and at the beginning of a term. Runs for as
-/// long as it is polled.
+/// Checks the schedules at the start of each term, and then every minute, which is their
+/// resolution. Runs until cancelled.
 pub(in crate::cluster) async fn run(cluster: Arc<Cluster>) {
     let mut terms = cluster.raft.server_metrics();
     loop {
@@ -27,7 +28,7 @@ pub(in crate::cluster) async fn run(cluster: Arc<Cluster>) {
         tokio::select! {
             () = look => {}
             changed = terms.changed() => if changed.is_err() {
-                // openraft has ended, and the process ends, too.
+                // openraft has stopped, so the process is about to exit.
                 return std::future::pending().await;
             },
         }
@@ -35,9 +36,9 @@ pub(in crate::cluster) async fn run(cluster: Arc<Cluster>) {
 }
 
 impl Cluster {
-    /// Proposes the turns that have come, and returns when to look again.
+    /// Proposes the runs that are due, and returns the time until the next check.
     fn propose_turns(&self) -> Duration {
-        // Until the takeover, rules may be missing that are committed.
+        // Until this leader has taken over, committed rules may not be applied yet.
         if !self.inbox.is_open() {
             return TICK;
         }
@@ -47,9 +48,9 @@ impl Cluster {
             return until_next;
         }
         if self.leads_a_majority() {
-            // A restored queue has its rules a moment before its level.
+            // A restored queue gets its rules slightly before its level is raised.
             for turn in due.into_iter().filter(|turn| turn.level() <= self.level()) {
-                // What the inbox does not take comes again at the next look.
+                // A run that the inbox rejects is proposed again at the next check.
                 self.inbox.push_own(turn);
             }
             self.outbox.wake();

@@ -1,8 +1,8 @@
 //! Rejects a second process that claims the identity of a running member.
 //!
 //! Each process has a random id, which the handshake carries. A new id while links of the previous
-//! one are open means either a clone, or a reboot that left half-open connections. The process that
-//! answers at the member's registered address decides which.
+//! process are still open means either a clone, or a reboot that left half-open connections.
+//! Whichever process responds at the member's registered address is the real one.
 
 use crate::cluster::Cluster;
 use crate::cluster::rpc::messages::kind;
@@ -13,7 +13,8 @@ impl Cluster {
     pub(in crate::cluster) async fn screen(&self, peer: Peer, link: Link) -> Option<Link> {
         let is_contested = self.is_superseded(peer) && self.reachability.is_linked(peer.member);
         if let Some(address) = self.address_of(peer.member).filter(|_| is_contested) {
-            // Without an answer the original may be frozen. The peer will dial again.
+            // No response proves nothing, as the original may be frozen. Drop the link; the peer
+            // will retry.
             let registered = self.dial(peer.member, &address, Purpose::Heartbeat).await.ok()?;
             if registered.process() != peer.process {
                 let reject = |frame| std::future::ready(self.reject_clone(peer, &frame));
@@ -25,12 +26,13 @@ impl Cluster {
         Some(link)
     }
 
-    /// True if another process was last accepted as this member.
+    /// True if the process last accepted as this peer's member is a different one.
     pub(in crate::cluster) fn is_superseded(&self, peer: Peer) -> bool {
         self.processes.lock().get(&peer.member).is_some_and(|process| *process != peer.process)
     }
 
-    /// The answer to any request of a clone. Older releases exit when their `HELLO` is refused.
+    /// The response to every request from a clone. Older releases send no probes, but exit when
+    /// their `HELLO` is refused.
     pub(in crate::cluster) fn reject_clone(&self, peer: Peer, request: &Frame) -> (u8, Vec<u8>) {
         let (member, host) = (peer.member, peer.address.ip());
         let address = self.address_of(member).unwrap_or_default();

@@ -1,5 +1,5 @@
-//! Begins an incarnation of this member: at the start, and when the cluster has ended the present one or a
-//! snapshot has skipped the outcomes of its ops.
+//! Starts a new incarnation of this member when one is needed: at startup, after the cluster has
+//! ended the current one, and after a snapshot has skipped the outcomes of its ops.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,10 +10,11 @@ use beanpole_queue::Incarnation;
 use beanpole_system::chain::Chain;
 use beanpole_system::task;
 
-/// How long to wait after the disk has refused the new number.
+/// The delay before retrying if the new incarnation number cannot be persisted.
 const RETRY: Duration = Duration::from_millis(500);
 
-/// Runs for as long as it is polled.
+/// Catches up with the log and claims an incarnation, and does so again whenever that ends. Runs
+/// until cancelled.
 pub(in crate::cluster) async fn run(cluster: Arc<Cluster>) {
     let read_index = cluster.read_index();
     loop {
@@ -25,15 +26,15 @@ pub(in crate::cluster) async fn run(cluster: Arc<Cluster>) {
     }
 }
 
-/// Begins an incarnation beyond `known`.
+/// Persists and starts an incarnation greater than `known`. Retries until it succeeds.
 async fn begin(cluster: &Cluster, known: Incarnation) {
     loop {
         let store = Arc::clone(&cluster.store);
-        // Off the runtime: the disk may hang.
+        // On the blocking pool, because the disk may stall.
         let begun = task::blocking(move || store.begin_incarnation(known.0)).await;
         match begun.expect("raising a number does not panic") {
             Ok(incarnation) => return cluster.replica.begin_incarnation(Incarnation(incarnation)),
-            // Clients are closed until the next incarnation.
+            // Clients stay disconnected until this succeeds.
             Err(error) => {
                 tracing::error!(
                     "this member cannot resume serving clients yet, retrying: {}",

@@ -1,5 +1,8 @@
-//! Pings the leader. An answer extends this member's lease and carries the cluster's time; a link
-//! that ends calls for an election, and a refused connection makes it possible at once.
+//! A follower's pings to the leader.
+//!
+//! A response renews this member's lease and carries the logical time. A closed link triggers an
+//! election. A refused connection also lets this member vote immediately, without waiting for the
+//! election timeout.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -19,17 +22,18 @@ use beanpole_member::disk_health::DiskHealth;
 
 const INTERVAL: Duration = Duration::from_millis(50);
 
-/// How long to wait before the leader is dialled again.
+/// The delay before reconnecting to the leader.
 const RETRY: Duration = Duration::from_millis(20);
 
-/// How often a member that hears no leader asks whether it was removed.
+/// How often a member without a leader asks whether it was removed.
 const REMOVED_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Pings whoever leads, for as long as it is polled.
+/// Pings the current leader, following leader changes. Runs until cancelled.
 pub(in crate::cluster) async fn run(cluster: Arc<Cluster>) {
     let mut metrics = cluster.raft.server_metrics();
     loop {
-        // If the leader is found gone, that concerns no vote that it gets after a restart.
+        // Read before pinging: evidence that the leader is dead must not be applied to a later
+        // term, which it may win after a restart.
         let vote = cluster.with_metrics(|metrics| metrics.vote);
         let Some((leader, address)) = cluster.other_leader() else {
             if metrics.changed().await.is_err() {
@@ -47,7 +51,8 @@ pub(in crate::cluster) async fn run(cluster: Arc<Cluster>) {
             if error.is_end_of_process() {
                 cluster.elections.lost(leader);
             }
-            // A cached address will do: unlike the release of jobs, an early election is safe.
+            // A refusal at a cached address is evidence enough: a premature election is safe,
+            // unlike a premature release of jobs.
             if error.is_refusal() && vote.leader_id.node_id == leader {
                 cluster.give_up(vote).await;
             }
@@ -56,10 +61,11 @@ pub(in crate::cluster) async fn run(cluster: Arc<Cluster>) {
     }
 }
 
-/// Ends the process of a member that was removed. Such a member gets no entries, and the leader
-/// that it knew may be gone, so it asks all members: each that has applied the removal knows. It
-/// asks only after a second without a leader, so that an operator who asked here for the removal
-/// has the answer. Runs for as long as it is polled.
+/// Makes the process exit if this member was removed. Runs until cancelled.
+///
+/// A removed member receives no more entries, and its last known leader may be gone, so it asks all
+/// members: any that has applied the removal can confirm it. It asks only after a second without a
+/// leader, so that an operator who requested the removal through this member gets the reply first.
 pub(in crate::cluster) async fn notice_removal(cluster: Arc<Cluster>) {
     loop {
         tokio::time::sleep(REMOVED_INTERVAL).await;
@@ -80,17 +86,19 @@ async fn is_removed(cluster: &Cluster) -> bool {
 }
 
 impl Cluster {
-    /// Takes back the promise to elect nobody else for a while, if no link from the leader is left:
-    /// its port refuses, so the process that led by `vote` is gone. If it restarts, it needs another
-    /// vote.
+    /// Expires openraft's leader lease, during which it rejects votes for other candidates.
+    ///
+    /// The caller has found that the leader's port refuses connections. If no link from the leader
+    /// is open either, the process that was elected by `vote` is gone. After a restart it must win
+    /// a new election.
     async fn give_up(&self, vote: Vote) {
         let leader = vote.leader_id.node_id;
         if self.reachability.is_linked(leader) {
             return;
         }
         self.elections.give_up(vote.leader_id.term);
-        // openraft only knows leaders that hand over, which ends the promise at once. No other
-        // member is told so.
+        // openraft ends the leader lease early only for a leadership transfer, so simulate one. The
+        // request stays local.
         let request = TransferLeaderRequest::new(vote, leader, None);
         self.raft.handle_transfer_leader(request).await.ok();
     }
@@ -107,7 +115,8 @@ enum ContactError {
 }
 
 impl ContactError {
-    /// True if the kernel at the other end says that the process is gone.
+    /// True if the peer's kernel closed or refused the connection, which indicates that the process
+    /// is gone.
     fn is_end_of_process(&self) -> bool {
         self.is_refusal() || matches!(self, Self::Link(LinkError::Closed))
     }
@@ -117,8 +126,8 @@ impl ContactError {
     }
 }
 
-/// Pings one leader until the link ends. A ping does not wait for the answer to the last one, so
-/// that a leader far away hears this member as often.
+/// Pings one leader until the link fails. Pings are pipelined, so that their rate does not depend
+/// on the round-trip time.
 async fn ping_leader(
     cluster: &Cluster,
     (leader, address): (u64, &str),
@@ -154,16 +163,16 @@ async fn ping_leader(
     }
 }
 
-/// What is remembered from one ping to the next.
+/// The state that is kept between pings.
 #[derive(Default)]
 struct Pinging {
-    /// The last entry applied at the last ping.
+    /// The applied index at the last ping.
     applied: u64,
     /// The tick of the last ping that declined the lease.
     declined_at: u64,
     /// The last ping declined the lease.
     is_declining: bool,
-    /// The leader's last answer said that this member is being removed.
+    /// The last pong said that this member is being removed.
     is_leaving: bool,
 }
 
@@ -173,7 +182,7 @@ impl Pinging {
         self.applied = cluster.replica.applied_index();
         let incarnation = cluster.incarnation.signature().incarnation;
         let is_overfull = cluster.replica.memory().is_overfull();
-        // Commands would wait for room in the log, while other members can serve the clients.
+        // With a full disk, commands would block here, while other members could serve the clients.
         let declines_lease = *cluster.disk_health.lock() == DiskHealth::Full;
         let sent = cluster.lease.tick();
         if declines_lease {
@@ -191,7 +200,7 @@ impl Pinging {
         writer.feed(kind::PING, 0, &messages::bytes(&ping));
     }
 
-    /// Does what the leader's answer says. Returns true when this member has begun to be removed.
+    /// Handles a pong. Returns true if it is the first to announce this member's removal.
     fn pong(&mut self, cluster: &Cluster, pong: &Pong) -> bool {
         cluster.replica.memory().set_pressed(pong.leads && pong.slows);
         if pong.leads {
@@ -207,14 +216,14 @@ impl Pinging {
                  directory, report this, and replace the member",
             );
         }
-        // A removal that came to nothing may be asked for again.
+        // A removal can fail and be requested again, so the flag must be able to reset.
         let was_leaving = std::mem::replace(&mut self.is_leaving, pong.removed);
         pong.removed && !was_leaving
     }
 }
 
-/// Closes the clients of this member, which is being removed, and tells the leader, which waits for
-/// that. [`notice_removal`] ends the process.
+/// Closes the client connections of this member, which is being removed, and confirms that to the
+/// waiting leader. [`notice_removal`] makes the process exit later.
 async fn leave(
     cluster: &Cluster,
     reader: &mut LinkReader,
@@ -226,7 +235,7 @@ async fn leave(
     tokio::task::yield_now().await;
     writer.feed(kind::GOODBYE, 0, &[]);
     writer.flush().await?;
-    // The answers to earlier pings come first.
+    // Skip the responses to earlier pings.
     let limit = cluster.timing.silence_max();
     while reader.next_within(limit).await?.ok_or(LinkError::Closed)?.kind != kind::GOODBYE {}
     Ok(())

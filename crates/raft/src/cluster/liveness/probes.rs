@@ -1,9 +1,9 @@
-//! Keeps every pair of members ready for a failover.
+//! Keeps every pair of members connected, ready for a failover.
 //!
-//! Raft connects followers to the leader only, so they would first dial each other when it has
-//! failed. Instead each member probes all others. That keeps the links for votes open and the
-//! addresses cached, and reports a broken name, firewall or certificate while there is a leader.
-//! Probes also carry the evidence for [`rollbacks`].
+//! In Raft, followers talk only to the leader, so they would first connect to each other when it
+//! has failed. Instead, each member probes all others. That keeps the links for votes open and the
+//! addresses cached, and reveals a DNS, firewall or certificate problem while there is still a
+//! leader. Probes also carry the evidence for [`rollbacks`].
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -26,10 +26,11 @@ use beanpole_system::task;
 /// The time between two probes of a member.
 const INTERVAL: Duration = Duration::from_millis(500);
 
-/// After this many probes a new link is opened as a test: an established one hides most faults.
+/// After this many probes, a new link is opened as a test, because an established link survives
+/// most of these problems.
 const PROBES_PER_NEW_LINK: u32 = 20;
 
-/// Probes all other members, for as long as it is polled.
+/// Keeps one probing task for each other member as the membership changes. Runs until cancelled.
 pub(in crate::cluster) async fn run(cluster: Arc<Cluster>) {
     let mut metrics = cluster.raft.server_metrics();
     let mut tasks = JoinSet::new();
@@ -61,10 +62,11 @@ async fn keep_probing(cluster: Arc<Cluster>, (member, address): (u64, String)) {
     }
 }
 
-/// Ends the process once this member is found rolled back. Never completes.
+/// Makes the process exit once this member is found to be rolled back. Never completes.
 pub(in crate::cluster) async fn exit_after_rollback(cluster: Arc<Cluster>) {
     cluster.rolled_back.notified().await;
-    // The others forget at their next restart, and a supervisor may start this process again.
+    // Persist the finding: the other members forget it when they restart, and a supervisor may
+    // restart this process.
     let store = Arc::clone(&cluster.store);
     if let Ok(Err(error)) = task::blocking(move || store.mark_rolled_back()).await {
         tracing::error!("cannot mark the data directory as rolled back: {}", Chain(&error));
@@ -78,7 +80,8 @@ pub(in crate::cluster) async fn exit_after_rollback(cluster: Arc<Cluster>) {
 }
 
 impl Cluster {
-    /// Records how far the log reaches at the start, and honours the mark of an earlier process.
+    /// Records the last log index at startup, and withdraws if an earlier process marked the data
+    /// directory as rolled back.
     pub(in crate::cluster) fn check_own_directory(&self) {
         self.own_highest_index();
         if self.store.is_rolled_back() {
@@ -86,7 +89,7 @@ impl Cluster {
         }
     }
 
-    /// Stops voting at once, because this member was rolled back, and has the process exit.
+    /// Stops voting immediately and makes the process exit, because this member was rolled back.
     pub(in crate::cluster) fn withdraw(&self) {
         self.rollbacks.set(self.member(), true);
         self.rolled_back.notify_one();
@@ -96,8 +99,10 @@ impl Cluster {
         self.rollbacks.contains(self.member())
     }
 
-    /// True if `candidate` must wait for a vote: this process is new, and the candidate may know that it
-    /// was rolled back. Bounded, because an older release sends no probes and may be unreachable.
+    /// True if a vote request from `candidate` must be refused until a probe has been exchanged
+    /// with it. This process has just started, and the candidate may have evidence that it was
+    /// rolled back. The wait is bounded, because an older release sends no probes and may be
+    /// unreachable.
     pub(in crate::cluster) fn awaits_probe_of(&self, candidate: u64) -> bool {
         self.rollbacks.highest(candidate).is_none()
             && self.lease.tick() < ticks(self.timing.dial_limit())
@@ -145,14 +150,15 @@ impl Cluster {
         self.rollbacks.set(member, probe.is_rolled_back);
     }
 
-    /// The highest index that this process has had. Its log may be shorter while it installs a snapshot.
+    /// The highest log index that this process has ever had. Its log can be shorter while it
+    /// installs a snapshot.
     fn own_highest_index(&self) -> u64 {
         let index = self.log.last_index().max(self.replica.applied_index());
         self.rollbacks.reached(self.member(), index)
     }
 
-    /// Learns where the sender reaches the others, because two members that start during a DNS outage cannot tell
-    /// each other.
+    /// Learns the addresses at which the sender reaches the other members. Two members that both
+    /// start during a DNS outage could not find each other otherwise.
     fn learn_peers(&self, probe: &Probe) {
         for (member, address) in self.others() {
             if let Some((_, socket)) = probe.peers.iter().find(|(peer, _)| *peer == member) {
@@ -161,8 +167,8 @@ impl Cluster {
         }
     }
 
-    /// Learns where `peer` listens. So a member that starts during a DNS outage finds the others, and
-    /// one that has moved is found before DNS caches expire.
+    /// Learns the address at which `peer` listens. This lets a member that starts during a DNS
+    /// outage find the others, and finds a member that has moved before DNS caches expire.
     fn learn_address(&self, peer: Peer, probe: &Probe) {
         let is_registered = self.address_of(peer.member).is_some_and(|it| it == probe.address);
         let Some(bound) = probe.bound.filter(|_| is_registered) else { return };

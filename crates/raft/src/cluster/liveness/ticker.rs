@@ -1,6 +1,8 @@
-//! What a member does at every tick: it judges its disk and its lease. The leader also sends
-//! heartbeats and has the log record which members are alive; a follower asks for an election when
-//! the leader is silent.
+//! The periodic work of a member.
+//!
+//! At every tick, it updates its disk health and its lease. The leader also sends heartbeats and
+//! proposes changes in the members' liveness. A follower starts an election if the leader is
+//! unresponsive.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,11 +20,10 @@ use beanpole_planted::{self as planted, Bug};
 use beanpole_queue::{Incarnation, MemberId, Part};
 use beanpole_system::task;
 
-/// The least time between two attempts to hand over the lead because of the disk.
+/// The minimum interval between leadership transfers that a slow disk triggers.
 const HAND_OVER_PAUSE: Duration = Duration::from_millis(300);
 
-/// Time between two comparisons of digests, and between two looks for unfinished changes of
-/// members, ticks.
+/// The interval, in ticks, for comparing digests and resuming interrupted membership changes.
 const CHECK_TICKS: u64 = 50;
 
 pub(in crate::cluster) async fn run(cluster: Arc<Cluster>) {
@@ -42,8 +43,8 @@ pub(in crate::cluster) async fn run(cluster: Arc<Cluster>) {
     }
 }
 
-/// Applies all that is committed when the lease is suspect, and then ends the suspicion. Runs for
-/// as long as it is polled.
+/// Revalidates a suspect lease: waits until everything committed is applied, and then releases the
+/// held replies. Runs until cancelled.
 pub(in crate::cluster) async fn catch_up(cluster: Arc<Cluster>) {
     let read_index = cluster.read_index();
     loop {
@@ -60,7 +61,7 @@ struct Ticker {
     cluster: Arc<Cluster>,
     was_leader: bool,
     disk: DiskWatch,
-    /// The tick at which the lead was last handed over because of the disk.
+    /// The tick of the last leadership transfer that a slow disk triggered.
     handed_over_at: u64,
     has_logged_difference: bool,
 }
@@ -74,7 +75,8 @@ impl Ticker {
         let health = self.disk.tick(synced, last, cluster.log.waits_for_room());
         *cluster.disk_health.lock() = health;
         cluster.lease.set_disk_hung(health >= DiskHealth::Hung);
-        // Verifying and loading a snapshot is one long request.
+        // Verifying and loading a snapshot is one long request, during which no chunk reports
+        // progress.
         if cluster.receiver.try_lock().is_err() {
             cluster.lease.note_snapshot();
         }
@@ -104,7 +106,8 @@ impl Ticker {
             // An error means that openraft has ended, which `Node::failed` notices.
             cluster.raft.trigger().heartbeat().await.ok();
         }
-        // Logical time stands still until this member has taken over, and while it has no majority.
+        // Logical time does not advance before this leader has taken over, or while it has no
+        // quorum.
         if !cluster.leads_a_majority() || !cluster.inbox.is_open() {
             return;
         }
@@ -145,10 +148,12 @@ impl Ticker {
             let votes = metrics.membership_config.voter_ids().any(|id| id == cluster.member());
             (metrics.current_term, metrics.current_leader, votes)
         });
-        // An election of its own would abort the one in which this member is just voting.
+        // Campaigning while a vote is being persisted would disrupt the election that the vote is
+        // for.
         let may_ask = votes && cluster.voting.try_write().is_ok() && !planted::is(Bug::NoElections);
         if may_ask && cluster.elections.is_due(tick, term, leader) {
-            // openraft waits until the others may vote; the links to them are opened meanwhile.
+            // openraft delays the campaign until the others may vote. Use that time to connect to
+            // them.
             for (member, address) in cluster.others() {
                 cluster.links.open(member, &address, Purpose::Heartbeat);
             }
@@ -156,8 +161,9 @@ impl Ticker {
         }
     }
 
-    /// Compares this member's digest with the others'. Another member that differs is told so when
-    /// it pings; if this one differs from a majority that agrees, it ends.
+    /// Compares this leader's digest with those of the other members, and exits if a majority
+    /// agrees on a different one. A follower that has diverged is told in the response to its next
+    /// ping.
     fn compare_digests(&mut self) {
         let cluster = &self.cluster;
         let own = |index| cluster.replica.digest_at(index);
@@ -181,7 +187,8 @@ impl Ticker {
 }
 
 impl Cluster {
-    /// The leader that is alive at `tick`: this member while it has a majority, or another.
+    /// The leader that is known to be alive at `tick`: this member if it has a quorum, or another
+    /// that has responded recently.
     fn heard_leader(&self, tick: u64) -> Option<Leader> {
         let (leader, term) =
             self.with_metrics(|metrics| (metrics.current_leader, metrics.current_term));
@@ -193,8 +200,9 @@ impl Cluster {
         is_heard.then_some(Leader { member, term })
     }
 
-    /// Hands over the lead because this member's disk hangs: the others can commit without it, but
-    /// ops of its own clients wait. Returns false if no follower has synced more.
+    /// Transfers leadership because this member's disk is stalled. The others can commit without
+    /// it, but its own clients' ops would wait. Returns false if no follower has synced more of the
+    /// log.
     async fn hand_over_for_disk(&self) -> bool {
         let furthest = self.furthest_follower();
         let Some((to, _)) = furthest.filter(|(_, at)| *at > self.log.synced_index()) else {
@@ -205,14 +213,16 @@ impl Cluster {
         true
     }
 
-    /// The records on members that are missing in the log.
+    /// The records to propose so that the log reflects the current liveness and membership of each
+    /// member.
     fn missing_records(&self, tick: u64) -> Vec<Part> {
         let members_now: Vec<u64> = self.with_metrics(|metrics| {
             let committed = metrics.committed_membership_config.nodes();
             let effective = metrics.membership_config.nodes();
             committed.chain(effective).map(|(id, _)| *id).collect()
         });
-        // The first entry of a leader opens its own incarnation: nothing else need be said of it.
+        // A leader's first entry opens its own incarnation, so no further record about it is
+        // needed.
         self.failure_detector.heard(self.member(), Incarnation::default(), tick);
         self.replica.with_state(|state| {
             let record = |member: MemberId| {
@@ -232,7 +242,7 @@ impl Cluster {
         })
     }
 
-    /// The live follower with a vote that has most of the log, and its last entry.
+    /// The live voter with the highest match index, other than this member, and that index.
     pub(in crate::cluster) fn furthest_follower(&self) -> Option<(u64, u64)> {
         let tick = self.lease.tick();
         let is_heard = |member: u64| {
@@ -250,7 +260,8 @@ impl Cluster {
         })
     }
 
-    /// Has the certificate validated for the address that other members really dial.
+    /// Has this member's certificate validated against its address in the membership, which is the
+    /// one that peers connect to.
     fn update_certificate_host(&self) {
         let Some(tls) = self.identity.encryption.offered() else { return };
         let node = self.with_metrics(|it| it.membership_config.get_node(&self.member()).cloned());
@@ -259,8 +270,8 @@ impl Cluster {
         }
     }
 
-    /// Has the membership name this member's address, if it was the only member so far and has got
-    /// one, or another one: others will dial it.
+    /// Writes this member's configured address to the membership, where peers will look it up. Does
+    /// so only if none is recorded yet, or if it has changed and this is the only member.
     pub(in crate::cluster) async fn correct_address(&self) {
         let Some(address) = &self.address else { return };
         let is_wrong = self.with_metrics(|metrics| {
@@ -279,15 +290,16 @@ impl Cluster {
         }
     }
 
-    /// How many members must agree before one that differs from them is wrong: a majority, and at
-    /// least two.
+    /// How many members must agree on a digest before one that differs counts as diverged: a
+    /// majority, and at least two.
     fn agreement_needed(&self) -> usize {
         let voters = self.with_metrics(|metrics| metrics.membership_config.voter_ids().count());
         (voters / 2 + 1).max(2)
     }
 
-    /// True if the state of `member` differs from this leader's, and enough others agree with the
-    /// leader. They must have applied as much as `member`: before that entry, all may have agreed.
+    /// True if the digest of `member` differs from this leader's, and enough others agree with the
+    /// leader. They must have applied at least as much as `member`, because the divergence may
+    /// begin only at that entry.
     pub(in crate::cluster) fn has_wrong_state(&self, member: u64) -> bool {
         let own = |index| self.replica.digest_at(index);
         let Some(odd) = self.failure_detector.verdict(member, own).filter(|it| !it.agrees) else {

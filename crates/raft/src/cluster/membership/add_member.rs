@@ -1,5 +1,5 @@
-//! How the leader makes a waiting process a member and waits until it has caught up. The other side
-//! is `join`.
+//! The leader's side of a join: adds a waiting node as a learner, and waits until it has caught up.
+//! The node's side is `join`.
 
 use std::time::Duration;
 
@@ -13,15 +13,15 @@ use beanpole_member::failure_detector::Liveness;
 use beanpole_member::roster::Members;
 use beanpole_queue::{MemberId, Part};
 
-/// How long a newcomer may take for each answer.
+/// The timeout for each response from the joining node.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How long the operator waits for a newcomer to catch up. After that it continues by itself.
+/// How long the operator's request waits for a learner to catch up. After that, the learner keeps
+/// replicating, and is promoted in the background.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(45);
 
 impl Cluster {
-    /// Makes the process at `address` a member without a vote, unless it is a member already.
-    /// Returns its number.
+    /// Adds the node at `address` as a learner, unless it is already a member. Returns its id.
     pub(super) async fn admit(&self, address: &str) -> Result<u64, Refusal> {
         let port = address.rsplit_once(':').and_then(|(_, port)| port.parse::<u16>().ok());
         if port.is_none_or(|port| port == 0) {
@@ -52,7 +52,7 @@ impl Cluster {
         Ok(member)
     }
 
-    /// Gives a waiting process a number.
+    /// Allocates a member id in the log, and sends it to the waiting node.
     async fn welcome(&self, link: Link, address: &str) -> Result<u64, Refusal> {
         let mut caller = Caller::new(link);
         self.check_newcomer(&mut caller, address).await?;
@@ -70,7 +70,8 @@ impl Cluster {
         Ok(member.0)
     }
 
-    /// Waits until a member is in step, or cannot be any more.
+    /// Waits until `member` has caught up. Gives up early if it dies or is removed, or if this
+    /// member loses leadership.
     pub(super) async fn catch_up(&self, member: u64, address: &str) -> Result<(), Refusal> {
         let is_hopeless = || {
             let liveness =
@@ -83,7 +84,7 @@ impl Cluster {
         }
     }
 
-    /// The reason why a member is not in step.
+    /// Explains why `member` has not caught up.
     pub(super) fn lag_of(&self, member: u64, address: &str) -> Refusal {
         let address = address.to_owned();
         match self.matched(member) {
@@ -104,8 +105,8 @@ impl Cluster {
         }
     }
 
-    /// The members with this `address`. There are several if a process there lost its data
-    /// directory and joined again: the last one is the newest.
+    /// The members registered at `address`. There are several if a node there lost its data
+    /// directory and joined again; the highest id is the newest.
     pub(super) fn members_at(&self, address: &str) -> Members {
         self.with_metrics(|metrics| {
             let nodes = metrics.membership_config.nodes();
@@ -113,8 +114,8 @@ impl Cluster {
         })
     }
 
-    /// A number that no member has had, by the applied state and by the membership, which may be
-    /// newer.
+    /// An id that no member has ever had. Checks both the applied state and the membership, which
+    /// may be newer.
     fn next_member(&self) -> MemberId {
         let unused = self.replica.with_state(|state| state.queue.next_member());
         let greatest = self.roster().members.last().copied();

@@ -1,7 +1,7 @@
-//! Which members are in step, as the leader sees it.
+//! Decides, on the leader, which members have caught up.
 //!
-//! A member is in step if it lacks only what was applied within the last second, and is alive. The
-//! lag is measured in time because a number of entries means little: an entry can be of any size.
+//! A member is caught up ("in step") if it is alive and its replication lag is at most one second.
+//! Lag is measured in time because entries vary too much in size for their number to mean much.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -12,12 +12,15 @@ use crate::replica::DIGEST_TOLD_EVERY;
 use beanpole_member::lease::ticks;
 
 impl Cluster {
+    /// True if `member` is reachable, and has stored and applied what this leader had applied a
+    /// second ago.
     pub(in crate::cluster) fn is_in_step(&self, member: u64) -> bool {
         if member == self.member() {
             return true;
         }
         let needed = self.applied_indexes.a_second_ago().unwrap_or_else(|| self.log.last_index());
-        // Under load a member reports only every entry at a multiple of this.
+        // Under load, a member reports its applied index rounded down to a multiple of this
+        // interval.
         let is_applied = |applied| applied + DIGEST_TOLD_EVERY > needed;
         self.matched(member).is_some_and(|matched| matched >= needed)
             && self.failure_detector.applied(member).is_some_and(is_applied)
@@ -26,8 +29,8 @@ impl Cluster {
             && self.was_heard_within(member, self.timing.silent_after)
     }
 
-    /// Waits until a member is in step, or `is_over`, for at most `limit`. Returns whether it was in step: a
-    /// moment later it may lack an entry again.
+    /// Waits up to `limit` until `member` has caught up or `is_over` returns true. Returns whether
+    /// it had caught up, because a second check by the caller could find it lagging again.
     pub(super) async fn comes_in_step(
         &self,
         member: u64,
@@ -49,7 +52,7 @@ impl Cluster {
         self.failure_detector.was_heard_since(member, since)
     }
 
-    /// The last entry up to which a member's log is known to equal the leader's.
+    /// The match index of `member`: the last index at which its log is known to equal the leader's.
     pub(in crate::cluster) fn matched(&self, member: u64) -> Option<u64> {
         self.with_metrics(|metrics| match member == metrics.id {
             true => metrics.last_log_index.filter(|_| metrics.current_leader == Some(member)),

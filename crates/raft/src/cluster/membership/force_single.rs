@@ -1,16 +1,17 @@
-//! How one of two voters continues when the other is lost for good.
+//! Forces a single-voter configuration when one of two voters is permanently lost.
 //!
-//! With two voters, nothing is acknowledged before both have it. So the survivor has everything,
-//! and no other member can commit anything without it. The danger is that both continue alone while
-//! they cannot reach each other. Therefore only the first of the two may do so, or one that finds
-//! an empty process at the other's address.
+//! With two voters, nothing is acknowledged until both have it. The survivor therefore has every
+//! committed entry, and the other cannot commit without it. The danger is split brain, if both
+//! force a configuration during a partition. So only the voter with the lower id may do it, or one
+//! that finds a node without data at the other's address.
 //!
-//! The same holds while two voters become three, as long as the third has only the joint
-//! configuration. With the final one it may have committed entries with the lost member, but then
-//! it can be elected, and nobody has to continue alone.
+//! The same holds during a change from two voters to three, as long as the third has only the joint
+//! configuration. Once it has the final one, it may have committed entries together with the lost
+//! member. But then it can be elected, and nothing needs to be forced.
 //!
-//! Raft has no such step. To openraft it looks like an entry from a leader that does not exist, in
-//! a term in which no member can have been elected: that would have needed this member's vote.
+//! Raft has no such operation. openraft is given an AppendEntries request from a leader that does
+//! not exist, in a new term. No real member can have won that term, which would have required this
+//! member's vote.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -34,15 +35,15 @@ use beanpole_protocol::admin::{Reply, Request};
 use beanpole_storage::wal::EntryId;
 use beanpole_system::simulated::reached;
 
-/// No member has this number.
+/// An id that no member has.
 const NOBODY: u64 = 0;
 
-/// How long an empty process at the other's address may take to answer.
+/// The timeout for checking the node at the lost member's address, or a third voter.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Cluster {
-    /// Carries out a request that was refused for want of a majority, if this member may continue
-    /// alone.
+    /// Handles a request that failed for lack of a quorum: forces a single-voter configuration if
+    /// that is safe, and then completes the request.
     pub(in crate::cluster) async fn execute_alone(
         self: &Arc<Self>,
         request: &Request,
@@ -66,13 +67,15 @@ impl Cluster {
         let Some((lost, address)) = others.iter().filter(may_be_lost).find(is_lost) else {
             return Err(self.other_missing(other));
         };
-        // `add` does not say that the other member is lost.
+        // Unlike `remove` and `replace`, `add` is not the operator's statement that the other
+        // member is lost.
         let is_said_lost = !matches!(request, Request::Add { .. });
         let is_first = is_indispensable && roster.is_first(self.member());
         if !(is_said_lost && is_first || self.is_empty_at(address).await) {
             return Err(self.other_missing(&(*lost, address.clone())));
         }
-        // Only now that the lost member is known to be empty can the others get no more entries.
+        // This check must come second. Only once the lost member is known to have no data is it
+        // certain that the third can receive no more entries.
         for third in others.iter().filter(|(member, _)| !is_indispensable && member != lost) {
             if !self.is_needed_by(third).await {
                 return Err(refusal);
@@ -104,13 +107,13 @@ impl Cluster {
         Refusal::OtherMissing { other: *other, way_on }
     }
 
-    /// True if a process without data waits at `address`: the member that was there has lost its
-    /// data.
+    /// True if a node without data is waiting to join at `address`, which proves that the member
+    /// there has lost its data.
     async fn is_empty_at(&self, address: &str) -> bool {
         link::dial(&self.identity, NOBODY, address, Purpose::Join, DIAL_TIMEOUT).await.is_ok()
     }
 
-    /// True if `third` answers, and its newest configuration has no majority without this member.
+    /// True if `third` responds, and its newest configuration has no quorum without this member.
     async fn is_needed_by(&self, (third, address): &(u64, String)) -> bool {
         let body = beanpole_json::encode_request(&Request::Status).unwrap_or_default();
         let answer = ask_frame(self, (*third, address), kind::ADMIN, &body, DIAL_TIMEOUT).await;
@@ -120,17 +123,18 @@ impl Cluster {
             return false;
         };
         let is_pair = |set: &Members| set.len() <= 2 && set.contains(&self.member());
-        // After the final entry, the status still lists the old set until it learns of the commit.
+        // After the final configuration is appended, the status lists the old voters too until it
+        // is known to be committed.
         match status.is_joint {
             true => status.voters.iter().any(is_pair),
             false => status.voters.last().is_some_and(is_pair),
         }
     }
 
-    /// Makes this member the only voter and removes `lost`. Only allowed if every majority needs
+    /// Makes this member the only voter, and removes `lost`. Safe only if every quorum includes
     /// this member.
     async fn go_on_without(&self, lost: u64) -> Result<(), Refusal> {
-        // The other may serve clients until its lease has expired.
+        // The other member may still serve clients until its lease expires.
         let lease = self.timing.election_max + self.timing.lease_seen_from_outside();
         let deadline = self.lease.tick() + 2 * ticks(lease);
         while self.silence().await.is_some_and(|silence| silence < lease) {
@@ -149,15 +153,15 @@ impl Cluster {
         }
     }
 
-    /// How long ago this member last accepted a vote or entries of another, or a majority last
-    /// answered it as the leader; `None` if neither has happened.
+    /// The time since this member last granted a vote or accepted entries, or, as the leader, was
+    /// last acknowledged by a quorum. `None` if neither has happened.
     async fn silence(&self) -> Option<Duration> {
         let consented = self.raft.with_raft_state(|state| state.vote_last_modified()).await;
         let acked = self.raft.as_leader().ok().and_then(|leader| leader.last_quorum_acked());
         consented.ok().flatten().into_iter().chain(acked).map(|at| at.elapsed()).min()
     }
 
-    /// The entry that makes this member the only voter.
+    /// The synthetic AppendEntries request whose entry makes this member the only voter.
     async fn sole_voter_entry(
         &self,
         lost: u64,

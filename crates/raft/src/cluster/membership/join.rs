@@ -1,4 +1,4 @@
-//! How a process that belongs to no cluster yet becomes a member. The leader's side is `newcomer`.
+//! The joining node's side of a join. The leader's side is `add_member`.
 
 use std::time::Duration;
 
@@ -7,11 +7,11 @@ use beanpole_link::{Link, LinkError, MemberPort, Secret};
 use beanpole_member::versions::{MemberInfo, VERSION};
 use beanpole_storage::Owner;
 
-/// How long the member that has dialled may take to send each message.
+/// The timeout for each message from the leader.
 const WELCOME_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Waits until the leader of a cluster makes this process a member. Returns the cluster and the
-/// member's number; nothing is on disk yet.
+/// Waits until the leader of a cluster adds this node. Returns the cluster's id and the new member
+/// id, which the caller must still persist.
 pub async fn invited(port: &MemberPort, secret: &Secret) -> Owner {
     loop {
         let (link, cluster) = port.next_join(secret).await;

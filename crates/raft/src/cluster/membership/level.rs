@@ -1,14 +1,16 @@
-//! The level: the newest log records and rules that all members know, so that releases can be
-//! mixed.
+//! Raises the cluster's level: the newest set of log records and rules that all members support.
+//! Levels let releases be mixed during a rolling upgrade.
 //!
-//! The leader raises the level when the versions of all other members know the next one. First each
-//! member marks its data directory, so that no older version can start there. Then a log entry puts
-//! the level in force. A member that was downgraded meanwhile refuses to mark its directory and so
-//! holds the level back. A crash in between leaves directories that are marked for a level not in
-//! force yet: they work, and the next attempt continues from there.
+//! The leader raises the level once every other member runs a version that supports the next one.
+//! There are two phases. First, each member marks its data directory, so that no older version can
+//! start in it. Then a log entry activates the level. A member that was downgraded in the meantime
+//! refuses to mark its directory, which blocks the change. A crash between the phases leaves
+//! directories marked for a level that is not active yet. They remain usable, and the next attempt
+//! continues from there.
 //!
-//! A member that joins later marks its directory before it applies that entry or snapshot. A
-//! process that does not know the level can neither join nor serve clients.
+//! A member that joins later marks its directory before it applies that entry, or a snapshot that
+//! includes it. A process that does not support the active level can neither join nor serve
+//! clients.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,7 +32,7 @@ use beanpole_system::task;
 
 const _: () = assert!(identity::FORMAT_NEWEST == Level::NEWEST.0, "a format for each level");
 
-/// Time between two checks whether the level can rise.
+/// How often to check whether the level can be raised.
 const INTERVAL: Duration = Duration::from_millis(100);
 
 /// How long to wait after a failed attempt.
@@ -39,11 +41,11 @@ const RETRY: Duration = Duration::from_secs(1);
 /// How long a member may take to mark its directory.
 const MARK_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How long a newcomer may take to tell its version.
+/// How long a joining node may take to report its version.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How long a single server can be downgraded after an upgrade. A cluster needs no such time: one
-/// member that stays at the older version holds the level back.
+/// How long a single server keeps the old level after an upgrade, so that it can be downgraded. A
+/// cluster needs no such window: leaving one member on the old version holds the level back.
 const TRIAL: Duration = Duration::from_secs(60 * 60);
 
 #[derive(Debug, thiserror::Error)]
@@ -58,23 +60,23 @@ pub(in crate::cluster) enum MarkError {
     Directory(#[from] StorageError),
 }
 
-/// What decides whether the level can rise.
+/// The inputs to the decision whether to raise the level.
 struct Facts {
     next: Level,
     /// The level for which this member's directory is marked.
     marked: Level,
-    /// How long this process has run.
+    /// The uptime of this process.
     age: Duration,
-    /// The version of each other member; `None` if it is not heard.
+    /// The version of each other member; `None` if it is unreachable.
     others: BTreeMap<u64, Option<String>>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
 enum Decision {
     Raise,
-    /// It can rise after this time.
+    /// The level can be raised after this long.
     Wait(Duration),
-    /// These members do not know the next level, or are not heard.
+    /// These members do not support the next level, or are unreachable.
     HeldBack(Vec<HoldsBack>),
 }
 
@@ -99,14 +101,14 @@ impl Facts {
     }
 }
 
-/// Raises the level when this member leads and no member holds it back. Runs for as long as it is
-/// polled.
+/// Raises the level whenever this member leads and no member holds it back. Runs until cancelled.
 pub(in crate::cluster) async fn run(cluster: Arc<Cluster>) {
     cluster.replica.opened().await;
     let mut logged = String::new();
     while let Some(next) = cluster.level().next() {
         if cluster.leads_a_majority() && cluster.decide_on_level() == Some(Decision::Raise) {
-            // Another change, or a new leader, delays it only for a moment.
+            // A concurrent membership change or a leader change is transient, and not worth a
+            // warning.
             if let Err(error) = cluster.raise_level(next).await
                 && !matches!(error, Refusal::Busy | Refusal::Moved)
             {
@@ -127,12 +129,12 @@ pub(in crate::cluster) async fn run(cluster: Arc<Cluster>) {
 }
 
 impl Cluster {
-    /// The level in force in the applied state.
+    /// The active level, according to the applied state.
     pub(in crate::cluster) fn level(&self) -> Level {
         self.replica.with_state(|state| state.queue.level())
     }
 
-    /// Completes when `level` is in force in the applied state.
+    /// Waits until `level` is active in the applied state.
     async fn level_is(&self, level: Level) {
         loop {
             // Read the index first, so that an entry applied in between is not missed.
@@ -144,15 +146,16 @@ impl Cluster {
         }
     }
 
-    /// Completes when a single server has reached the level for which its directory is marked, so
-    /// that no rule changes after its first clients have connected.
+    /// On a single server, waits until the level for which its directory is marked is active, so
+    /// that behavior does not change after the first clients have connected.
     pub(crate) async fn level_is_settled(&self) {
         if self.all_others().is_empty() {
             self.level_is(self.store.level()).await;
         }
     }
 
-    /// Whether the level can rise; `None` if it is the newest, or this member does not lead.
+    /// Decides whether to raise the level. `None` if it is already the newest, or this member does
+    /// not lead.
     fn decide_on_level(&self) -> Option<Decision> {
         let next = self.level().next().filter(|_| self.leads())?;
         let version = |member: u64| {
@@ -167,7 +170,7 @@ impl Cluster {
         Some(facts.decide())
     }
 
-    /// The members that hold the level back, and else the seconds until it rises.
+    /// The members that hold the level back or, if there are none, the seconds until it is raised.
     pub(in crate::cluster) fn level_outlook(&self) -> (Vec<HoldsBack>, Option<u64>) {
         match self.decide_on_level() {
             Some(Decision::HeldBack(members)) => (members, None),
@@ -176,7 +179,8 @@ impl Cluster {
         }
     }
 
-    /// Refuses a part that not all members can read, for the leader.
+    /// On the leader, refuses a part that needs a higher level than the active one, because not all
+    /// members could decode it.
     ///
     /// # Errors
     ///
@@ -196,12 +200,13 @@ impl Cluster {
         Err(Refusal::LevelTooLow { needed: needed.0, way_on })
     }
 
-    /// Refuses a request of this level while the leader or another member runs an older version, because such a
-    /// leader would not understand it. For members that do not lead.
+    /// On a follower, refuses a request that needs level `needed` while any member runs an older
+    /// version. That member may be or become the leader, and would not understand the forwarded
+    /// request.
     ///
     /// # Errors
     ///
-    /// [`Refusal::LevelTooLow`], which names these members.
+    /// [`Refusal::LevelTooLow`], which names those members.
     pub(in crate::cluster) async fn require_members(&self, needed: Level) -> Result<(), Refusal> {
         if self.leads() || self.level() >= needed {
             return Ok(());
@@ -218,7 +223,7 @@ impl Cluster {
         }
     }
 
-    /// The other members by the committed and by the newest membership, and their addresses.
+    /// The other members and their addresses, from both the committed and the effective membership.
     fn all_others(&self) -> BTreeMap<u64, String> {
         self.with_metrics(|metrics| {
             let committed = metrics.committed_membership_config.nodes();
@@ -228,7 +233,7 @@ impl Cluster {
         })
     }
 
-    /// Has every member mark its directory, and then proposes the level.
+    /// Runs both phases: every member marks its directory, and then the level is proposed.
     async fn raise_level(&self, level: Level) -> Result<(), Refusal> {
         self.mark_directory(level).await.map_err(|error| Refusal::Log(error.to_string()))?;
         let others = self.all_others();
@@ -244,8 +249,8 @@ impl Cluster {
         {
             return Err(Refusal::NotHeard(*member));
         }
-        // A member that is just joining was not asked. From here on, newcomers have to know the
-        // level.
+        // A member that joined meanwhile has not marked its directory, so the membership must be
+        // unchanged. Any node that joins after this point must support the level.
         let Ok(_no_change) = self.changing.try_lock() else { return Err(Refusal::Busy) };
         if self.all_others() != others || !self.inbox.push_own(Part::Level { level }) {
             return Err(Refusal::Moved);
@@ -254,8 +259,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Marks this member's directory, so that no version can start there that does not know
-    /// `level`.
+    /// Marks this member's data directory, so that only versions that support `level` can start in
+    /// it.
     pub(in crate::cluster) async fn mark_directory(&self, level: Level) -> Result<(), MarkError> {
         if level > Level::NEWEST {
             return Err(MarkError::Unknown { asked: level.0 });
@@ -273,8 +278,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Marks this member's directory if one of `entries` raises the level: a member that has joined
-    /// since was not asked to.
+    /// Marks this member's data directory if one of `entries` raises the level. A member that
+    /// joined later took no part in the first phase.
     pub(in crate::cluster) async fn mark_for(&self, entries: &[Entry]) -> Result<(), MarkError> {
         let parts = entries.iter().flat_map(|entry| match &entry.payload {
             Payload::Normal(command) => &command.batch().parts[..],
@@ -290,21 +295,22 @@ impl Cluster {
         }
     }
 
-    /// The error if a member is too old for the level in force, and could not read the log. `None`
-    /// too while its version is unknown.
+    /// Returns an error if `member` runs a version that is too old to read the log at the active
+    /// level. `None` if it is not, or if its version is still unknown.
     pub(in crate::cluster) fn too_old(&self, member: u64) -> Option<TooOld> {
         let version = self.failure_detector.version(member)?;
         TooOld::check(|| format!("member {member}"), &version, self.level()).err()
     }
 
-    /// Asks a waiting process for its version, before it gets its number. At the first level every
-    /// version may join, and the first version does not know the question.
+    /// Checks the version of a joining node before it is assigned an id. Skipped at the first
+    /// level, which every version supports, because the first version does not understand the
+    /// request.
     pub(super) async fn check_newcomer(
         &self,
         caller: &mut Caller,
         address: &str,
     ) -> Result<(), Refusal> {
-        // The level for which this directory is marked may come into force at any moment.
+        // The level for which this directory is marked may become active at any moment.
         let needed = self.level().max(self.store.level());
         if needed == Level::FIRST {
             return Ok(());
@@ -320,7 +326,7 @@ impl Cluster {
     }
 }
 
-/// Members that hold the level back, for people.
+/// Describes, for an operator, the members that hold the level back.
 fn named(members: &[HoldsBack]) -> String {
     let name = |it: &HoldsBack| match &it.version {
         Some(version) => format!("member {} runs beanpole {version}", it.member),

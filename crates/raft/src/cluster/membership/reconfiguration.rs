@@ -1,8 +1,8 @@
-//! How the leader adds, removes and replaces members.
+//! Membership changes on the leader: adds, removes and replaces members, and transfers leadership.
 //!
-//! [`Roster`] has the steps. No step does harm if the next one never comes: a new member gets its
-//! vote only when it is in step, and a member that is replaced keeps its vote until the new one has
-//! it. Any leader finishes a change that was interrupted.
+//! [`Roster`] computes the steps. A change can safely stop after any of them: a learner is promoted
+//! only once it has caught up, and a member that is being replaced stays a voter until its
+//! replacement is one. Any later leader completes an interrupted change.
 
 use std::time::Duration;
 
@@ -18,10 +18,10 @@ use beanpole_member::roster::{Change, Members, Roster, Step};
 use beanpole_queue::{MemberId, Part};
 use beanpole_system::simulated::reached;
 
-/// How long one entry, or a change of leader, may take.
+/// The timeout for committing one entry, or for a leadership transfer.
 pub(in crate::cluster) const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How long to wait for the effect of a proposed record before it is proposed again.
+/// How long to wait for a proposed record to be applied before proposing it again.
 pub(in crate::cluster) const PROPOSED_AGAIN_AFTER: Duration = Duration::from_secs(1);
 
 type WriteError = RaftError<TypeConfig, ClientWriteError<TypeConfig>>;
@@ -37,7 +37,7 @@ impl Cluster {
         let _lock = self.lock_changes().await?;
         match self.is_member(member) {
             true => self.carry_out(&Change { newcomer: None, gone: [member].into() }).await?,
-            // The operator may repeat a request that was carried out.
+            // Requests are idempotent: this one may have succeeded before.
             false if self.is_known(member) => self.wait_until_removed(&[member].into()).await?,
             false => return Err(Refusal::Unknown(member)),
         }
@@ -51,7 +51,7 @@ impl Cluster {
     ) -> Result<String, Refusal> {
         let done = |newcomer| format!("{address} is member {newcomer}, replacing member {member}");
         if !self.is_member(member) {
-            // The operator may repeat a request that was carried out.
+            // Requests are idempotent: this one may have succeeded before.
             let is_done = |newcomer: &u64| self.is_known(member) && self.votes(*newcomer);
             let newcomer = self.members_at(address).last().copied().filter(is_done);
             return newcomer.map(done).ok_or(Refusal::Unknown(member));
@@ -71,7 +71,7 @@ impl Cluster {
         Ok(done(newcomer))
     }
 
-    /// Gives `newcomer` its vote as soon as it is in step, and removes the members in `gone`.
+    /// Promotes `newcomer` to voter once it has caught up, and removes the members in `gone`.
     async fn give_vote(
         &self,
         address: &str,
@@ -87,12 +87,13 @@ impl Cluster {
         let _lock = self.lock_changes().await?;
         match self.is_in_step(newcomer) {
             true => self.carry_out(&change).await,
-            // It may have died while this change waited for another one.
+            // The learner may have died while this change waited for the lock.
             false => Err(self.lag_of(newcomer, address)),
         }
     }
 
-    /// Locks the membership for one change, of which each step takes seconds at most.
+    /// Takes the lock that serializes membership changes. The wait is short, because no step of a
+    /// change takes more than seconds.
     pub(super) async fn lock_changes(&self) -> Result<MutexGuard<'_, ()>, Refusal> {
         let locked = tokio::time::timeout(CHANGE_TIMEOUT, self.changing.lock()).await;
         locked.map_err(|_| Refusal::Busy)
@@ -105,7 +106,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Takes the next step of a change that was interrupted, if there is one.
+    /// Executes the next step of an interrupted change, if there is one.
     pub(in crate::cluster) async fn finish_left_over(&self) {
         let Ok(_lock) = self.changing.try_lock() else { return };
         let Some(step) = self.roster().left_over(|member| self.is_in_step(member)) else { return };
@@ -118,8 +119,9 @@ impl Cluster {
         }
     }
 
-    /// Carries out a step. Members that leave close their clients first, because the jobs that
-    /// these have reserved are released with the change. The ticker has the log record the removal.
+    /// Executes one step. Departing members first close their client connections, because the
+    /// change releases the jobs that those clients have reserved. The ticker proposes the record of
+    /// the removal.
     async fn take_step(&self, step: Step) -> Result<(), Refusal> {
         self.require_majority_after(&step).await?;
         let what = step.to_string();
@@ -133,7 +135,8 @@ impl Cluster {
             }
         };
         if gone.contains(&self.member()) {
-            // This leader is to leave: the next one continues.
+            // The leader itself is being removed: transfer leadership, and let the successor
+            // continue.
             until(LEADER_TIMEOUT, || self.furthest_follower().is_some()).await;
             self.hand_over(None).await?;
             return Err(Refusal::Moved);
@@ -149,8 +152,8 @@ impl Cluster {
         self.wait_until_removed(&gone).await
     }
 
-    /// Waits until the members in `gone` have closed their clients. Returns false if that takes too
-    /// long.
+    /// Waits until the members in `gone` have closed their client connections. Returns false on
+    /// timeout.
     async fn wait_until_idle(&self, gone: &Members) -> bool {
         let lease_ticks = ticks(self.timing.lease);
         let is_idle = |member: &u64| {
@@ -159,11 +162,12 @@ impl Cluster {
         until(self.timing.lease * 2, || gone.iter().all(is_idle)).await
     }
 
-    /// Writes a change of the membership when the last one is committed. A voter that is left out
-    /// leaves the cluster.
+    /// Proposes a membership change, once the previous one is committed. A voter that the change
+    /// omits is removed, not demoted to learner.
     pub(super) async fn write(&self, change: ChangeMembers<u64, BasicNode>) -> Result<(), Refusal> {
         let written = async {
-            // Before there is another member that could get entries.
+            // A single server may defer fsyncs. Complete them before there is another member to
+            // replicate to.
             self.log.sync_all().await.map_err(|error| Refusal::Log(error.to_string()))?;
             loop {
                 match self.raft.change_membership(change.clone(), false).await {
@@ -180,8 +184,9 @@ impl Cluster {
         written.unwrap_or(Err(Refusal::TimedOut("the membership change")))
     }
 
-    /// Waits until the newest membership is committed. A repeated request finds no step left to take as soon as the
-    /// last entry of the change is appended, but a new leader could still discard that entry.
+    /// Waits until the effective membership is committed. A repeated request finds nothing left to
+    /// do as soon as the change's last entry is appended, but a new leader could still truncate
+    /// that entry.
     pub(in crate::cluster) async fn wait_until_committed(&self) -> Result<(), Refusal> {
         let newest = self.with_metrics(|metrics| *metrics.membership_config.log_id());
         let is_committed =
@@ -193,7 +198,7 @@ impl Cluster {
         }
     }
 
-    /// Waits until the log has recorded that the members in `gone` are removed.
+    /// Waits until the applied state records the removal of the members in `gone`.
     pub(super) async fn wait_until_removed(&self, gone: &Members) -> Result<(), Refusal> {
         let is_out = |member: &u64| {
             let is_over = self.replica.with_state(|state| {
@@ -208,7 +213,7 @@ impl Cluster {
         }
     }
 
-    /// Hands over the lead to the voter that has most of the log. Returns false if that failed.
+    /// Transfers leadership to the voter with the highest match index. Returns false if that fails.
     pub(crate) async fn hand_over_any(&self) -> bool {
         self.hand_over(None).await.is_ok()
     }
@@ -220,7 +225,7 @@ impl Cluster {
                 return Ok(format!("member {to} is already the leader"));
             }
             Some(to) => {
-                // A new leader may not have heard it yet.
+                // A new leader may not have had contact with the target yet.
                 match self.comes_in_step(to, LEADER_TIMEOUT, || !self.leads()).await {
                     _ if !self.leads() => return Err(Refusal::Moved),
                     false => return Err(Refusal::NotInStep(to)),
@@ -245,8 +250,8 @@ impl Cluster {
         Ok(format!("member {leader} is the leader"))
     }
 
-    /// Proposes `part`, again if need be, until `is_done`. The refusal says that `what` was not
-    /// done in time.
+    /// Proposes `part` repeatedly until `is_done` returns true. `what` names the operation in the
+    /// timeout error.
     pub(in crate::cluster) async fn propose_until(
         &self,
         part: Part,
@@ -254,10 +259,10 @@ impl Cluster {
         is_done: impl Fn() -> bool,
     ) -> Result<(), Refusal> {
         let proposed = async {
-            // A new leader may not have taken over yet.
+            // A new leader's inbox stays closed until it has taken over.
             while until(LEADER_TIMEOUT, || self.inbox.push_own(part.clone())).await {
                 self.outbox.wake();
-                // It is lost if openraft refuses its entry, as without a majority.
+                // The part is lost if openraft rejects its entry, for example without a quorum.
                 if until(PROPOSED_AGAIN_AFTER, &is_done).await {
                     return true;
                 }
@@ -276,7 +281,7 @@ impl Cluster {
             return Err(Refusal::LastVoter(self.member()));
         }
         let is_in_step = |member| self.is_in_step(member);
-        // A new leader may not have heard the others yet.
+        // A new leader may not have had contact with the others yet.
         match until(LEADER_TIMEOUT, || step.is_safe(is_in_step)).await {
             true => Ok(()),
             false => {
@@ -286,7 +291,7 @@ impl Cluster {
         }
     }
 
-    /// The members and voters by the newest entry here, committed or not.
+    /// The effective membership: that of the newest entry in the local log, committed or not.
     pub(in crate::cluster) fn roster(&self) -> Roster {
         self.with_metrics(|metrics| {
             let membership = metrics.membership_config.membership();
@@ -297,7 +302,8 @@ impl Cluster {
         })
     }
 
-    /// [`Self::roster`] with the sets of voters before that entry, until it is committed.
+    /// Like [`Self::roster`], but also includes the previous voter sets until that entry is
+    /// committed.
     pub(in crate::cluster) fn roster_in_force(&self) -> Roster {
         let Roster { mut voters, members } = self.roster();
         self.with_metrics(|metrics| {
@@ -314,7 +320,7 @@ impl Cluster {
         self.roster().all_voters().contains(&member)
     }
 
-    /// True if there is, or was, such a member.
+    /// True if `member` is a current or former member.
     fn is_known(&self, member: u64) -> bool {
         self.replica.with_state(|state| state.queue.member(MemberId(member)).is_some())
     }
@@ -324,7 +330,7 @@ impl Cluster {
     }
 }
 
-/// True if the last change of the membership is not committed yet.
+/// True if the change was rejected because the previous one is not committed yet.
 fn is_too_early(error: &WriteError) -> bool {
     let RaftError::APIError(ClientWriteError::ChangeMembershipError(error)) = error else {
         return false;

@@ -1,4 +1,4 @@
-//! The entries on their way to one member: a stream of append requests, and of its answers.
+//! Pipelined replication to one member: a stream of AppendEntries requests and their responses.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -18,33 +18,34 @@ use beanpole_member::awaited_commits::AwaitedCommits;
 use beanpole_member::clock::LogicalClock;
 use beanpole_member::rollbacks::Rollbacks;
 
-/// The most append requests without an answer to one member: its openraft queues as many.
+/// The most requests in flight to one member. openraft queues the same number at the receiver.
 const APPENDS_MAX: usize = 64;
 
-/// No more append requests are sent to a member that has so many bytes of them to answer. The last
-/// request is no larger than this, so the member holds at most twice as much.
+/// Sending pauses while this many bytes are in flight to a member. One request is no larger than
+/// this, so the member buffers at most twice as much.
 const APPENDS_BYTES_MAX: usize = 2 << 20;
 
-/// How long a member may take to answer short entries, which it does when they are on its disk.
+/// The base timeout for a response, which a member sends once the entries are on its disk.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How much longer it may take for each byte without an answer: 1 MB/s is fast enough for every
-/// entry.
+/// Added to the timeout for each byte in flight, so that 1 MB/s suffices for entries of any size.
 const APPEND_TIMEOUT_PER_BYTE: Duration = Duration::from_micros(1);
 
-/// How long a commit waits for the next entry if nobody at the member waits for it.
+/// How long a new commit index may wait to piggyback on the next entry, if no client of the member
+/// is waiting for it.
 pub(super) const COMMIT_DELAY_MAX: Duration = Duration::from_millis(5);
 
-/// The pause after a rolled-back member has answered. One of an older release keeps running.
+/// The backoff after a response from a rolled-back member. One that runs an older release does not
+/// exit, and would be retried in a busy loop.
 const ROLLED_BACK_PAUSE: Duration = Duration::from_millis(250);
 
-/// The result of a call of another member.
+/// The result of an RPC to another member.
 pub(super) type Rpc<T> = Result<T, RPCError<TypeConfig>>;
 
-/// A link for streams of entries.
+/// The two halves of a replication link.
 pub(super) type Halves = (LinkReader, LinkWriter);
 
-/// A stream of append requests to one member, and of its answers in the same order.
+/// A stream of AppendEntries requests to one member. Responses arrive in request order.
 pub(super) struct AppendStream<'a, S> {
     pub(super) member: u64,
     pub(super) input: S,
@@ -55,17 +56,18 @@ pub(super) struct AppendStream<'a, S> {
     pub(super) awaited: Arc<AwaitedCommits>,
     pub(super) rollbacks: &'a Rollbacks,
     pub(super) progress: Progress,
-    /// Runs while commits are held back. It is not begun anew for each, because that would wake the thread.
+    /// The timer for a held commit index. It is not reset for each commit, because that would wake
+    /// the thread.
     pub(super) commit_due: Pin<Box<Sleep>>,
-    /// Gets the link when all requests are answered.
+    /// Receives the link for reuse once every request has its response.
     pub(super) idle: &'a mut Option<Halves>,
 }
 
-/// What was sent, and what was not.
+/// The sender's state of the stream.
 #[derive(Default)]
 pub(super) struct Progress {
     in_flight: InFlight,
-    /// A request that only tells a commit.
+    /// A request that is held back because it only advances the commit index.
     held: Option<AppendEntriesRequest<TypeConfig>>,
     last_entry: Option<LogId>,
     committed: u64,
@@ -74,10 +76,10 @@ pub(super) struct Progress {
     is_over: bool,
 }
 
-/// The requests without an answer.
+/// The requests that await a response.
 #[derive(Debug, Default)]
 struct InFlight {
-    /// The bytes of each, oldest first.
+    /// The size of each request in bytes, oldest first.
     sizes: VecDeque<usize>,
     bytes: usize,
 }
@@ -101,9 +103,9 @@ impl InFlight {
         self.bytes += bytes;
     }
 
-    /// Removes the oldest request, which is answered.
+    /// Removes the oldest request, whose response has arrived.
     fn answered(&mut self) {
-        // An answer to no request is not counted.
+        // An unsolicited response changes nothing.
         self.bytes -= self.sizes.pop_front().unwrap_or_default();
     }
 }
@@ -111,13 +113,13 @@ impl InFlight {
 enum Event {
     Request(AppendEntriesRequest<TypeConfig>),
     InputOver,
-    /// The commit that was held back has to be sent.
+    /// The held commit index must be sent now.
     CommitDue,
     Answer(Result<Option<Frame>, LinkError>),
 }
 
 impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> AppendStream<'_, S> {
-    /// The next answer; `None` after the last one, or after an error.
+    /// The next response; `None` after the last one, or after an error.
     pub(super) async fn next(mut self) -> Option<(Rpc<StreamAppendResult<TypeConfig>>, Self)> {
         loop {
             if self.progress.is_over {
@@ -162,13 +164,13 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> AppendStream<'_
                 let error = rolled_back(rollbacks, member).await;
                 return self.end(error);
             }
-            // The other member sends nothing after a refusal.
+            // The follower sends no more responses after a rejection.
             Err(_) => self.progress.is_over = true,
         }
         (Ok(answer), self)
     }
 
-    /// The next event; `None` when there are no more requests and all are answered.
+    /// The next event; `None` once the input has ended and every request has its response.
     async fn event(&mut self) -> Option<Event> {
         if self.progress.held.is_some() && self.commit_due.is_elapsed() {
             self.commit_due.set(tokio::time::sleep(COMMIT_DELAY_MAX));
@@ -228,14 +230,15 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> AppendStream<'_
 }
 
 impl Progress {
-    /// Holds a request back if it only tells a commit. The next request tells it too. Returns a request that
-    /// has to be sent.
+    /// Returns `request` if it must be sent now. One that only advances the commit index is held
+    /// back, because the next request carries that index too.
     fn hold(
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
     ) -> Option<AppendEntriesRequest<TypeConfig>> {
         self.held = None;
-        // Without entries, openraft also asks where the logs part. It needs that answer.
+        // openraft also sends empty requests to find where the logs diverge, and waits for those
+        // responses.
         let is_commit = request.entries.is_empty()
             && request.prev_log_id.is_some()
             && request.prev_log_id == self.last_entry;
@@ -254,15 +257,16 @@ impl Progress {
     }
 }
 
-/// Records that `member` lacks an entry that it had acknowledged. openraft gets an error in place of the
-/// conflict, which it would retry in a busy loop and count as a confirmation of its leadership.
+/// Records that `member` has lost an entry that it had acknowledged, and returns an error for
+/// openraft. Given the conflict instead, openraft would retry in a busy loop, and count each
+/// response as a confirmation of its leadership.
 pub(super) async fn rolled_back(rollbacks: &Rollbacks, member: u64) -> RPCError<TypeConfig> {
     rollbacks.set(member, true);
     tokio::time::sleep(ROLLED_BACK_PAUSE).await;
     failed(&std::io::Error::other("the member was rolled back"))
 }
 
-/// The error of a call that has failed on its way.
+/// Wraps a transport failure as an RPC error.
 pub(super) fn failed<E: std::error::Error + 'static>(error: &E) -> RPCError<TypeConfig> {
     RPCError::Network(NetworkError::new(error))
 }

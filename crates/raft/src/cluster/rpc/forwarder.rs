@@ -1,4 +1,4 @@
-//! Sends this member's ops to the leader while another member leads. The other end is `inbound`.
+//! Forwards a follower's ops to the leader, which receives them in `inbound`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,10 +11,10 @@ use beanpole_link::{self as link, LinkError, LinkReader, LinkWriter, Purpose};
 use beanpole_member::ends::End;
 use beanpole_member::incarnation::Signature;
 
-/// How long to wait before the leader is dialled again.
+/// The delay before reconnecting to the leader.
 const RETRY: Duration = Duration::from_millis(10);
 
-/// Sends ops to whoever leads, for as long as it is polled.
+/// Forwards ops to the current leader, following leader changes. Runs until cancelled.
 pub(in crate::cluster) async fn run(cluster: Arc<Cluster>) {
     let mut metrics = cluster.raft.server_metrics();
     loop {
@@ -45,7 +45,7 @@ enum ForwardError {
     Link(#[from] LinkError),
 }
 
-/// Sends ops to one leader until the link ends.
+/// Forwards ops to one leader until the link closes.
 async fn forward(cluster: &Cluster, leader: u64, address: &str) -> Result<(), ForwardError> {
     let link = cluster.dial(leader, address, Purpose::Ops).await?;
     let (mut reader, mut writer) = link.split();
@@ -59,12 +59,13 @@ async fn forward(cluster: &Cluster, leader: u64, address: &str) -> Result<(), Fo
                 None => return Ok(()),
             },
         }
-        // The write may have been cancelled in the middle: its rest goes first.
+        // `send` may have been cancelled in the middle of a write. Finish that before the new
+        // round.
         writer.flush().await?;
     }
 }
 
-/// Sends ops for as long as it is polled. Cancelling it leaves only whole frames in `writer`.
+/// Sends ops until cancelled. Cancel-safe: `writer` is left with whole frames only.
 async fn send(cluster: &Cluster, writer: &mut LinkWriter, round: u64) -> Result<(), LinkError> {
     loop {
         while let Some(part) = cluster.outbox.take() {
@@ -75,8 +76,10 @@ async fn send(cluster: &Cluster, writer: &mut LinkWriter, round: u64) -> Result<
     }
 }
 
-/// Waits until the leader begins a round: every op not seen applied is to be sent again. `None`
-/// when the link has ended. Meanwhile, answers the early ops that the leader has sequenced.
+/// Waits until the leader starts a round, in which this member must resend every op that it has not
+/// seen applied. Returns `None` if the link closes.
+///
+/// While it waits, it acknowledges the early ops that the leader reports as sequenced.
 async fn next_round(cluster: &Cluster, reader: &mut LinkReader) -> Result<Option<u64>, LinkError> {
     while let Some(frame) = reader.next().await? {
         if frame.kind == kind::START {

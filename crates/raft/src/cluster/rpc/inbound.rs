@@ -1,4 +1,4 @@
-//! Serves the links that other members open, each by its purpose.
+//! Serves inbound links from other members. A link's [`Purpose`] selects its handler.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,22 +26,22 @@ use beanpole_queue::{LogicalTime, MemberId, Part};
 use beanpole_storage::wal::EntryId;
 use beanpole_system::chain::Chain;
 
-/// The most append requests of a link that wait for openraft. Each holds at most what one read of
-/// the log returns.
+/// The most AppendEntries requests per link that are queued for openraft. Each holds at most the
+/// result of one log read.
 const APPENDS_MAX: usize = 8;
 
-/// How long a member that has connected to send ops waits for this one to begin to lead.
+/// How long a new forwarding link waits for this member to take over as leader.
 const LEAD_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How long the answer to a snapshot waits for the log to be synced.
+/// How long the response to a snapshot waits for the log's fsync.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How long an answer waits for the next one if it says the same as the last. That is so for a
-/// request with only a new commit index, and the answer would wake the leader for nothing.
+/// How long a response that repeats the previous one is buffered. A request that only advances the
+/// commit index gets such a response, which would wake the leader for nothing.
 const REPEATED_ANSWER_DELAY: Duration = Duration::from_millis(5);
 
-/// How long a read waits for ends of connections that are on their way into the log. The member
-/// that asks gives up a little later.
+/// How long a read waits for pending disconnects to be applied. Slightly shorter than the timeout
+/// of the requesting member.
 const ENDS_TIMEOUT: Duration = Duration::from_millis(250);
 
 type Append = openraft::raft::AppendEntriesRequest<TypeConfig>;
@@ -70,7 +70,7 @@ pub(in crate::cluster) async fn serve(cluster: Arc<Cluster>, peer: Peer, link: L
     }
 }
 
-/// Passes entries to openraft as they come, and its answers back in the same order.
+/// Streams AppendEntries requests to openraft, and sends its responses back in order.
 async fn serve_appends(cluster: &Arc<Cluster>, link: Link) -> Result<(), LinkError> {
     let (reader, mut writer) = link.split();
     let (sender, requests) = mpsc::channel(APPENDS_MAX);
@@ -98,8 +98,8 @@ async fn serve_appends(cluster: &Arc<Cluster>, link: Link) -> Result<(), LinkErr
     }
 }
 
-/// The next answer of openraft; `None` after the last. Flushes what `writer` holds if none comes
-/// within [`REPEATED_ANSWER_DELAY`].
+/// openraft's next response; `None` after the last. Flushes `writer` if none arrives within
+/// [`REPEATED_ANSWER_DELAY`].
 async fn next_answer<S>(
     writer: &mut LinkWriter,
     answers: &mut S,
@@ -181,7 +181,7 @@ async fn vote(cluster: &Cluster, peer: Peer, frame: &Frame) -> Result<Vec<u8>, S
     }
 }
 
-/// The frame that answers a request of `kind`.
+/// The kind and body of the response to a request of `kind`. An error becomes `REFUSED`.
 fn answered(kind: u8, answer: Result<Vec<u8>, String>) -> (u8, Vec<u8>) {
     match answer {
         Ok(body) => (kind, body),
@@ -203,7 +203,8 @@ async fn heartbeat(cluster: &Cluster, frame: &Frame) -> Result<Vec<u8>, String> 
     cluster.mark_for(&request.entries).await.map_err(text)?;
     let prev = request.prev_log_id;
     let answer = cluster.raft.append_entries(request).await.map_err(text)?;
-    // A heartbeat refers to the last entry that this member has acknowledged to its sender.
+    // A heartbeat's `prev_log_id` is the last entry that this member acknowledged to that leader,
+    // so a conflict means that this member was rolled back.
     if matches!(answer, AppendEntriesResponse::Conflict) {
         cluster.withdraw();
     }
@@ -218,7 +219,7 @@ async fn heartbeat(cluster: &Cluster, frame: &Frame) -> Result<Vec<u8>, String> 
     Ok(messages::appended(&answer))
 }
 
-/// Takes a piece of a snapshot. All links share one receiver.
+/// Handles one chunk of a snapshot. All links share one receiver.
 async fn answer_snapshot(cluster: Arc<Cluster>, frame: Frame) -> (u8, Vec<u8>) {
     cluster.lease.note_snapshot();
     let mut receiver = cluster.receiver.lock().await;
@@ -239,7 +240,8 @@ async fn install(cluster: &Cluster, received: snapshot::Received) -> Result<Vec<
     let (vote, index) = (encoding::raft_vote(received.vote), received.meta.applied.index);
     let installing = cluster.raft.install_full_snapshot(vote, received_snapshot(received));
     let response = installing.await.map_err(text)?;
-    // openraft skips a snapshot whose entries are in the log, synced or not. The sender takes them for durable.
+    // openraft skips a snapshot whose entries are already in the log, even if they are not synced.
+    // The sender will treat them as durable, so they must be synced first.
     if cluster.log.synced_index() < index {
         let synced = tokio::time::timeout(SYNC_TIMEOUT, cluster.log.sync_all()).await;
         synced.map_err(|_| "this member's disk is stalled".to_owned())?.map_err(text)?;
@@ -312,16 +314,16 @@ async fn control(cluster: &Arc<Cluster>, member: u64, frame: &Frame) -> Result<V
 }
 
 impl Cluster {
-    /// The answer to who asks for votes against a leader that this member had given up and hears
-    /// again. `None` if openraft is to decide.
+    /// Rejects a vote request if this member presumed its leader dead, but has since heard from it
+    /// again. `None` leaves the decision to openraft.
     fn refusal(&self) -> Option<VoteResponse<TypeConfig>> {
         let (vote, term) = self.with_metrics(|metrics| (metrics.vote, metrics.current_term));
         let is_loyal = self.elections.is_loyal_again(self.lease.tick(), term);
         is_loyal.then(|| VoteResponse::new(vote, None, false))
     }
 
-    /// Takes over the leader's time. Not that of a deposed leader that does not know it yet: its
-    /// clock ran on while there was no leader.
+    /// Adopts the leader's logical time. A leader of a stale term is ignored, because its clock
+    /// kept running while the cluster had no leader.
     fn follow(&self, request: &Append, now: LogicalTime) {
         let term = self.with_metrics(|metrics| metrics.current_term);
         if request.vote.leader_id.term >= term && !self.leads() {
@@ -329,8 +331,8 @@ impl Cluster {
         }
     }
 
-    /// Notes that `member` is alive, and says whether its lease is renewed: only a leader with a
-    /// majority does that.
+    /// Records that `member` is alive, and tells it whether its lease is renewed. Only a leader
+    /// with a quorum renews leases.
     fn answer_ping(&self, member: u64, ping: &Ping) -> Pong {
         let majority = self.leads_a_majority();
         let removed =
@@ -340,7 +342,7 @@ impl Cluster {
             self.failure_detector.heard(member, ping.incarnation, self.lease.tick());
         }
         self.failure_detector.add_digest(member, ping.applied, ping.chain);
-        // A member without clients can fall behind without harm.
+        // A member without clients can lag without harm, so it does not slow down puts.
         let has_clients = leads && !ping.declines_lease && self.is_open(member);
         self.failure_detector.set_memory_full(member, ping.is_overfull && has_clients);
         let slows = self.replica.memory().is_overfull()
@@ -349,26 +351,26 @@ impl Cluster {
         Pong { sent: ping.sent, now: self.clock.cluster_time(), leads, slows, differs, removed }
     }
 
-    /// True if the log has opened the present incarnation of a member.
+    /// True if the applied state has an open incarnation of `member`.
     fn is_open(&self, member: u64) -> bool {
         self.replica.with_state(|state| {
             state.queue.member(MemberId(member)).is_some_and(|status| !status.is_over)
         })
     }
 
-    /// The read index, from this member as the leader: the last entry committed so far, and the
-    /// time. `None` if it does not lead.
+    /// Serves ReadIndex as the leader: returns the commit index and the logical time. `None` if
+    /// this member does not lead.
     pub(super) async fn own_read_index(&self, scope: Scope) -> Option<ReadIndexMessage> {
         if planted::is(Bug::LeaseIgnored) {
-            // A read that waits for an early op would otherwise be repeated without a pause.
+            // Without this pause, a read that waits for an early op would be retried in a busy
+            // loop.
             tokio::time::sleep(std::time::Duration::from_millis(1)).await;
             let index = self.replica.applied_index();
             return self
                 .leads()
                 .then(|| ReadIndexMessage { index, now: self.clock.cluster_time() });
         }
-        // A read must find the connections closed whose ends this leader has received, at any
-        // member.
+        // A read must observe every disconnect that this leader has received, from any member.
         let mut ends = self.inbox.last_ends();
         ends.extend(self.outbox.last_end());
         if scope != Scope::NOTHING {
@@ -381,13 +383,13 @@ impl Cluster {
             self.raft.get_read_linearizer(ReadPolicy::ReadIndex),
             self.replica.settled(&ends, ENDS_TIMEOUT),
         );
-        // The ends may have been applied after the entry that was confirmed.
+        // The disconnects may have been applied after the index that the quorum confirmed.
         let index = confirmed.ok()?.read_log_id().index().max(self.replica.applied_index());
         Some(ReadIndexMessage { index, now: self.clock.cluster_time() })
     }
 }
 
-/// Puts the ops of a member into the inbox, as long as this one leads.
+/// Feeds the ops that `member` forwards into the inbox, as long as this member leads.
 async fn serve_ops(cluster: &Cluster, member: MemberId, link: Link) -> Result<(), LinkError> {
     let (mut reader, mut writer) = link.split();
     let Ok(mut round) = tokio::time::timeout(LEAD_TIMEOUT, first_round(cluster, member)).await
@@ -444,7 +446,7 @@ async fn first_round(cluster: &Cluster, member: MemberId) -> u64 {
     }
 }
 
-/// Offers a part until there is room for it. Returns false when this member no longer leads.
+/// Adds a part to the inbox, waiting for capacity. Returns false if this member no longer leads.
 async fn offer(cluster: &Cluster, member: MemberId, round: u64, part: &Part) -> bool {
     loop {
         let changed = cluster.inbox.changed();
@@ -464,7 +466,7 @@ async fn start(writer: &mut LinkWriter, round: u64) -> Result<(), LinkError> {
     writer.flush().await
 }
 
-/// True if `part` is about the member that has sent it: others are not its business.
+/// True if `part` concerns its sender. A member must not submit parts on behalf of another.
 fn is_of(part: &Part, sender: MemberId) -> bool {
     match part {
         Part::Open { member, .. } | Part::Ops { member, .. } => *member == sender,

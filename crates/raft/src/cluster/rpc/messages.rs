@@ -1,6 +1,7 @@
-//! The messages between members and their bytes, which do not depend on openraft's types.
+//! The messages between members and their encoding, which is independent of openraft's types.
 //!
-//! `beanpole_link` frames them (length, checksum, kind). A changed message gets a new kind.
+//! `beanpole_link` frames each message with its length, checksum and kind. A change to a message
+//! requires a new kind.
 
 use std::net::SocketAddr;
 
@@ -18,6 +19,7 @@ use beanpole_member::roster::Members;
 use beanpole_queue::{Incarnation, Level, LogicalTime, OpNumber};
 use beanpole_storage::wal::EntryId;
 
+/// The frame kinds. A response normally has the kind of its request.
 pub(in crate::cluster) mod kind {
     pub(crate) const APPEND: u8 = 1;
     pub(crate) const VOTE: u8 = 2;
@@ -34,17 +36,17 @@ pub(in crate::cluster) mod kind {
     pub(crate) const WELCOME: u8 = 13;
     pub(crate) const HELLO: u8 = 14;
     pub(crate) const REMOVED: u8 = 15;
-    /// Sent only to members that have said that they know the level.
+    /// Sent only to members whose reported version supports the level.
     pub(crate) const LEVEL: u8 = 16;
     /// Refused by members before 0.3.0.
     pub(crate) const PROBE: u8 = 17;
     /// Refused by members before 0.3.0.
     pub(crate) const LINK_CHECK: u8 = 18;
-    /// The answer to a probe whose sender must exit; its body is the reason.
+    /// The response to a probe whose sender must exit. The body is the reason.
     pub(crate) const EXPELLED: u8 = 19;
     /// Sent only to members that have sent an early op.
     pub(crate) const SEQUENCED: u8 = 20;
-    /// The answer to a request that cannot be carried out; its body is a reason.
+    /// The response to a request that is unknown or has failed. The body is the reason.
     pub(crate) const REFUSED: u8 = 255;
 }
 
@@ -55,7 +57,7 @@ pub(super) struct SequencedMessage {
     pub(super) last: OpNumber,
 }
 
-/// Entries for a follower, with the leader's time.
+/// An AppendEntries request, with the leader's logical time.
 #[derive(Serialize, Deserialize)]
 struct AppendMessage<'a> {
     now: LogicalTime,
@@ -113,81 +115,82 @@ enum TransferredMessage {
 /// From a member to the leader, which answers with a [`Pong`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::cluster) struct Ping {
-    /// The sender's tick.
+    /// The sender's tick when it sent the ping.
     pub(in crate::cluster) sent: u64,
     pub(in crate::cluster) incarnation: Incarnation,
-    /// An entry that the sender has applied.
+    /// The index of an entry that the sender has applied.
     pub(in crate::cluster) applied: u64,
-    /// Its running digest after that entry.
+    /// The sender's running digest after that entry.
     pub(in crate::cluster) chain: u64,
-    /// Its disk has been full for a while: it wants no lease, so that its clients go elsewhere.
+    /// The sender's disk has been full for a while. It declines the lease, so that its clients fail
+    /// over.
     pub(in crate::cluster) declines_lease: bool,
-    /// It cannot write jobs to disk as fast as they come, and has no memory for more.
+    /// The sender is out of memory for jobs, because it cannot evict them to disk fast enough.
     pub(in crate::cluster) is_overfull: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::cluster) struct Pong {
-    /// [`Ping::sent`].
+    /// Echoes [`Ping::sent`].
     pub(in crate::cluster) sent: u64,
     pub(in crate::cluster) now: LogicalTime,
-    /// The sender leads a majority, and the ping renews the member's lease.
+    /// The sender is a leader with a quorum, and renews the member's lease.
     pub(in crate::cluster) leads: bool,
-    /// Some member cannot write jobs to disk as fast as they come: puts should slow down.
+    /// Backpressure: some member cannot evict jobs to disk fast enough, so puts should slow down.
     pub(in crate::cluster) slows: bool,
-    /// The member's digest differs from that of a majority that agrees.
+    /// The member's state has diverged: its digest differs from the one that a majority agrees on.
     pub(in crate::cluster) differs: bool,
-    /// The member was removed, or is about to be: it has to close its clients.
+    /// The member is removed or being removed, and must close its client connections.
     pub(in crate::cluster) removed: bool,
 }
 
-/// The entry that a member must have applied before it answers a read.
+/// The response to ReadIndex: the index that a member must apply before it serves the read.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct ReadIndexMessage {
     pub(super) index: u64,
     pub(super) now: LogicalTime,
 }
 
-/// The cluster's time as a member knows it.
+/// A member's view of the logical time.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct ClockMessage {
     pub(super) now: LogicalTime,
-    /// False if `now` is an estimate: the member has heard no leader since its start.
+    /// False if `now` is only an estimate, because the member has had no leader since it started.
     pub(super) is_running: bool,
 }
 
-/// Whether the member that asks was removed.
+/// Tells the requesting member whether it was removed.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(in crate::cluster) struct RemovedMessage {
     pub(in crate::cluster) is_removed: bool,
 }
 
-/// The leader is about to raise the level: the member must mark its directory for it.
+/// The leader is about to raise the level, and the member must first mark its data directory.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(in crate::cluster) struct LevelMessage {
     pub(in crate::cluster) level: Level,
 }
 
-/// Gives a new member its number.
+/// Assigns a new member its id.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(in crate::cluster) struct WelcomeMessage {
     pub(in crate::cluster) member: u64,
 }
 
-/// From each member to every other one, twice a second, and also the answer.
+/// Sent by each member to every other twice per second. The response is a `Probe` too.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(in crate::cluster) struct Probe {
     /// The sender's configured member address.
     pub(in crate::cluster) address: String,
     /// The local address of its member port.
     pub(in crate::cluster) bound: Option<SocketAddr>,
-    /// The last entry that is committed and on the sender's disk.
+    /// The last index that the sender has both committed and synced.
     pub(in crate::cluster) durable: u64,
     /// The highest `durable` that the receiver has ever reported to the sender.
     pub(in crate::cluster) witnessed: u64,
     /// The sender has lost entries, and is about to exit.
     pub(in crate::cluster) is_rolled_back: bool,
-    /// Where the sender has last reached each other member that has a DNS name.
+    /// The socket address at which the sender last reached each member that has a DNS name.
     pub(in crate::cluster) peers: Vec<(u64, SocketAddr)>,
 }
 

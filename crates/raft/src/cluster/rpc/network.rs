@@ -1,7 +1,7 @@
-//! openraft's calls to other members. The other end is `inbound`.
+//! The transport for openraft's outgoing RPCs, which `inbound` receives.
 //!
-//! Entries and snapshots have links of their own, which are closed when an answer is late; votes
-//! and heartbeats go over a pooled link.
+//! Entries and snapshots use dedicated links, which are closed when a response times out. Votes and
+//! heartbeats use a pooled link.
 
 use std::io;
 use std::sync::Arc;
@@ -33,10 +33,10 @@ use beanpole_member::clock::LogicalClock;
 use beanpole_member::rollbacks::Rollbacks;
 use beanpole_system::simulated::reached;
 
-/// How long to wait before a member that could not be dialled is dialled again.
+/// The backoff after a failed connection attempt.
 const DIAL_PAUSE: Duration = Duration::from_millis(50);
 
-/// Makes openraft's clients of other members.
+/// Creates openraft's RPC clients.
 #[derive(Clone)]
 pub(crate) struct Network {
     links: LinkPool,
@@ -46,14 +46,14 @@ pub(crate) struct Network {
     rollbacks: Arc<Rollbacks>,
 }
 
-/// openraft's client of one member for one purpose.
+/// openraft's RPC client for one member and one purpose.
 pub(crate) struct MemberClient {
     network: Network,
     target: u64,
     address: String,
     purpose: Purpose,
-    /// The link of the last stream of entries, if that ended well. openraft begins a stream for
-    /// each step of its search for the last common entry, and a new link would take several round
+    /// The link of the previous replication stream, if that ended cleanly. openraft opens a stream
+    /// for each step of its search for the last matching entry, and a new link costs several round
     /// trips.
     idle: Option<Halves>,
 }
@@ -114,7 +114,7 @@ impl MemberClient {
         self.network.links.dial(self.target, &self.address, purpose).await
     }
 
-    /// Sends one request and waits for the answer. openraft cancels a call that takes too long.
+    /// Sends one request and waits for the response. openraft enforces the timeout by cancelling.
     async fn call(&self, kind: u8, body: Vec<u8>) -> Rpc<Frame> {
         // A rolled-back member must not stand for election in the moment before it exits.
         if self.network.rollbacks.contains(self.network.links.own_member()) {
@@ -139,7 +139,8 @@ impl RaftNetworkV2<TypeConfig> for MemberClient {
         let answer = self.call(kind::APPEND, body).await?;
         Ok(match messages::read_appended(&answer.body).map_err(|error| failed(&error))? {
             Ok(_) => AppendEntriesResponse::Success,
-            // Only heartbeats come here, and they refer to an entry that the member has acknowledged.
+            // Only heartbeats take this path. Their `prev_log_id` is an entry that the member has
+            // acknowledged, so a conflict means that it was rolled back.
             Err(StreamAppendError::Conflict(_)) => {
                 return Err(rolled_back(&self.network.rollbacks, self.target).await);
             }
@@ -165,7 +166,7 @@ impl RaftNetworkV2<TypeConfig> for MemberClient {
                 None => match self.dial(Purpose::Append).await {
                     Ok(link) => link.split(),
                     Err(error) => {
-                        // openraft calls again at once, whatever its `backoff` says.
+                        // openraft retries immediately, regardless of its `backoff` setting.
                         tokio::time::sleep(DIAL_PAUSE).await;
                         return Err(unreachable(&error));
                     }
@@ -200,7 +201,7 @@ impl RaftNetworkV2<TypeConfig> for MemberClient {
         messages::read_voted(&answer.body).map_err(|error| failed(&error))
     }
 
-    // The default grants every pre-vote, which makes them useless.
+    // The default implementation grants every pre-vote, which defeats their purpose.
     async fn pre_vote(
         &mut self,
         request: VoteRequest<TypeConfig>,
@@ -261,12 +262,12 @@ impl RaftNetworkV2<TypeConfig> for MemberClient {
     }
 }
 
-/// A link as the sender of a snapshot uses it.
+/// Adapts a link to the request and response interface of the snapshot sender.
 struct SnapshotLink {
     reader: LinkReader,
     writer: LinkWriter,
     throttle: Throttle,
-    /// The ids of the last request and of the last answer.
+    /// The ids of the last request and of the last response.
     asked: u64,
     answered: u64,
 }

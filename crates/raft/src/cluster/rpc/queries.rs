@@ -1,5 +1,4 @@
-//! Short questions to other members: up to where a read needs the log, what time it is, and what an
-//! operator asks.
+//! One-off requests to other members: ReadIndex, the logical time, and operators' requests.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,8 +14,7 @@ use beanpole_link::{Caller, Frame, Purpose};
 use beanpole_member::early::Scope;
 use beanpole_queue::LogicalTime;
 
-/// The index up to which a reader must have applied the log, from the leader; `None` without an
-/// answer.
+/// Gets the read index from the leader, which may be this member. `None` if the request fails.
 async fn read_index(cluster: &Cluster, scope: Scope) -> Option<u64> {
     let Some((leader, address)) = cluster.other_leader() else {
         return cluster.own_read_index(scope).await.map(|answer| answer.index);
@@ -30,8 +28,8 @@ async fn read_index(cluster: &Cluster, scope: Scope) -> Option<u64> {
     Some(answer.index)
 }
 
-/// The cluster's time as the members know it: the latest of those that have heard a leader, else
-/// the earliest estimate, this member's included.
+/// Estimates the logical time from all members' clocks. Takes the latest among those that have
+/// followed a leader. If none has, takes the earliest estimate, including this member's own.
 async fn estimate(cluster: Arc<Cluster>) -> Option<LogicalTime> {
     let asked = cluster.others().into_iter().map(|(member, address)| {
         let cluster = Arc::clone(&cluster);
@@ -48,8 +46,8 @@ async fn ask_clock(cluster: &Cluster, member: u64, address: &str) -> Option<Cloc
     messages::read(&answer).ok()
 }
 
-/// Asks a question that is answered at once, over a pooled link. `None` when the other member
-/// refuses or does not answer in time.
+/// Sends a request without a body over a pooled link, so the peer must be able to respond
+/// immediately. `None` if it refuses or times out.
 pub(in crate::cluster) async fn ask(
     cluster: &Cluster,
     other: (u64, &str),
@@ -69,7 +67,7 @@ async fn ask_with(
     (answer.kind == kind).then_some(answer.body)
 }
 
-/// Sends a request that may take long, over a link of its own. The answer may be a refusal.
+/// Sends a potentially slow request over a dedicated link. The response may be `REFUSED`.
 pub(in crate::cluster) async fn ask_frame(
     cluster: &Cluster,
     (member, address): (u64, &str),
@@ -90,9 +88,9 @@ impl Cluster {
         })
     }
 
-    /// Waits until the applied state has all acknowledged changes and the early ops of `scope`,
-    /// for an operator's request. Without a
-    /// quorum, operators get the state as it is.
+    /// The read barrier for an operator's request: waits until all acknowledged changes, and the
+    /// early ops of `scope`, are applied. Without a quorum it gives up, and the operator sees the
+    /// local state.
     pub(in crate::cluster) async fn observe(self: &Arc<Self>, scope: Scope) {
         let observed = async {
             self.outbox.until_sequenced().await;
@@ -103,14 +101,15 @@ impl Cluster {
         }
     }
 
-    /// Asks the other members for the time, for a new leader whose process has just started.
+    /// The callback with which a new leader estimates the logical time, if it has had no leader
+    /// since it started.
     pub(crate) fn estimates(self: &Arc<Self>) -> Estimates {
         let cluster = Arc::clone(self);
         Arc::new(move || estimate(Arc::clone(&cluster)).boxed())
     }
 
-    /// Tells the leader that this member shuts down, so that its clients' jobs are released at
-    /// once.
+    /// Tells the leader that this member is shutting down, so that its clients' reserved jobs are
+    /// released immediately.
     pub(crate) async fn say_goodbye(&self) {
         let Some((leader, address)) = self.other_leader() else { return };
         ask(self, (leader, &address), kind::GOODBYE).await;

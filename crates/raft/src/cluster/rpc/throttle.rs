@@ -1,15 +1,15 @@
-//! Limits how fast a member that is behind is sent old entries and snapshots, so that they do not
-//! slow down new entries.
+//! Rate-limits the old entries and snapshots that a lagging member is sent, so that they do not
+//! slow down the replication of new entries.
 
 use std::time::Duration;
 
 use crate::log_store::LogStore;
 
-/// The most that is sent in a second while nothing is appended to the log, bytes.
+/// The base rate, which applies while nothing is appended to the log.
 const BYTES_PER_SECOND: u64 = 64_000_000;
 
-/// How many more bytes may be sent for each byte that is appended meanwhile: with more than one,
-/// the member catches up.
+/// The extra allowance for each byte that is appended meanwhile. It must exceed 1, or the member
+/// might never catch up.
 const PER_APPENDED_BYTE: u64 = 2;
 
 pub(super) struct Throttle {
@@ -24,12 +24,12 @@ impl Throttle {
         Self { log, appended_bytes }
     }
 
-    /// True if entries from `first` on are old: the leader has them only on disk.
+    /// True if the entry at `first` is old, which means that the leader no longer has it in memory.
     pub(super) fn applies_to(&self, first: u64) -> bool {
         !self.log.is_recent(first)
     }
 
-    /// Waits as long as `bytes` that were sent may take.
+    /// Sleeps long enough to keep to the rate after `bytes` were sent.
     pub(super) async fn wait_after(&mut self, bytes: usize) {
         let appended_bytes = self.log.appended_bytes();
         let before = std::mem::replace(&mut self.appended_bytes, appended_bytes);
