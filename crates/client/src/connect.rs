@@ -1,4 +1,4 @@
-//! The client: its members, and the sessions it begins.
+//! [`Client`]: connects to the members of a cluster, and opens sessions.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -13,22 +13,23 @@ use super::session::Session;
 use super::state::{Members, SharedSession};
 use beanpole_system::random;
 
-/// A client of the members of one cluster. Cheap to clone; all clones are the same client.
+/// A client of one cluster.
 ///
-/// It lives as long as a clone or a session of it does.
+/// Clones are cheap and share the same connections, which stay open until every clone and every
+/// [`Session`] has been dropped.
 #[derive(Clone, Debug)]
 pub struct Client(Arc<Tasks>);
 
 impl Client {
-    /// A client of the members at `addresses`, each a host and a port of clients.
+    /// Creates a client. `addresses` are the members' client ports, each as `HOST:PORT`.
     ///
-    /// Returns at once: connections are made behind its back, and made again when they are lost. To be
-    /// called in a runtime of tokio with time and I/O.
+    /// Returns immediately: the client connects in the background, and reconnects when a connection
+    /// is lost. Must be called in a tokio runtime with time and I/O enabled.
     ///
     /// # Errors
     ///
-    /// [`OptionsError`]: there are no members or more than [`MEMBERS_MAX`](super::MEMBERS_MAX), or
-    /// an option is out of its range.
+    /// [`OptionsError`] if there are no addresses or more than [`MEMBERS_MAX`](super::MEMBERS_MAX),
+    /// or if an option is out of range.
     pub fn connect<A: Into<String>>(
         addresses: impl IntoIterator<Item = A>,
         options: Options,
@@ -36,11 +37,11 @@ impl Client {
         Self::connect_with(addresses, options, Security::default())
     }
 
-    /// Like [`Self::connect`], with TLS or a token.
+    /// Like [`Self::connect`], with TLS, token authentication or both.
     ///
     /// # Errors
     ///
-    /// As [`Self::connect`].
+    /// The same as for [`Self::connect`].
     pub fn connect_with<A: Into<String>>(
         addresses: impl IntoIterator<Item = A>,
         options: Options,
@@ -51,14 +52,15 @@ impl Client {
         Ok(Self(Arc::new(Tasks::start(Members::new(addresses, options, security)))))
     }
 
-    /// Begins a session, at the member that carries the fewest.
+    /// Opens a session on the member that has the fewest of this client's sessions.
     ///
-    /// Waits until a member can be reached. Cancelled, it leaves no session behind.
+    /// Waits until a member is reachable. Cancel-safe: dropping the future leaves no session
+    /// behind.
     ///
     /// # Errors
     ///
-    /// [`ClientError::Ended`], if no member can be reached for as long as [`Options::patience`], most
-    /// members reject the token, or a limit of the cluster is reached.
+    /// [`ClientError::Ended`] if no member is reachable within [`Options::patience`], if most
+    /// members reject the token, or if a cluster limit is reached.
     pub async fn session(&self) -> Result<Session, ClientError> {
         let mut token = [0; 16];
         random::fill(&mut token);
@@ -71,45 +73,48 @@ impl Client {
         Ok(session)
     }
 
-    /// The longest body that the member takes which was reached last, in bytes; 0 before the first is
-    /// reached.
+    /// The maximum job size in bytes, as reported by the most recently connected member. It is 0
+    /// until the first connection is established.
     #[must_use]
     pub fn job_size_max(&self) -> u32 {
         self.0.members.job_size_max()
     }
 
-    /// How many sessions each member carries, in the order of the addresses; `None` for one that is not
-    /// reached.
+    /// The number of this client's sessions on each member, in the order of [`Self::members`].
+    /// `None` for a member that is not connected.
     #[must_use]
     pub fn sessions(&self) -> Vec<Option<usize>> {
         self.members().into_iter().map(|(_, sessions)| sessions).collect()
     }
 
-    /// The address of each member, with what [`Self::sessions`] says of it.
+    /// Each member's address and the number of this client's sessions on it, or `None` if it is not
+    /// connected.
     #[must_use]
     pub fn members(&self) -> Vec<(String, Option<usize>)> {
         self.0.members.sessions()
     }
 
-    /// Replaces the addresses of the members. Sessions continue: one at a member that is left out moves when that
-    /// member closes its connection. Must be called in a tokio runtime.
+    /// Replaces the list of members, without interrupting sessions. A session on a member that is
+    /// no longer listed moves when that member closes its connection. Must be called in a tokio
+    /// runtime.
     ///
     /// # Errors
     ///
-    /// There are no addresses, or too many.
+    /// [`OptionsError::Members`] if there are no addresses or more than
+    /// [`MEMBERS_MAX`](super::MEMBERS_MAX).
     pub fn set_members(&self, addresses: &[String]) -> Result<(), OptionsError> {
         self.0.members.options().check(addresses.len())?;
         self.0.set_addresses(addresses);
         Ok(())
     }
 
-    /// How many attempts to connect to a member have failed.
+    /// The number of failed connection attempts so far, across all members.
     #[must_use]
     pub fn dial_failures(&self) -> u64 {
         self.0.members.dial_failures.load(Ordering::Relaxed)
     }
 
-    /// How often a connection to a member has ended.
+    /// The number of established connections that have been lost so far, across all members.
     #[must_use]
     pub fn losses(&self) -> u64 {
         self.0.members.losses.load(Ordering::Relaxed)

@@ -1,12 +1,13 @@
-//! A client of several members, whose sessions move when a member is gone.
+//! An asynchronous client for a beanpole cluster, with sessions that survive a failover.
 //!
-//! [`Client::connect`] keeps a connection to each member. [`Client::session`] begins a session on
-//! the one that has least to do; the session is what a connection is to beanstalkd: it has a tube
-//! that it uses, tubes that it watches, and jobs that it has reserved. When its member is killed,
-//! frozen or cut off, the session goes on at another with all of that, and with the commands that
-//! are under way: each is carried out once, and replies come in the order of their commands. It
-//! ends when it is dropped, or when no member has heard of it for as long as its lease
-//! ([`Options::lease`]).
+//! [`Client::connect`] keeps a connection to each member. [`Client::session`] opens a [`Session`]
+//! on the least loaded one. A session is the equivalent of a beanstalkd connection: it has a used
+//! tube, watched tubes and reserved jobs.
+//!
+//! If its member crashes, hangs or becomes unreachable, the session moves to another member with
+//! all of that state and with its commands in flight. Each command is executed exactly once, and
+//! replies arrive in command order. A session ends when it is dropped, or when it has had no
+//! contact with any member for the length of its lease ([`Options::lease`]).
 //!
 //! ```no_run
 //! # mod beanpole { pub use beanpole_client as client; }
@@ -26,7 +27,7 @@
 //! assert_eq!((job.id, &job.body[..]), (id, &b"hello"[..]));
 //! match worker.delete(job.id).await {
 //!     Ok(()) => {}
-//!     Err(ClientError::NotFound) => println!("its time to run was over"),
+//!     Err(ClientError::NotFound) => println!("the TTR has expired"),
 //!     Err(error) => return Err(error.into()),
 //! }
 //! # Ok(())
@@ -34,11 +35,11 @@
 //! ```
 //!
 //! The default feature `tls` provides `Security::tls`. Without it, the crate needs no C compiler.
-//!
-//! `core` is the state of one session, without I/O; `trunk` is a connection that carries many sessions;
-//! `shared` joins a session with its user and its connection; `members` keeps the connections and shares
-//! out the sessions. Nothing here knows of the server: what is said to it is in
-//! `beanpole_protocol::trunk`.
+
+// `core` is the state machine of one session, without I/O. `trunk` is a connection that multiplexes
+// sessions. `shared` ties a session to its caller and its connection. `members` maintains the
+// connections and balances sessions across them. The crate does not depend on the server: the wire
+// format is in `beanpole_protocol::trunk`.
 
 mod connect;
 mod core;

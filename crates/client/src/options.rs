@@ -1,50 +1,52 @@
-//! What can be chosen about a client.
+//! The client's options and their validation.
 
 use std::time::Duration;
 
 use beanpole_protocol::trunk::{LEASE_MILLIS_MAX, LEASE_MILLIS_MIN};
 
-/// The most members that a client knows.
+/// The maximum number of member addresses of a client.
 pub const MEMBERS_MAX: usize = 16;
 
-/// Times of a client. All are read once, when it is made.
+/// The client's timeouts. They are fixed when the client is created.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
-    /// How long a session lasts that no member hears of: 1 to 60 s, cut to milliseconds; 10 s by
-    /// default. When it runs out, what the session held is ready again.
+    /// How long a session survives without contact with any member. When the lease expires, the
+    /// session's reserved jobs become ready again. From 1 to 60 s inclusive, truncated to
+    /// milliseconds; 10 s by default.
     pub lease: Duration,
-    /// How long making a connection may take, at least 1 ms; 1 s by default.
+    /// The timeout for connecting to a member. At least 1 ms; 1 s by default.
     pub dial_timeout: Duration,
-    /// A member that does not answer for this long is left, if another does: at least 10 ms, 500 ms by
-    /// default.
+    /// Fail over after this long without a response, if another member is reachable. At least
+    /// 10 ms; 500 ms by default.
     pub ping_limit: Duration,
-    /// How long a session waits for a member when none can be reached, at least 1 s; 60 s by default.
+    /// How long a session waits while no member is reachable, before it ends with
+    /// [`End::Unavailable`](super::End::Unavailable). At least 1 s; 60 s by default.
     pub patience: Duration,
 }
 
-/// Options that a client cannot have.
+/// An invalid option or list of members.
 #[derive(Clone, Debug, thiserror::Error, PartialEq, Eq)]
 pub enum OptionsError {
-    /// Too few members, or too many.
+    /// There are no addresses, or more than [`MEMBERS_MAX`].
     #[error("invalid number of members, {count}: expected 1 to {MEMBERS_MAX}")]
     Members {
-        /// How many there are.
+        /// The number of addresses that was given.
         count: usize,
     },
-    /// The lease is out of its range.
+    /// [`Options::lease`] is out of range.
     #[error("invalid lease {lease:?}: expected {LEASE_MILLIS_MIN} to {LEASE_MILLIS_MAX} ms")]
     Lease {
-        /// The one that was asked for.
+        /// The lease that was given.
         lease: Duration,
     },
-    /// A time is too short.
+    /// A timeout is below its minimum.
     #[error("invalid {name} {time:?}: the minimum is {time_min:?}")]
     TooShort {
-        /// Which.
+        /// The name of the field in [`Options`].
         name: &'static str,
-        /// The one that was asked for.
+        /// The value that was given.
         time: Duration,
-        /// The shortest.
+        /// The minimum.
         time_min: Duration,
     },
 }
@@ -61,7 +63,7 @@ impl Default for Options {
 }
 
 impl Options {
-    /// Checks them, and how many members there are.
+    /// Validates the options, and the number of members.
     pub(super) fn check(&self, count: usize) -> Result<(), OptionsError> {
         if !(1..=MEMBERS_MAX).contains(&count) {
             return Err(OptionsError::Members { count });

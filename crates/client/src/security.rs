@@ -1,4 +1,4 @@
-//! How a client proves who it is, and whom it trusts.
+//! TLS and authentication settings.
 
 use std::io;
 #[cfg(feature = "tls")]
@@ -9,7 +9,7 @@ use beanpole_protocol::Credentials;
 #[cfg(feature = "tls")]
 use beanpole_tls::Tls;
 
-/// TLS and a token, for members that ask for them. By default there is neither.
+/// TLS and authentication settings, for members that require them. The default uses neither.
 #[derive(Clone, Debug, Default)]
 pub struct Security {
     #[cfg(feature = "tls")]
@@ -18,15 +18,15 @@ pub struct Security {
 }
 
 impl Security {
-    /// Uses TLS. The addresses of the members are then those of their ports for it, and the certificate of
-    /// each must be for the host in its address.
+    /// Enables TLS. The members' addresses must then be those of their TLS ports, and each member's
+    /// certificate must be valid for the host in its address.
     #[cfg(feature = "tls")]
     #[must_use]
     pub fn tls(self, tls: Arc<Tls>) -> Self {
         Self { tls: Some(tls), ..self }
     }
 
-    /// Says a name with its token, which `beanpole token new` makes.
+    /// Authenticates with a name and its token, as created by `beanpole token new`.
     #[must_use]
     pub fn credentials(mut self, credentials: Credentials) -> Self {
         self.credentials = Some(credentials);

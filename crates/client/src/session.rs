@@ -1,4 +1,4 @@
-//! A session, as its user has it.
+//! [`Session`] and the types that its methods take and return.
 
 mod commands;
 
@@ -17,46 +17,55 @@ use super::error::{ClientError, End};
 use super::members::Tasks;
 use super::state::SharedSession;
 
-/// A session with the cluster: what a connection is to beanstalkd, but not bound to a member.
+/// A session with the cluster: the equivalent of a beanstalkd connection, but not bound to one
+/// member.
 ///
-/// Commands are carried out in the order in which they are asked for; the methods may be called
-/// from several tasks at once, but a [`reserve`](Self::reserve) that waits holds all behind it up.
-/// What is asked for and not answered is bounded: a method waits until there is room.
+/// Commands are executed in the order in which they are submitted. Several tasks may share a
+/// session, but a blocked [`reserve`](Self::reserve) delays every command behind it. The number and
+/// size of unanswered commands are bounded, and methods wait while that bound is reached.
 ///
-/// A future that is dropped before it is ready does not take its command back. A `reserve` that is
-/// given up may still bring a job, which is held until its time to run is over.
+/// Dropping the session closes it, and its reserved jobs become ready again immediately.
 ///
-/// Dropped, the session ends, and what it held is ready again at once.
+/// # Cancellation
+///
+/// Dropping a command's future does not withdraw the command. An abandoned `reserve` may still
+/// reserve a job, which then stays reserved until its TTR expires.
+///
+/// # Errors
+///
+/// In addition to the errors that its method lists, every command can fail with
+/// [`ClientError::Ended`], [`ClientError::UnexpectedReply`] or [`ClientError::UnreadableReply`].
 #[derive(Debug)]
 pub struct Session {
     shared: Arc<SharedSession>,
-    /// Keeps the client's connections there.
+    /// Keeps the client's connections open.
     _tasks: Arc<Tasks>,
 }
 
-/// A job that is reserved, or looked at.
+/// A job, as returned by a reserve or a peek.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Job {
-    /// Its id.
+    /// The job's id.
     pub id: u64,
-    /// Its body.
+    /// The job's body.
     pub body: Bytes,
 }
 
-/// A job that is to be put; see [`Session::put`].
+/// The arguments of a put, for [`Session::put_with_key`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewJob {
-    /// 0 is the most urgent.
+    /// The priority. Lower values are reserved first.
     pub priority: u32,
-    /// Seconds before it is ready.
+    /// The delay in seconds before the job becomes ready.
     pub delay: u32,
-    /// Seconds for who reserves it; 0 is 1.
+    /// The time to run (TTR): how many seconds a worker may keep the job reserved. 0 is treated as
+    /// 1.
     pub ttr: u32,
-    /// Its body.
+    /// The job's body.
     pub body: Bytes,
 }
 
-/// The reply to a command, which is still to come.
+/// The future reply to a command that was submitted with [`Session::request`].
 #[derive(Debug)]
 pub struct Pending(oneshot::Receiver<Result<Bytes, End>>);
 
@@ -65,41 +74,44 @@ impl Session {
         Self { shared, _tasks: tasks }
     }
 
-    /// Asks for a command, as a library has sent it. Returns when there is room for it, and before
-    /// it is answered, so that more can be asked for behind it.
+    /// Submits a parsed request, as a proxy would. Returns once the command is queued, without
+    /// waiting for its reply, so that commands can be pipelined.
     ///
-    /// What is refused on sight, and a body that no member takes, is answered without asking a member.
+    /// A request that the parser has already refused, and a put whose body is too large, are
+    /// answered locally.
     ///
     /// # Errors
     ///
-    /// [`ClientError::Ended`] if the session has; [`ClientError::Quit`].
+    /// [`ClientError::Ended`] if the session has ended, or [`ClientError::Quit`] for `quit`.
     pub async fn request(&self, request: Request) -> Result<Pending, ClientError> {
         let ask = Ask::of(request).ok_or(ClientError::Quit)?;
         Ok(Pending(self.shared.ask(ask).await?))
     }
 
-    /// Says that the user has no more to say, as when a connection is half closed: a `reserve` that
-    /// waits is answered `TIMED_OUT`, and so is one that was said before and is yet to be asked
-    /// for, if it finds no job.
+    /// Signals the end of input, like half-closing a connection.
+    ///
+    /// A blocked `reserve` is answered with `TIMED_OUT`. So is a later one that finds no job, such
+    /// as one that a proxy had received but not yet submitted.
     pub fn end_input(&self) {
         self.shared.end_input();
     }
 
-    /// Whether the first command that is not answered is with a member, and one that waits for a job.
+    /// True if the oldest unanswered command is a reserve that has been sent to a member.
     pub fn waits(&self) -> bool {
         self.shared.waits()
     }
 
-    /// Ends the session as its client, and waits until a member has heard of it, or it has ended in another way.
+    /// Closes the session like a client that disconnects, which releases its reserved jobs. Waits
+    /// until a member has confirmed that, or the session has ended for another reason.
     pub async fn close(self) {
         self.end_input();
         self.hand_back().await;
     }
 
-    /// As [`close`](Self::close), for a relay that stops: the jobs that the session holds do not count as failed
-    /// (`max_failures`).
+    /// Like [`close`](Self::close), but the reserved jobs do not count as failures toward a tube's
+    /// `max_failures`. Meant for a proxy that is shutting down.
     pub async fn hand_back(self) {
-        // An error says that it has ended.
+        // An error also means that the session has ended.
         let _ended = self.shared.close().await;
     }
 
@@ -123,11 +135,12 @@ impl Drop for Session {
 }
 
 impl Pending {
-    /// The reply, if it is here; else the same again, to be waited for.
+    /// Returns the reply without waiting, if it has arrived. The inner result is the same as from
+    /// awaiting.
     ///
     /// # Errors
     ///
-    /// It is not here. The result inside is as when it is awaited.
+    /// Returns `self` if the reply has not arrived yet, so that it can still be awaited.
     pub fn take(mut self) -> Result<Result<Bytes, ClientError>, Self> {
         match self.0.try_recv() {
             Ok(reply) => Ok(reply.map_err(ClientError::from)),
@@ -138,7 +151,8 @@ impl Pending {
 }
 
 impl Future for Pending {
-    /// As a plain connection carries it: a line with CR LF, and behind some a body with CR LF.
+    /// The reply in the beanstalkd wire format: a line with CR LF, followed for some replies by a
+    /// body with CR LF.
     type Output = Result<Bytes, ClientError>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
@@ -147,7 +161,7 @@ impl Future for Pending {
     }
 }
 
-/// What a reply says that has no place among the results of a command.
+/// The error for a reply that is not a successful result of `command`.
 fn failure(command: CommandName, reply: &Reply) -> ClientError {
     match reply {
         Reply::NotFound => ClientError::NotFound,

@@ -105,36 +105,36 @@ pub(super) enum Event {
     Closed,
 }
 
-/// The member does not keep to the protocol.
+/// A protocol violation by a member, which ends the session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Breach {
-    /// The frame has no place here.
+    /// The member sent a frame that is invalid in the session's current state.
     #[error("unexpected frame")]
     Unasked,
-    /// It is about a command that is not under way.
+    /// The member referred to a command that is not in flight.
     #[error("command {number} is not in flight")]
     UnknownNumber {
-        /// Its number.
+        /// The command's sequence number.
         number: u64,
     },
-    /// Commands were carried out that were never sent.
+    /// The member acknowledged a command that was never sent.
     #[error("command {last} was acknowledged, but the last one sent is {sent}")]
     FromTheFuture {
-        /// The member's.
+        /// The last sequence number that the member acknowledged.
         last: u64,
-        /// Ours.
+        /// The last sequence number that this client sent.
         sent: u64,
     },
-    /// It was carried out, and the member does not say what came of it.
+    /// After a failover, the member reported a command as executed, but not its result.
     #[error("no result for command {number}")]
     Untold {
-        /// Its number.
+        /// The command's sequence number.
         number: u64,
     },
-    /// What is told of a command is nothing that can be told.
+    /// After a failover, the member reported an invalid result for a command.
     #[error("invalid reply to command {number}")]
     NoReply {
-        /// Its number.
+        /// The command's sequence number.
         number: u64,
     },
 }

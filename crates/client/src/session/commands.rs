@@ -1,6 +1,4 @@
-//! The commands of the protocol as methods.
-//!
-//! All of them fail with [`ClientError::Ended`] when the session has ended; times are whole seconds.
+//! The protocol's commands, as methods of [`Session`]. All durations are whole seconds.
 
 use beanpole_protocol::{Command, CommandName, PutKey, Reply, Request, TubeName};
 use bytes::Bytes;
@@ -11,12 +9,14 @@ use crate::ClientError;
 type Result<T> = std::result::Result<T, ClientError>;
 
 impl Session {
-    /// Puts a job into the tube that is used: `delay` seconds before it is ready, `ttr` seconds for who
-    /// reserves it, 0 being 1. The least `priority` is the most urgent. Returns the job's id.
+    /// Puts a job into the used tube, and returns its id.
+    ///
+    /// Jobs with a lower `priority` value are reserved first. The job becomes ready after `delay`
+    /// seconds. A worker may keep it reserved for `ttr` seconds, where 0 is treated as 1.
     ///
     /// # Errors
     ///
-    /// [`ClientError::JobTooBig`], [`ClientError::Draining`], [`ClientError::OutOfMemory`].
+    /// [`ClientError::JobTooBig`], [`ClientError::Draining`] or [`ClientError::OutOfMemory`].
     pub async fn put(
         &self,
         priority: u32,
@@ -27,12 +27,13 @@ impl Session {
         self.ask(Command::Put { priority, delay, ttr, body: body.into() }, inserted).await
     }
 
-    /// As [`Self::put`], with a key by which the cluster knows the put when it comes again, from any
-    /// session: then it makes no second job, and the id is that of the first.
+    /// Like [`Self::put`], with an idempotency key. While the cluster remembers the key, repeating
+    /// the put from any session creates no second job, and returns the id of the first.
     ///
     /// # Errors
     ///
-    /// As [`Self::put`], and [`ClientError::KeyInUse`]: the key is that of a put with another body.
+    /// Those of [`Self::put`], and [`ClientError::KeyInUse`] if the key was used with a different
+    /// tube or body.
     pub async fn put_with_key(&self, key: &PutKey, job: NewJob) -> Result<u64> {
         let NewJob { priority, delay, ttr, body } = job;
         let put = Request::Command(Command::Put { priority, delay, ttr, body });
@@ -41,11 +42,11 @@ impl Session {
         self.carry_out(CommandName::Put, ask, inserted).await
     }
 
-    /// Uses a tube: puts go there from now on, and `peek-ready` and `kick` are about it.
+    /// Selects the used tube, on which puts, [`Self::kick`] and the `peek_*` methods act.
     ///
     /// # Errors
     ///
-    /// [`ClientError::OutOfMemory`]: there are as many tubes as there may be.
+    /// [`ClientError::OutOfMemory`] if the cluster's limit on tubes is reached.
     pub async fn use_tube(&self, tube: &TubeName) -> Result<()> {
         self.ask(Command::Use(tube.clone()), |reply| match reply {
             Reply::Using(_) => Ok(()),
@@ -54,39 +55,40 @@ impl Session {
         .await
     }
 
-    /// Watches one tube more. Returns how many are watched.
+    /// Adds a tube to the watch list, and returns the number of watched tubes.
     ///
     /// # Errors
     ///
-    /// [`ClientError::OutOfMemory`]: a limit is reached.
+    /// [`ClientError::OutOfMemory`] if the cluster's limit on tubes or watches is reached.
     pub async fn watch(&self, tube: &TubeName) -> Result<u64> {
         self.ask(Command::Watch(tube.clone()), watching).await
     }
 
-    /// Watches one tube less. Returns how many are watched.
+    /// Removes a tube from the watch list, and returns the number of watched tubes.
     ///
     /// # Errors
     ///
-    /// [`ClientError::NotIgnored`].
+    /// [`ClientError::NotIgnored`] if it is the only watched tube.
     pub async fn ignore(&self, tube: &TubeName) -> Result<u64> {
         self.ask(Command::Ignore(tube.clone()), watching).await
     }
 
-    /// Waits for a job in the tubes that are watched, and reserves it.
+    /// Waits until a job is ready in a watched tube, and reserves it.
     ///
     /// # Errors
     ///
-    /// [`ClientError::DeadlineSoon`].
+    /// [`ClientError::DeadlineSoon`] if the TTR of a job that this session has reserved is about to
+    /// expire.
     pub async fn reserve(&self) -> Result<Job> {
         self.ask(Command::Reserve, reserved).await
     }
 
-    /// As [`Self::reserve`], but for at most `timeout` seconds: 0 to 2147483647. `None` when there was
-    /// no job.
+    /// Like [`Self::reserve`], but returns `None` after `timeout` seconds without a job. `timeout`
+    /// ranges from 0, which does not wait, to 2147483647.
     ///
     /// # Errors
     ///
-    /// [`ClientError::DeadlineSoon`].
+    /// The same as for [`Self::reserve`].
     pub async fn reserve_with_timeout(&self, timeout: u32) -> Result<Option<Job>> {
         self.ask(Command::ReserveWithTimeout(timeout), |reply| match reply {
             Reply::TimedOut => Ok(None),
@@ -95,11 +97,12 @@ impl Session {
         .await
     }
 
-    /// Reserves this job, which may be ready, delayed or buried, in whatever tube.
+    /// Reserves a job by its id. The job may be ready, delayed or buried, and in any tube.
     ///
     /// # Errors
     ///
-    /// [`ClientError::NotFound`], [`ClientError::OutOfMemory`].
+    /// [`ClientError::NotFound`] if the job does not exist or is already reserved, or
+    /// [`ClientError::OutOfMemory`] if a cluster limit is reached.
     pub async fn reserve_job(&self, id: u64) -> Result<Job> {
         self.ask(Command::ReserveJob(id), reserved).await
     }
@@ -108,44 +111,44 @@ impl Session {
     ///
     /// # Errors
     ///
-    /// [`ClientError::NotFound`]: there is none, or another session holds it.
+    /// [`ClientError::NotFound`] if the job does not exist, or another session has reserved it.
     pub async fn delete(&self, id: u64) -> Result<()> {
         self.expect(Command::Delete(id), Reply::Deleted).await
     }
 
-    /// Gives a job back that is held, ready after `delay` seconds.
+    /// Releases a reserved job with a new priority. It becomes ready after `delay` seconds.
     ///
     /// # Errors
     ///
-    /// [`ClientError::NotFound`].
+    /// [`ClientError::NotFound`] if this session does not have the job reserved.
     pub async fn release(&self, id: u64, priority: u32, delay: u32) -> Result<()> {
         self.expect(Command::Release { id, priority, delay }, Reply::Released).await
     }
 
-    /// Buries a job that is held.
+    /// Buries a reserved job with a new priority.
     ///
     /// # Errors
     ///
-    /// [`ClientError::NotFound`].
+    /// [`ClientError::NotFound`] if this session does not have the job reserved.
     pub async fn bury(&self, id: u64, priority: u32) -> Result<()> {
         self.expect(Command::Bury { id, priority }, Reply::Buried).await
     }
 
-    /// Begins the time to run of a job anew that is held.
+    /// Restarts the TTR of a reserved job.
     ///
     /// # Errors
     ///
-    /// [`ClientError::NotFound`].
+    /// [`ClientError::NotFound`] if this session does not have the job reserved.
     pub async fn touch(&self, id: u64) -> Result<()> {
         self.expect(Command::Touch(id), Reply::Touched).await
     }
 
-    /// Makes up to `bound` jobs ready that are buried, or delayed if none is, in the tube that is used.
-    /// Returns how many.
+    /// Makes up to `bound` buried jobs in the used tube ready, or delayed jobs if none is buried.
+    /// Returns the number of jobs kicked.
     ///
     /// # Errors
     ///
-    /// None but those of all commands.
+    /// Only [those of every command](Self#errors).
     pub async fn kick(&self, bound: u32) -> Result<u64> {
         self.ask(Command::Kick(bound), |reply| match reply {
             Reply::Kicked(count) => Ok(count),
@@ -154,101 +157,102 @@ impl Session {
         .await
     }
 
-    /// Makes this job ready, which is buried or delayed.
+    /// Makes a buried or delayed job ready.
     ///
     /// # Errors
     ///
-    /// [`ClientError::NotFound`].
+    /// [`ClientError::NotFound`] if the job does not exist, or is neither buried nor delayed.
     pub async fn kick_job(&self, id: u64) -> Result<()> {
         self.expect(Command::KickJob(id), Reply::JobKicked).await
     }
 
-    /// Looks at a job.
+    /// Returns a job by its id, without reserving it.
     ///
     /// # Errors
     ///
-    /// [`ClientError::NotFound`].
+    /// [`ClientError::NotFound`] if the job does not exist.
     pub async fn peek(&self, id: u64) -> Result<Job> {
         self.ask(Command::Peek(id), found).await
     }
 
-    /// Looks at the next job that is ready in the tube that is used.
+    /// Returns the next ready job in the used tube, without reserving it.
     ///
     /// # Errors
     ///
-    /// [`ClientError::NotFound`].
+    /// [`ClientError::NotFound`] if the tube has no ready job.
     pub async fn peek_ready(&self) -> Result<Job> {
         self.ask(Command::PeekReady, found).await
     }
 
-    /// Looks at the delayed job in the tube that is used which is ready first.
+    /// Returns the delayed job in the used tube that will become ready first.
     ///
     /// # Errors
     ///
-    /// [`ClientError::NotFound`].
+    /// [`ClientError::NotFound`] if the tube has no delayed job.
     pub async fn peek_delayed(&self) -> Result<Job> {
         self.ask(Command::PeekDelayed, found).await
     }
 
-    /// Looks at the job in the tube that is used which was buried first.
+    /// Returns the job in the used tube that was buried first.
     ///
     /// # Errors
     ///
-    /// [`ClientError::NotFound`].
+    /// [`ClientError::NotFound`] if the tube has no buried job.
     pub async fn peek_buried(&self) -> Result<Job> {
         self.ask(Command::PeekBuried, found).await
     }
 
-    /// Has a tube give out no jobs for `delay` seconds; 0 ends that.
+    /// Pauses a tube, so that it hands out no jobs for `delay` seconds. A `delay` of 0 ends the
+    /// pause. From level 3, this cannot shorten a pause that an operator has set.
     ///
     /// # Errors
     ///
-    /// [`ClientError::NotFound`].
+    /// [`ClientError::NotFound`] if the tube does not exist.
     pub async fn pause_tube(&self, tube: &TubeName, delay: u32) -> Result<()> {
         self.expect(Command::PauseTube { tube: tube.clone(), delay }, Reply::Paused).await
     }
 
-    /// The statistics of the member that carries the session, in YAML.
+    /// Returns the statistics of the member that currently serves this session, as YAML.
     ///
     /// # Errors
     ///
-    /// None but those of all commands.
+    /// Only [those of every command](Self#errors).
     pub async fn stats(&self) -> Result<Bytes> {
         self.ask(Command::Stats, text).await
     }
 
-    /// The statistics of a job, in YAML.
+    /// Returns the statistics of a job, as YAML.
     ///
     /// # Errors
     ///
-    /// [`ClientError::NotFound`].
+    /// [`ClientError::NotFound`] if the job does not exist.
     pub async fn stats_job(&self, id: u64) -> Result<Bytes> {
         self.ask(Command::StatsJob(id), text).await
     }
 
-    /// The statistics of a tube, in YAML.
+    /// Returns the statistics of a tube, as YAML.
     ///
     /// # Errors
     ///
-    /// [`ClientError::NotFound`].
+    /// [`ClientError::NotFound`] if the tube does not exist.
     pub async fn stats_tube(&self, tube: &TubeName) -> Result<Bytes> {
         self.ask(Command::StatsTube(tube.clone()), text).await
     }
 
-    /// All tubes, as a list in YAML.
+    /// Returns the names of all tubes, as a YAML list.
     ///
     /// # Errors
     ///
-    /// None but those of all commands.
+    /// Only [those of every command](Self#errors).
     pub async fn list_tubes(&self) -> Result<Bytes> {
         self.ask(Command::ListTubes, text).await
     }
 
-    /// The tube that is used.
+    /// Returns the name of the used tube.
     ///
     /// # Errors
     ///
-    /// None but those of all commands.
+    /// Only [those of every command](Self#errors).
     pub async fn list_tube_used(&self) -> Result<TubeName> {
         self.ask(Command::ListTubeUsed, |reply| match reply {
             Reply::Using(tube) => Ok(tube),
@@ -257,11 +261,11 @@ impl Session {
         .await
     }
 
-    /// The tubes that are watched, as a list in YAML.
+    /// Returns the names of the watched tubes, as a YAML list.
     ///
     /// # Errors
     ///
-    /// None but those of all commands.
+    /// Only [those of every command](Self#errors).
     pub async fn list_tubes_watched(&self) -> Result<Bytes> {
         self.ask(Command::ListTubesWatched, text).await
     }
@@ -270,7 +274,7 @@ impl Session {
         self.ask(command, |reply| if reply == expected { Ok(()) } else { Err(reply) }).await
     }
 
-    /// Carries out a command. `read` gives back a reply that is no result.
+    /// Executes a command. `read` extracts the result, or returns the reply if it is not a success.
     async fn ask<T>(
         &self,
         command: Command,
