@@ -4,10 +4,7 @@ use std::net::SocketAddr;
 
 use beanpole_chaos::testbed::{self, PATIENCE, Random};
 
-use super::{
-    course::Backlog,
-    judge::{Counts, Looked},
-};
+use super::judge::{Counts, Looked};
 use crate::{
     bulk::jobs::Jobs,
     common::{Fallible, client::Client},
@@ -16,6 +13,14 @@ use crate::{
 const STATES: [&str; 4] = ["ready", "reserved", "delayed", "buried"];
 /// How many random jobs are compared.
 const LOOKED_AT: u64 = 1000;
+
+/// The jobs that must exist at the end.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Backlog {
+    pub(crate) acknowledged: u64,
+    pub(crate) first_id: u64,
+    pub(crate) last_id: u64,
+}
 
 /// The jobs in the tube of the backlog, according to a member.
 ///

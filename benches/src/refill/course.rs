@@ -11,7 +11,7 @@ use std::{
 use beanpole_chaos::testbed::Cluster;
 
 use super::{
-    account,
+    account::{self, Backlog},
     judge::Judge,
     options::Options,
     paced::Paced,
@@ -47,14 +47,6 @@ pub(crate) struct Course<'a> {
     gone: u64,
     /// The acknowledged jobs of the backlog.
     backlog: Backlog,
-}
-
-/// The jobs that must exist at the end.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Backlog {
-    pub(crate) acknowledged: u64,
-    pub(crate) first_id: u64,
-    pub(crate) last_id: u64,
 }
 
 impl<'a> Course<'a> {
