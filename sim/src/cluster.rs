@@ -26,6 +26,11 @@ use tokio::time::timeout;
 use crate::client::{Client, PATIENCE};
 use crate::world::{self, Ending, Machine, OUTSIDE, Process, dns, network, observer, sleep};
 
+/// The machines beside those of members.
+pub const AGENT: usize = 8;
+pub const TENANT_AGENT: usize = 9;
+pub const RESTORED: usize = 10;
+
 pub const DATA_DIR: &str = "/data";
 pub const MEMORY_BUDGET: u64 = 96 << 20;
 const CLIENT_PORT: u16 = 11_300;

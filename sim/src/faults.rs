@@ -6,8 +6,7 @@ use anyhow::Result;
 use beanpole_protocol::admin::Request;
 use beanpole_system::disk::Disk;
 
-use crate::actors::AGENT;
-use crate::cluster::{Cluster, DATA_DIR, MEMORY_BUDGET};
+use crate::cluster::{AGENT, Cluster, DATA_DIR, MEMORY_BUDGET};
 use crate::world::{Ending, dns, network, observer, once_in, pick, shuffle, sleep, within};
 
 /// The bytes around a flipped bit by which it is recognised later.

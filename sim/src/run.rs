@@ -15,9 +15,9 @@ use beanpole_protocol::admin::{Reply, Request};
 use futures_util::future::{join_all, try_join_all};
 use tokio::task::spawn_local;
 
-use crate::actors::{self, AGENT, Actors};
+use crate::actors::{self, Actors};
 use crate::client::{Outside, PATIENCE};
-use crate::cluster::{Cluster, address};
+use crate::cluster::{AGENT, Cluster, address};
 use crate::failover;
 use crate::faults::Kind;
 use crate::plan::Plan;

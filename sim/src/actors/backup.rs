@@ -17,8 +17,7 @@ use beanpole_system::clock::{Clock, SystemClock};
 use beanpole_system::disk::Disk;
 use beanpole_testing::sim::SimDisk;
 
-use super::RESTORED;
-use crate::cluster::{Cluster, DATA_DIR, until};
+use crate::cluster::{Cluster, DATA_DIR, RESTORED, until};
 use crate::world::{self, Process, now, observer, pick, sleep};
 
 pub(super) async fn run(cluster: Rc<Cluster>, delay: u64, lines: SyncSender<Line>) -> Result<()> {

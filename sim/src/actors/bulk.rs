@@ -8,9 +8,8 @@ use beanpole_protocol::admin::{
     JobChange, JobChangeRequest, JobSelection, JobState, Reply, Request,
 };
 
-use super::AGENT;
 use crate::client::{Client, id_in};
-use crate::cluster::Cluster;
+use crate::cluster::{AGENT, Cluster};
 use crate::world::{pick, sleep, within};
 
 const JOBS: u64 = 12;

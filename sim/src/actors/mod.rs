@@ -20,19 +20,13 @@ use futures_util::future::try_join_all;
 use tokio::task::{JoinHandle, spawn_local};
 
 pub use self::bulk::all_of;
-use self::bulk::change;
 pub use self::retry::{fail_jobs, retry_once};
 pub use self::rules::set_rules;
 pub use self::tenant::TokensFile;
 use crate::client::is_interruption;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, TENANT_AGENT};
 use crate::plan::Plan;
 use crate::world::{observer, sleep, within};
-
-/// The machines beside those of members.
-pub const AGENT: usize = 8;
-const TENANT_AGENT: usize = 9;
-const RESTORED: usize = 10;
 
 pub fn need_agent(plan: &Plan) -> bool {
     plan.has_bulk || plan.has_rules || plan.has_tokens

@@ -7,8 +7,9 @@ use beanpole_protocol::admin::{
     FailedSelection, FailureReason, JobChange, JobRequest, JobSelection, Reply, Request,
 };
 
-use super::{AGENT, all_of, change, set_rules};
-use crate::cluster::Cluster;
+use super::bulk::{all_of, change};
+use super::rules::set_rules;
+use crate::cluster::{AGENT, Cluster};
 use crate::world::{millis, sleep};
 
 /// The most deliveries of a job. A crash that coincides with an outage is not counted.

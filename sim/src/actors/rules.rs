@@ -3,8 +3,7 @@
 use anyhow::{Result, ensure};
 use beanpole_protocol::admin::{Request, RulesChange};
 
-use super::AGENT;
-use crate::cluster::{Cluster, until};
+use crate::cluster::{AGENT, Cluster, until};
 use crate::world::{self, observer, sleep};
 
 const MINUTE_NANOS: u64 = 60_000_000_000;

@@ -8,8 +8,7 @@ use beanpole_server::access::shown_hash;
 use tempfile::NamedTempFile;
 use tokio::time::timeout;
 
-use super::{AGENT, TENANT_AGENT};
-use crate::cluster::Cluster;
+use crate::cluster::{AGENT, Cluster, TENANT_AGENT};
 use crate::world::{sleep, within};
 
 pub(super) const CREDENTIALS: &str = "payer 0123456789abcdef0123456789abcdef";

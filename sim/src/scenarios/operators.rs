@@ -4,8 +4,8 @@ use anyhow::{Result, ensure};
 use beanpole_protocol::admin::{JobChange, JobChangeRequest, Reply, Request};
 
 use super::clients::{put, roles, three};
-use crate::actors::{AGENT, all_of, fail_jobs, retry_once};
-use crate::cluster::until;
+use crate::actors::{all_of, fail_jobs, retry_once};
+use crate::cluster::{AGENT, until};
 use crate::world::{observer, sleep, within};
 
 /// More than one step of a bulk command takes.

@@ -4,8 +4,8 @@ use anyhow::{Result, ensure};
 use beanpole_raft::CheckpointLimits;
 
 use super::clients::{holder, roles, three};
-use crate::actors::{AGENT, set_rules};
-use crate::cluster::{Cluster, Setup, until};
+use crate::actors::set_rules;
+use crate::cluster::{AGENT, Cluster, Setup, until};
 use crate::world::sleep;
 
 async fn expect_ready(cluster: &Cluster, id: u64) -> Result<()> {

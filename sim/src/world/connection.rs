@@ -1,6 +1,6 @@
 //! A TCP connection as Linux shows it: ordered bytes, bounded buffers, half-close and reset.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, ErrorKind};
 use std::net::{Shutdown, SocketAddr};
 use std::sync::Arc;
@@ -11,9 +11,13 @@ use beanpole_system::simulated::Connection;
 use bytes::{Buf, Bytes, BytesMut};
 use parking_lot::Mutex;
 use tokio::io::{Interest, Ready};
+use tokio::sync::Notify;
 
-use super::network::{self, Way};
-use super::{Ending, Process, millis, observer, once_in, within};
+use super::observer;
+use super::process::{Ending, Process};
+use super::random::{once_in, shuffle, within};
+use super::time::{millis, sleep};
+use super::ways::{self, Way};
 
 /// The most bytes of one direction that are written and not read.
 const WINDOW_BYTES: usize = 256 << 10;
@@ -21,6 +25,12 @@ const WINDOW_BYTES: usize = 256 << 10;
 const SHORT_ONCE_IN: u64 = 32;
 /// The time until a lost segment is sent again, milliseconds.
 const RETRANSMISSION: std::ops::Range<u64> = 20..300;
+
+/// A connection, and the side whose next segment is due.
+type Call = (Arc<Pair>, usize);
+
+static CALLS: Mutex<BTreeMap<u64, Vec<Call>>> = Mutex::new(BTreeMap::new());
+static EARLIER_CALL: Notify = Notify::const_new();
 
 pub(super) struct Pair(Mutex<[End; 2]>);
 
@@ -84,8 +94,36 @@ impl End {
     }
 }
 
+fn call_at(due: u64, pair: Arc<Pair>, from: usize) {
+    let mut calls = CALLS.lock();
+    if calls.first_key_value().is_none_or(|(first, _)| due < *first) {
+        EARLIER_CALL.notify_one();
+    }
+    calls.entry(due).or_default().push((pair, from));
+}
+
+/// Delivers all segments of a millisecond in one poll, as one call of `epoll_wait` reports them.
+pub(super) async fn deliver() {
+    loop {
+        let next = CALLS.lock().first_key_value().map(|(due, _)| due.saturating_sub(millis()));
+        match next {
+            None => EARLIER_CALL.notified().await,
+            Some(0) => {
+                let (_, mut calls) = CALLS.lock().pop_first().expect("it has just been seen");
+                shuffle(&mut calls);
+                calls.iter().for_each(|(pair, from)| pair.deliver(*from));
+            }
+            Some(millis) => tokio::select! {
+                biased;
+                () = sleep(millis) => {}
+                () = EARLIER_CALL.notified() => {}
+            },
+        }
+    }
+}
+
 fn way(ends: &[End; 2], from: usize) -> Way {
-    network::way(ends[from].process.machine.index, ends[1 - from].process.machine.index)
+    ways::way(ends[from].process.machine.index, ends[1 - from].process.machine.index)
 }
 
 fn room(ends: &[End; 2], from: usize) -> usize {
@@ -115,7 +153,7 @@ impl Pair {
         }
     }
 
-    pub(super) fn deliver(self: &Arc<Self>, from: usize) {
+    fn deliver(self: &Arc<Self>, from: usize) {
         self.advance(&mut self.0.lock(), from);
     }
 
@@ -126,7 +164,7 @@ impl Pair {
             let way = way(ends, from);
             if due > now || way.is_cut {
                 let due = if due > now { due } else { now + within(RETRANSMISSION) };
-                return network::call_at(due, Arc::clone(self), from);
+                return call_at(due, Arc::clone(self), from);
             }
             if way.is_refusing {
                 return ends[from].fail(ErrorKind::ConnectionReset);

@@ -5,7 +5,10 @@ use std::net::SocketAddr;
 
 use parking_lot::Mutex;
 
-use super::{Machine, OUTSIDE, observer, sleep, within};
+use super::machine::{Machine, OUTSIDE};
+use super::observer;
+use super::random::within;
+use super::time::sleep;
 
 /// How lookups are answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,4 +1,4 @@
-//! The network between the machines: its ways, its ports, and the tasks that deliver segments.
+//! The network between the machines: its ports, and the opening and the end of connections.
 //!
 //! The difference between refusal and silence matters, because a member takes a refusal as proof that a process is
 //! dead. A killed process refuses, a machine without power or behind a cut is silent, and a frozen process accepts.
@@ -6,77 +6,32 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, Waker};
 
 use beanpole_system::simulated::{Connection, Port};
 use parking_lot::Mutex;
-use tokio::sync::Notify;
 
 use super::connection::{Pair, Socket};
-use super::{Ending, MACHINES, Machine, OUTSIDE, Process, millis, shuffle, sleep, within};
+use super::machine::Machine;
+use super::process::{Ending, Process};
+use super::time::sleep;
+pub use super::ways::{Way, change, heal};
+use super::ways::{set_power, way};
 
 /// The pause before the kernel repeats the first packet of a connection, milliseconds.
 const SYN_PAUSE: u64 = 1_000;
 /// The interval of keepalive probes, milliseconds.
 const PROBE_INTERVAL: u64 = 500;
 
-/// One direction between two machines.
-#[derive(Clone, Copy, Debug)]
-pub struct Way {
-    /// Packets are dropped.
-    pub is_cut: bool,
-    /// Packets are answered with a reset, as by a firewall.
-    pub is_refusing: bool,
-    /// The least and the most milliseconds that a packet takes.
-    pub millis: (u64, u64),
-}
-
-impl Way {
-    const DIRECT: Self = Self { is_cut: false, is_refusing: false, millis: (0, 0) };
-
-    pub(super) fn latency(self) -> u64 {
-        let (least, most) = self.millis;
-        if least == most { least } else { within(least..most + 1) }
-    }
-}
-
-type Call = (Arc<Pair>, usize);
-
-static WAYS: Mutex<[[Way; MACHINES]; MACHINES]> = Mutex::new([[Way::DIRECT; MACHINES]; MACHINES]);
-static IS_OFF: [AtomicBool; MACHINES] = [const { AtomicBool::new(false) }; MACHINES];
 static PORTS: Mutex<BTreeMap<SocketAddr, Weak<Listener>>> = Mutex::new(BTreeMap::new());
 static PAIRS: Mutex<Vec<Arc<Pair>>> = Mutex::new(Vec::new());
 static OPENED: AtomicU64 = AtomicU64::new(0);
-static CALLS: Mutex<BTreeMap<u64, Vec<Call>>> = Mutex::new(BTreeMap::new());
-static EARLIER_CALL: Notify = Notify::const_new();
-
-pub(super) fn way(from: usize, to: usize) -> Way {
-    let way = WAYS.lock()[from][to];
-    Way { is_cut: way.is_cut || IS_OFF[to].load(Relaxed), ..way }
-}
-
-/// Changes the ways for which `is_meant(from, to)` holds. Those of [`OUTSIDE`] never change.
-pub fn change(is_meant: impl Fn(usize, usize) -> bool, change: impl Fn(&mut Way)) {
-    for (from, ways) in WAYS.lock().iter_mut().enumerate().take(OUTSIDE) {
-        let ways = ways.iter_mut().enumerate().take(OUTSIDE);
-        ways.filter(|(to, _)| is_meant(from, *to)).for_each(|(_, way)| change(way));
-    }
-}
-
-/// Ends all cuts and refusals.
-pub fn heal() {
-    change(|_, _| true, |way| (way.is_cut, way.is_refusing) = (false, false));
-}
 
 /// Resets all connections of a machine.
 pub fn reset(machine: usize) {
     PAIRS.lock().iter().for_each(|pair| pair.reset_at(machine));
-}
-
-pub(super) fn set_power(machine: usize, is_on: bool) {
-    IS_OFF[machine].store(!is_on, Relaxed);
 }
 
 pub(super) fn process_ended(process: &Process, ending: Ending) {
@@ -84,34 +39,6 @@ pub(super) fn process_ended(process: &Process, ending: Ending) {
     set_power(machine, ending == Ending::Kill);
     PORTS.lock().retain(|address, _| Machine::index_of(*address) != machine);
     PAIRS.lock().iter().for_each(|pair| pair.process_ended(process, ending));
-}
-
-pub(super) fn call_at(due: u64, pair: Arc<Pair>, from: usize) {
-    let mut calls = CALLS.lock();
-    if calls.first_key_value().is_none_or(|(first, _)| due < *first) {
-        EARLIER_CALL.notify_one();
-    }
-    calls.entry(due).or_default().push((pair, from));
-}
-
-/// Delivers all segments of a millisecond in one poll, as one call of `epoll_wait` reports them.
-pub(super) async fn deliver() {
-    loop {
-        let next = CALLS.lock().first_key_value().map(|(due, _)| due.saturating_sub(millis()));
-        match next {
-            None => EARLIER_CALL.notified().await,
-            Some(0) => {
-                let (_, mut calls) = CALLS.lock().pop_first().expect("it has just been seen");
-                shuffle(&mut calls);
-                calls.iter().for_each(|(pair, from)| pair.deliver(*from));
-            }
-            Some(millis) => tokio::select! {
-                biased;
-                () = sleep(millis) => {}
-                () = EARLIER_CALL.notified() => {}
-            },
-        }
-    }
 }
 
 pub(super) async fn probe() {

@@ -6,7 +6,8 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use beanpole_system::simulated::Event;
 use parking_lot::Mutex;
 
-use super::{Machine, now};
+use super::machine::Machine;
+use super::time::now;
 
 /// The most problems that are kept.
 const PROBLEMS_MAX: usize = 5;

@@ -1,16 +1,14 @@
-//! Machines and their processes.
+//! The processes of machines.
 //!
 //! A killed process is never polled again, and its tasks are leaked: as after SIGKILL, no destructor runs.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::future::poll_fn;
-use std::net::{Ipv4Addr, SocketAddr};
-use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Arc, LazyLock};
+use std::sync::{Arc, LazyLock, OnceLock};
 use std::task::{Context, Poll, Waker};
 
 use beanpole_system::simulated::{Boxed, Static};
@@ -18,12 +16,10 @@ use beanpole_testing::sim::{Crash, SimDisk};
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 
-use super::{millis, network, now, observer, shuffle, within};
-
-/// The number of machines. The last one is [`OUTSIDE`].
-pub const MACHINES: usize = 12;
-/// The machine of clients and operators. It never fails, and reaches all others at once.
-pub const OUTSIDE: usize = MACHINES - 1;
+use super::machine::{Machine, OUTSIDE};
+use super::random::{shuffle, within};
+use super::time::{millis, now};
+use super::{observer, ways};
 
 /// With this many polls in one millisecond, a task spins.
 const POLLS_MAX: u64 = 1_000_000;
@@ -38,63 +34,7 @@ thread_local! {
 }
 
 static CLIENTS: LazyLock<Arc<Process>> = LazyLock::new(|| Process::new(&Machine::new(OUTSIDE)));
-
-#[derive(Debug)]
-pub struct Machine {
-    pub index: usize,
-    pub state: Mutex<MachineState>,
-}
-
-pub struct MachineState {
-    pub disk: SimDisk,
-    pub boot_id: u64,
-    /// Boot time minus the time of the run, modulo 2^64.
-    pub boot_offset: u64,
-    pub wall_offset: i64,
-    pub fsync_millis: Range<u64>,
-    pub is_disk_hung: bool,
-    pub resident_bytes: u64,
-    /// The last durable vote, as term and candidate.
-    pub vote: (u64, u64),
-    /// Whether it belongs to another cluster than the one under test.
-    pub is_foreign: bool,
-}
-
-impl std::fmt::Debug for MachineState {
-    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        out.debug_struct("MachineState").finish_non_exhaustive()
-    }
-}
-
-impl Machine {
-    pub fn new(index: usize) -> Arc<Self> {
-        let state = MachineState {
-            disk: SimDisk::new(),
-            boot_id: within(1..u64::MAX),
-            boot_offset: within(1..1_000) * 1_000_000_000,
-            wall_offset: 0,
-            fsync_millis: 1..2,
-            is_disk_hung: false,
-            resident_bytes: 0,
-            vote: (0, 0),
-            is_foreign: false,
-        };
-        Arc::new(Self { index, state: Mutex::new(state) })
-    }
-
-    /// The address is a loopback address, because tokens are refused on other unencrypted connections.
-    pub fn address(index: usize, port: u16) -> SocketAddr {
-        (Ipv4Addr::new(127, 0, 0, index as u8 + 1), port).into()
-    }
-
-    pub fn index_of(address: SocketAddr) -> usize {
-        (0..MACHINES).find(|it| Self::address(*it, address.port()) == address).unwrap_or(OUTSIDE)
-    }
-
-    pub fn disk(&self) -> SimDisk {
-        self.state.lock().disk.clone()
-    }
-}
+static ON_END: OnceLock<fn(&Process, Ending)> = OnceLock::new();
 
 /// How a process is ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -133,7 +73,7 @@ struct Aborted;
 
 impl Process {
     pub fn new(machine: &Arc<Machine>) -> Arc<Self> {
-        network::set_power(machine.index, true);
+        ways::set_power(machine.index, true);
         let (state, is_armed) = Default::default();
         Arc::new(Self { machine: Arc::clone(machine), state, is_armed })
     }
@@ -223,7 +163,7 @@ impl Process {
             }
         }
         drop(machine);
-        network::process_ended(self, ending);
+        ON_END.get().expect("the world has set it")(self, ending);
     }
 
     pub fn set_frozen(&self, is_frozen: bool) {
@@ -283,6 +223,12 @@ fn hurry(work: &Mutex<Work>) -> Poll<()> {
     let polled = poll.as_mut().poll(&mut Context::from_waker(Waker::noop()));
     HURRY.set(0);
     polled
+}
+
+/// Sets the function that closes the sockets of a process when it ends. It is handed in, because sockets know their
+/// processes.
+pub(super) fn on_end(close_sockets: fn(&Process, Ending)) {
+    ON_END.set(close_sockets).expect("there is one world in a process");
 }
 
 pub(super) fn take_hurry() -> bool {
