@@ -15,8 +15,8 @@ use std::path::Path;
 use self::rules::RULES;
 use self::source::Source;
 
-/// Where product code is.
-const FOLDERS: [&str; 4] = ["src", "crates", "protocol", "chaos"];
+/// Where the code of the product and of its test tools is.
+const FOLDERS: [&str; 6] = ["src", "crates", "protocol", "chaos", "sim", "benches"];
 /// The most lines of a file. A longer one has to be split.
 const FILE_LINES_MAX: usize = 600;
 
@@ -30,10 +30,8 @@ fn no_file_breaks_a_rule() {
 fn no_files_import_each_other_in_circles() {
     let sources = sources();
     let mut crates: BTreeMap<&str, Vec<&Source>> = BTreeMap::new();
-    // `main.rs` is a crate of its own.
-    for source in sources.iter().filter(|source| !source.path.ends_with("/main.rs")) {
-        let (name, _) = source.path.split_once("src/").expect("all sources are below a src/");
-        crates.entry(name).or_default().push(source);
+    for source in &sources {
+        crates.entry(crate_of(&source.path, &sources)).or_default().push(source);
     }
     let of_crate = |(name, files): (&str, Vec<&Source>)| {
         circles::circles(&files)
@@ -71,6 +69,19 @@ fn a_circle_between_folders_is_noticed() {
     ];
     let files: Vec<&Source> = circle.iter().collect();
     assert_eq!(circles::circles(&files), ["crate::a -> crate::b", "crate::b -> crate::a"]);
+}
+
+#[test]
+fn main_belongs_to_its_package_unless_that_has_a_library() {
+    let sources = [Source::new("chaos/src/lib.rs", "")];
+    for (path, expected) in [
+        ("chaos/src/check.rs", "chaos/"),
+        ("chaos/src/main.rs", "chaos/src/main.rs"),
+        ("sim/src/main.rs", "sim/"),
+        ("benches/main/size.rs", "benches/main/size.rs"),
+    ] {
+        assert_eq!(crate_of(path, &sources), expected);
+    }
 }
 
 #[test]
@@ -134,7 +145,17 @@ fn allowed_code_breaks_no_rule() {
         assert!(found.is_empty(), "{path}: {text}: {found:?}");
     }
 }
-/// All sources of product code.
+
+/// The name of the crate that a file belongs to. A file outside of `src/`, or a `main.rs` beside a `lib.rs`, is a
+/// crate of its own.
+fn crate_of<'a>(path: &'a str, sources: &[Source]) -> &'a str {
+    let Some((package, below)) = path.split_once("src/") else { return path };
+    let library = format!("{package}src/lib.rs");
+    let is_apart = below == "main.rs" && sources.iter().any(|source| source.path == library);
+    if is_apart { path } else { package }
+}
+
+/// All sources in the [`FOLDERS`].
 fn sources() -> Vec<Source> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut sources = Vec::new();
