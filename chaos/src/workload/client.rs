@@ -1,6 +1,7 @@
 //! One client. When its connection ends, it connects to the next member, and returns to its own after a while.
 //! A client that connects for each job uses all members in turn.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -44,9 +45,11 @@ impl Client {
     pub(super) async fn run(mut self) {
         let mut failures = 0;
         while !self.shared.is_stopping() {
-            match self.connect().await {
+            let (address, members) = self.shared.choose_address(self.number, self.member);
+            self.member %= members;
+            match self.connect(address).await {
                 Ok(connection) => {
-                    let is_of_use = self.work(connection).await;
+                    let is_of_use = self.work(connection, address).await;
                     failures = if is_of_use { 0 } else { failures + 1 };
                 }
                 Err(Ended) => failures += 1,
@@ -58,9 +61,7 @@ impl Client {
         }
     }
 
-    async fn connect(&mut self) -> Result<Connection, Ended> {
-        let (address, members) = self.shared.address(self.member);
-        self.member %= members;
+    async fn connect(&mut self, address: SocketAddr) -> Result<Connection, Ended> {
         self.connections += 1;
         let member = u32::try_from(self.member).expect("few members");
         let place = Place {
@@ -73,7 +74,7 @@ impl Client {
     }
 
     /// Works on one connection until it ends. Returns false if the client did not close it.
-    async fn work(&mut self, mut connection: Connection) -> bool {
+    async fn work(&mut self, mut connection: Connection, address: SocketAddr) -> bool {
         let (_, members) = self.shared.address(0);
         let home = usize::try_from(self.number).expect("a number fits") % members;
         let stays = Duration::from_millis(self.random.within_u32(AWAY_MILLISECONDS).into());
@@ -86,9 +87,12 @@ impl Client {
             puts: &mut self.puts,
             unanswered: &mut self.unanswered,
         };
-        let is_long_away =
-            || self.member != home && self.shared.recorder.now().since(began) > stays;
-        match self.kind.work(&mut hand, &is_long_away).await {
+        let must_leave = || {
+            let is_long_away =
+                self.member != home && self.shared.recorder.now().since(began) > stays;
+            is_long_away || self.shared.address(self.member).0 != address
+        };
+        match self.kind.work(&mut hand, &must_leave).await {
             Ok(()) => {
                 connection.close();
                 self.member = if self.kind.is_visitor() { self.member + 1 } else { home };

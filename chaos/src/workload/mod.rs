@@ -119,7 +119,8 @@ impl Workload {
         self.shared.recorder.totals()
     }
 
-    /// Sets the addresses of the members, by index, after one was replaced. Open connections stay.
+    /// Sets the addresses of the members, by index. A client whose address has changed completes its step, closes its
+    /// connection, and follows. Other connections stay.
     ///
     /// # Panics
     ///
@@ -127,6 +128,11 @@ impl Workload {
     pub fn set_addresses(&self, addresses: Vec<SocketAddr>) {
         assert!(!addresses.is_empty(), "a workload needs a member");
         self.shared.set_addresses(addresses);
+    }
+
+    /// How many clients are connected to an address, or about to connect.
+    pub fn clients_at(&self, address: SocketAddr) -> usize {
+        self.shared.clients_at(address)
     }
 
     /// Waits until all clients have finished their jobs and closed their connections. Takes a few seconds,

@@ -1,6 +1,6 @@
 //! What all clients of a run share: the addresses of members, the rate limit, and known jobs.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -48,13 +48,21 @@ pub(super) struct KeyedPut {
 pub(super) struct Shared {
     pub(super) options: WorkloadOptions,
     pub(super) recorder: Arc<Recorder>,
-    addresses: Mutex<Vec<SocketAddr>>,
+    routes: Mutex<Routes>,
     is_stopping: AtomicBool,
     /// When the next command may be sent, nanoseconds since the run began.
     next_slot: AtomicU64,
     /// Roughly how many jobs each tube has.
     backlogs: Vec<AtomicI64>,
     notes: Mutex<Notes>,
+}
+
+/// Where clients connect to. One lock covers both fields, so that no client is on its way to an address unnoticed.
+#[derive(Debug)]
+struct Routes {
+    addresses: Vec<SocketAddr>,
+    /// By the number of a client: the address of its current or last connection.
+    chosen: BTreeMap<u32, SocketAddr>,
 }
 
 /// Known jobs. They may be deleted meanwhile.
@@ -68,7 +76,10 @@ struct Notes {
 impl Shared {
     pub(super) fn new(options: WorkloadOptions, recorder: Arc<Recorder>) -> Self {
         Self {
-            addresses: Mutex::new(options.addresses.clone()),
+            routes: Mutex::new(Routes {
+                addresses: options.addresses.clone(),
+                chosen: BTreeMap::new(),
+            }),
             is_stopping: AtomicBool::new(false),
             next_slot: AtomicU64::new(0),
             backlogs: options.tubes.iter().map(|_| AtomicI64::new(0)).collect(),
@@ -80,12 +91,23 @@ impl Shared {
 
     /// The address of a member, and the number of addresses.
     pub(super) fn address(&self, place: usize) -> (SocketAddr, usize) {
-        let addresses = self.addresses();
-        (addresses[place % addresses.len()], addresses.len())
+        self.routes().address(place)
+    }
+
+    /// Like [`Self::address`], and notes that this client connects there next.
+    pub(super) fn choose_address(&self, client: u32, place: usize) -> (SocketAddr, usize) {
+        let mut routes = self.routes();
+        let (address, count) = routes.address(place);
+        routes.chosen.insert(client, address);
+        (address, count)
+    }
+
+    pub(super) fn clients_at(&self, address: SocketAddr) -> usize {
+        self.routes().chosen.values().filter(|chosen| **chosen == address).count()
     }
 
     pub(super) fn set_addresses(&self, addresses: Vec<SocketAddr>) {
-        *self.addresses() = addresses;
+        self.routes().addresses = addresses;
     }
 
     pub(super) fn stop(&self) {
@@ -199,12 +221,18 @@ impl Shared {
         self.options.tubes.iter().position(|name| name == tube)
     }
 
-    fn addresses(&self) -> MutexGuard<'_, Vec<SocketAddr>> {
-        self.addresses.lock().expect("nobody panics with the addresses")
+    fn routes(&self) -> MutexGuard<'_, Routes> {
+        self.routes.lock().expect("nobody panics with the addresses")
     }
 
     fn notes(&self) -> MutexGuard<'_, Notes> {
         self.notes.lock().expect("nobody panics with the notes")
+    }
+}
+
+impl Routes {
+    fn address(&self, place: usize) -> (SocketAddr, usize) {
+        (self.addresses[place % self.addresses.len()], self.addresses.len())
     }
 }
 

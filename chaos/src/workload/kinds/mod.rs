@@ -76,17 +76,17 @@ impl Kind {
     pub(super) async fn work(
         self,
         hand: &mut Hand<'_>,
-        is_long_away: &dyn Fn() -> bool,
+        must_leave: &dyn Fn() -> bool,
     ) -> Result<(), Ended> {
         match self {
-            Self::Producer => spend(producer::Producer::default(), hand, is_long_away).await,
-            Self::Worker => spend(worker::Worker::new(hand.random), hand, is_long_away).await,
-            Self::Kicker => spend(kicker::Kicker, hand, is_long_away).await,
-            Self::Reader => spend(reader::Reader, hand, is_long_away).await,
-            Self::Pauser => spend(pauser::Pauser, hand, is_long_away).await,
-            Self::Picker => spend(picker::Picker, hand, is_long_away).await,
-            Self::Request => spend(visitor::Request::default(), hand, is_long_away).await,
-            Self::Errand => spend(visitor::Errand, hand, is_long_away).await,
+            Self::Producer => spend(producer::Producer::default(), hand, must_leave).await,
+            Self::Worker => spend(worker::Worker::new(hand.random), hand, must_leave).await,
+            Self::Kicker => spend(kicker::Kicker, hand, must_leave).await,
+            Self::Reader => spend(reader::Reader, hand, must_leave).await,
+            Self::Pauser => spend(pauser::Pauser, hand, must_leave).await,
+            Self::Picker => spend(picker::Picker, hand, must_leave).await,
+            Self::Request => spend(visitor::Request::default(), hand, must_leave).await,
+            Self::Errand => spend(visitor::Errand, hand, must_leave).await,
         }
     }
 
@@ -100,11 +100,11 @@ impl Kind {
 async fn spend(
     mut work: impl Work,
     hand: &mut Hand<'_>,
-    is_long_away: &dyn Fn() -> bool,
+    must_leave: &dyn Fn() -> bool,
 ) -> Result<(), Ended> {
     work.prepare(hand).await?;
     while !hand.shared.is_stopping() {
-        if work.step(hand).await? == Next::Leave || is_long_away() {
+        if work.step(hand).await? == Next::Leave || must_leave() {
             return Ok(());
         }
         if hand.random.once_in(LEAVES_ONCE_IN) {
