@@ -6,17 +6,8 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, bail, ensure};
 
-/// The commit of the released version. Its members have to work in one cluster with those of this checkout.
-const RELEASED: &str = "af7effba0ab5202d3b6c46f46bc2851aa8e5a8b1";
-
-/// Gives the released commit the profiles of this checkout, so that compiled dependencies can be reused.
-const PROFILES: [(&str, &str); 5] = [
-    ("CARGO_PROFILE_RELEASE_OPT_LEVEL", "2"),
-    ("CARGO_PROFILE_RELEASE_LTO", "false"),
-    ("CARGO_PROFILE_RELEASE_DEBUG", "false"),
-    ("CARGO_PROFILE_RELEASE_CODEGEN_UNITS", "1"),
-    ("CARGO_PROFILE_DEV_DEBUG", "false"),
-];
+/// The commit of release 0.3.0. Its members have to work in one cluster with those of this checkout.
+const RELEASED: &str = "eee32ad97cc80e493a4af016fe59b9ec564c3829";
 
 /// The features and the profile of a build.
 #[derive(Clone, Copy, Debug, Default)]
@@ -126,8 +117,9 @@ fn unpack(clone: &Path, commit: &str, folder: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Builds another version of the server. Intermediate files go to the target directory of this program, where
-/// the version in their hashes keeps them apart. The program goes below `source`, and replaces no other.
+/// Builds another version of the server, with its own profiles. Intermediate files go to the target directory of
+/// this program, where cargo reuses the dependencies whose settings are equal, and the version in their hashes keeps
+/// the others apart. The program goes below `source`, and replaces no other.
 fn built_with_shared_dependencies(source: &Path) -> Result<PathBuf> {
     let this = std::env::current_exe().context("cannot find this program")?;
     let mut command = cargo_build(source);
@@ -137,8 +129,7 @@ fn built_with_shared_dependencies(source: &Path) -> Result<PathBuf> {
     {
         command.env("CARGO_BUILD_BUILD_DIR", target);
     }
-    // A variable that is set already applies to this checkout too.
-    built(command.envs(PROFILES.into_iter().filter(|(name, _)| std::env::var_os(name).is_none())))
+    built(&mut command)
 }
 
 /// The command that builds the server in `source` with the profile of this program.
