@@ -1,7 +1,7 @@
 //! Reads the command line, and runs what it asks for.
 
 use std::io::stdout;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
@@ -69,19 +69,11 @@ enum Ask {
         #[command(flatten)]
         course: Course,
     },
-    /// Three members of the released build are replaced one by one by today's, one goes back once more,
-    /// and one fault of the seed's choice comes in each state between. Clients use agents of both versions.
+    /// The released build creates a cluster, whose three members are replaced one by one by today's. One goes back
+    /// once more, and one fault of the seed's choice comes in each state between. Clients use agents of both versions.
     Upgrade {
-        /// The released server [default: built once from this clone].
-        #[arg(long)]
-        released: Option<PathBuf>,
-        /// Use the DNS names, own CA and token files of `production`, with agents of the released version.
-        #[arg(long)]
-        production: bool,
-        /// Fail if no write succeeds for this long after the leader is stopped. A frozen leader gets the
-        /// election timeout of 400 ms in addition.
-        #[arg(long, value_name = "MS", default_value_t = 5_000)]
-        failover_limit: u32,
+        #[command(flatten)]
+        upgrade: UpgradeOptions,
         #[command(flatten)]
         course: Course,
     },
@@ -129,6 +121,24 @@ impl CommandLine {
     pub fn is_a_run(&self) -> bool {
         !matches!(self.ask, Ask::Faults | Ask::Check { .. })
     }
+}
+
+/// The options of `upgrade`.
+#[derive(Args, Debug)]
+struct UpgradeOptions {
+    /// The released server [default: built once from this clone].
+    #[arg(long)]
+    released: Option<PathBuf>,
+    /// Begin with a manual setup instead of `cluster create` and `join`. Releases before 0.3.0 need that.
+    #[arg(long)]
+    manual: bool,
+    /// Use the DNS names and the slow fsync of `production`. With --manual, also its own CA and token files.
+    #[arg(long)]
+    production: bool,
+    /// Fail if no write succeeds for this long after the leader is stopped. A frozen leader gets the
+    /// election timeout of 400 ms in addition.
+    #[arg(long, value_name = "MS", default_value_t = 5_000)]
+    failover_limit: u32,
 }
 
 /// What is common to all runs.
@@ -191,11 +201,7 @@ pub fn run(asked: &CommandLine) -> Result<Verdict> {
         Ask::Production { failover_limit, course } => {
             course.production(Duration::from_millis((*failover_limit).into()))
         }
-        Ask::Upgrade { released, production, failover_limit, course } => course.upgrade(
-            released.as_deref(),
-            *production,
-            Duration::from_millis((*failover_limit).into()),
-        ),
+        Ask::Upgrade { upgrade, course } => course.upgrade(upgrade),
         Ask::Speed { course } => {
             let live = course.options(GROWN, SPEED_SECONDS, Mix::Alone)?;
             runs::speed(&live, &mut stdout().lock())
@@ -252,13 +258,13 @@ impl Course {
         runs::production(&live, failover_limit)
     }
 
-    fn upgrade(
-        &self,
-        old: Option<&Path>,
-        is_secured: bool,
-        failover_limit: Duration,
-    ) -> Result<Verdict> {
-        let old = match released(old)? {
+    fn upgrade(&self, asked: &UpgradeOptions) -> Result<Verdict> {
+        let (is_created, is_production) = (!asked.manual, asked.production);
+        ensure!(
+            !is_created || self.via != Some(Via::Members),
+            "clients of a created cluster always use agents: remove --via, or add --manual"
+        );
+        let old = match released(asked.released.as_deref())? {
             Ok(old) => old,
             Err(why) => return Ok(skipped(&why)),
         };
@@ -267,14 +273,15 @@ impl Course {
         live.kinds.retain(|kind| *kind != Kind::Grow);
         live.stock = if self.distance == 0 { Stock::LARGE } else { Stock::SMALL };
         live.via = self.via.unwrap_or(Via::Agent);
-        live.setup = Setup::Upgrade { current: self.program()?, is_secured };
-        if is_secured {
+        live.setup = Setup::Upgrade { current: self.program()?, is_created, is_production };
+        if is_production {
             if let Some(why) = lacks_production() {
                 return Ok(skipped(&why));
             }
-            (live.has_tls, live.via) = (true, Via::Agent);
+            live.via = Via::Agent;
         }
-        runs::upgrade(&live, failover_limit)
+        live.has_tls = asked.manual && (self.tls || is_production);
+        runs::upgrade(&live, Duration::from_millis(asked.failover_limit.into()))
     }
 
     fn options(&self, members: u8, seconds: u64, mix: Mix) -> Result<Live> {

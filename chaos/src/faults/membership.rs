@@ -63,17 +63,34 @@ pub(super) fn id_of(cluster: &mut Cluster, member: usize) -> Result<u64, FaultEr
 ///
 /// [`FaultError::NotHealed`].
 pub(super) fn replace(cluster: &mut Cluster, gone: u64, member: usize) -> Result<(), FaultError> {
-    cluster.begin_anew(member).map_err(FaultError::not_healed)?;
-    let mut refusals = Vec::new();
-    // A leader that was elected a moment ago may answer that it took too long. Then it is asked again.
-    let replaced = cluster.wait_until("a replacement", UP_WITHIN, |cluster| {
-        let leader = cluster.leader_now().filter(|&leader| leader != member);
-        let Some(via) = leader else { return false };
-        cluster.replace(via, gone, member).map_err(|why| refusals.push(why)).is_ok()
-    });
-    let refused = |why: String| format!("{why}: {}", refusals.join("; "));
-    replaced.map_err(|why| FaultError::not_healed(refused(why)))?;
+    cluster.kill(member);
+    let replaced = if cluster.is_created() {
+        at_leader(cluster, member, |cluster, leader| cluster.invite(leader, &[]))
+            .and_then(|token| cluster.join_anew(member, gone, &token))
+    } else {
+        cluster.begin_anew(member).and_then(|()| {
+            at_leader(cluster, member, |cluster, leader| cluster.replace(leader, gone, member))
+        })
+    };
+    replaced.map_err(FaultError::not_healed)?;
     let all = cluster.member_count();
     let in_step = cluster.wait_until("all in step", UP_WITHIN, |it| it.in_step(all));
     in_step.map_err(FaultError::not_healed)
+}
+
+/// Repeats a request until a leader other than `replaced` grants it. One that was elected a moment ago may answer
+/// that it took too long.
+fn at_leader<T>(
+    cluster: &mut Cluster,
+    replaced: usize,
+    request: impl Fn(&Cluster, usize) -> Result<T, String>,
+) -> Result<T, String> {
+    let (mut granted, mut refusals) = (None, Vec::new());
+    let waited = cluster.wait_until("a replacement", UP_WITHIN, |cluster| {
+        let Some(leader) = cluster.leader_now().filter(|&it| it != replaced) else { return false };
+        granted = request(cluster, leader).map_err(|why| refusals.push(why)).ok();
+        granted.is_some()
+    });
+    waited.map_err(|why| format!("{why}: {}", refusals.join("; ")))?;
+    Ok(granted.expect("it was waited for"))
 }

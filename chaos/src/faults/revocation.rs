@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow, ensure};
 
-use super::scene::{Scene, hurting, production};
+use super::scene::{Scene, hurting};
 use super::{FaultError, Installed, up};
 use crate::history::{Audit, Topic};
 use crate::testbed::{Agent, Client, Cluster, Random};
@@ -32,7 +32,7 @@ pub(super) fn install(
     cluster: &mut Cluster,
     random: &mut Random,
 ) -> Result<Installed, FaultError> {
-    production(cluster)?;
+    cluster.tokens().map_err(FaultError::missing)?;
     let failed = |error| FaultError::not_taken(format!("{error:#}"));
     let mut clients = Clients::start(cluster, &format!("pay.{}", random.bits())).map_err(failed)?;
     let members = scene.members.clone();
@@ -54,7 +54,7 @@ fn set_revoked(
     members: &[usize],
     revoked: Option<&str>,
 ) -> Result<(), FaultError> {
-    let written = production(cluster)?.tokens.write(revoked);
+    let written = cluster.tokens().map_err(FaultError::missing)?.write(revoked);
     written.map_err(|error| FaultError::not_taken(error.to_string()))?;
     up::reload(cluster, members, "tokens")
 }
@@ -64,7 +64,7 @@ impl Clients {
     fn start(cluster: &Cluster, tube: &str) -> Result<Self> {
         let agent = |name| {
             let log = cluster.certificates().dir.join(format!("{name}.log"));
-            Agent::with_token(cluster, name, 0..cluster.member_count(), &log)
+            Agent::with_token(cluster.program(), cluster, name, 0..cluster.member_count(), &log)
                 .map_err(|why| anyhow!(why))
         };
         let (contractor, billing) = (agent("contractor")?, agent("billing")?);

@@ -160,7 +160,7 @@ pub(super) fn require_work(cluster: &mut Cluster, members: &[usize]) -> Result<(
     }
 }
 
-/// The resolver and the tokens, for a fault that needs them.
+/// The resolver, for a fault that needs the production setup.
 pub(super) fn production(cluster: &Cluster) -> Result<&Production, FaultError> {
     cluster.production().map_err(FaultError::missing)
 }

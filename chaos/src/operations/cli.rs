@@ -1,4 +1,4 @@
-//! Runs the administration commands of `beanpole`, at each member in turn.
+//! Runs the administration commands of `beanpole`, at each member in turn, or with a profile.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -16,11 +16,13 @@ const LIMIT: Duration = Duration::from_secs(60);
 const RETRY_AFTER: Duration = Duration::from_millis(200);
 const LISTED_JOBS_MAX: &str = "1000000";
 
-/// A program, and the data directories of the members.
+/// A program, and its ways to a cluster.
 #[derive(Clone, Debug)]
 pub(crate) struct Cli {
     program: PathBuf,
-    members: Vec<PathBuf>,
+    /// `--data-dir` or `--profile`, and the values that it gets in turn.
+    option: &'static str,
+    dirs: Vec<PathBuf>,
 }
 
 #[derive(Deserialize)]
@@ -34,8 +36,14 @@ struct Inserted {
 }
 
 impl Cli {
+    /// Runs commands at the members with these data directories.
     pub(crate) fn new(program: &Path, members: Vec<PathBuf>) -> Self {
-        Self { program: program.to_owned(), members }
+        Self { program: program.to_owned(), option: "--data-dir", dirs: members }
+    }
+
+    /// Runs commands over the network, with a profile from `login`.
+    pub(super) fn remote(program: &Path, profile: &Path) -> Self {
+        Self { program: program.to_owned(), option: "--profile", dirs: vec![profile.to_owned()] }
     }
 
     /// Runs an idempotent `beanpole tube` command until it succeeds, and returns its output.
@@ -63,7 +71,7 @@ impl Cli {
 
     /// Runs a command at the next member, and returns its output.
     pub(super) fn once(&mut self, arguments: &[&str]) -> Result<Vec<u8>> {
-        self.members.rotate_left(1);
+        self.dirs.rotate_left(1);
         self.run(arguments)
     }
 
@@ -71,8 +79,7 @@ impl Cli {
     fn run(&self, arguments: &[&str]) -> Result<Vec<u8>> {
         let mut command = Command::new("timeout");
         command.arg(LIMIT.as_secs().to_string()).arg(&self.program).args(arguments);
-        let output =
-            command.arg("--data-dir").arg(&self.members[0]).stdin(Stdio::null()).output()?;
+        let output = command.arg(self.option).arg(&self.dirs[0]).stdin(Stdio::null()).output()?;
         ensure!(
             output.status.success(),
             "`beanpole {}` failed ({}): {}",

@@ -1,7 +1,6 @@
 //! Starts the agents of a run, and the scripted clients behind them.
 
 use std::net::SocketAddr;
-use std::ops::Range;
 use std::path::Path;
 use std::sync::mpsc::SyncSender;
 
@@ -17,10 +16,17 @@ use crate::testbed::{AGENT_CERTIFICATE, Agent, Cluster};
 /// checks of the workload do not model rules.
 const WORKLOAD_RULES: &str = "set tube-* max_failures=1000 max_jobs=1000000 expire=7d";
 
+/// The client whose permissions the workload has.
+const APP: &str = "app";
+/// The names of the workload's agents. In a created cluster, only the first joins, and the others and the gateways
+/// have its token: each invited agent gets a name of its own, and the workload repeats keyed puts at any agent.
+const WORKLOAD_NAMES: [&str; 3] = [APP, "app-b", "app-c"];
+
 /// The agents of a run.
 #[derive(Default)]
 pub(super) struct Agents {
-    /// Those that the workload connects to, if any.
+    /// Those that the workload connects to, if any. An upgrade has two old ones and a new one, and restarts the
+    /// first as a new one.
     pub(super) workload: Vec<Agent>,
     /// One for each member if members require TLS and a token, which the harness's clients do not have.
     gateways: Vec<Agent>,
@@ -33,38 +39,35 @@ impl Agents {
         if live.has_tls {
             cluster.certificates().add(&[AGENT_CERTIFICATE]).map_err(|why| anyhow!(why))?;
         }
-        if live.setup.has_tokens() {
-            return Self::with_tokens(live, cluster);
-        }
+        let start = |program: &Path, name, client| agent(live, cluster, program, (name, client));
+        let (old, new) = (&*live.program, live.newest_program());
+        let programs = match (live.via, &live.setup) {
+            (Via::Members, _) => vec![],
+            (Via::Agent, Setup::Plain) => vec![old],
+            (Via::Agent, Setup::Production) => vec![old, old],
+            (Via::Agent, Setup::Upgrade { .. }) => vec![old, old, new],
+        };
         let mut agents = Self::default();
-        if live.via == Via::Agent {
-            agents.workload.push(anonymous(live, cluster, &live.program, "agent")?);
+        for (program, name) in programs.into_iter().zip(WORKLOAD_NAMES) {
+            agents.workload.push(start(program, name, APP)?);
         }
-        if let Setup::Upgrade { current, .. } = &live.setup {
-            if live.via == Via::Agent {
-                agents.workload.push(anonymous(live, cluster, current, "agent-new")?);
-            }
-            agents.operator = Some(anonymous(live, cluster, current, "agent-operator")?);
+        if live.setup.has_tokens() {
+            let gateway = |member| {
+                let log = live.out.join(format!("agent-member-{member}.log"));
+                Agent::with_token(old, cluster, APP, member..member + 1, &log)
+            };
+            let gateways = (0..cluster.member_count()).map(gateway).collect::<Result<_, _>>();
+            agents.gateways = gateways.map_err(|why| anyhow!(why))?;
+        }
+        if live.setup != Setup::Plain {
+            // With tokens, each version has a scripted client, and so joins a created cluster.
+            let program = if live.setup.has_tokens() { old } else { new };
+            agents.operator = Some(start(program, "operator", "operator")?);
+        }
+        if live.setup.checks_when_applied() {
+            agents.tenant = Some(start(new, "mailer", "mailer")?);
         }
         Ok(agents)
-    }
-
-    fn with_tokens(live: &Live, cluster: &Cluster) -> Result<Self> {
-        let all = || 0..cluster.member_count();
-        let start = |token, members: Range<usize>, name: &str| {
-            let log = live.out.join(format!("agent-{name}.log"));
-            Agent::with_token(cluster, token, members, &log).map_err(|why| anyhow!(why))
-        };
-        let gateway = |member| start("app", member..member + 1, &format!("member-{member}"));
-        Ok(Self {
-            workload: vec![start("app", all(), "app-1")?, start("app", all(), "app-2")?],
-            gateways: all().map(gateway).collect::<Result<_>>()?,
-            operator: Some(start("operator", all(), "operator")?),
-            // It checks revocations, which the released version does not get right.
-            tenant: (live.setup == Setup::Production)
-                .then(|| start("mailer", all(), "mailer"))
-                .transpose()?,
-        })
     }
 
     /// The addresses through which clients reach each of the members with these addresses.
@@ -87,7 +90,7 @@ impl Agents {
         let Some(agent) = &self.operator else { return Ok(None) };
         let (mut cli, client, lines) = (cli(live, cluster), agent.client(), lines.clone());
         cli.tube(WORKLOAD_RULES)?;
-        let races_with_clear = live.setup == Setup::Production;
+        let races_with_clear = live.setup.checks_when_applied();
         Ok(Some(Operator { cli, client, races_with_clear, clock, lines }.start()))
     }
 
@@ -109,13 +112,32 @@ fn cli(live: &Live, cluster: &Cluster) -> Cli {
     Cli::new(live.newest_program(), members.collect())
 }
 
+/// An agent with this name, which has the permissions of `client` if the cluster has tokens.
+fn agent(
+    live: &Live,
+    cluster: &Cluster,
+    program: &Path,
+    (name, client): (&str, &str),
+) -> Result<Agent> {
+    let log = live.out.join(format!("agent-{name}.log"));
+    let started = if live.setup.is_created() && name == client {
+        Agent::join(program, cluster, client, &log)
+    } else if live.setup.is_created() {
+        Agent::with_copied_files(program, cluster, (name, client), &log)
+    } else if live.setup.has_tokens() {
+        Agent::with_token(program, cluster, client, 0..cluster.member_count(), &log)
+    } else {
+        anonymous(live, cluster, program, &log)
+    };
+    started.map_err(|why| anyhow!(why))
+}
+
 /// An agent without a token. It knows all members, also those that are added later.
-fn anonymous(live: &Live, cluster: &Cluster, program: &Path, name: &str) -> Result<Agent> {
+fn anonymous(live: &Live, cluster: &Cluster, program: &Path, log: &Path) -> Result<Agent, String> {
     let (address, flags): (fn(&Cluster, usize) -> SocketAddr, _) = match live.has_tls {
         true => (Cluster::tls_address, cluster.certificates().flags(AGENT_CERTIFICATE)),
         false => (Cluster::address_at, Vec::new()),
     };
     let members: Vec<_> = (0..live.members.into()).map(|place| address(cluster, place)).collect();
-    let log = live.out.join(format!("{name}.log"));
-    Agent::with_flags(program, &members, &flags, &log).map_err(|why| anyhow!(why))
+    Agent::with_flags(program, &members, &flags, log)
 }

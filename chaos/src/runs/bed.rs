@@ -33,13 +33,16 @@ pub(super) fn options(live: &Live) -> ClusterOptions {
     ];
     let members = if live.kinds.contains(&Kind::Grow) { 1 } else { live.members };
     let planted = live.planted.iter().map(|bug| ("BEANPOLE_PLANTED".to_owned(), bug.clone()));
+    // `cluster create` and `join` have no flag for the budget, and its default in the control group is too small.
+    let budget = ("BEANPOLE_MEMORY".to_owned(), MEMORY_BUDGET.to_string());
     let flags = ["--memory", &format!("{MEMORY_BUDGET}"), "--checkpoint-ops-max", CHECKPOINT_OPS];
-    let is_production = live.setup.has_tokens();
+    let is_production = live.setup.is_production();
     ClusterOptions {
+        is_created: live.setup.is_created(),
         is_production,
         members,
         flags: flags.map(str::to_owned).to_vec(),
-        environment: planted.collect(),
+        environment: planted.chain(live.setup.is_created().then_some(budget)).collect(),
         disk_size: any(&[Kind::PowerLoss, Kind::FullDisk]).then_some(DISK_BYTES),
         settings: live.settings.clone(),
         has_cables: is_production || any(&of_ways) || !live.distance.is_zero(),

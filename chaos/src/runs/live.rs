@@ -179,7 +179,7 @@ fn head(live: &Live, server: String, memory_limit: Option<u64>) -> Head {
         has_agent: live.via == Via::Agent,
         has_keys: true,
         has_operator: live.setup != Setup::Plain,
-        has_tokens: live.setup == Setup::Production,
+        has_tokens: live.setup.checks_when_applied(),
         memory_budget: Some(bed::MEMORY_BUDGET),
         memory_limit,
     }

@@ -28,14 +28,30 @@ pub enum Setup {
     Upgrade {
         /// The program that members are upgraded to.
         current: PathBuf,
+        /// Whether `cluster create` and `join` set the cluster up. Otherwise the setup is manual.
+        is_created: bool,
         /// With the DNS names, tokens and slow fsync of `Production`.
-        is_secured: bool,
+        is_production: bool,
     },
 }
 
 impl Setup {
+    pub(super) fn is_created(&self) -> bool {
+        matches!(self, Self::Upgrade { is_created: true, .. })
+    }
+
+    pub(super) fn is_production(&self) -> bool {
+        matches!(self, Self::Production | Self::Upgrade { is_production: true, .. })
+    }
+
     pub(super) fn has_tokens(&self) -> bool {
-        matches!(self, Self::Production | Self::Upgrade { is_secured: true, .. })
+        self.is_production() || self.is_created()
+    }
+
+    /// Whether the cluster surely checks permissions and bulk selections when it applies an op, as it does from
+    /// level 3 on. An upgrade with a manual setup may begin below that.
+    pub(super) fn checks_when_applied(&self) -> bool {
+        *self == Self::Production || self.is_created()
     }
 }
 
@@ -50,7 +66,7 @@ pub struct Live {
     pub time: Duration,
     /// What clients connect to.
     pub via: Via,
-    /// Whether members, and the agent, speak TLS only.
+    /// Whether members, and the agent, speak TLS only, with the certificates of a manual setup.
     pub has_tls: bool,
     /// The kinds of faults.
     pub kinds: Vec<Kind>,

@@ -4,9 +4,14 @@
 //! Between two changes, a member of each version leads for a while, and there is one random fault. So each
 //! version has to understand all messages of the other.
 //!
-//! An agent of each version serves half of the clients from start to end, so both meet old, mixed and new
-//! clusters. An operator runs bulk commands and backups, and the failover is measured in each state.
+//! An agent of each version serves a third of the clients from start to end, so both meet old, mixed and new
+//! clusters. Another agent is upgraded halfway. An operator runs bulk commands and backups, and the failover is
+//! measured in each state.
+//!
+//! If the released version has created the cluster, it has also made a profile, with which both versions administer
+//! the cluster in each state. At the end, that profile invites a new host.
 
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -15,7 +20,8 @@ use anyhow::{Context, Result, anyhow, ensure};
 use crate::check::Verdict;
 use crate::faults::{Kind, Plan, Target, UP_WITHIN};
 use crate::history::{Fault, FaultState, Line};
-use crate::testbed::{Cluster, Random};
+use crate::operations::Admin;
+use crate::testbed::{Agent, Cluster, Random, run};
 
 use super::failover::terminate;
 use super::live::{Step, perform, play};
@@ -27,8 +33,8 @@ use super::{Live, Mix, bed};
 
 /// The number of members.
 const MEMBERS: usize = 3;
-/// The level of a cluster with a member of the released version.
-const LEVEL_RELEASED: u32 = 2;
+/// An agent is upgraded after the change with this index, when the cluster has both versions.
+const AGENT_CHANGE: usize = 1;
 /// The exit status of a server that refuses its data directory.
 const REFUSED: i32 = 10;
 /// The pause before a failover, in which a restarted member opens its links.
@@ -53,6 +59,10 @@ struct Fleet {
     released: PathBuf,
     current: PathBuf,
     members: [Build; MEMBERS],
+    /// The level of the cluster while a member has the released version.
+    released_level: u32,
+    /// The operator with a profile, if the cluster is a created one.
+    admin: Option<Admin>,
     failover_limit: Duration,
 }
 
@@ -70,15 +80,10 @@ pub fn upgrade(live: &Live, failover_limit: Duration) -> Result<Verdict> {
     let windows = windows.into_iter().take(changes.len() - 1);
     let steps: Vec<Step> =
         windows.map(|window| Step::of(window, live.members, &mut random)).collect();
-    let mut fleet = Fleet {
-        released: live.program.clone(),
-        current: current.to_owned(),
-        members: [Build::Released; MEMBERS],
-        failover_limit,
-    };
     let server = format!("{}, then {}", bed::version(&live.program)?, bed::version(current)?);
     let ended = record(&live.out, |lines| {
         perform(live, server, (&steps, random), lines, |stage, steps| {
+            let mut fleet = Fleet::of(&stage.subject, live, failover_limit)?;
             fleet.walk(stage, &changes, steps, live.time / changes.len() as u32)
         })
     })?;
@@ -101,6 +106,19 @@ fn changes(random: &mut Random) -> Vec<Change> {
 }
 
 impl Fleet {
+    /// Takes over a cluster in which all members have the released version.
+    fn of(cluster: &Cluster, live: &Live, failover_limit: Duration) -> Result<Self> {
+        let log_in = || Admin::log_in(cluster, &live.program);
+        Ok(Self {
+            released: live.program.clone(),
+            current: live.newest_program().to_owned(),
+            members: [Build::Released; MEMBERS],
+            released_level: highest_level(cluster).context("no member reports its level")?,
+            admin: cluster.is_created().then(log_in).transpose()?,
+            failover_limit,
+        })
+    }
+
     /// Makes all changes, with a pause after each.
     fn walk(
         &mut self,
@@ -110,13 +128,18 @@ impl Fleet {
         stays: Duration,
     ) -> Result<()> {
         let mut steps = steps.iter();
+        self.administer()?;
         self.measure_failovers(stage, "old cluster")?;
         // One for each mixed state.
         let mut failovers = [Kind::Kill, Kind::Freeze]
             .into_iter()
             .flat_map(|stop| [(Build::Released, stop), (Build::Current, stop)]);
-        for change in changes {
+        for (place, change) in changes.iter().enumerate() {
             self.make(stage, *change)?;
+            if place == AGENT_CHANGE {
+                self.upgrade_agent(stage)?;
+            }
+            self.administer()?;
             let failover = failovers.next();
             let mut leaders = self.one_of_each();
             // The member that leads last is the one that is stopped.
@@ -137,11 +160,54 @@ impl Fleet {
             if is_mixed && let Some(step) = steps.next() {
                 play(stage, step, false)?;
             }
-            let has_risen = (0..MEMBERS).any(|it| level(&stage.subject, it) > LEVEL_RELEASED);
+            let has_risen = highest_level(&stage.subject) > Some(self.released_level);
             ensure!(!(is_mixed && has_risen), "the level has risen while a member is older");
         }
         self.judge_level(stage)?;
-        self.measure_failovers(stage, "new cluster")
+        self.administer()?;
+        self.measure_failovers(stage, "new cluster")?;
+        self.add_host(stage)
+    }
+
+    /// Uses the profile with both versions.
+    fn administer(&mut self) -> Result<()> {
+        let Some(admin) = &mut self.admin else { return Ok(()) };
+        [&self.released, &self.current].into_iter().try_for_each(|program| {
+            let administered = admin.administer(program);
+            administered.with_context(|| format!("{} with the profile", program.display()))
+        })
+    }
+
+    /// Restarts the first agent as the current version, on the same files. A restart closes connections, which Q16
+    /// forbids, so its clients use the second agent meanwhile.
+    fn upgrade_agent(&self, stage: &mut Stage<'_, Cluster>) -> Result<()> {
+        let mut addresses: Vec<_> = stage.agents.workload.iter().map(Agent::address).collect();
+        let [old_address, second, ..] = addresses[..] else { return Ok(()) };
+        addresses[0] = second;
+        redirect(stage, &addresses, old_address, |clients| clients == 0)?;
+        let agent = &mut stage.agents.workload[0];
+        agent.restart_as(&self.current).map_err(|why| anyhow!(why))?;
+        addresses[0] = agent.address();
+        redirect(stage, &addresses, addresses[0], |clients| clients > 0)
+    }
+
+    /// Invites a fourth member to a created cluster. Every agent of the workload must find it.
+    fn add_host(&self, stage: &mut Stage<'_, Cluster>) -> Result<()> {
+        let Some(admin) = &self.admin else { return Ok(()) };
+        let token = admin.invite_member(&self.current)?;
+        let joined = stage.subject.join_new_host(&self.current, &token);
+        let member = joined.map_err(|why| anyhow!("a new host does not join: {why}"))?;
+        stage.wait_in_step()?;
+        let address = format!("{}:", stage.subject.host(member));
+        let is_found = |agent: &Agent| {
+            let is_update = |line: &str| line.contains("the members have changed");
+            agent.log().lines().any(|line| is_update(line) && line.contains(&address))
+        };
+        let found =
+            stage.subject.wait_until("the agents to find the new member", UP_WITHIN, |_| {
+                stage.agents.workload.iter().all(is_found)
+            });
+        found.map_err(|why| anyhow!(why))
     }
 
     fn measure_failovers(&self, stage: &mut Stage<'_, Cluster>, situation: &str) -> Result<()> {
@@ -163,7 +229,8 @@ impl Fleet {
             Build::Released => ("downgrade", &self.released),
             Build::Current => ("upgrade", &self.current),
         };
-        let can_stop = |cluster: &mut Cluster| cluster.can_stop(member) == Ok(true);
+        let can_stop =
+            |it: &mut Cluster| run(&mut it.command(member, &["cluster", "check"])).is_ok();
         let waited = stage.subject.wait_until("a member that can be stopped", UP_WITHIN, can_stop);
         waited.map_err(|why| anyhow!(why))?;
         self.members[member] = to;
@@ -174,7 +241,7 @@ impl Fleet {
     /// member.
     fn judge_level(&self, stage: &mut Stage<'_, Cluster>) -> Result<()> {
         let has_risen = |cluster: &mut Cluster| {
-            (0..MEMBERS).all(|member| level(cluster, member) > LEVEL_RELEASED)
+            (0..MEMBERS).all(|member| level(cluster, member) > Some(self.released_level))
         };
         let risen = stage.subject.wait_until("the level to rise", UP_WITHIN, has_risen);
         risen.map_err(|why| anyhow!(why))?;
@@ -216,10 +283,28 @@ fn as_fault(
     changed.context(what)
 }
 
-/// The level of the cluster, according to a member.
-fn level(cluster: &Cluster, member: usize) -> u32 {
-    let status = cluster.status(member).ok();
-    status.and_then(|status| status.level).unwrap_or(LEVEL_RELEASED)
+/// Sets the addresses of the workload, and waits until the number of clients at `watched` is right.
+fn redirect(
+    stage: &mut Stage<'_, Cluster>,
+    addresses: &[SocketAddr],
+    watched: SocketAddr,
+    is_right: impl Fn(usize) -> bool,
+) -> Result<()> {
+    let workload = stage.workload.as_ref().context("the clients have stopped")?;
+    workload.set_addresses(addresses.to_vec());
+    let have_moved = |_: &mut Cluster| is_right(workload.clients_at(watched));
+    let moved = stage.subject.wait_until("clients to change their agent", UP_WITHIN, have_moved);
+    moved.map_err(|why| anyhow!(why))
+}
+
+/// The level of the cluster, according to a member. `None` if it does not answer.
+fn level(cluster: &Cluster, member: usize) -> Option<u32> {
+    cluster.status(member).ok()?.level
+}
+
+/// A member that is starting reports too low a level.
+fn highest_level(cluster: &Cluster) -> Option<u32> {
+    (0..MEMBERS).filter_map(|member| level(cluster, member)).max()
 }
 
 /// Stops a member, starts it with another program, and waits until all members are in step.

@@ -29,7 +29,7 @@ pub use cluster::{
     Status, SyncFault, Watch, Way, can_have_cables, can_have_clocks, can_have_production,
     can_worsen, clock_of_yesterday, host_name,
 };
-pub use command::run;
+pub use command::{join_token, run};
 pub use glutton::Glutton;
 pub use loop_disk::LoopDisk;
 pub use process::Process;

@@ -63,6 +63,13 @@ impl Tokens {
     }
 }
 
+/// The permissions of a client of the production setup, such as `app`.
+pub(super) fn permissions(client: &str) -> Result<Vec<&'static str>, String> {
+    let found = CLIENTS.iter().find(|(name, _)| *name == client);
+    let (_, permissions) = found.ok_or_else(|| format!("no client is called {client}"))?;
+    Ok(permissions.split(' ').collect())
+}
+
 /// Replaces a file atomically, because members poll it.
 fn replace_private(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let new = path.with_extension("new");

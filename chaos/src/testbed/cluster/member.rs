@@ -2,7 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, Write};
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::os::unix::fs::{OpenOptionsExt, symlink};
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus};
@@ -19,6 +19,10 @@ use crate::testbed::{LoopDisk, MemoryGroup, Process};
 /// All members use the same ports, because each has an address of its own.
 const CLIENT_PORT: u16 = 11300;
 pub(super) const MEMBER_PORT: u16 = 11400;
+/// The member port that `cluster create` and `join` choose.
+pub(super) const CREATED_MEMBER_PORT: u16 = 11390;
+/// The socket for local clients that they choose, in the data directory.
+pub(super) const CLIENT_SOCKET: &str = "client.sock";
 const METRICS_PORT: u16 = 11380;
 const TLS_PORT: u16 = 11301;
 /// TCP_LISTEN in /proc/net/tcp.
@@ -47,6 +51,8 @@ pub(super) struct Member {
     /// The directory for configuration, log and data.
     home: PathBuf,
     address: Ipv4Addr,
+    /// The socket that listens while it accepts clients.
+    client_listener: SocketAddrV4,
     /// The program for its next start.
     pub(super) program: PathBuf,
     /// Its process, from its start until it is killed.
@@ -64,19 +70,13 @@ pub(super) struct Member {
 }
 
 impl Member {
-    /// Creates the directory of a member, and writes its configuration. `settings` are lines of the file,
-    /// including `[cluster]`.
-    pub(super) fn new(
-        home: PathBuf,
-        address: Ipv4Addr,
-        program: PathBuf,
-        secret: &str,
-        settings: &[String],
-    ) -> Self {
+    /// Creates the directory of a member.
+    pub(super) fn new(home: PathBuf, address: Ipv4Addr, program: PathBuf) -> Self {
         let group = Err("no limit is asked for".to_owned());
         let member = Self {
             home,
             address,
+            client_listener: SocketAddrV4::new(address, CLIENT_PORT),
             program,
             process: None,
             watched_pid: Arc::default(),
@@ -86,23 +86,45 @@ impl Member {
             disk: None,
         };
         fs::create_dir_all(member.data()).expect("the directory of a test is writable");
+        member
+    }
+
+    /// Writes the files of a manual setup. `settings` are lines of the configuration, including `[cluster]`.
+    pub(super) fn configure(&self, secret: &str, settings: &[String]) {
         let mut file = File::options()
             .write(true)
             .create(true)
             .truncate(true)
             .mode(0o600)
-            .open(member.home.join("secret"))
+            .open(self.home.join("secret"))
             .expect("the directory of a test is writable");
         writeln!(file, "{secret}").expect("a file of a test is writable");
+        let address = self.address;
         let config = format!(
             "data_dir = {:?}\nlisten = \"{address}\"\nport = {CLIENT_PORT}\n{}\n\
              listen = \"{address}:{MEMBER_PORT}\"\nsecret_file = {:?}\n",
-            member.data(),
+            self.data(),
             settings.join("\n"),
-            member.home.join("secret"),
+            self.home.join("secret"),
         );
-        fs::write(member.config(), config).expect("the directory of a test is writable");
-        member
+        fs::write(self.config(), config).expect("the directory of a test is writable");
+    }
+
+    /// Writes the configuration that `cluster create` or `join` will complete. They keep these `settings`.
+    pub(super) fn configure_for_setup(&mut self, settings: &[String]) {
+        let config = format!("data_dir = {:?}\n{}\n", self.data(), settings.join("\n"));
+        fs::write(self.config(), config).expect("the directory of a test is writable");
+        // Such a member has no plain TCP port, and listens on all interfaces unless its address is a loopback one.
+        let listened =
+            if self.address.is_loopback() { self.address } else { Ipv4Addr::UNSPECIFIED };
+        self.client_listener = SocketAddrV4::new(listened, TLS_PORT);
+    }
+
+    /// Adds lines to the table `[cluster]`, with which the file from `cluster create` or `join` ends.
+    pub(super) fn add_cluster_settings(&self, settings: &[String]) {
+        let file = File::options().append(true).open(self.config());
+        let written = file.and_then(|mut file| writeln!(file, "{}", settings.join("\n")));
+        written.expect("the directory of a test is writable");
     }
 
     /// The address for clients.
@@ -167,8 +189,8 @@ impl Member {
     /// count a connection.
     pub(super) fn is_listening(&self) -> bool {
         // The kernel prints the address as a number in the byte order of this machine.
-        let address = u32::from_ne_bytes(self.address.octets());
-        let wanted = format!("{address:08X}:{CLIENT_PORT:04X}");
+        let address = u32::from_ne_bytes(self.client_listener.ip().octets());
+        let wanted = format!("{address:08X}:{:04X}", self.client_listener.port());
         // The sockets in the network namespace of the process.
         let sockets = fs::read_to_string(format!("/proc/{}/net/tcp", self.pid()));
         sockets.unwrap_or_default().lines().any(|line| {

@@ -2,13 +2,14 @@
 //!
 //! Members are named by their index, from 0. Their ids in the cluster begin with 1, and a replaced member
 //! gets a new one. `member` is one process, `asking` sends requests to members, `trouble` disturbs them, and
-//! `network` connects them.
+//! `network` connects them. This file writes a manual setup, and `created` lets the server's own commands do that.
 
 mod admin;
 mod asking;
 mod clocks;
 mod cloned;
 mod copies;
+mod created;
 mod member;
 mod network;
 mod options;
@@ -21,7 +22,7 @@ mod trouble;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::process::ExitStatus;
+use std::process::{Command, ExitStatus};
 use std::thread;
 use std::time::Duration;
 
@@ -29,7 +30,7 @@ use rustix::process::Signal;
 use tempfile::TempDir;
 
 use crate::clock::now;
-use crate::testbed::{Certificates, Client, DnsAnswer, LoopDisk, MemoryGroup, PATIENCE};
+use crate::testbed::{Certificates, Client, DnsAnswer, LoopDisk, MemoryGroup, PATIENCE, Tokens};
 use member::Member;
 use network::Network;
 
@@ -62,6 +63,7 @@ pub struct Cluster {
     // Fields are dropped in this order: the processes have to end before their network is removed.
     members: Vec<Member>,
     production: Option<Production>,
+    tokens: Option<Tokens>,
     network: Network,
     home: TempDir,
     watch: Watch,
@@ -79,7 +81,7 @@ impl Cluster {
     /// They do not form a cluster. The message has their logs.
     pub fn start_with(options: ClusterOptions) -> Result<Self, String> {
         let count = usize::from(options.members);
-        let mut cluster = Self::waiting(options)?;
+        let mut cluster = Self::unformed(options)?;
         cluster.come_together(count).unwrap_or_else(|why| panic!("{why}"));
         Ok(cluster)
     }
@@ -91,14 +93,22 @@ impl Cluster {
     /// What this machine lacks for the options, or that the members do not form a cluster, with their logs.
     pub fn try_start(options: ClusterOptions) -> Result<Self, String> {
         let count = usize::from(options.members);
-        let mut cluster = Self::waiting(options)?;
+        let mut cluster = Self::unformed(options)?;
         match cluster.come_together(count) {
             Ok(()) => Ok(cluster),
             Err(why) => Err(format!("{why}\n{}", cluster.logs())),
         }
     }
 
+    /// The members of a created cluster do not run before they are set up.
+    fn unformed(options: ClusterOptions) -> Result<Self, String> {
+        if options.is_created { Self::without_members(options) } else { Self::waiting(options) }
+    }
+
     fn come_together(&mut self, count: usize) -> Result<(), String> {
+        if self.options.is_created {
+            return self.create(count);
+        }
         self.init(0).map_err(|why| format!("init: {why}"))?;
         self.wait_until("the first member to serve", TOGETHER_WITHIN, |it| it.serves(0))?;
         for member in 1..count {
@@ -127,8 +137,16 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// What this machine lacks for the network.
+    /// What this machine lacks for the network, or the options ask for a created cluster.
     pub fn waiting(options: ClusterOptions) -> Result<Self, String> {
+        let mut cluster = Self::without_members(options)?;
+        for _ in 0..cluster.options.members {
+            cluster.new_member(SECRET)?;
+        }
+        Ok(cluster)
+    }
+
+    fn without_members(options: ClusterOptions) -> Result<Self, String> {
         let mut network = if options.has_cables {
             Network::cables(options.members)?
         } else {
@@ -145,21 +163,13 @@ impl Cluster {
             None => builder.tempdir(),
         };
         let home = home.map_err(|error| error.to_string())?;
-        let set_up = || Production::set_up(&options.program, home.path(), &mut network);
+        let set_up = || Production::set_up(home.path(), &mut network);
         let production = options.is_production.then(set_up).transpose()?;
-        let count = options.members;
-        let mut cluster = Self {
-            options,
-            members: Vec::new(),
-            production,
-            network,
-            home,
-            watch: Watch::default(),
-        };
-        for _ in 0..count {
-            cluster.new_member(SECRET)?;
-        }
-        Ok(cluster)
+        let has_token_files = options.is_production && !options.is_created;
+        let tokens = has_token_files.then(|| Tokens::create(&options.program, home.path()));
+        let tokens = tokens.transpose().map_err(|error| format!("tokens: {error}"))?;
+        let (members, watch) = Default::default();
+        Ok(Self { options, members, production, tokens, network, home, watch })
     }
 
     /// Starts one more process that waits to be added, and returns its index.
@@ -191,6 +201,30 @@ impl Cluster {
     }
 
     fn new_member(&mut self, secret: &str) -> Result<usize, String> {
+        if self.options.is_created {
+            return Err("no process waits for a created cluster: a new host has to join".to_owned());
+        }
+        let place = self.new_host()?;
+        let tls = self.options.has_tls.then(|| self.tls_settings(place)).transpose()?;
+        let tokens = self.tokens.as_ref().map(|it| format!("tokens = {:?}", it.server_file()));
+        let name = format!("address = {:?}", self.member_address(place));
+        let name = self.options.is_production.then_some(name);
+        let settings = [
+            &self.common_settings(place, self.options.has_metrics),
+            tls.as_deref().unwrap_or_default(),
+            tokens.as_slice(),
+            &["[cluster]".to_owned()],
+            name.as_slice(),
+            &self.options.settings,
+        ];
+        self.members[place].configure(secret, &settings.concat());
+        self.spawn(place);
+        self.wait_until_it_answers(place)?;
+        Ok(place)
+    }
+
+    /// Gives a future member its directory, disk, address, name and memory limit. Returns its index.
+    fn new_host(&mut self) -> Result<usize, String> {
         let place = self.members.len();
         let home = self.home.path().join((place + 1).to_string());
         if let Some((_, elsewhere)) = self.options.apart.as_ref().filter(|(it, _)| *it == place) {
@@ -201,37 +235,25 @@ impl Cluster {
             member::lay_data_elsewhere(&home, &disk.path().join("data"));
         }
         self.network.connect(number(place))?;
-        let address = self.network.address(number(place));
-        let segments = self.options.segment_size.map(|bytes| format!("segment_size_max = {bytes}"));
-        let metrics = member::metrics_address(address);
-        let metrics = self.options.has_metrics.then(|| format!("metrics = \"{metrics}\""));
-        let tls = self.options.has_tls.then(|| self.tls_settings(place)).transpose()?;
-        let (mut tokens, mut name) = (None, None);
+        let address = self.ip(place);
         if let Some(production) = &self.production {
             production.set_dns(place, DnsAnswer::Address(address, Duration::ZERO));
-            tokens = Some(format!("tokens = {:?}", production.tokens.server_file()));
-            name = Some(format!("address = {:?}", self.member_address(place)));
         }
-        let settings = [
-            segments.as_slice(),
-            metrics.as_slice(),
-            tls.as_deref().unwrap_or_default(),
-            tokens.as_slice(),
-            &["[cluster]".to_owned()],
-            name.as_slice(),
-            &self.options.settings,
-        ];
-        let program = self.options.program.clone();
-        let mut member = Member::new(home, address, program, secret, &settings.concat());
+        let mut member = Member::new(home, address, self.options.program.clone());
         member.disk = disk;
         if let Some(bytes) = self.options.memory_limit {
             member.limit_memory(bytes);
         }
         self.watch.add(member.watched());
         self.members.push(member);
-        self.spawn(place);
-        self.wait_until_it_answers(place)?;
         Ok(place)
+    }
+
+    /// The lines of a member's configuration that have nothing to do with the cluster.
+    fn common_settings(&self, place: usize, has_metrics: bool) -> Vec<String> {
+        let segments = self.options.segment_size.map(|bytes| format!("segment_size_max = {bytes}"));
+        let metrics = has_metrics.then(|| format!("metrics = \"{}\"", self.metrics_address(place)));
+        segments.into_iter().chain(metrics).collect()
     }
 
     /// Makes a certificate for a member, and the settings with which it accepts nothing else.
@@ -247,13 +269,22 @@ impl Cluster {
         Ok(files.chain(others).collect())
     }
 
-    /// The resolver and the tokens.
+    /// The resolver.
     ///
     /// # Errors
     ///
     /// The options do not ask for them.
     pub fn production(&self) -> Result<&Production, String> {
-        self.production.as_ref().ok_or_else(|| "members have no DNS names or tokens".to_owned())
+        self.production.as_ref().ok_or_else(|| "members have no DNS names".to_owned())
+    }
+
+    /// The token files of a manual production setup.
+    ///
+    /// # Errors
+    ///
+    /// The cluster has another setup.
+    pub fn tokens(&self) -> Result<&Tokens, String> {
+        self.tokens.as_ref().ok_or_else(|| "members have no token files".to_owned())
     }
 
     /// The program that members are first started with.
@@ -281,18 +312,20 @@ impl Cluster {
         self.members.len()
     }
 
-    /// The client address of a member.
+    /// The client address of a member. One of a created cluster does not listen there.
     pub fn address(&self, member: usize) -> SocketAddr {
         self.members[member].client_address()
     }
 
     /// The address of a member for others, as `add` needs it.
     pub fn member_address(&self, member: usize) -> String {
-        format!("{}:{}", self.host(member), member::MEMBER_PORT)
+        let port =
+            if self.options.is_created { member::CREATED_MEMBER_PORT } else { member::MEMBER_PORT };
+        format!("{}:{port}", self.host(member))
     }
 
     /// The host by which others reach a member.
-    fn host(&self, member: usize) -> String {
+    pub fn host(&self, member: usize) -> String {
         if self.options.is_production { host_name(member) } else { self.ip(member).to_string() }
     }
 
@@ -373,6 +406,9 @@ impl Cluster {
     ///
     /// The error of the system.
     pub fn try_client(&self, member: usize) -> io::Result<Client> {
+        if self.options.is_created {
+            return Client::unix(&self.data(member).join(member::CLIENT_SOCKET));
+        }
         Client::to(self.address(member))
     }
 
@@ -389,9 +425,22 @@ impl Cluster {
         program.clone_into(&mut self.members[member].program);
     }
 
+    /// An administrative command on the host of a member, with its program and its configuration.
+    pub fn command(&self, member: usize, arguments: &[&str]) -> Command {
+        let mut command = self.network.command(number(member), &self.members[member].program);
+        command.args(arguments).arg("--config").arg(self.members[member].config());
+        command
+    }
+
     /// Starts the process of a member, without waiting for it.
     pub fn spawn(&mut self, member: usize) {
-        let command = self.network.command(number(member), &self.members[member].program);
+        self.spawn_with(member, &[], &self.options.flags.clone());
+    }
+
+    /// Starts `beanpole SUBCOMMAND --config FILE FLAGS` as the process of a member.
+    fn spawn_with(&mut self, member: usize, subcommand: &[String], flags: &[String]) {
+        let mut command = self.network.command(number(member), &self.members[member].program);
+        command.args(subcommand);
         let clock_file = self.members[member].clock_file();
         let clock = self.options.has_clocks.then(|| clocks::environment(&clock_file));
         let mut environment =
@@ -399,7 +448,7 @@ impl Cluster {
         if let Some(production) = &self.production {
             production.preload(&mut environment);
         }
-        self.members[member].start(command, &self.options.flags, &environment);
+        self.members[member].start(command, flags, &environment);
     }
 
     /// Starts the process of a member and waits until it serves.

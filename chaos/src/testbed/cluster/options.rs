@@ -43,7 +43,11 @@ pub struct ClusterOptions {
     ///
     /// [`Cluster::tls_address`]: super::Cluster::tls_address
     pub has_tls: bool,
-    /// Whether members have DNS names, tokens and a 2 ms fsync. Needs cables, TLS, and the namespaces of a run.
+    /// Whether `cluster create` and `join` set the members up, with the cluster's own CA and stored tokens. Otherwise
+    /// the test bed writes their files, as for a manual setup. Excludes `has_tls`, and needs release 0.3.0.
+    pub is_created: bool,
+    /// Whether members have DNS names, tokens and a 2 ms fsync. Needs cables, the namespaces of a run, and `has_tls`
+    /// or `is_created`.
     pub is_production: bool,
     /// If set, each member has its own control group with this memory limit, bytes, if this machine can have
     /// any.
@@ -68,6 +72,7 @@ impl ClusterOptions {
             has_clocks: false,
             has_metrics: false,
             has_tls: false,
+            is_created: false,
             is_production: false,
             memory_limit: None,
         }

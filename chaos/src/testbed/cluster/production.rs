@@ -1,4 +1,4 @@
-//! What the production setup adds to a cluster with TLS: DNS names, tokens, and a 2 ms fsync.
+//! What the production setup adds to a cluster with TLS: DNS names and a 2 ms fsync.
 //!
 //! The resolver listens inside the cluster's network. Members and agents find it through a `resolv.conf` that
 //! is mounted only in the mount namespace of the run.
@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use super::network::{Network, can_have_cables};
 use crate::testbed::resolver::{DnsAnswer, Resolver};
-use crate::testbed::{Tokens, owner, run, slow_fsync};
+use crate::testbed::{owner, run, slow_fsync};
 
 const DNS_PORT: u16 = 53;
 const FSYNC: Duration = Duration::from_millis(2);
@@ -19,8 +19,6 @@ const FSYNC: Duration = Duration::from_millis(2);
 /// The services and files around the members.
 #[derive(Debug)]
 pub struct Production {
-    /// The tokens of clients.
-    pub tokens: Tokens,
     /// The router of the cluster's network. It runs the resolver, and refuses TCP connections.
     pub router: Ipv4Addr,
     resolver: Resolver,
@@ -44,11 +42,7 @@ pub fn host_name(member: usize) -> String {
 }
 
 impl Production {
-    pub(super) fn set_up(
-        program: &Path,
-        home: &Path,
-        network: &mut Network,
-    ) -> Result<Self, String> {
+    pub(super) fn set_up(home: &Path, network: &mut Network) -> Result<Self, String> {
         // Only the first process of a run's namespaces can be sure that its mounts are private.
         if !owner::is_elsewhere() || process::id() != 1 {
             return Err("cannot set up DNS: the run has no mount namespace of its own".to_owned());
@@ -60,8 +54,7 @@ impl Production {
         if Path::new("/etc/nsswitch.conf").exists() {
             mount_in_etc(home, "nsswitch.conf", "hosts: files dns\n")?;
         }
-        let tokens = Tokens::create(program, home).map_err(|error| format!("tokens: {error}"))?;
-        Ok(Self { tokens, router, resolver, slow_fsync: slow_fsync(home, FSYNC)? })
+        Ok(Self { router, resolver, slow_fsync: slow_fsync(home, FSYNC)? })
     }
 
     /// Sets how the resolver answers queries for a member's name.
