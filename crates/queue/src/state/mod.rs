@@ -1,12 +1,14 @@
-//! The data of the queue: facts, which checkpoints keep, and indexes and counts that are derived from
-//! them.
+//! The data of the queue: the persisted state, which checkpoints store, and the indexes and counts
+//! that a restore derives from it.
 //!
-//! The types here have little behaviour. The files of the folder above have that, one for each duty.
+//! The types here have little behavior; `apply` changes them. This directory also has the digests by
+//! which members compare their states, the validation of restored records, and an entry's work quota.
 
 mod cold;
 mod continuation;
 mod counters;
 mod deadline;
+pub(crate) mod digest;
 mod failure;
 mod job;
 mod key;
@@ -19,6 +21,8 @@ mod running_digest;
 mod session;
 mod table;
 mod tube;
+pub(crate) mod validation;
+pub(crate) mod work;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;

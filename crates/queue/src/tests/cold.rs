@@ -320,7 +320,7 @@ fn few_ready_jobs_make_no_file_beside_that_of_many_reserved_bodies() {
 #[test]
 fn no_more_jobs_become_cold_in_one_go_than_may() {
     let (mut player, model) = cold_player();
-    let most = cold::EVICTED_JOBS_MAX;
+    let most = crate::index::cold::EVICTED_JOBS_MAX;
     player.line(&format!("1 put 5 0 60 {BODY}"));
     player.line("2 reserve");
     (0..2 * most + 10).for_each(|_| drop(player.line("1 put 5 0 60 body")));

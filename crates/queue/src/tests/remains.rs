@@ -5,7 +5,7 @@ use beanpole_protocol::TubeName;
 use crate::Level;
 use crate::ids::{ConnectionNumber, Incarnation, JobId, LogicalTime, MemberId, OpNumber, TubeId};
 use crate::log::{Action, Batch, Op, OperatorAction, Part, Turn};
-use crate::remains::Remains;
+use crate::rebuild::remains::Remains;
 use crate::state::{Body, Job, JobState, Record, Tallies};
 
 const BEFORE: LogicalTime = LogicalTime(10);

@@ -1,0 +1,274 @@
+//! The commands of producers and workers on single jobs. Each returns what its own session gets;
+//! outcomes for other sessions are added to `Work`.
+
+use std::time::Duration;
+
+use beanpole_planted::{self as planted, Bug};
+use beanpole_protocol::Reply;
+use bytes::Bytes;
+
+use super::deadline::SAFETY_MARGIN;
+use super::early::SessionTubes;
+use crate::ids::{JobId, LogicalTime, SessionId, TubeId};
+use crate::log::Wait;
+use crate::state::outcome::Outcome;
+use crate::state::work::Work;
+use crate::state::{Body, Job, JobState, JobTime, Queue, ReadySince, Tallies, tally};
+
+/// The arguments of a put.
+pub(crate) struct NewJob<'a> {
+    pub(crate) priority: u32,
+    pub(crate) delay: u32,
+    pub(crate) ttr: u32,
+    pub(crate) body: &'a Bytes,
+}
+
+impl Queue {
+    pub(crate) fn put(&mut self, id: SessionId, new: &NewJob<'_>, work: &mut Work) -> Reply {
+        self.put_job(id, new, work).map_or(Reply::OutOfMemory, |job| Reply::Inserted(job.0))
+    }
+
+    /// Makes a job in the used tube. `None` if a rule allows no more there.
+    pub(super) fn put_job(
+        &mut self,
+        id: SessionId,
+        new: &NewJob<'_>,
+        work: &mut Work,
+    ) -> Option<JobId> {
+        self.mark_producer(id);
+        let tube = self.session(id).facts.used;
+        (!self.tube(tube).has_max_jobs()).then(|| self.put_into(tube, new, work))
+    }
+
+    /// Makes a job, and hands it over if a session waits for it.
+    pub(super) fn put_into(&mut self, tube: TubeId, new: &NewJob<'_>, work: &mut Work) -> JobId {
+        let job = self.new_job(tube);
+        // With a time to run of 0, a job would be lost the moment it is reserved.
+        let ttr = new.ttr.max(1);
+        let is_handed_out = new.delay == 0 && self.has_room();
+        let waiter = if is_handed_out { self.next_waiter(tube) } else { None };
+        let mut tallies = Tallies::default();
+        let state = match waiter {
+            Some(by) => {
+                self.end_wait(by);
+                tallies.reserves = 1;
+                work.outcomes
+                    .push((by, Outcome::Reserved { job, body: Body::Here(new.body.clone()) }));
+                if planted::is(Bug::TwoHolders)
+                    && let Some(second) = self.next_waiter(tube)
+                {
+                    self.end_wait(second);
+                    let body = Body::Here(new.body.clone());
+                    work.outcomes.push((second, Outcome::Reserved { job, body }));
+                }
+                self.times.push(JobTime::Waited(Duration::ZERO));
+                self.new_reservation(by, ttr)
+            }
+            None if new.delay == 0 => {
+                JobState::Ready { since: Some(ReadySince::Observed(self.clock)) }
+            }
+            None => JobState::Delayed { until: self.end_of_delay(new.delay) },
+        };
+        let body = Body::Here(new.body.clone());
+        let (priority, delay, created) = (new.priority, new.delay, self.clock);
+        let failure = None;
+        self.insert_job(
+            job,
+            Job { tube, priority, delay, ttr, created, state, tallies, body, failure },
+        );
+        job
+    }
+
+    /// Counts a new job of a tube. Returns its id.
+    pub(crate) fn new_job(&mut self, tube: TubeId) -> JobId {
+        while planted::is(Bug::IdsReused) && self.find_job(JobId(self.next.job)).is_some() {
+            self.next.job += 1;
+        }
+        let job = JobId(self.next.job);
+        self.next.job += 1;
+        self.totals.jobs += 1;
+        self.tube_mut(tube).facts.total_jobs += 1;
+        job
+    }
+
+    pub(crate) fn reserve(&mut self, id: SessionId, wait: Wait, half_closed: bool) -> Outcome {
+        self.mark_worker(id);
+        let has_room = self.has_room();
+        if has_room && let Some(job) = self.best_ready(id) {
+            return self.reserve_for(job, id);
+        }
+        let soon = self.deadline_is_soon(id, self.clock);
+        if soon && !(has_room && self.has_ready(id)) {
+            return Reply::DeadlineSoon.into();
+        }
+        if half_closed {
+            return Reply::TimedOut.into();
+        }
+        // If a ready job is in a paused tube, beanstalkd begins to wait and warns at its next tick: so
+        // the warning comes before a timeout of 0, and by a timer to all that wait longer.
+        match wait {
+            Wait::Seconds(0) if soon => Reply::DeadlineSoon.into(),
+            Wait::Seconds(0) => Reply::TimedOut.into(),
+            Wait::Seconds(seconds) => self.wait(id, Some(self.after_seconds(seconds))),
+            Wait::Forever => self.wait(id, None),
+        }
+    }
+
+    pub(super) fn reserve_job(&mut self, id: SessionId, job: JobId) -> Outcome {
+        let found = self.find_job(job).map(|job| (job.tube, job.state));
+        let Some((tube, state)) = found else { return Reply::NotFound.into() };
+        if matches!(state, JobState::Reserved { .. }) {
+            return Reply::NotFound.into();
+        }
+        let tube = self.tube(tube);
+        let is_full = tube.max_reserved().is_some_and(|max| tube.reserved >= max);
+        if is_full || !self.has_room_for_reserved() {
+            return Reply::OutOfMemory.into();
+        }
+        self.mark_worker(id);
+        self.reserve_for(job, id)
+    }
+
+    /// `delete`: anybody may delete a job that is not reserved; else only its holder.
+    pub(super) fn delete(&mut self, id: SessionId, job: JobId, work: &mut Work) -> Reply {
+        let Some(found) = self.find_job(job) else {
+            return Reply::NotFound;
+        };
+        let (tube, state, held) = (found.tube, found.state, found.held(self.clock));
+        if matches!(state, JobState::Reserved { by, .. } if by != id) {
+            return Reply::NotFound;
+        }
+        self.times.extend(held.map(JobTime::Held));
+        self.load(job);
+        self.tube_mut(tube).facts.deletes += 1;
+        self.remove_job(job);
+        self.serve_after(tube, state, work);
+        Reply::Deleted
+    }
+
+    pub(super) fn release(
+        &mut self,
+        session: SessionId,
+        id: JobId,
+        (priority, delay): (u32, u32),
+        work: &mut Work,
+    ) -> Reply {
+        if !self.holds(session, id) {
+            return Reply::NotFound;
+        }
+        let job = self.job_mut(id);
+        job.priority = priority;
+        job.delay = delay;
+        tally(&mut job.tallies.releases);
+        match delay {
+            0 => self.make_ready(id, work),
+            _ => self.delay(id, delay, work),
+        }
+        Reply::Released
+    }
+
+    /// Gives a reserved job back with a delay, seconds.
+    pub(super) fn delay(&mut self, id: JobId, delay: u32, work: &mut Work) {
+        let until = self.end_of_delay(delay);
+        let job = self.move_job(id, JobState::Delayed { until });
+        job.delay = delay;
+        let tube = job.tube;
+        self.serve_next(tube, work);
+    }
+
+    pub(super) fn bury(
+        &mut self,
+        session: SessionId,
+        id: JobId,
+        priority: u32,
+        work: &mut Work,
+    ) -> Reply {
+        if !self.holds(session, id) {
+            return Reply::NotFound;
+        }
+        if planted::is(Bug::BuryReleases) {
+            self.make_ready(id, work);
+            return Reply::Buried;
+        }
+        if planted::is(Bug::Diverges) {
+            self.next.bury += (std::ptr::from_ref(self).addr() >> 4) as u64 % 65_521;
+        }
+        let sequence = self.next.bury;
+        self.next.bury += 1;
+        let job = self.move_job(id, JobState::Buried { sequence });
+        job.priority = priority;
+        tally(&mut job.tallies.buries);
+        let tube = job.tube;
+        self.serve_next(tube, work);
+        Reply::Buried
+    }
+
+    pub(super) fn touch(&mut self, session: SessionId, id: JobId) -> Reply {
+        if !self.holds(session, id) {
+            return Reply::NotFound;
+        }
+        let job = self.job(id);
+        let held = job.held(self.clock).unwrap_or_default();
+        let held_millis = u32::try_from(held.as_millis()).unwrap_or(u32::MAX);
+        let deadline = self.end_of_reservation(job.ttr);
+        if let JobState::Reserved { by, sequence, .. } = job.state
+            && !planted::is(Bug::TouchIgnored)
+        {
+            self.move_job(id, JobState::Reserved { by, deadline, held_millis, sequence });
+        }
+        Reply::Touched
+    }
+
+    /// When a reservation ends that begins now.
+    pub(super) fn end_of_reservation(&self, ttr: u32) -> LogicalTime {
+        let time = Duration::from_secs(u64::from(ttr));
+        self.clock.after(if planted::is(Bug::TtrHalved) { time / 2 } else { time })
+    }
+
+    /// When a delay ends that begins now.
+    fn end_of_delay(&self, delay: u32) -> LogicalTime {
+        let time = Duration::from_secs(u64::from(delay));
+        self.clock.after(if planted::is(Bug::DelayHalved) { time / 2 } else { time })
+    }
+
+    pub(super) fn holds(&self, session: SessionId, id: JobId) -> bool {
+        let job = self.jobs.get(&id);
+        job.is_some_and(|job| matches!(job.state, JobState::Reserved { by, .. } if by == session))
+    }
+
+    /// The reply to `reserve-with-timeout 0` at the time `now` if it changes nothing: the session gets no job,
+    /// and counts as a worker already. `None` if that takes an op.
+    /// `tubes` replaces the tubes that the session has in this state.
+    pub fn poll(
+        &self,
+        session: SessionId,
+        tubes: Option<&SessionTubes>,
+        now: LogicalTime,
+    ) -> Option<Reply> {
+        let id = self.session_of(session);
+        let is_worker = self.sessions.get(&id)?.facts.worker;
+        let is_due = self.deadlines.due(now).is_some();
+        let has_job = match tubes {
+            None => self.best_ready(id).is_some(),
+            Some(tubes) => {
+                let watched = tubes.watched.iter().filter_map(|name| self.tube_ids.get(name));
+                self.best_ready_in(watched).is_some()
+            }
+        };
+        if !is_worker || is_due || self.has_room() && has_job {
+            return None;
+        }
+        Some(if self.deadline_is_soon(id, now) { Reply::DeadlineSoon } else { Reply::TimedOut })
+    }
+
+    /// Whether a job that the session holds is about to run out of time at `now`.
+    fn deadline_is_soon(&self, id: SessionId, now: LogicalTime) -> bool {
+        let first = self.session(id).reserved.first();
+        first.is_some_and(|(deadline, _)| now.after(SAFETY_MARGIN) >= *deadline)
+    }
+
+    /// Whether a tube that the session watches has a ready job, paused or not.
+    fn has_ready(&self, id: SessionId) -> bool {
+        self.session(id).facts.watched.iter().any(|tube| self.first_ready(*tube).is_some())
+    }
+}

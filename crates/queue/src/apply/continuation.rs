@@ -1,0 +1,143 @@
+//! Work that is too long for one entry and goes on in the next ones.
+
+use beanpole_protocol::Reply;
+
+use super::tube_rules::EndedBy;
+use crate::ids::{JobId, SessionId, TubeId};
+use crate::state::outcome::Outcome;
+use crate::state::work::Work;
+use crate::state::{
+    BlockedBy, Continuation, ContinuationId, JobState, Kick, KickFrom, Order, Queue, tally,
+};
+
+impl Queue {
+    pub(crate) fn add_continuation(&mut self, continuation: Continuation) {
+        let id = ContinuationId(self.next.continuation);
+        self.next.continuation += 1;
+        assert!(self.continuations.insert(id, continuation), "{id:?} is not new");
+    }
+
+    /// Continues the work that earlier entries left over, the oldest first, as far as the quota allows.
+    pub(super) fn go_on(&mut self, work: &mut Work) {
+        while let Some((id, continuation)) = self.continuations.iter().next() {
+            let (id, mut continuation) = (*id, *continuation);
+            if work.is_used_up() {
+                return;
+            }
+            let done = match &mut continuation {
+                Continuation::Kick { session, kick } => {
+                    let done = self.kick_on(kick, work);
+                    if done {
+                        self.answer_kick(*session, kick.kicked, work);
+                    }
+                    done
+                }
+                Continuation::EndSession { session } => {
+                    !self.sessions.contains(session)
+                        || self.release_reserved(*session, EndedBy::Server, work)
+                }
+                Continuation::LeaveSession { session } => {
+                    !self.sessions.contains(session)
+                        || self.release_reserved(*session, EndedBy::Client, work)
+                }
+                Continuation::EndIncarnations { member, last } => {
+                    self.end_incarnations(*member, *last, work)
+                }
+                Continuation::DetachIncarnations { member, last } => {
+                    self.detach_incarnations(*member, *last, work)
+                }
+                Continuation::Return { member } => self.return_on(*member, work),
+                Continuation::Serve => {
+                    let done = self.serve_on(work);
+                    self.serving = !done;
+                    done
+                }
+            };
+            if done {
+                self.continuations.remove(&id);
+            } else if let Some(kept) = self.continuations.change(&id) {
+                *kept = continuation;
+            }
+        }
+    }
+
+    /// `kick`: makes up to `bound` jobs of the used tube ready, buried ones if there are any, else
+    /// delayed ones.
+    pub(crate) fn kick(&mut self, session: SessionId, bound: u32, work: &mut Work) -> Outcome {
+        let tube = self.session(session).facts.used;
+        let mut kick = self.begin_kick(tube, bound);
+        if self.kick_on(&mut kick, work) {
+            return Reply::Kicked(kick.kicked).into();
+        }
+        self.session_mut(session).block(BlockedBy::Kick);
+        self.add_continuation(Continuation::Kick { session, kick });
+        Outcome::Waiting
+    }
+
+    pub(super) fn kick_job(&mut self, id: JobId, work: &mut Work) -> Reply {
+        let kickable = |state| matches!(state, JobState::Buried { .. } | JobState::Delayed { .. });
+        if !self.find_job(id).is_some_and(|job| kickable(job.state)) {
+            return Reply::NotFound;
+        }
+        self.load(id);
+        tally(&mut self.job_mut(id).tallies.kicks);
+        self.renew(id);
+        self.make_ready(id, work);
+        Reply::JobKicked
+    }
+
+    /// Chooses what is kicked: no more jobs than there are now. Otherwise jobs that come back meanwhile
+    /// could keep the kick going for ever.
+    fn begin_kick(&self, tube: TubeId, bound: u32) -> Kick {
+        let counts = self.tube(tube);
+        let (from, there) = match counts.count(Order::Buried) {
+            0 => (KickFrom::Delayed, counts.count(Order::Delayed)),
+            buried => (KickFrom::Buried { last: self.next.bury - 1 }, buried),
+        };
+        Kick { tube, from, left: u64::from(bound).min(there), kicked: 0 }
+    }
+
+    /// Kicks as many jobs as it may; true when the kick is done.
+    fn kick_on(&mut self, kick: &mut Kick, work: &mut Work) -> bool {
+        while kick.left > 0
+            && let Some(job) = self.next_to_kick(kick)
+        {
+            if work.is_used_up() {
+                return false;
+            }
+            work.spend(1);
+            self.load(job);
+            tally(&mut self.job_mut(job).tallies.kicks);
+            self.renew(job);
+            self.make_ready(job, work);
+            kick.left -= 1;
+            kick.kicked += 1;
+        }
+        true
+    }
+
+    fn next_to_kick(&self, kick: &Kick) -> Option<JobId> {
+        if !self.tubes.contains(&kick.tube) {
+            return None;
+        }
+        match kick.from {
+            KickFrom::Buried { last } => {
+                let (sequence, job) = self.first_buried(kick.tube)?;
+                (sequence <= last).then_some(job)
+            }
+            KickFrom::Delayed => self.first_delayed(kick.tube),
+        }
+    }
+
+    fn answer_kick(&mut self, id: SessionId, count: u64, work: &mut Work) {
+        let Some(session) = self.sessions.change(&id) else {
+            return;
+        };
+        if session.facts.blocked_by == BlockedBy::Kick {
+            session.facts.blocked_by = BlockedBy::Nothing;
+            if self.is_answered(id) {
+                work.outcomes.push((id, Reply::Kicked(count).into()));
+            }
+        }
+    }
+}

@@ -1,0 +1,373 @@
+//! Applies batches: from an entry of the log to the single op.
+
+use std::time::Duration;
+
+use beanpole_planted::{self as planted, Bug};
+use beanpole_protocol::Reply;
+
+use super::commands::NewJob;
+use super::leased::Attach;
+use super::tube_rules::EndedBy;
+use crate::ids::{Incarnation, JobId, MemberId, OpNumber, SessionId};
+use crate::level::Level;
+use crate::log::{Action, Batch, Op, Part, Turn};
+use crate::state::outcome::{OperatorOutcome, Outcome};
+use crate::state::work::{WORK_QUOTA_JOBS, Work};
+use crate::state::{Body, FailureEvent, JobTime, Queue};
+
+/// A run of ops of one member.
+struct Run<'a> {
+    member: MemberId,
+    incarnation: Incarnation,
+    first: OpNumber,
+    ops: &'a [Op],
+}
+
+impl Queue {
+    /// Applies one log entry: first timers and work left over from earlier entries, as far as
+    /// [`WORK_QUOTA_JOBS`] allows, then the parts of the batch in order. Returns how much of that
+    /// quota was used.
+    pub fn apply(&mut self, batch: &Batch, observer: &mut impl Observer) -> u32 {
+        self.apply_within(WORK_QUOTA_JOBS, batch, observer)
+    }
+
+    /// As [`Self::apply`], with another quota. All members need the same one, so only tests may choose
+    /// it.
+    pub(crate) fn apply_within(
+        &mut self,
+        quota: u32,
+        batch: &Batch,
+        observer: &mut impl Observer,
+    ) -> u32 {
+        self.clock = self.clock.max(batch.now);
+        if batch.parts.iter().any(|part| matches!(part, Part::Returned))
+            && !planted::is(Bug::OutageCounts)
+        {
+            self.returned = self.clock;
+        }
+        // Without a share of its own, a bulk command would change one job per entry while a backlog expires.
+        let has_bulk = batch.parts.iter().any(|part| matches!(part, Part::OperatorIf { .. }));
+        let bulk_share = if has_bulk { quota / 2 } else { 0 };
+        let quota = quota - bulk_share;
+        let mut work = Work { moves_left: quota, outcomes: Vec::new() };
+        // Timers may use the first half of the quota and continuations the rest, so that neither
+        // starves.
+        self.fire_due(quota / 2, &mut work);
+        self.go_on(&mut work);
+        self.fire_due(0, &mut work);
+        self.continue_rollout(quota, &mut work);
+        work.moves_left += bulk_share;
+        self.tell(&mut work, observer);
+        self.expect_cold(batch);
+        for part in &batch.parts {
+            self.apply_part(part, &mut work, observer);
+            self.tell(&mut work, observer);
+        }
+        self.failure_events.drain(..).for_each(|event| observer.failed(&event));
+        self.running_digest.end_batch(self.clock, &self.next, &self.totals);
+        quota + bulk_share - work.moves_left
+    }
+
+    /// Announces the cold jobs that the ops of a batch name, if there are several: the store reads them
+    /// together.
+    fn expect_cold(&self, batch: &Batch) {
+        if self.job_counts.jobs() == self.jobs.len() as u64 {
+            return;
+        }
+        let mut cold: Vec<JobId> = Vec::new();
+        for part in &batch.parts {
+            let mut add = |job: JobId| cold.extend((!self.jobs.contains(&job)).then_some(job));
+            match part {
+                Part::Ops { ops, .. } => {
+                    ops.iter().filter_map(|op| op.action.job_maybe_cold()).for_each(add);
+                }
+                Part::Operator { action, .. } | Part::OperatorIf { action, .. } => {
+                    action.jobs().iter().copied().for_each(&mut add)
+                }
+                _ => {}
+            }
+        }
+        if cold.len() > 1 {
+            self.cold.expect(&cold);
+        }
+    }
+
+    fn apply_part(&mut self, part: &Part, work: &mut Work, observer: &mut impl Observer) {
+        match part {
+            Part::Enrol { member } => self.enrol(*member),
+            Part::Open { member, incarnation, grace_millis } => {
+                let grace = Duration::from_millis(u64::from(*grace_millis));
+                self.open_incarnation(*member, *incarnation, grace, work);
+            }
+            Part::EndIncarnation { member, incarnation } => {
+                self.end_incarnation(*member, *incarnation, work)
+            }
+            Part::Hearing { member, incarnation, is_heard } => {
+                self.hear(*member, *incarnation, *is_heard, work);
+            }
+            Part::Remove { member } => self.remove_member(*member, work),
+            Part::Limits { change } => self.change_limits(*change, work),
+            Part::Level { level } => self.raise_level(*level),
+            // `apply_within` has noted it before any timer fired.
+            Part::Returned => {}
+            Part::Rules { pattern, rules, minute } => self.set_rules(pattern, rules, *minute, work),
+            Part::Credentials(change) => {
+                if let Some(book) = self.credentials.after(change) {
+                    self.credentials = book.into();
+                }
+            }
+            Part::Scheduled { tube, minute } => self.put_scheduled(tube, *minute, work),
+            Part::Operator { number, action } => {
+                let outcome = self.operate(action, work);
+                observer.operated(*number, outcome);
+            }
+            Part::OperatorIf { number, action, precondition } => {
+                let action = self.restrict(action, precondition, self.clock);
+                observer.operated(*number, self.operate(&action, work));
+            }
+            Part::Ops { member, incarnation, first, ops } => {
+                let run = Run { member: *member, incarnation: *incarnation, first: *first, ops };
+                self.apply_run(&run, work, observer);
+            }
+        }
+    }
+
+    /// Applies those ops of a run that continue the member's sequence.
+    fn apply_run(&mut self, run: &Run<'_>, work: &mut Work, observer: &mut impl Observer) {
+        let Some(member) = self.members.get(&run.member) else {
+            return;
+        };
+        if !member.facts.is_alive(run.incarnation) {
+            return;
+        }
+        let expected = member.facts.last.0.checked_add(1);
+        let Some(repeated) = expected.and_then(|expected| expected.checked_sub(run.first.0)) else {
+            return;
+        };
+        if planted::is(Bug::ResendApplied) {
+            self.apply_repeated(run, repeated, work, observer);
+        }
+        let new = usize::try_from(repeated).ok().and_then(|repeated| run.ops.get(repeated..));
+        for op in new.unwrap_or_default() {
+            let member = self.members.change(&run.member).expect("it was just found");
+            let Some(number) = member.facts.last.0.checked_add(1) else {
+                return;
+            };
+            member.facts.last = OpNumber(number);
+            let id = SessionId {
+                member: run.member,
+                incarnation: run.incarnation,
+                connection: op.connection,
+            };
+            // That op is not one of the connection's commands, so it does not order its reads.
+            if !matches!(op.action, Action::Identify(_)) {
+                observer.before_op(self, id);
+            }
+            self.apply_op(id, op, work);
+            self.tell(work, observer);
+        }
+    }
+
+    /// For a planted bug: applies the first puts of a run once more, although their member has the
+    /// outcomes.
+    fn apply_repeated(
+        &mut self,
+        run: &Run<'_>,
+        count: u64,
+        work: &mut Work,
+        observer: &mut impl Observer,
+    ) {
+        let Run { member, incarnation, ops, .. } = *run;
+        let repeated = ops.iter().take(usize::try_from(count).unwrap_or(usize::MAX));
+        for op in repeated.filter(|op| matches!(op.action, Action::Put { .. })) {
+            let id = SessionId { member, incarnation, connection: op.connection };
+            self.apply_op(id, op, work);
+            work.outcomes.retain(|(session, _)| *session != id);
+            self.tell(work, observer);
+        }
+    }
+
+    fn tell(&mut self, work: &mut Work, observer: &mut impl Observer) {
+        self.watch_heads();
+        self.times.drain(..).for_each(|time| observer.time(time));
+        for (session, outcome) in work.outcomes.drain(..) {
+            self.running_digest.add_outcome(session, &outcome);
+            if session.is_leased() {
+                self.keep_end_of_wait(session, &outcome);
+            }
+            let Some(connection) = self.address(session) else { continue };
+            let outcome = match outcome {
+                Outcome::Reserved { job, body } if observer.wants_bodies(connection) => {
+                    Outcome::Reserved { job, body: Body::Here(self.body(&body)) }
+                }
+                other => other,
+            };
+            observer.outcome(connection, outcome);
+        }
+    }
+
+    /// Puts a level in force. Nothing happens if it is in force already.
+    ///
+    /// # Panics
+    ///
+    /// If this version does not know the level: the leader raises it only when all members know it.
+    pub(super) fn raise_level(&mut self, level: Level) {
+        assert!(level <= Level::NEWEST, "{level:?} is in force, known is {:?}", Level::NEWEST);
+        if level > self.level {
+            if self.level < Level::OPERATOR_PAUSES && level >= Level::OPERATOR_PAUSES {
+                self.adopt_operator_pauses();
+            }
+            self.level = level;
+            self.running_digest.add_level(level);
+        }
+    }
+
+    pub(super) fn apply_op(&mut self, connection: SessionId, op: &Op, work: &mut Work) {
+        let id = self.session_of(connection);
+        match op.action {
+            Action::StopWaiting => return self.stop_waiting(id, work),
+            Action::Close | Action::Leave => {
+                let is_left = matches!(op.action, Action::Leave);
+                let ended_by = if is_left { EndedBy::Client } else { EndedBy::Server };
+                self.close(id, ended_by, work);
+                if id != connection {
+                    work.outcomes.insert(0, (connection, Outcome::Closed));
+                }
+                return;
+            }
+            Action::Identify(ref peer) => return self.identify(id, peer),
+            Action::Detach => return self.detach(connection),
+            Action::Early(ref early) => return self.apply_early(connection, op, early, work),
+            Action::CancelledOpen => return work.outcomes.push((connection, Outcome::Detached)),
+            Action::Attach { token, lease_millis, answered, opens } => {
+                let attach = Attach { token, lease_millis, answered, opens };
+                let outcome = self.attach(connection, &attach, work);
+                return work.outcomes.insert(0, (connection, outcome));
+            }
+            _ => {}
+        }
+        if !self.is_in_place(id, op.numbered) {
+            return;
+        }
+        let outcome = match self.admit(id, op.turn) {
+            Admission::Ignored => return,
+            Admission::Deferred => Outcome::Deferred,
+            Admission::Refused => {
+                self.totals.count(&op.action);
+                Reply::OutOfMemory.into()
+            }
+            Admission::Admitted => {
+                self.totals.count(&op.action);
+                self.carry_out(id, &op.action, work)
+            }
+        };
+        if let Some(numbered) = op.numbered {
+            self.keep_outcome(id, numbered, &outcome);
+        }
+        // The op is answered before sessions that got a job through it.
+        work.outcomes.insert(0, (id, outcome));
+    }
+
+    /// Checks whether an op is in turn. The first op of a connection opens its session, if there is
+    /// room.
+    fn admit(&mut self, id: SessionId, turn: Turn) -> Admission {
+        match self.sessions.get(&id).map(|session| &session.facts) {
+            Some(facts) if facts.closing => Admission::Ignored,
+            Some(facts) if facts.turn != turn || facts.is_blocked() => Admission::Deferred,
+            Some(_) => Admission::Admitted,
+            None if turn != Turn(0) => Admission::Deferred,
+            None if !self.admits(id) => Admission::Refused,
+            None => {
+                self.open_session(id, None);
+                Admission::Admitted
+            }
+        }
+    }
+
+    fn carry_out(&mut self, id: SessionId, action: &Action, work: &mut Work) -> Outcome {
+        Outcome::Reply(match action {
+            Action::Reserve { wait, half_closed } => return self.reserve(id, *wait, *half_closed),
+            Action::ReserveJob { job } => return self.reserve_job(id, *job),
+            Action::ReserveIgnoringDefault { wait, half_closed } => {
+                return self.reserve_ignoring_default(id, *wait, *half_closed);
+            }
+            Action::Scoped { command, job, tubes } => {
+                return self.run_scoped(id, *command, *job, tubes, work);
+            }
+            Action::Kick { bound } => return self.kick(id, *bound, work),
+            Action::Put { priority, delay, ttr, body, key } => {
+                let new = NewJob { priority: *priority, delay: *delay, ttr: *ttr, body };
+                match key {
+                    Some(key) => self.put_once(id, &new, key, work),
+                    None => self.put(id, &new, work),
+                }
+            }
+            Action::Use { tube } => self.use_tube(id, tube),
+            Action::Watch { tube } => self.watch(id, tube),
+            Action::Ignore { tube } => self.ignore(id, tube),
+            Action::Delete { job } => self.delete(id, *job, work),
+            Action::Release { job, priority, delay } => {
+                self.release(id, *job, (*priority, *delay), work)
+            }
+            Action::Bury { job, priority } => self.bury(id, *job, *priority, work),
+            Action::Touch { job } => self.touch(id, *job),
+            Action::KickJob { job } => self.kick_job(*job, work),
+            Action::PauseTube { tube, delay } => self.pause_tube(tube, *delay, work),
+            Action::StopWaiting
+            | Action::Close
+            | Action::Leave
+            | Action::Attach { .. }
+            | Action::Early(_)
+            | Action::Identify(_)
+            | Action::CancelledOpen
+            | Action::Detach => unreachable!("`apply_op` handles these"),
+        })
+    }
+}
+
+enum Admission {
+    Admitted,
+    Deferred,
+    /// There are too many sessions to open one more.
+    Refused,
+    /// The session has ended; nobody is there to be answered.
+    Ignored,
+}
+
+/// Receives what comes of a batch while it is applied.
+pub trait Observer {
+    /// An op of a connection is about to be applied, or deferred: reads before it in the order of the
+    /// connection are answered from `queue` now.
+    fn before_op(&mut self, queue: &Queue, connection: SessionId);
+
+    /// The outcome of an op of a connection, or of its wait.
+    fn outcome(&mut self, connection: SessionId, outcome: Outcome);
+
+    /// A job of any client was reserved or deleted.
+    fn time(&mut self, _: JobTime) {}
+
+    /// The rules of a tube have counted a failure of a job.
+    fn failed(&mut self, _: &FailureEvent) {}
+
+    /// The change of an operator with this number was made.
+    fn operated(&mut self, _number: u64, _: OperatorOutcome) {}
+
+    /// Whether the connection is served here. If not, cold bodies are not read for it.
+    fn wants_bodies(&self, _: SessionId) -> bool {
+        true
+    }
+}
+
+/// The observer of a log that is applied when its clients are gone.
+#[derive(Clone, Copy, Debug)]
+pub struct Nobody;
+
+impl Observer for Nobody {
+    fn before_op(&mut self, _: &Queue, _: SessionId) {}
+
+    fn outcome(&mut self, _: SessionId, _: Outcome) {}
+
+    fn wants_bodies(&self, _: SessionId) -> bool {
+        false
+    }
+}

@@ -1,0 +1,112 @@
+//! Early ops ([`EarlyAction`]): how a member predicts their replies, and how they are applied.
+
+use beanpole_protocol::{Reply, TubeName};
+
+use crate::ids::SessionId;
+use crate::log::{Action, EarlyAction, Limits, Op, TokenHash};
+use crate::state::Queue;
+use crate::state::outcome::Outcome;
+use crate::state::work::Work;
+
+/// Sessions that watch more tubes get no early replies, because their member would have to copy the list.
+const WATCHED_MAX: usize = 64;
+
+/// How far each limit must be away. It allows for early ops of other members that are not applied yet.
+const HEADROOM: u64 = 8192;
+
+/// The tubes of a session, including changes that are answered and not applied yet.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SessionTubes {
+    /// The used tube.
+    pub used: TubeName,
+    /// The watched tubes, in the order of `list-tubes-watched`.
+    pub watched: Vec<TubeName>,
+}
+
+impl SessionTubes {
+    /// Makes the change that the queue will make for a `use`, `watch` or `ignore`. Returns the early form of the
+    /// action with its reply, or `None` if it has none.
+    pub fn predict(&mut self, action: &Action) -> Option<(EarlyAction, Reply)> {
+        let early = match action {
+            Action::Use { tube } => {
+                self.used = tube.clone();
+                return Some((EarlyAction::Use { tube: tube.clone() }, Reply::Using(tube.clone())));
+            }
+            Action::Watch { tube } if self.watched.len() < WATCHED_MAX => {
+                if !self.watched.contains(tube) {
+                    self.watched.push(tube.clone());
+                }
+                EarlyAction::Watch { tube: tube.clone() }
+            }
+            Action::Ignore { tube } => {
+                let early = EarlyAction::Ignore { tube: tube.clone() };
+                match self.watched.iter().position(|watched| watched == tube) {
+                    Some(_) if self.watched.len() == 1 => return Some((early, Reply::NotIgnored)),
+                    Some(place) => drop(self.watched.swap_remove(place)),
+                    None => {}
+                }
+                early
+            }
+            _ => return None,
+        };
+        Some((early, Reply::Watching(self.watched.len() as u64)))
+    }
+}
+
+impl Queue {
+    /// True if a member with `unapplied` early ops may send another: all members know them, and no limit is near.
+    pub fn accepts_early_ops(&self, unapplied: u64) -> bool {
+        let (used, limits) = (self.limits_used(), self.limits);
+        let is_far = |used: u64, limit: u64| used + unapplied + HEADROOM < limit;
+        self.level >= Action::Early(EarlyAction::Close).level()
+            && is_far(used.tubes, limits.tubes)
+            && is_far(used.watches, limits.watches)
+            && is_far(used.sessions, limits.sessions)
+            && is_far(self.leased_sessions(), limits.sessions / 2)
+    }
+
+    /// The tubes of a connection's session. `None` if it watches too many for early replies.
+    pub fn session_tubes(&self, connection: SessionId) -> Option<SessionTubes> {
+        let session = self.sessions.get(&self.session_of(connection));
+        session.is_none_or(|it| it.facts.watched.len() <= WATCHED_MAX).then(|| SessionTubes {
+            used: self.tube_used(connection),
+            watched: self.tubes_watched(connection),
+        })
+    }
+
+    /// True if `action` gives its session a tube with a client's pause, which ends when nobody has the tube. Such an
+    /// action must be committed: after a failover, another connection's early `ignore` could overtake it.
+    pub fn takes_paused_tube(&self, action: &Action) -> bool {
+        let (Action::Use { tube } | Action::Watch { tube }) = action else { return false };
+        let tube = self.tube_ids.get(tube).map(|id| self.tube(*id));
+        tube.is_some_and(|tube| tube.is_paused() && !tube.facts.has_operator_pause())
+    }
+
+    /// True if the session of a connection has a reserved job.
+    pub fn holds_jobs(&self, connection: SessionId) -> bool {
+        self.sessions.get(&self.session_of(connection)).is_some_and(|it| !it.reserved.is_empty())
+    }
+
+    /// True if there is a leased session with this token.
+    pub fn has_leased_session(&self, token: &TokenHash) -> bool {
+        self.leases.by_token.contains_key(token)
+    }
+
+    /// Applies an early op as the ordinary one, without the limits that could refuse it.
+    pub(super) fn apply_early(
+        &mut self,
+        connection: SessionId,
+        op: &Op,
+        early: &EarlyAction,
+        work: &mut Work,
+    ) {
+        if matches!(early, EarlyAction::Open { token, .. } if self.has_leased_session(token)) {
+            // The client was promised a new session, so its commands must not reach an existing one.
+            return work.outcomes.push((connection, Outcome::Detached));
+        }
+        let limits = self.limits;
+        self.limits = Limits { tubes: u64::MAX, watches: u64::MAX, sessions: u64::MAX, ..limits };
+        self.apply_op(connection, &Op { action: early.into(), ..*op }, work);
+        self.limits = limits;
+    }
+}

@@ -1,0 +1,76 @@
+//! Members that fall silent and come back.
+//!
+//! The waiters of a silent member are passed over and keep their places in the queues. Nothing is
+//! moved, so it costs the same for one waiter and for ten thousand. When the member is heard again, its
+//! waiters are looked at in order of waiting, in slices, and get the jobs that are ready for them.
+//! Until then they stay passed over.
+
+use crate::ids::{Incarnation, MemberId, SessionId};
+use crate::state::work::Work;
+use crate::state::{Continuation, Hearing, Queue};
+
+impl Queue {
+    /// Notes that a member fell silent or is heard again, in its present incarnation.
+    pub(super) fn hear(
+        &mut self,
+        id: MemberId,
+        incarnation: Incarnation,
+        is_heard: bool,
+        work: &mut Work,
+    ) {
+        let Some(member) =
+            self.members.get(&id).filter(|member| member.facts.is_alive(incarnation))
+        else {
+            return;
+        };
+        let was_heard = member.facts.hearing != Hearing::Silent;
+        if was_heard == is_heard {
+            return;
+        }
+        let before = self.next.wait;
+        self.member_mut(id).facts.hearing =
+            if is_heard { Hearing::Returning { from: 0, before } } else { Hearing::Silent };
+        if is_heard && !self.return_on(id, work) {
+            self.add_continuation(Continuation::Return { member: id });
+        }
+    }
+
+    /// Looks at waiters of a member that is heard again. Returns true when all were looked at.
+    pub(super) fn return_on(&mut self, id: MemberId, work: &mut Work) -> bool {
+        while let Some((sequence, session)) = self.next_to_look_at(id) {
+            if work.is_used_up() {
+                return false;
+            }
+            if let Hearing::Returning { from, .. } = &mut self.member_mut(id).facts.hearing {
+                *from = sequence + 1;
+            }
+            let tubes = self.session(session).facts.watched.len();
+            work.spend(u32::try_from(tubes).unwrap_or(u32::MAX).saturating_add(1));
+            if let Some(job) = self.best_ready(session) {
+                self.hand_over(job, session, work);
+            }
+        }
+        let hearing = &mut self.member_mut(id).facts.hearing;
+        // It may have fallen silent again, or begun another incarnation.
+        if matches!(hearing, Hearing::Returning { .. }) {
+            *hearing = Hearing::Heard;
+        }
+        true
+    }
+
+    fn next_to_look_at(&self, id: MemberId) -> Option<(u64, SessionId)> {
+        // Without a ready job there is nothing to look for. Without room among the reserved jobs,
+        // waiters are served when there is some.
+        if self.job_counts.ready == 0 || !self.has_room() {
+            return None;
+        }
+        let member = self.members.get(&id).expect("a member that returns is known");
+        let Hearing::Returning { from, before } = member.facts.hearing else {
+            return None;
+        };
+        let (sequence, connection) = member.waiters.range(from..before).next()?;
+        let incarnation = member.facts.incarnation;
+        let connection = SessionId { member: id, incarnation, connection: *connection };
+        Some((*sequence, self.session_of(connection)))
+    }
+}

@@ -1,0 +1,296 @@
+//! Leased sessions: sessions that outlive their connection.
+//!
+//! A client that wants to move between members has one. While a connection is *attached* to it, it
+//! behaves as any other session. When the connection ends, or its member's incarnation, the session is
+//! *detached* and its lease runs: it keeps its tubes, its jobs and its place among the waiters, but
+//! gets no job. A client that has the token can attach another connection before the lease is over.
+//! Otherwise the session ends.
+//!
+//! The client numbers the ops. Their outcomes are kept, without bodies, until the client says that it
+//! knows them: so a client that lost a reply finds out whether its command was applied. What the former
+//! connection still sends is not applied.
+//!
+//! Sessions are found by the hash of their token. An attacker cannot choose that, so the time of a
+//! search tells nothing about other tokens.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use beanpole_planted::{self as planted, Bug};
+use beanpole_protocol::Reply;
+
+use super::tube_rules::EndedBy;
+use crate::ids::{ConnectionNumber, Incarnation, JobId, LogicalTime, MemberId, SessionId};
+use crate::log::{Numbered, TokenHash, Turn};
+use crate::state::outcome::{Attachment, KeptOutcome, Outcome};
+use crate::state::validation::NUMBER_MAX;
+use crate::state::work::Work;
+use crate::state::{
+    BlockedBy, Continuation, JobState, Lease, Queue, SessionFacts, SessionState, Timer,
+};
+
+/// The arguments of an attachment.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Attach {
+    pub(crate) token: TokenHash,
+    pub(crate) lease_millis: u32,
+    pub(crate) answered: u64,
+    pub(crate) opens: bool,
+}
+
+impl SessionFacts {
+    /// The lease. The caller knows that there is one.
+    pub(super) fn lease_mut(&mut self) -> &mut Lease {
+        self.lease.as_mut().expect("a leased session has a lease")
+    }
+}
+
+impl Queue {
+    /// Whether there is a session that outlives its connection.
+    pub fn has_leased_sessions(&self) -> bool {
+        !self.leases.by_token.is_empty()
+    }
+
+    /// The session of a connection: the leased one that it is attached to, or its own.
+    pub(crate) fn session_of(&self, connection: SessionId) -> SessionId {
+        if self.leases.by_connection.is_empty() {
+            return connection;
+        }
+        self.leases.by_connection.get(&connection).copied().unwrap_or(connection)
+    }
+
+    /// The connection whose session it is; `None` while a leased one has none.
+    pub(crate) fn connection_of(&self, id: SessionId) -> Option<SessionId> {
+        if id.is_leased() { self.sessions.get(&id)?.facts.connection_of(id) } else { Some(id) }
+    }
+
+    /// Where a session's outcomes go: its connection, if the incarnation of that is not over.
+    pub(crate) fn address(&self, id: SessionId) -> Option<SessionId> {
+        self.connection_of(id).filter(|connection| self.is_of_present_incarnation(*connection))
+    }
+
+    /// Attaches a connection to the leased session with this token, and detaches the former one.
+    pub(crate) fn attach(
+        &mut self,
+        connection: SessionId,
+        attach: &Attach,
+        work: &mut Work,
+    ) -> Outcome {
+        if self.sessions.contains(&connection) {
+            return Reply::NotFound.into();
+        }
+        self.detach(connection);
+        let Some(id) = self.leases.by_token.get(&attach.token).copied() else {
+            return self.open_leased(connection, attach);
+        };
+        if let Some(former) = self.connection_of(id) {
+            self.detach(former);
+            work.outcomes.push((former, Outcome::Detached));
+        }
+        self.stop_lease(id);
+        let (turn, last, waiting) = self.change_lease(id, |lease, turn| {
+            lease.millis = attach.lease_millis;
+            lease.forget(attach.answered);
+            (turn, lease.last, lease.waiting)
+        });
+        let kept = self.resolve_kept(id);
+        self.join(id, connection);
+        self.serve_attached(id, connection, work);
+        Outcome::Attached(Box::new(Attachment { is_resumed: true, turn, last, waiting, kept }))
+    }
+
+    fn open_leased(&mut self, connection: SessionId, attach: &Attach) -> Outcome {
+        if !attach.opens {
+            return Reply::NotFound.into();
+        }
+        if !self.has_room_for_leased() {
+            return Reply::OutOfMemory.into();
+        }
+        let id = SessionId::leased(self.next.session);
+        self.next.session += 1;
+        let lease = Lease {
+            token: attach.token,
+            millis: attach.lease_millis,
+            state: SessionState::Attached(connection),
+            last: 0,
+            waiting: None,
+            kept: VecDeque::new(),
+        };
+        self.leases.by_token.insert(attach.token, id);
+        self.leases.by_connection.insert(connection, id);
+        self.open_session(id, Some(Box::new(lease)));
+        let turn = Turn(0);
+        let opened = Attachment { is_resumed: false, turn, last: 0, waiting: None, kept: vec![] };
+        Outcome::Attached(Box::new(opened))
+    }
+
+    /// The outcomes that are kept for the client. A job that the session does not hold any more is
+    /// `Gone`.
+    fn resolve_kept(&self, id: SessionId) -> Vec<(u64, KeptOutcome)> {
+        let session = self.session(id);
+        let lease = session.facts.lease.as_ref().expect("a leased session has a lease");
+        let holds = |job: JobId| {
+            let state = self.jobs.get(&job).map(|job| job.state);
+            matches!(state, Some(JobState::Reserved { by, .. }) if by == id)
+        };
+        let resolve = |(number, outcome): &(u64, KeptOutcome)| match outcome {
+            KeptOutcome::Reserved { job } if !holds(*job) => (*number, KeptOutcome::Gone),
+            other => (*number, *other),
+        };
+        lease.kept.iter().map(resolve).collect()
+    }
+
+    /// Makes a connection that of the session.
+    fn join(&mut self, id: SessionId, connection: SessionId) {
+        let session = self.sessions.change(&id).expect("who is attached is a session");
+        session.facts.lease_mut().state = SessionState::Attached(connection);
+        let member = self.members.change(&connection.member).expect("an op's member is known");
+        member.add(&session.facts);
+        self.leases.by_connection.insert(connection, id);
+        self.line_up(id);
+    }
+
+    /// Gives the session a job that became ready while it had no connection. If its member is passed
+    /// over, it has to wait.
+    fn serve_attached(&mut self, id: SessionId, connection: SessionId, work: &mut Work) {
+        let BlockedBy::Reserve { sequence, .. } = self.session(id).facts.blocked_by else { return };
+        let member = self.members.get(&connection.member).expect("an op's member is known");
+        if !member.facts.hearing.passed_over().contains(&sequence)
+            && self.has_room()
+            && let Some(job) = self.best_ready(id)
+        {
+            self.hand_over(job, id, work);
+        }
+    }
+
+    /// A connection has ended: the lease of its session begins to run. Nothing happens if it has no
+    /// leased session.
+    pub(crate) fn detach(&mut self, connection: SessionId) {
+        let Some(id) = self.leases.by_connection.get(&connection).copied() else { return };
+        self.fall_out(id);
+        self.leases.by_connection.remove(&connection);
+        let is_living = self.is_of_present_incarnation(connection);
+        let session = self.sessions.change(&id).expect("who is detached is a session");
+        if is_living {
+            let member = self.members.change(&connection.member).expect("its member is known");
+            member.remove(&session.facts);
+        }
+        let lease = session.facts.lease_mut();
+        let millis = if planted::is(Bug::LeaseForgotten) { 1 } else { lease.millis };
+        let until = self.clock.after(Duration::from_millis(u64::from(millis)));
+        lease.state = SessionState::Detached { until };
+        self.deadlines.add(until, Timer::Lease(id));
+    }
+
+    /// Stops the lease of a session.
+    fn stop_lease(&mut self, id: SessionId) {
+        let facts = &self.session(id).facts;
+        if let Some(SessionState::Detached { until }) = facts.lease.as_ref().map(|it| it.state) {
+            self.deadlines.remove(until, Timer::Lease(id));
+        }
+    }
+
+    /// Ends a session whose lease is over. If the whole cluster was away meanwhile, no client could
+    /// attach, so the lease is counted from the return.
+    pub(super) fn fire_lease(&mut self, id: SessionId, at: LogicalTime, work: &mut Work) {
+        work.spend(1);
+        let lease = self.session(id).facts.lease.as_ref().expect("a leased session has a lease");
+        let until = self.returned.after(Duration::from_millis(u64::from(lease.millis)));
+        if at >= until {
+            return self.close(id, EndedBy::Server, work);
+        }
+        self.stop_lease(id);
+        let lease = self.sessions.change(&id).expect("it was just found").facts.lease_mut();
+        lease.state = SessionState::Detached { until };
+        self.deadlines.add(until, Timer::Lease(id));
+    }
+
+    /// Removes a session that ends from where leased sessions are found.
+    pub(super) fn forget_lease(&mut self, id: SessionId) {
+        self.stop_lease(id);
+        let Some(lease) = self.session_mut(id).facts.lease.take() else { return };
+        self.tables.remove_kept(lease.kept.len());
+        self.leases.by_token.remove(&lease.token);
+        if let Some(connection) = lease.connection() {
+            self.leases.by_connection.remove(&connection);
+        }
+    }
+
+    /// Detaches the leased sessions of a member's incarnations up to `last`. A continuation does what
+    /// is left over.
+    pub(super) fn begin_detaching(&mut self, member: MemberId, last: Incarnation, work: &mut Work) {
+        if !self.detach_incarnations(member, last, work) {
+            self.add_continuation(Continuation::DetachIncarnations { member, last });
+        }
+    }
+
+    /// Detaches leased sessions of a member's incarnations up to `last`. Returns true when none is
+    /// left.
+    pub(super) fn detach_incarnations(
+        &mut self,
+        member: MemberId,
+        last: Incarnation,
+        work: &mut Work,
+    ) -> bool {
+        let connection = |incarnation, connection| SessionId { member, incarnation, connection };
+        let first = connection(Incarnation(0), ConnectionNumber(0));
+        let last = connection(last, ConnectionNumber(u64::MAX));
+        while let Some((found, id)) = self.leases.by_connection.range(first..=last).next() {
+            if work.is_used_up() {
+                return false;
+            }
+            let (found, tubes) = (*found, self.session(*id).facts.watched.len());
+            work.spend(u32::try_from(tubes).unwrap_or(u32::MAX).saturating_add(1));
+            self.detach(found);
+        }
+        true
+    }
+
+    /// Whether an op may be applied. A numbered op has to belong to the connection's leased session and
+    /// must not have been applied before; any other needs a connection without one. Numbers above
+    /// `NUMBER_MAX` could not be restored.
+    pub(crate) fn is_in_place(&self, id: SessionId, numbered: Option<Numbered>) -> bool {
+        let Some(numbered) = numbered else { return !id.is_leased() };
+        let lease = self.sessions.get(&id).and_then(|session| session.facts.lease.as_ref());
+        lease.is_some_and(|lease| (lease.last + 1..=NUMBER_MAX).contains(&numbered.number))
+    }
+
+    /// Keeps the outcome of a numbered op.
+    pub(super) fn keep_outcome(&mut self, id: SessionId, numbered: Numbered, outcome: &Outcome) {
+        self.change_lease(id, |lease, _| {
+            lease.forget(numbered.answered);
+            match (outcome, KeptOutcome::of(outcome)) {
+                (Outcome::Waiting, _) => lease.waiting = Some(numbered.number),
+                (_, Some(kept)) => lease.keep(numbered.number, kept),
+                _ => return,
+            }
+            lease.last = numbered.number;
+        });
+    }
+
+    /// Keeps the outcome of a wait, if the session is leased and `outcome` ends its wait.
+    pub(super) fn keep_end_of_wait(&mut self, id: SessionId, outcome: &Outcome) {
+        let waiting = self.sessions.get(&id).and_then(|it| it.facts.lease.as_ref()?.waiting);
+        let (Some(number), Some(kept)) = (waiting, KeptOutcome::of(outcome)) else { return };
+        self.change_lease(id, |lease, _| {
+            lease.waiting = None;
+            lease.keep(number, kept);
+        });
+    }
+
+    /// Changes a lease, and updates the count of kept outcomes.
+    fn change_lease<R>(&mut self, id: SessionId, change: impl FnOnce(&mut Lease, Turn) -> R) -> R {
+        let session = self.sessions.change(&id).expect("a leased session is a session");
+        let turn = session.facts.turn;
+        let lease = session.facts.lease_mut();
+        self.tables.remove_kept(lease.kept.len());
+        let changed = change(lease, turn);
+        self.tables.add_kept(lease.kept.len());
+        changed
+    }
+
+    /// How many sessions are leased.
+    pub(crate) fn leased_sessions(&self) -> u64 {
+        self.leases.by_token.len() as u64
+    }
+}

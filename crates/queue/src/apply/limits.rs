@@ -1,0 +1,79 @@
+//! Limits on tubes, watches, sessions and reserved jobs.
+//!
+//! Outcomes depend on them, so they are part of the state, and only the log changes them. At a limit
+//! nothing more of its kind begins. What is there stays, even if the limit is lowered below it, and
+//! whatever ends things still works.
+
+use beanpole_protocol::TubeName;
+
+use crate::ids::{SessionId, TubeId};
+use crate::log::{Limits, LimitsChange};
+use crate::state::Queue;
+use crate::state::work::Work;
+
+impl Queue {
+    /// The present limits.
+    pub fn limits(&self) -> Limits {
+        self.limits
+    }
+
+    /// How much of each limit is used: more than it allows if it was lowered.
+    pub fn limits_used(&self) -> Limits {
+        Limits {
+            tubes: self.tubes_used(),
+            watches: self.watches,
+            reserved_jobs: self.job_counts.reserved,
+            sessions: self.sessions.len() as u64,
+        }
+    }
+
+    /// Whether an op of the connection that is in turn would be carried out: its session is open, or
+    /// there is room for one.
+    pub fn admits(&self, connection: SessionId) -> bool {
+        self.sessions.contains(&self.session_of(connection)) || self.has_room_for_session()
+    }
+
+    /// The tube that the connection uses, if it has reached its `max_jobs`.
+    pub fn used_tube_if_full(&self, connection: SessionId) -> Option<&TubeName> {
+        let session = self.sessions.get(&self.session_of(connection));
+        let tube = self.tube(session.map_or(TubeId::DEFAULT, |session| session.facts.used));
+        tube.has_max_jobs().then_some(&tube.facts.name)
+    }
+
+    fn has_room_for_session(&self) -> bool {
+        (self.sessions.len() as u64) < self.limits.sessions
+    }
+
+    /// Whether another leased session may begin. They have at most half of all sessions: one client
+    /// needs a single connection for thousands of them, and must leave room for others.
+    pub(super) fn has_room_for_leased(&self) -> bool {
+        self.has_room_for_session() && self.leased_sessions() < self.limits.sessions / 2
+    }
+
+    pub(super) fn has_room_for_tube(&self) -> bool {
+        self.tubes_used() < self.limits.tubes
+    }
+
+    fn tubes_used(&self) -> u64 {
+        self.tubes.len() as u64 - 1
+    }
+
+    /// Whether a session may watch another tube.
+    pub(super) fn has_room_for_watch(&self, tube: Option<TubeId>) -> bool {
+        tube == Some(TubeId::DEFAULT) || self.watches < self.limits.watches
+    }
+
+    /// Whether another job may be reserved.
+    pub(super) fn has_room_for_reserved(&self) -> bool {
+        self.job_counts.reserved < self.limits.reserved_jobs
+    }
+
+    /// Changes the limits, and serves sessions that waited for room among the reserved jobs.
+    pub(super) fn change_limits(&mut self, change: LimitsChange, work: &mut Work) {
+        self.limits = change.of(self.limits);
+        self.running_digest.add_limits(&self.limits);
+        if !self.serving && !self.serve_on(work) {
+            self.begin_serving();
+        }
+    }
+}

@@ -1,0 +1,197 @@
+//! What operators do with jobs and tubes. None of it reserves a job or counts as work.
+
+use beanpole_protocol::{Reply, TubeName};
+
+use super::commands::NewJob;
+use crate::ids::{JobId, TubeId};
+use crate::level::Level;
+use crate::log::OperatorAction;
+use crate::state::outcome::OperatorOutcome;
+use crate::state::work::Work;
+use crate::state::{Body, Job, JobState, Queue, Tallies, tally};
+
+impl Queue {
+    pub(crate) fn operate(&mut self, action: &OperatorAction, work: &mut Work) -> OperatorOutcome {
+        let outcome = match action {
+            OperatorAction::Delete { jobs } => self.for_each(jobs, work, |queue, id, _, _| {
+                queue.delete_loose(id);
+                true
+            }),
+            OperatorAction::Kick { jobs } => self.for_each(jobs, work, |queue, id, _, work| {
+                queue.kick_job(id, work) == Reply::JobKicked
+            }),
+            OperatorAction::Bury { jobs } => {
+                self.for_each(jobs, work, |queue, id, job, _| queue.bury_loose(id, &job))
+            }
+            OperatorAction::Move { jobs, to } => self.in_tube(to, |queue, to| {
+                queue.for_each(jobs, work, |queue, id, job, work| queue.send(id, &job, to, work))
+            }),
+            OperatorAction::Copy { jobs, to } => self.in_tube(to, |queue, to| {
+                queue.for_each(jobs, work, |queue, _, job, work| {
+                    queue.put_copy(job, to, work);
+                    true
+                })
+            }),
+            OperatorAction::Put { tube, priority, delay, ttr, body, replaces } => {
+                let new = NewJob { priority: *priority, delay: *delay, ttr: *ttr, body };
+                self.in_tube(tube, |queue, tube| queue.replace(*replaces, &new, tube, work))
+            }
+            OperatorAction::Retry { jobs, unknown_to } => {
+                self.retry_each(jobs, unknown_to.as_ref(), work)
+            }
+            OperatorAction::Pause { tubes, seconds } => self.pause_tubes(tubes, *seconds, work),
+        };
+        self.running_digest.add_operated(&outcome);
+        outcome
+    }
+
+    /// Changes those of the jobs that are there and not reserved, until the work of the entry is used up. It
+    /// looks at one at least, so that whoever asks for the rest again gets to the end. `change` returns false
+    /// for a job that stays as it is.
+    fn for_each(
+        &mut self,
+        jobs: &[JobId],
+        work: &mut Work,
+        mut change: impl FnMut(&mut Self, JobId, Job, &mut Work) -> bool,
+    ) -> OperatorOutcome {
+        let mut outcome = OperatorOutcome::default();
+        for id in jobs {
+            if outcome.looked_at > 0 && work.is_used_up() {
+                break;
+            }
+            work.spend(1);
+            outcome.looked_at += 1;
+            if let Some(job) = self.loose(*id) {
+                outcome.changed += u64::from(change(self, *id, job, work));
+            }
+        }
+        outcome
+    }
+
+    fn retry_each(
+        &mut self,
+        jobs: &[JobId],
+        unknown_to: Option<&TubeName>,
+        work: &mut Work,
+    ) -> OperatorOutcome {
+        let mut lacks_room = false;
+        let outcome = self.for_each(jobs, work, |queue, id, job, work| {
+            let retried = queue.retry((id, &job), unknown_to, work);
+            lacks_room |= retried.is_err();
+            retried.unwrap_or(false)
+        });
+        OperatorOutcome { lacks_room, ..outcome }
+    }
+
+    /// A job that nobody holds.
+    fn loose(&self, id: JobId) -> Option<Job> {
+        let job = self.find_job(id)?;
+        (!matches!(job.state, JobState::Reserved { .. })).then(|| job.into_owned())
+    }
+
+    fn delete_loose(&mut self, id: JobId) {
+        self.load(id);
+        self.remove_job(id);
+    }
+
+    fn bury_loose(&mut self, id: JobId, job: &Job) -> bool {
+        if matches!(job.state, JobState::Buried { .. }) {
+            return false;
+        }
+        self.load(id);
+        let sequence = self.next_burial();
+        tally(&mut self.move_job(id, JobState::Buried { sequence }).tallies.buries);
+        true
+    }
+
+    pub(super) fn next_burial(&mut self) -> u64 {
+        self.next.bury += 1;
+        self.next.bury - 1
+    }
+
+    /// Moves a job to another tube; whoever waits there gets it if it is ready.
+    fn send(&mut self, id: JobId, job: &Job, to: TubeId, work: &mut Work) -> bool {
+        if job.tube == to {
+            return false;
+        }
+        self.change_tube(id, to);
+        if matches!(job.state, JobState::Ready { .. }) {
+            self.make_ready(id, work);
+        }
+        true
+    }
+
+    /// Puts a job with the arguments, the body and the state of another one.
+    fn put_copy(&mut self, job: Job, tube: TubeId, work: &mut Work) {
+        let state = match job.state {
+            JobState::Buried { .. } => JobState::Buried { sequence: self.next_burial() },
+            other => other,
+        };
+        let body = Body::Here(self.body(&job.body));
+        let (id, created, tallies) = (self.new_job(tube), self.clock, Tallies::default());
+        self.insert_job(id, Job { tube, created, state, tallies, body, failure: None, ..job });
+        if matches!(state, JobState::Ready { .. }) {
+            self.make_ready(id, work);
+        }
+    }
+
+    /// Puts a job, and deletes the one that it replaces.
+    fn replace(
+        &mut self,
+        replaced: Option<JobId>,
+        new: &NewJob<'_>,
+        tube: TubeId,
+        work: &mut Work,
+    ) -> OperatorOutcome {
+        if replaced.is_some_and(|id| self.loose(id).is_none()) {
+            return OperatorOutcome { looked_at: 1, ..OperatorOutcome::default() };
+        }
+        let job = self.put_into(tube, new, work);
+        let inserted = Some(job);
+        if let Some(id) = replaced {
+            // An edited dead letter must still find its way back.
+            self.load(id);
+            let failure = self.set_failure(id, None);
+            self.set_failure(job, failure);
+            self.delete_loose(id);
+        }
+        OperatorOutcome { looked_at: 1, changed: 1, inserted, lacks_room: false }
+    }
+
+    /// Changes something in the tube of that name, which is made if need be, and ends if nothing comes into it.
+    fn in_tube(
+        &mut self,
+        name: &TubeName,
+        change: impl FnOnce(&mut Self, TubeId) -> OperatorOutcome,
+    ) -> OperatorOutcome {
+        let Some(tube) = self.tube_named(name) else {
+            return OperatorOutcome { lacks_room: true, ..OperatorOutcome::default() };
+        };
+        let outcome = change(self, tube);
+        self.drop_if_unused(tube);
+        outcome
+    }
+
+    fn pause_tubes(
+        &mut self,
+        names: &[TubeName],
+        seconds: u32,
+        work: &mut Work,
+    ) -> OperatorOutcome {
+        let mut outcome = OperatorOutcome::default();
+        for name in names {
+            outcome.looked_at += 1;
+            // An empty tube does not exist while its workers restart, and must be paused all the same.
+            let creates = seconds > 0 && self.level >= Level::OPERATOR_PAUSES;
+            let tube =
+                if creates { self.tube_named(name) } else { self.tube_ids.get(name).copied() };
+            outcome.lacks_room |= creates && tube.is_none();
+            let changed = tube.filter(|id| seconds > 0 || self.tube(*id).is_paused());
+            if let Some(id) = changed {
+                outcome.changed += 1;
+                self.pause_for_operator(id, seconds, work);
+            }
+        }
+        outcome
+    }
+}

@@ -1,0 +1,91 @@
+//! Applies a change of rules to the matching tubes, in slices, so that clients are served in between.
+//!
+//! The rule book changes at once. The tubes follow in the order of their names, and keep their previous rules until
+//! then. Outcomes depend on the position, so it is part of the state.
+
+use std::sync::Arc;
+
+use beanpole_protocol::{TubeName, TubePattern, TubeRules};
+
+use crate::ids::TubeId;
+use crate::level::Level;
+use crate::state::digest;
+use crate::state::work::Work;
+use crate::state::{Queue, Rollout};
+
+/// One tube costs as much as this many moves: `expire` may have to read its next job from the disk.
+const MOVES_PER_TUBE: u32 = 4;
+
+impl Queue {
+    /// Whether some tubes do not have the latest rules yet.
+    pub fn is_rolling_out_rules(&self) -> bool {
+        self.rollout.is_some()
+    }
+
+    /// Changes the rules of a pattern.
+    pub(super) fn set_rules(
+        &mut self,
+        pattern: &TubePattern,
+        rules: &TubeRules,
+        minute: u64,
+        work: &mut Work,
+    ) {
+        let previous = self.rule_book.get(pattern).map(|facts| Arc::clone(&facts.rules));
+        let is_repeat = previous.as_deref().map_or(rules.is_empty(), |previous| previous == rules);
+        if is_repeat && self.level >= Level::SLICED_ROLLOUT {
+            return;
+        }
+        // Rarely needed: the leader waits for the end of one rollout before it proposes the next.
+        self.continue_rollout(u32::MAX, work);
+        if !self.rule_book.change(pattern, rules, minute) {
+            return;
+        }
+        let text: String = rules.iter().map(|rule| format!("{rule}\n")).collect();
+        self.running_digest.add_rules(digest::of_text(pattern.as_str()), digest::of_text(&text));
+        self.rollout = Some(Rollout { pattern: pattern.clone(), previous, reached: None });
+        let moves = if self.level >= Level::SLICED_ROLLOUT { work.moves_left } else { u32::MAX };
+        self.continue_rollout(moves, work);
+    }
+
+    /// Updates the next tubes: as many as cost `moves`, and at least one.
+    pub(super) fn continue_rollout(&mut self, moves: u32, work: &mut Work) {
+        let Some(rollout) = self.rollout.take() else { return };
+        let count = (moves / MOVES_PER_TUBE).max(1) as usize;
+        let mut rest = self.tubes_named(&rollout.pattern, rollout.reached.as_ref());
+        let slice: Vec<_> = rest.by_ref().take(count).collect();
+        let reached = rest.next().and(slice.last()).map(|(name, _)| (*name).clone());
+        drop(rest);
+        let matching = slice.into_iter().filter(|(name, _)| rollout.pattern.matches(name.as_str()));
+        for id in matching.map(|(_, id)| id).collect::<Vec<_>>() {
+            self.take_rules(id);
+        }
+        self.rollout = reached.is_some().then_some(Rollout { reached, ..rollout });
+        // Workers may be waiting for a tube whose `max_reserved` is higher now.
+        if !self.serving && !self.serve_on(work) {
+            self.begin_serving();
+        }
+    }
+
+    /// Gives a tube the rules that are in force for it.
+    pub(crate) fn take_rules(&mut self, id: TubeId) {
+        let rules = self.rules_in_force(&self.tube(id).facts.name).cloned();
+        let tube = self.tube_mut(id);
+        tube.rules = rules;
+        if tube.expires_at.is_some() {
+            self.heads_changed.insert(id);
+        }
+        self.look_at_tube(id);
+    }
+
+    fn rules_in_force(&self, tube: &TubeName) -> Option<&Arc<TubeRules>> {
+        let pending = self.rollout.as_ref().filter(|it| it.reached.as_ref() < Some(tube));
+        let Some(Rollout { pattern: changed, previous, .. }) = pending else {
+            return self.rule_book.winner(tube).map(|(_, facts)| &facts.rules);
+        };
+        let others = self.rule_book.iter().filter(|(pattern, _)| pattern != changed);
+        let others = others.map(|(pattern, facts)| (pattern, &facts.rules));
+        let before = others.chain(previous.as_ref().map(|rules| (changed, rules)));
+        let matching = before.filter(|(pattern, _)| pattern.matches(tube.as_str()));
+        matching.min_by_key(|(pattern, _)| pattern.precedence()).map(|(_, rules)| rules)
+    }
+}

@@ -1,0 +1,75 @@
+//! What the queue does for clients that are restricted to some tubes.
+//!
+//! Permissions are not replicated: each member reads them from its own file. A job can move to another tube
+//! between that check and the entry, so the op carries the permitted tubes as a precondition.
+
+use beanpole_protocol::{Reply, TubeName, TubePattern};
+
+use crate::ids::{JobId, SessionId};
+use crate::log::{JobCommand, TokenHash, Wait};
+use crate::state::outcome::Outcome;
+use crate::state::work::Work;
+use crate::state::{BlockedBy, Queue};
+
+/// The tubes from which a leased session takes jobs.
+#[derive(Debug)]
+pub struct SessionScope<'a> {
+    /// The tubes that it watches.
+    pub watched: Vec<&'a TubeName>,
+    /// The tube of each job that it has reserved.
+    pub reserved: Vec<&'a TubeName>,
+    /// Whether a `reserve` is waiting.
+    pub is_waiting: bool,
+}
+
+impl Queue {
+    /// The tube of a job, if the job exists.
+    pub fn tube_of_job(&self, job: JobId) -> Option<&TubeName> {
+        Some(&self.tube(self.find_job(job)?.tube).facts.name)
+    }
+
+    /// The scope of the leased session with this token, if the session exists.
+    pub fn session_scope(&self, token: &TokenHash) -> Option<SessionScope<'_>> {
+        let session = self.session(*self.leases.by_token.get(token)?);
+        Some(SessionScope {
+            watched: session.facts.watched.iter().map(|id| &self.tube(*id).facts.name).collect(),
+            reserved: session
+                .reserved
+                .iter()
+                .filter_map(|(_, job)| self.tube_of_job(*job))
+                .collect(),
+            is_waiting: matches!(session.facts.blocked_by, BlockedBy::Reserve { .. }),
+        })
+    }
+
+    pub(super) fn run_scoped(
+        &mut self,
+        id: SessionId,
+        command: JobCommand,
+        job: JobId,
+        tubes: &[TubePattern],
+        work: &mut Work,
+    ) -> Outcome {
+        let is_in_scope = |tube: &TubeName| tubes.iter().any(|it| it.matches(tube.as_str()));
+        if !self.tube_of_job(job).is_some_and(is_in_scope) {
+            return Reply::NotFound.into();
+        }
+        match command {
+            JobCommand::Delete => self.delete(id, job, work).into(),
+            JobCommand::Reserve => self.reserve_job(id, job),
+            JobCommand::Kick => self.kick_job(job, work).into(),
+        }
+    }
+
+    pub(super) fn reserve_ignoring_default(
+        &mut self,
+        id: SessionId,
+        wait: Wait,
+        half_closed: bool,
+    ) -> Outcome {
+        match self.ignore(id, &TubeName::default_tube()) {
+            Reply::NotIgnored => Reply::TimedOut.into(),
+            _ => self.reserve(id, wait, half_closed),
+        }
+    }
+}

@@ -1,0 +1,194 @@
+//! Sessions: how they begin and end, and which tubes they use and watch.
+
+use std::sync::Arc;
+
+use beanpole_protocol::{Reply, TubeName};
+
+use super::tube_rules::EndedBy;
+use crate::ids::{SessionId, TubeId};
+use crate::log::Turn;
+use crate::ops::peer::Peer;
+use crate::state::work::Work;
+use crate::state::{BlockedBy, Continuation, Lease, Member, Queue, Session, SessionFacts};
+
+impl Queue {
+    pub(crate) fn session(&self, id: SessionId) -> &Session {
+        self.sessions.get(&id).expect("a session that is referred to exists")
+    }
+
+    pub(crate) fn session_mut(&mut self, id: SessionId) -> &mut Session {
+        self.sessions.change(&id).expect("a session that is referred to exists")
+    }
+
+    /// Opens a session at the first op of its connection, or a leased one.
+    pub(super) fn open_session(&mut self, id: SessionId, lease: Option<Box<Lease>>) {
+        let facts = SessionFacts {
+            used: TubeId::DEFAULT,
+            watched: vec![TubeId::DEFAULT],
+            turn: Turn(0),
+            blocked_by: BlockedBy::Nothing,
+            producer: false,
+            worker: false,
+            closing: false,
+            lease,
+        };
+        let connection = facts.connection_of(id).expect("who opens a session is connected");
+        self.member_mut(connection.member).add(&facts);
+        let tube = self.tube_mut(TubeId::DEFAULT);
+        tube.using += 1;
+        tube.watching += 1;
+        self.totals.connections += 1;
+        assert!(self.sessions.insert(id, Session::new(facts)), "{id:?} is not new");
+    }
+
+    /// The member of the connection that sends an op.
+    fn home_mut(&mut self, id: SessionId) -> &mut Member {
+        let connection = self.connection_of(id).expect("who sends an op is connected");
+        self.member_mut(connection.member)
+    }
+
+    pub(super) fn mark_producer(&mut self, id: SessionId) {
+        if !self.session(id).facts.producer {
+            self.session_mut(id).facts.producer = true;
+            self.home_mut(id).producers += 1;
+        }
+    }
+
+    pub(super) fn mark_worker(&mut self, id: SessionId) {
+        if !self.session(id).facts.worker {
+            self.session_mut(id).facts.worker = true;
+            self.home_mut(id).workers += 1;
+        }
+    }
+
+    /// Notes who the worker of a session is. The op before may have failed to open the session.
+    pub(super) fn identify(&mut self, id: SessionId, peer: &Peer) {
+        if self.sessions.contains(&id) {
+            // A leased session is identified again at each member that it moves to.
+            self.peers.remove(&id);
+            self.peers.insert(id, Arc::new(peer.clone()));
+        }
+    }
+
+    pub(super) fn use_tube(&mut self, id: SessionId, name: &TubeName) -> Reply {
+        let Some(tube) = self.tube_named(name) else {
+            return Reply::OutOfMemory;
+        };
+        self.tube_mut(tube).using += 1;
+        let left = std::mem::replace(&mut self.session_mut(id).facts.used, tube);
+        self.tube_mut(left).using -= 1;
+        self.drop_if_unused(left);
+        Reply::Using(name.clone())
+    }
+
+    pub(super) fn watch(&mut self, id: SessionId, name: &TubeName) -> Reply {
+        let there = self.tube_ids.get(name).copied();
+        let watched = &self.session(id).facts.watched;
+        if there.is_some_and(|tube| watched.contains(&tube)) {
+            return self.watching(id);
+        }
+        if !self.has_room_for_watch(there) {
+            return Reply::OutOfMemory;
+        }
+        let Some(tube) = self.tube_named(name) else {
+            return Reply::OutOfMemory;
+        };
+        self.session_mut(id).facts.watched.push(tube);
+        self.tube_mut(tube).watching += 1;
+        self.watches += u64::from(tube != TubeId::DEFAULT);
+        self.watching(id)
+    }
+
+    pub(super) fn ignore(&mut self, id: SessionId, name: &TubeName) -> Reply {
+        let watched = &self.session(id).facts.watched;
+        let tube = self.tube_ids.get(name);
+        let Some(place) = watched.iter().position(|watched| Some(watched) == tube) else {
+            return self.watching(id);
+        };
+        if watched.len() == 1 {
+            return Reply::NotIgnored;
+        }
+        let tube = self.session_mut(id).facts.watched.swap_remove(place);
+        self.let_watched_go(tube);
+        self.watching(id)
+    }
+
+    fn let_watched_go(&mut self, tube: TubeId) {
+        self.tube_mut(tube).watching -= 1;
+        self.watches -= u64::from(tube != TubeId::DEFAULT);
+        self.drop_if_unused(tube);
+    }
+
+    fn watching(&self, id: SessionId) -> Reply {
+        Reply::Watching(self.session(id).facts.watched.len() as u64)
+    }
+
+    pub(super) fn stop_waiting(&mut self, id: SessionId, work: &mut Work) {
+        if self.sessions.contains(&id) && self.end_wait(id) {
+            work.outcomes.push((id, Reply::TimedOut.into()));
+        }
+    }
+
+    /// Ends a session. A kick that it began continues, and is not answered.
+    pub(crate) fn close(&mut self, id: SessionId, ended_by: EndedBy, work: &mut Work) {
+        if self.sessions.get(&id).is_none_or(|session| session.facts.closing) {
+            return;
+        }
+        self.begin_end(id);
+        if !self.release_reserved(id, ended_by, work) {
+            self.add_continuation(match ended_by {
+                EndedBy::Client => Continuation::LeaveSession { session: id },
+                EndedBy::Server => Continuation::EndSession { session: id },
+            });
+        }
+    }
+
+    /// Ends everything of a session but its reservations. Returns how many tubes it watched.
+    pub(super) fn begin_end(&mut self, id: SessionId) -> u32 {
+        self.end_wait(id);
+        if let Some(connection) = self.address(id) {
+            let session = self.sessions.get(&id).expect("who ends is a session");
+            let member = self.members.change(&connection.member).expect("its member is known");
+            member.remove(&session.facts);
+        }
+        self.forget_lease(id);
+        let facts = &mut self.session_mut(id).facts;
+        facts.closing = true;
+        facts.blocked_by = BlockedBy::Nothing;
+        let used = std::mem::replace(&mut facts.used, TubeId::DEFAULT);
+        let mut watched = std::mem::take(&mut facts.watched);
+        let watched_count = u32::try_from(watched.len()).unwrap_or(u32::MAX);
+        // The order in which tubes end shows in `list-tubes`. beanstalkd removes the first of the
+        // watched tubes, puts the last one in its place, and so on until none is left; then it stops
+        // using a tube.
+        while !watched.is_empty() {
+            let tube = watched.swap_remove(0);
+            self.let_watched_go(tube);
+        }
+        self.tube_mut(used).using -= 1;
+        self.drop_if_unused(used);
+        watched_count
+    }
+
+    /// Makes the jobs of an ending session ready. Returns true when that is done and the session is
+    /// removed.
+    pub(super) fn release_reserved(
+        &mut self,
+        id: SessionId,
+        ended_by: EndedBy,
+        work: &mut Work,
+    ) -> bool {
+        while !self.session(id).reserved.is_empty() {
+            if work.is_used_up() {
+                return false;
+            }
+            work.spend(1);
+            let job = self.next_to_release(id);
+            self.return_job(job, ended_by, work);
+        }
+        self.forget_release_order(id);
+        self.sessions.remove(&id);
+        self.peers.remove(&id);
+        true
+    }
+}

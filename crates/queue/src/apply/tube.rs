@@ -1,0 +1,125 @@
+//! Tubes: what they hold, how they come and go, and their pauses.
+
+use beanpole_protocol::{Reply, TubeName};
+
+use crate::ids::TubeId;
+use crate::level::Level;
+use crate::state::work::Work;
+use crate::state::{Pause, Queue, Timer, Tube, TubeFacts};
+
+impl Queue {
+    pub(crate) fn tube(&self, id: TubeId) -> &Tube {
+        self.tubes.get(&id).expect("a tube that is referred to exists")
+    }
+
+    pub(crate) fn tube_mut(&mut self, id: TubeId) -> &mut Tube {
+        self.tubes.change(&id).expect("a tube that is referred to exists")
+    }
+
+    /// The tube of that name, made if need be. `None`: there is no room for it.
+    pub(crate) fn tube_named(&mut self, name: &TubeName) -> Option<TubeId> {
+        if let Some(id) = self.tube_ids.get(name) {
+            return Some(*id);
+        }
+        if !self.has_room_for_tube() {
+            return None;
+        }
+        let id = TubeId(self.next.tube);
+        self.next.tube += 1;
+        let tube = Tube::new(TubeFacts::new(name.clone(), self.tube_order.len() as u64));
+        self.tables.add_name(&tube);
+        assert!(self.tubes.insert(id, tube), "{id:?} is not new");
+        self.tube_ids.insert(name.clone(), id);
+        self.tube_order.push(id);
+        if !self.rule_book.is_empty() || self.rollout.is_some() {
+            self.take_rules(id);
+        }
+        Some(id)
+    }
+
+    /// Ends the tube if nothing is left of it. Its counters and a client's pause end with it.
+    pub(crate) fn drop_if_unused(&mut self, id: TubeId) {
+        if id == TubeId::DEFAULT || !self.tube(id).is_unused() {
+            return;
+        }
+        let tube = self.tubes.remove(&id).expect("it was just looked at");
+        self.tables.remove_name(&tube);
+        if let Some(pause) = tube.facts.pause {
+            self.deadlines.remove(pause.until, Timer::Pause(id));
+        }
+        if let Some(at) = tube.expires_at {
+            self.deadlines.remove(at, Timer::Age(id));
+        }
+        self.tube_ids.remove(&tube.facts.name);
+        let place = usize::try_from(tube.facts.place).expect("a place in a list fits");
+        self.tube_order.swap_remove(place);
+        if let Some(moved) = self.tube_order.get(place).copied() {
+            self.tube_mut(moved).facts.place = tube.facts.place;
+        }
+    }
+
+    pub(super) fn pause_tube(&mut self, name: &TubeName, delay: u32, work: &mut Work) -> Reply {
+        let Some(id) = self.tube_ids.get(name).copied() else {
+            return Reply::NotFound;
+        };
+        self.tube_mut(id).facts.pauses += 1;
+        let earlier = self.tube(id).facts.pause;
+        let operator_until = earlier.and_then(|pause| pause.operator_until);
+        let until = self.after_seconds(delay);
+        let pause = match earlier.zip(operator_until) {
+            Some((earlier, end)) if end > until => Pause { until: end, ..earlier },
+            _ => Pause { until, length: delay, operator_until },
+        };
+        self.replace_pause(id, pause, work);
+        Reply::Paused
+    }
+
+    /// Pauses a tube for an operator, whatever pause it has. With 0 seconds its pause ends.
+    pub(super) fn pause_for_operator(&mut self, id: TubeId, seconds: u32, work: &mut Work) {
+        let until = self.after_seconds(seconds);
+        let operator_until = (self.level >= Level::OPERATOR_PAUSES).then_some(until);
+        self.replace_pause(id, Pause { until, length: seconds, operator_until }, work);
+    }
+
+    /// Protects the pauses that operators set before level 3: those of tubes that no client has ever paused.
+    pub(super) fn adopt_operator_pauses(&mut self) {
+        let paused = self.tubes.iter().filter(|(_, it)| it.is_paused() && it.facts.pauses == 0);
+        for id in paused.map(|(id, _)| *id).collect::<Vec<_>>() {
+            if let Some(pause) = &mut self.tube_mut(id).facts.pause {
+                pause.operator_until = Some(pause.until);
+            }
+        }
+    }
+
+    fn replace_pause(&mut self, id: TubeId, pause: Pause, work: &mut Work) {
+        if let Some(earlier) = self.tube_mut(id).facts.pause.replace(pause) {
+            self.deadlines.remove(earlier.until, Timer::Pause(id));
+        }
+        self.deadlines.add(pause.until, Timer::Pause(id));
+        self.look_at_tube(id);
+        if pause.length == 0 {
+            self.end_pause(id, 0, work);
+        }
+    }
+
+    /// Hands the tube's ready jobs to those who wait, as far as there is room, and ends the pause when that is done: not yet
+    /// when only `moves_kept` of the work's moves are left. The tube counts as paused until then, so
+    /// that nobody overtakes the waiters between two entries.
+    pub(super) fn end_pause(&mut self, id: TubeId, moves_kept: u32, work: &mut Work) {
+        while self.has_room()
+            && self.tube(id).max_reserved().is_none_or(|max| self.tube(id).reserved < max)
+            && let Some(waiter) = self.first_waiter(id)
+            && let Some(job) = self.first_ready(id)
+        {
+            if work.moves_left <= moves_kept {
+                return;
+            }
+            work.spend(1);
+            self.hand_over(job, waiter, work);
+        }
+        let ended = self.tube_mut(id).facts.pause.take().expect("a pause that ends was there");
+        self.deadlines.remove(ended.until, Timer::Pause(id));
+        self.look_at_tube(id);
+        self.drop_if_unused(id);
+    }
+}

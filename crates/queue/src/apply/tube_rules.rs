@@ -1,0 +1,271 @@
+//! What tubes do by themselves: the rules that operators give them.
+//!
+//! A rule acts when something happens to a job anyway, or by a timer, so that tubes without rules cost nothing. Each
+//! tube has the rules of the pattern that wins.
+//!
+//! A job has *failed* when its time to run is over, or when its client has ended the connection. Its `timeouts` count
+//! that. Ends that servers cause are no failures, and neither are releases, by which workers wait.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use beanpole_protocol::admin::TRASH_PREFIX;
+use beanpole_protocol::{
+    SCHEDULED_PRIORITY, SCHEDULED_TTR_DEFAULT, TubeName, TubePattern, TubeRules,
+};
+use bytes::Bytes;
+
+use super::commands::NewJob;
+use crate::ids::{JobId, LogicalTime, SessionId, TubeId};
+use crate::level::Level;
+use crate::state::work::Work;
+use crate::state::{
+    Failure, FailureCause, FailureEvent, Fate, JobState, Order, PatternFacts, Queue, Timer, tally,
+};
+
+/// Who has ended a session.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum EndedBy {
+    /// Its client.
+    Client,
+    /// A server, or nobody knows.
+    Server,
+}
+
+impl Queue {
+    /// The patterns that have rules, in the order in which they win.
+    pub fn rules(&self) -> impl Iterator<Item = (&TubePattern, &TubeRules)> {
+        self.rule_book.iter().map(|(pattern, facts)| (pattern, &*facts.rules))
+    }
+
+    /// The pattern whose rules are in force for a tube.
+    pub fn pattern_of(&self, tube: &TubeName) -> Option<&TubePattern> {
+        self.rule_book.winner(tube).map(|(pattern, _)| pattern)
+    }
+
+    /// The last time at which the schedule of a tube has put a job, or from which on it looks, in minutes since 1970.
+    pub fn last_turn(&self, tube: &TubeName) -> Option<u64> {
+        let (pattern, facts) = self.rule_book.winner(tube)?;
+        (pattern.as_str() == tube.as_str()).then_some(facts.last_turn)
+    }
+
+    /// When the schedule of a tube has last put a job, in minutes since 1970, if that is recorded.
+    pub fn last_run(&self, tube: &TubeName) -> Option<u64> {
+        self.rule_book.last_runs.get(tube).copied()
+    }
+
+    /// Whether any tube has a rule of which `has` is true.
+    pub fn has_rule(&self, has: impl Fn(&TubeRules) -> bool) -> bool {
+        let previous = self.rollout.as_ref().and_then(|rollout| rollout.previous.as_deref());
+        self.rules().map(|(_, rules)| rules).chain(previous).any(has)
+    }
+
+    /// The tubes of a `failed_to` cycle that these rules would create, in order. A cycle that exists already is not
+    /// reported, so that several can be repaired one by one.
+    pub fn new_cycle(&self, pattern: &TubePattern, rules: &TubeRules) -> Option<Vec<TubeName>> {
+        let mut book = self.rule_book.clone();
+        book.change(pattern, rules, 0);
+        let first = book.cyclic.difference(&self.rule_book.cyclic).next()?;
+        let next = |tube: &&TubeName| book.dead_letter_tube(tube).filter(|next| *next != first);
+        Some(std::iter::successors(Some(first), next).cloned().collect())
+    }
+
+    /// The time to run of a reserved job is over.
+    pub(super) fn time_out(&mut self, id: JobId, work: &mut Work) {
+        let rules = self.tube(self.job(id).tube).rules.clone().filter(|it| counts_failures(it));
+        if rules.is_some() && !self.could_be_finished(id) {
+            return self.make_ready(id, work);
+        }
+        tally(&mut self.job_mut(id).tallies.timeouts);
+        match rules {
+            Some(rules) => self.handle_failure(id, FailureCause::TtrExpired, &rules, work),
+            None => self.make_ready(id, work),
+        }
+    }
+
+    /// Whether a server would have heard the worker of a reserved job at the end of its time to run.
+    fn could_be_finished(&self, id: JobId) -> bool {
+        let JobState::Reserved { by, deadline, .. } = self.job(id).state else { return false };
+        let is_heard = |connection: SessionId| {
+            self.is_of_present_incarnation(connection)
+                && self.member(connection.member).is_some_and(|member| member.is_heard)
+        };
+        let facts = &self.session(by).facts;
+        deadline > self.returned && !facts.closing && facts.connection_of(by).is_some_and(is_heard)
+    }
+
+    /// The session ends that has reserved the job.
+    pub(super) fn return_job(&mut self, id: JobId, ended_by: EndedBy, work: &mut Work) {
+        let rules = self.tube(self.job(id).tube).rules.clone();
+        let counting = rules.filter(|rules| counts_disconnects(rules));
+        let Some(rules) = counting.filter(|_| ended_by == EndedBy::Client) else {
+            return self.make_ready(id, work);
+        };
+        tally(&mut self.job_mut(id).tallies.timeouts);
+        self.handle_failure(id, FailureCause::WorkerDisconnected, &rules, work);
+    }
+
+    /// Gives a reserved job another attempt, or gives it up. Its `timeouts` include this failure.
+    fn handle_failure(
+        &mut self,
+        id: JobId,
+        cause: FailureCause,
+        rules: &TubeRules,
+        work: &mut Work,
+    ) {
+        let failures = self.job(id).tallies.timeouts;
+        if rules.max_failures().is_some_and(|max| failures >= *max) {
+            return self.give_up(id, cause, work);
+        }
+        let failure = self.new_failure(id, cause);
+        self.failure_events.push(FailureEvent { job: id, failure, fate: Fate::Requeued });
+        let delays =
+            rules.backoff().or(rules.retry_delays().filter(|_| cause == FailureCause::TtrExpired));
+        match delays.and_then(|delays| delays.get(failures as usize - 1).or(delays.last())) {
+            Some(delay) => self.delay(id, *delay, work),
+            None => self.make_ready(id, work),
+        }
+    }
+
+    /// Describes a failure of a hot job in its current tube.
+    fn new_failure(&self, id: JobId, cause: FailureCause) -> Failure {
+        let job = self.job(id);
+        let worker = self.holder(job).and_then(|session| self.peers.get(&session)).cloned();
+        let (origin, attempts) = (self.tube_of(job).clone(), job.tallies.reserves);
+        Failure { origin, cause, at: self.clock, attempts, worker }
+    }
+
+    /// Reports the failure of a job that has just been buried or moved, and records it on the job.
+    fn record_failure(
+        &mut self,
+        id: JobId,
+        earlier: Option<Box<Failure>>,
+        failure: Failure,
+        fate: Fate,
+    ) {
+        self.failure_events.push(FailureEvent { job: id, failure: failure.clone(), fate });
+        let record = match earlier {
+            // Cleaning up a dead-letter tube must not hide why the job is there.
+            Some(earlier) if failure.cause == FailureCause::JobExpired => earlier,
+            Some(earlier) => Box::new(Failure { origin: earlier.origin, ..failure }),
+            // Nor may it give a dead letter of unknown origin that tube as its origin.
+            None if failure.cause == FailureCause::JobExpired
+                && self.is_dead_letter_tube(&failure.origin) =>
+            {
+                return;
+            }
+            None if self.level >= Level::FAILURE_RECORDS => Box::new(failure),
+            None => return,
+        };
+        self.set_failure(id, Some(record));
+    }
+
+    /// Moves a job to the tube for those that nobody could finish or wanted, or buries it.
+    fn give_up(&mut self, id: JobId, cause: FailureCause, work: &mut Work) {
+        self.load(id);
+        let (earlier, failure) = (self.set_failure(id, None), self.new_failure(id, cause));
+        let tube = self.job(id).tube;
+        let name = &self.tube(tube).facts.name;
+        // A job that left the trash could be retried.
+        let must_stay = self.level >= Level::FAILED_TO_GUARDS
+            && (self.rule_book.cyclic.contains(name) || name.as_str().starts_with(TRASH_PREFIX));
+        let rules = self.tube(tube).rules.clone().filter(|_| !must_stay);
+        let to = rules.and_then(|rules| self.tube_named(rules.failed_to()?));
+        if let Some(to) = to.filter(|to| *to != tube && !self.tube(*to).has_max_jobs()) {
+            self.change_tube(id, to);
+            let fate = Fate::MovedTo(self.tube(to).facts.name.clone());
+            self.record_failure(id, earlier, failure, fate);
+            self.make_ready(id, work);
+        } else {
+            to.into_iter().for_each(|to| self.drop_if_unused(to));
+            let sequence = self.next_burial();
+            tally(&mut self.move_job(id, JobState::Buried { sequence }).tallies.buries);
+            self.record_failure(id, earlier, failure, Fate::Buried);
+        }
+        self.serve_next(tube, work);
+    }
+
+    /// A kicked job has all its tries and all its time again.
+    pub(super) fn renew(&mut self, id: JobId) {
+        let Some(rules) = self.tube(self.job(id).tube).rules.clone() else { return };
+        let clock = self.clock;
+        let job = self.job_mut(id);
+        if counts_failures(&rules) {
+            job.tallies.timeouts = 0;
+        }
+        if rules.expire().is_some() {
+            job.created = clock;
+        }
+    }
+
+    /// Sets the timers of the tubes whose next ready job may have changed.
+    pub(crate) fn watch_heads(&mut self) {
+        while let Some(id) = self.heads_changed.pop_first() {
+            self.watch_head(id);
+        }
+    }
+
+    /// The next ready job of the tube may have changed: sets the timer for its age. Those behind it are looked at when
+    /// it is gone, so that a tube needs one timer.
+    fn watch_head(&mut self, id: TubeId) {
+        let expires_at = self.head_expires_at(id);
+        let Some(tube) = self.tubes.get(&id).filter(|tube| tube.expires_at != expires_at) else {
+            return;
+        };
+        if let Some(earlier) = tube.expires_at {
+            self.deadlines.remove(earlier, Timer::Age(id));
+        }
+        if let Some(at) = expires_at {
+            self.deadlines.add(at, Timer::Age(id));
+        }
+        self.tube_mut(id).expires_at = expires_at;
+    }
+
+    /// When the next ready job of a tube is too old.
+    fn head_expires_at(&self, id: TubeId) -> Option<LogicalTime> {
+        let tube = self.tubes.get(&id)?;
+        let expire = *tube.rules.as_ref()?.expire()?;
+        let (_, head) = tube.first(Order::Ready)?;
+        let job = self.find_job(head)?;
+        Some(job.ages_from().after(Duration::from_secs(u64::from(expire))))
+    }
+
+    /// The next ready job of the tube is too old.
+    pub(super) fn fire_age(&mut self, tube: TubeId, work: &mut Work) {
+        work.spend(1);
+        let job = self.first_ready(tube).expect("the timer is that of a ready job");
+        self.give_up(job, FailureCause::JobExpired, work);
+    }
+
+    /// Puts the job of a schedule whose time has come.
+    pub(super) fn put_scheduled(&mut self, name: &TubeName, minute: u64, work: &mut Work) {
+        let Some((pattern, facts)) = self.rule_book.winner(name).cloned() else { return };
+        let is_new = pattern.as_str() == name.as_str() && facts.last_turn < minute;
+        if !is_new || facts.rules.schedule().is_none() {
+            return;
+        }
+        let rules = Arc::clone(&facts.rules);
+        self.rule_book.set(&pattern, Some(PatternFacts { last_turn: minute, ..facts }));
+        let Some(tube) = self.tube_named(name) else { return };
+        if self.tube(tube).has_max_jobs() {
+            return self.drop_if_unused(tube);
+        }
+        let body = Bytes::from(rules.schedule_body().cloned().unwrap_or_default());
+        let ttr = rules.schedule_ttr().copied().unwrap_or(SCHEDULED_TTR_DEFAULT);
+        let new = NewJob { priority: SCHEDULED_PRIORITY, delay: 0, ttr, body: &body };
+        self.put_into(tube, &new, work);
+        if self.level >= Level::LAST_SCHEDULED_RUN {
+            self.rule_book.last_runs.insert(name.clone(), minute);
+        }
+    }
+}
+
+/// Whether the rules go by the number of a job's failures.
+fn counts_failures(rules: &TubeRules) -> bool {
+    counts_disconnects(rules) || rules.retry_delays().is_some()
+}
+
+/// Whether the disconnect of a worker is a failure of its jobs.
+fn counts_disconnects(rules: &TubeRules) -> bool {
+    rules.max_failures().is_some() || rules.backoff().is_some()
+}

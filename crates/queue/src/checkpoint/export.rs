@@ -1,0 +1,193 @@
+//! Checkpoints: the state at one moment, as records, copied while it changes.
+//!
+//! Only facts are recorded; [`Queue::restore`] derives everything else from them. `state/table` copies
+//! a table while it changes.
+
+use std::collections::BTreeMap;
+
+use beanpole_planted::{self as planted, Bug};
+
+use crate::ids::JobId;
+use crate::level::Level;
+use crate::state::{
+    Body, Checkpoint, ColdShelves, Header, Job, JobState, Kept, Lengths, Queue, Record,
+};
+
+/// Upper estimate for the record of a session, a tube or a key, bytes.
+const RECORD_BYTES: u64 = 128;
+
+impl Queue {
+    /// Estimates the size of a checkpoint of the present state, bytes.
+    pub fn checkpoint_bytes(&self) -> u64 {
+        let records = self.sessions.len()
+            + self.peers.len()
+            + self.tubes.len()
+            + self.keys.len()
+            + self.failure_counts.0.len();
+        self.job_counts.hot_bytes + records as u64 * RECORD_BYTES
+    }
+
+    /// Freezes the state as it is now, to be fetched by [`Self::checkpoint_slice`].
+    ///
+    /// # Panics
+    ///
+    /// When a checkpoint is under way.
+    pub fn begin_checkpoint(&mut self) {
+        assert!(self.checkpoint.is_none(), "a checkpoint is under way already");
+        let mut header = Box::new(self.header());
+        if planted::is(Bug::CheckpointLacksHeld) {
+            header.lengths.jobs -= self.job_counts.reserved;
+        }
+        let head = [Record::Header(header)].into_iter().chain(self.level_record());
+        let failed =
+            self.failure_counts.0.iter().map(|(group, jobs)| Record::Failed(group.clone(), *jobs));
+        let head = head.chain(self.rule_records()).chain(failed).collect();
+        self.checkpoint = Some(Checkpoint { head });
+        self.members.freeze();
+        self.tubes.freeze();
+        self.sessions.freeze();
+        self.peers.freeze();
+        self.jobs.freeze();
+        self.continuations.freeze();
+        self.keys.freeze();
+    }
+
+    /// Appends at most `records_max` records of the frozen state to `out`; true when that was the
+    /// last of them, and the checkpoint is over. The cost is that of `records_max` records.
+    ///
+    /// # Panics
+    ///
+    /// When no checkpoint is under way.
+    pub fn checkpoint_slice(&mut self, records_max: usize, out: &mut Vec<Record>) -> bool {
+        let checkpoint = self.checkpoint.as_mut().expect("a checkpoint is under way");
+        let mut budget = records_max;
+        while budget > 0
+            && let Some(record) = checkpoint.head.pop_front()
+        {
+            out.push(record);
+            budget -= 1;
+        }
+        let left = &mut budget;
+        let over = self.members.slice(left, |id, facts| out.push(Record::Member(id, facts)))
+            && self.tubes.slice(left, |id, (facts, cold)| out.push(Record::Tube(id, facts, cold)))
+            && self.sessions.slice(left, |id, facts| out.push(Record::Session(id, facts)))
+            && self.peers.slice(left, |id, peer| out.push(Record::Peer(id, peer)))
+            && self.continuations.slice(left, |id, continuation| {
+                out.push(Record::Continuation(id, Kept(continuation)));
+            })
+            && self.keys.slice(left, |id, facts| out.push(Record::Key(id, facts)))
+            && self.jobs.slice(left, |id, job| {
+                if !is_left_out(&job) {
+                    out.push(Record::Job(id, job));
+                }
+            });
+        if over {
+            self.checkpoint = None;
+        }
+        over
+    }
+
+    /// Gives up the checkpoint under way, if there is one.
+    pub fn abandon_checkpoint(&mut self) {
+        self.checkpoint = None;
+        self.members.thaw();
+        self.tubes.thaw();
+        self.sessions.thaw();
+        self.peers.thaw();
+        self.jobs.thaw();
+        self.continuations.thaw();
+        self.keys.thaw();
+    }
+
+    /// How many records the checkpoint under way has copied and not handed out yet: at most all records
+    /// of the frozen state. If the disk is too slow and there are too many, the caller abandons the
+    /// checkpoint.
+    pub fn checkpoint_copies(&self) -> usize {
+        self.members.copies_waiting()
+            + self.tubes.copies_waiting()
+            + self.sessions.copies_waiting()
+            + self.peers.copies_waiting()
+            + self.jobs.copies_waiting()
+            + self.continuations.copies_waiting()
+            + self.keys.copies_waiting()
+    }
+
+    /// All records of the state as it is now, in one fixed order, as if all jobs were hot.
+    pub(crate) fn records(&self) -> impl Iterator<Item = Record> {
+        let mut jobs: BTreeMap<JobId, Job> = self.cold.all().into_iter().collect();
+        jobs.extend(self.jobs.iter().map(|(id, job)| (*id, job.clone())));
+        for job in jobs.values_mut() {
+            job.body = Body::Here(self.body(&job.body));
+        }
+        let mut header = self.header();
+        header.lengths.jobs = jobs.len() as u64;
+        let header = Record::Header(Box::new(header));
+        let members = self.members.iter().map(|(id, member)| Record::Member(*id, member.facts));
+        let tubes = self
+            .tubes
+            .iter()
+            .map(|(id, tube)| Record::Tube(*id, tube.facts.clone(), ColdShelves::default()));
+        let sessions =
+            self.sessions.iter().map(|(id, session)| Record::Session(*id, session.facts.clone()));
+        let continuations =
+            self.continuations.iter().map(|(id, kept)| Record::Continuation(*id, Kept(*kept)));
+        let jobs = jobs.into_iter().map(|(id, job)| Record::Job(id, job));
+        std::iter::once(header)
+            .chain(self.level_record())
+            .chain(self.rule_records())
+            .chain(members)
+            .chain(tubes)
+            .chain(sessions)
+            .chain(self.peers.iter().map(|(id, peer)| Record::Peer(*id, peer.clone())))
+            .chain(continuations)
+            .chain(self.keys.iter().map(|(id, facts)| Record::Key(*id, *facts)))
+            .chain(jobs)
+    }
+
+    /// The record of the level. There is none at the first level, which older versions write without
+    /// one.
+    fn level_record(&self) -> Option<Record> {
+        (self.level > Level::FIRST).then_some(Record::Level(self.level))
+    }
+
+    fn rule_records(&self) -> impl Iterator<Item = Record> {
+        let facts = self.rule_book.iter().cloned();
+        let rules = facts.map(|(pattern, facts)| Record::Rules(pattern, facts));
+        let runs = self
+            .rule_book
+            .last_runs
+            .iter()
+            .map(|(tube, minute)| Record::LastRun(tube.clone(), *minute));
+        let credentials = Some(self.credentials.clone()).filter(|book| book.version > 0);
+        let rules = rules.chain(self.rollout.clone().map(Record::Rollout)).chain(runs);
+        rules.chain(credentials.map(Record::Credentials))
+    }
+
+    pub(crate) fn header(&self) -> Header {
+        Header {
+            clock: self.clock,
+            returned: self.returned,
+            next: self.next,
+            totals: self.totals,
+            running_digest: self.running_digest,
+            limits: self.limits,
+            lengths: self.lengths(),
+        }
+    }
+
+    pub(super) fn lengths(&self) -> Lengths {
+        Lengths {
+            members: self.members.len() as u64,
+            tubes: self.tubes.len() as u64,
+            sessions: self.sessions.len() as u64,
+            jobs: self.jobs.len() as u64,
+            continuations: self.continuations.len() as u64,
+            keys: self.keys.len() as u64,
+        }
+    }
+}
+
+/// Whether a planted bug leaves the job out of the checkpoint.
+fn is_left_out(job: &Job) -> bool {
+    planted::is(Bug::CheckpointLacksHeld) && matches!(job.state, JobState::Reserved { .. })
+}

@@ -1,0 +1,144 @@
+//! Restores a state with more jobs than fit into memory: some are evicted as they come.
+//!
+//! A member may have less memory than when the checkpoint was made, or than the member that made it.
+
+use std::collections::{BTreeMap, BinaryHeap};
+
+use roaring::RoaringTreemap;
+
+use crate::ids::{JobId, TubeId};
+use crate::state::validation::{Item, RestoreError, check_job, contradiction, require};
+use crate::state::{Body, ColdShelves, Job, Order, Place, Queue, Record};
+
+/// How many jobs may be hot during a restore.
+pub struct HotLimit<'a> {
+    /// The memory that hot jobs may take up, bytes.
+    pub bytes_max: u64,
+    /// How much is evicted at a time above that, bytes.
+    pub evicted_bytes: u64,
+    /// Called before an eviction. It may wait until the store can take more; if it returns false, the
+    /// jobs stay hot, and it is called again when as much has come again.
+    pub before_eviction: &'a mut dyn FnMut() -> bool,
+}
+
+/// The progress of a restore.
+pub(super) struct Loading<'a> {
+    limit: HotLimit<'a>,
+    hot_bytes: u64,
+    /// Jobs are evicted above this, bytes.
+    evict_above: u64,
+    /// The hot jobs that can be evicted, with the one that is needed last on top: the queue has no
+    /// indexes yet. `None` before the first eviction.
+    candidates: Option<BinaryHeap<(Order, Place)>>,
+    /// The evicted jobs, to detect duplicates. A lookup in the store would search every file that
+    /// was written so far, unless jobs come in the order of their ids.
+    evicted_ids: RoaringTreemap,
+    /// What their tubes have to count.
+    evicted: BTreeMap<TubeId, ColdShelves>,
+}
+
+impl<'a> Loading<'a> {
+    pub(crate) fn new(limit: HotLimit<'a>) -> Self {
+        let evict_above = limit.bytes_max;
+        Self {
+            limit,
+            hot_bytes: 0,
+            evict_above,
+            candidates: None,
+            evicted_ids: RoaringTreemap::new(),
+            evicted: BTreeMap::new(),
+        }
+    }
+
+    /// Counts a record that is about to be added. A job must not have been evicted before.
+    pub(super) fn look_at(&mut self, queue: &Queue, record: &Record) -> Result<(), RestoreError> {
+        let Record::Job(id, job) = record else { return Ok(()) };
+        self.hot_bytes += job.hot_bytes();
+        if let Some(candidates) = &mut self.candidates {
+            candidates.extend(rank(*id, job));
+        }
+        let is_twice = self.evicted_ids.contains(id.0) || queue.jobs.contains(id);
+        require(!is_twice, Item::Job(*id), "is recorded twice")
+    }
+
+    /// Evicts jobs if too many are hot: first those that are needed last, then bodies of reserved ones.
+    pub(crate) fn evict(&mut self, queue: &mut Queue) -> Result<(), RestoreError> {
+        if self.hot_bytes <= self.evict_above {
+            return Ok(());
+        }
+        let mut freed = 0;
+        if (self.limit.before_eviction)() {
+            freed = self.evict_loose(queue)?;
+            freed += evict_reserved_bodies(queue, self.limit.evicted_bytes.saturating_sub(freed));
+        }
+        self.hot_bytes -= freed;
+        // If little could be evicted, the next try waits until more jobs have come: each writes a file.
+        let is_little = freed < self.limit.evicted_bytes;
+        let next = self.hot_bytes + if is_little { self.limit.evicted_bytes } else { 0 };
+        self.evict_above = self.limit.bytes_max.max(next);
+        Ok(())
+    }
+
+    /// Evicts jobs that are not reserved. Returns how many bytes became free.
+    fn evict_loose(&mut self, queue: &mut Queue) -> Result<u64, RestoreError> {
+        let (mut jobs, mut freed) = (Vec::new(), 0);
+        while freed < self.limit.evicted_bytes {
+            let all = || queue.jobs.iter().filter_map(|(id, job)| rank(*id, job)).collect();
+            let Some((_, (_, id))) = self.candidates.get_or_insert_with(all).pop() else { break };
+            let job = queue.jobs.remove(&id).expect("a candidate is hot");
+            freed += job.hot_bytes();
+            self.note(queue, id, &job)?;
+            jobs.push((id, job));
+        }
+        if !jobs.is_empty() {
+            queue.cold.store(jobs);
+        }
+        Ok(freed)
+    }
+
+    fn note(&mut self, queue: &Queue, id: JobId, job: &Job) -> Result<(), RestoreError> {
+        check_job(&queue.next, id, job)?;
+        let at = job.shelf(id).expect("a reserved job is not chosen");
+        self.evicted.entry(job.tube).or_default().add(job, at);
+        self.evicted_ids.insert(id.0);
+        Ok(())
+    }
+
+    pub(super) fn evicted_jobs(&self) -> u64 {
+        self.evicted.values().map(ColdShelves::jobs).sum()
+    }
+
+    /// Adds the evicted jobs to the counts of their tubes.
+    pub(crate) fn end(self, queue: &mut Queue) -> Result<(), RestoreError> {
+        for (id, shelves) in self.evicted {
+            let tube = queue.tubes.change(&id);
+            let missing = contradiction(Item::Tube(id), "has jobs but does not exist");
+            tube.ok_or(missing)?.cold.add_all(&shelves);
+        }
+        Ok(())
+    }
+}
+
+/// Evicts bodies of reserved jobs until `bytes` are free or none is left. Returns how many bytes became
+/// free.
+fn evict_reserved_bodies(queue: &mut Queue, bytes: u64) -> u64 {
+    let (mut bodies, mut freed) = (Vec::new(), 0);
+    for (id, job) in queue.jobs.iter() {
+        if freed >= bytes {
+            break;
+        }
+        if let Body::Here(body) = job.body()
+            && job.spare_bytes() > 0
+        {
+            freed += job.spare_bytes();
+            bodies.push((*id, body.clone()));
+        }
+    }
+    queue.evict_bodies(bodies);
+    freed
+}
+
+/// The later a job is needed, the greater its rank. `None` for a reserved job, which stays hot.
+fn rank(id: JobId, job: &Job) -> Option<(Order, Place)> {
+    job.shelf(id).map(|(shelf, place)| (shelf.order, place))
+}

@@ -1,0 +1,548 @@
+//! Restores a state from the records of a checkpoint.
+//!
+//! Records come from a disk or from another member. So everything that the rest of the queue relies on
+//! is checked here, and a contradiction is an error, never a panic.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use beanpole_protocol::TubeName;
+
+use super::loading::{HotLimit, Loading};
+use crate::apply::deadline::warning_time;
+use crate::apply::keys::KEYS_MAX;
+use crate::ids::{Incarnation, LogicalTime, MemberId, SessionId, TubeId};
+use crate::index::jobs::Places;
+use crate::level::Level;
+use crate::state::validation::{
+    Item, NUMBER_MAX, RestoreError, check_job, contradiction, is_plausible, require,
+};
+use crate::state::{
+    BlockedBy, ColdJobs, Continuation, Deadlines, FailureCounts, Header, Hearing, JobState,
+    KEPT_OUTCOMES_MAX, Kept, Lease, Leases, Member, MemberFacts, MemberState, Order, Queue, Record,
+    Session, SessionState, Timer, Tube, TubeFacts, Waiter,
+};
+
+impl Queue {
+    /// The state that `records` are a checkpoint of, with the cold jobs that `cold` had then.
+    ///
+    /// # Errors
+    ///
+    /// [`RestoreError`] when the records are incomplete or contradict each other.
+    pub fn restore(
+        records: impl Iterator<Item = Record>,
+        cold: Box<dyn ColdJobs>,
+    ) -> Result<Self, RestoreError> {
+        let unlimited =
+            HotLimit { bytes_max: u64::MAX, evicted_bytes: 0, before_eviction: &mut || true };
+        Self::restore_within(records, cold, unlimited)
+    }
+
+    /// As [`restore`](Self::restore), and evicts jobs if there are too many.
+    ///
+    /// # Errors
+    ///
+    /// As [`restore`](Self::restore).
+    pub fn restore_within(
+        records: impl Iterator<Item = Record>,
+        cold: Box<dyn ColdJobs>,
+        limit: HotLimit<'_>,
+    ) -> Result<Self, RestoreError> {
+        let mut records = records;
+        let Some(Record::Header(header)) = records.next() else {
+            return Err(RestoreError::NoHeader);
+        };
+        let mut queue = Self::without_tubes();
+        queue.clock = header.clock;
+        queue.returned = header.returned;
+        queue.next = header.next;
+        queue.totals = header.totals;
+        queue.running_digest = header.running_digest;
+        queue.limits = header.limits;
+        queue.cold = cold;
+        let mut loading = Loading::new(limit);
+        let mut counted = FailureCounts::default();
+        for record in records {
+            if let Record::Job(_, job) = &record
+                && let Some(group) = job.failure_group()
+            {
+                counted.add(group);
+            }
+            loading.look_at(&queue, &record)?;
+            queue.add_record(record)?;
+            loading.evict(&mut queue)?;
+        }
+        let mut found = queue.lengths();
+        found.jobs += loading.evicted_jobs();
+        if found != header.lengths {
+            return Err(RestoreError::Incomplete { announced: header.lengths, found });
+        }
+        check_numbers(&header)?;
+        loading.end(&mut queue)?;
+        queue.derive_tubes()?;
+        queue.derive_members()?;
+        queue.derive_sessions()?;
+        queue.derive_cold();
+        queue.derive_failures(counted)?;
+        queue.derive_jobs()?;
+        queue.derive_waits()?;
+        queue.check_continuations()?;
+        queue.derive_contended();
+        queue.watch_heads();
+        queue.derive_keys()?;
+        queue.check_tubes()?;
+        Ok(queue)
+    }
+
+    fn add_record(&mut self, record: Record) -> Result<(), RestoreError> {
+        let (item, new) = match record {
+            Record::Header(_) => return Err(RestoreError::SecondHeader),
+            Record::Member(id, facts) => {
+                (Item::Member(id), self.members.insert(id, Member::new(facts)))
+            }
+            Record::Tube(id, facts, cold) => {
+                (Item::Tube(id), self.tubes.insert(id, Tube { cold, ..Tube::new(facts) }))
+            }
+            Record::Session(id, facts) => {
+                (Item::Session(id), self.sessions.insert(id, Session::new(facts)))
+            }
+            Record::Job(id, job) => (Item::Job(id), self.jobs.insert(id, job)),
+            Record::Continuation(id, Kept(kept)) => {
+                (Item::Continuation(id.0), self.continuations.insert(id, kept))
+            }
+            Record::Key(id, facts) => (Item::Key(id), self.keys.insert(id, facts)),
+            Record::Level(level) => {
+                require(level <= Level::NEWEST, Item::Level, "is of a newer version")?;
+                require(level > Level::FIRST, Item::Level, "has a redundant record")?;
+                (Item::Level, std::mem::replace(&mut self.level, level) == Level::FIRST)
+            }
+            Record::Peer(id, peer) => (Item::Session(id), self.peers.insert(id, peer)),
+            Record::Failed(group, jobs) => {
+                let item = Item::Tube(group.tube);
+                require(
+                    jobs > 0 && is_plausible(&jobs),
+                    item,
+                    "has an invalid count of failed jobs",
+                )?;
+                (item, self.failure_counts.0.insert(group, jobs).is_none())
+            }
+            Record::LastRun(tube, minute) => {
+                (Item::Rules, self.rule_book.last_runs.insert(tube, minute).is_none())
+            }
+            Record::Rollout(rollout) => (Item::Rules, self.rollout.replace(rollout).is_none()),
+            Record::Credentials(book) => {
+                (Item::Credentials, std::mem::replace(&mut self.credentials, book).version == 0)
+            }
+            Record::Rules(pattern, facts) => {
+                let item = Item::Rules;
+                require(!facts.rules.is_empty(), item, "are empty")?;
+                let new = self.rule_book.get(&pattern).is_none();
+                require(self.rule_book.set(&pattern, Some(facts)), item, "are too many")?;
+                (item, new)
+            }
+        };
+        require(new, item, "is recorded twice")
+    }
+
+    fn derive_tubes(&mut self) -> Result<(), RestoreError> {
+        let mut order = vec![None; self.tubes.len()];
+        for (id, tube) in self.tubes.iter() {
+            let item = Item::Tube(*id);
+            let TubeFacts { name, place, pause, total_jobs, deletes, pauses } = &tube.facts;
+            let is_sound = [total_jobs, deletes, pauses].into_iter().all(is_plausible);
+            require(id.0 < self.next.tube, item, "has an id that was never allocated")?;
+            require(is_sound, item, "has a counter that is too large")?;
+            self.tables.add_name(tube);
+            let new = self.tube_ids.insert(name.clone(), *id).is_none();
+            require(new, item, "has a duplicate name")?;
+            let place = usize::try_from(*place).ok().and_then(|place| order.get_mut(place));
+            let earlier = place.map(|place| place.replace(*id));
+            require(earlier == Some(None), item, "has an invalid or duplicate position")?;
+            if let Some(pause) = pause {
+                self.deadlines.add(pause.until, Timer::Pause(*id));
+            }
+            require(tube.cold.is_plausible(), item, "has an invalid count of jobs on disk")?;
+        }
+        // There are as many tubes as places, and no two share one: so every place is filled.
+        self.tube_order = order.into_iter().flatten().collect();
+        let default = self.tube_ids.get(&TubeName::default_tube());
+        require(default == Some(&TubeId::DEFAULT), Item::Tube(TubeId::DEFAULT), "is not `default`")
+    }
+
+    fn derive_members(&mut self) -> Result<(), RestoreError> {
+        let returning = self.members_returning();
+        for (id, member) in self.members.iter() {
+            let item = Item::Member(*id);
+            if let Some(until) = member.facts.grace_until {
+                self.deadlines.add(until, Timer::Grace(*id));
+            }
+            if let Hearing::Returning { from, before } = member.facts.hearing {
+                let plausible = from <= before && before <= self.next.wait;
+                require(plausible, item, "refers to waiting clients that do not exist")?;
+                let over = member.facts.state != MemberState::Living;
+                require(
+                    over || returning.contains(id),
+                    item,
+                    "has an unfinished release that cannot complete",
+                )?;
+            }
+        }
+        Ok(())
+    }
+
+    fn derive_sessions(&mut self) -> Result<(), RestoreError> {
+        for (id, _) in self.peers.iter() {
+            require(
+                self.sessions.contains(id),
+                Item::Session(*id),
+                "has a worker but does not exist",
+            )?;
+        }
+        let closings = self.sessions_being_ended();
+        let ending = self.incarnations_being_ended();
+        for (id, session) in self.sessions.iter() {
+            let item = Item::Session(*id);
+            let facts = &session.facts;
+            let mut home = Home::Nobody;
+            if let Some(connection) = facts.connection_of(*id) {
+                let member = self.members.change(&connection.member);
+                let member = member.ok_or(contradiction(item, "is of an unknown member"))?;
+                home = Home::of(connection, member.facts, id.is_leased(), &ending);
+                if home == Home::Living && !facts.closing {
+                    member.add(facts);
+                }
+            }
+            require(home != Home::LeftOver, item, "is orphaned")?;
+            if facts.closing {
+                require(facts.has_let_go(), item, "is closing but still holds resources")?;
+                let ends = home == Home::Ending || closings.contains(id);
+                require(ends, item, "has an unfinished close that cannot complete")?;
+                continue;
+            }
+            require(facts.lease.is_some() == id.is_leased(), item, "has a mismatched lease")?;
+            if let Some(lease) = &facts.lease {
+                self.leases.derive(*id, lease, &mut self.deadlines)?;
+                require(
+                    id.connection.0 < self.next.session,
+                    item,
+                    "has an id that was never allocated",
+                )?;
+                self.tables.add_kept(lease.kept.len());
+            }
+            let distinct: BTreeSet<_> = facts.watched.iter().collect();
+            require(!distinct.is_empty(), item, "watches nothing")?;
+            require(distinct.len() == facts.watched.len(), item, "watches a tube twice")?;
+            let used = self.tubes.change(&facts.used);
+            used.ok_or(contradiction(item, "uses a tube that does not exist"))?.using += 1;
+            for tube in &facts.watched {
+                let tube = self.tubes.change(tube);
+                tube.ok_or(contradiction(item, "watches a tube that does not exist"))?.watching +=
+                    1;
+            }
+            let counted = facts.watched.iter().filter(|tube| **tube != TubeId::DEFAULT);
+            self.watches += counted.count() as u64;
+        }
+        Ok(())
+    }
+
+    /// Counts the cold jobs, and sets the timers of those that are due first. Ready ones count as ready since
+    /// the checkpoint.
+    fn derive_cold(&mut self) {
+        let ids: Vec<TubeId> = self.tubes.iter().map(|(id, _)| *id).collect();
+        for id in ids {
+            let places = self.places(id);
+            let cold = places.tube.cold;
+            places.tube.urgent += cold.urgent;
+            places.counts.urgent += cold.urgent;
+            places.counts.ready += cold[Order::Ready].count;
+            places.counts.delayed += cold[Order::Delayed].count;
+            places.counts.buried += cold[Order::Buried].count;
+            if let Some((until, job)) = cold[Order::Delayed].first {
+                places.deadlines.add(LogicalTime(until), Timer::Delay(job));
+            }
+            if cold[Order::Ready].first.is_some() {
+                self.cold_heads.insert(id, self.clock);
+            }
+        }
+    }
+
+    /// `counted` has the jobs among the records. These are all jobs if the records have no counts, as in a backup.
+    fn derive_failures(&mut self, counted: FailureCounts) -> Result<(), RestoreError> {
+        if self.failure_counts.0.is_empty() {
+            self.failure_counts = counted;
+        }
+        self.failure_counts.0.keys().try_for_each(|group| {
+            require(
+                self.tubes.contains(&group.tube),
+                Item::Tube(group.tube),
+                "has failed jobs but does not exist",
+            )
+        })
+    }
+
+    fn derive_jobs(&mut self) -> Result<(), RestoreError> {
+        for (id, job) in self.jobs.iter() {
+            let item = Item::Job(*id);
+            check_job(&self.next, *id, job)?;
+            let tube = self.tubes.change(&job.tube);
+            let tube = tube.ok_or(contradiction(item, "is in a tube that does not exist"))?;
+            match job.state {
+                JobState::Ready { .. } | JobState::Delayed { .. } => {}
+                JobState::Reserved { by, .. } => {
+                    require(self.sessions.contains(&by), item, "is reserved by no session")?;
+                }
+                JobState::Buried { sequence } => {
+                    let alone = !tube.buried.contains_key(&sequence);
+                    require(alone, item, "has a duplicate burial sequence number")?;
+                }
+            }
+            self.job_counts.add_bytes(job);
+            let mut places = Places {
+                id: job.tube,
+                tube,
+                hot_tubes: &mut self.hot_tubes,
+                sessions: &mut self.sessions,
+                deadlines: &mut self.deadlines,
+                counts: &mut self.job_counts,
+            };
+            places.enter(*id, job.priority, job.state);
+        }
+        Ok(())
+    }
+
+    fn derive_waits(&mut self) -> Result<(), RestoreError> {
+        let kicking = self.sessions_kicking();
+        let mut sequences = BTreeSet::new();
+        for (id, session) in self.sessions.iter() {
+            let item = Item::Session(*id);
+            let (sequence, until) = match session.facts.blocked_by {
+                BlockedBy::Nothing => continue,
+                BlockedBy::Kick => {
+                    require(kicking.contains(id), item, "refers to a kick that does not exist")?;
+                    continue;
+                }
+                BlockedBy::Reserve { sequence, until } => (sequence, until),
+            };
+            require(
+                sequence < self.next.wait,
+                item,
+                "has a wait sequence number that was never allocated",
+            )?;
+            require(sequences.insert(sequence), item, "has a duplicate wait sequence number")?;
+            self.tables.add_wait();
+            if let Some(until) = until {
+                self.deadlines.add(until, Timer::WaitOver(*id));
+            }
+            if let Some((deadline, _)) = session.reserved.first() {
+                self.deadlines.add(warning_time(*deadline), Timer::DeadlineSoon(*id));
+            }
+            let Some(connection) = session.facts.connection_of(*id) else { continue };
+            for tube in &session.facts.watched {
+                let tube = self.tubes.change(tube).expect("watched tubes were checked");
+                self.tables.add_waiter(tube, Waiter::new(connection, sequence));
+            }
+            let member = self.members.change(&connection.member).expect("it was checked");
+            if member.facts.is_alive(connection.incarnation) {
+                member.waiters.insert(sequence, connection.connection);
+            }
+        }
+        Ok(())
+    }
+
+    fn check_continuations(&mut self) -> Result<(), RestoreError> {
+        for (id, continuation) in self.continuations.iter() {
+            let item = Item::Continuation(id.0);
+            require(id.0 < self.next.continuation, item, "has an id that was never allocated")?;
+            match continuation {
+                Continuation::EndIncarnations { member, last }
+                | Continuation::DetachIncarnations { member, last } => {
+                    let member = self.members.get(member);
+                    let facts = member.ok_or(contradiction(item, "is of an unknown member"))?.facts;
+                    let over = *last < facts.incarnation
+                        || *last == facts.incarnation && facts.state != MemberState::Living;
+                    require(over, item, "ends an incarnation that is not over")?;
+                }
+                Continuation::Return { member } => {
+                    require(self.members.contains(member), item, "is of an unknown member")?;
+                }
+                // The session that is answered or ended may be gone.
+                Continuation::EndSession { session } | Continuation::LeaveSession { session } => {
+                    let ended = self.sessions.get(session);
+                    let ending = ended.is_none_or(|session| session.facts.closing);
+                    require(ending, item, "ends a session that has not closed")?;
+                }
+                Continuation::Serve => {
+                    let first = !std::mem::replace(&mut self.serving, true);
+                    require(first, item, "serves beside another")?;
+                }
+                Continuation::Kick { kick, .. } => {
+                    let is_sound = [&kick.left, &kick.kicked].into_iter().all(is_plausible);
+                    require(is_sound, item, "has a counter that is too large")?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn derive_keys(&mut self) -> Result<(), RestoreError> {
+        for (hash, facts) in self.keys.iter() {
+            let item = Item::Key(*hash);
+            let alone = self.key_order.insert(facts.sequence, *hash).is_none();
+            require(alone, item, "has a duplicate sequence number")?;
+            require(
+                facts.sequence < self.next.key,
+                item,
+                "has a sequence number that was never allocated",
+            )?;
+            require(
+                facts.job.0 < self.next.job,
+                item,
+                "refers to a job id that was never allocated",
+            )?;
+        }
+        require(self.keys.len() <= KEYS_MAX, Item::Header, "remembers too many keys")
+    }
+
+    fn derive_contended(&mut self) {
+        let ids: Vec<TubeId> = self.tubes.iter().map(|(id, _)| *id).collect();
+        for id in ids {
+            self.take_rules(id);
+        }
+    }
+
+    fn check_tubes(&self) -> Result<(), RestoreError> {
+        for (id, tube) in self.tubes.iter() {
+            let item = Item::Tube(*id);
+            require(*id == TubeId::DEFAULT || !tube.is_unused(), item, "is unreferenced")?;
+            let idle = tube.first(Order::Ready).is_none() || self.first_waiter(*id).is_none();
+            let excused = !tube.hands_out() || !self.has_room();
+            require(excused || idle, item, "has ready jobs and waiters")?;
+        }
+        Ok(())
+    }
+
+    fn sessions_being_ended(&self) -> BTreeSet<SessionId> {
+        let session = |kept: &Continuation| match kept {
+            Continuation::EndSession { session } | Continuation::LeaveSession { session } => {
+                Some(*session)
+            }
+            _ => None,
+        };
+        self.continuations.iter().filter_map(|(_, kept)| session(kept)).collect()
+    }
+
+    /// For each member, the last incarnation whose sessions are being ended, or detached.
+    fn incarnations_being_ended(&self) -> EndingIncarnations {
+        let mut ending = EndingIncarnations::default();
+        for (_, kept) in self.continuations.iter() {
+            let (ending, member, last) = match kept {
+                Continuation::EndIncarnations { member, last } => {
+                    (&mut ending.sessions, member, last)
+                }
+                Continuation::DetachIncarnations { member, last } => {
+                    (&mut ending.leased, member, last)
+                }
+                _ => continue,
+            };
+            let greatest: &mut Incarnation = ending.entry(*member).or_default();
+            *greatest = (*greatest).max(*last);
+        }
+        ending
+    }
+
+    fn members_returning(&self) -> BTreeSet<MemberId> {
+        let member = |kept: &Continuation| match kept {
+            Continuation::Return { member } => Some(*member),
+            _ => None,
+        };
+        self.continuations.iter().filter_map(|(_, kept)| member(kept)).collect()
+    }
+
+    fn sessions_kicking(&self) -> BTreeSet<SessionId> {
+        let session = |kept: &Continuation| match kept {
+            Continuation::Kick { session, .. } => Some(*session),
+            _ => None,
+        };
+        self.continuations.iter().filter_map(|(_, kept)| session(kept)).collect()
+    }
+}
+
+/// For each member, the last incarnation whose sessions are being ended, or whose leased sessions are
+/// being detached.
+#[derive(Default)]
+struct EndingIncarnations {
+    sessions: BTreeMap<MemberId, Incarnation>,
+    leased: BTreeMap<MemberId, Incarnation>,
+}
+
+/// The incarnation of a session's connection.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Home {
+    /// The session has no connection, which a leased one may lack.
+    Nobody,
+    /// The incarnation is not over.
+    Living,
+    /// The incarnation is over, and a continuation or a grace will end or detach the session.
+    Ending,
+    /// The incarnation is over or never began, and nothing will end the session.
+    LeftOver,
+}
+
+impl Home {
+    fn of(
+        connection: SessionId,
+        facts: MemberFacts,
+        is_leased: bool,
+        ended: &EndingIncarnations,
+    ) -> Self {
+        let incarnation = connection.incarnation;
+        if facts.is_alive(incarnation) {
+            return Self::Living;
+        }
+        let ending = if is_leased { &ended.leased } else { &ended.sessions };
+        let is_ending = ending.get(&connection.member).is_some_and(|last| incarnation <= *last);
+        let is_graced = !is_leased && facts.grace_until.is_some();
+        if incarnation <= facts.incarnation
+            && (is_ending || is_graced && incarnation < facts.incarnation)
+        {
+            Self::Ending
+        } else {
+            Self::LeftOver
+        }
+    }
+}
+
+impl Leases {
+    /// Adds a leased session to where it is found.
+    fn derive(
+        &mut self,
+        id: SessionId,
+        lease: &Lease,
+        deadlines: &mut Deadlines,
+    ) -> Result<(), RestoreError> {
+        let item = Item::Session(id);
+        let first = self.by_token.insert(lease.token, id).is_none();
+        require(first, item, "has a duplicate token")?;
+        match lease.state {
+            SessionState::Attached(connection) => {
+                let alone = self.by_connection.insert(connection, id).is_none();
+                require(alone, item, "shares a connection")?;
+            }
+            SessionState::Detached { until } => deadlines.add(until, Timer::Lease(id)),
+        }
+        let numbers = lease.kept.iter().map(|(number, _)| *number).chain(lease.waiting);
+        let rising = numbers.clone().zip(numbers.clone().skip(1)).all(|(one, next)| one < next);
+        require(rising, item, "has stored replies that are out of order")?;
+        let greatest = numbers.last().unwrap_or_default();
+        require(
+            greatest <= lease.last && lease.last <= NUMBER_MAX,
+            item,
+            "has a stored reply to a future command",
+        )?;
+        require(lease.kept.len() <= KEPT_OUTCOMES_MAX, item, "has too many stored replies")
+    }
+}
+
+fn check_numbers(header: &Header) -> Result<(), RestoreError> {
+    let plausible = header.next.all().iter().chain(&header.totals.all()).all(is_plausible);
+    require(plausible, Item::Header, "has a number out of range")
+}

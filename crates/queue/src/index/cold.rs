@@ -1,0 +1,196 @@
+//! Cold jobs: those that are needed last are evicted from memory into a store.
+//!
+//! Each member decides alone which jobs are cold: no outcome, count or digest depends on it. The store
+//! is behind the trait [`ColdJobs`]. For each order of each tube, the queue itself remembers how many
+//! jobs are cold, and the first of them.
+
+use std::ops::Bound::{Excluded, Unbounded};
+
+use bytes::Bytes;
+
+use crate::ids::JobId;
+use crate::state::{Body, ColdJobs, Job, Queue, Tube};
+
+/// The most jobs that are evicted in one go, between two entries: it takes 45 ms in a debug build.
+pub(crate) const EVICTED_JOBS_MAX: usize = 8 << 10;
+
+/// The most reserved jobs and sessions that one call looks at for bodies to evict.
+const RESERVED_LOOKED_AT_MAX: u32 = 16 << 10;
+
+impl Queue {
+    /// Evicts the jobs that are needed last, until at least `bytes` of memory are free, no job is left,
+    /// or `EVICTED_JOBS_MAX` are chosen. Returns how many bytes became free.
+    ///
+    /// If that is not enough, bodies of reserved jobs follow. They come last because most reserved jobs
+    /// are deleted soon. The store writes one file for each of the two kinds; a kind of which there are
+    /// fewer than `least` bytes is not worth a file and stays.
+    pub fn evict(&mut self, bytes: u64, least: u64) -> u64 {
+        let (mut chosen, mut freed) = (Vec::new(), 0);
+        if self.job_counts.loose_bytes >= least {
+            (chosen, freed) = self.choose_loose(bytes);
+        }
+        let are_more_left = chosen.len() >= EVICTED_JOBS_MAX;
+        self.evict_jobs(chosen);
+        let missing = bytes.saturating_sub(freed);
+        if !are_more_left && missing >= least && self.job_counts.spare_bytes >= least {
+            freed += self.evict_reserved_bodies(missing);
+        }
+        freed
+    }
+
+    /// What can be evicted, bytes: jobs that are not reserved, and bodies of those that are.
+    pub fn evictable_bytes(&self) -> u64 {
+        self.job_counts.loose_bytes + self.job_counts.spare_bytes
+    }
+
+    /// Chooses jobs from the tubes in turn, at least one from each tube that it looks at.
+    fn choose_loose(&mut self, bytes: u64) -> (Vec<JobId>, u64) {
+        let (mut chosen, mut freed) = (Vec::new(), 0);
+        let from = self.evict_from;
+        for id in self.hot_tubes.range(from..).chain(self.hot_tubes.range(..from)) {
+            if freed >= bytes || chosen.len() >= EVICTED_JOBS_MAX {
+                self.evict_from = *id;
+                break;
+            }
+            self.choose_cold(self.tube(*id), bytes, &mut chosen, &mut freed);
+        }
+        (chosen, freed)
+    }
+
+    /// Evicts bodies of reserved jobs, until `bytes` are free or enough jobs were looked at. The next
+    /// call continues there. Returns how many bytes became free.
+    fn evict_reserved_bodies(&mut self, bytes: u64) -> u64 {
+        if bytes == 0 || self.job_counts.spare_bytes == 0 {
+            return 0;
+        }
+        let (chosen, freed) = self.choose_reserved(bytes);
+        self.evict_bodies(chosen);
+        self.job_counts.hot_bytes -= freed;
+        self.job_counts.spare_bytes -= freed;
+        freed
+    }
+
+    /// Evicts the bodies of reserved jobs. The caller counts them.
+    pub(crate) fn evict_bodies(&mut self, bodies: Vec<(JobId, Bytes)>) {
+        if bodies.is_empty() {
+            return;
+        }
+        let ids: Vec<JobId> = bodies.iter().map(|(id, _)| *id).collect();
+        let kept = self.cold.keep(bodies);
+        assert_eq!(kept.len(), ids.len(), "every body is kept");
+        for (id, at) in ids.into_iter().zip(kept) {
+            self.job_mut(id).body = Body::Cold(at);
+        }
+    }
+
+    fn choose_reserved(&mut self, bytes: u64) -> (Vec<(JobId, Bytes)>, u64) {
+        let (mut chosen, mut freed, mut looked_at) = (Vec::new(), 0, 0);
+        let (from, behind) = std::mem::take(&mut self.evict_bodies_from);
+        for (id, session) in self.sessions.range(from..) {
+            looked_at += 1;
+            let behind = if *id == from { Excluded(behind) } else { Unbounded };
+            for place in session.reserved.range((behind, Unbounded)) {
+                let job = self.job(place.1);
+                if let Body::Here(body) = &job.body
+                    && job.spare_bytes() > 0
+                {
+                    freed += job.spare_bytes();
+                    chosen.push((place.1, body.clone()));
+                }
+                looked_at += 1;
+                let is_enough = freed >= bytes || chosen.len() >= EVICTED_JOBS_MAX;
+                if is_enough || looked_at >= RESERVED_LOOKED_AT_MAX {
+                    self.evict_bodies_from = (*id, *place);
+                    return (chosen, freed);
+                }
+            }
+        }
+        (chosen, freed)
+    }
+
+    /// Chooses the half of each order of a tube that is needed last, until `bytes` would be free.
+    fn choose_cold(&self, tube: &Tube, bytes: u64, chosen: &mut Vec<JobId>, freed: &mut u64) {
+        let half = |count: usize| count.div_ceil(2);
+        let buried = tube.buried.values().rev().take(half(tube.buried.len())).copied();
+        let delayed = tube.delayed.iter().rev().take(half(tube.delayed.len())).map(|it| it.1);
+        let ready = tube.ready.iter().rev().take(half(tube.ready.len())).map(|it| it.1);
+        for job in buried.chain(delayed).chain(ready) {
+            if *freed >= bytes || chosen.len() >= EVICTED_JOBS_MAX {
+                return;
+            }
+            *freed += self.job(job).hot_bytes();
+            chosen.push(job);
+        }
+    }
+
+    /// Evicts jobs that are in memory and not reserved.
+    pub(crate) fn evict_jobs(&mut self, ids: Vec<JobId>) {
+        let jobs: Vec<(JobId, Job)> = ids.into_iter().map(|id| (id, self.evict_job(id))).collect();
+        if !jobs.is_empty() {
+            self.cold.store(jobs);
+        }
+    }
+
+    fn evict_job(&mut self, id: JobId) -> Job {
+        let job = self.jobs.remove(&id).expect("a job that is evicted is hot");
+        let (shelf, place) = job.shelf(id).expect("a job that is evicted is not reserved");
+        self.job_counts.remove_bytes(&job);
+        let mut places = self.places(job.tube);
+        places.unlist(id, job.priority, job.state);
+        let cold = &mut places.tube.cold;
+        cold.urgent += u64::from(job.is_urgent());
+        cold[shelf.order].count += 1;
+        let first = cold[shelf.order].first;
+        if first.is_none_or(|first| place < first) {
+            places.set_cold_first(shelf.order, Some(place));
+            self.cold_heads.extend(job.ready_since().map(|since| (job.tube, since)));
+        }
+        job
+    }
+
+    /// Brings a job into memory, unless it is there. Its body may stay cold.
+    pub(crate) fn load(&mut self, id: JobId) {
+        if self.jobs.contains(&id) {
+            return;
+        }
+        let job = self.cold.take(id).expect("a job that an index names exists");
+        let (shelf, place) = job.shelf(id).expect("a reserved job is never cold");
+        let tube = self.tube(job.tube);
+        let was_first = tube.cold[shelf.order].first == Some(place);
+        let next = if was_first { self.cold.first(shelf) } else { None };
+        let mut places = self.places(job.tube);
+        places.tube.cold.urgent -= u64::from(job.is_urgent());
+        places.tube.cold[shelf.order].count -= 1;
+        if was_first {
+            places.set_cold_first(shelf.order, next);
+        }
+        places.list(id, job.priority, job.state);
+        if was_first && let Some(since) = job.ready_since() {
+            // The next job was ready a little after this one, if they have the same priority.
+            match next {
+                Some(_) => drop(self.cold_heads.insert(job.tube, since)),
+                None => drop(self.cold_heads.remove(&job.tube)),
+            }
+        }
+        self.job_counts.add_bytes(&job);
+        assert!(self.jobs.insert(id, job), "{id:?} was hot and cold");
+    }
+
+    /// Replaces the store for cold jobs by another one with the same jobs.
+    pub fn set_cold(&mut self, cold: Box<dyn ColdJobs>) {
+        self.cold = cold;
+    }
+
+    /// The memory that hot jobs take up, bytes.
+    pub fn hot_bytes(&self) -> u64 {
+        self.job_counts.hot_bytes
+    }
+
+    /// Reads a body, wherever it is.
+    pub fn body(&self, body: &Body) -> Bytes {
+        match body {
+            Body::Here(bytes) => bytes.clone(),
+            Body::Cold(at) => self.cold.body(*at),
+        }
+    }
+}

@@ -1,0 +1,284 @@
+//! The indexes over jobs: the only file that reads or changes where a job is.
+//!
+//! A job is hot, that is in memory, or cold (see `cold`). Reads find both; a job has to be hot to be
+//! changed.
+
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+
+use beanpole_planted::{self as planted, Bug};
+
+use crate::ids::{JobId, LogicalTime, SessionId, TubeId};
+use crate::state::{
+    Body, Deadlines, Failure, FailureCounts, Job, JobCounts, JobState, Order, Place, Queue,
+    Session, Table, Timer, Tube, URGENT_BELOW,
+};
+
+/// The indexes that know where a job is.
+pub(crate) struct Places<'a> {
+    pub(crate) id: TubeId,
+    pub(crate) tube: &'a mut Tube,
+    pub(crate) hot_tubes: &'a mut BTreeSet<TubeId>,
+    pub(crate) sessions: &'a mut Table<SessionId, Session>,
+    pub(crate) deadlines: &'a mut Deadlines,
+    pub(crate) counts: &'a mut JobCounts,
+}
+
+impl Queue {
+    pub(crate) fn job(&self, id: JobId) -> &Job {
+        self.jobs.get(&id).expect("a job that is looked at is hot")
+    }
+
+    pub(crate) fn job_mut(&mut self, id: JobId) -> &mut Job {
+        self.jobs.change(&id).expect("a job that changes is hot")
+    }
+
+    /// A job, hot or cold; of a cold one a copy.
+    pub fn find_job(&self, id: JobId) -> Option<Cow<'_, Job>> {
+        match self.jobs.get(&id) {
+            Some(job) => Some(Cow::Borrowed(job)),
+            None => self.cold.find(id).map(Cow::Owned),
+        }
+    }
+
+    /// The least of the tube's ready jobs by priority and id.
+    pub(crate) fn first_ready(&self, tube: TubeId) -> Option<JobId> {
+        self.tube(tube).first(Order::Ready).map(|(_, job)| job)
+    }
+
+    /// The tube's delayed job that is ready soonest.
+    pub(crate) fn first_delayed(&self, tube: TubeId) -> Option<JobId> {
+        self.tube(tube).first(Order::Delayed).map(|(_, job)| job)
+    }
+
+    /// The tube's job that was buried first, with its sequence.
+    pub(crate) fn first_buried(&self, tube: TubeId) -> Option<(u64, JobId)> {
+        self.tube(tube).first(Order::Buried)
+    }
+
+    /// Replaces the failure record of a hot job, and returns the old one. The new one is dropped if the job is back
+    /// in service in its original tube.
+    pub(crate) fn set_failure(
+        &mut self,
+        id: JobId,
+        failure: Option<Box<Failure>>,
+    ) -> Option<Box<Failure>> {
+        let job = self.jobs.change(&id).expect("a job that changes is hot");
+        self.job_counts.remove_bytes(job);
+        self.failure_counts.leave(job);
+        let old = std::mem::replace(&mut job.failure, failure);
+        self.failure_counts.enter(job, self.tubes.get(&job.tube).expect("a job's tube exists"));
+        self.job_counts.add_bytes(job);
+        old
+    }
+
+    /// Adds a new job, which has no failure record, and lists it by its state.
+    pub(crate) fn insert_job(&mut self, id: JobId, job: Job) {
+        let (tube, priority, state) = (job.tube, job.priority, job.state);
+        self.job_counts.add_bytes(&job);
+        self.places(tube).enter(id, priority, state);
+        self.look_at_tube(tube);
+        assert!(self.jobs.insert(id, job), "{id:?} is not new");
+    }
+
+    /// Moves a job from its state to another.
+    pub(crate) fn move_job(&mut self, id: JobId, to: JobState) -> &mut Job {
+        let job = self.jobs.change(&id).expect("a job that is moved exists");
+        self.job_counts.remove_bytes(job);
+        self.failure_counts.leave(job);
+        let from = std::mem::replace(&mut job.state, to);
+        let mut places = Places {
+            id: job.tube,
+            tube: self.tubes.change(&job.tube).expect("a job's tube exists"),
+            hot_tubes: &mut self.hot_tubes,
+            sessions: &mut self.sessions,
+            deadlines: &mut self.deadlines,
+            counts: &mut self.job_counts,
+        };
+        self.failure_counts.enter(job, places.tube);
+        places.counts.add_bytes(job);
+        places.leave(id, job.priority, from);
+        places.enter(id, job.priority, to);
+        self.contended.look(job.tube, places.tube);
+        if places.tube.has_expiry() {
+            self.heads_changed.insert(job.tube);
+        }
+        job
+    }
+
+    /// Removes a job, and its tube if nothing else is left of that.
+    pub(crate) fn remove_job(&mut self, id: JobId) {
+        let job = self.jobs.remove(&id).expect("a job that is removed exists");
+        self.places(job.tube).leave(id, job.priority, job.state);
+        self.look_at_tube(job.tube);
+        self.job_counts.remove_bytes(&job);
+        self.failure_counts.leave(&job);
+        if let Body::Cold(at) = job.body {
+            self.cold.let_go(at);
+        }
+        self.drop_if_unused(job.tube);
+    }
+
+    /// Moves a job to another tube, in the state that it is in, with priority, delay and TTR. It is new there: its age
+    /// begins, and it has all its tries again. Its old tube ends if nothing else is left of that.
+    ///
+    /// Nobody gets it by this: the caller calls `make_ready` for a ready one.
+    pub(crate) fn change_tube(&mut self, id: JobId, to: TubeId) {
+        self.load(id);
+        let failure = self.set_failure(id, None);
+        let Job { tube: from, priority, state, .. } = *self.job(id);
+        self.places(from).leave(id, priority, state);
+        self.look_at_tube(from);
+        let now = self.clock;
+        let job = self.job_mut(id);
+        (job.tube, job.created, job.tallies.timeouts) = (to, now, 0);
+        self.places(to).enter(id, priority, state);
+        self.set_failure(id, failure);
+        self.tube_mut(to).facts.total_jobs += 1;
+        self.look_at_tube(to);
+        self.drop_if_unused(from);
+    }
+
+    pub(crate) fn places(&mut self, tube: TubeId) -> Places<'_> {
+        Places {
+            id: tube,
+            tube: self.tubes.change(&tube).expect("a job's tube exists"),
+            hot_tubes: &mut self.hot_tubes,
+            sessions: &mut self.sessions,
+            deadlines: &mut self.deadlines,
+            counts: &mut self.job_counts,
+        }
+    }
+}
+
+impl FailureCounts {
+    /// Counts a job after a change. Its record ends here if it is in its original tube and not buried.
+    #[inline]
+    fn enter(&mut self, job: &mut Job, tube: &Tube) {
+        let Some(failure) = &job.failure else { return };
+        if failure.origin == tube.facts.name && !matches!(job.state, JobState::Buried { .. }) {
+            job.failure = None;
+        } else if let Some(group) = job.failure_group() {
+            self.add(group);
+        }
+    }
+
+    /// Stops counting a job before a change.
+    #[inline]
+    fn leave(&mut self, job: &Job) {
+        if let Some(group) = job.failure_group() {
+            self.remove(group);
+        }
+    }
+}
+
+impl Places<'_> {
+    pub(crate) fn enter(&mut self, id: JobId, priority: u32, state: JobState) {
+        self.list(id, priority, state);
+        match state {
+            JobState::Ready { .. } => {
+                self.counts.ready += 1;
+                if priority < URGENT_BELOW {
+                    self.tube.urgent += 1;
+                    self.counts.urgent += 1;
+                }
+            }
+            JobState::Reserved { .. } => {
+                self.tube.reserved += 1;
+                self.counts.reserved += 1;
+            }
+            JobState::Delayed { .. } => self.counts.delayed += 1,
+            JobState::Buried { .. } => self.counts.buried += 1,
+        }
+    }
+
+    fn leave(&mut self, id: JobId, priority: u32, state: JobState) {
+        self.unlist(id, priority, state);
+        match state {
+            JobState::Ready { .. } => {
+                self.counts.ready -= 1;
+                if priority < URGENT_BELOW {
+                    self.tube.urgent -= 1;
+                    self.counts.urgent -= 1;
+                }
+            }
+            JobState::Reserved { .. } => {
+                self.tube.reserved -= u64::from(!planted::is(Bug::StatsDrift));
+                self.counts.reserved -= 1;
+            }
+            JobState::Delayed { .. } => self.counts.delayed -= 1,
+            JobState::Buried { .. } => self.counts.buried -= 1,
+        }
+    }
+
+    /// Adds a hot job to the index of its state. The counts of states do not change.
+    pub(super) fn list(&mut self, id: JobId, priority: u32, state: JobState) {
+        let now = match state {
+            JobState::Ready { .. } => {
+                self.tube.ready.insert((priority, id));
+                self.tube.ready.len()
+            }
+            JobState::Reserved { by, deadline, .. } => {
+                let holder = self.sessions.change(&by).expect("a holder is a session");
+                holder.reserved.insert((deadline, id));
+                self.deadlines.add(deadline, Timer::Expiry(id));
+                holder.reserved.len()
+            }
+            JobState::Delayed { until } => {
+                self.tube.delayed.insert((until, id));
+                self.deadlines.add(until, Timer::Delay(id));
+                self.tube.delayed.len()
+            }
+            JobState::Buried { sequence } => {
+                self.tube.buried.insert(sequence, id);
+                self.tube.buried.len()
+            }
+        };
+        self.counts.orders += u64::from(now == 1);
+        if now == 1 && self.tube.has_hot() {
+            self.hot_tubes.insert(self.id);
+        }
+    }
+
+    pub(super) fn unlist(&mut self, id: JobId, priority: u32, state: JobState) {
+        let left = match state {
+            JobState::Ready { .. } => {
+                self.tube.ready.remove(&(priority, id));
+                self.tube.ready.len()
+            }
+            JobState::Reserved { by, deadline, .. } => {
+                let holder = self.sessions.change(&by).expect("a holder is a session");
+                holder.reserved.remove(&(deadline, id));
+                self.deadlines.remove(deadline, Timer::Expiry(id));
+                holder.reserved.len()
+            }
+            JobState::Delayed { until } => {
+                self.tube.delayed.remove(&(until, id));
+                self.deadlines.remove(until, Timer::Delay(id));
+                self.tube.delayed.len()
+            }
+            JobState::Buried { sequence } => {
+                self.tube.buried.remove(&sequence);
+                self.tube.buried.len()
+            }
+        };
+        self.counts.orders -= u64::from(left == 0);
+        if left == 0 && !self.tube.has_hot() {
+            self.hot_tubes.remove(&self.id);
+        }
+    }
+
+    /// Sets the first cold job of an order. Among delayed jobs, only the first one has a timer: the
+    /// others are not due before it.
+    pub(super) fn set_cold_first(&mut self, order: Order, first: Option<Place>) {
+        let earlier = std::mem::replace(&mut self.tube.cold[order].first, first);
+        if order == Order::Delayed {
+            if let Some((until, id)) = earlier {
+                self.deadlines.remove(LogicalTime(until), Timer::Delay(id));
+            }
+            if let Some((until, id)) = first {
+                self.deadlines.add(LogicalTime(until), Timer::Delay(id));
+            }
+        }
+    }
+}

@@ -1,0 +1,157 @@
+//! Failed jobs: which they are, how many, and their retry. `tube_rules` writes the failure records.
+
+use std::collections::BTreeMap;
+
+use beanpole_protocol::admin::{
+    FailedGroup, FailedSelection, FailureReason, FailureStatus, TRASH_PREFIX,
+};
+use beanpole_protocol::{InvalidTubePattern, TubeName, TubePattern};
+
+use crate::ids::{JobId, LogicalTime, TubeId};
+use crate::ops::peer::Peer;
+use crate::state::work::Work;
+use crate::state::{Job, JobState, Order, Queue, Tallies};
+
+/// The original tube of a failed job if it is known, and the reason.
+type Verdict<'a> = (Option<&'a TubeName>, FailureReason);
+
+/// A validated [`FailedSelection`].
+#[derive(Debug)]
+pub struct FailedFilter {
+    tubes: Option<TubePattern>,
+    origin: Option<TubePattern>,
+    reason: Option<FailureReason>,
+}
+
+/// The tube limit does not allow another tube.
+pub(super) struct NoRoom;
+
+impl FailedFilter {
+    /// Validates a selection.
+    ///
+    /// # Errors
+    ///
+    /// If one of its patterns is invalid.
+    pub fn new(selection: &FailedSelection) -> Result<Self, InvalidTubePattern> {
+        let pattern = |text: &str| (!text.is_empty()).then(|| TubePattern::new(text)).transpose();
+        let (tubes, origin) = (pattern(&selection.tubes)?, pattern(&selection.origin)?);
+        Ok(Self { tubes, origin, reason: selection.reason })
+    }
+
+    pub(super) fn selects(&self, queue: &Queue, job: &Job) -> bool {
+        !matches!(job.state, JobState::Reserved { .. })
+            && queue.verdict(job).is_some_and(|verdict| self.accepts(queue.tube_of(job), verdict))
+    }
+
+    fn accepts(&self, tube: &TubeName, (origin, reason): Verdict<'_>) -> bool {
+        let is_origin =
+            |pattern: &TubePattern| origin.is_some_and(|it| pattern.matches(it.as_str()));
+        // A retry must not bring back what somebody has deleted.
+        !tube.as_str().starts_with(TRASH_PREFIX)
+            && self.reason.is_none_or(|wanted| wanted == reason)
+            && self.origin.as_ref().is_none_or(is_origin)
+            && self.tubes.as_ref().is_none_or(|it| it.matches(tube.as_str()) || is_origin(it))
+    }
+}
+
+impl Queue {
+    /// Why a job counts as failed, if it does. A reserved job has this only with a failure record.
+    pub fn failure_status(&self, job: &Job, now: LogicalTime) -> Option<FailureStatus> {
+        let (origin, reason) = self.verdict(job)?;
+        let failure = job.failure.as_deref();
+        let worker = failure.and_then(|failure| failure.worker.as_deref());
+        Some(FailureStatus {
+            origin: origin.map(TubeName::to_string),
+            reason,
+            seconds_ago: failure.map(|failure| now.since(failure.at).as_secs()),
+            attempts: failure.map(|failure| failure.attempts),
+            worker_name: worker.and_then(Peer::name).map(str::to_owned),
+            worker_address: worker.and_then(Peer::address).map(|address| address.to_string()),
+        })
+    }
+
+    /// Whether a retry knows the tube to which it returns the job.
+    pub fn knows_origin(&self, job: &Job) -> bool {
+        matches!(self.verdict(job), Some((Some(_), _)))
+    }
+
+    /// The selected failed jobs that are in a tube. No job is read.
+    pub fn failed_groups(&self, id: TubeId, filter: &FailedFilter) -> Vec<FailedGroup> {
+        let tube = self.tube(id);
+        let name = &tube.facts.name;
+        let mut buried = tube.count(Order::Buried);
+        let mut waiting = tube.count(Order::Ready) + tube.count(Order::Delayed);
+        let mut groups: BTreeMap<Verdict<'_>, u64> = BTreeMap::new();
+        for (group, count) in self.failure_counts.of_tube(id) {
+            let unrecorded = if group.is_buried { &mut buried } else { &mut waiting };
+            *unrecorded = unrecorded.saturating_sub(count);
+            *groups.entry((group.origin.as_ref(), group.cause.reason())).or_default() += count;
+        }
+        let (buried, unknown) =
+            if self.is_dead_letter_tube(name) { (0, buried + waiting) } else { (buried, 0) };
+        let unrecorded = [
+            ((Some(name), FailureReason::Buried), buried),
+            ((None, FailureReason::Unknown), unknown),
+        ];
+        let group = |((origin, reason), jobs): (Verdict<'_>, u64)| FailedGroup {
+            origin: origin.map(TubeName::to_string),
+            reason,
+            tube: name.to_string(),
+            jobs,
+        };
+        let all = groups.into_iter().chain(unrecorded);
+        all.filter(|(verdict, jobs)| *jobs > 0 && filter.accepts(name, *verdict))
+            .map(group)
+            .collect()
+    }
+
+    /// False if an order has no failed job, so that a listing need not read a healthy backlog.
+    pub(super) fn may_have_failed_jobs(&self, id: TubeId, order: Order) -> bool {
+        let name = &self.tube(id).facts.name;
+        let has_records =
+            || self.failure_counts.of_tube(id).next().is_some_and(|(it, _)| !it.is_buried);
+        !name.as_str().starts_with(TRASH_PREFIX)
+            && (order == Order::Buried || self.is_dead_letter_tube(name) || has_records())
+    }
+
+    /// Makes a failed job that is not reserved ready in its original tube, as if it were new. Returns false if it has
+    /// not failed, or if its tube is not known.
+    pub(crate) fn retry(
+        &mut self,
+        (id, job): (JobId, &Job),
+        unknown_to: Option<&TubeName>,
+        work: &mut Work,
+    ) -> Result<bool, NoRoom> {
+        let Some(name) = self.verdict(job).and_then(|(origin, _)| origin.or(unknown_to)).cloned()
+        else {
+            return Ok(false);
+        };
+        let to = self.tube_named(&name).ok_or(NoRoom)?;
+        self.load(id);
+        self.set_failure(id, None);
+        if to != job.tube {
+            self.change_tube(id, to);
+        }
+        // Laravel counts attempts by `reserves`, and would drop the job without running it.
+        let now = self.clock;
+        let job = self.job_mut(id);
+        (job.tallies, job.delay, job.created) = (Tallies::default(), 0, now);
+        self.make_ready(id, work);
+        Ok(true)
+    }
+
+    fn verdict<'a>(&'a self, job: &'a Job) -> Option<Verdict<'a>> {
+        let tube = self.tube_of(job);
+        match (&job.failure, job.state) {
+            (Some(failure), _) => Some((Some(&failure.origin), failure.cause.reason())),
+            (None, JobState::Reserved { .. }) => None,
+            (None, _) if self.is_dead_letter_tube(tube) => Some((None, FailureReason::Unknown)),
+            (None, JobState::Buried { .. }) => Some((Some(tube), FailureReason::Buried)),
+            (None, _) => None,
+        }
+    }
+
+    pub(crate) fn is_dead_letter_tube(&self, tube: &TubeName) -> bool {
+        self.rule_book.dead_letter_tubes.contains(tube)
+    }
+}

@@ -1,0 +1,349 @@
+//! A walk over the jobs that an operator selects, in steps, between which clients are served.
+//!
+//! It goes through the tubes by name, and through each tube as workers get its jobs. Reserved jobs come last. Jobs that
+//! are put after it has begun are left out, so that it ends. How far it has come can be told as text.
+
+use std::collections::BTreeSet;
+use std::ops::Bound::{Excluded, Unbounded};
+use std::time::Duration;
+
+use crate::ops::precondition::{CommandStart, Precondition};
+use beanpole_protocol::admin::{JobSelection, JobSort, JobState as Selected, PAGE_MAX};
+use beanpole_protocol::{InvalidTubePattern, TubeName, TubePattern};
+use memchr::memmem::Finder;
+
+use super::failed::FailedFilter;
+use super::listing::LISTED_JOBS_MAX;
+use crate::ids::{ConnectionNumber, Incarnation, JobId, LogicalTime, MemberId, SessionId};
+use crate::state::{Job, JobState, Order, Place, Queue, Shelf};
+
+/// The most bytes of bodies that one step searches, and one body more.
+const SEARCHED_BYTES_MAX: u64 = 256 << 10;
+
+/// The walk.
+#[derive(Debug)]
+pub struct JobWalk {
+    pattern: TubePattern,
+    /// All if it is empty.
+    states: Vec<Selected>,
+    /// Only these, if there are any.
+    ids: BTreeSet<JobId>,
+    older_than: Duration,
+    contains: Option<Finder<'static>>,
+    failed: Option<FailedFilter>,
+    /// The last job that was there when it began.
+    last: JobId,
+    at: Position,
+    looked_at: u64,
+}
+
+/// Where a walk goes on.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Position {
+    /// Behind a place of an order of a tube.
+    Tube {
+        name: TubeName,
+        order: Order,
+        behind: Place,
+    },
+    /// Behind a reserved job of a session.
+    Reserved {
+        session: SessionId,
+        behind: (LogicalTime, JobId),
+    },
+    /// Behind one of the ids that are asked for.
+    Listed {
+        behind: JobId,
+    },
+    Over,
+}
+
+/// A selection that means nothing.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages say it")]
+pub enum WalkError {
+    #[error(transparent)]
+    Pattern(#[from] InvalidTubePattern),
+    #[error("invalid cursor `{0}`: expected the `next` value of the previous page")]
+    Position(String),
+    #[error("too many ids ({0}): the maximum is {PAGE_MAX}")]
+    Ids(usize),
+}
+
+/// What to do after a job.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Take {
+    /// It is taken, and the walk goes on.
+    Taken,
+    /// There is no room for it: the walk stops before it.
+    Full,
+}
+
+impl JobWalk {
+    /// Begins a walk, or goes on with one from what [`Self::next`] has told.
+    ///
+    /// # Errors
+    ///
+    /// [`WalkError`], if there is no such pattern or place.
+    pub fn new(
+        selection: &JobSelection,
+        after: Option<&str>,
+        queue: &Queue,
+    ) -> Result<Self, WalkError> {
+        if selection.ids.len() > PAGE_MAX {
+            return Err(WalkError::Ids(selection.ids.len()));
+        }
+        let all = if selection.tubes.is_empty() { "*" } else { &selection.tubes };
+        let mut walk = Self {
+            pattern: TubePattern::new(all)?,
+            states: selection.states.clone(),
+            ids: selection.ids.iter().copied().map(JobId).collect(),
+            older_than: Duration::from_secs(selection.older_than.unwrap_or(0)),
+            contains: selection.contains.as_ref().map(|text| Finder::new(text).into_owned()),
+            failed: selection.failed.as_ref().map(FailedFilter::new).transpose()?,
+            last: JobId(queue.next.job - 1),
+            at: Position::Over,
+            looked_at: 0,
+        };
+        match after {
+            Some(text) => {
+                let (at, last) =
+                    position_of(text).ok_or_else(|| WalkError::Position(text.to_owned()))?;
+                (walk.at, walk.last) = (at, last);
+            }
+            None if !walk.ids.is_empty() => walk.at = Position::Listed { behind: JobId(0) },
+            None => walk.at = walk.tube_behind(queue, None),
+        }
+        Ok(walk)
+    }
+
+    /// Looks at the next jobs, and gives `take` those that match. Returns false when the walk is over, or was
+    /// stopped by `take`.
+    pub fn step(
+        &mut self,
+        queue: &Queue,
+        now: LogicalTime,
+        mut take: impl FnMut(JobId, &Job) -> Take,
+    ) -> bool {
+        let mut searched_bytes = 0;
+        let jobs = self.next_jobs(queue);
+        let are_last = jobs.len() < LISTED_JOBS_MAX;
+        for (place @ (_, id), job) in jobs {
+            if self.selects(queue, now, id, &job, &mut searched_bytes)
+                && take(id, &job) == Take::Full
+            {
+                return false;
+            }
+            self.looked_at += 1;
+            self.at.advance(place);
+            if searched_bytes >= SEARCHED_BYTES_MAX {
+                return true;
+            }
+        }
+        if are_last {
+            self.pass(queue);
+        }
+        self.at != Position::Over
+    }
+
+    /// The part of the selection that can become false for a job. The selection must name its states.
+    pub fn precondition(&self, start: CommandStart) -> Precondition {
+        let (tubes, states) = (self.pattern.clone(), self.states.clone());
+        Precondition { tubes, states, age_min: self.older_than.as_secs(), start }
+    }
+
+    /// How many jobs it has looked at.
+    pub fn looked_at(&self) -> u64 {
+        self.looked_at
+    }
+
+    /// Where it goes on; `None` if it is over.
+    pub fn next(&self) -> Option<String> {
+        let last = self.last.0;
+        Some(match &self.at {
+            Position::Over => return None,
+            Position::Tube { name, order, behind: (key, id) } => {
+                format!("{}:{key}:{}:{last}:{name}", word(*order), id.0)
+            }
+            Position::Reserved { session, behind: (deadline, id) } => {
+                let SessionId { member, incarnation, connection } = session;
+                let (member, incarnation, connection) = (member.0, incarnation.0, connection.0);
+                format!(
+                    "reserved:{member}:{incarnation}:{connection}:{}:{}:{last}",
+                    deadline.0, id.0
+                )
+            }
+            Position::Listed { behind } => format!("id:{}:{last}", behind.0),
+        })
+    }
+}
+
+impl JobWalk {
+    fn next_jobs(&self, queue: &Queue) -> Vec<(Place, Job)> {
+        match &self.at {
+            Position::Over => Vec::new(),
+            Position::Tube { name, order, behind } => {
+                let Some(tube) = queue.tube_ids.get(name).copied() else { return Vec::new() };
+                if !self.wants(state_of(*order))
+                    || !self.pattern.matches(name.as_str())
+                    || self.failed.is_some() && !queue.may_have_failed_jobs(tube, *order)
+                {
+                    return Vec::new();
+                }
+                queue.jobs_behind(Shelf { tube, order: *order }, *behind)
+            }
+            Position::Reserved { session: id, behind } => {
+                let Some(session) = queue.sessions.get(id) else { return Vec::new() };
+                let held =
+                    session.reserved.range((Excluded(*behind), Unbounded)).take(LISTED_JOBS_MAX);
+                held.map(|(deadline, id)| ((deadline.0, *id), queue.job(*id).clone())).collect()
+            }
+            Position::Listed { behind } => {
+                let ids = self.ids.range((Excluded(*behind), Unbounded));
+                ids.filter_map(|id| Some(((0, *id), queue.find_job(*id)?.into_owned()))).collect()
+            }
+        }
+    }
+
+    /// Goes on behind the end of an order, a session or the ids.
+    fn pass(&mut self, queue: &Queue) {
+        match &self.at {
+            Position::Tube { name, order, .. } => {
+                let order = match order {
+                    Order::Ready => Some(Order::Delayed),
+                    Order::Delayed => Some(Order::Buried),
+                    Order::Buried => None,
+                };
+                match order.filter(|_| self.pattern.matches(name.as_str())) {
+                    Some(order) => {
+                        let (name, behind) = (name.clone(), Place::default());
+                        self.at = Position::Tube { name, order, behind };
+                    }
+                    None => self.at = self.tube_behind(queue, Some(name)),
+                }
+            }
+            Position::Reserved { session, .. } => {
+                let next = queue.sessions.range((Excluded(*session), Unbounded)).next();
+                self.at = next.map_or(Position::Over, |(id, _)| reserved_by(*id));
+            }
+            Position::Listed { .. } | Position::Over => self.at = Position::Over,
+        }
+    }
+
+    /// The start of the next tube. Behind the last one, that of the reserved jobs, if there are any.
+    fn tube_behind(&self, queue: &Queue, behind: Option<&TubeName>) -> Position {
+        if let Some((name, _)) = queue.tubes_named(&self.pattern, behind).next() {
+            let (name, behind) = (name.clone(), Place::default());
+            return Position::Tube { name, order: Order::Ready, behind };
+        }
+        let tube = self.pattern.name().map(|name| queue.tube_ids.get(&name));
+        let reserved = match tube {
+            Some(tube) => tube.map_or(0, |tube| queue.tube(*tube).reserved),
+            None => queue.job_counts.reserved,
+        };
+        match self.wants(Selected::Reserved) && self.failed.is_none() && reserved > 0 {
+            true => reserved_by(SessionId::default()),
+            false => Position::Over,
+        }
+    }
+
+    fn wants(&self, state: Selected) -> bool {
+        self.states.is_empty() || self.states.contains(&state)
+    }
+
+    fn selects(
+        &self,
+        queue: &Queue,
+        now: LogicalTime,
+        id: JobId,
+        job: &Job,
+        searched_bytes: &mut u64,
+    ) -> bool {
+        let is_meant = id <= self.last
+            && self.wants(job.state_name())
+            && now.since(job.created) >= self.older_than
+            && self.pattern.matches(queue.tube_of(job).as_str())
+            && self.failed.as_ref().is_none_or(|failed| failed.selects(queue, job));
+        let Some(text) = self.contains.as_ref().filter(|_| is_meant) else { return is_meant };
+        *searched_bytes += job.body.length();
+        text.find(&queue.body(&job.body)).is_some()
+    }
+}
+
+impl Position {
+    /// Moves to a place that [`JobWalk::next_jobs`] has returned.
+    fn advance(&mut self, (key, id): Place) {
+        match self {
+            Self::Tube { behind, .. } => *behind = (key, id),
+            Self::Reserved { behind, .. } => *behind = (LogicalTime(key), id),
+            Self::Listed { behind } => *behind = id,
+            Self::Over => {}
+        }
+    }
+}
+
+impl Job {
+    /// Its state by name.
+    pub fn state_name(&self) -> Selected {
+        match self.state {
+            JobState::Ready { .. } => Selected::Ready,
+            JobState::Reserved { .. } => Selected::Reserved,
+            JobState::Delayed { .. } => Selected::Delayed,
+            JobState::Buried { .. } => Selected::Buried,
+        }
+    }
+
+    /// Its place in a list that is sorted by something else than the order of workers.
+    pub fn place_by(&self, id: JobId, sort: JobSort) -> Place {
+        match sort {
+            JobSort::Queue | JobSort::Id => (0, id),
+            JobSort::Age => (self.created.0, id),
+            JobSort::Priority => (u64::from(self.priority), id),
+        }
+    }
+}
+
+fn reserved_by(session: SessionId) -> Position {
+    Position::Reserved { session, behind: Default::default() }
+}
+
+fn state_of(order: Order) -> Selected {
+    match order {
+        Order::Ready => Selected::Ready,
+        Order::Delayed => Selected::Delayed,
+        Order::Buried => Selected::Buried,
+    }
+}
+
+fn word(order: Order) -> &'static str {
+    match order {
+        Order::Ready => "ready",
+        Order::Delayed => "delayed",
+        Order::Buried => "buried",
+    }
+}
+
+/// Reads what [`JobWalk::next`] has told.
+fn position_of(text: &str) -> Option<(Position, JobId)> {
+    let n = |number: &str| number.parse::<u64>().ok();
+    Some(match text.split(':').collect::<Vec<_>>()[..] {
+        ["id", behind, last] => (Position::Listed { behind: JobId(n(behind)?) }, JobId(n(last)?)),
+        ["reserved", member, incarnation, connection, deadline, id, last] => {
+            let session = SessionId {
+                member: MemberId(n(member)?),
+                incarnation: Incarnation(n(incarnation)?),
+                connection: ConnectionNumber(n(connection)?),
+            };
+            let behind = (LogicalTime(n(deadline)?), JobId(n(id)?));
+            (Position::Reserved { session, behind }, JobId(n(last)?))
+        }
+        [order, key, id, last, name] => {
+            let orders = [Order::Ready, Order::Delayed, Order::Buried];
+            let order = orders.into_iter().find(|it| word(*it) == order)?;
+            let name = TubeName::new(name.as_bytes()).ok()?;
+            let behind = (n(key)?, JobId(n(id)?));
+            (Position::Tube { name, order, behind }, JobId(n(last)?))
+        }
+        _ => return None,
+    })
+}

@@ -1,0 +1,135 @@
+//! The records of a backup, as those of a new queue.
+//!
+//! Sessions and members stay behind, and with them work that was under way. The jobs that sessions held are
+//! ready, as after a lost connection. Records have to be read twice: [`Backup`] first looks at all of them,
+//! because a new queue begins with its numbers and its tubes.
+
+use std::collections::BTreeMap;
+
+use crate::ids::{LogicalTime, TubeId};
+use crate::state::validation::{Item, RestoreError, contradiction};
+use crate::state::{ColdShelves, Header, Job, Lengths, Record, TubeFacts};
+
+/// How many numbers are left out for jobs that were put after the backup. Clients that remember one of those
+/// must not meet another job under it.
+pub(super) const SKIPPED_JOBS: u64 = 1 << 32;
+
+/// A first look at the records of a backup.
+#[derive(Debug, Default)]
+pub struct Backup {
+    header: Option<Header>,
+    tubes: BTreeMap<TubeId, BackupTube>,
+    /// Hot jobs by tube.
+    jobs: BTreeMap<TubeId, u64>,
+    keys: u64,
+    /// The rules, and what they depend on.
+    rules: Vec<Record>,
+}
+
+#[derive(Debug)]
+struct BackupTube {
+    facts: TubeFacts,
+    cold_jobs: u64,
+}
+
+impl Backup {
+    /// Looks at the next record.
+    pub fn look(&mut self, record: &Record) {
+        match record {
+            Record::Header(header) => self.header = Some(**header),
+            Record::Tube(id, facts, cold) => {
+                let tube = BackupTube { facts: facts.clone(), cold_jobs: cold.jobs() };
+                self.tubes.insert(*id, tube);
+            }
+            Record::Job(_, job) => *self.jobs.entry(job.tube).or_default() += 1,
+            Record::Key(..) => self.keys += 1,
+            Record::Rules(..) | Record::LastRun(..) | Record::Credentials(_) => {
+                self.rules.push(record.clone());
+            }
+            Record::Level(level) if level.is_kept_by_recovery() => self.rules.push(record.clone()),
+            Record::Member(..)
+            | Record::Session(..)
+            | Record::Continuation(..)
+            | Record::Rollout(_)
+            | Record::Peer(..)
+            | Record::Failed(..)
+            | Record::Level(_) => {}
+        }
+    }
+
+    /// The number of jobs.
+    pub fn jobs(&self) -> u64 {
+        let cold: u64 = self.tubes.values().map(|tube| tube.cold_jobs).sum();
+        self.jobs.values().sum::<u64>() + cold
+    }
+
+    /// The number of tubes with jobs.
+    pub fn tubes(&self) -> usize {
+        self.tubes.iter().filter(|(id, tube)| self.has_jobs(**id, tube)).count()
+    }
+
+    /// The logical time of the backup.
+    ///
+    /// # Errors
+    ///
+    /// When there was no header.
+    pub fn time(&self) -> Result<LogicalTime, RestoreError> {
+        self.header.as_ref().map(|header| header.clock).ok_or(RestoreError::NoHeader)
+    }
+
+    /// The first records of the new queue. Those of the jobs and others [follow](Record::for_new_queue).
+    ///
+    /// # Errors
+    ///
+    /// When there was no header, or it has impossible numbers.
+    pub fn head(&self) -> Result<Vec<Record>, RestoreError> {
+        let mut header = self.header.ok_or(RestoreError::NoHeader)?;
+        let next_job = header.next.job.checked_add(SKIPPED_JOBS);
+        header.next.job =
+            next_job.ok_or(contradiction(Item::Header, "has a number out of range"))?;
+        let stays = |(id, tube): &(&TubeId, &BackupTube)| {
+            **id == TubeId::DEFAULT || self.has_jobs(**id, tube) || tube.facts.has_operator_pause()
+        };
+        let mut tubes: Vec<_> = self.tubes.iter().filter(stays).collect();
+        tubes.sort_by_key(|(_, tube)| tube.facts.place);
+        header.lengths = Lengths {
+            members: 0,
+            tubes: tubes.len() as u64,
+            sessions: 0,
+            jobs: self.jobs(),
+            continuations: 0,
+            keys: self.keys,
+        };
+        let tube = |(place, (id, tube)): (u64, (&TubeId, &BackupTube))| {
+            let facts = TubeFacts { place, ..tube.facts.clone() };
+            Record::Tube(*id, facts, ColdShelves::default())
+        };
+        let header = std::iter::once(Record::Header(Box::new(header)));
+        let tubes = (0..).zip(tubes).map(tube);
+        Ok(header.chain(tubes).chain(self.rules.iter().cloned()).collect())
+    }
+
+    fn has_jobs(&self, id: TubeId, tube: &BackupTube) -> bool {
+        tube.cold_jobs > 0 || self.jobs.contains_key(&id)
+    }
+}
+
+impl Record {
+    /// What the new queue has instead of this record behind its [head](Backup::head).
+    pub fn for_new_queue(self) -> Option<Self> {
+        match self {
+            Self::Job(id, job) => Some(Self::Job(id, job.let_go())),
+            Self::Key(..) => Some(self),
+            _ => None,
+        }
+    }
+}
+
+impl Job {
+    fn let_go(mut self) -> Self {
+        if let Some(touched) = self.touched() {
+            self.set_ready(touched);
+        }
+        self
+    }
+}

@@ -1,0 +1,468 @@
+//! What is left of a damaged queue, as the records of a new one.
+//!
+//! [`Remains`] gets the records that could be read, and the batches that follow a gap in the log. The log has
+//! commands, not their outcomes, and after a gap these cannot be computed. When in doubt, a job is kept:
+//!
+//! - A put or a copy makes a job with a new id, although it may have been refused, or the job finished.
+//! - A delete buries its job. It may have been refused, so the job must survive; it probably succeeded, so the
+//!   job must not run again unless an operator decides so.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use crate::ops::credentials::CredentialBook;
+use beanpole_protocol::TubeName;
+use roaring::RoaringTreemap;
+
+use super::backup::SKIPPED_JOBS;
+use super::repeats::Repeats;
+use crate::Level;
+use crate::apply::commands::NewJob;
+use crate::apply::keys::KEY_WINDOW;
+use crate::ids::{JobId, LogicalTime, SessionId, TubeId};
+use crate::log::{Action, Batch, JobCommand, Op, OperatorAction, Part, PutKey, TokenHash};
+use crate::state::digest;
+use crate::state::{
+    Body, ColdShelves, Header, Job, JobState, KeyFacts, KeyHash, Pause, Queue, Record, RuleBook,
+    SessionFacts, Tallies, TubeFacts,
+};
+
+/// How the new queue may differ from the damaged one because outcomes are unknown.
+#[derive(Clone, Debug, Default)]
+pub struct Doubts {
+    /// The ids of the jobs that were buried instead of deleted.
+    pub buried: RoaringTreemap,
+    /// Puts that were kept although `max_jobs` may have refused them.
+    pub limited_puts: u64,
+    /// Copies whose originals are unknown.
+    pub missing_copies: u64,
+    /// Scheduled runs for which no job was put.
+    pub missing_scheduled: u64,
+}
+
+/// What was found so far.
+#[derive(Clone, Debug)]
+pub struct Remains {
+    header: Header,
+    /// Whether a record of it was found. It only has what others tell otherwise.
+    has_header: bool,
+    /// Whether a record of the tube `default` was found, which exists from the start.
+    has_default: bool,
+    /// The tubes of the new queue.
+    tubes: BTreeMap<TubeName, (TubeId, TubeFacts)>,
+    rule_book: RuleBook,
+    credentials: CredentialBook,
+    /// The highest level that was found.
+    level: Level,
+    /// Their ids, by those that the tubes had at some time.
+    tube_ids: BTreeMap<TubeId, TubeId>,
+    /// The names of the new queue's tubes.
+    names: BTreeMap<TubeId, TubeName>,
+    found: RoaringTreemap,
+    deleted: RoaringTreemap,
+    /// The sequence numbers of the buried jobs.
+    burials: RoaringTreemap,
+    repeats: Repeats,
+    doubts: Doubts,
+    used: BTreeMap<Client, TubeId>,
+    attached: BTreeMap<SessionId, TokenHash>,
+    /// Jobs that were put from then on may be in the batches too.
+    puts_since: LogicalTime,
+    /// Such jobs that were found, each after a digest of what a put tells of it.
+    twins: BTreeSet<(u64, JobId)>,
+    /// Whether a put was taken from a batch.
+    has_puts: bool,
+}
+
+/// Who uses a tube.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Client {
+    Connection(SessionId),
+    Leased(TokenHash),
+}
+
+impl Default for Remains {
+    /// Nothing was found yet.
+    fn default() -> Self {
+        let mut remains = Self {
+            header: Queue::new().header(),
+            has_header: false,
+            has_default: false,
+            tubes: BTreeMap::new(),
+            rule_book: RuleBook::default(),
+            credentials: CredentialBook::default(),
+            level: Level::FIRST,
+            tube_ids: BTreeMap::new(),
+            names: BTreeMap::new(),
+            found: RoaringTreemap::new(),
+            deleted: RoaringTreemap::new(),
+            burials: RoaringTreemap::new(),
+            repeats: Repeats::default(),
+            doubts: Doubts::default(),
+            used: BTreeMap::new(),
+            attached: BTreeMap::new(),
+            puts_since: LogicalTime(u64::MAX),
+            twins: BTreeSet::new(),
+            has_puts: false,
+        };
+        remains.add_tube(TubeId::DEFAULT, &TubeFacts::new(TubeName::default_tube(), 0));
+        remains
+    }
+}
+
+impl Remains {
+    /// Takes in what a record says of the queue and its tubes. Of several, the first counts.
+    pub fn look(&mut self, record: &Record) {
+        match record {
+            Record::Header(header) if !self.has_header => {
+                let seen = std::mem::replace(&mut self.header, **header);
+                self.has_header = true;
+                let (next, clock) = (&mut self.header.next, &mut self.header.clock);
+                next.job = next.job.max(seen.next.job);
+                next.tube = next.tube.max(seen.next.tube);
+                next.bury = next.bury.max(seen.next.bury);
+                *clock = (*clock).max(seen.clock);
+            }
+            Record::Tube(TubeId::DEFAULT, facts, _) if !self.has_default => {
+                self.has_default = true;
+                self.tubes.insert(facts.name.clone(), (TubeId::DEFAULT, facts.clone()));
+            }
+            Record::Tube(id, facts, _) => self.add_tube(*id, facts),
+            Record::Session(id, facts) => self.add_session(*id, facts),
+            Record::Credentials(book) if book.version > self.credentials.version => {
+                self.credentials = CredentialBook::clone(book);
+            }
+            Record::Level(level) => self.level = self.level.max(*level),
+            Record::LastRun(tube, minute) => {
+                self.rule_book.last_runs.entry(tube.clone()).or_insert(*minute);
+            }
+            Record::Rules(pattern, facts) if self.rule_book.get(pattern).is_none() => {
+                self.rule_book.set(pattern, Some(facts.clone()));
+            }
+            _ => {}
+        }
+    }
+
+    /// As [`look`](Self::look), for a complete state that precedes all batches.
+    pub fn look_at_certain(&mut self, record: &Record) {
+        self.look(record);
+        self.repeats.look(record);
+    }
+
+    /// The record of a job, whose body must be in memory; `None` if the job was found before.
+    pub fn job(&mut self, id: JobId, mut job: Job) -> Option<Record> {
+        if !self.found.insert(id.0) {
+            return None;
+        }
+        if job.created >= self.puts_since
+            && let Body::Here(body) = job.body()
+        {
+            self.twins.insert((twin(job.created, job.ttr, body), id));
+        }
+        // The checkpoint may be inconsistent, and the new one must not be.
+        (job.tube, job.ttr) = (self.tube_of(job.tube), job.ttr.max(1));
+        let header = &mut self.header;
+        header.next.job = header.next.job.max(id.0.saturating_add(1));
+        header.clock = header.clock.max(job.created);
+        if self.deleted.contains(id.0) {
+            self.doubts.buried.insert(id.0);
+            job.state = self.buried(self.header.next.bury);
+        } else if let JobState::Buried { sequence } = job.state {
+            job.state = self.buried(sequence);
+        }
+        Some(Record::Job(id, job))
+    }
+
+    /// Announces a batch for [`puts`](Self::puts). To be called before [`job`](Self::job), which buries what the
+    /// batch deletes.
+    pub fn expect(&mut self, batch: &Batch) {
+        self.puts_since = self.puts_since.min(batch.now);
+        let deleted = |op: &Op| match op.action {
+            Action::Delete { job } | Action::Scoped { command: JobCommand::Delete, job, .. } => {
+                Some(job.0)
+            }
+            _ => None,
+        };
+        for part in &batch.parts {
+            match part {
+                Part::Ops { ops, .. } => self.deleted.extend(ops.iter().filter_map(deleted)),
+                Part::Operator { action, .. } | Part::OperatorIf { action, .. }
+                    if matches!(
+                        action,
+                        OperatorAction::Delete { .. } | OperatorAction::Put { .. }
+                    ) =>
+                {
+                    self.deleted.extend(action.jobs().iter().map(|job| job.0));
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// Whether the job was found.
+    pub fn has(&self, id: JobId) -> bool {
+        self.found.contains(id.0)
+    }
+
+    /// Applies the pauses, rules and limits of a batch, and returns its new jobs, without those that were found.
+    /// `originals` returns those of the given jobs that are known, with their bodies.
+    pub fn puts(&mut self, batch: &Batch, originals: impl Fn(&[JobId]) -> Vec<Job>) -> Vec<Record> {
+        self.header.clock = self.header.clock.max(batch.now);
+        let mut jobs = Vec::new();
+        for part in &batch.parts {
+            match part {
+                Part::Credentials(change) if change.version >= self.credentials.version => {
+                    self.credentials = self.credentials.overwritten(change);
+                }
+                Part::Rules { pattern, rules, minute } => {
+                    _ = self.rule_book.change(pattern, rules, *minute)
+                }
+                Part::Level { level } => self.level = self.level.max(*level),
+                Part::Limits { change } => self.header.limits = change.of(self.header.limits),
+                Part::Scheduled { .. } => self.doubts.missing_scheduled += 1,
+                Part::Operator { action, .. } | Part::OperatorIf { action, .. } => {
+                    jobs.extend(self.operate(action, batch.now, &originals));
+                }
+                &Part::Ops { member, incarnation, first, ref ops } => {
+                    jobs.extend((first.0..).zip(ops.iter()).filter_map(|(number, op)| {
+                        let id = SessionId { member, incarnation, connection: op.connection };
+                        let is_new = self.repeats.add_op((member, incarnation), number);
+                        is_new.then(|| self.act(id, &op.action, batch.now))?
+                    }));
+                }
+                _ => {}
+            }
+        }
+        jobs
+    }
+
+    /// The idempotency keys of the new queue, after all batches.
+    pub fn keys(&self) -> Vec<Record> {
+        self.repeats.key_records()
+    }
+
+    /// What is uncertain about the records so far.
+    pub fn doubts(&self) -> &Doubts {
+        &self.doubts
+    }
+
+    /// The header and the tubes of what was found so far.
+    pub fn head(&self) -> impl Iterator<Item = Record> {
+        let header = Record::Header(Box::new(self.header));
+        let tubes = self.tubes.values();
+        let tube = |(id, facts): &(TubeId, TubeFacts)| {
+            Record::Tube(*id, facts.clone(), ColdShelves::default())
+        };
+        let rules = self.rule_book.iter().cloned();
+        let rules = rules.map(|(pattern, facts)| Record::Rules(pattern, facts));
+        let credentials = (self.credentials.version > 0).then(|| self.credentials.clone().into());
+        let last_runs = self.rule_book.last_runs.iter();
+        let last_runs = last_runs.map(|(tube, minute)| Record::LastRun(tube.clone(), *minute));
+        let level = self.level.is_kept_by_recovery().then_some(Record::Level(self.level));
+        let rules = rules.chain(last_runs).chain(credentials.map(Record::Credentials)).chain(level);
+        std::iter::once(header).chain(tubes.map(tube)).chain(rules)
+    }
+
+    fn operate(
+        &mut self,
+        action: &OperatorAction,
+        now: LogicalTime,
+        originals: impl Fn(&[JobId]) -> Vec<Job>,
+    ) -> Vec<Record> {
+        match action {
+            OperatorAction::Put { tube, priority, delay, ttr, body, .. } => {
+                let new = NewJob { priority: *priority, delay: *delay, ttr: *ttr, body };
+                let tube = self.tube_named(tube);
+                let (id, job) = self.put(tube, &new, now);
+                job.map(|job| Record::Job(id, job)).into_iter().collect()
+            }
+            OperatorAction::Copy { jobs, to } => {
+                let (tube, found) = (self.tube_named(to), originals(jobs));
+                self.doubts.missing_copies += (jobs.len() - found.len()) as u64;
+                found.into_iter().map(|job| self.copy(job, tube, now)).collect()
+            }
+            OperatorAction::Pause { tubes, seconds } => {
+                let until = after(now, *seconds);
+                let pause = Pause { until, length: *seconds, operator_until: Some(until) };
+                for tube in tubes {
+                    *self.pause_of(tube) = (*seconds > 0).then_some(pause);
+                }
+                Vec::new()
+            }
+            OperatorAction::Delete { .. }
+            | OperatorAction::Kick { .. }
+            | OperatorAction::Bury { .. }
+            | OperatorAction::Retry { .. }
+            | OperatorAction::Move { .. } => Vec::new(),
+        }
+    }
+
+    fn act(&mut self, id: SessionId, action: &Action, now: LogicalTime) -> Option<Record> {
+        let client = self.client(id);
+        match action {
+            Action::Put { priority, delay, ttr, body, key } => {
+                let new = NewJob { priority: *priority, delay: *delay, ttr: *ttr, body };
+                let tube = self.used.get(&client).copied().unwrap_or(TubeId::DEFAULT);
+                return self.client_put(tube, &new, key.as_deref(), now);
+            }
+            Action::PauseTube { tube, delay } => {
+                let pause = self.pause_of(tube);
+                // A client cannot shorten an operator's pause.
+                let operator_until = pause.and_then(|pause| pause.operator_until);
+                let until = after(now, *delay);
+                if operator_until.is_none_or(|end| end <= until) {
+                    *pause = Some(Pause { until, length: *delay, operator_until });
+                }
+            }
+            Action::Use { tube } => {
+                let tube = self.tube_named(tube);
+                self.used.insert(client, tube);
+            }
+            Action::Early(early) => return self.act(id, &early.into(), now),
+            Action::Attach { token, .. } => _ = self.attached.insert(id, *token),
+            Action::Detach => _ = self.attached.remove(&id),
+            Action::Close | Action::Leave => _ = self.used.remove(&client),
+            _ => {}
+        }
+        None
+    }
+
+    /// The job of a client's put, unless it was found or repeats an earlier one.
+    fn client_put(
+        &mut self,
+        tube: TubeId,
+        new: &NewJob<'_>,
+        key: Option<&PutKey>,
+        now: LogicalTime,
+    ) -> Option<Record> {
+        let name = self.names[&tube].clone();
+        // Only an identical put is a repeat for certain. The real queue may have forgotten the key earlier.
+        if let Some(key) = key
+            && let Some(known) = self.repeats.key(KeyHash(key.key), now)
+            && (known.body, known.tube) == (key.body, digest::of_text(name.as_str()))
+        {
+            return None;
+        }
+        let (id, job) = self.put(tube, new, now);
+        if let Some(key) = key {
+            let sequence = self.header.next.key;
+            self.header.next.key += 1;
+            let (tube, until) = (digest::of_text(name.as_str()), now.after(KEY_WINDOW));
+            let facts = KeyFacts { sequence, job: id, body: key.body, tube, until };
+            self.repeats.add_key(KeyHash(key.key), facts);
+        }
+        let record = Record::Job(id, job?);
+        let limit = self.rule_book.winner(&name).and_then(|(_, facts)| facts.rules.max_jobs());
+        self.doubts.limited_puts += u64::from(limit.is_some());
+        Some(record)
+    }
+
+    /// The id of a put's job, and the job unless it was found.
+    fn put(&mut self, tube: TubeId, new: &NewJob<'_>, now: LogicalTime) -> (JobId, Option<Job>) {
+        let (priority, delay, ttr, body) = (new.priority, new.delay, new.ttr.max(1), new.body);
+        let digest = twin(now, ttr, body);
+        let mut twins = self.twins.range((digest, JobId(0))..=(digest, JobId(u64::MAX)));
+        if let Some(&(_, id)) = twins.next() {
+            self.twins.remove(&(digest, id));
+            return (id, None);
+        }
+        let state = match delay {
+            0 => JobState::Ready { since: None },
+            seconds => JobState::Delayed { until: after(now, seconds) },
+        };
+        let (tallies, body) = (Tallies::default(), Body::Here(body.clone()));
+        let job =
+            Job { tube, priority, delay, ttr, created: now, state, tallies, body, failure: None };
+        (self.new_job(), Some(job))
+    }
+
+    fn copy(&mut self, job: Job, tube: TubeId, now: LogicalTime) -> Record {
+        let state = match job.state {
+            JobState::Buried { .. } => self.buried(self.header.next.bury),
+            JobState::Delayed { .. } => job.state,
+            _ => JobState::Ready { since: None },
+        };
+        let mut copy =
+            Job { tube, created: now, state, tallies: Tallies::default(), failure: None, ..job };
+        if matches!(state, JobState::Ready { .. }) {
+            copy.set_ready(now);
+        }
+        Record::Job(self.new_job(), copy)
+    }
+
+    /// The state of a buried job with this sequence number, or with a new one if it is taken.
+    fn buried(&mut self, wanted: u64) -> JobState {
+        let next = &mut self.header.next.bury;
+        let sequence = if self.burials.contains(wanted) { *next } else { wanted };
+        self.burials.insert(sequence);
+        *next = (*next).max(sequence.saturating_add(1));
+        JobState::Buried { sequence }
+    }
+
+    fn pause_of(&mut self, name: &TubeName) -> &mut Option<Pause> {
+        self.tube_named(name);
+        &mut self.tubes.get_mut(name).expect("it was just added").1.pause
+    }
+
+    fn client(&self, id: SessionId) -> Client {
+        self.attached.get(&id).map_or(Client::Connection(id), |token| Client::Leased(*token))
+    }
+
+    fn add_session(&mut self, id: SessionId, facts: &SessionFacts) {
+        let tube = self.tube_of(facts.used);
+        let client = match &facts.lease {
+            Some(lease) => Client::Leased(lease.token),
+            None => Client::Connection(id),
+        };
+        self.used.insert(client, tube);
+        if let Some((lease, connection)) = facts.lease.as_ref().zip(facts.connection_of(id)) {
+            self.attached.insert(connection, lease.token);
+        }
+    }
+
+    fn add_tube(&mut self, id: TubeId, facts: &TubeFacts) {
+        let known = self.tubes.entry(facts.name.clone()).or_insert_with(|| (id, facts.clone()));
+        self.tube_ids.insert(id, known.0);
+        self.names.insert(known.0, facts.name.clone());
+        let next = &mut self.header.next.tube;
+        *next = (*next).max(id.0.saturating_add(1));
+    }
+
+    /// The id that a tube has in the new queue. A tube whose name is lost gets a new one.
+    fn tube_of(&mut self, id: TubeId) -> TubeId {
+        if let Some(known) = self.tube_ids.get(&id) {
+            return *known;
+        }
+        let name = TubeName::new(format!("recovered-{}", id.0).as_bytes()).expect("it is a name");
+        self.add_tube(id, &TubeFacts::new(name, id.0));
+        id
+    }
+
+    fn tube_named(&mut self, name: &TubeName) -> TubeId {
+        if let Some((id, _)) = self.tubes.get(name) {
+            return *id;
+        }
+        let id = TubeId(self.header.next.tube);
+        self.add_tube(id, &TubeFacts::new(name.clone(), id.0));
+        id
+    }
+
+    fn new_job(&mut self) -> JobId {
+        let skipped = if self.has_puts { 0 } else { SKIPPED_JOBS };
+        self.has_puts = true;
+        let next = &mut self.header.next.job;
+        let id = *next + skipped;
+        *next = id + 1;
+        JobId(id)
+    }
+}
+
+fn after(now: LogicalTime, seconds: u32) -> LogicalTime {
+    now.after(Duration::from_secs(seconds.into()))
+}
+
+/// A digest of what the put of a job tells of it, and of its time.
+fn twin(created: LogicalTime, ttr: u32, body: &[u8]) -> u64 {
+    let bytes = created.0.to_le_bytes().into_iter().chain(ttr.to_le_bytes());
+    digest::of_bytes(bytes.chain(body.iter().copied()))
+}

@@ -1,0 +1,59 @@
+//! Recognizes ops and puts that are in a damaged log more than once, but took effect only once.
+
+use std::collections::BTreeMap;
+
+use roaring::RoaringTreemap;
+
+use crate::apply::keys::KEYS_MAX;
+use crate::ids::{Incarnation, LogicalTime, MemberId};
+use crate::state::{KeyFacts, KeyHash, Record};
+
+/// The op numbers and idempotency keys seen so far.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Repeats {
+    /// The last op of each incarnation that was certainly applied, and the later ones.
+    ops: BTreeMap<(MemberId, Incarnation), (u64, RoaringTreemap)>,
+    /// At most [`KEYS_MAX`], as in a queue.
+    keys: BTreeMap<KeyHash, KeyFacts>,
+    key_order: BTreeMap<u64, KeyHash>,
+}
+
+impl Repeats {
+    /// Reads a record of the state that precedes all ops to come.
+    pub(crate) fn look(&mut self, record: &Record) {
+        match record {
+            Record::Member(id, facts) => {
+                self.ops.entry((*id, facts.incarnation)).or_default().0 = facts.last.0;
+            }
+            Record::Key(hash, facts) => self.add_key(*hash, *facts),
+            _ => {}
+        }
+    }
+
+    /// Notes an op. Returns false if its member has sent it before, as after a failover.
+    pub(super) fn add_op(&mut self, sender: (MemberId, Incarnation), number: u64) -> bool {
+        let (applied, later) = self.ops.entry(sender).or_default();
+        number > *applied && later.insert(number)
+    }
+
+    /// The put that holds a key at the time `now`.
+    pub(crate) fn key(&self, hash: KeyHash, now: LogicalTime) -> Option<&KeyFacts> {
+        self.keys.get(&hash).filter(|known| known.until > now)
+    }
+
+    pub(super) fn add_key(&mut self, hash: KeyHash, facts: KeyFacts) {
+        if let Some(earlier) = self.keys.insert(hash, facts) {
+            self.key_order.remove(&earlier.sequence);
+        }
+        self.key_order.insert(facts.sequence, hash);
+        if self.keys.len() > KEYS_MAX
+            && let Some((_, oldest)) = self.key_order.pop_first()
+        {
+            self.keys.remove(&oldest);
+        }
+    }
+
+    pub(super) fn key_records(&self) -> Vec<Record> {
+        self.keys.iter().map(|(hash, facts)| Record::Key(*hash, *facts)).collect()
+    }
+}
