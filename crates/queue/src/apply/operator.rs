@@ -10,6 +10,9 @@ use crate::state::outcome::OperatorOutcome;
 use crate::state::work::Work;
 use crate::state::{Body, Job, JobState, Queue, Tallies, tally};
 
+/// The tube limit does not allow another tube.
+struct NoRoom;
+
 impl Queue {
     pub(crate) fn operate(&mut self, action: &OperatorAction, work: &mut Work) -> OperatorOutcome {
         let outcome = match action {
@@ -81,6 +84,32 @@ impl Queue {
             retried.unwrap_or(false)
         });
         OperatorOutcome { lacks_room, ..outcome }
+    }
+
+    /// Makes a failed job that is not reserved ready in its original tube, as if it were new. Returns false if it has
+    /// not failed, or if its tube is not known.
+    fn retry(
+        &mut self,
+        (id, job): (JobId, &Job),
+        unknown_to: Option<&TubeName>,
+        work: &mut Work,
+    ) -> Result<bool, NoRoom> {
+        let Some(name) = self.verdict(job).and_then(|(origin, _)| origin.or(unknown_to)).cloned()
+        else {
+            return Ok(false);
+        };
+        let to = self.tube_named(&name).ok_or(NoRoom)?;
+        self.load(id);
+        self.set_failure(id, None);
+        if to != job.tube {
+            self.change_tube(id, to);
+        }
+        // Laravel counts attempts by `reserves`, and would drop the job without running it.
+        let now = self.clock;
+        let job = self.job_mut(id);
+        (job.tallies, job.delay, job.created) = (Tallies::default(), 0, now);
+        self.make_ready(id, work);
+        Ok(true)
     }
 
     /// A job that nobody holds.

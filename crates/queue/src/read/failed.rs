@@ -7,10 +7,9 @@ use beanpole_protocol::admin::{
 };
 use beanpole_protocol::{InvalidTubePattern, TubeName, TubePattern};
 
-use crate::ids::{JobId, LogicalTime, TubeId};
+use crate::ids::{LogicalTime, TubeId};
 use crate::ops::peer::Peer;
-use crate::state::work::Work;
-use crate::state::{Job, JobState, Order, Queue, Tallies};
+use crate::state::{Job, JobState, Order, Queue};
 
 /// The original tube of a failed job if it is known, and the reason.
 type Verdict<'a> = (Option<&'a TubeName>, FailureReason);
@@ -22,9 +21,6 @@ pub struct FailedFilter {
     origin: Option<TubePattern>,
     reason: Option<FailureReason>,
 }
-
-/// The tube limit does not allow another tube.
-pub(super) struct NoRoom;
 
 impl FailedFilter {
     /// Validates a selection.
@@ -114,33 +110,7 @@ impl Queue {
             && (order == Order::Buried || self.is_dead_letter_tube(name) || has_records())
     }
 
-    /// Makes a failed job that is not reserved ready in its original tube, as if it were new. Returns false if it has
-    /// not failed, or if its tube is not known.
-    pub(crate) fn retry(
-        &mut self,
-        (id, job): (JobId, &Job),
-        unknown_to: Option<&TubeName>,
-        work: &mut Work,
-    ) -> Result<bool, NoRoom> {
-        let Some(name) = self.verdict(job).and_then(|(origin, _)| origin.or(unknown_to)).cloned()
-        else {
-            return Ok(false);
-        };
-        let to = self.tube_named(&name).ok_or(NoRoom)?;
-        self.load(id);
-        self.set_failure(id, None);
-        if to != job.tube {
-            self.change_tube(id, to);
-        }
-        // Laravel counts attempts by `reserves`, and would drop the job without running it.
-        let now = self.clock;
-        let job = self.job_mut(id);
-        (job.tallies, job.delay, job.created) = (Tallies::default(), 0, now);
-        self.make_ready(id, work);
-        Ok(true)
-    }
-
-    fn verdict<'a>(&'a self, job: &'a Job) -> Option<Verdict<'a>> {
+    pub(crate) fn verdict<'a>(&'a self, job: &'a Job) -> Option<Verdict<'a>> {
         let tube = self.tube_of(job);
         match (&job.failure, job.state) {
             (Some(failure), _) => Some((Some(&failure.origin), failure.cause.reason())),
