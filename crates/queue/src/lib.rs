@@ -3,8 +3,8 @@
 //! It does no I/O, reads no clock, draws no random number and iterates no hash map, so the same
 //! batches give the same outcomes and the same state on every member.
 //!
-//! All directories but `ops` add methods to one type, [`Queue`]. Each imports only from those that
-//! are listed before it. Start reading at [`Queue::apply`].
+//! Most files add methods to one type, [`Queue`]. Each directory imports only from those that are
+//! listed before it. Start reading at [`Queue::apply`].
 //!
 //! - `ops`: the contents of log entries.
 //! - `state`: the data, its digests and validation, and the work quota.
@@ -18,6 +18,7 @@ mod apply;
 mod checkpoint;
 mod index;
 mod ops;
+mod planted;
 mod read;
 mod rebuild;
 mod state;

@@ -8,7 +8,7 @@ use beanpole_protocol::Reply;
 use crate::ids::{JobId, LogicalTime, SessionId};
 use crate::level::Level;
 use crate::state::work::Work;
-use crate::state::{JobState, Queue, Timer};
+use crate::state::{Queue, Timer};
 
 /// A session that waits for a job is warned this long before the first of its own jobs runs out of time
 /// (protocol.txt, `DEADLINE_SOON`).
@@ -50,27 +50,6 @@ impl Queue {
         }
         self.totals.job_timeouts += 1;
         self.time_out(id, work);
-    }
-
-    /// For a planted bug: ends all reservations as if their time to run were over. Sessions that wait
-    /// are left out, since they have a warning timer.
-    pub fn forget_reservations(&mut self) {
-        let idle = self.sessions.iter().filter(|(_, session)| !session.facts.is_blocked());
-        let held: Vec<_> =
-            idle.flat_map(|(_, it)| it.reserved.iter().map(|(_, job)| *job)).collect();
-        self.end_reservations_at(self.clock, held);
-    }
-
-    fn end_reservations_at(
-        &mut self,
-        deadline: LogicalTime,
-        held: impl IntoIterator<Item = JobId>,
-    ) {
-        for id in held {
-            if let JobState::Reserved { by, held_millis, sequence, .. } = self.job(id).state {
-                self.move_job(id, JobState::Reserved { by, deadline, held_millis, sequence });
-            }
-        }
     }
 
     fn fire_wait_end(&mut self, session: SessionId, reply: Reply, work: &mut Work) {

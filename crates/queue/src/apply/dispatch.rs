@@ -16,11 +16,11 @@ use crate::state::work::{WORK_QUOTA_JOBS, Work};
 use crate::state::{Body, FailureEvent, JobTime, Queue};
 
 /// A run of ops of one member.
-struct Run<'a> {
-    member: MemberId,
-    incarnation: Incarnation,
+pub(crate) struct Run<'a> {
+    pub(crate) member: MemberId,
+    pub(crate) incarnation: Incarnation,
     first: OpNumber,
-    ops: &'a [Op],
+    pub(crate) ops: &'a [Op],
 }
 
 impl Queue {
@@ -168,26 +168,7 @@ impl Queue {
         }
     }
 
-    /// For a planted bug: applies the first puts of a run once more, although their member has the
-    /// outcomes.
-    fn apply_repeated(
-        &mut self,
-        run: &Run<'_>,
-        count: u64,
-        work: &mut Work,
-        observer: &mut impl Observer,
-    ) {
-        let Run { member, incarnation, ops, .. } = *run;
-        let repeated = ops.iter().take(usize::try_from(count).unwrap_or(usize::MAX));
-        for op in repeated.filter(|op| matches!(op.action, Action::Put { .. })) {
-            let id = SessionId { member, incarnation, connection: op.connection };
-            self.apply_op(id, op, work);
-            work.outcomes.retain(|(session, _)| *session != id);
-            self.tell(work, observer);
-        }
-    }
-
-    fn tell(&mut self, work: &mut Work, observer: &mut impl Observer) {
+    pub(crate) fn tell(&mut self, work: &mut Work, observer: &mut impl Observer) {
         self.watch_heads();
         self.times.drain(..).for_each(|time| observer.time(time));
         for (session, outcome) in work.outcomes.drain(..) {
@@ -222,7 +203,7 @@ impl Queue {
         }
     }
 
-    pub(super) fn apply_op(&mut self, connection: SessionId, op: &Op, work: &mut Work) {
+    pub(crate) fn apply_op(&mut self, connection: SessionId, op: &Op, work: &mut Work) {
         let id = self.session_of(connection);
         match op.action {
             Action::StopWaiting => return self.stop_waiting(id, work),

@@ -9,9 +9,8 @@ use beanpole_planted::{self as planted, Bug};
 
 use crate::ids::JobId;
 use crate::level::Level;
-use crate::state::{
-    Body, Checkpoint, ColdShelves, Header, Job, JobState, Kept, Lengths, Queue, Record,
-};
+use crate::planted::is_left_out;
+use crate::state::{Body, Checkpoint, ColdShelves, Header, Job, Kept, Lengths, Queue, Record};
 
 /// Upper estimate for the record of a session, a tube or a key, bytes.
 const RECORD_BYTES: u64 = 128;
@@ -185,9 +184,4 @@ impl Queue {
             keys: self.keys.len() as u64,
         }
     }
-}
-
-/// Whether a planted bug leaves the job out of the checkpoint.
-fn is_left_out(job: &Job) -> bool {
-    planted::is(Bug::CheckpointLacksHeld) && matches!(job.state, JobState::Reserved { .. })
 }

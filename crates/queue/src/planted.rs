@@ -1,0 +1,56 @@
+//! The code that only planted bugs run. The hooks that call it are in the code that they break.
+
+use beanpole_planted::{self as planted, Bug};
+
+use crate::apply::dispatch::{Observer, Run};
+use crate::ids::{JobId, LogicalTime, SessionId};
+use crate::log::Action;
+use crate::state::work::Work;
+use crate::state::{Job, JobState, Queue};
+
+impl Queue {
+    /// For a planted bug: ends all reservations as if their time to run were over. Sessions that wait
+    /// are left out, since they have a warning timer.
+    pub fn forget_reservations(&mut self) {
+        let idle = self.sessions.iter().filter(|(_, session)| !session.facts.is_blocked());
+        let held: Vec<_> =
+            idle.flat_map(|(_, it)| it.reserved.iter().map(|(_, job)| *job)).collect();
+        self.end_reservations_at(self.clock, held);
+    }
+
+    pub(crate) fn end_reservations_at(
+        &mut self,
+        deadline: LogicalTime,
+        held: impl IntoIterator<Item = JobId>,
+    ) {
+        for id in held {
+            if let JobState::Reserved { by, held_millis, sequence, .. } = self.job(id).state {
+                self.move_job(id, JobState::Reserved { by, deadline, held_millis, sequence });
+            }
+        }
+    }
+
+    /// For a planted bug: applies the first puts of a run once more, although their member has the
+    /// outcomes.
+    pub(crate) fn apply_repeated(
+        &mut self,
+        run: &Run<'_>,
+        count: u64,
+        work: &mut Work,
+        observer: &mut impl Observer,
+    ) {
+        let Run { member, incarnation, ops, .. } = *run;
+        let repeated = ops.iter().take(usize::try_from(count).unwrap_or(usize::MAX));
+        for op in repeated.filter(|op| matches!(op.action, Action::Put { .. })) {
+            let id = SessionId { member, incarnation, connection: op.connection };
+            self.apply_op(id, op, work);
+            work.outcomes.retain(|(session, _)| *session != id);
+            self.tell(work, observer);
+        }
+    }
+}
+
+/// Whether a planted bug leaves the job out of the checkpoint.
+pub(crate) fn is_left_out(job: &Job) -> bool {
+    planted::is(Bug::CheckpointLacksHeld) && matches!(job.state, JobState::Reserved { .. })
+}
