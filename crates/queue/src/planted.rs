@@ -12,7 +12,7 @@ impl Queue {
     /// For a planted bug: ends all reservations as if their time to run were over. Sessions that wait
     /// are left out, since they have a warning timer.
     pub fn forget_reservations(&mut self) {
-        let idle = self.sessions.iter().filter(|(_, session)| !session.facts.is_blocked());
+        let idle = self.sessions.iter().filter(|(_, session)| !session.persisted.is_blocked());
         let held: Vec<_> =
             idle.flat_map(|(_, it)| it.reserved.iter().map(|(_, job)| *job)).collect();
         self.end_reservations_at(self.clock, held);
@@ -45,7 +45,7 @@ impl Queue {
             let id = SessionId { member, incarnation, connection: op.connection };
             self.apply_op(id, op, work);
             work.outcomes.retain(|(session, _)| *session != id);
-            self.tell(work, observer);
+            self.emit_outcomes(work, observer);
         }
     }
 }

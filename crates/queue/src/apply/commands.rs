@@ -36,7 +36,7 @@ impl Queue {
         work: &mut Work,
     ) -> Option<JobId> {
         self.mark_producer(id);
-        let tube = self.session(id).facts.used;
+        let tube = self.session(id).persisted.used;
         (!self.tube(tube).has_max_jobs()).then(|| self.put_into(tube, new, work))
     }
 
@@ -87,7 +87,7 @@ impl Queue {
         let job = JobId(self.next.job);
         self.next.job += 1;
         self.totals.jobs += 1;
-        self.tube_mut(tube).facts.total_jobs += 1;
+        self.tube_mut(tube).persisted.total_jobs += 1;
         job
     }
 
@@ -140,7 +140,7 @@ impl Queue {
         }
         self.times.extend(held.map(JobTime::Held));
         self.load(job);
-        self.tube_mut(tube).facts.deletes += 1;
+        self.tube_mut(tube).persisted.deletes += 1;
         self.remove_job(job);
         self.serve_after(tube, state, work);
         Reply::Deleted
@@ -246,7 +246,7 @@ impl Queue {
         now: LogicalTime,
     ) -> Option<Reply> {
         let id = self.session_of(session);
-        let is_worker = self.sessions.get(&id)?.facts.worker;
+        let is_worker = self.sessions.get(&id)?.persisted.worker;
         let is_due = self.deadlines.due(now).is_some();
         let has_job = match tubes {
             None => self.best_ready(id).is_some(),
@@ -269,6 +269,6 @@ impl Queue {
 
     /// Whether a tube that the session watches has a ready job, paused or not.
     fn has_ready(&self, id: SessionId) -> bool {
-        self.session(id).facts.watched.iter().any(|tube| self.first_ready(*tube).is_some())
+        self.session(id).persisted.watched.iter().any(|tube| self.first_ready(*tube).is_some())
     }
 }

@@ -18,7 +18,7 @@ impl Queue {
     }
 
     /// Continues the work that earlier entries left over, the oldest first, as far as the quota allows.
-    pub(super) fn go_on(&mut self, work: &mut Work) {
+    pub(super) fn run_continuations(&mut self, work: &mut Work) {
         while let Some((id, continuation)) = self.continuations.iter().next() {
             let (id, mut continuation) = (*id, *continuation);
             if work.is_used_up() {
@@ -48,7 +48,7 @@ impl Queue {
                 }
                 Continuation::Return { member } => self.return_on(*member, work),
                 Continuation::Serve => {
-                    let done = self.serve_on(work);
+                    let done = self.continue_serving(work);
                     self.serving = !done;
                     done
                 }
@@ -64,7 +64,7 @@ impl Queue {
     /// `kick`: makes up to `bound` jobs of the used tube ready, buried ones if there are any, else
     /// delayed ones.
     pub(crate) fn kick(&mut self, session: SessionId, bound: u32, work: &mut Work) -> Outcome {
-        let tube = self.session(session).facts.used;
+        let tube = self.session(session).persisted.used;
         let mut kick = self.begin_kick(tube, bound);
         if self.kick_on(&mut kick, work) {
             return Reply::Kicked(kick.kicked).into();
@@ -133,8 +133,8 @@ impl Queue {
         let Some(session) = self.sessions.change(&id) else {
             return;
         };
-        if session.facts.blocked_by == BlockedBy::Kick {
-            session.facts.blocked_by = BlockedBy::Nothing;
+        if session.persisted.blocked_by == BlockedBy::Kick {
+            session.persisted.blocked_by = BlockedBy::Nothing;
             if self.is_answered(id) {
                 work.outcomes.push((id, Reply::Kicked(count).into()));
             }

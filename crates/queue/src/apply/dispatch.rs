@@ -53,15 +53,15 @@ impl Queue {
         // Timers may use the first half of the quota and continuations the rest, so that neither
         // starves.
         self.fire_due(quota / 2, &mut work);
-        self.go_on(&mut work);
+        self.run_continuations(&mut work);
         self.fire_due(0, &mut work);
         self.continue_rollout(quota, &mut work);
         work.moves_left += bulk_share;
-        self.tell(&mut work, observer);
+        self.emit_outcomes(&mut work, observer);
         self.expect_cold(batch);
         for part in &batch.parts {
             self.apply_part(part, &mut work, observer);
-            self.tell(&mut work, observer);
+            self.emit_outcomes(&mut work, observer);
         }
         self.failure_events.drain(..).for_each(|event| observer.failed(&event));
         self.running_digest.end_batch(self.clock, &self.next, &self.totals);
@@ -137,10 +137,10 @@ impl Queue {
         let Some(member) = self.members.get(&run.member) else {
             return;
         };
-        if !member.facts.is_alive(run.incarnation) {
+        if !member.persisted.is_alive(run.incarnation) {
             return;
         }
-        let expected = member.facts.last.0.checked_add(1);
+        let expected = member.persisted.last.0.checked_add(1);
         let Some(repeated) = expected.and_then(|expected| expected.checked_sub(run.first.0)) else {
             return;
         };
@@ -150,10 +150,10 @@ impl Queue {
         let new = usize::try_from(repeated).ok().and_then(|repeated| run.ops.get(repeated..));
         for op in new.unwrap_or_default() {
             let member = self.members.change(&run.member).expect("it was just found");
-            let Some(number) = member.facts.last.0.checked_add(1) else {
+            let Some(number) = member.persisted.last.0.checked_add(1) else {
                 return;
             };
-            member.facts.last = OpNumber(number);
+            member.persisted.last = OpNumber(number);
             let id = SessionId {
                 member: run.member,
                 incarnation: run.incarnation,
@@ -164,11 +164,11 @@ impl Queue {
                 observer.before_op(self, id);
             }
             self.apply_op(id, op, work);
-            self.tell(work, observer);
+            self.emit_outcomes(work, observer);
         }
     }
 
-    pub(crate) fn tell(&mut self, work: &mut Work, observer: &mut impl Observer) {
+    pub(crate) fn emit_outcomes(&mut self, work: &mut Work, observer: &mut impl Observer) {
         self.watch_heads();
         self.times.drain(..).for_each(|time| observer.time(time));
         for (session, outcome) in work.outcomes.drain(..) {
@@ -252,9 +252,11 @@ impl Queue {
     /// Checks whether an op is in turn. The first op of a connection opens its session, if there is
     /// room.
     fn admit(&mut self, id: SessionId, turn: Turn) -> Admission {
-        match self.sessions.get(&id).map(|session| &session.facts) {
-            Some(facts) if facts.closing => Admission::Ignored,
-            Some(facts) if facts.turn != turn || facts.is_blocked() => Admission::Deferred,
+        match self.sessions.get(&id).map(|session| &session.persisted) {
+            Some(persisted) if persisted.closing => Admission::Ignored,
+            Some(persisted) if persisted.turn != turn || persisted.is_blocked() => {
+                Admission::Deferred
+            }
             Some(_) => Admission::Admitted,
             None if turn != Turn(0) => Admission::Deferred,
             None if !self.admits(id) => Admission::Refused,

@@ -68,7 +68,7 @@ impl Queue {
     /// The tubes of a connection's session. `None` if it watches too many for early replies.
     pub fn session_tubes(&self, connection: SessionId) -> Option<SessionTubes> {
         let session = self.sessions.get(&self.session_of(connection));
-        session.is_none_or(|it| it.facts.watched.len() <= WATCHED_MAX).then(|| SessionTubes {
+        session.is_none_or(|it| it.persisted.watched.len() <= WATCHED_MAX).then(|| SessionTubes {
             used: self.tube_used(connection),
             watched: self.tubes_watched(connection),
         })
@@ -79,7 +79,7 @@ impl Queue {
     pub fn takes_paused_tube(&self, action: &Action) -> bool {
         let (Action::Use { tube } | Action::Watch { tube }) = action else { return false };
         let tube = self.tube_ids.get(tube).map(|id| self.tube(*id));
-        tube.is_some_and(|tube| tube.is_paused() && !tube.facts.has_operator_pause())
+        tube.is_some_and(|tube| tube.is_paused() && !tube.persisted.has_operator_pause())
     }
 
     /// True if the session of a connection has a reserved job.

@@ -7,7 +7,7 @@
 
 use crate::ids::{Incarnation, MemberId, SessionId};
 use crate::state::work::Work;
-use crate::state::{Continuation, Hearing, Queue};
+use crate::state::{Continuation, Queue, Responsiveness};
 
 impl Queue {
     /// Notes that a member fell silent or is heard again, in its present incarnation.
@@ -19,17 +19,20 @@ impl Queue {
         work: &mut Work,
     ) {
         let Some(member) =
-            self.members.get(&id).filter(|member| member.facts.is_alive(incarnation))
+            self.members.get(&id).filter(|member| member.persisted.is_alive(incarnation))
         else {
             return;
         };
-        let was_heard = member.facts.hearing != Hearing::Silent;
+        let was_heard = member.persisted.responsiveness != Responsiveness::Silent;
         if was_heard == is_heard {
             return;
         }
         let before = self.next.wait;
-        self.member_mut(id).facts.hearing =
-            if is_heard { Hearing::Returning { from: 0, before } } else { Hearing::Silent };
+        self.member_mut(id).persisted.responsiveness = if is_heard {
+            Responsiveness::Returning { from: 0, before }
+        } else {
+            Responsiveness::Silent
+        };
         if is_heard && !self.return_on(id, work) {
             self.add_continuation(Continuation::Return { member: id });
         }
@@ -41,19 +44,21 @@ impl Queue {
             if work.is_used_up() {
                 return false;
             }
-            if let Hearing::Returning { from, .. } = &mut self.member_mut(id).facts.hearing {
+            if let Responsiveness::Returning { from, .. } =
+                &mut self.member_mut(id).persisted.responsiveness
+            {
                 *from = sequence + 1;
             }
-            let tubes = self.session(session).facts.watched.len();
+            let tubes = self.session(session).persisted.watched.len();
             work.spend(u32::try_from(tubes).unwrap_or(u32::MAX).saturating_add(1));
             if let Some(job) = self.best_ready(session) {
                 self.hand_over(job, session, work);
             }
         }
-        let hearing = &mut self.member_mut(id).facts.hearing;
+        let responsiveness = &mut self.member_mut(id).persisted.responsiveness;
         // It may have fallen silent again, or begun another incarnation.
-        if matches!(hearing, Hearing::Returning { .. }) {
-            *hearing = Hearing::Heard;
+        if matches!(responsiveness, Responsiveness::Returning { .. }) {
+            *responsiveness = Responsiveness::Heard;
         }
         true
     }
@@ -65,11 +70,11 @@ impl Queue {
             return None;
         }
         let member = self.members.get(&id).expect("a member that returns is known");
-        let Hearing::Returning { from, before } = member.facts.hearing else {
+        let Responsiveness::Returning { from, before } = member.persisted.responsiveness else {
             return None;
         };
         let (sequence, connection) = member.waiters.range(from..before).next()?;
-        let incarnation = member.facts.incarnation;
+        let incarnation = member.persisted.incarnation;
         let connection = SessionId { member: id, incarnation, connection: *connection };
         Some((*sequence, self.session_of(connection)))
     }

@@ -18,7 +18,7 @@ use crate::ids::SessionId;
 use crate::log::PutKey;
 use crate::state::digest;
 use crate::state::work::Work;
-use crate::state::{KeyFacts, KeyHash, Queue};
+use crate::state::{KeyHash, PersistedKey, Queue};
 
 /// How many keys are remembered.
 pub const KEYS_MAX: usize = 1 << 15;
@@ -45,7 +45,8 @@ impl Queue {
         work: &mut Work,
     ) -> Reply {
         self.forget_old_keys();
-        let tube = digest::of_text(self.tube(self.session(id).facts.used).facts.name.as_str());
+        let tube =
+            digest::of_text(self.tube(self.session(id).persisted.used).persisted.name.as_str());
         let hash = KeyHash(key.key);
         if let Some(known) = self.keys.get(&hash).copied() {
             if known.until > self.clock && !planted::is(Bug::KeysForgotten) {
@@ -64,8 +65,8 @@ impl Queue {
         let sequence = self.next.key;
         self.next.key += 1;
         let until = self.clock.after(KEY_WINDOW);
-        let facts = KeyFacts { sequence, job, body: key.body, tube, until };
-        assert!(self.keys.insert(hash, facts), "a key that is known makes no job");
+        let persisted = PersistedKey { sequence, job, body: key.body, tube, until };
+        assert!(self.keys.insert(hash, persisted), "a key that is known makes no job");
         self.key_order.insert(sequence, hash);
         Reply::Inserted(job.0)
     }
@@ -73,8 +74,8 @@ impl Queue {
     fn forget_old_keys(&mut self) {
         for _ in 0..FORGOTTEN_AT_ONCE {
             let Some((&sequence, &hash)) = self.key_order.first_key_value() else { return };
-            let facts = self.keys.get(&hash).expect("a key in the order is known");
-            if facts.until > self.clock {
+            let persisted = self.keys.get(&hash).expect("a key in the order is known");
+            if persisted.until > self.clock {
                 return;
             }
             self.forget_key(hash, sequence);

@@ -26,7 +26,7 @@ use crate::state::outcome::{Attachment, KeptOutcome, Outcome};
 use crate::state::validation::NUMBER_MAX;
 use crate::state::work::Work;
 use crate::state::{
-    BlockedBy, Continuation, JobState, Lease, Queue, SessionFacts, SessionState, Timer,
+    BlockedBy, Continuation, JobState, Lease, PersistedSession, Queue, SessionState, Timer,
 };
 
 /// The arguments of an attachment.
@@ -38,7 +38,7 @@ pub(crate) struct Attach {
     pub(crate) opens: bool,
 }
 
-impl SessionFacts {
+impl PersistedSession {
     /// The lease. The caller knows that there is one.
     pub(super) fn lease_mut(&mut self) -> &mut Lease {
         self.lease.as_mut().expect("a leased session has a lease")
@@ -61,7 +61,7 @@ impl Queue {
 
     /// The connection whose session it is; `None` while a leased one has none.
     pub(crate) fn connection_of(&self, id: SessionId) -> Option<SessionId> {
-        if id.is_leased() { self.sessions.get(&id)?.facts.connection_of(id) } else { Some(id) }
+        if id.is_leased() { self.sessions.get(&id)?.persisted.connection_of(id) } else { Some(id) }
     }
 
     /// Where a session's outcomes go: its connection, if the incarnation of that is not over.
@@ -128,7 +128,7 @@ impl Queue {
     /// `Gone`.
     fn resolve_kept(&self, id: SessionId) -> Vec<(u64, KeptOutcome)> {
         let session = self.session(id);
-        let lease = session.facts.lease.as_ref().expect("a leased session has a lease");
+        let lease = session.persisted.lease.as_ref().expect("a leased session has a lease");
         let holds = |job: JobId| {
             let state = self.jobs.get(&job).map(|job| job.state);
             matches!(state, Some(JobState::Reserved { by, .. }) if by == id)
@@ -143,19 +143,21 @@ impl Queue {
     /// Makes a connection that of the session.
     fn join(&mut self, id: SessionId, connection: SessionId) {
         let session = self.sessions.change(&id).expect("who is attached is a session");
-        session.facts.lease_mut().state = SessionState::Attached(connection);
+        session.persisted.lease_mut().state = SessionState::Attached(connection);
         let member = self.members.change(&connection.member).expect("an op's member is known");
-        member.add(&session.facts);
+        member.add(&session.persisted);
         self.leases.by_connection.insert(connection, id);
-        self.line_up(id);
+        self.enqueue_waiter(id);
     }
 
     /// Gives the session a job that became ready while it had no connection. If its member is passed
     /// over, it has to wait.
     fn serve_attached(&mut self, id: SessionId, connection: SessionId, work: &mut Work) {
-        let BlockedBy::Reserve { sequence, .. } = self.session(id).facts.blocked_by else { return };
+        let BlockedBy::Reserve { sequence, .. } = self.session(id).persisted.blocked_by else {
+            return;
+        };
         let member = self.members.get(&connection.member).expect("an op's member is known");
-        if !member.facts.hearing.passed_over().contains(&sequence)
+        if !member.persisted.responsiveness.passed_over().contains(&sequence)
             && self.has_room()
             && let Some(job) = self.best_ready(id)
         {
@@ -167,15 +169,15 @@ impl Queue {
     /// leased session.
     pub(crate) fn detach(&mut self, connection: SessionId) {
         let Some(id) = self.leases.by_connection.get(&connection).copied() else { return };
-        self.fall_out(id);
+        self.dequeue_waiter(id);
         self.leases.by_connection.remove(&connection);
         let is_living = self.is_of_present_incarnation(connection);
         let session = self.sessions.change(&id).expect("who is detached is a session");
         if is_living {
             let member = self.members.change(&connection.member).expect("its member is known");
-            member.remove(&session.facts);
+            member.remove(&session.persisted);
         }
-        let lease = session.facts.lease_mut();
+        let lease = session.persisted.lease_mut();
         let millis = if planted::is(Bug::LeaseForgotten) { 1 } else { lease.millis };
         let until = self.clock.after(Duration::from_millis(u64::from(millis)));
         lease.state = SessionState::Detached { until };
@@ -184,8 +186,9 @@ impl Queue {
 
     /// Stops the lease of a session.
     fn stop_lease(&mut self, id: SessionId) {
-        let facts = &self.session(id).facts;
-        if let Some(SessionState::Detached { until }) = facts.lease.as_ref().map(|it| it.state) {
+        let persisted = &self.session(id).persisted;
+        if let Some(SessionState::Detached { until }) = persisted.lease.as_ref().map(|it| it.state)
+        {
             self.deadlines.remove(until, Timer::Lease(id));
         }
     }
@@ -194,13 +197,14 @@ impl Queue {
     /// attach, so the lease is counted from the return.
     pub(super) fn fire_lease(&mut self, id: SessionId, at: LogicalTime, work: &mut Work) {
         work.spend(1);
-        let lease = self.session(id).facts.lease.as_ref().expect("a leased session has a lease");
+        let lease =
+            self.session(id).persisted.lease.as_ref().expect("a leased session has a lease");
         let until = self.returned.after(Duration::from_millis(u64::from(lease.millis)));
         if at >= until {
             return self.close(id, EndedBy::Server, work);
         }
         self.stop_lease(id);
-        let lease = self.sessions.change(&id).expect("it was just found").facts.lease_mut();
+        let lease = self.sessions.change(&id).expect("it was just found").persisted.lease_mut();
         lease.state = SessionState::Detached { until };
         self.deadlines.add(until, Timer::Lease(id));
     }
@@ -208,7 +212,7 @@ impl Queue {
     /// Removes a session that ends from where leased sessions are found.
     pub(super) fn forget_lease(&mut self, id: SessionId) {
         self.stop_lease(id);
-        let Some(lease) = self.session_mut(id).facts.lease.take() else { return };
+        let Some(lease) = self.session_mut(id).persisted.lease.take() else { return };
         self.tables.remove_kept(lease.kept.len());
         self.leases.by_token.remove(&lease.token);
         if let Some(connection) = lease.connection() {
@@ -239,7 +243,7 @@ impl Queue {
             if work.is_used_up() {
                 return false;
             }
-            let (found, tubes) = (*found, self.session(*id).facts.watched.len());
+            let (found, tubes) = (*found, self.session(*id).persisted.watched.len());
             work.spend(u32::try_from(tubes).unwrap_or(u32::MAX).saturating_add(1));
             self.detach(found);
         }
@@ -251,7 +255,7 @@ impl Queue {
     /// `NUMBER_MAX` could not be restored.
     pub(crate) fn is_in_place(&self, id: SessionId, numbered: Option<Numbered>) -> bool {
         let Some(numbered) = numbered else { return !id.is_leased() };
-        let lease = self.sessions.get(&id).and_then(|session| session.facts.lease.as_ref());
+        let lease = self.sessions.get(&id).and_then(|session| session.persisted.lease.as_ref());
         lease.is_some_and(|lease| (lease.last + 1..=NUMBER_MAX).contains(&numbered.number))
     }
 
@@ -270,7 +274,7 @@ impl Queue {
 
     /// Keeps the outcome of a wait, if the session is leased and `outcome` ends its wait.
     pub(super) fn keep_end_of_wait(&mut self, id: SessionId, outcome: &Outcome) {
-        let waiting = self.sessions.get(&id).and_then(|it| it.facts.lease.as_ref()?.waiting);
+        let waiting = self.sessions.get(&id).and_then(|it| it.persisted.lease.as_ref()?.waiting);
         let (Some(number), Some(kept)) = (waiting, KeptOutcome::of(outcome)) else { return };
         self.change_lease(id, |lease, _| {
             lease.waiting = None;
@@ -281,8 +285,8 @@ impl Queue {
     /// Changes a lease, and updates the count of kept outcomes.
     fn change_lease<R>(&mut self, id: SessionId, change: impl FnOnce(&mut Lease, Turn) -> R) -> R {
         let session = self.sessions.change(&id).expect("a leased session is a session");
-        let turn = session.facts.turn;
-        let lease = session.facts.lease_mut();
+        let turn = session.persisted.turn;
+        let lease = session.persisted.lease_mut();
         self.tables.remove_kept(lease.kept.len());
         let changed = change(lease, turn);
         self.tables.add_kept(lease.kept.len());

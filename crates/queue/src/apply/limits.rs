@@ -36,8 +36,8 @@ impl Queue {
     /// The tube that the connection uses, if it has reached its `max_jobs`.
     pub fn used_tube_if_full(&self, connection: SessionId) -> Option<&TubeName> {
         let session = self.sessions.get(&self.session_of(connection));
-        let tube = self.tube(session.map_or(TubeId::DEFAULT, |session| session.facts.used));
-        tube.has_max_jobs().then_some(&tube.facts.name)
+        let tube = self.tube(session.map_or(TubeId::DEFAULT, |session| session.persisted.used));
+        tube.has_max_jobs().then_some(&tube.persisted.name)
     }
 
     fn has_room_for_session(&self) -> bool {
@@ -72,7 +72,7 @@ impl Queue {
     pub(super) fn change_limits(&mut self, change: LimitsChange, work: &mut Work) {
         self.limits = change.of(self.limits);
         self.running_digest.add_limits(&self.limits);
-        if !self.serving && !self.serve_on(work) {
+        if !self.serving && !self.continue_serving(work) {
             self.begin_serving();
         }
     }

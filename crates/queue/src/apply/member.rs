@@ -12,7 +12,9 @@ use beanpole_planted::{self as planted, Bug};
 use super::tube_rules::EndedBy;
 use crate::ids::{ConnectionNumber, Incarnation, MemberId, OpNumber, SessionId};
 use crate::state::work::Work;
-use crate::state::{Continuation, Hearing, Member, MemberFacts, MemberState, Queue, Timer};
+use crate::state::{
+    Continuation, Member, MemberState, PersistedMember, Queue, Responsiveness, Timer,
+};
 
 /// The status of a member and of its present incarnation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,19 +40,19 @@ impl Queue {
 
     /// The members that are known and were not removed, in order.
     pub fn members(&self) -> impl Iterator<Item = MemberId> {
-        let present = |member: &Member| member.facts.state != MemberState::Removed;
+        let present = |member: &Member| member.persisted.state != MemberState::Removed;
         self.members.iter().filter(move |(_, member)| present(member)).map(|(id, _)| *id)
     }
 
     /// The status of a member; `None` if it is unknown.
     pub fn member(&self, member: MemberId) -> Option<MemberStatus> {
-        let facts = self.members.get(&member)?.facts;
+        let persisted = self.members.get(&member)?.persisted;
         Some(MemberStatus {
-            incarnation: facts.incarnation,
-            last: facts.last,
-            is_over: facts.state != MemberState::Living,
-            is_heard: facts.hearing != Hearing::Silent,
-            is_removed: facts.state == MemberState::Removed,
+            incarnation: persisted.incarnation,
+            last: persisted.last,
+            is_over: persisted.state != MemberState::Living,
+            is_heard: persisted.responsiveness != Responsiveness::Silent,
+            is_removed: persisted.state == MemberState::Removed,
         })
     }
 
@@ -61,7 +63,7 @@ impl Queue {
     /// Whether the incarnation of the connection is not over.
     pub(crate) fn is_of_present_incarnation(&self, connection: SessionId) -> bool {
         let member = self.members.get(&connection.member).expect("a connection's member is known");
-        member.facts.is_alive(connection.incarnation)
+        member.persisted.is_alive(connection.incarnation)
     }
 
     /// Whether a client may still ask for the outcome of the session's wait. If the incarnation is
@@ -72,8 +74,8 @@ impl Queue {
 
     pub(super) fn enrol(&mut self, id: MemberId) {
         if !self.members.contains(&id) {
-            let facts = MemberFacts::new(Incarnation(0), MemberState::Over);
-            self.members.insert(id, Member::new(facts));
+            let persisted = PersistedMember::new(Incarnation(0), MemberState::Over);
+            self.members.insert(id, Member::new(persisted));
         }
     }
 
@@ -87,12 +89,12 @@ impl Queue {
         grace: Duration,
         work: &mut Work,
     ) {
-        let mut facts = MemberFacts::new(incarnation, MemberState::Living);
+        let mut persisted = PersistedMember::new(incarnation, MemberState::Living);
         let Some(member) = self.members.get(&id) else {
-            self.members.insert(id, Member::new(facts));
+            self.members.insert(id, Member::new(persisted));
             return;
         };
-        let before = member.facts;
+        let before = member.persisted;
         if before.state == MemberState::Removed || before.incarnation >= incarnation {
             return;
         }
@@ -103,10 +105,10 @@ impl Queue {
         let graced = !grace.is_zero() && self.first_session(id, before.incarnation).is_some();
         if graced {
             let until = self.clock.after(grace).max(before.grace_until.unwrap_or_default());
-            facts.grace_until = Some(until);
+            persisted.grace_until = Some(until);
             self.deadlines.add(until, Timer::Grace(id));
         }
-        *self.member_mut(id) = Member::new(facts);
+        *self.member_mut(id) = Member::new(persisted);
         self.begin_detaching(id, before.incarnation, work);
         if !graced {
             self.begin_ending_incarnations(id, before.incarnation, work);
@@ -120,7 +122,7 @@ impl Queue {
         incarnation: Incarnation,
         work: &mut Work,
     ) {
-        if self.members.get(&id).is_some_and(|member| member.facts.is_alive(incarnation)) {
+        if self.members.get(&id).is_some_and(|member| member.persisted.is_alive(incarnation)) {
             self.leave(id, MemberState::Over, work);
         }
     }
@@ -136,17 +138,17 @@ impl Queue {
     fn leave(&mut self, id: MemberId, state: MemberState, work: &mut Work) {
         self.stop_grace(id);
         let member = self.member_mut(id);
-        let facts = MemberFacts { state, ..member.facts };
-        *member = Member::new(facts);
-        self.begin_detaching(id, facts.incarnation, work);
-        self.begin_ending_incarnations(id, facts.incarnation, work);
+        let persisted = PersistedMember { state, ..member.persisted };
+        *member = Member::new(persisted);
+        self.begin_detaching(id, persisted.incarnation, work);
+        self.begin_ending_incarnations(id, persisted.incarnation, work);
     }
 
     /// The grace of a member's earlier incarnations is over.
     pub(super) fn fire_grace(&mut self, id: MemberId, work: &mut Work) {
         work.spend(1);
         self.stop_grace(id);
-        let present = self.member_mut(id).facts.incarnation;
+        let present = self.member_mut(id).persisted.incarnation;
         // Left to a continuation, which has its turn right after the timers: a timer may use only its
         // half of the quota.
         if let Some(last) = present.0.checked_sub(1).map(Incarnation)
@@ -157,7 +159,7 @@ impl Queue {
     }
 
     fn stop_grace(&mut self, id: MemberId) {
-        if let Some(until) = self.member_mut(id).facts.grace_until.take() {
+        if let Some(until) = self.member_mut(id).persisted.grace_until.take() {
             self.deadlines.remove(until, Timer::Grace(id));
         }
     }
@@ -179,7 +181,7 @@ impl Queue {
             if work.is_used_up() {
                 return false;
             }
-            if !self.session(session).facts.closing {
+            if !self.session(session).persisted.closing {
                 let tubes = self.begin_end(session);
                 work.spend(1 + tubes);
             }

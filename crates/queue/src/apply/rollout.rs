@@ -30,7 +30,7 @@ impl Queue {
         minute: u64,
         work: &mut Work,
     ) {
-        let previous = self.rule_book.get(pattern).map(|facts| Arc::clone(&facts.rules));
+        let previous = self.rule_book.get(pattern).map(|persisted| Arc::clone(&persisted.rules));
         let is_repeat = previous.as_deref().map_or(rules.is_empty(), |previous| previous == rules);
         if is_repeat && self.level >= Level::SLICED_ROLLOUT {
             return;
@@ -61,14 +61,14 @@ impl Queue {
         }
         self.rollout = reached.is_some().then_some(Rollout { reached, ..rollout });
         // Workers may be waiting for a tube whose `max_reserved` is higher now.
-        if !self.serving && !self.serve_on(work) {
+        if !self.serving && !self.continue_serving(work) {
             self.begin_serving();
         }
     }
 
     /// Gives a tube the rules that are in force for it.
     pub(crate) fn take_rules(&mut self, id: TubeId) {
-        let rules = self.rules_in_force(&self.tube(id).facts.name).cloned();
+        let rules = self.rules_in_force(&self.tube(id).persisted.name).cloned();
         let tube = self.tube_mut(id);
         tube.rules = rules;
         if tube.expires_at.is_some() {
@@ -80,10 +80,10 @@ impl Queue {
     fn rules_in_force(&self, tube: &TubeName) -> Option<&Arc<TubeRules>> {
         let pending = self.rollout.as_ref().filter(|it| it.reached.as_ref() < Some(tube));
         let Some(Rollout { pattern: changed, previous, .. }) = pending else {
-            return self.rule_book.winner(tube).map(|(_, facts)| &facts.rules);
+            return self.rule_book.winner(tube).map(|(_, persisted)| &persisted.rules);
         };
         let others = self.rule_book.iter().filter(|(pattern, _)| pattern != changed);
-        let others = others.map(|(pattern, facts)| (pattern, &facts.rules));
+        let others = others.map(|(pattern, persisted)| (pattern, &persisted.rules));
         let before = others.chain(previous.as_ref().map(|rules| (changed, rules)));
         let matching = before.filter(|(pattern, _)| pattern.matches(tube.as_str()));
         matching.min_by_key(|(pattern, _)| pattern.precedence()).map(|(_, rules)| rules)

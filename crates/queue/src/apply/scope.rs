@@ -25,20 +25,25 @@ pub struct SessionScope<'a> {
 impl Queue {
     /// The tube of a job, if the job exists.
     pub fn tube_of_job(&self, job: JobId) -> Option<&TubeName> {
-        Some(&self.tube(self.find_job(job)?.tube).facts.name)
+        Some(&self.tube(self.find_job(job)?.tube).persisted.name)
     }
 
     /// The scope of the leased session with this token, if the session exists.
     pub fn session_scope(&self, token: &TokenHash) -> Option<SessionScope<'_>> {
         let session = self.session(*self.leases.by_token.get(token)?);
         Some(SessionScope {
-            watched: session.facts.watched.iter().map(|id| &self.tube(*id).facts.name).collect(),
+            watched: session
+                .persisted
+                .watched
+                .iter()
+                .map(|id| &self.tube(*id).persisted.name)
+                .collect(),
             reserved: session
                 .reserved
                 .iter()
                 .filter_map(|(_, job)| self.tube_of_job(*job))
                 .collect(),
-            is_waiting: matches!(session.facts.blocked_by, BlockedBy::Reserve { .. }),
+            is_waiting: matches!(session.persisted.blocked_by, BlockedBy::Reserve { .. }),
         })
     }
 

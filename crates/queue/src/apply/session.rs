@@ -9,7 +9,7 @@ use crate::ids::{SessionId, TubeId};
 use crate::log::Turn;
 use crate::ops::peer::Peer;
 use crate::state::work::Work;
-use crate::state::{BlockedBy, Continuation, Lease, Member, Queue, Session, SessionFacts};
+use crate::state::{BlockedBy, Continuation, Lease, Member, PersistedSession, Queue, Session};
 
 impl Queue {
     pub(crate) fn session(&self, id: SessionId) -> &Session {
@@ -22,7 +22,7 @@ impl Queue {
 
     /// Opens a session at the first op of its connection, or a leased one.
     pub(super) fn open_session(&mut self, id: SessionId, lease: Option<Box<Lease>>) {
-        let facts = SessionFacts {
+        let persisted = PersistedSession {
             used: TubeId::DEFAULT,
             watched: vec![TubeId::DEFAULT],
             turn: Turn(0),
@@ -32,13 +32,13 @@ impl Queue {
             closing: false,
             lease,
         };
-        let connection = facts.connection_of(id).expect("who opens a session is connected");
-        self.member_mut(connection.member).add(&facts);
+        let connection = persisted.connection_of(id).expect("who opens a session is connected");
+        self.member_mut(connection.member).add(&persisted);
         let tube = self.tube_mut(TubeId::DEFAULT);
         tube.using += 1;
         tube.watching += 1;
         self.totals.connections += 1;
-        assert!(self.sessions.insert(id, Session::new(facts)), "{id:?} is not new");
+        assert!(self.sessions.insert(id, Session::new(persisted)), "{id:?} is not new");
     }
 
     /// The member of the connection that sends an op.
@@ -48,15 +48,15 @@ impl Queue {
     }
 
     pub(super) fn mark_producer(&mut self, id: SessionId) {
-        if !self.session(id).facts.producer {
-            self.session_mut(id).facts.producer = true;
+        if !self.session(id).persisted.producer {
+            self.session_mut(id).persisted.producer = true;
             self.home_mut(id).producers += 1;
         }
     }
 
     pub(super) fn mark_worker(&mut self, id: SessionId) {
-        if !self.session(id).facts.worker {
-            self.session_mut(id).facts.worker = true;
+        if !self.session(id).persisted.worker {
+            self.session_mut(id).persisted.worker = true;
             self.home_mut(id).workers += 1;
         }
     }
@@ -75,7 +75,7 @@ impl Queue {
             return Reply::OutOfMemory;
         };
         self.tube_mut(tube).using += 1;
-        let left = std::mem::replace(&mut self.session_mut(id).facts.used, tube);
+        let left = std::mem::replace(&mut self.session_mut(id).persisted.used, tube);
         self.tube_mut(left).using -= 1;
         self.drop_if_unused(left);
         Reply::Using(name.clone())
@@ -83,7 +83,7 @@ impl Queue {
 
     pub(super) fn watch(&mut self, id: SessionId, name: &TubeName) -> Reply {
         let there = self.tube_ids.get(name).copied();
-        let watched = &self.session(id).facts.watched;
+        let watched = &self.session(id).persisted.watched;
         if there.is_some_and(|tube| watched.contains(&tube)) {
             return self.watching(id);
         }
@@ -93,14 +93,14 @@ impl Queue {
         let Some(tube) = self.tube_named(name) else {
             return Reply::OutOfMemory;
         };
-        self.session_mut(id).facts.watched.push(tube);
+        self.session_mut(id).persisted.watched.push(tube);
         self.tube_mut(tube).watching += 1;
         self.watches += u64::from(tube != TubeId::DEFAULT);
         self.watching(id)
     }
 
     pub(super) fn ignore(&mut self, id: SessionId, name: &TubeName) -> Reply {
-        let watched = &self.session(id).facts.watched;
+        let watched = &self.session(id).persisted.watched;
         let tube = self.tube_ids.get(name);
         let Some(place) = watched.iter().position(|watched| Some(watched) == tube) else {
             return self.watching(id);
@@ -108,7 +108,7 @@ impl Queue {
         if watched.len() == 1 {
             return Reply::NotIgnored;
         }
-        let tube = self.session_mut(id).facts.watched.swap_remove(place);
+        let tube = self.session_mut(id).persisted.watched.swap_remove(place);
         self.let_watched_go(tube);
         self.watching(id)
     }
@@ -120,7 +120,7 @@ impl Queue {
     }
 
     fn watching(&self, id: SessionId) -> Reply {
-        Reply::Watching(self.session(id).facts.watched.len() as u64)
+        Reply::Watching(self.session(id).persisted.watched.len() as u64)
     }
 
     pub(super) fn stop_waiting(&mut self, id: SessionId, work: &mut Work) {
@@ -131,7 +131,7 @@ impl Queue {
 
     /// Ends a session. A kick that it began continues, and is not answered.
     pub(crate) fn close(&mut self, id: SessionId, ended_by: EndedBy, work: &mut Work) {
-        if self.sessions.get(&id).is_none_or(|session| session.facts.closing) {
+        if self.sessions.get(&id).is_none_or(|session| session.persisted.closing) {
             return;
         }
         self.begin_end(id);
@@ -149,14 +149,14 @@ impl Queue {
         if let Some(connection) = self.address(id) {
             let session = self.sessions.get(&id).expect("who ends is a session");
             let member = self.members.change(&connection.member).expect("its member is known");
-            member.remove(&session.facts);
+            member.remove(&session.persisted);
         }
         self.forget_lease(id);
-        let facts = &mut self.session_mut(id).facts;
-        facts.closing = true;
-        facts.blocked_by = BlockedBy::Nothing;
-        let used = std::mem::replace(&mut facts.used, TubeId::DEFAULT);
-        let mut watched = std::mem::take(&mut facts.watched);
+        let persisted = &mut self.session_mut(id).persisted;
+        persisted.closing = true;
+        persisted.blocked_by = BlockedBy::Nothing;
+        let used = std::mem::replace(&mut persisted.used, TubeId::DEFAULT);
+        let mut watched = std::mem::take(&mut persisted.watched);
         let watched_count = u32::try_from(watched.len()).unwrap_or(u32::MAX);
         // The order in which tubes end shows in `list-tubes`. beanstalkd removes the first of the
         // watched tubes, puts the last one in its place, and so on until none is left; then it stops

@@ -5,7 +5,7 @@ use beanpole_protocol::{Reply, TubeName};
 use crate::ids::TubeId;
 use crate::level::Level;
 use crate::state::work::Work;
-use crate::state::{Pause, Queue, Timer, Tube, TubeFacts};
+use crate::state::{Pause, PersistedTube, Queue, Timer, Tube};
 
 impl Queue {
     pub(crate) fn tube(&self, id: TubeId) -> &Tube {
@@ -26,7 +26,7 @@ impl Queue {
         }
         let id = TubeId(self.next.tube);
         self.next.tube += 1;
-        let tube = Tube::new(TubeFacts::new(name.clone(), self.tube_order.len() as u64));
+        let tube = Tube::new(PersistedTube::new(name.clone(), self.tube_order.len() as u64));
         self.tables.add_name(&tube);
         assert!(self.tubes.insert(id, tube), "{id:?} is not new");
         self.tube_ids.insert(name.clone(), id);
@@ -44,17 +44,17 @@ impl Queue {
         }
         let tube = self.tubes.remove(&id).expect("it was just looked at");
         self.tables.remove_name(&tube);
-        if let Some(pause) = tube.facts.pause {
+        if let Some(pause) = tube.persisted.pause {
             self.deadlines.remove(pause.until, Timer::Pause(id));
         }
         if let Some(at) = tube.expires_at {
             self.deadlines.remove(at, Timer::Age(id));
         }
-        self.tube_ids.remove(&tube.facts.name);
-        let place = usize::try_from(tube.facts.place).expect("a place in a list fits");
+        self.tube_ids.remove(&tube.persisted.name);
+        let place = usize::try_from(tube.persisted.place).expect("a place in a list fits");
         self.tube_order.swap_remove(place);
         if let Some(moved) = self.tube_order.get(place).copied() {
-            self.tube_mut(moved).facts.place = tube.facts.place;
+            self.tube_mut(moved).persisted.place = tube.persisted.place;
         }
     }
 
@@ -62,8 +62,8 @@ impl Queue {
         let Some(id) = self.tube_ids.get(name).copied() else {
             return Reply::NotFound;
         };
-        self.tube_mut(id).facts.pauses += 1;
-        let earlier = self.tube(id).facts.pause;
+        self.tube_mut(id).persisted.pauses += 1;
+        let earlier = self.tube(id).persisted.pause;
         let operator_until = earlier.and_then(|pause| pause.operator_until);
         let until = self.after_seconds(delay);
         let pause = match earlier.zip(operator_until) {
@@ -83,16 +83,16 @@ impl Queue {
 
     /// Protects the pauses that operators set before level 3: those of tubes that no client has ever paused.
     pub(super) fn adopt_operator_pauses(&mut self) {
-        let paused = self.tubes.iter().filter(|(_, it)| it.is_paused() && it.facts.pauses == 0);
+        let paused = self.tubes.iter().filter(|(_, it)| it.is_paused() && it.persisted.pauses == 0);
         for id in paused.map(|(id, _)| *id).collect::<Vec<_>>() {
-            if let Some(pause) = &mut self.tube_mut(id).facts.pause {
+            if let Some(pause) = &mut self.tube_mut(id).persisted.pause {
                 pause.operator_until = Some(pause.until);
             }
         }
     }
 
     fn replace_pause(&mut self, id: TubeId, pause: Pause, work: &mut Work) {
-        if let Some(earlier) = self.tube_mut(id).facts.pause.replace(pause) {
+        if let Some(earlier) = self.tube_mut(id).persisted.pause.replace(pause) {
             self.deadlines.remove(earlier.until, Timer::Pause(id));
         }
         self.deadlines.add(pause.until, Timer::Pause(id));
@@ -117,7 +117,7 @@ impl Queue {
             work.spend(1);
             self.hand_over(job, waiter, work);
         }
-        let ended = self.tube_mut(id).facts.pause.take().expect("a pause that ends was there");
+        let ended = self.tube_mut(id).persisted.pause.take().expect("a pause that ends was there");
         self.deadlines.remove(ended.until, Timer::Pause(id));
         self.look_at_tube(id);
         self.drop_if_unused(id);

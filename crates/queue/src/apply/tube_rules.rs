@@ -20,7 +20,8 @@ use crate::ids::{JobId, LogicalTime, SessionId, TubeId};
 use crate::level::Level;
 use crate::state::work::Work;
 use crate::state::{
-    Failure, FailureCause, FailureEvent, Fate, JobState, Order, PatternFacts, Queue, Timer, tally,
+    Failure, FailureCause, FailureEvent, Fate, JobState, Order, PersistedPattern, Queue, Timer,
+    tally,
 };
 
 /// Who has ended a session.
@@ -35,7 +36,7 @@ pub(super) enum EndedBy {
 impl Queue {
     /// The patterns that have rules, in the order in which they win.
     pub fn rules(&self) -> impl Iterator<Item = (&TubePattern, &TubeRules)> {
-        self.rule_book.iter().map(|(pattern, facts)| (pattern, &*facts.rules))
+        self.rule_book.iter().map(|(pattern, persisted)| (pattern, &*persisted.rules))
     }
 
     /// The pattern whose rules are in force for a tube.
@@ -45,8 +46,8 @@ impl Queue {
 
     /// The last time at which the schedule of a tube has put a job, or from which on it looks, in minutes since 1970.
     pub fn last_turn(&self, tube: &TubeName) -> Option<u64> {
-        let (pattern, facts) = self.rule_book.winner(tube)?;
-        (pattern.as_str() == tube.as_str()).then_some(facts.last_turn)
+        let (pattern, persisted) = self.rule_book.winner(tube)?;
+        (pattern.as_str() == tube.as_str()).then_some(persisted.last_turn)
     }
 
     /// When the schedule of a tube has last put a job, in minutes since 1970, if that is recorded.
@@ -90,8 +91,10 @@ impl Queue {
             self.is_of_present_incarnation(connection)
                 && self.member(connection.member).is_some_and(|member| member.is_heard)
         };
-        let facts = &self.session(by).facts;
-        deadline > self.returned && !facts.closing && facts.connection_of(by).is_some_and(is_heard)
+        let persisted = &self.session(by).persisted;
+        deadline > self.returned
+            && !persisted.closing
+            && persisted.connection_of(by).is_some_and(is_heard)
     }
 
     /// The session ends that has reserved the job.
@@ -165,7 +168,7 @@ impl Queue {
         self.load(id);
         let (earlier, failure) = (self.set_failure(id, None), self.new_failure(id, cause));
         let tube = self.job(id).tube;
-        let name = &self.tube(tube).facts.name;
+        let name = &self.tube(tube).persisted.name;
         // A job that left the trash could be retried.
         let must_stay = self.level >= Level::FAILED_TO_GUARDS
             && (self.rule_book.cyclic.contains(name) || name.as_str().starts_with(TRASH_PREFIX));
@@ -173,7 +176,7 @@ impl Queue {
         let to = rules.and_then(|rules| self.tube_named(rules.failed_to()?));
         if let Some(to) = to.filter(|to| *to != tube && !self.tube(*to).has_max_jobs()) {
             self.change_tube(id, to);
-            let fate = Fate::MovedTo(self.tube(to).facts.name.clone());
+            let fate = Fate::MovedTo(self.tube(to).persisted.name.clone());
             self.record_failure(id, earlier, failure, fate);
             self.make_ready(id, work);
         } else {
@@ -239,13 +242,13 @@ impl Queue {
 
     /// Puts the job of a schedule whose time has come.
     pub(super) fn put_scheduled(&mut self, name: &TubeName, minute: u64, work: &mut Work) {
-        let Some((pattern, facts)) = self.rule_book.winner(name).cloned() else { return };
-        let is_new = pattern.as_str() == name.as_str() && facts.last_turn < minute;
-        if !is_new || facts.rules.schedule().is_none() {
+        let Some((pattern, persisted)) = self.rule_book.winner(name).cloned() else { return };
+        let is_new = pattern.as_str() == name.as_str() && persisted.last_turn < minute;
+        if !is_new || persisted.rules.schedule().is_none() {
             return;
         }
-        let rules = Arc::clone(&facts.rules);
-        self.rule_book.set(&pattern, Some(PatternFacts { last_turn: minute, ..facts }));
+        let rules = Arc::clone(&persisted.rules);
+        self.rule_book.set(&pattern, Some(PersistedPattern { last_turn: minute, ..persisted }));
         let Some(tube) = self.tube_named(name) else { return };
         if self.tube(tube).has_max_jobs() {
             return self.drop_if_unused(tube);

@@ -79,14 +79,14 @@ impl Queue {
     }
 
     /// Serves those who waited for room, the longest first; true when nobody is left, or no room.
-    pub(super) fn serve_on(&mut self, work: &mut Work) -> bool {
+    pub(super) fn continue_serving(&mut self, work: &mut Work) -> bool {
         while self.has_room_for_reserved()
             && let Some(waiter) = self.longest_contender()
         {
             if work.is_used_up() {
                 return false;
             }
-            let tubes = self.session(waiter).facts.watched.len();
+            let tubes = self.session(waiter).persisted.watched.len();
             work.spend(u32::try_from(tubes).unwrap_or(u32::MAX).saturating_add(1));
             self.serve(waiter, work);
         }
@@ -134,11 +134,12 @@ impl Queue {
 
     /// The first in the incarnation of `first`, which is the first of them all, who is not passed over.
     fn first_heard(&self, waiters: &BTreeSet<Waiter>, first: Waiter) -> Option<Waiter> {
-        let facts = self.members.get(&first.member).expect("a waiter's member is known").facts;
-        if !facts.is_alive(first.incarnation) {
+        let persisted =
+            self.members.get(&first.member).expect("a waiter's member is known").persisted;
+        if !persisted.is_alive(first.incarnation) {
             return None;
         }
-        let passed_over = facts.hearing.passed_over();
+        let passed_over = persisted.responsiveness.passed_over();
         if !passed_over.contains(&first.sequence) {
             return Some(first);
         }
@@ -171,7 +172,7 @@ impl Queue {
     /// The job that a reserve of the session gets now: the least by priority and id in all tubes
     /// that it watches and that hand out jobs.
     pub(super) fn best_ready(&self, session: SessionId) -> Option<JobId> {
-        self.best_ready_in(self.session(session).facts.watched.iter())
+        self.best_ready_in(self.session(session).persisted.watched.iter())
     }
 
     pub(super) fn best_ready_in<'a>(
@@ -189,7 +190,7 @@ impl Queue {
         let session = self.sessions.change(&id).expect("an op's session is open");
         session.block(BlockedBy::Reserve { sequence, until });
         self.tables.add_wait();
-        self.line_up(id);
+        self.enqueue_waiter(id);
         let session = self.sessions.get(&id).expect("an op's session is open");
         if let Some(until) = until {
             self.deadlines.add(until, Timer::WaitOver(id));
@@ -202,12 +203,12 @@ impl Queue {
 
     /// Ends the session's wait for a job; false if it does not wait for one.
     pub(crate) fn end_wait(&mut self, id: SessionId) -> bool {
-        let BlockedBy::Reserve { until, .. } = self.session(id).facts.blocked_by else {
+        let BlockedBy::Reserve { until, .. } = self.session(id).persisted.blocked_by else {
             return false;
         };
-        self.fall_out(id);
+        self.dequeue_waiter(id);
         let session = self.sessions.change(&id).expect("who waits is a session");
-        session.facts.blocked_by = BlockedBy::Nothing;
+        session.persisted.blocked_by = BlockedBy::Nothing;
         self.tables.remove_wait();
         if let Some(until) = until {
             self.deadlines.remove(until, Timer::WaitOver(id));
@@ -222,18 +223,18 @@ impl Queue {
 
     /// The place in line of who waits for a job and has a connection.
     fn place_in_line(&self, id: SessionId) -> Option<(u64, SessionId)> {
-        let facts = &self.session(id).facts;
-        match facts.blocked_by {
-            BlockedBy::Reserve { sequence, .. } => Some((sequence, facts.connection_of(id)?)),
+        let persisted = &self.session(id).persisted;
+        match persisted.blocked_by {
+            BlockedBy::Reserve { sequence, .. } => Some((sequence, persisted.connection_of(id)?)),
             _ => None,
         }
     }
 
     /// Who waits, and has a connection, takes its place among those who may get a job.
-    pub(super) fn line_up(&mut self, id: SessionId) {
+    pub(super) fn enqueue_waiter(&mut self, id: SessionId) {
         let Some((sequence, connection)) = self.place_in_line(id) else { return };
         let session = self.sessions.get(&id).expect("who waits is a session");
-        for id_of_tube in &session.facts.watched {
+        for id_of_tube in &session.persisted.watched {
             let tube = self.tubes.change(id_of_tube).expect("a watched tube exists");
             self.tables.add_waiter(tube, Waiter::new(connection, sequence));
             self.contended.look(*id_of_tube, tube);
@@ -243,10 +244,10 @@ impl Queue {
     }
 
     /// Who waits leaves that place, which is kept for it as long as the wait lasts.
-    pub(super) fn fall_out(&mut self, id: SessionId) {
+    pub(super) fn dequeue_waiter(&mut self, id: SessionId) {
         let Some((sequence, connection)) = self.place_in_line(id) else { return };
         let session = self.sessions.get(&id).expect("who waits is a session");
-        for id_of_tube in &session.facts.watched {
+        for id_of_tube in &session.persisted.watched {
             let tube = self.tubes.change(id_of_tube).expect("a watched tube exists");
             self.tables.remove_waiter(tube, Waiter::new(connection, sequence));
             self.contended.look(*id_of_tube, tube);

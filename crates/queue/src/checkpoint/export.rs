@@ -67,14 +67,18 @@ impl Queue {
             budget -= 1;
         }
         let left = &mut budget;
-        let over = self.members.slice(left, |id, facts| out.push(Record::Member(id, facts)))
-            && self.tubes.slice(left, |id, (facts, cold)| out.push(Record::Tube(id, facts, cold)))
-            && self.sessions.slice(left, |id, facts| out.push(Record::Session(id, facts)))
+        let over = self
+            .members
+            .slice(left, |id, persisted| out.push(Record::Member(id, persisted)))
+            && self
+                .tubes
+                .slice(left, |id, (persisted, cold)| out.push(Record::Tube(id, persisted, cold)))
+            && self.sessions.slice(left, |id, persisted| out.push(Record::Session(id, persisted)))
             && self.peers.slice(left, |id, peer| out.push(Record::Peer(id, peer)))
             && self.continuations.slice(left, |id, continuation| {
                 out.push(Record::Continuation(id, Kept(continuation)));
             })
-            && self.keys.slice(left, |id, facts| out.push(Record::Key(id, facts)))
+            && self.keys.slice(left, |id, persisted| out.push(Record::Key(id, persisted)))
             && self.jobs.slice(left, |id, job| {
                 if !is_left_out(&job) {
                     out.push(Record::Job(id, job));
@@ -121,13 +125,15 @@ impl Queue {
         let mut header = self.header();
         header.lengths.jobs = jobs.len() as u64;
         let header = Record::Header(Box::new(header));
-        let members = self.members.iter().map(|(id, member)| Record::Member(*id, member.facts));
+        let members = self.members.iter().map(|(id, member)| Record::Member(*id, member.persisted));
         let tubes = self
             .tubes
             .iter()
-            .map(|(id, tube)| Record::Tube(*id, tube.facts.clone(), ColdShelves::default()));
-        let sessions =
-            self.sessions.iter().map(|(id, session)| Record::Session(*id, session.facts.clone()));
+            .map(|(id, tube)| Record::Tube(*id, tube.persisted.clone(), ColdShelves::default()));
+        let sessions = self
+            .sessions
+            .iter()
+            .map(|(id, session)| Record::Session(*id, session.persisted.clone()));
         let continuations =
             self.continuations.iter().map(|(id, kept)| Record::Continuation(*id, Kept(*kept)));
         let jobs = jobs.into_iter().map(|(id, job)| Record::Job(id, job));
@@ -139,7 +145,7 @@ impl Queue {
             .chain(sessions)
             .chain(self.peers.iter().map(|(id, peer)| Record::Peer(*id, peer.clone())))
             .chain(continuations)
-            .chain(self.keys.iter().map(|(id, facts)| Record::Key(*id, *facts)))
+            .chain(self.keys.iter().map(|(id, persisted)| Record::Key(*id, *persisted)))
             .chain(jobs)
     }
 
@@ -150,8 +156,8 @@ impl Queue {
     }
 
     fn rule_records(&self) -> impl Iterator<Item = Record> {
-        let facts = self.rule_book.iter().cloned();
-        let rules = facts.map(|(pattern, facts)| Record::Rules(pattern, facts));
+        let persisted = self.rule_book.iter().cloned();
+        let rules = persisted.map(|(pattern, persisted)| Record::Rules(pattern, persisted));
         let runs = self
             .rule_book
             .last_runs

@@ -17,9 +17,9 @@ use crate::state::validation::{
     Item, NUMBER_MAX, RestoreError, check_job, contradiction, is_plausible, require,
 };
 use crate::state::{
-    BlockedBy, ColdJobs, Continuation, Deadlines, FailureCounts, Header, Hearing, JobState,
-    KEPT_OUTCOMES_MAX, Kept, Lease, Leases, Member, MemberFacts, MemberState, Order, Queue, Record,
-    Session, SessionState, Timer, Tube, TubeFacts, Waiter,
+    BlockedBy, ColdJobs, Continuation, Deadlines, FailureCounts, Header, JobState,
+    KEPT_OUTCOMES_MAX, Kept, Lease, Leases, Member, MemberState, Order, PersistedMember,
+    PersistedTube, Queue, Record, Responsiveness, Session, SessionState, Timer, Tube, Waiter,
 };
 
 impl Queue {
@@ -96,20 +96,20 @@ impl Queue {
     fn add_record(&mut self, record: Record) -> Result<(), RestoreError> {
         let (item, new) = match record {
             Record::Header(_) => return Err(RestoreError::SecondHeader),
-            Record::Member(id, facts) => {
-                (Item::Member(id), self.members.insert(id, Member::new(facts)))
+            Record::Member(id, persisted) => {
+                (Item::Member(id), self.members.insert(id, Member::new(persisted)))
             }
-            Record::Tube(id, facts, cold) => {
-                (Item::Tube(id), self.tubes.insert(id, Tube { cold, ..Tube::new(facts) }))
+            Record::Tube(id, persisted, cold) => {
+                (Item::Tube(id), self.tubes.insert(id, Tube { cold, ..Tube::new(persisted) }))
             }
-            Record::Session(id, facts) => {
-                (Item::Session(id), self.sessions.insert(id, Session::new(facts)))
+            Record::Session(id, persisted) => {
+                (Item::Session(id), self.sessions.insert(id, Session::new(persisted)))
             }
             Record::Job(id, job) => (Item::Job(id), self.jobs.insert(id, job)),
             Record::Continuation(id, Kept(kept)) => {
                 (Item::Continuation(id.0), self.continuations.insert(id, kept))
             }
-            Record::Key(id, facts) => (Item::Key(id), self.keys.insert(id, facts)),
+            Record::Key(id, persisted) => (Item::Key(id), self.keys.insert(id, persisted)),
             Record::Level(level) => {
                 require(level <= Level::NEWEST, Item::Level, "is of a newer version")?;
                 require(level > Level::FIRST, Item::Level, "has a redundant record")?;
@@ -132,11 +132,11 @@ impl Queue {
             Record::Credentials(book) => {
                 (Item::Credentials, std::mem::replace(&mut self.credentials, book).version == 0)
             }
-            Record::Rules(pattern, facts) => {
+            Record::Rules(pattern, persisted) => {
                 let item = Item::Rules;
-                require(!facts.rules.is_empty(), item, "are empty")?;
+                require(!persisted.rules.is_empty(), item, "are empty")?;
                 let new = self.rule_book.get(&pattern).is_none();
-                require(self.rule_book.set(&pattern, Some(facts)), item, "are too many")?;
+                require(self.rule_book.set(&pattern, Some(persisted)), item, "are too many")?;
                 (item, new)
             }
         };
@@ -147,7 +147,7 @@ impl Queue {
         let mut order = vec![None; self.tubes.len()];
         for (id, tube) in self.tubes.iter() {
             let item = Item::Tube(*id);
-            let TubeFacts { name, place, pause, total_jobs, deletes, pauses } = &tube.facts;
+            let PersistedTube { name, place, pause, total_jobs, deletes, pauses } = &tube.persisted;
             let is_sound = [total_jobs, deletes, pauses].into_iter().all(is_plausible);
             require(id.0 < self.next.tube, item, "has an id that was never allocated")?;
             require(is_sound, item, "has a counter that is too large")?;
@@ -172,13 +172,13 @@ impl Queue {
         let returning = self.members_returning();
         for (id, member) in self.members.iter() {
             let item = Item::Member(*id);
-            if let Some(until) = member.facts.grace_until {
+            if let Some(until) = member.persisted.grace_until {
                 self.deadlines.add(until, Timer::Grace(*id));
             }
-            if let Hearing::Returning { from, before } = member.facts.hearing {
+            if let Responsiveness::Returning { from, before } = member.persisted.responsiveness {
                 let plausible = from <= before && before <= self.next.wait;
                 require(plausible, item, "refers to waiting clients that do not exist")?;
-                let over = member.facts.state != MemberState::Living;
+                let over = member.persisted.state != MemberState::Living;
                 require(
                     over || returning.contains(id),
                     item,
@@ -201,25 +201,25 @@ impl Queue {
         let ending = self.incarnations_being_ended();
         for (id, session) in self.sessions.iter() {
             let item = Item::Session(*id);
-            let facts = &session.facts;
+            let persisted = &session.persisted;
             let mut home = Home::Nobody;
-            if let Some(connection) = facts.connection_of(*id) {
+            if let Some(connection) = persisted.connection_of(*id) {
                 let member = self.members.change(&connection.member);
                 let member = member.ok_or(contradiction(item, "is of an unknown member"))?;
-                home = Home::of(connection, member.facts, id.is_leased(), &ending);
-                if home == Home::Living && !facts.closing {
-                    member.add(facts);
+                home = Home::of(connection, member.persisted, id.is_leased(), &ending);
+                if home == Home::Living && !persisted.closing {
+                    member.add(persisted);
                 }
             }
             require(home != Home::LeftOver, item, "is orphaned")?;
-            if facts.closing {
-                require(facts.has_let_go(), item, "is closing but still holds resources")?;
+            if persisted.closing {
+                require(persisted.has_let_go(), item, "is closing but still holds resources")?;
                 let ends = home == Home::Ending || closings.contains(id);
                 require(ends, item, "has an unfinished close that cannot complete")?;
                 continue;
             }
-            require(facts.lease.is_some() == id.is_leased(), item, "has a mismatched lease")?;
-            if let Some(lease) = &facts.lease {
+            require(persisted.lease.is_some() == id.is_leased(), item, "has a mismatched lease")?;
+            if let Some(lease) = &persisted.lease {
                 self.leases.derive(*id, lease, &mut self.deadlines)?;
                 require(
                     id.connection.0 < self.next.session,
@@ -228,17 +228,17 @@ impl Queue {
                 )?;
                 self.tables.add_kept(lease.kept.len());
             }
-            let distinct: BTreeSet<_> = facts.watched.iter().collect();
+            let distinct: BTreeSet<_> = persisted.watched.iter().collect();
             require(!distinct.is_empty(), item, "watches nothing")?;
-            require(distinct.len() == facts.watched.len(), item, "watches a tube twice")?;
-            let used = self.tubes.change(&facts.used);
+            require(distinct.len() == persisted.watched.len(), item, "watches a tube twice")?;
+            let used = self.tubes.change(&persisted.used);
             used.ok_or(contradiction(item, "uses a tube that does not exist"))?.using += 1;
-            for tube in &facts.watched {
+            for tube in &persisted.watched {
                 let tube = self.tubes.change(tube);
                 tube.ok_or(contradiction(item, "watches a tube that does not exist"))?.watching +=
                     1;
             }
-            let counted = facts.watched.iter().filter(|tube| **tube != TubeId::DEFAULT);
+            let counted = persisted.watched.iter().filter(|tube| **tube != TubeId::DEFAULT);
             self.watches += counted.count() as u64;
         }
         Ok(())
@@ -314,7 +314,7 @@ impl Queue {
         let mut sequences = BTreeSet::new();
         for (id, session) in self.sessions.iter() {
             let item = Item::Session(*id);
-            let (sequence, until) = match session.facts.blocked_by {
+            let (sequence, until) = match session.persisted.blocked_by {
                 BlockedBy::Nothing => continue,
                 BlockedBy::Kick => {
                     require(kicking.contains(id), item, "refers to a kick that does not exist")?;
@@ -335,13 +335,13 @@ impl Queue {
             if let Some((deadline, _)) = session.reserved.first() {
                 self.deadlines.add(warning_time(*deadline), Timer::DeadlineSoon(*id));
             }
-            let Some(connection) = session.facts.connection_of(*id) else { continue };
-            for tube in &session.facts.watched {
+            let Some(connection) = session.persisted.connection_of(*id) else { continue };
+            for tube in &session.persisted.watched {
                 let tube = self.tubes.change(tube).expect("watched tubes were checked");
                 self.tables.add_waiter(tube, Waiter::new(connection, sequence));
             }
             let member = self.members.change(&connection.member).expect("it was checked");
-            if member.facts.is_alive(connection.incarnation) {
+            if member.persisted.is_alive(connection.incarnation) {
                 member.waiters.insert(sequence, connection.connection);
             }
         }
@@ -356,9 +356,10 @@ impl Queue {
                 Continuation::EndIncarnations { member, last }
                 | Continuation::DetachIncarnations { member, last } => {
                     let member = self.members.get(member);
-                    let facts = member.ok_or(contradiction(item, "is of an unknown member"))?.facts;
-                    let over = *last < facts.incarnation
-                        || *last == facts.incarnation && facts.state != MemberState::Living;
+                    let persisted =
+                        member.ok_or(contradiction(item, "is of an unknown member"))?.persisted;
+                    let over = *last < persisted.incarnation
+                        || *last == persisted.incarnation && persisted.state != MemberState::Living;
                     require(over, item, "ends an incarnation that is not over")?;
                 }
                 Continuation::Return { member } => {
@@ -367,7 +368,7 @@ impl Queue {
                 // The session that is answered or ended may be gone.
                 Continuation::EndSession { session } | Continuation::LeaveSession { session } => {
                     let ended = self.sessions.get(session);
-                    let ending = ended.is_none_or(|session| session.facts.closing);
+                    let ending = ended.is_none_or(|session| session.persisted.closing);
                     require(ending, item, "ends a session that has not closed")?;
                 }
                 Continuation::Serve => {
@@ -384,17 +385,17 @@ impl Queue {
     }
 
     fn derive_keys(&mut self) -> Result<(), RestoreError> {
-        for (hash, facts) in self.keys.iter() {
+        for (hash, persisted) in self.keys.iter() {
             let item = Item::Key(*hash);
-            let alone = self.key_order.insert(facts.sequence, *hash).is_none();
+            let alone = self.key_order.insert(persisted.sequence, *hash).is_none();
             require(alone, item, "has a duplicate sequence number")?;
             require(
-                facts.sequence < self.next.key,
+                persisted.sequence < self.next.key,
                 item,
                 "has a sequence number that was never allocated",
             )?;
             require(
-                facts.job.0 < self.next.job,
+                persisted.job.0 < self.next.job,
                 item,
                 "refers to a job id that was never allocated",
             )?;
@@ -490,19 +491,19 @@ enum Home {
 impl Home {
     fn of(
         connection: SessionId,
-        facts: MemberFacts,
+        persisted: PersistedMember,
         is_leased: bool,
         ended: &EndingIncarnations,
     ) -> Self {
         let incarnation = connection.incarnation;
-        if facts.is_alive(incarnation) {
+        if persisted.is_alive(incarnation) {
             return Self::Living;
         }
         let ending = if is_leased { &ended.leased } else { &ended.sessions };
         let is_ending = ending.get(&connection.member).is_some_and(|last| incarnation <= *last);
-        let is_graced = !is_leased && facts.grace_until.is_some();
-        if incarnation <= facts.incarnation
-            && (is_ending || is_graced && incarnation < facts.incarnation)
+        let is_graced = !is_leased && persisted.grace_until.is_some();
+        if incarnation <= persisted.incarnation
+            && (is_ending || is_graced && incarnation < persisted.incarnation)
         {
             Self::Ending
         } else {

@@ -134,7 +134,7 @@ impl Queue {
         (job.tube, job.created, job.tallies.timeouts) = (to, now, 0);
         self.places(to).enter(id, priority, state);
         self.set_failure(id, failure);
-        self.tube_mut(to).facts.total_jobs += 1;
+        self.tube_mut(to).persisted.total_jobs += 1;
         self.look_at_tube(to);
         self.drop_if_unused(from);
     }
@@ -156,7 +156,7 @@ impl FailureCounts {
     #[inline]
     fn enter(&mut self, job: &mut Job, tube: &Tube) {
         let Some(failure) = &job.failure else { return };
-        if failure.origin == tube.facts.name && !matches!(job.state, JobState::Buried { .. }) {
+        if failure.origin == tube.persisted.name && !matches!(job.state, JobState::Buried { .. }) {
             job.failure = None;
         } else if let Some(group) = job.failure_group() {
             self.add(group);

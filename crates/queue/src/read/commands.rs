@@ -110,7 +110,7 @@ impl Queue {
         };
         JobStats {
             id,
-            tube: self.tube(job.tube).facts.name.clone(),
+            tube: self.tube(job.tube).persisted.name.clone(),
             state,
             pri: job.priority,
             age: now.since(job.created).as_secs(),
@@ -143,20 +143,20 @@ impl Queue {
     }
 
     pub(super) fn stats_of(&self, id: TubeId, tube: &Tube, now: LogicalTime) -> TubeStats {
-        let pause = tube.facts.pause.filter(|pause| pause.until > now);
+        let pause = tube.persisted.pause.filter(|pause| pause.until > now);
         TubeStats {
-            name: tube.facts.name.clone(),
+            name: tube.persisted.name.clone(),
             current_jobs_urgent: tube.urgent,
             current_jobs_ready: tube.count(Order::Ready),
             current_jobs_reserved: tube.reserved,
             current_jobs_delayed: tube.count(Order::Delayed),
             current_jobs_buried: tube.count(Order::Buried),
-            total_jobs: tube.facts.total_jobs,
+            total_jobs: tube.persisted.total_jobs,
             current_using: tube.using,
             current_watching: tube.watching,
             current_waiting: self.count_waiters(tube),
-            cmd_delete: tube.facts.deletes,
-            cmd_pause_tube: tube.facts.pauses,
+            cmd_delete: tube.persisted.deletes,
+            cmd_pause_tube: tube.persisted.pauses,
             pause: pause.map_or(0, |pause| u64::from(pause.length)),
             pause_time_left: pause.map_or(0, |pause| pause.until.since(now).as_secs()),
             head_wait: self.head_ready_since(id, tube).map(|since| now.since(since)),
@@ -174,28 +174,28 @@ impl Queue {
 
     /// `list-tubes`, in order of creation. The last tube takes the place of one that is removed.
     pub fn tube_names(&self) -> impl Iterator<Item = &TubeName> + Clone {
-        self.tube_order.iter().map(|id| &self.tube(*id).facts.name)
+        self.tube_order.iter().map(|id| &self.tube(*id).persisted.name)
     }
 
     /// `list-tubes-watched`, in order of watching. The last tube takes the place of one that is
     /// ignored.
     pub fn tubes_watched(&self, session: SessionId) -> Vec<TubeName> {
-        let name = |id: &TubeId| self.tube(*id).facts.name.clone();
+        let name = |id: &TubeId| self.tube(*id).persisted.name.clone();
         match self.sessions.get(&self.session_of(session)) {
-            Some(session) => session.facts.watched.iter().map(name).collect(),
+            Some(session) => session.persisted.watched.iter().map(name).collect(),
             None => vec![TubeName::default_tube()],
         }
     }
 
     /// `list-tube-used`.
     pub fn tube_used(&self, session: SessionId) -> TubeName {
-        self.tube(self.used(session)).facts.name.clone()
+        self.tube(self.used(session)).persisted.name.clone()
     }
 
     /// The tube that a session uses; one that has not been opened yet uses `default`.
     fn used(&self, session: SessionId) -> TubeId {
         let session = self.sessions.get(&self.session_of(session));
-        session.map_or(TubeId::DEFAULT, |session| session.facts.used)
+        session.map_or(TubeId::DEFAULT, |session| session.persisted.used)
     }
 
     /// Counted when asked, since a new incarnation of a member ends thousands of waits at once.

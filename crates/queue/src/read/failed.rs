@@ -74,7 +74,7 @@ impl Queue {
     /// The selected failed jobs that are in a tube. No job is read.
     pub fn failed_groups(&self, id: TubeId, filter: &FailedFilter) -> Vec<FailedGroup> {
         let tube = self.tube(id);
-        let name = &tube.facts.name;
+        let name = &tube.persisted.name;
         let mut buried = tube.count(Order::Buried);
         let mut waiting = tube.count(Order::Ready) + tube.count(Order::Delayed);
         let mut groups: BTreeMap<Verdict<'_>, u64> = BTreeMap::new();
@@ -103,7 +103,7 @@ impl Queue {
 
     /// False if an order has no failed job, so that a listing need not read a healthy backlog.
     pub(super) fn may_have_failed_jobs(&self, id: TubeId, order: Order) -> bool {
-        let name = &self.tube(id).facts.name;
+        let name = &self.tube(id).persisted.name;
         let has_records =
             || self.failure_counts.of_tube(id).next().is_some_and(|(it, _)| !it.is_buried);
         !name.as_str().starts_with(TRASH_PREFIX)

@@ -50,5 +50,5 @@ impl Queue {
 }
 
 fn assert_same<T: PartialEq + Debug>(what: &impl Debug, kept: &T, derived: &T) {
-    assert!(kept == derived, "{what:?}: is {kept:?}, but its facts say {derived:?}");
+    assert!(kept == derived, "{what:?}: is {kept:?}, but a restore derives {derived:?}");
 }

@@ -58,7 +58,7 @@ impl Queue {
 
     /// The name of a job's tube.
     pub fn tube_of(&self, job: &Job) -> &TubeName {
-        &self.tube(job.tube).facts.name
+        &self.tube(job.tube).persisted.name
     }
 
     /// The session that has reserved a job.
@@ -97,20 +97,26 @@ impl Queue {
     ) -> impl Iterator<Item = (SessionId, Option<Duration>)> {
         let sessions = self.sessions.range((last.map_or(Unbounded, Excluded), Unbounded));
         sessions.map(move |(id, session)| {
-            (*id, session.facts.worker.then(|| self.held_for(session, now)))
+            (*id, session.persisted.worker.then(|| self.held_for(session, now)))
         })
     }
 
     /// What a worker does; `None` if the session has ended.
     pub fn worker(&self, id: SessionId) -> Option<Worker> {
         let session = self.sessions.get(&id)?;
-        let name = |tube: TubeId| self.tube(tube).facts.name.clone();
+        let name = |tube: TubeId| self.tube(tube).persisted.name.clone();
         let held = session.reserved.iter().take(WORKER_LIST_MAX);
         Some(Worker {
             connection: self.connection_of(id),
             peer: self.peers.get(&id).map(|peer| Peer::clone(peer)),
-            is_waiting: matches!(session.facts.blocked_by, BlockedBy::Reserve { .. }),
-            tubes: session.facts.watched.iter().take(WORKER_LIST_MAX).map(|id| name(*id)).collect(),
+            is_waiting: matches!(session.persisted.blocked_by, BlockedBy::Reserve { .. }),
+            tubes: session
+                .persisted
+                .watched
+                .iter()
+                .take(WORKER_LIST_MAX)
+                .map(|id| name(*id))
+                .collect(),
             held: held.map(|(deadline, id)| (*id, name(self.job(*id).tube), *deadline)).collect(),
             held_count: session.reserved.len() as u64,
         })

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use crate::ids::{LogicalTime, TubeId};
 use crate::state::validation::{Item, RestoreError, contradiction};
-use crate::state::{ColdShelves, Header, Job, Lengths, Record, TubeFacts};
+use crate::state::{ColdShelves, Header, Job, Lengths, PersistedTube, Record};
 
 /// How many numbers are left out for jobs that were put after the backup. Clients that remember one of those
 /// must not meet another job under it.
@@ -28,7 +28,7 @@ pub struct Backup {
 
 #[derive(Debug)]
 struct BackupTube {
-    facts: TubeFacts,
+    persisted: PersistedTube,
     cold_jobs: u64,
 }
 
@@ -37,8 +37,8 @@ impl Backup {
     pub fn look(&mut self, record: &Record) {
         match record {
             Record::Header(header) => self.header = Some(**header),
-            Record::Tube(id, facts, cold) => {
-                let tube = BackupTube { facts: facts.clone(), cold_jobs: cold.jobs() };
+            Record::Tube(id, persisted, cold) => {
+                let tube = BackupTube { persisted: persisted.clone(), cold_jobs: cold.jobs() };
                 self.tubes.insert(*id, tube);
             }
             Record::Job(_, job) => *self.jobs.entry(job.tube).or_default() += 1,
@@ -88,10 +88,12 @@ impl Backup {
         header.next.job =
             next_job.ok_or(contradiction(Item::Header, "has a number out of range"))?;
         let stays = |(id, tube): &(&TubeId, &BackupTube)| {
-            **id == TubeId::DEFAULT || self.has_jobs(**id, tube) || tube.facts.has_operator_pause()
+            **id == TubeId::DEFAULT
+                || self.has_jobs(**id, tube)
+                || tube.persisted.has_operator_pause()
         };
         let mut tubes: Vec<_> = self.tubes.iter().filter(stays).collect();
-        tubes.sort_by_key(|(_, tube)| tube.facts.place);
+        tubes.sort_by_key(|(_, tube)| tube.persisted.place);
         header.lengths = Lengths {
             members: 0,
             tubes: tubes.len() as u64,
@@ -101,8 +103,8 @@ impl Backup {
             keys: self.keys,
         };
         let tube = |(place, (id, tube)): (u64, (&TubeId, &BackupTube))| {
-            let facts = TubeFacts { place, ..tube.facts.clone() };
-            Record::Tube(*id, facts, ColdShelves::default())
+            let persisted = PersistedTube { place, ..tube.persisted.clone() };
+            Record::Tube(*id, persisted, ColdShelves::default())
         };
         let header = std::iter::once(Record::Header(Box::new(header)));
         let tubes = (0..).zip(tubes).map(tube);

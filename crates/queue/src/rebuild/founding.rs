@@ -78,7 +78,7 @@ pub fn founding_records<E>(
     header.lengths.jobs = numbers.jobs;
     let tubes = queue.tubes.iter();
     let tubes =
-        tubes.map(|(id, tube)| Record::Tube(*id, tube.facts.clone(), ColdShelves::default()));
+        tubes.map(|(id, tube)| Record::Tube(*id, tube.persisted.clone(), ColdShelves::default()));
     let head: Vec<Record> =
         std::iter::once(Record::Header(Box::new(header))).chain(tubes).collect();
     head.into_iter().map(Ok).chain(jobs.map(move |job| Ok(queue.founding_record(job?))))

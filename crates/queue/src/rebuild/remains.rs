@@ -23,8 +23,8 @@ use crate::ids::{JobId, LogicalTime, SessionId, TubeId};
 use crate::log::{Action, Batch, JobCommand, Op, OperatorAction, Part, PutKey, TokenHash};
 use crate::state::digest;
 use crate::state::{
-    Body, ColdShelves, Header, Job, JobState, KeyFacts, KeyHash, Pause, Queue, Record, RuleBook,
-    SessionFacts, Tallies, TubeFacts,
+    Body, ColdShelves, Header, Job, JobState, KeyHash, Pause, PersistedKey, PersistedSession,
+    PersistedTube, Queue, Record, RuleBook, Tallies,
 };
 
 /// How the new queue may differ from the damaged one because outcomes are unknown.
@@ -49,7 +49,7 @@ pub struct Remains {
     /// Whether a record of the tube `default` was found, which exists from the start.
     has_default: bool,
     /// The tubes of the new queue.
-    tubes: BTreeMap<TubeName, (TubeId, TubeFacts)>,
+    tubes: BTreeMap<TubeName, (TubeId, PersistedTube)>,
     rule_book: RuleBook,
     credentials: CredentialBook,
     /// The highest level that was found.
@@ -105,7 +105,7 @@ impl Default for Remains {
             twins: BTreeSet::new(),
             has_puts: false,
         };
-        remains.add_tube(TubeId::DEFAULT, &TubeFacts::new(TubeName::default_tube(), 0));
+        remains.add_tube(TubeId::DEFAULT, &PersistedTube::new(TubeName::default_tube(), 0));
         remains
     }
 }
@@ -123,12 +123,12 @@ impl Remains {
                 next.bury = next.bury.max(seen.next.bury);
                 *clock = (*clock).max(seen.clock);
             }
-            Record::Tube(TubeId::DEFAULT, facts, _) if !self.has_default => {
+            Record::Tube(TubeId::DEFAULT, persisted, _) if !self.has_default => {
                 self.has_default = true;
-                self.tubes.insert(facts.name.clone(), (TubeId::DEFAULT, facts.clone()));
+                self.tubes.insert(persisted.name.clone(), (TubeId::DEFAULT, persisted.clone()));
             }
-            Record::Tube(id, facts, _) => self.add_tube(*id, facts),
-            Record::Session(id, facts) => self.add_session(*id, facts),
+            Record::Tube(id, persisted, _) => self.add_tube(*id, persisted),
+            Record::Session(id, persisted) => self.add_session(*id, persisted),
             Record::Credentials(book) if book.version > self.credentials.version => {
                 self.credentials = CredentialBook::clone(book);
             }
@@ -136,8 +136,8 @@ impl Remains {
             Record::LastRun(tube, minute) => {
                 self.rule_book.last_runs.entry(tube.clone()).or_insert(*minute);
             }
-            Record::Rules(pattern, facts) if self.rule_book.get(pattern).is_none() => {
-                self.rule_book.set(pattern, Some(facts.clone()));
+            Record::Rules(pattern, persisted) if self.rule_book.get(pattern).is_none() => {
+                self.rule_book.set(pattern, Some(persisted.clone()));
             }
             _ => {}
         }
@@ -250,11 +250,11 @@ impl Remains {
     pub fn head(&self) -> impl Iterator<Item = Record> {
         let header = Record::Header(Box::new(self.header));
         let tubes = self.tubes.values();
-        let tube = |(id, facts): &(TubeId, TubeFacts)| {
-            Record::Tube(*id, facts.clone(), ColdShelves::default())
+        let tube = |(id, persisted): &(TubeId, PersistedTube)| {
+            Record::Tube(*id, persisted.clone(), ColdShelves::default())
         };
         let rules = self.rule_book.iter().cloned();
-        let rules = rules.map(|(pattern, facts)| Record::Rules(pattern, facts));
+        let rules = rules.map(|(pattern, persisted)| Record::Rules(pattern, persisted));
         let credentials = (self.credentials.version > 0).then(|| self.credentials.clone().into());
         let last_runs = self.rule_book.last_runs.iter();
         let last_runs = last_runs.map(|(tube, minute)| Record::LastRun(tube.clone(), *minute));
@@ -348,11 +348,12 @@ impl Remains {
             let sequence = self.header.next.key;
             self.header.next.key += 1;
             let (tube, until) = (digest::of_text(name.as_str()), now.after(KEY_WINDOW));
-            let facts = KeyFacts { sequence, job: id, body: key.body, tube, until };
-            self.repeats.add_key(KeyHash(key.key), facts);
+            let persisted = PersistedKey { sequence, job: id, body: key.body, tube, until };
+            self.repeats.add_key(KeyHash(key.key), persisted);
         }
         let record = Record::Job(id, job?);
-        let limit = self.rule_book.winner(&name).and_then(|(_, facts)| facts.rules.max_jobs());
+        let limit =
+            self.rule_book.winner(&name).and_then(|(_, persisted)| persisted.rules.max_jobs());
         self.doubts.limited_puts += u64::from(limit.is_some());
         Some(record)
     }
@@ -408,22 +409,24 @@ impl Remains {
         self.attached.get(&id).map_or(Client::Connection(id), |token| Client::Leased(*token))
     }
 
-    fn add_session(&mut self, id: SessionId, facts: &SessionFacts) {
-        let tube = self.tube_of(facts.used);
-        let client = match &facts.lease {
+    fn add_session(&mut self, id: SessionId, persisted: &PersistedSession) {
+        let tube = self.tube_of(persisted.used);
+        let client = match &persisted.lease {
             Some(lease) => Client::Leased(lease.token),
             None => Client::Connection(id),
         };
         self.used.insert(client, tube);
-        if let Some((lease, connection)) = facts.lease.as_ref().zip(facts.connection_of(id)) {
+        if let Some((lease, connection)) = persisted.lease.as_ref().zip(persisted.connection_of(id))
+        {
             self.attached.insert(connection, lease.token);
         }
     }
 
-    fn add_tube(&mut self, id: TubeId, facts: &TubeFacts) {
-        let known = self.tubes.entry(facts.name.clone()).or_insert_with(|| (id, facts.clone()));
+    fn add_tube(&mut self, id: TubeId, persisted: &PersistedTube) {
+        let known =
+            self.tubes.entry(persisted.name.clone()).or_insert_with(|| (id, persisted.clone()));
         self.tube_ids.insert(id, known.0);
-        self.names.insert(known.0, facts.name.clone());
+        self.names.insert(known.0, persisted.name.clone());
         let next = &mut self.header.next.tube;
         *next = (*next).max(id.0.saturating_add(1));
     }
@@ -434,7 +437,7 @@ impl Remains {
             return *known;
         }
         let name = TubeName::new(format!("recovered-{}", id.0).as_bytes()).expect("it is a name");
-        self.add_tube(id, &TubeFacts::new(name, id.0));
+        self.add_tube(id, &PersistedTube::new(name, id.0));
         id
     }
 
@@ -443,7 +446,7 @@ impl Remains {
             return *id;
         }
         let id = TubeId(self.header.next.tube);
-        self.add_tube(id, &TubeFacts::new(name.clone(), id.0));
+        self.add_tube(id, &PersistedTube::new(name.clone(), id.0));
         id
     }
 

@@ -6,7 +6,7 @@ use roaring::RoaringTreemap;
 
 use crate::apply::keys::KEYS_MAX;
 use crate::ids::{Incarnation, LogicalTime, MemberId};
-use crate::state::{KeyFacts, KeyHash, Record};
+use crate::state::{KeyHash, PersistedKey, Record};
 
 /// The op numbers and idempotency keys seen so far.
 #[derive(Clone, Debug, Default)]
@@ -14,7 +14,7 @@ pub(super) struct Repeats {
     /// The last op of each incarnation that was certainly applied, and the later ones.
     ops: BTreeMap<(MemberId, Incarnation), (u64, RoaringTreemap)>,
     /// At most [`KEYS_MAX`], as in a queue.
-    keys: BTreeMap<KeyHash, KeyFacts>,
+    keys: BTreeMap<KeyHash, PersistedKey>,
     key_order: BTreeMap<u64, KeyHash>,
 }
 
@@ -22,10 +22,10 @@ impl Repeats {
     /// Reads a record of the state that precedes all ops to come.
     pub(crate) fn look(&mut self, record: &Record) {
         match record {
-            Record::Member(id, facts) => {
-                self.ops.entry((*id, facts.incarnation)).or_default().0 = facts.last.0;
+            Record::Member(id, persisted) => {
+                self.ops.entry((*id, persisted.incarnation)).or_default().0 = persisted.last.0;
             }
-            Record::Key(hash, facts) => self.add_key(*hash, *facts),
+            Record::Key(hash, persisted) => self.add_key(*hash, *persisted),
             _ => {}
         }
     }
@@ -37,15 +37,15 @@ impl Repeats {
     }
 
     /// The put that holds a key at the time `now`.
-    pub(crate) fn key(&self, hash: KeyHash, now: LogicalTime) -> Option<&KeyFacts> {
+    pub(crate) fn key(&self, hash: KeyHash, now: LogicalTime) -> Option<&PersistedKey> {
         self.keys.get(&hash).filter(|known| known.until > now)
     }
 
-    pub(super) fn add_key(&mut self, hash: KeyHash, facts: KeyFacts) {
-        if let Some(earlier) = self.keys.insert(hash, facts) {
+    pub(super) fn add_key(&mut self, hash: KeyHash, persisted: PersistedKey) {
+        if let Some(earlier) = self.keys.insert(hash, persisted) {
             self.key_order.remove(&earlier.sequence);
         }
-        self.key_order.insert(facts.sequence, hash);
+        self.key_order.insert(persisted.sequence, hash);
         if self.keys.len() > KEYS_MAX
             && let Some((_, oldest)) = self.key_order.pop_first()
         {
@@ -54,6 +54,6 @@ impl Repeats {
     }
 
     pub(super) fn key_records(&self) -> Vec<Record> {
-        self.keys.iter().map(|(hash, facts)| Record::Key(*hash, *facts)).collect()
+        self.keys.iter().map(|(hash, persisted)| Record::Key(*hash, *persisted)).collect()
     }
 }

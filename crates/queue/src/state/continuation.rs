@@ -49,9 +49,9 @@ pub(crate) enum KickFrom {
 }
 
 impl Recorded for Continuation {
-    type Facts = Self;
+    type Persisted = Self;
 
-    fn facts(&self) -> Self {
+    fn persisted(&self) -> Self {
         *self
     }
 }

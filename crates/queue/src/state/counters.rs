@@ -221,7 +221,7 @@ impl TableCounts {
 
 /// The memory for a tube's name, of which there are two copies.
 fn name_bytes(tube: &Tube) -> u64 {
-    let length = tube.facts.name.as_str().len() as u64;
+    let length = tube.persisted.name.as_str().len() as u64;
     2 * (length + PIECE_BYTES).next_multiple_of(PIECE_BYTES_STEP).max(PIECE_BYTES_MIN)
 }
 

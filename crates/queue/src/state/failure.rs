@@ -89,9 +89,9 @@ pub enum Fate {
 }
 
 impl Recorded for Arc<Peer> {
-    type Facts = Self;
+    type Persisted = Self;
 
-    fn facts(&self) -> Self {
+    fn persisted(&self) -> Self {
         Arc::clone(self)
     }
 }

@@ -326,9 +326,9 @@ impl Job {
 }
 
 impl Recorded for Job {
-    type Facts = Self;
+    type Persisted = Self;
 
-    fn facts(&self) -> Self {
+    fn persisted(&self) -> Self {
         self.clone()
     }
 }

@@ -13,7 +13,7 @@ pub struct KeyHash(pub(crate) [u8; 32]);
 
 /// What is remembered of a put with a key. Checkpoints have all of it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct KeyFacts {
+pub struct PersistedKey {
     /// The order of such puts in the whole state.
     pub(crate) sequence: u64,
     pub(crate) job: JobId,
@@ -26,10 +26,10 @@ pub struct KeyFacts {
 /// Keys in the order of their puts.
 pub(crate) type KeyOrder = BTreeMap<u64, KeyHash>;
 
-impl Recorded for KeyFacts {
-    type Facts = Self;
+impl Recorded for PersistedKey {
+    type Persisted = Self;
 
-    fn facts(&self) -> Self {
+    fn persisted(&self) -> Self {
         *self
     }
 }

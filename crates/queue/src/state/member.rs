@@ -6,18 +6,18 @@ use std::ops::Range;
 use beanpole_planted::{self as planted, Bug};
 use serde::{Deserialize, Serialize};
 
-use super::session::SessionFacts;
+use super::session::PersistedSession;
 use super::table::Recorded;
 use crate::ids::{ConnectionNumber, Incarnation, LogicalTime, OpNumber};
 
 /// What a checkpoint keeps of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MemberFacts {
+pub struct PersistedMember {
     pub(crate) incarnation: Incarnation,
     /// The last op of this incarnation that was applied.
     pub(crate) last: OpNumber,
     pub(crate) state: MemberState,
-    pub(crate) hearing: Hearing,
+    pub(crate) responsiveness: Responsiveness,
     /// When the sessions of earlier incarnations end.
     pub(crate) grace_until: Option<LogicalTime>,
 }
@@ -34,7 +34,7 @@ pub(crate) enum MemberState {
 
 /// Whether a member is silent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Hearing {
+pub(crate) enum Responsiveness {
     Heard,
     Silent,
     /// It is heard again. Its waiters with a sequence in `from..before` are still to be looked at;
@@ -48,7 +48,7 @@ pub(crate) enum Hearing {
 /// A member, with counts over the sessions of its present incarnation that are not ending.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Member {
-    pub(crate) facts: MemberFacts,
+    pub(crate) persisted: PersistedMember,
     pub(crate) sessions: u64,
     pub(crate) producers: u64,
     pub(crate) workers: u64,
@@ -57,16 +57,22 @@ pub(crate) struct Member {
 }
 
 impl Recorded for Member {
-    type Facts = MemberFacts;
+    type Persisted = PersistedMember;
 
-    fn facts(&self) -> MemberFacts {
-        self.facts
+    fn persisted(&self) -> PersistedMember {
+        self.persisted
     }
 }
 
-impl MemberFacts {
+impl PersistedMember {
     pub(crate) fn new(incarnation: Incarnation, state: MemberState) -> Self {
-        Self { incarnation, last: OpNumber(0), state, hearing: Hearing::Heard, grace_until: None }
+        Self {
+            incarnation,
+            last: OpNumber(0),
+            state,
+            responsiveness: Responsiveness::Heard,
+            grace_until: None,
+        }
     }
 
     /// Whether this is the present incarnation, and not over.
@@ -75,7 +81,7 @@ impl MemberFacts {
     }
 }
 
-impl Hearing {
+impl Responsiveness {
     /// The sequences of the member's waiters that are passed over.
     pub(crate) fn passed_over(self) -> Range<u64> {
         match self {
@@ -88,19 +94,19 @@ impl Hearing {
 }
 
 impl Member {
-    pub(crate) fn new(facts: MemberFacts) -> Self {
-        Self { facts, sessions: 0, producers: 0, workers: 0, waiters: BTreeMap::new() }
+    pub(crate) fn new(persisted: PersistedMember) -> Self {
+        Self { persisted, sessions: 0, producers: 0, workers: 0, waiters: BTreeMap::new() }
     }
 
     /// Adds a session to the counts. `waiters` does not change.
-    pub(crate) fn add(&mut self, session: &SessionFacts) {
+    pub(crate) fn add(&mut self, session: &PersistedSession) {
         self.sessions += 1;
         self.producers += u64::from(session.producer);
         self.workers += u64::from(session.worker);
     }
 
     /// Removes a session that does not wait from the counts.
-    pub(crate) fn remove(&mut self, session: &SessionFacts) {
+    pub(crate) fn remove(&mut self, session: &PersistedSession) {
         self.sessions -= 1;
         self.producers -= u64::from(session.producer);
         self.workers -= u64::from(session.worker);

@@ -47,18 +47,18 @@ pub use self::failure::{Failure, FailureCause, FailureEvent, Fate};
 pub(crate) use self::failure::{FailureGroup, ORIGIN_GROUPS_MAX};
 pub use self::job::{Body, ColdBody, Job, JobTime};
 pub(crate) use self::job::{JOB_BYTES, JobState, ReadySince, Tallies, URGENT_BELOW, tally};
-pub(crate) use self::key::{KeyFacts, KeyHash, KeyOrder};
-pub(crate) use self::member::{Hearing, Member, MemberFacts, MemberState};
+pub(crate) use self::key::{KeyHash, KeyOrder, PersistedKey};
+pub(crate) use self::member::{Member, MemberState, PersistedMember, Responsiveness};
 pub(crate) use self::pause::Pause;
 pub use self::record::Record;
 pub(crate) use self::record::{Header, Kept, Lengths};
 pub use self::rules::RULE_PATTERNS_MAX;
-pub(crate) use self::rules::{PatternFacts, Rollout, RuleBook};
+pub(crate) use self::rules::{PersistedPattern, Rollout, RuleBook};
 pub(crate) use self::running_digest::RunningDigest;
 pub use self::session::KEPT_OUTCOMES_MAX;
-pub(crate) use self::session::{BlockedBy, Lease, Leases, Session, SessionFacts, SessionState};
+pub(crate) use self::session::{BlockedBy, Lease, Leases, PersistedSession, Session, SessionState};
 pub(crate) use self::table::Table;
-pub(crate) use self::tube::{Contended, Tube, TubeFacts, Waiter, firsts_of_incarnations};
+pub(crate) use self::tube::{Contended, PersistedTube, Tube, Waiter, firsts_of_incarnations};
 
 /// The state of all tubes, jobs and sessions.
 #[derive(Debug)]
@@ -80,7 +80,7 @@ pub struct Queue {
     pub(crate) jobs: Table<JobId, Job>,
     pub(crate) cold: Box<dyn ColdJobs>,
     pub(crate) continuations: Table<ContinuationId, Continuation>,
-    pub(crate) keys: Table<KeyHash, KeyFacts>,
+    pub(crate) keys: Table<KeyHash, PersistedKey>,
     pub(crate) rule_book: RuleBook,
     pub(crate) credentials: Arc<CredentialBook>,
     pub(crate) rollout: Option<Rollout>,
@@ -128,7 +128,7 @@ impl Queue {
     /// An empty queue: the tube `default`, no job, and 1 as the next job's id.
     pub fn new() -> Self {
         let mut queue = Self::without_tubes();
-        let default = TubeFacts::new(TubeName::default_tube(), 0);
+        let default = PersistedTube::new(TubeName::default_tube(), 0);
         queue.tube_ids.insert(default.name.clone(), TubeId::DEFAULT);
         queue.tube_order.push(TubeId::DEFAULT);
         let default = Tube::new(default);

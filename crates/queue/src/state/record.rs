@@ -11,12 +11,12 @@ use super::continuation::{Continuation, ContinuationId};
 use super::counters::{NextNumbers, Totals};
 use super::failure::FailureGroup;
 use super::job::Job;
-use super::key::{KeyFacts, KeyHash};
-use super::member::MemberFacts;
-use super::rules::{PatternFacts, Rollout};
+use super::key::{KeyHash, PersistedKey};
+use super::member::PersistedMember;
+use super::rules::{PersistedPattern, Rollout};
 use super::running_digest::RunningDigest;
-use super::session::SessionFacts;
-use super::tube::TubeFacts;
+use super::session::PersistedSession;
+use super::tube::PersistedTube;
 use crate::ids::{JobId, LogicalTime, MemberId, SessionId, TubeId};
 use crate::level::Level;
 use crate::log::Limits;
@@ -29,21 +29,21 @@ pub enum Record {
     /// What there is one of.
     Header(Box<Header>),
     /// A member.
-    Member(MemberId, MemberFacts),
+    Member(MemberId, PersistedMember),
     /// A tube, and what is with the store of cold jobs.
-    Tube(TubeId, TubeFacts, ColdShelves),
+    Tube(TubeId, PersistedTube, ColdShelves),
     /// A session.
-    Session(SessionId, SessionFacts),
+    Session(SessionId, PersistedSession),
     /// A hot job.
     Job(JobId, Job),
     /// Work that goes on in the next entry.
     Continuation(ContinuationId, Kept),
     /// A put that may come again.
-    Key(KeyHash, KeyFacts),
+    Key(KeyHash, PersistedKey),
     /// The level, if it is not the first one: there is no such record then.
     Level(Level),
     /// The rules for the tubes that match a pattern.
-    Rules(TubePattern, PatternFacts),
+    Rules(TubePattern, PersistedPattern),
     /// The change of rules that is in progress.
     Rollout(Rollout),
     /// The worker of a session.

@@ -11,7 +11,7 @@ pub const RULE_PATTERNS_MAX: usize = 256;
 
 /// What a checkpoint keeps for a pattern.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PatternFacts {
+pub struct PersistedPattern {
     /// Tubes share them.
     pub(crate) rules: Arc<TubeRules>,
     /// The last time at which the schedule has put a job, or from which on it looks, in minutes since 1970.
@@ -31,7 +31,7 @@ pub struct Rollout {
 /// The patterns that have rules, in the order in which they win.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct RuleBook {
-    patterns: Vec<(TubePattern, PatternFacts)>,
+    patterns: Vec<(TubePattern, PersistedPattern)>,
     /// The tubes to which a job can return through `failed_to`. Derived from the patterns.
     pub(crate) cyclic: BTreeSet<TubeName>,
     /// The tubes that some `failed_to` names. Derived from the patterns.
@@ -42,24 +42,28 @@ pub(crate) struct RuleBook {
 
 impl RuleBook {
     /// Sets what is known for a pattern, or forgets it. Returns false if there is no room for another one.
-    pub(crate) fn set(&mut self, pattern: &TubePattern, facts: Option<PatternFacts>) -> bool {
+    pub(crate) fn set(
+        &mut self,
+        pattern: &TubePattern,
+        persisted: Option<PersistedPattern>,
+    ) -> bool {
         let place =
             self.patterns.binary_search_by(|(it, _)| it.precedence().cmp(&pattern.precedence()));
-        match (place, facts) {
-            (Ok(at), Some(facts)) => self.patterns[at].1 = facts,
+        match (place, persisted) {
+            (Ok(at), Some(persisted)) => self.patterns[at].1 = persisted,
             (Ok(at), None) => drop(self.patterns.remove(at)),
             (Err(_), None) => {}
             (Err(_), Some(_)) if self.patterns.len() >= RULE_PATTERNS_MAX => return false,
-            (Err(at), Some(facts)) => self.patterns.insert(at, (pattern.clone(), facts)),
+            (Err(at), Some(persisted)) => self.patterns.insert(at, (pattern.clone(), persisted)),
         }
         self.cyclic = self.find_cyclic();
         self.dead_letter_tubes =
-            self.iter().filter_map(|(_, facts)| facts.rules.failed_to()).cloned().collect();
+            self.iter().filter_map(|(_, persisted)| persisted.rules.failed_to()).cloned().collect();
         true
     }
 
     fn find_cyclic(&self) -> BTreeSet<TubeName> {
-        let targets = self.iter().filter_map(|(_, facts)| facts.rules.failed_to());
+        let targets = self.iter().filter_map(|(_, persisted)| persisted.rules.failed_to());
         let next: BTreeMap<_, _> =
             targets.filter_map(|tube| Some((tube, self.dead_letter_tube(tube)?))).collect();
         let returns = |tube: &&TubeName| {
@@ -89,21 +93,21 @@ impl RuleBook {
                 && known.rules.schedule_zone() == rules.schedule_zone()
         });
         let last_turn = stays.map_or(minute, |known| known.last_turn);
-        let facts = PatternFacts { rules: Arc::new(rules.clone()), last_turn };
-        self.set(pattern, Some(facts).filter(|_| !rules.is_empty()))
+        let persisted = PersistedPattern { rules: Arc::new(rules.clone()), last_turn };
+        self.set(pattern, Some(persisted).filter(|_| !rules.is_empty()))
     }
 
     /// What is known for exactly this pattern.
-    pub(crate) fn get(&self, pattern: &TubePattern) -> Option<&PatternFacts> {
-        self.patterns.iter().find(|(known, _)| known == pattern).map(|(_, facts)| facts)
+    pub(crate) fn get(&self, pattern: &TubePattern) -> Option<&PersistedPattern> {
+        self.patterns.iter().find(|(known, _)| known == pattern).map(|(_, persisted)| persisted)
     }
 
     /// The pattern whose rules are in force for a tube.
-    pub(crate) fn winner(&self, tube: &TubeName) -> Option<&(TubePattern, PatternFacts)> {
+    pub(crate) fn winner(&self, tube: &TubeName) -> Option<&(TubePattern, PersistedPattern)> {
         self.patterns.iter().find(|(pattern, _)| pattern.matches(tube.as_str()))
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = &(TubePattern, PatternFacts)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &(TubePattern, PersistedPattern)> {
         self.patterns.iter()
     }
 

@@ -11,7 +11,7 @@ use crate::log::{TokenHash, Turn};
 
 /// What a checkpoint keeps of a session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SessionFacts {
+pub struct PersistedSession {
     pub(crate) used: TubeId,
     /// In the order of watching, disturbed by ignoring. Not empty unless the session is closing.
     pub(crate) watched: Vec<TubeId>,
@@ -41,7 +41,7 @@ pub(crate) enum BlockedBy {
 /// A session and the jobs it holds, in order of their deadlines.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Session {
-    pub(crate) facts: SessionFacts,
+    pub(crate) persisted: PersistedSession,
     pub(crate) reserved: BTreeSet<(LogicalTime, JobId)>,
 }
 
@@ -76,14 +76,14 @@ pub(crate) struct Leases {
 }
 
 impl Recorded for Session {
-    type Facts = SessionFacts;
+    type Persisted = PersistedSession;
 
-    fn facts(&self) -> SessionFacts {
-        self.facts.clone()
+    fn persisted(&self) -> PersistedSession {
+        self.persisted.clone()
     }
 }
 
-impl SessionFacts {
+impl PersistedSession {
     pub(crate) fn is_blocked(&self) -> bool {
         self.blocked_by != BlockedBy::Nothing
     }
@@ -103,14 +103,14 @@ impl SessionFacts {
 }
 
 impl Session {
-    pub(crate) fn new(facts: SessionFacts) -> Self {
-        Self { facts, reserved: BTreeSet::new() }
+    pub(crate) fn new(persisted: PersistedSession) -> Self {
+        Self { persisted, reserved: BTreeSet::new() }
     }
 
     /// Makes the ops behind the present one wait.
     pub(crate) fn block(&mut self, by: BlockedBy) {
-        self.facts.blocked_by = by;
-        self.facts.turn = Turn(self.facts.turn.0.wrapping_add(1));
+        self.persisted.blocked_by = by;
+        self.persisted.turn = Turn(self.persisted.turn.0.wrapping_add(1));
     }
 }
 

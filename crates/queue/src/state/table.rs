@@ -25,17 +25,17 @@ pub(crate) const WALK_ON: usize = 32;
 /// An entry of a table: facts, which a checkpoint keeps, and what is derived from other tables.
 pub(crate) trait Recorded {
     /// What a checkpoint keeps of it.
-    type Facts;
+    type Persisted;
 
     /// A copy of the facts.
-    fn facts(&self) -> Self::Facts;
+    fn persisted(&self) -> Self::Persisted;
 }
 
 /// An ordered table. Every change goes through it, so that a walk sees the state at the freeze.
 #[derive(Debug)]
 pub(crate) struct Table<K, V: Recorded> {
     entries: BTreeMap<K, V>,
-    walk: Option<Walk<K, V::Facts>>,
+    walk: Option<Walk<K, V::Persisted>>,
 }
 
 #[derive(Debug)]
@@ -121,13 +121,17 @@ impl<K: Ord + Copy, V: Recorded> Table<K, V> {
     }
 
     /// Hands over at most `budget` copies, which it counts down; true when the walk is over.
-    pub(crate) fn slice(&mut self, budget: &mut usize, mut take: impl FnMut(K, V::Facts)) -> bool {
+    pub(crate) fn slice(
+        &mut self,
+        budget: &mut usize,
+        mut take: impl FnMut(K, V::Persisted),
+    ) -> bool {
         let Some(walk) = &mut self.walk else {
             return true;
         };
         while *budget > 0 {
-            if let Some((key, facts)) = walk.copies.pop_front() {
-                take(key, facts);
+            if let Some((key, persisted)) = walk.copies.pop_front() {
+                take(key, persisted);
                 *budget -= 1;
             } else if walk.over {
                 self.walk = None;
@@ -154,7 +158,7 @@ impl<K: Ord + Copy, V: Recorded> Table<K, V> {
         }
         walk.early.insert(*key);
         if let Some(value) = self.entries.get(key) {
-            walk.copies.push_back((*key, value.facts()));
+            walk.copies.push_back((*key, value.persisted()));
         }
         if walk.early.len() > EARLY_KEYS_MAX {
             walk.walk_on(&self.entries, WALK_ON);
@@ -173,13 +177,13 @@ impl<K: Ord + Copy, F> Walk<K, F> {
     /// Walks over at most `entries_max` entries.
     fn walk_on<V>(&mut self, entries: &BTreeMap<K, V>, entries_max: usize)
     where
-        V: Recorded<Facts = F>,
+        V: Recorded<Persisted = F>,
     {
         let from = self.passed.map_or(Unbounded, Excluded);
         let mut walked = 0;
         for (key, value) in entries.range((from, Included(self.last))).take(entries_max) {
             if !self.early.remove(key) {
-                self.copies.push_back((*key, value.facts()));
+                self.copies.push_back((*key, value.persisted()));
             }
             self.passed = Some(*key);
             walked += 1;
@@ -200,9 +204,9 @@ mod tests {
     use super::*;
 
     impl Recorded for u32 {
-        type Facts = u32;
+        type Persisted = u32;
 
-        fn facts(&self) -> u32 {
+        fn persisted(&self) -> u32 {
             *self
         }
     }

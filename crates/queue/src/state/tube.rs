@@ -15,7 +15,7 @@ use crate::ids::{ConnectionNumber, Incarnation, JobId, LogicalTime, MemberId, Se
 
 /// What a checkpoint keeps of a tube.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct TubeFacts {
+pub struct PersistedTube {
     pub(crate) name: TubeName,
     /// Its place in the list of tubes.
     pub(crate) place: u64,
@@ -32,7 +32,7 @@ pub struct TubeFacts {
 /// A tube with the indexes over its jobs and its sessions.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Tube {
-    pub(crate) facts: TubeFacts,
+    pub(crate) persisted: PersistedTube,
     /// Hot jobs, as in the next two.
     pub(crate) ready: BTreeSet<(u32, JobId)>,
     pub(crate) delayed: BTreeSet<(LogicalTime, JobId)>,
@@ -57,14 +57,14 @@ pub(crate) struct Tube {
 }
 
 impl Recorded for Tube {
-    type Facts = (TubeFacts, ColdShelves);
+    type Persisted = (PersistedTube, ColdShelves);
 
-    fn facts(&self) -> Self::Facts {
-        (self.facts.clone(), self.cold)
+    fn persisted(&self) -> Self::Persisted {
+        (self.persisted.clone(), self.cold)
     }
 }
 
-impl TubeFacts {
+impl PersistedTube {
     pub(crate) fn new(name: TubeName, place: u64) -> Self {
         Self { name, place, pause: None, total_jobs: 0, deletes: 0, pauses: 0 }
     }
@@ -76,9 +76,9 @@ impl TubeFacts {
 }
 
 impl Tube {
-    pub(crate) fn new(facts: TubeFacts) -> Self {
+    pub(crate) fn new(persisted: PersistedTube) -> Self {
         Self {
-            facts,
+            persisted,
             ready: BTreeSet::new(),
             delayed: BTreeSet::new(),
             buried: BTreeMap::new(),
@@ -118,7 +118,7 @@ impl Tube {
     }
 
     pub(crate) fn is_paused(&self) -> bool {
-        self.facts.pause.is_some()
+        self.persisted.pause.is_some()
     }
 
     /// Whether its ready jobs are handed out: it is not paused, and no rule says that enough are reserved.
@@ -156,7 +156,7 @@ impl Tube {
             && self.reserved == 0
             && !self.has_hot()
             && self.cold.jobs() == 0
-            && !self.facts.has_operator_pause()
+            && !self.persisted.has_operator_pause()
     }
 }
 

@@ -6,7 +6,7 @@ use super::cold::ColdModel;
 use super::play;
 use super::script::Player;
 use crate::ids::TubeId;
-use crate::state::{Continuation, Hearing, JobState};
+use crate::state::{Continuation, JobState, Responsiveness};
 use crate::*;
 
 /// A state that has some of everything.
@@ -242,18 +242,19 @@ fn checker_finds_what_is_planted() {
             queue.continuations.remove(&id);
         }),
         ("a return that nobody goes on with", |queue| {
-            queue.member_mut(MemberId(2)).facts.hearing = Hearing::Returning { from: 0, before: 0 };
+            queue.member_mut(MemberId(2)).persisted.responsiveness =
+                Responsiveness::Returning { from: 0, before: 0 };
             let is_return = |kept: &Continuation| matches!(kept, Continuation::Return { .. });
             let kept = queue.continuations.iter().find(|(_, kept)| is_return(kept));
             let id = *kept.expect("there is one").0;
             queue.continuations.remove(&id);
         }),
         ("a member that is heard and was not served", |queue| {
-            queue.member_mut(MemberId(2)).facts.hearing = Hearing::Heard;
+            queue.member_mut(MemberId(2)).persisted.responsiveness = Responsiveness::Heard;
         }),
         ("a grace that never ends", |queue| {
             let member = queue.member_mut(MemberId(2));
-            member.facts.grace_until = None;
+            member.persisted.grace_until = None;
         }),
         ("a waiter that its member forgot", |queue| {
             queue.member_mut(MemberId(2)).waiters.pop_first().expect("there is one");

@@ -66,27 +66,31 @@ fn header() -> Record {
 }
 
 fn members() -> Vec<(&'static str, Record)> {
-    let member = |state, hearing, grace_until| {
+    let member = |state, responsiveness, grace_until| {
         let (incarnation, last) = (Incarnation(5), OpNumber(1 << 40));
-        let facts = MemberFacts { incarnation, last, state, hearing, grace_until };
-        Record::Member(MemberId(3), facts)
+        let persisted = PersistedMember { incarnation, last, state, responsiveness, grace_until };
+        Record::Member(MemberId(3), persisted)
     };
-    let returning = Hearing::Returning { from: 8, before: 9 };
+    let returning = Responsiveness::Returning { from: 8, before: 9 };
     let grace = Some(LogicalTime(77));
     vec![
-        ("member", member(MemberState::Living, Hearing::Heard, None)),
-        ("member, silent, with a grace", member(MemberState::Living, Hearing::Silent, grace)),
+        ("member", member(MemberState::Living, Responsiveness::Heard, None)),
+        (
+            "member, silent, with a grace",
+            member(MemberState::Living, Responsiveness::Silent, grace),
+        ),
         ("member that returns", member(MemberState::Living, returning, None)),
-        ("member whose life is over", member(MemberState::Over, Hearing::Heard, None)),
-        ("member that was removed", member(MemberState::Removed, Hearing::Heard, None)),
+        ("member whose life is over", member(MemberState::Over, Responsiveness::Heard, None)),
+        ("member that was removed", member(MemberState::Removed, Responsiveness::Heard, None)),
     ]
 }
 
 fn tubes() -> Vec<(&'static str, Record)> {
     let tube = |pause, cold| {
         let name = TubeName::new(b"mail").unwrap();
-        let facts = TubeFacts { name, place: 4, pause, total_jobs: 11, deletes: 12, pauses: 13 };
-        Record::Tube(TubeId(900), facts, cold)
+        let persisted =
+            PersistedTube { name, place: 4, pause, total_jobs: 11, deletes: 12, pauses: 13 };
+        Record::Tube(TubeId(900), persisted, cold)
     };
     let mut cold = ColdShelves::default();
     cold.urgent = 21;
@@ -141,7 +145,7 @@ fn leases() -> Vec<(&'static str, Lease)> {
 }
 
 fn sessions() -> Vec<(&'static str, Record)> {
-    let facts = SessionFacts {
+    let persisted = PersistedSession {
         used: TubeId(0),
         watched: vec![TubeId(0), TubeId(900)],
         turn: Turn(6),
@@ -151,31 +155,37 @@ fn sessions() -> Vec<(&'static str, Record)> {
         closing: false,
         lease: None,
     };
-    let with = |change: fn(&mut SessionFacts)| {
-        let mut facts = facts.clone();
-        change(&mut facts);
-        Record::Session(SESSION, facts)
+    let with = |change: fn(&mut PersistedSession)| {
+        let mut persisted = persisted.clone();
+        change(&mut persisted);
+        Record::Session(SESSION, persisted)
     };
     let mut sessions = vec![
         ("session", with(|_| {})),
-        ("session of a producer", with(|facts| facts.producer = true)),
-        ("session of a worker", with(|facts| facts.worker = true)),
-        ("session that ends", with(|facts| facts.closing = true)),
-        ("session that waits for a kick", with(|facts| facts.blocked_by = BlockedBy::Kick)),
+        ("session of a producer", with(|persisted| persisted.producer = true)),
+        ("session of a worker", with(|persisted| persisted.worker = true)),
+        ("session that ends", with(|persisted| persisted.closing = true)),
+        ("session that waits for a kick", with(|persisted| persisted.blocked_by = BlockedBy::Kick)),
         (
             "session that waits for a job",
-            with(|facts| facts.blocked_by = BlockedBy::Reserve { sequence: 9, until: None }),
+            with(|persisted| {
+                persisted.blocked_by = BlockedBy::Reserve { sequence: 9, until: None }
+            }),
         ),
         (
             "session that waits for a job, for a time",
-            with(|facts| {
-                facts.blocked_by = BlockedBy::Reserve { sequence: 9, until: Some(LogicalTime(10)) };
+            with(|persisted| {
+                persisted.blocked_by =
+                    BlockedBy::Reserve { sequence: 9, until: Some(LogicalTime(10)) };
             }),
         ),
     ];
     sessions.extend(leases().into_iter().map(|(name, lease)| {
         let lease = Some(Box::new(lease));
-        (name, Record::Session(SessionId::leased(7), SessionFacts { lease, ..facts.clone() }))
+        (
+            name,
+            Record::Session(SessionId::leased(7), PersistedSession { lease, ..persisted.clone() }),
+        )
     }));
     sessions
 }
@@ -239,8 +249,8 @@ fn continuations() -> Vec<(&'static str, Record)> {
 
 fn key() -> Record {
     let (job, until) = (JobId(5_000_000_000), LogicalTime(600_000_000_000));
-    let facts = KeyFacts { sequence: 2, job, body: [0xCD; 16], tube: u64::MAX, until };
-    Record::Key(KeyHash([0xAB; 32]), facts)
+    let persisted = PersistedKey { sequence: 2, job, body: [0xCD; 16], tube: u64::MAX, until };
+    Record::Key(KeyHash([0xAB; 32]), persisted)
 }
 
 fn rules() -> Record {
@@ -258,14 +268,14 @@ fn rules() -> Record {
     ] {
         rules.change(key, value).unwrap();
     }
-    let facts = PatternFacts { rules: rules.into(), last_turn: 29_000_000 };
-    Record::Rules(TubePattern::new("mail.*").unwrap(), facts)
+    let persisted = PersistedPattern { rules: rules.into(), last_turn: 29_000_000 };
+    Record::Rules(TubePattern::new("mail.*").unwrap(), persisted)
 }
 
 fn rollout() -> Record {
-    let Record::Rules(pattern, facts) = rules() else { unreachable!("these are rules") };
+    let Record::Rules(pattern, persisted) = rules() else { unreachable!("these are rules") };
     let reached = TubeName::new(b"mail.eu").ok();
-    Record::Rollout(Rollout { pattern, previous: Some(facts.rules), reached })
+    Record::Rollout(Rollout { pattern, previous: Some(persisted.rules), reached })
 }
 
 fn failures() -> Vec<(&'static str, Record)> {
@@ -281,7 +291,7 @@ fn failures() -> Vec<(&'static str, Record)> {
     let mut rules = TubeRules::default();
     rules.change("backoff", "10s,1m").unwrap();
     rules.change("schedule_zone", "Europe/Berlin").unwrap();
-    let facts = PatternFacts { rules: rules.into(), last_turn: 29_000_000 };
+    let persisted = PersistedPattern { rules: rules.into(), last_turn: 29_000_000 };
     vec![
         ("job whose TTR expired", failed(0, cause, Some(peer("10.0.0.7:41830")))),
         (
@@ -292,7 +302,7 @@ fn failures() -> Vec<(&'static str, Record)> {
         ("worker", Record::Peer(SESSION, peer("[2001:db8::7]:41830"))),
         ("count of failed jobs", Record::Failed(group, 1_000_000)),
         ("last run", Record::LastRun(mail(), 29_000_000)),
-        ("backoff and zone", Record::Rules(TubePattern::new("mail").unwrap(), facts)),
+        ("backoff and zone", Record::Rules(TubePattern::new("mail").unwrap(), persisted)),
     ]
 }
 

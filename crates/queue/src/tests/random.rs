@@ -289,7 +289,7 @@ impl World {
         if matches!(action, Action::Close | Action::Leave) {
             connections.retain(|open| *open != connection.0);
         }
-        let turn = queue.sessions.get(&session).map_or(Turn(0), |session| session.facts.turn);
+        let turn = queue.sessions.get(&session).map_or(Turn(0), |session| session.persisted.turn);
         let stale = self.random.one_in(30);
         Op::plain(connection, Turn(turn.0.wrapping_add(u32::from(stale))), action)
     }
@@ -320,7 +320,7 @@ impl World {
         }
         let numbered = Numbered { number: client.number, answered: client.answered };
         let numbered = Some(numbered).filter(|_| !self.random.one_in(30));
-        let turn = queue.sessions.get(&session).map_or(Turn(0), |session| session.facts.turn);
+        let turn = queue.sessions.get(&session).map_or(Turn(0), |session| session.persisted.turn);
         Op { connection, turn, numbered, action }
     }
 

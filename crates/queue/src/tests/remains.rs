@@ -66,7 +66,7 @@ fn jobs_are_found_once_and_uncertain_puts_get_new_ids() {
     let names: Vec<String> = remains
         .head()
         .filter_map(|record| match record {
-            Record::Tube(_, facts, _) => Some(facts.name.to_string()),
+            Record::Tube(_, persisted, _) => Some(persisted.name.to_string()),
             _ => None,
         })
         .collect();

@@ -215,7 +215,7 @@ impl Player {
     pub(super) fn turn(&self, connection: u64) -> Turn {
         let session = self.queue.session_of(self.session_id(connection));
         let session = self.queue.sessions.get(&session);
-        session.map_or(Turn(0), |session| session.facts.turn)
+        session.map_or(Turn(0), |session| session.persisted.turn)
     }
 
     /// Origin, reason, age, attempts and worker, as far as they are known.
