@@ -1,8 +1,9 @@
-//! The file `hard`: facts about the log that are stored apart from it.
+//! The manifest of the log, which is stored apart from it in the file `hard`.
 //!
-//! It names the first and the active segment, the purge point, and the *floor*: all records up to
-//! this sequence were synced. A log that ends before its floor has lost records. The file has two
-//! slots that are written in turn, so that an incomplete write leaves the other one intact.
+//! It names the first and the active segment, the purge point, and the *durable sequence*: all records
+//! up to it were synced, so a log that ends earlier has lost records. The term and the vote are not
+//! here, but in the log. The file has two slots that are written in turn, so that an incomplete write
+//! leaves the other one intact.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -27,13 +28,13 @@ const VERSION: u32 = 1;
 
 /// The contents of the file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct HardState {
+pub(super) struct Manifest {
     /// The number of the oldest segment; 0 if there is none.
     pub(super) first: u64,
     /// The number of the segment that is written to; 0 if there is none.
     pub(super) active: u64,
     /// All records up to this sequence were synced.
-    pub(super) floor: u64,
+    pub(super) durable_sequence: u64,
     /// The purge point.
     pub(super) purged: Option<EntryId>,
 }
@@ -44,7 +45,7 @@ pub(super) struct Hard {
     file: Arc<dyn DiskFile>,
     owner: Owner,
     generation: u64,
-    state: HardState,
+    state: Manifest,
 }
 
 impl Hard {
@@ -52,10 +53,10 @@ impl Hard {
     pub(super) fn create(disk: &dyn Disk, dir: &Path, owner: Owner) -> Result<Self, StorageError> {
         let path = dir.join(NAME);
         let mut contents = vec![0; FILE_BYTES];
-        contents[..SLOT_BYTES].copy_from_slice(&encode(owner, 0, &HardState::default()));
+        contents[..SLOT_BYTES].copy_from_slice(&encode(owner, 0, &Manifest::default()));
         replace_file(disk, dir, NAME, &contents).context(Part::Log, "create", &path)?;
         let file = disk.open(&path).context(Part::Log, "open", &path)?;
-        Ok(Self { path, file, owner, generation: 0, state: HardState::default() })
+        Ok(Self { path, file, owner, generation: 0, state: Manifest::default() })
     }
 
     /// Opens the file, and reads the newer of its valid slots.
@@ -84,14 +85,18 @@ impl Hard {
         Ok(Self { path, file, owner, generation: slot.generation, state: slot.state })
     }
 
-    pub(super) fn state(&self) -> HardState {
+    pub(super) fn state(&self) -> Manifest {
         self.state
     }
 
     /// Writes and syncs the older slot. `Fault::NoRoom` means that nothing has changed.
-    pub(super) fn write(&mut self, state: HardState) -> Result<(), StorageError> {
+    pub(super) fn write(&mut self, state: Manifest) -> Result<(), StorageError> {
         let is_cut = planted::is(Bug::DamageTruncated);
-        assert!(is_cut || state.floor >= self.state.floor, "{state:?} after {:?}", self.state);
+        assert!(
+            is_cut || state.durable_sequence >= self.state.durable_sequence,
+            "{state:?} after {:?}",
+            self.state
+        );
         let generation = self.generation + 1;
         let offset = (generation % 2) * SLOT_STRIDE as u64;
         let bytes = encode(self.owner, generation, &state);
@@ -108,7 +113,7 @@ impl Hard {
 struct Slot {
     owner: Owner,
     generation: u64,
-    state: HardState,
+    state: Manifest,
 }
 
 fn newer(one: Option<Slot>, other: Option<Slot>) -> Option<Slot> {
@@ -118,7 +123,7 @@ fn newer(one: Option<Slot>, other: Option<Slot>) -> Option<Slot> {
     }
 }
 
-fn encode(owner: Owner, generation: u64, state: &HardState) -> [u8; SLOT_BYTES] {
+fn encode(owner: Owner, generation: u64, state: &Manifest) -> [u8; SLOT_BYTES] {
     let purged = state.purged.unwrap_or_default();
     let mut slot = [0; SLOT_BYTES];
     slot[0..8].copy_from_slice(&MAGIC.to_le_bytes());
@@ -128,7 +133,7 @@ fn encode(owner: Owner, generation: u64, state: &HardState) -> [u8; SLOT_BYTES] 
     slot[40..48].copy_from_slice(&generation.to_le_bytes());
     slot[48..56].copy_from_slice(&state.first.to_le_bytes());
     slot[56..64].copy_from_slice(&state.active.to_le_bytes());
-    slot[64..72].copy_from_slice(&state.floor.to_le_bytes());
+    slot[64..72].copy_from_slice(&state.durable_sequence.to_le_bytes());
     slot[72..80].copy_from_slice(&u64::from(state.purged.is_some()).to_le_bytes());
     slot[80..88].copy_from_slice(&purged.term.to_le_bytes());
     slot[88..96].copy_from_slice(&purged.member.to_le_bytes());
@@ -157,10 +162,10 @@ fn decode(slot: &[u8; SLOT_BYTES], path: &Path) -> Result<Option<Slot>, StorageE
     Ok(Some(Slot {
         owner: Owner { cluster: u128_at(slot, 16), member: u64_at(slot, 32) },
         generation: u64_at(slot, 40),
-        state: HardState {
+        state: Manifest {
             first: u64_at(slot, 48),
             active: u64_at(slot, 56),
-            floor: u64_at(slot, 64),
+            durable_sequence: u64_at(slot, 64),
             purged: (u64_at(slot, 72) == 1).then_some(purged),
         },
     }))
@@ -177,8 +182,8 @@ mod tests {
         let disk = SimDisk::new();
         disk.create_dir(Path::new("/wal")).unwrap();
         let mut hard = Hard::create(&disk, Path::new("/wal"), OWNER).unwrap();
-        for floor in 1..=3 {
-            hard.write(HardState { first: 1, active: 2, floor, purged: None }).unwrap();
+        for durable_sequence in 1..=3 {
+            hard.write(Manifest { first: 1, active: 2, durable_sequence, purged: None }).unwrap();
         }
         (disk, hard)
     }
@@ -187,9 +192,9 @@ mod tests {
     fn the_newer_slot_is_believed_and_the_older_one_when_it_is_damaged() {
         let (disk, _) = written();
         let open = || Hard::open(&disk, Path::new("/wal"), OWNER);
-        assert_eq!(open().unwrap().state().floor, 3);
+        assert_eq!(open().unwrap().state().durable_sequence, 3);
         disk.edit(Path::new("/wal/hard"), |bytes| bytes[SLOT_STRIDE + 50] ^= 1);
-        assert_eq!(open().unwrap().state().floor, 2);
+        assert_eq!(open().unwrap().state().durable_sequence, 2);
         disk.edit(Path::new("/wal/hard"), |bytes| bytes[50] ^= 1);
         assert!(matches!(open(), Err(StorageError { fault: Fault::Damaged { .. }, .. })));
     }

@@ -8,7 +8,7 @@
 
 use std::sync::Arc;
 
-use super::hard::{self, Hard, HardState};
+use super::hard::{self, Hard, Manifest};
 use super::index::{Event, Written};
 use super::reader::{Scanner, lost_record};
 use super::record::{Frame, HEADER_BYTES};
@@ -44,8 +44,8 @@ pub(super) fn recover(shared: &Arc<Shared>) -> Result<(Writer, Recovered), Stora
     replay.chain = last_crc;
     add_to_index(shared, &segment, old);
     chain.push(segment.number);
-    let (first, floor) = (chain[0], replay.sequence - 1);
-    let state = HardState { first, active: segment.number, floor, purged: replay.purged };
+    let (first, durable_sequence) = (chain[0], replay.sequence - 1);
+    let state = Manifest { first, active: segment.number, durable_sequence, purged: replay.purged };
     retry_without_reserve(shared, || hard.write(state))?;
     survey.recycle_others(shared, &chain)?;
     shared.reserve.set_wanted(segment.bytes);
@@ -112,7 +112,7 @@ fn open_hard(shared: &Shared, survey: &Survey) -> Result<Hard, StorageError> {
 
 /// Reads all segments of the log.
 fn replay(survey: &Survey, chain: &[u64], hard: &Hard) -> Result<Replay, StorageError> {
-    let mut replay = Replay::new(hard.state().floor);
+    let mut replay = Replay::new(hard.state().durable_sequence);
     for (position, &segment) in chain.iter().enumerate() {
         let (head, found) = survey.source(segment).expect("a chain is made of segments with heads");
         let is_last = position + 1 == chain.len();

@@ -1,6 +1,6 @@
 //! Reads a log from its oldest segment to its last record, and decides whether it is damaged.
 //!
-//! The floor and the valid records, also those after the first invalid one, prove that records up
+//! The durable sequence and the valid records, also those after the first invalid one, prove that records up
 //! to some sequence were synced. If that includes the first invalid record, the log is damaged. If
 //! not, its write was incomplete, and the log ends before it.
 
@@ -47,12 +47,12 @@ pub(super) struct End {
 }
 
 impl Replay {
-    /// The state before the first record. `floor` is that of the file `hard`.
-    pub(super) fn new(floor: u64) -> Self {
+    /// The state before the first record. `durable_sequence` is that of the file `hard`.
+    pub(super) fn new(durable_sequence: u64) -> Self {
         Self {
             sequence: 1,
             chain: 0,
-            synced_upto: floor,
+            synced_upto: durable_sequence,
             last: None,
             purged: None,
             vote: None,

@@ -5,7 +5,7 @@ use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use super::hard::HardState;
+use super::hard::Manifest;
 use super::segment::{self, HEAD_BYTES, Head};
 use super::shared::{Shared, Spare};
 use crate::error::{Context, Part, StorageError};
@@ -77,11 +77,7 @@ impl Survey {
     ///
     /// The segments that `hard` names must exist. Later segments that continue them belong to the
     /// log too, because only the older slot of `hard` may have been valid.
-    pub(super) fn chain(
-        &self,
-        state: HardState,
-        shared: &Shared,
-    ) -> Result<Vec<u64>, StorageError> {
+    pub(super) fn chain(&self, state: Manifest, shared: &Shared) -> Result<Vec<u64>, StorageError> {
         let missing = |number| {
             let why = format!("segment {number} is missing or has an unreadable header");
             Part::Log.damaged(shared.dir.join(segment::name(number)), 0, why)
@@ -94,7 +90,11 @@ impl Survey {
             active = next.number;
         }
         if active == 0 {
-            return if state.floor == 0 { Ok(Vec::new()) } else { Err(missing(state.active)) };
+            return if state.durable_sequence == 0 {
+                Ok(Vec::new())
+            } else {
+                Err(missing(state.active))
+            };
         }
         let mut chain = vec![active];
         let mut head = self.head(active).ok_or_else(|| missing(active))?;

@@ -19,8 +19,8 @@ use beanpole_system::worker::{Signal, Worker, disk_time};
 /// synced.
 const IDLE_MARK_AFTER: Duration = Duration::from_millis(10);
 
-/// The interval at which the floor is raised, if nothing else raises it.
-const FLOOR_EVERY: Duration = Duration::from_secs(1);
+/// The interval at which the durable sequence is raised, if nothing else raises it.
+const DURABLE_SEQUENCE_EVERY: Duration = Duration::from_secs(1);
 
 /// How long entries that are not [lasting](super::Payload::is_lasting) may wait for a sync. Longer
 /// than a client needs for its next command, which would have to wait for this sync and its own.
@@ -75,7 +75,7 @@ struct Log {
     synced_at: Duration,
     /// When the oldest unsynced record was written; `None` if all are synced.
     unsynced_since: Option<Duration>,
-    floor_at: Duration,
+    durable_sequence_at: Duration,
 }
 
 /// The work that the group requires after it is written. A flag is set after its record was pushed,
@@ -102,7 +102,7 @@ impl Log {
             is_marked: true,
             synced_at: now,
             unsynced_since: None,
-            floor_at: now,
+            durable_sequence_at: now,
         }
     }
 
@@ -136,8 +136,8 @@ impl Log {
             }
         } else if !self.is_marked {
             at_most(IDLE_MARK_AFTER);
-        } else if self.writer.is_floor_behind() {
-            at_most((self.floor_at + FLOOR_EVERY).saturating_sub(now()));
+        } else if self.writer.is_durable_sequence_behind() {
+            at_most((self.durable_sequence_at + DURABLE_SEQUENCE_EVERY).saturating_sub(now()));
         }
         wait
     }
@@ -242,9 +242,9 @@ impl Log {
             self.sync().await?;
         }
         if group.has_vote {
-            // If a lost vote went unnoticed, this member could vote twice in a term. The floor
+            // If a lost vote went unnoticed, this member could vote twice in a term. The durable sequence
             // makes recovery notice it, even if the vote was the last record.
-            self.raise_floor()?;
+            self.raise_durable_sequence()?;
         }
         for done in self.dones.drain(..) {
             done();
@@ -288,8 +288,10 @@ impl Log {
         if !self.is_marked && now >= self.synced_at + IDLE_MARK_AFTER {
             self.mark().await?;
         }
-        if self.writer.is_floor_behind() && now >= self.floor_at + FLOOR_EVERY {
-            self.raise_floor()?;
+        if self.writer.is_durable_sequence_behind()
+            && now >= self.durable_sequence_at + DURABLE_SEQUENCE_EVERY
+        {
+            self.raise_durable_sequence()?;
         }
         Ok(())
     }
@@ -313,9 +315,9 @@ impl Log {
         Ok(())
     }
 
-    fn raise_floor(&mut self) -> Result<(), StorageError> {
-        self.writer.raise_floor()?;
-        self.floor_at = (self.shared.options.now)();
+    fn raise_durable_sequence(&mut self) -> Result<(), StorageError> {
+        self.writer.raise_durable_sequence()?;
+        self.durable_sequence_at = (self.shared.options.now)();
         Ok(())
     }
 
@@ -327,6 +329,6 @@ impl Log {
         };
         self.writer.sync()?;
         noted?;
-        self.raise_floor()
+        self.raise_durable_sequence()
     }
 }

@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 
-use super::hard::{Hard, HardState};
+use super::hard::{Hard, Manifest};
 use super::index::{Event, Point, PointRule, Written};
 use super::record::{self, Frame, HEADER_BYTES, Header, Kind};
 use super::segment::{self, HEAD_BYTES, Head, Segment};
@@ -90,7 +90,7 @@ pub(super) enum Room {
 }
 
 impl Writer {
-    /// A writer that continues at `at`. All records before must be synced, and the floor in `hard`
+    /// A writer that continues at `at`. All records before must be synced, and the durable sequence in `hard`
     /// must include them.
     pub(super) fn new(shared: Arc<Shared>, at: Position, hard: Hard) -> Self {
         let frame = Frame::new(shared.options.owner, at.segment.number);
@@ -224,16 +224,16 @@ impl Writer {
         self.shared.index.lock().update(self.events.drain(..), written);
     }
 
-    /// Whether the floor is below the last synced record.
-    pub(super) fn is_floor_behind(&self) -> bool {
-        self.hard.state().floor < self.synced_upto
+    /// Whether the durable sequence is below the last synced record.
+    pub(super) fn is_durable_sequence_behind(&self) -> bool {
+        self.hard.state().durable_sequence < self.synced_upto
     }
 
-    /// Raises the floor in `hard` to the last synced record.
-    pub(super) fn raise_floor(&mut self) -> Result<(), StorageError> {
-        let floor = self.synced_upto;
+    /// Raises the durable sequence in `hard` to the last synced record.
+    pub(super) fn raise_durable_sequence(&mut self) -> Result<(), StorageError> {
+        let durable_sequence = self.synced_upto;
         self.retry_while_full(|writer| {
-            writer.hard.write(HardState { floor, ..writer.hard.state() })
+            writer.hard.write(Manifest { durable_sequence, ..writer.hard.state() })
         })
     }
 
@@ -280,7 +280,7 @@ impl Writer {
         };
         self.purged_segments.extend(taken);
         let Some(first) = first.filter(|_| !self.purged_segments.is_empty()) else { return Ok(()) };
-        self.hard.write(HardState { first, purged, ..self.hard.state() })?;
+        self.hard.write(Manifest { first, purged, ..self.hard.state() })?;
         let wanted = self.next_bytes();
         let purged = std::mem::take(&mut self.purged_segments);
         purged.into_iter().try_for_each(|segment| self.shared.recycle(segment, wanted))
@@ -431,9 +431,9 @@ impl Writer {
         self.at.segment.sync().context(Part::Log, "sync", &self.at.segment.path)?;
         self.synced_upto = self.written_upto;
         // New records may be written to the segment only after `hard` names it.
-        let floor = self.synced_upto;
+        let durable_sequence = self.synced_upto;
         self.retry_while_full(|writer| {
-            writer.hard.write(HardState { active: number, floor, ..writer.hard.state() })
+            writer.hard.write(Manifest { active: number, durable_sequence, ..writer.hard.state() })
         })
     }
 

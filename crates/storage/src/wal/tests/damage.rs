@@ -164,8 +164,8 @@ fn an_unsynced_log_cut_at_any_byte_is_recovered_to_a_prefix() {
     assert!(cut.bytes(&dir().join("torn-1")).is_some());
 }
 
-/// A log in one segment, with one entry of 20 bytes in each group, and no floor.
-fn without_floor(terms: &[u64]) -> SimDisk {
+/// A log in one segment, with one entry of 20 bytes in each group, and no durable sequence.
+fn without_durable_sequence(terms: &[u64]) -> SimDisk {
     let disk = SimDisk::new();
     let options = WalOptions { segment_bytes_first: 8192, ..small_options() };
     let mut stepper = Stepper::new(&disk, options).unwrap();
@@ -175,14 +175,14 @@ fn without_floor(terms: &[u64]) -> SimDisk {
     disk
 }
 
-/// The offset in the segment of an entry of [`without_floor`].
+/// The offset in the segment of an entry of [`without_durable_sequence`].
 fn record_at(index: usize) -> usize {
     128 + index * (72 + 24)
 }
 
 #[test]
 fn damage_is_told_from_a_torn_tail_by_what_survives_behind_it() {
-    let disk = without_floor(&[1; 10]);
+    let disk = without_durable_sequence(&[1; 10]);
     let path = dir().join("log-1");
     for index in 0..9 {
         let damaged = disk.kill();
@@ -196,7 +196,7 @@ fn damage_is_told_from_a_torn_tail_by_what_survives_behind_it() {
         assert!(refused.ends_with(&why), "{refused}");
     }
     // There is no proof yet that the last group was synced. Only here damage is taken for a torn
-    // tail. A mark or the floor soon provides the proof.
+    // tail. A mark or the durable sequence soon provides the proof.
     disk.edit(&path, |bytes| bytes[record_at(9) + 80] ^= 1);
     let outcome = recover_all(&disk).unwrap();
     assert_eq!(outcome.recovered.last, Some(id(1, 8)));
@@ -205,7 +205,8 @@ fn damage_is_told_from_a_torn_tail_by_what_survives_behind_it() {
 
 #[test]
 fn a_record_of_another_history_does_not_fit_into_the_chain() {
-    let (disk, other) = (without_floor(&[1; 6]), without_floor(&[1, 1, 2, 2, 2, 2]));
+    let (disk, other) =
+        (without_durable_sequence(&[1; 6]), without_durable_sequence(&[1, 1, 2, 2, 2, 2]));
     let path = dir().join("log-1");
     let foreign = other.bytes(&path).unwrap();
     let range = record_at(3)..record_at(6);

@@ -1,6 +1,6 @@
 //! Golden tests: the files of a log are those that releases wrote.
 
-use super::super::hard::{Hard, HardState};
+use super::super::hard::{Hard, Manifest};
 use super::super::record::{Frame, HEADER_BYTES, Header, Kind, record_bytes};
 use super::super::segment::{self, Head};
 use super::*;
@@ -89,8 +89,11 @@ fn records_are_those_that_releases_wrote() {
 fn the_file_hard_is_what_releases_wrote() {
     let purged = Some(EntryId { term: 2, member: 3, index: 77 });
     let states = [
-        ("of a new log", HardState::default()),
-        ("of a log that was purged", HardState { first: 3, active: 5, floor: 900, purged }),
+        ("of a new log", Manifest::default()),
+        (
+            "of a log that was purged",
+            Manifest { first: 3, active: 5, durable_sequence: 900, purged },
+        ),
     ];
     golden::check(
         "crates/storage/src/golden/hard.txt",
@@ -99,7 +102,7 @@ fn the_file_hard_is_what_releases_wrote() {
             let disk = SimDisk::new();
             disk.create_dir(&dir()).unwrap();
             let mut hard = Hard::create(&disk, &dir(), OWNER).unwrap();
-            if *state != HardState::default() {
+            if *state != Manifest::default() {
                 hard.write(*state).unwrap();
             }
             disk.bytes(&dir().join("hard")).unwrap()
@@ -144,8 +147,14 @@ fn a_log_with_a_torn_end_is_read_as_releases_wrote_it() {
             let disk = SimDisk::new();
             disk.create_dir(&dir()).unwrap();
             let mut hard = Hard::create(&disk, &dir(), OWNER).unwrap();
-            let floor = head().first_sequence;
-            hard.write(HardState { first: SEGMENT, active: SEGMENT, floor, purged: None }).unwrap();
+            let durable_sequence = head().first_sequence;
+            hard.write(Manifest {
+                first: SEGMENT,
+                active: SEGMENT,
+                durable_sequence,
+                purged: None,
+            })
+            .unwrap();
             drop(hard);
             replace_file(&disk, &dir(), &segment::name(SEGMENT), bytes).unwrap();
             let bench = open(&disk);

@@ -263,7 +263,7 @@ impl Stepper {
         self.writer.update_index(self.ticket);
         self.writer.sync()?;
         if has_vote {
-            self.writer.raise_floor()?;
+            self.writer.raise_durable_sequence()?;
         }
         if has_purge {
             // The log thread acknowledges the group before this. Here a failure counts as one of
@@ -277,7 +277,7 @@ impl Stepper {
         self.writer.push_mark()?;
         self.writer.write()?;
         self.writer.sync()?;
-        self.writer.raise_floor()
+        self.writer.raise_durable_sequence()
     }
 }
 
