@@ -158,7 +158,7 @@ impl Job for CompactionJob {
                 }
                 Ok(Progress::Done(run)) => {
                     let moved = std::mem::take(&mut writer.source().moved);
-                    let tombstones = Tombstones::new(run.foot.records);
+                    let tombstones = Tombstones::new(run.footer.records);
                     let compacted = Box::new(Compacted { run, tombstones, moved });
                     self.phase = Phase::CatchUp { compacted, ids: Vec::new() };
                     Step::More { bytes: 0 }

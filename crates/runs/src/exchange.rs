@@ -32,7 +32,7 @@ pub struct RunId {
     pub uid: RunUid,
     /// The length of the file.
     pub file_bytes: u64,
-    /// The checksum of its foot, which contains that of the file.
+    /// The checksum of its footer, which contains that of the file.
     pub foot_crc: u32,
 }
 
@@ -114,7 +114,7 @@ impl Exchange {
         Self { files: Arc::new(Files::new(options)), background: options.background.clone() }
     }
 
-    /// True if the file exists under its final name. Checks only its length and its foot.
+    /// True if the file exists under its final name. Checks only its length and its footer.
     ///
     /// # Errors
     /// An error of the disk.

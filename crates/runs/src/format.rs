@@ -1,9 +1,9 @@
 //! The encoding of a run file. That of its blocks and pages is in `pages`.
 //!
 //! ```text
-//! head 64 | bodies | blocks of records | index pages | id pages | summary | foot 160
+//! head 64 | bodies | blocks of records | index pages | id pages | summary | footer 160
 //!
-//! head                  block or page          foot
+//! head                  block or page          footer
 //!  0 magic      8        0 magic      4          0 magic       8    72 file crc       4
 //!  8 crc        4        4 crc        4          8 crc         4    76 zero           4
 //! 12 version    4        8 number     4         12 version     4    80 end of bodies  8
@@ -20,14 +20,14 @@
 //! Integers are little-endian. The CRC of a block or page also covers its offset and the uid of the
 //! file, which it does not contain, so that it is invalid anywhere else. *Number* is the ordinal of
 //! the first record in a block, or the number of a page. *File crc* is the CRC of all bytes before
-//! the foot. A place is tube 8, order 8, id 8, kind 1.
+//! the footer. A place is tube 8, order 8, id 8, kind 1.
 
 use super::{Group, Place, RunUid};
 use beanpole_system::bytes_at::{head_crc, u32_at, u64_at, u128_at};
 
 pub(super) const VERSION: u32 = 1;
 pub(super) const HEAD_BYTES: usize = 64;
-pub(super) const FOOT_BYTES: usize = 160;
+pub(super) const FOOTER_BYTES: usize = 160;
 pub(super) const PAGE_BYTES: usize = 4 << 10;
 
 pub(super) const PLACE_BYTES: usize = 25;
@@ -36,7 +36,7 @@ const RANGE_BYTES: usize = 16;
 const REFERENCE_BYTES: usize = 16;
 
 const HEAD_MAGIC: u64 = u64::from_le_bytes(*b"beanruns");
-const FOOT_MAGIC: u64 = u64::from_le_bytes(*b"beanrunf");
+const FOOTER_MAGIC: u64 = u64::from_le_bytes(*b"beanrunf");
 const DRAFT_SUFFIX: &str = ".new";
 const SPOOL_SUFFIX: &str = ".ids";
 const ARRIVING_SUFFIX: &str = ".in";
@@ -60,7 +60,7 @@ pub(super) struct Summary {
 
 /// The end of the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Foot {
+pub(super) struct Footer {
     pub(super) version: u32,
     pub(super) cluster: u128,
     pub(super) uid: RunUid,
@@ -164,14 +164,15 @@ impl Summary {
         bytes
     }
 
-    /// Decodes a summary. `foot` must be that of the same file.
-    pub(super) fn decode(bytes: &[u8], foot: &Foot) -> Option<Self> {
-        if bytes.len() as u64 != foot.summary_bytes() || crc32fast::hash(bytes) != foot.summary_crc
+    /// Decodes a summary. `footer` must be that of the same file.
+    pub(super) fn decode(bytes: &[u8], footer: &Footer) -> Option<Self> {
+        if bytes.len() as u64 != footer.summary_bytes()
+            || crc32fast::hash(bytes) != footer.summary_crc
         {
             return None;
         }
-        let (tops, rest) = bytes.split_at(foot.index_pages as usize * TOP_BYTES);
-        let (ranges, references) = rest.split_at(foot.id_pages as usize * RANGE_BYTES);
+        let (tops, rest) = bytes.split_at(footer.index_pages as usize * TOP_BYTES);
+        let (ranges, references) = rest.split_at(footer.id_pages as usize * RANGE_BYTES);
         let top = |bytes: &[u8]| Top { place: place_at(bytes, 0), first: u32_at(bytes, 25) };
         Some(Self {
             tops: tops.chunks_exact(TOP_BYTES).map(top).collect(),
@@ -194,10 +195,10 @@ impl Summary {
     }
 }
 
-impl Foot {
-    pub(super) fn encode(&self) -> [u8; FOOT_BYTES] {
-        let mut bytes = Vec::with_capacity(FOOT_BYTES);
-        bytes.extend_from_slice(&FOOT_MAGIC.to_le_bytes());
+impl Footer {
+    pub(super) fn encode(&self) -> [u8; FOOTER_BYTES] {
+        let mut bytes = Vec::with_capacity(FOOTER_BYTES);
+        bytes.extend_from_slice(&FOOTER_MAGIC.to_le_bytes());
         bytes.extend_from_slice(&[0; 4]);
         bytes.extend_from_slice(&self.version.to_le_bytes());
         bytes.extend_from_slice(&self.cluster.to_le_bytes());
@@ -223,19 +224,19 @@ impl Foot {
         ];
         large.iter().for_each(|number| bytes.extend_from_slice(&number.to_le_bytes()));
         put_place(&mut bytes, &self.last);
-        bytes.resize(FOOT_BYTES, 0);
+        bytes.resize(FOOTER_BYTES, 0);
         let crc = head_crc(&bytes);
         bytes[8..12].copy_from_slice(&crc.to_le_bytes());
         bytes.try_into().expect("it was given that length")
     }
 
-    /// Decodes a foot, and checks that its offsets and counts are consistent. The caller must check
+    /// Decodes a footer, and checks that its offsets and counts are consistent. The caller must check
     /// the version.
-    pub(super) fn decode(bytes: &[u8; FOOT_BYTES]) -> Option<Self> {
-        if u64_at(bytes, 0) != FOOT_MAGIC || u32_at(bytes, 8) != head_crc(bytes) {
+    pub(super) fn decode(bytes: &[u8; FOOTER_BYTES]) -> Option<Self> {
+        if u64_at(bytes, 0) != FOOTER_MAGIC || u32_at(bytes, 8) != head_crc(bytes) {
             return None;
         }
-        let foot = Self {
+        let footer = Self {
             version: u32_at(bytes, 12),
             cluster: u128_at(bytes, 16),
             uid: RunUid(u128_at(bytes, 32)),
@@ -254,12 +255,12 @@ impl Foot {
             file_bytes: u64_at(bytes, 120),
             last: place_at(bytes, 128),
         };
-        (foot.version != VERSION || foot.is_plausible()).then_some(foot)
+        (footer.version != VERSION || footer.is_plausible()).then_some(footer)
     }
 
     fn is_plausible(&self) -> bool {
         let after = |from: u64, pages: u32| from.checked_add(u64::from(pages) * PAGE_BYTES as u64);
-        let end = self.summary_at.checked_add(self.summary_bytes() + FOOT_BYTES as u64);
+        let end = self.summary_at.checked_add(self.summary_bytes() + FOOTER_BYTES as u64);
         self.bodies_end >= HEAD_BYTES as u64
             && self.index_at >= self.bodies_end
             && after(self.index_at, self.index_pages) == Some(self.ids_at)
@@ -274,7 +275,7 @@ impl Foot {
             + u64::from(self.references) * REFERENCE_BYTES as u64
     }
 
-    /// The checksum of the foot, by which a checkpoint identifies the file.
+    /// The checksum of the footer, by which a checkpoint identifies the file.
     pub(super) fn crc(&self) -> u32 {
         u32_at(&self.encode(), 8)
     }

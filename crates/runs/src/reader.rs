@@ -7,16 +7,16 @@ use bytes::Bytes;
 use crc32fast::Hasher;
 
 use super::files::{Files, Page};
-use super::format::{self, FOOT_BYTES, Foot, HEAD_BYTES, PAGE_BYTES, Summary, VERSION};
+use super::format::{self, FOOTER_BYTES, Footer, HEAD_BYTES, PAGE_BYTES, Summary, VERSION};
 use super::pages::{self, BLOCK_BYTES_MAX, Block, BlockEntry};
 use super::{BodyPointer, Place, RunUid, Stored};
 use beanpole_storage::background::PIECE_BYTES_MAX;
 use beanpole_storage::error::{Context, Fault, Part, StorageError};
 
-/// A durable run. Its foot is verified. Its summary is empty if only its bodies are needed.
+/// A durable run. Its footer is verified. Its summary is empty if only its bodies are needed.
 pub(super) struct RunFile {
     pub(super) files: Arc<Files>,
-    pub(super) foot: Foot,
+    pub(super) footer: Footer,
     summary: Summary,
 }
 
@@ -30,25 +30,25 @@ pub(super) enum Content {
 }
 
 impl RunFile {
-    /// Opens a file that a checkpoint lists, with its length and the checksum of its foot.
+    /// Opens a file that a checkpoint lists, with its length and the checksum of its footer.
     pub(super) fn open(
         files: &Arc<Files>,
         uid: RunUid,
         (file_bytes, foot_crc): (u64, u32),
         content: Content,
     ) -> Result<Self, StorageError> {
-        let foot_at = file_bytes.saturating_sub(FOOT_BYTES as u64);
+        let footer_at = file_bytes.saturating_sub(FOOTER_BYTES as u64);
         let open = files.open(uid)?;
         let length = open.file.length().context(Part::Run, "measure", &files.path(uid))?;
-        if length != file_bytes || length < (HEAD_BYTES + FOOT_BYTES) as u64 {
+        if length != file_bytes || length < (HEAD_BYTES + FOOTER_BYTES) as u64 {
             return Err(files.damaged(uid, length, "the file is truncated"));
         }
-        let foot = files.read(uid, foot_at, FOOT_BYTES)?;
-        let foot = Foot::decode(foot.as_slice().try_into().expect("read with that length"));
-        let foot = foot.ok_or_else(|| files.damaged(uid, foot_at, "invalid footer"))?;
-        check_foot(files, uid, &foot)?;
-        if foot.file_bytes != file_bytes || foot.crc() != foot_crc {
-            return Err(files.damaged(uid, foot_at, "invalid footer"));
+        let footer = files.read(uid, footer_at, FOOTER_BYTES)?;
+        let footer = Footer::decode(footer.as_slice().try_into().expect("read with that length"));
+        let footer = footer.ok_or_else(|| files.damaged(uid, footer_at, "invalid footer"))?;
+        check_footer(files, uid, &footer)?;
+        if footer.file_bytes != file_bytes || footer.crc() != foot_crc {
+            return Err(files.damaged(uid, footer_at, "invalid footer"));
         }
         let head = files.read(uid, 0, HEAD_BYTES)?;
         if !format::is_head_of(head.as_slice().try_into().expect("read with that length"), uid) {
@@ -56,20 +56,20 @@ impl RunFile {
         }
         let mut summary = Summary::default();
         if content == Content::All {
-            let bytes = files.read(uid, foot.summary_at, foot.summary_bytes() as usize)?;
-            let damaged = || files.damaged(uid, foot.summary_at, "invalid summary");
-            summary = Summary::decode(&bytes, &foot).ok_or_else(damaged)?;
+            let bytes = files.read(uid, footer.summary_at, footer.summary_bytes() as usize)?;
+            let damaged = || files.damaged(uid, footer.summary_at, "invalid summary");
+            summary = Summary::decode(&bytes, &footer).ok_or_else(damaged)?;
         }
-        Ok(Self { files: files.clone(), foot, summary })
+        Ok(Self { files: files.clone(), footer, summary })
     }
 
     /// A file that was just written.
-    pub(super) fn written(files: Arc<Files>, foot: Foot, summary: Summary) -> Self {
-        Self { files, foot, summary }
+    pub(super) fn written(files: Arc<Files>, footer: Footer, summary: Summary) -> Self {
+        Self { files, footer, summary }
     }
 
     pub(super) fn uid(&self) -> RunUid {
-        self.foot.uid
+        self.footer.uid
     }
 
     /// Other files that have bodies of these records.
@@ -122,7 +122,7 @@ impl RunFile {
         let ids = self.id_page(number)?;
         let found = ids.binary_search_by_key(&id, |(id, _)| *id);
         let ordinal = found.ok().map(|position| ids[position].1);
-        if ordinal.is_some_and(|ordinal| ordinal >= self.foot.records) {
+        if ordinal.is_some_and(|ordinal| ordinal >= self.footer.records) {
             return Err(self.damaged(self.id_page_at(number), "invalid id index page"));
         }
         Ok(ordinal)
@@ -144,23 +144,23 @@ impl RunFile {
     }
 
     pub(super) fn body(&self, at: &BodyPointer) -> Result<Bytes, StorageError> {
-        self.files.body(at, self.foot.bodies_end)
+        self.files.body(at, self.footer.bodies_end)
     }
 
     /// The length of all bodies.
     pub(super) fn bodies_bytes(&self) -> u64 {
-        self.foot.bodies_end - HEAD_BYTES as u64
+        self.footer.bodies_end - HEAD_BYTES as u64
     }
 
     /// The length of all blocks of records.
     pub(super) fn records_bytes(&self) -> u64 {
-        self.foot.index_at - self.foot.bodies_end
+        self.footer.index_at - self.footer.bodies_end
     }
 
     /// Reads the whole file and checks its checksum. Counts the bytes in `progress`.
     pub(super) fn verify(&self, progress: &AtomicU64) -> Result<(), StorageError> {
         let (mut hasher, mut at) = (Hasher::new(), 0);
-        let end = self.foot.file_bytes - FOOT_BYTES as u64;
+        let end = self.footer.file_bytes - FOOTER_BYTES as u64;
         while at < end {
             let length = (end - at).min(PIECE_BYTES_MAX as u64);
             hasher.update(&self.files.read(self.uid(), at, length as usize)?);
@@ -168,7 +168,7 @@ impl RunFile {
             at += length;
             progress.fetch_add(length, Ordering::Relaxed);
         }
-        let is_whole = hasher.finalize() == self.foot.file_crc;
+        let is_whole = hasher.finalize() == self.footer.file_crc;
         if is_whole { Ok(()) } else { Err(self.damaged(0, "checksum mismatch")) }
     }
 
@@ -211,7 +211,7 @@ impl RunFile {
             None => Some(self.uid()),
             Some(position) => self.summary.references.get(position as usize).copied(),
         };
-        let file = file.ok_or_else(|| self.damaged(self.foot.bodies_end, "invalid block"))?;
+        let file = file.ok_or_else(|| self.damaged(self.footer.bodies_end, "invalid block"))?;
         let body =
             BodyPointer { file, offset: record.offset, length: record.length, crc: record.crc };
         Ok(Stored { place: record.place, facts: record.facts, body })
@@ -220,7 +220,7 @@ impl RunFile {
     fn position(&self, block: &Block, ordinal: u32) -> Result<usize, StorageError> {
         let position = ordinal.checked_sub(block.first).map(|position| position as usize);
         let position = position.filter(|position| *position < block.count());
-        position.ok_or_else(|| self.damaged(self.foot.index_at, "invalid position index page"))
+        position.ok_or_else(|| self.damaged(self.footer.index_at, "invalid position index page"))
     }
 
     fn block(&self, entry: &BlockEntry) -> Result<Arc<Block>, StorageError> {
@@ -234,7 +234,7 @@ impl RunFile {
     }
 
     fn index_page(&self, number: usize) -> Result<Arc<Vec<BlockEntry>>, StorageError> {
-        let offset = self.foot.index_at + (number * PAGE_BYTES) as u64;
+        let offset = self.footer.index_at + (number * PAGE_BYTES) as u64;
         let key = (self.uid(), offset);
         if let Some(Page::Index(page)) = self.files.cached(key) {
             return Ok(page);
@@ -272,7 +272,7 @@ impl RunFile {
     }
 
     fn id_page_at(&self, number: usize) -> u64 {
-        self.foot.ids_at + (number * PAGE_BYTES) as u64
+        self.footer.ids_at + (number * PAGE_BYTES) as u64
     }
 
     fn damaged(&self, offset: u64, why: &str) -> StorageError {
@@ -280,19 +280,19 @@ impl RunFile {
     }
 }
 
-fn check_foot(files: &Files, uid: RunUid, foot: &Foot) -> Result<(), StorageError> {
+fn check_footer(files: &Files, uid: RunUid, footer: &Footer) -> Result<(), StorageError> {
     let file = files.path(uid);
-    if foot.version != VERSION {
+    if footer.version != VERSION {
         return Err(
-            Part::Run.fault(file, Fault::UnknownVersion { found: foot.version, known: VERSION })
+            Part::Run.fault(file, Fault::UnknownVersion { found: footer.version, known: VERSION })
         );
     }
-    if foot.cluster != files.cluster {
-        let (expected, found) = (files.cluster, foot.cluster);
+    if footer.cluster != files.cluster {
+        let (expected, found) = (files.cluster, footer.cluster);
         return Err(Part::Run.foreign(file, expected, found));
     }
-    if foot.uid != uid {
-        return Err(files.damaged(uid, foot.file_bytes - FOOT_BYTES as u64, "invalid footer"));
+    if footer.uid != uid {
+        return Err(files.damaged(uid, footer.file_bytes - FOOTER_BYTES as u64, "invalid footer"));
     }
     Ok(())
 }

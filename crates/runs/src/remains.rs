@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::files::{Files, RunOptions};
-use super::format::{self, FOOT_BYTES, Foot, PAGE_BYTES, Summary};
+use super::format::{self, FOOTER_BYTES, Footer, PAGE_BYTES, Summary};
 use super::pages::{self, BLOCK_BYTES_MAX, Block, FRAME_BYTES, PageKind};
 use super::{BodyPointer, Place, RunUid, Tombstones};
 use beanpole_storage::error::{Context, Part, StorageError};
@@ -100,10 +100,11 @@ impl RunRemains {
         let length = self.files.open(uid)?.file.length();
         let length = length.context(Part::Run, "measure", &self.files.path(uid))?;
         let read = || {
-            let foot = self.files.read(uid, length.checked_sub(FOOT_BYTES as u64)?, FOOT_BYTES);
-            let foot = Foot::decode(foot.ok()?.as_slice().try_into().ok()?)?;
-            let bytes = self.files.read(uid, foot.summary_at, foot.summary_bytes() as usize);
-            Some(Summary::decode(&bytes.ok()?, &foot)?.references)
+            let footer =
+                self.files.read(uid, length.checked_sub(FOOTER_BYTES as u64)?, FOOTER_BYTES);
+            let footer = Footer::decode(footer.ok()?.as_slice().try_into().ok()?)?;
+            let bytes = self.files.read(uid, footer.summary_at, footer.summary_bytes() as usize);
+            Some(Summary::decode(&bytes.ok()?, &footer)?.references)
         };
         Ok(read().unwrap_or_default())
     }

@@ -179,8 +179,8 @@ impl RunSet {
             return Ok(());
         };
         if tombstones.records() != run.records {
-            let foot_at = state.file_bytes - format::FOOT_BYTES as u64;
-            return Err(self.files.damaged(state.uid, foot_at, "invalid footer"));
+            let footer_at = state.file_bytes - format::FOOTER_BYTES as u64;
+            return Err(self.files.damaged(state.uid, footer_at, "invalid footer"));
         }
         self.add(run, state.live, Some(tombstones));
         Ok(())

@@ -61,9 +61,9 @@ impl Run {
     pub(super) fn durable(file: Arc<RunFile>) -> Self {
         Self {
             uid: file.uid(),
-            records: file.foot.records,
-            first: file.first().unwrap_or(file.foot.last),
-            last: file.foot.last,
+            records: file.footer.records,
+            first: file.first().unwrap_or(file.footer.last),
+            last: file.footer.last,
             data: RwLock::new(Data::File(file)),
             writing: Mutex::new(Writing::Done),
             is_canceled: AtomicBool::new(false),

@@ -37,7 +37,7 @@ impl Merger {
             next: 0,
             current: None,
             block: None,
-            forgotten: run.foot.bodies_end,
+            forgotten: run.footer.bodies_end,
         };
         Self { scans: inputs.iter().map(scan).collect(), heads: None }
     }

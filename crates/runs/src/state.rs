@@ -26,7 +26,7 @@ pub struct RunState {
     pub uid: RunUid,
     /// The length of the file.
     pub file_bytes: u64,
-    /// The checksum of its foot, which contains that of the file.
+    /// The checksum of its footer, which contains that of the file.
     pub foot_crc: u32,
     /// Its needed bodies.
     pub live: Live,
@@ -75,8 +75,8 @@ impl FrozenFile {
         let file = self.run.file()?;
         Some(RunState {
             uid: self.run.uid,
-            file_bytes: file.foot.file_bytes,
-            foot_crc: file.foot.crc(),
+            file_bytes: file.footer.file_bytes,
+            foot_crc: file.footer.crc(),
             live: self.live,
             tombstones: match &self.tombstones {
                 Some(tombstones) if planted::is(Bug::TakenForgotten) => {

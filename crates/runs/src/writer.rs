@@ -7,7 +7,7 @@ use bytes::{Bytes, BytesMut};
 use crc32fast::Hasher;
 
 use super::files::Files;
-use super::format::{self, FOOT_BYTES, Foot, Summary, Top, VERSION};
+use super::format::{self, FOOTER_BYTES, Footer, Summary, Top, VERSION};
 use super::id_sorter::IdSorter;
 use super::pages::{
     self, BLOCK_BYTES, BlockEntry, BlockRecord, FRAME_BYTES, INDEX_ENTRIES_MAX, PageKind,
@@ -55,7 +55,7 @@ pub(super) struct RunWriter<S> {
     bodies_end: u64,
     index_at: u64,
     ids_at: u64,
-    end: Option<(Foot, Summary)>,
+    end: Option<(Footer, Summary)>,
 }
 
 /// The outcome of a step.
@@ -214,7 +214,7 @@ impl<S: Source> RunWriter<S> {
         Ok(())
     }
 
-    /// Adds the summary and the foot.
+    /// Adds the summary and the footer.
     fn end_ids(&mut self) {
         let area = std::mem::take(&mut self.records);
         let top = |entries: &[BlockEntry]| Top { place: entries[0].place, first: entries[0].first };
@@ -229,7 +229,7 @@ impl<S: Source> RunWriter<S> {
         let mut whole = self.hasher.clone();
         whole.update(&self.buffer);
         let number = |count: usize| u32::try_from(count).expect("fewer than records");
-        let foot = Foot {
+        let footer = Footer {
             version: VERSION,
             cluster: self.files.cluster,
             uid: self.uid,
@@ -245,11 +245,11 @@ impl<S: Source> RunWriter<S> {
             index_at: self.index_at,
             ids_at: self.ids_at,
             summary_at,
-            file_bytes: self.position() + FOOT_BYTES as u64,
+            file_bytes: self.position() + FOOTER_BYTES as u64,
             last: area.last.expect("a run has a record at least"),
         };
-        self.buffer.extend_from_slice(&foot.encode());
-        self.end = Some((foot, summary));
+        self.buffer.extend_from_slice(&footer.encode());
+        self.end = Some((footer, summary));
         self.phase = Phase::Done;
     }
 
@@ -270,8 +270,8 @@ impl<S: Source> RunWriter<S> {
         let mut draft = self.draft.take().expect("a run has a head, so it has been written");
         let path = self.files.path(self.uid);
         draft.publish(&path).context(Part::Run, "publish", &path)?;
-        let (foot, summary) = self.end.take().expect("the foot was written");
-        Ok(Arc::new(RunFile::written(self.files.clone(), foot, summary)))
+        let (footer, summary) = self.end.take().expect("the footer was written");
+        Ok(Arc::new(RunFile::written(self.files.clone(), footer, summary)))
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::atomic::AtomicU64;
 use proptest::prelude::*;
 
 use super::super::files::Files;
-use super::super::format::{FOOT_BYTES, Foot, Summary};
+use super::super::format::{FOOTER_BYTES, Footer, Summary};
 use super::super::pages::{self, Block, FRAME_BYTES, PageKind};
 use super::super::reader::{Content, RunFile};
 use super::super::sealed::{Sealed, SealedSource};
@@ -65,13 +65,13 @@ fn all_of_a_run_is_read_back_by_ordinal_place_and_id() {
     let disk = SimDisk::new();
     let places = places(20_000);
     let written = write(&disk, places.iter().copied().map(record).collect()).unwrap();
-    assert_eq!(written.foot.records, 20_000);
-    assert!(written.foot.index_pages > 1 && written.foot.id_pages > 50, "{:?}", written.foot);
-    let listed = (written.foot.file_bytes, written.foot.crc());
+    assert_eq!(written.footer.records, 20_000);
+    assert!(written.footer.index_pages > 1 && written.footer.id_pages > 50, "{:?}", written.footer);
+    let listed = (written.footer.file_bytes, written.footer.crc());
     let run = open(&disk, listed, Content::All).unwrap();
-    assert_eq!(run.foot, written.foot);
+    assert_eq!(run.footer, written.footer);
     assert_eq!(run.first(), Some(places[0]));
-    assert_eq!(run.foot.last, places[19_999]);
+    assert_eq!(run.footer.last, places[19_999]);
     read_all(&run, &places).unwrap();
     assert_eq!([9, 11, 10 + 60_000].map(|id| run.find(id).unwrap()), [None; 3]);
     assert_eq!(disk.list(Path::new(DIR)).unwrap(), [format::name(UID)]);
@@ -104,7 +104,7 @@ fn no_flipped_bit_and_no_cut_goes_unnoticed() {
     let disk = SimDisk::new();
     let places = places(30);
     let written = write(&disk, places.iter().copied().map(record).collect()).unwrap();
-    let listed = (written.foot.file_bytes, written.foot.crc());
+    let listed = (written.footer.file_bytes, written.footer.crc());
     let path = Path::new(DIR).join(format::name(UID));
     let whole = disk.bytes(&path).unwrap();
     let read = || open(&disk, listed, Content::All).and_then(|run| read_all(&run, &places));
@@ -138,16 +138,16 @@ fn no_flipped_bit_and_no_cut_goes_unnoticed() {
 #[test]
 fn a_file_that_is_not_the_listed_one_is_refused() {
     let disk = SimDisk::new();
-    let foot = write(&disk, places(3).into_iter().map(record).collect()).unwrap().foot;
+    let footer = write(&disk, places(3).into_iter().map(record).collect()).unwrap().footer;
     let refused = |listed| {
         matches!(
             open(&disk, listed, Content::Bodies),
             Err(StorageError { fault: Fault::Damaged { .. }, .. })
         )
     };
-    assert!(refused((foot.file_bytes, foot.crc() ^ 1)));
-    assert!(refused((foot.file_bytes + 1, foot.crc())));
-    assert!(!refused((foot.file_bytes, foot.crc())));
+    assert!(refused((footer.file_bytes, footer.crc() ^ 1)));
+    assert!(refused((footer.file_bytes + 1, footer.crc())));
+    assert!(!refused((footer.file_bytes, footer.crc())));
 }
 
 #[test]
@@ -181,7 +181,7 @@ proptest! {
                 (0..block.count()).for_each(|position| drop(block.record(position)));
             }
         }
-        let foot = Foot {
+        let footer = Footer {
             version: 1,
             cluster: CLUSTER,
             uid: UID,
@@ -200,8 +200,8 @@ proptest! {
             file_bytes: numbers[9],
             last: place(1, 2, 3),
         };
-        let bytes: [u8; FOOT_BYTES] = foot.encode();
-        prop_assert!(Foot::decode(&bytes).is_none_or(|decoded| decoded == foot));
-        let _ = Summary::decode(&payload, &foot);
+        let bytes: [u8; FOOTER_BYTES] = footer.encode();
+        prop_assert!(Footer::decode(&bytes).is_none_or(|decoded| decoded == footer));
+        let _ = Summary::decode(&payload, &footer);
     }
 }

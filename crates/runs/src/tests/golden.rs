@@ -1,6 +1,6 @@
 //! Golden tests: run files and their state in checkpoints are those that releases wrote.
 
-use super::super::format::{self, Foot};
+use super::super::format::{self, Footer};
 use super::super::reader::Content;
 use super::file::{self, UID};
 use super::*;
@@ -24,10 +24,11 @@ fn a_run_is_the_file_that_releases_wrote() {
             let disk = SimDisk::new();
             disk.create_dir(Path::new(DIR)).unwrap();
             replace_file(&disk, Path::new(DIR), &format::name(UID), bytes).unwrap();
-            let foot = bytes.last_chunk().and_then(Foot::decode).expect("a foot is at its end");
-            let run = file::open(&disk, (bytes.len() as u64, foot.crc()), Content::All)?;
+            let footer =
+                bytes.last_chunk().and_then(Footer::decode).expect("a footer is at its end");
+            let run = file::open(&disk, (bytes.len() as u64, footer.crc()), Content::All)?;
             file::read_all(&run, if run.first() == Some(long[0]) { &long } else { &places })?;
-            (0..foot.records).map(|ordinal| run.place(ordinal)).collect::<Result<Vec<_>, _>>()
+            (0..footer.records).map(|ordinal| run.place(ordinal)).collect::<Result<Vec<_>, _>>()
         },
     );
 }

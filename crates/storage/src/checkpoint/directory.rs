@@ -93,7 +93,7 @@ impl Checkpoints {
     /// Opens the checkpoint of `index` for reading its records.
     ///
     /// # Errors
-    /// When its head or its foot is damaged, or an error of the disk.
+    /// When its head or its footer is damaged, or an error of the disk.
     pub fn read(&self, cluster: u128, index: u64) -> Result<CheckpointReader, StorageError> {
         CheckpointReader::open(&*self.disk, &self.path(index), cluster, index)
     }

@@ -1,7 +1,7 @@
 //! The encoding of a checkpoint file.
 //!
 //! ```text
-//! head                       block, many                     foot
+//! head                       block, many                     footer
 //!  0 magic          8         0 magic        4                0 magic     8
 //!  8 crc            4         4 crc          4                8 crc       4
 //! 12 version        4         8 number       8               12 file crc  4
@@ -14,7 +14,7 @@
 //!
 //! Integers are little-endian. The CRC of a block also covers the cluster and the index, which the
 //! block does not contain, so that no block of another checkpoint is valid here. *Before* is the
-//! number of bytes before the foot, and *file crc* their CRC.
+//! number of bytes before the footer, and *file crc* their CRC.
 
 use bytes::Bytes;
 use crc32fast::Hasher;
@@ -28,7 +28,7 @@ pub const META_BYTES_MAX: usize = 1 << 20;
 pub(super) const VERSION: u32 = 1;
 pub(super) const HEAD_BYTES: usize = 48;
 pub(super) const BLOCK_HEAD_BYTES: usize = 24;
-pub(super) const FOOT_BYTES: usize = 48;
+pub(super) const FOOTER_BYTES: usize = 48;
 
 /// A block ends once it has so many bytes. Only a long record makes it much longer.
 pub(super) const BLOCK_BYTES: usize = 64 << 10;
@@ -37,7 +37,7 @@ pub(super) const BLOCK_BYTES: usize = 64 << 10;
 pub(super) const RECORD_HEAD_BYTES: usize = 4;
 
 const HEAD_MAGIC: u64 = u64::from_le_bytes(*b"beanchkp");
-const FOOT_MAGIC: u64 = u64::from_le_bytes(*b"beanfoot");
+const FOOTER_MAGIC: u64 = u64::from_le_bytes(*b"beanfoot");
 pub(super) const BLOCK_MAGIC: u32 = u32::from_le_bytes(*b"blk1");
 const DRAFT_SUFFIX: &str = ".new";
 
@@ -209,18 +209,18 @@ impl BlockFrame {
 
 /// The end of the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Foot {
+pub(super) struct Footer {
     pub(super) file_crc: u32,
     pub(super) records: u64,
     pub(super) blocks: u64,
-    /// The number of bytes before the foot.
+    /// The number of bytes before the footer.
     pub(super) before: u64,
 }
 
-impl Foot {
-    pub(super) fn encode(&self) -> [u8; FOOT_BYTES] {
-        let mut bytes = [0; FOOT_BYTES];
-        bytes[0..8].copy_from_slice(&FOOT_MAGIC.to_le_bytes());
+impl Footer {
+    pub(super) fn encode(&self) -> [u8; FOOTER_BYTES] {
+        let mut bytes = [0; FOOTER_BYTES];
+        bytes[0..8].copy_from_slice(&FOOTER_MAGIC.to_le_bytes());
         bytes[12..16].copy_from_slice(&self.file_crc.to_le_bytes());
         bytes[16..24].copy_from_slice(&self.records.to_le_bytes());
         bytes[24..32].copy_from_slice(&self.blocks.to_le_bytes());
@@ -230,8 +230,8 @@ impl Foot {
         bytes
     }
 
-    pub(super) fn decode(bytes: &[u8; FOOT_BYTES]) -> Option<Self> {
-        let fits = u64_at(bytes, 0) == FOOT_MAGIC && u32_at(bytes, 8) == head_crc(bytes);
+    pub(super) fn decode(bytes: &[u8; FOOTER_BYTES]) -> Option<Self> {
+        let fits = u64_at(bytes, 0) == FOOTER_MAGIC && u32_at(bytes, 8) == head_crc(bytes);
         fits.then_some(Self {
             file_crc: u32_at(bytes, 12),
             records: u64_at(bytes, 16),

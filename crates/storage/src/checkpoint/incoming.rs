@@ -10,7 +10,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::directory::Checkpoints;
-use super::format::{self, FOOT_BYTES, HEAD_BYTES, IncomingId};
+use super::format::{self, FOOTER_BYTES, HEAD_BYTES, IncomingId};
 use super::reader::{self, CheckpointReader};
 use crate::background::{Job, Lane, PIECE_BYTES_MAX, Step};
 use crate::error::{Context, Fault, Part, StorageError};
@@ -18,7 +18,7 @@ use beanpole_system::disk::remove_if_there;
 use beanpole_system::draft::DraftFile;
 
 /// The minimum length of a checkpoint.
-pub const FILE_BYTES_MIN: u64 = (HEAD_BYTES + FOOT_BYTES) as u64;
+pub const FILE_BYTES_MIN: u64 = (HEAD_BYTES + FOOTER_BYTES) as u64;
 
 /// Called on the background thread when a piece is durable, or with the error.
 pub type OnWritten = Box<dyn FnOnce(Result<(), StorageError>) + Send>;
@@ -108,7 +108,7 @@ impl Incoming {
     /// Opens the complete file for reading its records.
     ///
     /// # Errors
-    /// When its head or its foot is damaged, or an error of the disk.
+    /// When its head or its footer is damaged, or an error of the disk.
     pub fn read(&self) -> Result<CheckpointReader, StorageError> {
         let (cluster, index) = (self.id.cluster, self.id.index);
         CheckpointReader::open(&*self.checkpoints.disk, self.draft.lock().path(), cluster, index)

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use crc32fast::Hasher;
 
 use super::format::{
-    BLOCK_HEAD_BYTES, BlockFrame, CheckpointHead, CheckpointInfo, FOOT_BYTES, Foot, HEAD_BYTES,
+    BLOCK_HEAD_BYTES, BlockFrame, CheckpointHead, CheckpointInfo, FOOTER_BYTES, Footer, HEAD_BYTES,
     Head, IncomingId, RECORD_HEAD_BYTES, VERSION, index_of,
 };
 use crate::error::{Context, Fault, Part, StorageError};
@@ -23,7 +23,7 @@ pub struct CheckpointReader {
     file: Arc<dyn DiskFile>,
     path: PathBuf,
     info: CheckpointInfo,
-    foot: Foot,
+    footer: Footer,
     frame: BlockFrame,
     hasher: Hasher,
     /// The offset of the next block in the file.
@@ -42,7 +42,7 @@ impl CheckpointReader {
     /// Opens the file of a checkpoint.
     ///
     /// # Errors
-    /// When its head or its foot is damaged, it is another checkpoint, or an error of the disk.
+    /// When its head or its footer is damaged, it is another checkpoint, or an error of the disk.
     pub fn open(
         disk: &dyn Disk,
         path: &Path,
@@ -61,19 +61,19 @@ impl CheckpointReader {
             return Err(damaged(0, "invalid header"));
         }
         let offset = (HEAD_BYTES + head.meta.len()) as u64;
-        let before = file_bytes.checked_sub(FOOT_BYTES as u64).filter(|before| *before >= offset);
+        let before = file_bytes.checked_sub(FOOTER_BYTES as u64).filter(|before| *before >= offset);
         let before = before.ok_or_else(|| damaged(file_bytes, "the file is truncated"))?;
-        let mut bytes = [0; FOOT_BYTES];
+        let mut bytes = [0; FOOTER_BYTES];
         file.read_exact_at(&mut bytes, before).context(Part::Checkpoint, "read", path)?;
-        let foot = Foot::decode(&bytes).filter(|foot| foot.before == before);
-        let foot = foot.ok_or_else(|| damaged(before, "invalid footer"))?;
-        let (records, file_crc) = (foot.records, foot.file_crc);
+        let footer = Footer::decode(&bytes).filter(|footer| footer.before == before);
+        let footer = footer.ok_or_else(|| damaged(before, "invalid footer"))?;
+        let (records, file_crc) = (footer.records, footer.file_crc);
         Ok(Self {
             file,
             path: path.to_path_buf(),
             frame: BlockFrame::new(cluster, index),
             info: CheckpointInfo { head, records, file_bytes, file_crc },
-            foot,
+            footer,
             hasher,
             offset,
             blocks: 0,
@@ -141,14 +141,14 @@ impl CheckpointReader {
         (end <= self.block.len()).then_some(start..end)
     }
 
-    /// Reads and checks the next block, or the foot.
+    /// Reads and checks the next block, or the footer.
     fn next_block(&mut self) -> Result<bool, StorageError> {
-        if self.offset == self.foot.before {
-            self.check_foot()?;
+        if self.offset == self.footer.before {
+            self.check_footer()?;
             return Ok(false);
         }
         let number = self.blocks;
-        let room = self.foot.before - self.offset;
+        let room = self.footer.before - self.offset;
         if room < BLOCK_HEAD_BYTES as u64 {
             return Err(self.bad_block(number));
         }
@@ -170,17 +170,17 @@ impl CheckpointReader {
         Ok(true)
     }
 
-    fn check_foot(&self) -> Result<(), StorageError> {
-        let found = Foot {
+    fn check_footer(&self) -> Result<(), StorageError> {
+        let found = Footer {
             file_crc: self.hasher.clone().finalize(),
             records: self.records,
             blocks: self.blocks,
             before: self.offset,
         };
-        if found == self.foot || planted::is(Bug::CheckpointCrcIgnored) {
+        if found == self.footer || planted::is(Bug::CheckpointCrcIgnored) {
             return Ok(());
         }
-        Err(Part::Checkpoint.damaged(&self.path, self.foot.before, "invalid footer"))
+        Err(Part::Checkpoint.damaged(&self.path, self.footer.before, "invalid footer"))
     }
 
     /// Reads the part of the block from `at` on.

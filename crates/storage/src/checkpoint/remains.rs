@@ -12,7 +12,7 @@ use crate::search;
 use beanpole_system::bytes_at::{u32_at, u64_at};
 use beanpole_system::disk::{Disk, DiskFile};
 
-/// The records in the intact blocks of a checkpoint, in order. Its head and its foot are not needed.
+/// The records in the intact blocks of a checkpoint, in order. Its head and its footer are not needed.
 pub struct CheckpointRemains {
     file: Arc<dyn DiskFile>,
     path: PathBuf,

@@ -9,7 +9,7 @@ use thiserror::Error;
 
 use super::directory::Checkpoints;
 use super::format::{
-    self, BLOCK_BYTES, BLOCK_HEAD_BYTES, BlockFrame, CheckpointHead, CheckpointInfo, Foot,
+    self, BLOCK_BYTES, BLOCK_HEAD_BYTES, BlockFrame, CheckpointHead, CheckpointInfo, Footer,
     META_BYTES_MAX,
 };
 use super::reader::CheckpointReader;
@@ -148,14 +148,14 @@ impl CheckpointWriter {
             self.piece.truncate(self.block_start);
         }
         self.hasher.update(&self.piece);
-        let foot = Foot {
+        let footer = Footer {
             file_crc: self.hasher.clone().finalize(),
             records: self.records,
             blocks: self.blocks,
             before: self.handed_over + self.piece.len() as u64,
         };
         let mut bytes = std::mem::take(&mut self.piece);
-        bytes.extend_from_slice(&foot.encode());
+        bytes.extend_from_slice(&footer.encode());
         self.build.pending_bytes.fetch_add(bytes.len(), Ordering::Relaxed);
         let end = End { finished: Some(finished), reader: None };
         let job = WritePiece { build: self.build.clone(), bytes, written: 0, end: Some(end) };
