@@ -10,7 +10,7 @@ use super::refusal::Refusal;
 use beanpole_system::task;
 
 /// How long the sender waits for an answer while the receiver works.
-pub(super) const WORKING_LIMIT: Duration = Duration::from_secs(1);
+pub(super) const WORKING_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) struct BlockingWork<T> {
     task: JoinHandle<Result<T, Refusal>>,
@@ -27,10 +27,10 @@ impl<T: Send + 'static> BlockingWork<T> {
         Self { task: task::blocking(move || work(&counter)), progress }
     }
 
-    /// Waits for the result. If that takes longer than [`WORKING_LIMIT`], returns the progress as
+    /// Waits for the result. If that takes longer than [`WORKING_TIMEOUT`], returns the progress as
     /// the error.
     pub(super) async fn wait(&mut self) -> Result<Result<T, Refusal>, u64> {
-        match tokio::time::timeout(WORKING_LIMIT, &mut self.task).await {
+        match tokio::time::timeout(WORKING_TIMEOUT, &mut self.task).await {
             Ok(ended) => Ok(ended.unwrap_or_else(|error| Err(error.into()))),
             Err(_) => Err(self.progress.load(Ordering::Relaxed)),
         }

@@ -11,7 +11,7 @@ use bytes::Bytes;
 pub(super) const IN_FLIGHT_BYTES_MAX: u64 = 4 << 20;
 
 /// How long a transfer may make no progress.
-pub(super) const PROGRESS_LIMIT: Duration = Duration::from_secs(10);
+pub(super) const PROGRESS_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Sends requests to the other member and gets its answers, in the same order. It cannot be used
 /// any more after an error, or if one of its futures was dropped before its end.

@@ -11,8 +11,8 @@ use bytes::Bytes;
 
 use crate::codec::{self, Vote};
 
-use super::blocking_work::WORKING_LIMIT;
-use super::call::{Call, CallError, IN_FLIGHT_BYTES_MAX, PROGRESS_LIMIT};
+use super::blocking_work::WORKING_TIMEOUT;
+use super::call::{Call, CallError, IN_FLIGHT_BYTES_MAX, PROGRESS_TIMEOUT};
 use super::messages::{self, Answer, Chunk, MessageError, Offer, Request};
 use crate::snapshot_source::CHUNK_BYTES_MAX;
 use crate::snapshot_source::{LogGuard, SnapshotSource};
@@ -20,7 +20,7 @@ use beanpole_runs::RunUid;
 use beanpole_system::task;
 
 /// How many answers in a row may show no progress.
-const STANDSTILLS_MAX: u128 = PROGRESS_LIMIT.as_millis() / WORKING_LIMIT.as_millis();
+const STANDSTILLS_MAX: u128 = PROGRESS_TIMEOUT.as_millis() / WORKING_TIMEOUT.as_millis();
 
 /// If a transfer takes longer than this and there is a newer checkpoint, that one is sent next. The
 /// receiver has most of its run files by then, and all the log since the first checkpoint need not
@@ -60,7 +60,7 @@ pub enum SendError {
         asked: &'static str,
     },
     /// The receiver works on the snapshot and makes no progress.
-    #[error("the other member has been stalled at {progress} for {PROGRESS_LIMIT:?}")]
+    #[error("the other member has been stalled at {progress} for {PROGRESS_TIMEOUT:?}")]
     Stuck {
         /// Its last progress.
         progress: u64,
@@ -237,7 +237,7 @@ impl<C: Call> Transfer<'_, C> {
     }
 
     async fn answer(&mut self) -> Result<Answer, SendError> {
-        match messages::decode(&self.call.answer(PROGRESS_LIMIT).await?)? {
+        match messages::decode(&self.call.answer(PROGRESS_TIMEOUT).await?)? {
             Answer::Refused { why } => Err(SendError::Refused { why }),
             answer => Ok(answer),
         }
