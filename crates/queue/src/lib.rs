@@ -4,7 +4,7 @@
 //! batches give the same outcomes and the same state on every member.
 //!
 //! Most files add methods to one type, [`Queue`]. Each directory imports only from those that are
-//! listed before it. Start reading at [`Queue::apply`].
+//! listed before it, but may call any of these methods. Start reading at [`Queue::apply`].
 //!
 //! - `ops`: the contents of log entries.
 //! - `state`: the data, its digests and validation, and the work quota.

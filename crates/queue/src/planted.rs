@@ -9,8 +9,8 @@ use crate::state::work::Work;
 use crate::state::{Job, JobState, Queue};
 
 impl Queue {
-    /// For a planted bug: ends all reservations as if their time to run were over. Sessions that wait
-    /// are left out, since they have a warning timer.
+    /// For a planted bug: expires all reservations now. It skips blocked sessions, whose
+    /// `DEADLINE_SOON` timers depend on the deadlines.
     pub fn forget_reservations(&mut self) {
         let idle = self.sessions.iter().filter(|(_, session)| !session.persisted.is_blocked());
         let held: Vec<_> =
@@ -30,8 +30,7 @@ impl Queue {
         }
     }
 
-    /// For a planted bug: applies the first puts of a run once more, although their member has the
-    /// outcomes.
+    /// Applies the puts among the first `count` ops of a run again, although they are duplicates.
     pub(crate) fn apply_repeated(
         &mut self,
         run: &Run<'_>,
@@ -50,7 +49,7 @@ impl Queue {
     }
 }
 
-/// Whether a planted bug leaves the job out of the checkpoint.
+/// True if the job is to be omitted from the checkpoint.
 pub(crate) fn is_left_out(job: &Job) -> bool {
     planted::is(Bug::CheckpointLacksHeld) && matches!(job.state, JobState::Reserved { .. })
 }

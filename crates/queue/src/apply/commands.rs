@@ -1,5 +1,5 @@
-//! The commands of producers and workers on single jobs. Each returns what its own session gets;
-//! outcomes for other sessions are added to `Work`.
+//! The commands of producers and workers on single jobs. Each returns the outcome for its own
+//! session, and adds outcomes for other sessions to [`Work`].
 
 use std::time::Duration;
 
@@ -28,7 +28,8 @@ impl Queue {
         self.put_job(id, new, work).map_or(Reply::OutOfMemory, |job| Reply::Inserted(job.0))
     }
 
-    /// Makes a job in the used tube. `None` if a rule allows no more there.
+    /// Creates a job in the session's used tube. Returns `None` if the tube has reached its
+    /// `max_jobs`.
     pub(super) fn put_job(
         &mut self,
         id: SessionId,
@@ -40,10 +41,10 @@ impl Queue {
         (!self.tube(tube).has_max_jobs()).then(|| self.put_into(tube, new, work))
     }
 
-    /// Makes a job, and hands it over if a session waits for it.
+    /// Creates a job, and delivers it directly if the tube has a waiter.
     pub(super) fn put_into(&mut self, tube: TubeId, new: &NewJob<'_>, work: &mut Work) -> JobId {
         let job = self.new_job(tube);
-        // With a time to run of 0, a job would be lost the moment it is reserved.
+        // With a TTR of 0, a reservation would expire immediately.
         let ttr = new.ttr.max(1);
         let is_handed_out = new.delay == 0 && self.has_room();
         let waiter = if is_handed_out { self.next_waiter(tube) } else { None };
@@ -79,7 +80,7 @@ impl Queue {
         job
     }
 
-    /// Counts a new job of a tube. Returns its id.
+    /// Allocates a job id, and counts the job in the totals of the queue and the tube.
     pub(crate) fn new_job(&mut self, tube: TubeId) -> JobId {
         while planted::is(Bug::IdsReused) && self.find_job(JobId(self.next.job)).is_some() {
             self.next.job += 1;
@@ -104,8 +105,9 @@ impl Queue {
         if half_closed {
             return Reply::TimedOut.into();
         }
-        // If a ready job is in a paused tube, beanstalkd begins to wait and warns at its next tick: so
-        // the warning comes before a timeout of 0, and by a timer to all that wait longer.
+        // If a paused tube has a ready job, beanstalkd starts to wait and sends `DEADLINE_SOON` at
+        // its next tick. The warning therefore beats a timeout of 0, and longer waits get it from a
+        // timer.
         match wait {
             Wait::Seconds(0) if soon => Reply::DeadlineSoon.into(),
             Wait::Seconds(0) => Reply::TimedOut.into(),
@@ -129,7 +131,7 @@ impl Queue {
         self.reserve_for(job, id)
     }
 
-    /// `delete`: anybody may delete a job that is not reserved; else only its holder.
+    /// `delete`: any session may delete an unreserved job, but only the holder a reserved one.
     pub(super) fn delete(&mut self, id: SessionId, job: JobId, work: &mut Work) -> Reply {
         let Some(found) = self.find_job(job) else {
             return Reply::NotFound;
@@ -167,7 +169,7 @@ impl Queue {
         Reply::Released
     }
 
-    /// Gives a reserved job back with a delay, seconds.
+    /// Releases a reserved job with a delay in seconds.
     pub(super) fn delay(&mut self, id: JobId, delay: u32, work: &mut Work) {
         let until = self.end_of_delay(delay);
         let job = self.move_job(id, JobState::Delayed { until });
@@ -219,13 +221,13 @@ impl Queue {
         Reply::Touched
     }
 
-    /// When a reservation ends that begins now.
+    /// The deadline of a reservation that starts now.
     pub(super) fn end_of_reservation(&self, ttr: u32) -> LogicalTime {
         let time = Duration::from_secs(u64::from(ttr));
         self.clock.after(if planted::is(Bug::TtrHalved) { time / 2 } else { time })
     }
 
-    /// When a delay ends that begins now.
+    /// The end of a delay that starts now.
     fn end_of_delay(&self, delay: u32) -> LogicalTime {
         let time = Duration::from_secs(u64::from(delay));
         self.clock.after(if planted::is(Bug::DelayHalved) { time / 2 } else { time })
@@ -236,9 +238,10 @@ impl Queue {
         job.is_some_and(|job| matches!(job.state, JobState::Reserved { by, .. } if by == session))
     }
 
-    /// The reply to `reserve-with-timeout 0` at the time `now` if it changes nothing: the session gets no job,
-    /// and counts as a worker already. `None` if that takes an op.
-    /// `tubes` replaces the tubes that the session has in this state.
+    /// Answers `reserve-with-timeout 0` at the time `now` as a read, if it would change nothing:
+    /// the session would get no job, and is a worker already. Returns `None` if it needs an op.
+    ///
+    /// `tubes` overrides the session's tubes, to include early ops that are not applied yet.
     pub fn poll(
         &self,
         session: SessionId,
@@ -261,13 +264,13 @@ impl Queue {
         Some(if self.deadline_is_soon(id, now) { Reply::DeadlineSoon } else { Reply::TimedOut })
     }
 
-    /// Whether a job that the session holds is about to run out of time at `now`.
+    /// True if one of the session's reservations expires within [`SAFETY_MARGIN`] of `now`.
     fn deadline_is_soon(&self, id: SessionId, now: LogicalTime) -> bool {
         let first = self.session(id).reserved.first();
         first.is_some_and(|(deadline, _)| now.after(SAFETY_MARGIN) >= *deadline)
     }
 
-    /// Whether a tube that the session watches has a ready job, paused or not.
+    /// True if a watched tube has a ready job, even if the tube is paused.
     fn has_ready(&self, id: SessionId) -> bool {
         self.session(id).persisted.watched.iter().any(|tube| self.first_ready(*tube).is_some())
     }

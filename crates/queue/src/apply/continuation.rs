@@ -1,4 +1,4 @@
-//! Work that is too long for one entry and goes on in the next ones.
+//! Continuations, which finish work that exceeded an entry's quota in later entries, and kicks.
 
 use beanpole_protocol::Reply;
 
@@ -17,7 +17,7 @@ impl Queue {
         assert!(self.continuations.insert(id, continuation), "{id:?} is not new");
     }
 
-    /// Continues the work that earlier entries left over, the oldest first, as far as the quota allows.
+    /// Runs the continuations, oldest first, until the quota is used up.
     pub(super) fn run_continuations(&mut self, work: &mut Work) {
         while let Some((id, continuation)) = self.continuations.iter().next() {
             let (id, mut continuation) = (*id, *continuation);
@@ -61,8 +61,8 @@ impl Queue {
         }
     }
 
-    /// `kick`: makes up to `bound` jobs of the used tube ready, buried ones if there are any, else
-    /// delayed ones.
+    /// `kick`: makes up to `bound` jobs of the used tube ready. It takes buried jobs if there are
+    /// any, and otherwise delayed ones.
     pub(crate) fn kick(&mut self, session: SessionId, bound: u32, work: &mut Work) -> Outcome {
         let tube = self.session(session).persisted.used;
         let mut kick = self.begin_kick(tube, bound);
@@ -86,8 +86,8 @@ impl Queue {
         Reply::JobKicked
     }
 
-    /// Chooses what is kicked: no more jobs than there are now. Otherwise jobs that come back meanwhile
-    /// could keep the kick going for ever.
+    /// Starts a kick, limited to the current number of jobs. Otherwise jobs that are buried or
+    /// delayed again in the meantime could keep it running forever.
     fn begin_kick(&self, tube: TubeId, bound: u32) -> Kick {
         let counts = self.tube(tube);
         let (from, there) = match counts.count(Order::Buried) {
@@ -97,7 +97,7 @@ impl Queue {
         Kick { tube, from, left: u64::from(bound).min(there), kicked: 0 }
     }
 
-    /// Kicks as many jobs as it may; true when the kick is done.
+    /// Kicks jobs until the quota is used up. Returns true when the kick is complete.
     fn kick_on(&mut self, kick: &mut Kick, work: &mut Work) -> bool {
         while kick.left > 0
             && let Some(job) = self.next_to_kick(kick)

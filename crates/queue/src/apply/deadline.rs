@@ -1,4 +1,4 @@
-//! Timers: what happens when a deadline has passed.
+//! Fires the timers whose deadlines have passed.
 
 use std::time::Duration;
 
@@ -10,12 +10,11 @@ use crate::level::Level;
 use crate::state::work::Work;
 use crate::state::{Queue, Timer};
 
-/// A session that waits for a job is warned this long before the first of its own jobs runs out of time
-/// (protocol.txt, `DEADLINE_SOON`).
+/// A waiter gets `DEADLINE_SOON` this long before its first reservation expires (protocol.txt).
 pub(super) const SAFETY_MARGIN: Duration = Duration::from_secs(1);
 
 impl Queue {
-    /// Fires the timers that are due, in order of time, until `moves_kept` of the moves are left.
+    /// Fires due timers in deadline order, until only `moves_kept` of the quota is left.
     pub(super) fn fire_due(&mut self, moves_kept: u32, work: &mut Work) {
         loop {
             self.watch_heads();
@@ -28,7 +27,7 @@ impl Queue {
                 }
                 Timer::Pause(tube) => {
                     self.end_pause(tube, moves_kept, work);
-                    // The pauses of all tubes can end at the same time.
+                    // This needs a bound, because the pauses of all tubes can end at the same time.
                     work.spend(u32::from(self.level >= Level::PAUSE_END_COSTS_WORK));
                 }
                 Timer::DeadlineSoon(session) => {
@@ -55,14 +54,14 @@ impl Queue {
     fn fire_wait_end(&mut self, session: SessionId, reply: Reply, work: &mut Work) {
         work.spend(1);
         self.end_wait(session);
-        // Nobody is left to answer if the incarnation of the connection is over.
+        // If the connection's incarnation has ended, there may be no client to answer.
         if self.is_answered(session) {
             work.outcomes.push((session, reply.into()));
         }
     }
 }
 
-/// When a session is warned whose first job runs out of time at `deadline`.
+/// The time of `DEADLINE_SOON` for a reservation that expires at `deadline`.
 pub(crate) fn warning_time(deadline: LogicalTime) -> LogicalTime {
     deadline.before(SAFETY_MARGIN)
 }

@@ -1,4 +1,4 @@
-//! Applies batches: from an entry of the log to the single op.
+//! Applies a batch: runs the work that is due, and routes each part and op to its handler.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use crate::state::outcome::{OperatorOutcome, Outcome};
 use crate::state::work::{WORK_QUOTA_JOBS, Work};
 use crate::state::{Body, FailureEvent, JobTime, Queue};
 
-/// A run of ops of one member.
+/// Consecutively numbered ops of one member.
 pub(crate) struct Run<'a> {
     pub(crate) member: MemberId,
     pub(crate) incarnation: Incarnation,
@@ -24,15 +24,15 @@ pub(crate) struct Run<'a> {
 }
 
 impl Queue {
-    /// Applies one log entry: first timers and work left over from earlier entries, as far as
-    /// [`WORK_QUOTA_JOBS`] allows, then the parts of the batch in order. Returns how much of that
-    /// quota was used.
+    /// Applies one log entry. Timers and unfinished work of earlier entries run first, within
+    /// [`WORK_QUOTA_JOBS`], and then the parts of the batch in order. Returns how much of the quota
+    /// was used.
     pub fn apply(&mut self, batch: &Batch, observer: &mut impl Observer) -> u32 {
         self.apply_within(WORK_QUOTA_JOBS, batch, observer)
     }
 
-    /// As [`Self::apply`], with another quota. All members need the same one, so only tests may choose
-    /// it.
+    /// Like [`Self::apply`], with a different quota. Outcomes depend on the quota, so only tests
+    /// may choose it.
     pub(crate) fn apply_within(
         &mut self,
         quota: u32,
@@ -68,8 +68,8 @@ impl Queue {
         quota + bulk_share - work.moves_left
     }
 
-    /// Announces the cold jobs that the ops of a batch name, if there are several: the store reads them
-    /// together.
+    /// Tells the cold store which of its jobs the batch refers to, so that it can read several at
+    /// once.
     fn expect_cold(&self, batch: &Batch) {
         if self.job_counts.jobs() == self.jobs.len() as u64 {
             return;
@@ -108,7 +108,7 @@ impl Queue {
             Part::Remove { member } => self.remove_member(*member, work),
             Part::Limits { change } => self.change_limits(*change, work),
             Part::Level { level } => self.raise_level(*level),
-            // `apply_within` has noted it before any timer fired.
+            // `apply_within` has handled it, before any timer fired.
             Part::Returned => {}
             Part::Rules { pattern, rules, minute } => self.set_rules(pattern, rules, *minute, work),
             Part::Credentials(change) => {
@@ -132,7 +132,8 @@ impl Queue {
         }
     }
 
-    /// Applies those ops of a run that continue the member's sequence.
+    /// Applies the ops that continue the member's sequence. It skips ops that were applied before,
+    /// and ignores a run that follows a gap, so each op is applied exactly once and in order.
     fn apply_run(&mut self, run: &Run<'_>, work: &mut Work, observer: &mut impl Observer) {
         let Some(member) = self.members.get(&run.member) else {
             return;
@@ -159,7 +160,8 @@ impl Queue {
                 incarnation: run.incarnation,
                 connection: op.connection,
             };
-            // That op is not one of the connection's commands, so it does not order its reads.
+            // `Identify` is not a client command, so it has no position among the connection's
+            // reads.
             if !matches!(op.action, Action::Identify(_)) {
                 observer.before_op(self, id);
             }
@@ -168,6 +170,8 @@ impl Queue {
         }
     }
 
+    /// Passes pending outcomes and job times to the observer, and adds the outcomes to the running
+    /// digest. It first updates the `expire` timers that the last step has affected.
     pub(crate) fn emit_outcomes(&mut self, work: &mut Work, observer: &mut impl Observer) {
         self.watch_heads();
         self.times.drain(..).for_each(|time| observer.time(time));
@@ -187,11 +191,11 @@ impl Queue {
         }
     }
 
-    /// Puts a level in force. Nothing happens if it is in force already.
+    /// Raises the level. Does nothing if the level is that high already.
     ///
     /// # Panics
     ///
-    /// If this version does not know the level: the leader raises it only when all members know it.
+    /// If this version does not know the level. The leader raises it only when all members know it.
     pub(super) fn raise_level(&mut self, level: Level) {
         assert!(level <= Level::NEWEST, "{level:?} is in force, known is {:?}", Level::NEWEST);
         if level > self.level {
@@ -245,12 +249,12 @@ impl Queue {
         if let Some(numbered) = op.numbered {
             self.keep_outcome(id, numbered, &outcome);
         }
-        // The op is answered before sessions that got a job through it.
+        // The op's own reply precedes those of waiters that got a job through it.
         work.outcomes.insert(0, (id, outcome));
     }
 
-    /// Checks whether an op is in turn. The first op of a connection opens its session, if there is
-    /// room.
+    /// Decides whether an op can run now. A connection's first op opens its session, if the session
+    /// limit allows.
     fn admit(&mut self, id: SessionId, turn: Turn) -> Admission {
         match self.sessions.get(&id).map(|session| &session.persisted) {
             Some(persisted) if persisted.closing => Admission::Ignored,
@@ -311,37 +315,37 @@ impl Queue {
 enum Admission {
     Admitted,
     Deferred,
-    /// There are too many sessions to open one more.
+    /// The session limit is reached.
     Refused,
-    /// The session has ended; nobody is there to be answered.
+    /// The session is closing, so there is no client to answer.
     Ignored,
 }
 
-/// Receives what comes of a batch while it is applied.
+/// Receives the results of a batch while it is applied.
 pub trait Observer {
-    /// An op of a connection is about to be applied, or deferred: reads before it in the order of the
-    /// connection are answered from `queue` now.
+    /// Called before an op is applied or deferred. Reads that precede the op on its connection must
+    /// be answered from `queue` now.
     fn before_op(&mut self, queue: &Queue, connection: SessionId);
 
-    /// The outcome of an op of a connection, or of its wait.
+    /// Receives the outcome of a connection's op, or of the wait that the op started.
     fn outcome(&mut self, connection: SessionId, outcome: Outcome);
 
-    /// A job of any client was reserved or deleted.
+    /// Receives a job's waiting or processing time when any client reserves or deletes it.
     fn time(&mut self, _: JobTime) {}
 
-    /// The rules of a tube have counted a failure of a job.
+    /// Receives a job failure that a tube's rules have counted.
     fn failed(&mut self, _: &FailureEvent) {}
 
-    /// The change of an operator with this number was made.
+    /// Receives the outcome of the operator action with this number.
     fn operated(&mut self, _number: u64, _: OperatorOutcome) {}
 
-    /// Whether the connection is served here. If not, cold bodies are not read for it.
+    /// True if this member serves the connection. Otherwise, cold bodies are not read for it.
     fn wants_bodies(&self, _: SessionId) -> bool {
         true
     }
 }
 
-/// The observer of a log that is applied when its clients are gone.
+/// An observer that discards everything, for replaying a log whose clients are gone.
 #[derive(Clone, Copy, Debug)]
 pub struct Nobody;
 

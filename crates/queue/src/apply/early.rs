@@ -1,4 +1,5 @@
-//! Early ops ([`EarlyAction`]): how a member predicts their replies, and how they are applied.
+//! Early ops ([`EarlyAction`]), which are answered before they are committed: how a member predicts
+//! their replies, and how they are applied.
 
 use beanpole_protocol::{Reply, TubeName};
 
@@ -11,7 +12,7 @@ use crate::state::work::Work;
 /// Sessions that watch more tubes get no early replies, because their member would have to copy the list.
 const WATCHED_MAX: usize = 64;
 
-/// How far each limit must be away. It allows for early ops of other members that are not applied yet.
+/// The free capacity that each limit must have. It covers other members' unapplied early ops.
 const HEADROOM: u64 = 8192;
 
 /// The tubes of a session, including changes that are answered and not applied yet.
@@ -24,8 +25,8 @@ pub struct SessionTubes {
 }
 
 impl SessionTubes {
-    /// Makes the change that the queue will make for a `use`, `watch` or `ignore`. Returns the early form of the
-    /// action with its reply, or `None` if it has none.
+    /// Applies a `use`, `watch` or `ignore` to these tubes, as the queue will. Returns the early
+    /// form of the action and its reply, or `None` if the action cannot be early.
     pub fn predict(&mut self, action: &Action) -> Option<(EarlyAction, Reply)> {
         let early = match action {
             Action::Use { tube } => {
@@ -54,7 +55,8 @@ impl SessionTubes {
 }
 
 impl Queue {
-    /// True if a member with `unapplied` early ops may send another: all members know them, and no limit is near.
+    /// True if a member with `unapplied` early ops may send another: the level allows early ops,
+    /// and no limit is near.
     pub fn accepts_early_ops(&self, unapplied: u64) -> bool {
         let (used, limits) = (self.limits_used(), self.limits);
         let is_far = |used: u64, limit: u64| used + unapplied + HEADROOM < limit;
@@ -74,8 +76,9 @@ impl Queue {
         })
     }
 
-    /// True if `action` gives its session a tube with a client's pause, which ends when nobody has the tube. Such an
-    /// action must be committed: after a failover, another connection's early `ignore` could overtake it.
+    /// True if `action` uses or watches a tube that a client has paused. Such a pause ends when the
+    /// tube is dropped, so the action must be committed before its reply: after a failover, another
+    /// connection's early `ignore` could overtake it and drop the tube.
     pub fn takes_paused_tube(&self, action: &Action) -> bool {
         let (Action::Use { tube } | Action::Watch { tube }) = action else { return false };
         let tube = self.tube_ids.get(tube).map(|id| self.tube(*id));
@@ -92,7 +95,8 @@ impl Queue {
         self.leases.by_token.contains_key(token)
     }
 
-    /// Applies an early op as the ordinary one, without the limits that could refuse it.
+    /// Applies an early op like its ordinary form. Limits are suspended, because an op that has
+    /// been answered cannot be refused.
     pub(super) fn apply_early(
         &mut self,
         connection: SessionId,

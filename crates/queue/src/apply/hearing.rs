@@ -1,16 +1,17 @@
-//! Members that fall silent and come back.
+//! Members that become unresponsive, and their recovery.
 //!
-//! The waiters of a silent member are passed over and keep their places in the queues. Nothing is
-//! moved, so it costs the same for one waiter and for ten thousand. When the member is heard again, its
-//! waiters are looked at in order of waiting, in slices, and get the jobs that are ready for them.
-//! Until then they stay passed over.
+//! The waiters of an unresponsive member are skipped, but stay in the wait queues, so the change
+//! costs the same for one waiter as for ten thousand. When the member responds again, its waiters
+//! are revisited in order, within the work quota, and get any jobs that are ready for them. Each
+//! one is skipped until it has been revisited.
 
 use crate::ids::{Incarnation, MemberId, SessionId};
 use crate::state::work::Work;
 use crate::state::{Continuation, Queue, Responsiveness};
 
 impl Queue {
-    /// Notes that a member fell silent or is heard again, in its present incarnation.
+    /// Records that a member has become unresponsive, or responds again. Ignored unless
+    /// `incarnation` is its live one.
     pub(super) fn hear(
         &mut self,
         id: MemberId,
@@ -38,7 +39,7 @@ impl Queue {
         }
     }
 
-    /// Looks at waiters of a member that is heard again. Returns true when all were looked at.
+    /// Revisits the waiters of a member that responds again. Returns true when none is left.
     pub(super) fn return_on(&mut self, id: MemberId, work: &mut Work) -> bool {
         while let Some((sequence, session)) = self.next_to_look_at(id) {
             if work.is_used_up() {
@@ -56,7 +57,7 @@ impl Queue {
             }
         }
         let responsiveness = &mut self.member_mut(id).persisted.responsiveness;
-        // It may have fallen silent again, or begun another incarnation.
+        // In the meantime, it may have become unresponsive again or started a new incarnation.
         if matches!(responsiveness, Responsiveness::Returning { .. }) {
             *responsiveness = Responsiveness::Heard;
         }
@@ -64,8 +65,8 @@ impl Queue {
     }
 
     fn next_to_look_at(&self, id: MemberId) -> Option<(u64, SessionId)> {
-        // Without a ready job there is nothing to look for. Without room among the reserved jobs,
-        // waiters are served when there is some.
+        // Revisiting is pointless without a ready job. It is also unnecessary at the limit on
+        // reserved jobs, because waiters are served when a reservation ends.
         if self.job_counts.ready == 0 || !self.has_room() {
             return None;
         }

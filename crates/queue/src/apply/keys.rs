@@ -1,12 +1,12 @@
-//! Puts that a client may send again: the second one with a key makes no second job.
+//! Idempotency keys: a repeated put with the same key does not create a second job.
 //!
-//! A key is remembered with the job that the put made, also after the job is gone: the last
-//! [`KEYS_MAX`] keys, each for [`KEY_WINDOW`] of logical time. Older ones are forgotten at the next
-//! puts with a key, which needs no timer.
+//! The queue stores the job id for each of the last [`KEYS_MAX`] keys, for [`KEY_WINDOW`] of
+//! logical time, even after the job is deleted. Later puts with keys remove expired ones, so no
+//! timer is needed.
 //!
-//! The state has only hashes of the key and of the body; the server that sends the op makes them. A put
-//! comes again only if body and tube are the same. The tube is compared by name, since it may have
-//! ended and begun anew.
+//! The state has only hashes of the key and the body, which the member that sends the op computes.
+//! A put is a repeat only if its body and tube match too. Tubes are compared by name, because a
+//! tube that is dropped and created again has a new id.
 
 use std::time::Duration;
 
@@ -20,23 +20,25 @@ use crate::state::digest;
 use crate::state::work::Work;
 use crate::state::{KeyHash, PersistedKey, Queue};
 
-/// How many keys are remembered.
+/// The most idempotency keys that are stored.
 pub const KEYS_MAX: usize = 1 << 15;
 
-/// The memory that one key takes up in both orders, bytes. It is an estimate, as those in `tables`.
+/// The estimated memory of one key in both indexes, in bytes. See `read::tables`.
 pub(crate) const KEY_BYTES: u64 = 240;
 
-/// The memory that all keys take up, bytes.
+/// The estimated memory of [`KEYS_MAX`] keys, in bytes.
 pub const KEYS_BYTES_MAX: u64 = KEYS_MAX as u64 * KEY_BYTES;
 
-/// How long a key is remembered, in logical time.
+/// How long a key is valid, in logical time.
 pub const KEY_WINDOW: Duration = Duration::from_mins(10);
 
-/// How many old keys a put forgets at most. More than one, so that their number falls.
+/// The most expired keys that one put removes. It adds one key, so this must be more than one for
+/// the table to shrink.
 const FORGOTTEN_AT_ONCE: usize = 2;
 
 impl Queue {
-    /// A put with a key: makes a job, or finds the one that was made under it.
+    /// Applies a put with a key: creates a job, or returns the id of the one that the key created
+    /// before.
     pub(super) fn put_once(
         &mut self,
         id: SessionId,

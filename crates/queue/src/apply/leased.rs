@@ -1,17 +1,16 @@
-//! Leased sessions: sessions that outlive their connection.
+//! Leased sessions, which outlive their connections so that clients can fail over between members.
 //!
-//! A client that wants to move between members has one. While a connection is *attached* to it, it
-//! behaves as any other session. When the connection ends, or its member's incarnation, the session is
-//! *detached* and its lease runs: it keeps its tubes, its jobs and its place among the waiters, but
-//! gets no job. A client that has the token can attach another connection before the lease is over.
-//! Otherwise the session ends.
+//! While a connection is *attached*, a leased session behaves like any other. When the connection
+//! or its member's incarnation ends, the session is *detached* and its lease starts to run. It
+//! keeps its tubes, its reservations and its position among the waiters, but gets no jobs. The
+//! session ends unless a client with its token attaches a new connection before the lease expires.
 //!
-//! The client numbers the ops. Their outcomes are kept, without bodies, until the client says that it
-//! knows them: so a client that lost a reply finds out whether its command was applied. What the former
-//! connection still sends is not applied.
+//! The client numbers its ops. Their outcomes are stored, without bodies, until it acknowledges
+//! them, so a client that lost a reply can learn whether the command was applied. Late ops from the
+//! previous connection are ignored.
 //!
-//! Sessions are found by the hash of their token. An attacker cannot choose that, so the time of a
-//! search tells nothing about other tokens.
+//! Sessions are looked up by the hash of their token. An attacker cannot choose the hash, so the
+//! timing of a lookup reveals nothing about other tokens.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -29,7 +28,7 @@ use crate::state::{
     BlockedBy, Continuation, JobState, Lease, PersistedSession, Queue, SessionState, Timer,
 };
 
-/// The arguments of an attachment.
+/// The arguments of an `Attach` op.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Attach {
     pub(crate) token: TokenHash,
@@ -39,19 +38,20 @@ pub(crate) struct Attach {
 }
 
 impl PersistedSession {
-    /// The lease. The caller knows that there is one.
+    /// The session's lease. Panics if it has none.
     pub(super) fn lease_mut(&mut self) -> &mut Lease {
         self.lease.as_mut().expect("a leased session has a lease")
     }
 }
 
 impl Queue {
-    /// Whether there is a session that outlives its connection.
+    /// True if any session is leased.
     pub fn has_leased_sessions(&self) -> bool {
         !self.leases.by_token.is_empty()
     }
 
-    /// The session of a connection: the leased one that it is attached to, or its own.
+    /// The session of a connection: the leased session that it is attached to, or else the one with
+    /// the connection's own id.
     pub(crate) fn session_of(&self, connection: SessionId) -> SessionId {
         if self.leases.by_connection.is_empty() {
             return connection;
@@ -59,17 +59,19 @@ impl Queue {
         self.leases.by_connection.get(&connection).copied().unwrap_or(connection)
     }
 
-    /// The connection whose session it is; `None` while a leased one has none.
+    /// The connection of a session. `None` for a detached one.
     pub(crate) fn connection_of(&self, id: SessionId) -> Option<SessionId> {
         if id.is_leased() { self.sessions.get(&id)?.persisted.connection_of(id) } else { Some(id) }
     }
 
-    /// Where a session's outcomes go: its connection, if the incarnation of that is not over.
+    /// The connection that receives a session's outcomes. `None` if it is detached, or if the
+    /// connection's incarnation has ended.
     pub(crate) fn address(&self, id: SessionId) -> Option<SessionId> {
         self.connection_of(id).filter(|connection| self.is_of_present_incarnation(*connection))
     }
 
-    /// Attaches a connection to the leased session with this token, and detaches the former one.
+    /// Attaches a connection to the leased session with this token, and detaches the previous one.
+    /// Opens the session if it does not exist and the op asks for that.
     pub(crate) fn attach(
         &mut self,
         connection: SessionId,
@@ -124,7 +126,7 @@ impl Queue {
         Outcome::Attached(Box::new(opened))
     }
 
-    /// The outcomes that are kept for the client. A job that the session does not hold any more is
+    /// The stored outcomes for a resuming client. A reservation that has ended since is reported as
     /// `Gone`.
     fn resolve_kept(&self, id: SessionId) -> Vec<(u64, KeptOutcome)> {
         let session = self.session(id);
@@ -140,9 +142,9 @@ impl Queue {
         lease.kept.iter().map(resolve).collect()
     }
 
-    /// Makes a connection that of the session.
+    /// Binds a detached session to a connection, and restores its position if it is waiting.
     fn join(&mut self, id: SessionId, connection: SessionId) {
-        let session = self.sessions.change(&id).expect("who is attached is a session");
+        let session = self.sessions.change(&id).expect("an attaching session exists");
         session.persisted.lease_mut().state = SessionState::Attached(connection);
         let member = self.members.change(&connection.member).expect("an op's member is known");
         member.add(&session.persisted);
@@ -150,8 +152,8 @@ impl Queue {
         self.enqueue_waiter(id);
     }
 
-    /// Gives the session a job that became ready while it had no connection. If its member is passed
-    /// over, it has to wait.
+    /// Delivers a job that became ready while the waiting session was detached, unless its new
+    /// member's waiters are being skipped.
     fn serve_attached(&mut self, id: SessionId, connection: SessionId, work: &mut Work) {
         let BlockedBy::Reserve { sequence, .. } = self.session(id).persisted.blocked_by else {
             return;
@@ -165,14 +167,14 @@ impl Queue {
         }
     }
 
-    /// A connection has ended: the lease of its session begins to run. Nothing happens if it has no
-    /// leased session.
+    /// Detaches a connection from its leased session, and starts the lease. Does nothing if it has
+    /// no leased session.
     pub(crate) fn detach(&mut self, connection: SessionId) {
         let Some(id) = self.leases.by_connection.get(&connection).copied() else { return };
         self.dequeue_waiter(id);
         self.leases.by_connection.remove(&connection);
         let is_living = self.is_of_present_incarnation(connection);
-        let session = self.sessions.change(&id).expect("who is detached is a session");
+        let session = self.sessions.change(&id).expect("a detaching session exists");
         if is_living {
             let member = self.members.change(&connection.member).expect("its member is known");
             member.remove(&session.persisted);
@@ -184,7 +186,7 @@ impl Queue {
         self.deadlines.add(until, Timer::Lease(id));
     }
 
-    /// Stops the lease of a session.
+    /// Cancels the lease timer of a detached session.
     fn stop_lease(&mut self, id: SessionId) {
         let persisted = &self.session(id).persisted;
         if let Some(SessionState::Detached { until }) = persisted.lease.as_ref().map(|it| it.state)
@@ -193,8 +195,8 @@ impl Queue {
         }
     }
 
-    /// Ends a session whose lease is over. If the whole cluster was away meanwhile, no client could
-    /// attach, so the lease is counted from the return.
+    /// Ends a session whose lease has expired. No client can attach during an outage of the whole
+    /// cluster, so the lease restarts at the end of one.
     pub(super) fn fire_lease(&mut self, id: SessionId, at: LogicalTime, work: &mut Work) {
         work.spend(1);
         let lease =
@@ -209,7 +211,7 @@ impl Queue {
         self.deadlines.add(until, Timer::Lease(id));
     }
 
-    /// Removes a session that ends from where leased sessions are found.
+    /// Removes a closing session's lease, with its timer and its index entries.
     pub(super) fn forget_lease(&mut self, id: SessionId) {
         self.stop_lease(id);
         let Some(lease) = self.session_mut(id).persisted.lease.take() else { return };
@@ -220,16 +222,15 @@ impl Queue {
         }
     }
 
-    /// Detaches the leased sessions of a member's incarnations up to `last`. A continuation does what
-    /// is left over.
+    /// Detaches the leased sessions of a member's incarnations up to and including `last`. A
+    /// continuation takes over if the quota runs out.
     pub(super) fn begin_detaching(&mut self, member: MemberId, last: Incarnation, work: &mut Work) {
         if !self.detach_incarnations(member, last, work) {
             self.add_continuation(Continuation::DetachIncarnations { member, last });
         }
     }
 
-    /// Detaches leased sessions of a member's incarnations up to `last`. Returns true when none is
-    /// left.
+    /// Detaches such sessions until the quota is used up. Returns true when none is left.
     pub(super) fn detach_incarnations(
         &mut self,
         member: MemberId,
@@ -250,16 +251,16 @@ impl Queue {
         true
     }
 
-    /// Whether an op may be applied. A numbered op has to belong to the connection's leased session and
-    /// must not have been applied before; any other needs a connection without one. Numbers above
-    /// `NUMBER_MAX` could not be restored.
+    /// True if an op may be applied to this session. A numbered op needs a leased session and a
+    /// number that has not been applied, and an unnumbered op needs an ordinary session. Numbers
+    /// above [`NUMBER_MAX`] are rejected, because a restore would refuse them.
     pub(crate) fn is_in_place(&self, id: SessionId, numbered: Option<Numbered>) -> bool {
         let Some(numbered) = numbered else { return !id.is_leased() };
         let lease = self.sessions.get(&id).and_then(|session| session.persisted.lease.as_ref());
         lease.is_some_and(|lease| (lease.last + 1..=NUMBER_MAX).contains(&numbered.number))
     }
 
-    /// Keeps the outcome of a numbered op.
+    /// Stores the outcome of a numbered op, and drops those that the op acknowledges.
     pub(super) fn keep_outcome(&mut self, id: SessionId, numbered: Numbered, outcome: &Outcome) {
         self.change_lease(id, |lease, _| {
             lease.forget(numbered.answered);
@@ -272,7 +273,7 @@ impl Queue {
         });
     }
 
-    /// Keeps the outcome of a wait, if the session is leased and `outcome` ends its wait.
+    /// Stores `outcome` if it ends the wait of a leased session.
     pub(super) fn keep_end_of_wait(&mut self, id: SessionId, outcome: &Outcome) {
         let waiting = self.sessions.get(&id).and_then(|it| it.persisted.lease.as_ref()?.waiting);
         let (Some(number), Some(kept)) = (waiting, KeptOutcome::of(outcome)) else { return };
@@ -282,7 +283,7 @@ impl Queue {
         });
     }
 
-    /// Changes a lease, and updates the count of kept outcomes.
+    /// Changes a lease, and updates the count of stored outcomes.
     fn change_lease<R>(&mut self, id: SessionId, change: impl FnOnce(&mut Lease, Turn) -> R) -> R {
         let session = self.sessions.change(&id).expect("a leased session is a session");
         let turn = session.persisted.turn;
@@ -293,7 +294,7 @@ impl Queue {
         changed
     }
 
-    /// How many sessions are leased.
+    /// The number of leased sessions.
     pub(crate) fn leased_sessions(&self) -> u64 {
         self.leases.by_token.len() as u64
     }

@@ -1,8 +1,8 @@
 //! Limits on tubes, watches, sessions and reserved jobs.
 //!
-//! Outcomes depend on them, so they are part of the state, and only the log changes them. At a limit
-//! nothing more of its kind begins. What is there stays, even if the limit is lowered below it, and
-//! whatever ends things still works.
+//! Outcomes depend on the limits, so they are replicated state and change only through the log. A
+//! limit only prevents additions. Lowering it removes nothing, and commands that free capacity
+//! still work.
 
 use beanpole_protocol::TubeName;
 
@@ -12,12 +12,12 @@ use crate::state::Queue;
 use crate::state::work::Work;
 
 impl Queue {
-    /// The present limits.
+    /// The current limits.
     pub fn limits(&self) -> Limits {
         self.limits
     }
 
-    /// How much of each limit is used: more than it allows if it was lowered.
+    /// The usage of each limit. It can exceed a limit that was lowered.
     pub fn limits_used(&self) -> Limits {
         Limits {
             tubes: self.tubes_used(),
@@ -27,8 +27,7 @@ impl Queue {
         }
     }
 
-    /// Whether an op of the connection that is in turn would be carried out: its session is open, or
-    /// there is room for one.
+    /// True if the connection has a session, or the session limit allows it to open one.
     pub fn admits(&self, connection: SessionId) -> bool {
         self.sessions.contains(&self.session_of(connection)) || self.has_room_for_session()
     }
@@ -44,8 +43,9 @@ impl Queue {
         (self.sessions.len() as u64) < self.limits.sessions
     }
 
-    /// Whether another leased session may begin. They have at most half of all sessions: one client
-    /// needs a single connection for thousands of them, and must leave room for others.
+    /// True if another leased session may be opened. Leased sessions get at most half of the
+    /// session limit, because one connection can open thousands of them and would lock other
+    /// clients out.
     pub(super) fn has_room_for_leased(&self) -> bool {
         self.has_room_for_session() && self.leased_sessions() < self.limits.sessions / 2
     }
@@ -68,7 +68,7 @@ impl Queue {
         self.job_counts.reserved < self.limits.reserved_jobs
     }
 
-    /// Changes the limits, and serves sessions that waited for room among the reserved jobs.
+    /// Changes the limits, and serves the waiters that the limit on reserved jobs has held back.
     pub(super) fn change_limits(&mut self, change: LimitsChange, work: &mut Work) {
         self.limits = change.of(self.limits);
         self.running_digest.add_limits(&self.limits);

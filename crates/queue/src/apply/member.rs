@@ -1,9 +1,9 @@
-//! Members and their incarnations.
+//! Members and their incarnations, as the log records them.
 //!
-//! A member is enrolled, begins one incarnation after the other, and may be removed. It stays in the
-//! table for ever, so that no number is given twice. When an incarnation ends, its waiting sessions get
-//! no more jobs. The jobs of its sessions are ready again at once or after a grace, in slices.
-//! `hearing` is about members that fall silent.
+//! A member is enrolled, has one incarnation after another, and may be removed. Its entry is kept
+//! forever, so that no id is reused. When an incarnation ends, its waiters get no more jobs. Its
+//! sessions' reserved jobs are released within the work quota, either at once or after a grace
+//! period. For unresponsive members, see `hearing`.
 
 use std::time::Duration;
 
@@ -16,29 +16,30 @@ use crate::state::{
     Continuation, Member, MemberState, PersistedMember, Queue, Responsiveness, Timer,
 };
 
-/// The status of a member and of its present incarnation.
+/// The status of a member and its latest incarnation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MemberStatus {
-    /// The present or last incarnation; 0 before the first.
+    /// The latest incarnation, or 0 before the first.
     pub incarnation: Incarnation,
-    /// The last op of it that was applied; 0 before the first.
+    /// The last applied op of that incarnation, or 0 before the first.
     pub last: OpNumber,
-    /// The incarnation is over: none of its ops is applied any more.
+    /// True if the incarnation has ended, so that its ops are ignored.
     pub is_over: bool,
-    /// The member is not silent, as far as the log says. A new incarnation is not.
+    /// False while the log marks the member as unresponsive. A new incarnation starts as
+    /// responsive.
     pub is_heard: bool,
-    /// The member was removed, and begins no more incarnations.
+    /// True if the member was removed. It cannot start another incarnation.
     pub is_removed: bool,
 }
 
 impl Queue {
-    /// The number for a newcomer: one more than the greatest that was ever given, from 1.
+    /// The id for a new member: one more than the greatest so far, starting at 1.
     pub fn next_member(&self) -> MemberId {
         let greatest = self.members.iter().next_back().map_or(0, |(id, _)| id.0);
         MemberId(greatest.saturating_add(1))
     }
 
-    /// The members that are known and were not removed, in order.
+    /// The members that have not been removed, in order of their ids.
     pub fn members(&self) -> impl Iterator<Item = MemberId> {
         let present = |member: &Member| member.persisted.state != MemberState::Removed;
         self.members.iter().filter(move |(_, member)| present(member)).map(|(id, _)| *id)
@@ -60,14 +61,14 @@ impl Queue {
         self.members.change(&id).expect("a session's member is known")
     }
 
-    /// Whether the incarnation of the connection is not over.
+    /// True if the connection belongs to its member's live incarnation.
     pub(crate) fn is_of_present_incarnation(&self, connection: SessionId) -> bool {
         let member = self.members.get(&connection.member).expect("a connection's member is known");
         member.persisted.is_alive(connection.incarnation)
     }
 
-    /// Whether a client may still ask for the outcome of the session's wait. If the incarnation is
-    /// over, only the client of a leased session may.
+    /// True if a client can still receive the outcome of the session's wait. After its incarnation
+    /// has ended, only the client of a leased session can.
     pub(super) fn is_answered(&self, session: SessionId) -> bool {
         session.is_leased() || self.is_of_present_incarnation(session)
     }
@@ -79,9 +80,10 @@ impl Queue {
         }
     }
 
-    /// Begins an incarnation. The earlier ones are over. Without a grace, their sessions end now. With
-    /// one, they all end together after it, or later if an earlier grace lasts longer: each session
-    /// keeps its jobs for its own grace at least.
+    /// Starts an incarnation, which ends all earlier ones.
+    ///
+    /// Without a grace period, their sessions end now. Otherwise they all end together when it
+    /// expires, or when an earlier grace period does if that is later, so that none is cut short.
     pub(super) fn open_incarnation(
         &mut self,
         id: MemberId,
@@ -115,7 +117,7 @@ impl Queue {
         }
     }
 
-    /// Ends this incarnation of a member, if it is the present one.
+    /// Ends an incarnation, if it is the member's live one.
     pub(super) fn end_incarnation(
         &mut self,
         id: MemberId,
@@ -127,14 +129,14 @@ impl Queue {
         }
     }
 
-    /// Removes a member. One that was unknown is known from now on, as removed.
+    /// Removes a member. An unknown one is recorded as removed too.
     pub(super) fn remove_member(&mut self, id: MemberId, work: &mut Work) {
         self.enrol(id);
         self.leave(id, MemberState::Removed, work);
     }
 
-    /// Ends the present incarnation, and with it earlier ones that have a grace: if a later incarnation
-    /// is over, no client of an earlier one is left.
+    /// Ends the latest incarnation, and any grace period of earlier ones: once a later incarnation
+    /// has ended, no client of an earlier one remains.
     fn leave(&mut self, id: MemberId, state: MemberState, work: &mut Work) {
         self.stop_grace(id);
         let member = self.member_mut(id);
@@ -144,13 +146,13 @@ impl Queue {
         self.begin_ending_incarnations(id, persisted.incarnation, work);
     }
 
-    /// The grace of a member's earlier incarnations is over.
+    /// Ends the sessions of a member's earlier incarnations when their grace period expires.
     pub(super) fn fire_grace(&mut self, id: MemberId, work: &mut Work) {
         work.spend(1);
         self.stop_grace(id);
         let present = self.member_mut(id).persisted.incarnation;
-        // Left to a continuation, which has its turn right after the timers: a timer may use only its
-        // half of the quota.
+        // Timers may use only half of the quota, so a continuation does the work. It runs right
+        // after them.
         if let Some(last) = present.0.checked_sub(1).map(Incarnation)
             && self.first_session(id, last).is_some()
         {
@@ -170,7 +172,8 @@ impl Queue {
         }
     }
 
-    /// Ends sessions of a member's incarnations up to `last`. Returns true when none is left.
+    /// Ends the sessions of a member's incarnations up to and including `last`, until the quota is
+    /// used up. Returns true when none is left.
     pub(crate) fn end_incarnations(
         &mut self,
         id: MemberId,

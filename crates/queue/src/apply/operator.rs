@@ -1,4 +1,4 @@
-//! What operators do with jobs and tubes. None of it reserves a job or counts as work.
+//! Operator actions on jobs and tubes. They never reserve a job, or count as a worker's activity.
 
 use beanpole_protocol::{Reply, TubeName};
 
@@ -10,7 +10,7 @@ use crate::state::outcome::OperatorOutcome;
 use crate::state::work::Work;
 use crate::state::{Body, Job, JobState, Queue, Tallies, tally};
 
-/// The tube limit does not allow another tube.
+/// The tube limit is reached.
 struct NoRoom;
 
 impl Queue {
@@ -48,9 +48,11 @@ impl Queue {
         outcome
     }
 
-    /// Changes those of the jobs that are there and not reserved, until the work of the entry is used up. It
-    /// looks at one at least, so that whoever asks for the rest again gets to the end. `change` returns false
-    /// for a job that stays as it is.
+    /// Calls `change` for each job that exists and is not reserved, until the quota is used up.
+    /// `change` returns false if it leaves the job as it is.
+    ///
+    /// At least one job is examined, so that a caller who resubmits the remainder always makes
+    /// progress.
     fn for_each(
         &mut self,
         jobs: &[JobId],
@@ -86,8 +88,9 @@ impl Queue {
         OperatorOutcome { lacks_room, ..outcome }
     }
 
-    /// Makes a failed job that is not reserved ready in its original tube, as if it were new. Returns false if it has
-    /// not failed, or if its tube is not known.
+    /// Makes an unreserved, failed job ready in its original tube, as if it were new. `unknown_to`
+    /// is the tube for a job of unknown origin. Returns false if the job has not failed, or has no
+    /// tube to go to.
     fn retry(
         &mut self,
         (id, job): (JobId, &Job),
@@ -112,7 +115,7 @@ impl Queue {
         Ok(true)
     }
 
-    /// A job that nobody holds.
+    /// A copy of a job, if it exists and is not reserved.
     fn loose(&self, id: JobId) -> Option<Job> {
         let job = self.find_job(id)?;
         (!matches!(job.state, JobState::Reserved { .. })).then(|| job.into_owned())
@@ -138,7 +141,7 @@ impl Queue {
         self.next.bury - 1
     }
 
-    /// Moves a job to another tube; whoever waits there gets it if it is ready.
+    /// Moves a job to another tube, and delivers it if it is ready and that tube has a waiter.
     fn send(&mut self, id: JobId, job: &Job, to: TubeId, work: &mut Work) -> bool {
         if job.tube == to {
             return false;
@@ -150,7 +153,7 @@ impl Queue {
         true
     }
 
-    /// Puts a job with the arguments, the body and the state of another one.
+    /// Creates a job with the priority, delay, TTR, body and state of another.
     fn put_copy(&mut self, job: Job, tube: TubeId, work: &mut Work) {
         let state = match job.state {
             JobState::Buried { .. } => JobState::Buried { sequence: self.next_burial() },
@@ -178,7 +181,7 @@ impl Queue {
         let job = self.put_into(tube, new, work);
         let inserted = Some(job);
         if let Some(id) = replaced {
-            // An edited dead letter must still find its way back.
+            // An edited dead letter keeps its failure record, so that a retry knows its origin.
             self.load(id);
             let failure = self.set_failure(id, None);
             self.set_failure(job, failure);
@@ -187,7 +190,8 @@ impl Queue {
         OperatorOutcome { looked_at: 1, changed: 1, inserted, lacks_room: false }
     }
 
-    /// Changes something in the tube of that name, which is made if need be, and ends if nothing comes into it.
+    /// Runs `change` on the named tube. The tube is created if necessary, and dropped afterwards if
+    /// it is unused.
     fn in_tube(
         &mut self,
         name: &TubeName,
@@ -210,7 +214,7 @@ impl Queue {
         let mut outcome = OperatorOutcome::default();
         for name in names {
             outcome.looked_at += 1;
-            // An empty tube does not exist while its workers restart, and must be paused all the same.
+            // An empty tube is dropped while its workers restart, but must still be paused.
             let creates = seconds > 0 && self.level >= Level::OPERATOR_PAUSES;
             let tube =
                 if creates { self.tube_named(name) } else { self.tube_ids.get(name).copied() };

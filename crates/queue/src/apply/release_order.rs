@@ -1,4 +1,4 @@
-//! The order in which the jobs of an ended session become ready again.
+//! The order in which the reserved jobs of a closing session are released.
 
 use std::collections::VecDeque;
 
@@ -7,22 +7,23 @@ use crate::level::Level;
 use crate::state::{JobState, Queue, ReleaseOrder};
 
 impl Queue {
-    /// The state of a job that is reserved now.
+    /// The state of a job whose reservation starts now.
     pub(super) fn new_reservation(&mut self, by: SessionId, ttr: u32) -> JobState {
         let mut sequence = 0;
         if self.level >= Level::RESERVATION_SEQUENCE {
-            // The header of a checkpoint cannot gain a counter, and waits tolerate gaps in theirs.
+            // This shares the counter of waits, which tolerate gaps, because the format of the
+            // checkpoint header cannot gain a field.
             sequence = self.next.wait;
             self.next.wait += 1;
         }
         JobState::Reserved { by, deadline: self.end_of_reservation(ttr), held_millis: 0, sequence }
     }
 
-    /// The next job of an ending session that becomes ready again.
+    /// The next job of a closing session to release.
     ///
     /// # Panics
     ///
-    /// If the session has no job.
+    /// If the session has no reserved job.
     pub(super) fn next_to_release(&mut self, session: SessionId) -> JobId {
         let held = &self.session(session).reserved;
         let (_, soonest) = *held.first().expect("an ending session that is asked holds a job");
@@ -36,22 +37,23 @@ impl Queue {
         loop {
             let next = self.release_order.jobs.pop_front();
             let next = next.expect("an ending session gets no further job");
-            // Some have run out of time meanwhile.
+            // Some reservations may have expired since the order was computed.
             if self.holds(session, next) {
                 return next;
             }
         }
     }
 
-    /// Forgets a session that is gone: another may begin with the same id.
+    /// Drops the cached order of a session that has ended, because its id can be used again.
     pub(super) fn forget_release_order(&mut self, session: SessionId) {
         if self.release_order.session == Some(session) {
             self.release_order = ReleaseOrder::default();
         }
     }
 
-    /// The jobs in the order of beanstalkd: as they were reserved. Those reserved before level 3 have no sequence
-    /// number, and come first, by the time of their last `touch`.
+    /// The session's jobs in order of reservation, as beanstalkd releases them. Jobs reserved
+    /// before level 3 have no sequence number. They come first, ordered by the time of their last
+    /// `touch`.
     fn in_order_of_reservation(&self, session: SessionId) -> VecDeque<JobId> {
         let reserved_at = |(_, id): &(LogicalTime, JobId)| {
             let job = self.job(*id);

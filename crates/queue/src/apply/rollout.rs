@@ -1,7 +1,8 @@
-//! Applies a change of rules to the matching tubes, in slices, so that clients are served in between.
+//! Applies a rule change to the matching tubes over several entries, so that clients are served in
+//! between.
 //!
-//! The rule book changes at once. The tubes follow in the order of their names, and keep their previous rules until
-//! then. Outcomes depend on the position, so it is part of the state.
+//! The rule book changes at once. The tubes are updated in name order, and keep their previous
+//! rules until then. Outcomes depend on the rollout's position, so it is replicated state.
 
 use std::sync::Arc;
 
@@ -13,7 +14,7 @@ use crate::state::digest;
 use crate::state::work::Work;
 use crate::state::{Queue, Rollout};
 
-/// One tube costs as much as this many moves: `expire` may have to read its next job from the disk.
+/// The cost of updating one tube, in moves. `expire` may have to read its next job from disk.
 const MOVES_PER_TUBE: u32 = 4;
 
 impl Queue {
@@ -47,7 +48,7 @@ impl Queue {
         self.continue_rollout(moves, work);
     }
 
-    /// Updates the next tubes: as many as cost `moves`, and at least one.
+    /// Updates as many further tubes as `moves` pays for, and at least one.
     pub(super) fn continue_rollout(&mut self, moves: u32, work: &mut Work) {
         let Some(rollout) = self.rollout.take() else { return };
         let count = (moves / MOVES_PER_TUBE).max(1) as usize;
@@ -66,7 +67,7 @@ impl Queue {
         }
     }
 
-    /// Gives a tube the rules that are in force for it.
+    /// Points a tube at the rules that currently apply to it.
     pub(crate) fn take_rules(&mut self, id: TubeId) {
         let rules = self.rules_in_force(&self.tube(id).persisted.name).cloned();
         let tube = self.tube_mut(id);

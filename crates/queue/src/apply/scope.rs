@@ -1,7 +1,8 @@
-//! What the queue does for clients that are restricted to some tubes.
+//! Commands of clients whose permissions cover only some tubes.
 //!
-//! Permissions are not replicated: each member reads them from its own file. A job can move to another tube
-//! between that check and the entry, so the op carries the permitted tubes as a precondition.
+//! Permissions are not replicated: each member checks them against its own file. A job can move to
+//! another tube between that check and the op's entry, so the op carries the permitted tubes as a
+//! precondition.
 
 use beanpole_protocol::{Reply, TubeName, TubePattern};
 

@@ -1,4 +1,4 @@
-//! Sessions: how they begin and end, and which tubes they use and watch.
+//! Opens and closes sessions, and tracks the tubes that they use and watch.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ impl Queue {
         self.sessions.change(&id).expect("a session that is referred to exists")
     }
 
-    /// Opens a session at the first op of its connection, or a leased one.
+    /// Opens a session: an ordinary one at its connection's first op, or a leased one.
     pub(super) fn open_session(&mut self, id: SessionId, lease: Option<Box<Lease>>) {
         let persisted = PersistedSession {
             used: TubeId::DEFAULT,
@@ -32,7 +32,7 @@ impl Queue {
             closing: false,
             lease,
         };
-        let connection = persisted.connection_of(id).expect("who opens a session is connected");
+        let connection = persisted.connection_of(id).expect("a new session has a connection");
         self.member_mut(connection.member).add(&persisted);
         let tube = self.tube_mut(TubeId::DEFAULT);
         tube.using += 1;
@@ -41,9 +41,9 @@ impl Queue {
         assert!(self.sessions.insert(id, Session::new(persisted)), "{id:?} is not new");
     }
 
-    /// The member of the connection that sends an op.
+    /// The member that serves the session's connection. The session must be attached.
     fn home_mut(&mut self, id: SessionId) -> &mut Member {
-        let connection = self.connection_of(id).expect("who sends an op is connected");
+        let connection = self.connection_of(id).expect("an op's session has a connection");
         self.member_mut(connection.member)
     }
 
@@ -61,7 +61,8 @@ impl Queue {
         }
     }
 
-    /// Notes who the worker of a session is. The op before may have failed to open the session.
+    /// Records the identity of a session's worker. The session may not exist, because the previous
+    /// op may have been refused.
     pub(super) fn identify(&mut self, id: SessionId, peer: &Peer) {
         if self.sessions.contains(&id) {
             // A leased session is identified again at each member that it moves to.
@@ -129,8 +130,8 @@ impl Queue {
         }
     }
 
-    /// Ends a session. A kick that it began continues, and is not answered.
-    pub(crate) fn close(&mut self, id: SessionId, ended_by: EndedBy, work: &mut Work) {
+    /// Closes a session. A kick that it started runs to completion, but gets no reply.
+    pub(super) fn close(&mut self, id: SessionId, ended_by: EndedBy, work: &mut Work) {
         if self.sessions.get(&id).is_none_or(|session| session.persisted.closing) {
             return;
         }
@@ -143,11 +144,12 @@ impl Queue {
         }
     }
 
-    /// Ends everything of a session but its reservations. Returns how many tubes it watched.
+    /// Marks a session as closing, and releases everything but its reserved jobs. Returns the
+    /// number of tubes that it watched.
     pub(super) fn begin_end(&mut self, id: SessionId) -> u32 {
         self.end_wait(id);
         if let Some(connection) = self.address(id) {
-            let session = self.sessions.get(&id).expect("who ends is a session");
+            let session = self.sessions.get(&id).expect("a closing session exists");
             let member = self.members.change(&connection.member).expect("its member is known");
             member.remove(&session.persisted);
         }
@@ -158,9 +160,8 @@ impl Queue {
         let used = std::mem::replace(&mut persisted.used, TubeId::DEFAULT);
         let mut watched = std::mem::take(&mut persisted.watched);
         let watched_count = u32::try_from(watched.len()).unwrap_or(u32::MAX);
-        // The order in which tubes end shows in `list-tubes`. beanstalkd removes the first of the
-        // watched tubes, puts the last one in its place, and so on until none is left; then it stops
-        // using a tube.
+        // `list-tubes` reveals the order in which tubes are dropped, so this follows beanstalkd:
+        // swap-remove the first watched tube until none is left, then release the used tube.
         while !watched.is_empty() {
             let tube = watched.swap_remove(0);
             self.let_watched_go(tube);
@@ -170,8 +171,8 @@ impl Queue {
         watched_count
     }
 
-    /// Makes the jobs of an ending session ready. Returns true when that is done and the session is
-    /// removed.
+    /// Releases the jobs of a closing session until the quota is used up. When none is left, it
+    /// removes the session and returns true.
     pub(super) fn release_reserved(
         &mut self,
         id: SessionId,

@@ -1,4 +1,4 @@
-//! Tubes: what they hold, how they come and go, and their pauses.
+//! Creates, drops and pauses tubes.
 
 use beanpole_protocol::{Reply, TubeName};
 
@@ -16,7 +16,8 @@ impl Queue {
         self.tubes.change(&id).expect("a tube that is referred to exists")
     }
 
-    /// The tube of that name, made if need be. `None`: there is no room for it.
+    /// The tube with this name, which is created if necessary. `None` if the tube limit prevents
+    /// that.
     pub(crate) fn tube_named(&mut self, name: &TubeName) -> Option<TubeId> {
         if let Some(id) = self.tube_ids.get(name) {
             return Some(*id);
@@ -37,7 +38,7 @@ impl Queue {
         Some(id)
     }
 
-    /// Ends the tube if nothing is left of it. Its counters and a client's pause end with it.
+    /// Drops a tube if it is unused. Its counters and a client's pause are lost with it.
     pub(crate) fn drop_if_unused(&mut self, id: TubeId) {
         if id == TubeId::DEFAULT || !self.tube(id).is_unused() {
             return;
@@ -74,14 +75,15 @@ impl Queue {
         Reply::Paused
     }
 
-    /// Pauses a tube for an operator, whatever pause it has. With 0 seconds its pause ends.
+    /// Pauses a tube for an operator, replacing any existing pause. 0 seconds ends the pause.
     pub(super) fn pause_for_operator(&mut self, id: TubeId, seconds: u32, work: &mut Work) {
         let until = self.after_seconds(seconds);
         let operator_until = (self.level >= Level::OPERATOR_PAUSES).then_some(until);
         self.replace_pause(id, Pause { until, length: seconds, operator_until }, work);
     }
 
-    /// Protects the pauses that operators set before level 3: those of tubes that no client has ever paused.
+    /// Marks the pauses that operators set before level 3 as theirs. They are recognized by their
+    /// tube, which no client has ever paused.
     pub(super) fn adopt_operator_pauses(&mut self) {
         let paused = self.tubes.iter().filter(|(_, it)| it.is_paused() && it.persisted.pauses == 0);
         for id in paused.map(|(id, _)| *id).collect::<Vec<_>>() {
@@ -102,9 +104,11 @@ impl Queue {
         }
     }
 
-    /// Hands the tube's ready jobs to those who wait, as far as there is room, and ends the pause when that is done: not yet
-    /// when only `moves_kept` of the work's moves are left. The tube counts as paused until then, so
-    /// that nobody overtakes the waiters between two entries.
+    /// Delivers the tube's ready jobs to its waiters, as far as the limits allow, and then ends the
+    /// pause.
+    ///
+    /// It stops early when only `moves_kept` of the quota is left. The tube then stays paused, so
+    /// that no new `reserve` overtakes the waiters before the next entry.
     pub(super) fn end_pause(&mut self, id: TubeId, moves_kept: u32, work: &mut Work) {
         while self.has_room()
             && self.tube(id).max_reserved().is_none_or(|max| self.tube(id).reserved < max)

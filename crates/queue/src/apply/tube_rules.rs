@@ -1,10 +1,11 @@
-//! What tubes do by themselves: the rules that operators give them.
+//! Enforces tube rules: failure limits, backoff, expiry and schedules.
 //!
-//! A rule acts when something happens to a job anyway, or by a timer, so that tubes without rules cost nothing. Each
-//! tube has the rules of the pattern that wins.
+//! A rule runs when a job changes state anyway, or from a timer, so tubes without rules cost
+//! nothing. Each tube has the rules of the matching pattern with the highest precedence.
 //!
-//! A job has *failed* when its time to run is over, or when its client has ended the connection. Its `timeouts` count
-//! that. Ends that servers cause are no failures, and neither are releases, by which workers wait.
+//! A job *fails* when its TTR expires or its worker disconnects, and its `timeouts` counts the
+//! failures. A disconnect that a server causes is not a failure. Neither is a `release`, which
+//! workers use to postpone a job.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,17 +25,17 @@ use crate::state::{
     tally,
 };
 
-/// Who has ended a session.
+/// The side that ended a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum EndedBy {
     /// Its client.
     Client,
-    /// A server, or nobody knows.
+    /// A server, or the cause is unknown.
     Server,
 }
 
 impl Queue {
-    /// The patterns that have rules, in the order in which they win.
+    /// The patterns that have rules, highest precedence first.
     pub fn rules(&self) -> impl Iterator<Item = (&TubePattern, &TubeRules)> {
         self.rule_book.iter().map(|(pattern, persisted)| (pattern, &*persisted.rules))
     }
@@ -44,18 +45,20 @@ impl Queue {
         self.rule_book.winner(tube).map(|(pattern, _)| pattern)
     }
 
-    /// The last time at which the schedule of a tube has put a job, or from which on it looks, in minutes since 1970.
+    /// The time after which the tube's schedule looks for its next run: that of its last scheduled
+    /// run, or else when it was set. In minutes since 1970.
     pub fn last_turn(&self, tube: &TubeName) -> Option<u64> {
         let (pattern, persisted) = self.rule_book.winner(tube)?;
         (pattern.as_str() == tube.as_str()).then_some(persisted.last_turn)
     }
 
-    /// When the schedule of a tube has last put a job, in minutes since 1970, if that is recorded.
+    /// The last time that the tube's schedule put a job, in minutes since 1970, if it is recorded.
     pub fn last_run(&self, tube: &TubeName) -> Option<u64> {
         self.rule_book.last_runs.get(tube).copied()
     }
 
-    /// Whether any tube has a rule of which `has` is true.
+    /// True if `has` accepts the rules of any pattern, including those that a rollout is still
+    /// replacing.
     pub fn has_rule(&self, has: impl Fn(&TubeRules) -> bool) -> bool {
         let previous = self.rollout.as_ref().and_then(|rollout| rollout.previous.as_deref());
         self.rules().map(|(_, rules)| rules).chain(previous).any(has)
@@ -71,7 +74,7 @@ impl Queue {
         Some(std::iter::successors(Some(first), next).cloned().collect())
     }
 
-    /// The time to run of a reserved job is over.
+    /// Handles the expiry of a reserved job's TTR.
     pub(super) fn time_out(&mut self, id: JobId, work: &mut Work) {
         let rules = self.tube(self.job(id).tube).rules.clone().filter(|it| counts_failures(it));
         if rules.is_some() && !self.could_be_finished(id) {
@@ -84,7 +87,8 @@ impl Queue {
         }
     }
 
-    /// Whether a server would have heard the worker of a reserved job at the end of its time to run.
+    /// True if the worker could have reached the cluster when the job's TTR expired. Otherwise, the
+    /// expiry is not the job's fault.
     fn could_be_finished(&self, id: JobId) -> bool {
         let JobState::Reserved { by, deadline, .. } = self.job(id).state else { return false };
         let is_heard = |connection: SessionId| {
@@ -97,7 +101,8 @@ impl Queue {
             && persisted.connection_of(by).is_some_and(is_heard)
     }
 
-    /// The session ends that has reserved the job.
+    /// Releases a reserved job whose session is closing, and counts a failure if the client
+    /// disconnected and the rules ask for that.
     pub(super) fn return_job(&mut self, id: JobId, ended_by: EndedBy, work: &mut Work) {
         let rules = self.tube(self.job(id).tube).rules.clone();
         let counting = rules.filter(|rules| counts_disconnects(rules));
@@ -108,7 +113,8 @@ impl Queue {
         self.handle_failure(id, FailureCause::WorkerDisconnected, &rules, work);
     }
 
-    /// Gives a reserved job another attempt, or gives it up. Its `timeouts` include this failure.
+    /// Retries a failed job, or gives up on it at `max_failures`. Its `timeouts` must already
+    /// include this failure.
     fn handle_failure(
         &mut self,
         id: JobId,
@@ -151,7 +157,8 @@ impl Queue {
             // Cleaning up a dead-letter tube must not hide why the job is there.
             Some(earlier) if failure.cause == FailureCause::JobExpired => earlier,
             Some(earlier) => Box::new(Failure { origin: earlier.origin, ..failure }),
-            // Nor may it give a dead letter of unknown origin that tube as its origin.
+            // Nor may it record the dead-letter tube as the origin of a job whose origin is
+            // unknown.
             None if failure.cause == FailureCause::JobExpired
                 && self.is_dead_letter_tube(&failure.origin) =>
             {
@@ -163,13 +170,13 @@ impl Queue {
         self.set_failure(id, Some(record));
     }
 
-    /// Moves a job to the tube for those that nobody could finish or wanted, or buries it.
+    /// Moves a failed or expired job to its dead-letter tube, or buries it if that is not possible.
     fn give_up(&mut self, id: JobId, cause: FailureCause, work: &mut Work) {
         self.load(id);
         let (earlier, failure) = (self.set_failure(id, None), self.new_failure(id, cause));
         let tube = self.job(id).tube;
         let name = &self.tube(tube).persisted.name;
-        // A job that left the trash could be retried.
+        // A deleted job must stay in the trash, because elsewhere it could be retried.
         let must_stay = self.level >= Level::FAILED_TO_GUARDS
             && (self.rule_book.cyclic.contains(name) || name.as_str().starts_with(TRASH_PREFIX));
         let rules = self.tube(tube).rules.clone().filter(|_| !must_stay);
@@ -188,7 +195,7 @@ impl Queue {
         self.serve_next(tube, work);
     }
 
-    /// A kicked job has all its tries and all its time again.
+    /// Resets the failure count and the age of a kicked job, if its tube's rules use them.
     pub(super) fn renew(&mut self, id: JobId) {
         let Some(rules) = self.tube(self.job(id).tube).rules.clone() else { return };
         let clock = self.clock;
@@ -201,15 +208,15 @@ impl Queue {
         }
     }
 
-    /// Sets the timers of the tubes whose next ready job may have changed.
+    /// Updates the `expire` timers of the tubes whose *head*, the next ready job, may have changed.
     pub(crate) fn watch_heads(&mut self) {
         while let Some(id) = self.heads_changed.pop_first() {
             self.watch_head(id);
         }
     }
 
-    /// The next ready job of the tube may have changed: sets the timer for its age. Those behind it are looked at when
-    /// it is gone, so that a tube needs one timer.
+    /// Sets the `expire` timer for the tube's head. Other jobs are checked when they become the
+    /// head, so a tube needs only one timer.
     fn watch_head(&mut self, id: TubeId) {
         let expires_at = self.head_expires_at(id);
         let Some(tube) = self.tubes.get(&id).filter(|tube| tube.expires_at != expires_at) else {
@@ -224,7 +231,7 @@ impl Queue {
         self.tube_mut(id).expires_at = expires_at;
     }
 
-    /// When the next ready job of a tube is too old.
+    /// The time at which the tube's head expires.
     fn head_expires_at(&self, id: TubeId) -> Option<LogicalTime> {
         let tube = self.tubes.get(&id)?;
         let expire = *tube.rules.as_ref()?.expire()?;
@@ -233,14 +240,14 @@ impl Queue {
         Some(job.ages_from().after(Duration::from_secs(u64::from(expire))))
     }
 
-    /// The next ready job of the tube is too old.
+    /// Gives up on the tube's head, which has expired.
     pub(super) fn fire_age(&mut self, tube: TubeId, work: &mut Work) {
         work.spend(1);
         let job = self.first_ready(tube).expect("the timer is that of a ready job");
         self.give_up(job, FailureCause::JobExpired, work);
     }
 
-    /// Puts the job of a schedule whose time has come.
+    /// Puts the job of a scheduled run, unless that run has been applied before.
     pub(super) fn put_scheduled(&mut self, name: &TubeName, minute: u64, work: &mut Work) {
         let Some((pattern, persisted)) = self.rule_book.winner(name).cloned() else { return };
         let is_new = pattern.as_str() == name.as_str() && persisted.last_turn < minute;
@@ -263,12 +270,12 @@ impl Queue {
     }
 }
 
-/// Whether the rules go by the number of a job's failures.
+/// True if the rules depend on a job's failure count.
 fn counts_failures(rules: &TubeRules) -> bool {
     counts_disconnects(rules) || rules.retry_delays().is_some()
 }
 
-/// Whether the disconnect of a worker is a failure of its jobs.
+/// True if a worker's disconnect counts as a failure of its jobs.
 fn counts_disconnects(rules: &TubeRules) -> bool {
     rules.max_failures().is_some() || rules.backoff().is_some()
 }

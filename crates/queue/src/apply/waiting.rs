@@ -1,13 +1,15 @@
-//! Who waits for a job, and who gets one.
+//! Blocking reserves: the wait queues of tubes, and the delivery of jobs to waiters.
 //!
-//! A tube that is not paused never has both a ready job and somebody waiting for it who is not passed
-//! over: whatever makes a job ready hands it over in the same apply. Waiters are served in
-//! the order in which they began to wait. Passed over is who belongs to an incarnation that is over, for
-//! ever, and to a member that is not heard, for as long as it is not.
+//! A *waiter* is a session that is blocked in `reserve`. Waiters are served first come, first
+//! served. A waiter is *skipped* for good if its member's incarnation has ended, and temporarily
+//! while its member is unresponsive (see `hearing`).
 //!
-//! But for one thing: as long as there is no room among the reserved jobs (see `limits`), nothing is
-//! handed out, and waiters and ready jobs meet in *contended* tubes. When a reserved job ends, the one
-//! who has waited longest over all of them gets the next.
+//! An unpaused tube normally never has both a ready job and a waiter that is not skipped, because
+//! whatever makes a job ready also delivers it, in the same entry.
+//!
+//! The exception is the limit on reserved jobs (see `limits`). While it is reached, nothing is
+//! delivered, and tubes that have both ready jobs and waiters are *contended*. When a reservation
+//! ends, the next job goes to the longest waiter across all contended tubes.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -23,6 +25,8 @@ use crate::state::{
 };
 
 impl Queue {
+    /// Updates the set of contended tubes, and schedules an update of the `expire` timer. Must
+    /// follow every change to the tube's ready jobs, pause or rules.
     pub(crate) fn look_at_tube(&mut self, id: TubeId) {
         let tube = self.tubes.change(&id).expect("a tube that is referred to exists");
         self.contended.look(id, tube);
@@ -31,7 +35,7 @@ impl Queue {
         }
     }
 
-    /// Makes a job ready, or hands it to who waits for it.
+    /// Makes a job ready, or delivers it directly to the tube's next waiter.
     pub(crate) fn make_ready(&mut self, id: JobId, work: &mut Work) {
         self.load(id);
         let Job { tube, state, .. } = *self.job(id);
@@ -48,28 +52,30 @@ impl Queue {
         }
     }
 
-    /// Whether a ready job is handed out to who asks for one, or waits in its tube: there is room
-    /// among the reserved ones, and nobody who waited for that is still to be served first.
+    /// True if a job may be reserved now: the limit on reserved jobs is not reached, and no
+    /// continuation is still serving the waiters that it held back.
     pub(crate) fn has_room(&self) -> bool {
         self.has_room_for_reserved() && !self.serving
     }
 
-    /// A job of the tube has left `state`: if it was reserved, there may be room for the next.
+    /// Serves the next waiter if `state`, which a job of the tube has just left, was a reservation.
     pub(super) fn serve_after(&mut self, tube: TubeId, state: JobState, work: &mut Work) {
         if matches!(state, JobState::Reserved { .. }) {
             self.serve_next(tube, work);
         }
     }
 
-    /// A reserved job of the tube has ended: serves who has waited longest for room, if there was none until now.
+    /// Serves the longest waiter after a reservation in the tube has ended, if the global limit or
+    /// the tube's `max_reserved` was reached until now.
     pub(super) fn serve_next(&mut self, tube: TubeId, work: &mut Work) {
         let had_none = self.job_counts.reserved + 1 == self.limits.reserved_jobs;
-        // The tube may have ended with its last job.
+        // The tube may have been dropped with its last job.
         let was_full = self
             .tubes
             .get(&tube)
             .is_some_and(|tube| tube.max_reserved().is_some_and(|max| tube.reserved + 1 == max));
-        // Twice at most: a failed job makes room in its tube, and is ready in another.
+        // This runs at most twice: a failed job frees a slot in its own tube, and also becomes
+        // ready in the dead-letter tube.
         while (had_none || was_full)
             && self.has_room()
             && let Some(waiter) = self.longest_contender()
@@ -78,7 +84,8 @@ impl Queue {
         }
     }
 
-    /// Serves those who waited for room, the longest first; true when nobody is left, or no room.
+    /// Serves the waiters of contended tubes, longest first. Returns true when none is left or the
+    /// limit is reached again, and false if the work quota ran out first.
     pub(super) fn continue_serving(&mut self, work: &mut Work) -> bool {
         while self.has_room_for_reserved()
             && let Some(waiter) = self.longest_contender()
@@ -93,6 +100,8 @@ impl Queue {
         true
     }
 
+    /// Leaves the remaining waiters to a continuation. Until it finishes, new reserves must wait,
+    /// so that they cannot overtake them.
     pub(super) fn begin_serving(&mut self) {
         self.serving = true;
         self.add_continuation(Continuation::Serve);
@@ -103,7 +112,7 @@ impl Queue {
         self.hand_over(job, waiter, work);
     }
 
-    /// Who has waited longest in the contended tubes, and is not passed over.
+    /// The longest waiter across all contended tubes, apart from skipped ones.
     fn longest_contender(&self) -> Option<SessionId> {
         let mut longest: Option<Waiter> = None;
         for (since, tube) in &self.contended.0 {
@@ -116,12 +125,13 @@ impl Queue {
         longest.map(|waiter| self.session_of(waiter.connection()))
     }
 
-    /// Who gets the next job of the tube at once: nobody while it hands out none.
+    /// The waiter that gets the tube's next job. `None` also while the tube is paused or has
+    /// reached its `max_reserved`.
     pub(super) fn next_waiter(&self, tube: TubeId) -> Option<SessionId> {
         if self.tube(tube).hands_out() { self.first_waiter(tube) } else { None }
     }
 
-    /// Who has waited longest for a job of the tube, paused or not, and is not passed over.
+    /// The tube's longest waiter, apart from skipped ones, even if the tube is paused.
     pub(crate) fn first_waiter(&self, tube: TubeId) -> Option<SessionId> {
         let first = self.first_heard_in(&self.tube(tube).waiters)?;
         Some(self.session_of(first.connection()))
@@ -132,7 +142,8 @@ impl Queue {
         firsts.filter_map(|first| self.first_heard(waiters, *first)).min_by_key(|it| it.sequence)
     }
 
-    /// The first in the incarnation of `first`, which is the first of them all, who is not passed over.
+    /// The longest waiter of one incarnation that is not skipped. `first` is that incarnation's
+    /// longest waiter, skipped or not.
     fn first_heard(&self, waiters: &BTreeSet<Waiter>, first: Waiter) -> Option<Waiter> {
         let persisted =
             self.members.get(&first.member).expect("a waiter's member is known").persisted;
@@ -148,7 +159,7 @@ impl Queue {
         waiters.range(behind..).next().copied().filter(|waiter| waiter.is_of_incarnation_of(first))
     }
 
-    /// Ends a wait with a job.
+    /// Reserves a job for a waiter, and ends its wait.
     pub(super) fn hand_over(&mut self, job: JobId, waiter: SessionId, work: &mut Work) {
         self.end_wait(waiter);
         let outcome = self.reserve_for(job, waiter);
@@ -156,11 +167,11 @@ impl Queue {
         work.outcomes.push((waiter, outcome));
     }
 
-    /// Gives a job that nobody holds to a session.
+    /// Reserves a job for a session. The job must not be reserved already.
     pub(super) fn reserve_for(&mut self, id: JobId, session: SessionId) -> Outcome {
         self.load(id);
         let job = self.job(id);
-        // A job that was not ready before becomes so and is handed out in one step.
+        // A job that is reserved without having been ready has waited for no time.
         let waited = job.ready_since().map_or(Duration::ZERO, |since| self.clock.since(since));
         let reserved = self.new_reservation(session, job.ttr);
         self.times.push(JobTime::Waited(waited));
@@ -169,8 +180,8 @@ impl Queue {
         Outcome::Reserved { job: id, body: job.body.clone() }
     }
 
-    /// The job that a reserve of the session gets now: the least by priority and id in all tubes
-    /// that it watches and that hand out jobs.
+    /// The job that the session's `reserve` would get: the lowest priority value, then the lowest
+    /// id, across its watched tubes that are neither paused nor at their `max_reserved`.
     pub(super) fn best_ready(&self, session: SessionId) -> Option<JobId> {
         self.best_ready_in(self.session(session).persisted.watched.iter())
     }
@@ -183,7 +194,7 @@ impl Queue {
         tubes.filter_map(|tube| tube.first(Order::Ready)).min().map(|(_, job)| job)
     }
 
-    /// Begins a wait, until a time or for ever.
+    /// Blocks a session in `reserve`, until a deadline or indefinitely.
     pub(super) fn wait(&mut self, id: SessionId, until: Option<LogicalTime>) -> Outcome {
         let sequence = self.next.wait;
         self.next.wait += 1;
@@ -201,27 +212,28 @@ impl Queue {
         Outcome::Waiting
     }
 
-    /// Ends the session's wait for a job; false if it does not wait for one.
+    /// Unblocks a session and cancels its timers. Returns false if it is not blocked in `reserve`.
     pub(crate) fn end_wait(&mut self, id: SessionId) -> bool {
         let BlockedBy::Reserve { until, .. } = self.session(id).persisted.blocked_by else {
             return false;
         };
         self.dequeue_waiter(id);
-        let session = self.sessions.change(&id).expect("who waits is a session");
+        let session = self.sessions.change(&id).expect("a waiter's session exists");
         session.persisted.blocked_by = BlockedBy::Nothing;
         self.tables.remove_wait();
         if let Some(until) = until {
             self.deadlines.remove(until, Timer::WaitOver(id));
         }
-        // What a session holds does not change while it waits: the warning comes, and ends the
-        // wait, before the first of its jobs runs out of time.
+        // This is still the deadline that `wait` saw. A blocked session's reservations cannot
+        // change, because `DEADLINE_SOON` ends the wait before the first TTR expires.
         if let Some((deadline, _)) = session.reserved.first() {
             self.deadlines.remove(warning_time(*deadline), Timer::DeadlineSoon(id));
         }
         true
     }
 
-    /// The place in line of who waits for a job and has a connection.
+    /// The wait sequence number and the connection of a session, if it is blocked in `reserve` and
+    /// attached.
     fn place_in_line(&self, id: SessionId) -> Option<(u64, SessionId)> {
         let persisted = &self.session(id).persisted;
         match persisted.blocked_by {
@@ -230,10 +242,10 @@ impl Queue {
         }
     }
 
-    /// Who waits, and has a connection, takes its place among those who may get a job.
+    /// Adds a blocked, attached session to the wait queue of each watched tube.
     pub(super) fn enqueue_waiter(&mut self, id: SessionId) {
         let Some((sequence, connection)) = self.place_in_line(id) else { return };
-        let session = self.sessions.get(&id).expect("who waits is a session");
+        let session = self.sessions.get(&id).expect("a waiter's session exists");
         for id_of_tube in &session.persisted.watched {
             let tube = self.tubes.change(id_of_tube).expect("a watched tube exists");
             self.tables.add_waiter(tube, Waiter::new(connection, sequence));
@@ -243,10 +255,11 @@ impl Queue {
         member.waiters.insert(sequence, connection.connection);
     }
 
-    /// Who waits leaves that place, which is kept for it as long as the wait lasts.
+    /// Removes a session from the wait queues. It keeps its sequence number while it is blocked, so
+    /// [`Self::enqueue_waiter`] restores its position.
     pub(super) fn dequeue_waiter(&mut self, id: SessionId) {
         let Some((sequence, connection)) = self.place_in_line(id) else { return };
-        let session = self.sessions.get(&id).expect("who waits is a session");
+        let session = self.sessions.get(&id).expect("a waiter's session exists");
         for id_of_tube in &session.persisted.watched {
             let tube = self.tubes.change(id_of_tube).expect("a watched tube exists");
             self.tables.remove_waiter(tube, Waiter::new(connection, sequence));

@@ -1,7 +1,7 @@
-//! Checkpoints: the state at one moment, as records, copied while it changes.
+//! Exports the state at one moment as records, while entries continue to be applied.
 //!
-//! Only facts are recorded; [`Queue::restore`] derives everything else from them. `state/table` copies
-//! a table while it changes.
+//! Only the persisted state is exported, and [`Queue::restore`] derives the rest. The copy-on-write
+//! is in `state::table`.
 
 use std::collections::BTreeMap;
 
@@ -12,11 +12,11 @@ use crate::level::Level;
 use crate::planted::is_left_out;
 use crate::state::{Body, Checkpoint, ColdShelves, Header, Job, Kept, Lengths, Queue, Record};
 
-/// Upper estimate for the record of a session, a tube or a key, bytes.
+/// An upper estimate for the record of a session, a tube or a key, in bytes.
 const RECORD_BYTES: u64 = 128;
 
 impl Queue {
-    /// Estimates the size of a checkpoint of the present state, bytes.
+    /// Estimates the size of a checkpoint of the current state, in bytes.
     pub fn checkpoint_bytes(&self) -> u64 {
         let records = self.sessions.len()
             + self.peers.len()
@@ -26,11 +26,11 @@ impl Queue {
         self.job_counts.hot_bytes + records as u64 * RECORD_BYTES
     }
 
-    /// Freezes the state as it is now, to be fetched by [`Self::checkpoint_slice`].
+    /// Starts a checkpoint of the current state. [`Self::checkpoint_slice`] fetches its records.
     ///
     /// # Panics
     ///
-    /// When a checkpoint is under way.
+    /// If a checkpoint is in progress.
     pub fn begin_checkpoint(&mut self) {
         assert!(self.checkpoint.is_none(), "a checkpoint is under way already");
         let mut header = Box::new(self.header());
@@ -51,12 +51,12 @@ impl Queue {
         self.keys.freeze();
     }
 
-    /// Appends at most `records_max` records of the frozen state to `out`; true when that was the
-    /// last of them, and the checkpoint is over. The cost is that of `records_max` records.
+    /// Appends at most `records_max` records of the frozen state to `out`, at a cost proportional
+    /// to that number. Returns true when the checkpoint is complete.
     ///
     /// # Panics
     ///
-    /// When no checkpoint is under way.
+    /// If no checkpoint is in progress.
     pub fn checkpoint_slice(&mut self, records_max: usize, out: &mut Vec<Record>) -> bool {
         let checkpoint = self.checkpoint.as_mut().expect("a checkpoint is under way");
         let mut budget = records_max;
@@ -90,7 +90,7 @@ impl Queue {
         over
     }
 
-    /// Gives up the checkpoint under way, if there is one.
+    /// Abandons the checkpoint in progress, if there is one.
     pub fn abandon_checkpoint(&mut self) {
         self.checkpoint = None;
         self.members.thaw();
@@ -102,9 +102,8 @@ impl Queue {
         self.keys.thaw();
     }
 
-    /// How many records the checkpoint under way has copied and not handed out yet: at most all records
-    /// of the frozen state. If the disk is too slow and there are too many, the caller abandons the
-    /// checkpoint.
+    /// The number of records that have been copied but not fetched, which can grow to the whole
+    /// frozen state. The caller abandons the checkpoint if a slow disk lets too many accumulate.
     pub fn checkpoint_copies(&self) -> usize {
         self.members.copies_waiting()
             + self.tubes.copies_waiting()
@@ -115,7 +114,7 @@ impl Queue {
             + self.keys.copies_waiting()
     }
 
-    /// All records of the state as it is now, in one fixed order, as if all jobs were hot.
+    /// All records of the current state, in a canonical order and as if all jobs were hot.
     pub(crate) fn records(&self) -> impl Iterator<Item = Record> {
         let mut jobs: BTreeMap<JobId, Job> = self.cold.all().into_iter().collect();
         jobs.extend(self.jobs.iter().map(|(id, job)| (*id, job.clone())));
@@ -149,8 +148,7 @@ impl Queue {
             .chain(jobs)
     }
 
-    /// The record of the level. There is none at the first level, which older versions write without
-    /// one.
+    /// The record of the level. Level 1 has none, to match the checkpoints of older versions.
     fn level_record(&self) -> Option<Record> {
         (self.level > Level::FIRST).then_some(Record::Level(self.level))
     }

@@ -1,6 +1,6 @@
-//! Restores a state with more jobs than fit into memory: some are evicted as they come.
+//! Evicts jobs during a restore, so that it can load more jobs than fit in memory.
 //!
-//! A member may have less memory than when the checkpoint was made, or than the member that made it.
+//! A member may have less memory than it had at the checkpoint, or than the member that sent it.
 
 use std::collections::{BTreeMap, BinaryHeap};
 
@@ -10,14 +10,15 @@ use crate::ids::{JobId, TubeId};
 use crate::state::validation::{Item, RestoreError, check_job, contradiction, require};
 use crate::state::{Body, ColdShelves, Job, Order, Place, Queue, Record};
 
-/// How many jobs may be hot during a restore.
+/// The memory limit for jobs during a restore.
 pub struct HotLimit<'a> {
-    /// The memory that hot jobs may take up, bytes.
+    /// The most memory for hot jobs, in bytes.
     pub bytes_max: u64,
-    /// How much is evicted at a time above that, bytes.
+    /// The bytes to evict each time that the limit is exceeded.
     pub evicted_bytes: u64,
-    /// Called before an eviction. It may wait until the store can take more; if it returns false, the
-    /// jobs stay hot, and it is called again when as much has come again.
+    /// Called before each eviction, and may block until the store can accept more. If it returns
+    /// false, the jobs stay hot, and it is called again after another `evicted_bytes` have been
+    /// loaded.
     pub before_eviction: &'a mut dyn FnMut() -> bool,
 }
 
@@ -25,15 +26,15 @@ pub struct HotLimit<'a> {
 pub(super) struct Loading<'a> {
     limit: HotLimit<'a>,
     hot_bytes: u64,
-    /// Jobs are evicted above this, bytes.
+    /// The value of `hot_bytes` above which the next eviction starts.
     evict_above: u64,
-    /// The hot jobs that can be evicted, with the one that is needed last on top: the queue has no
-    /// indexes yet. `None` before the first eviction.
+    /// The evictable jobs, with the one that is needed last on top. The queue's own indexes are not
+    /// built yet. `None` before the first eviction.
     candidates: Option<BinaryHeap<(Order, Place)>>,
-    /// The evicted jobs, to detect duplicates. A lookup in the store would search every file that
-    /// was written so far, unless jobs come in the order of their ids.
+    /// The ids of the evicted jobs, to detect duplicates. Unless jobs arrive in id order, a lookup
+    /// in the store would search every file written so far.
     evicted_ids: RoaringTreemap,
-    /// What their tubes have to count.
+    /// The cold counts that [`Self::end`] adds to each tube.
     evicted: BTreeMap<TubeId, ColdShelves>,
 }
 
@@ -50,7 +51,7 @@ impl<'a> Loading<'a> {
         }
     }
 
-    /// Counts a record that is about to be added. A job must not have been evicted before.
+    /// Accounts for a record that is about to be added, and rejects a duplicate job.
     pub(super) fn look_at(&mut self, queue: &Queue, record: &Record) -> Result<(), RestoreError> {
         let Record::Job(id, job) = record else { return Ok(()) };
         self.hot_bytes += job.hot_bytes();
@@ -61,7 +62,8 @@ impl<'a> Loading<'a> {
         require(!is_twice, Item::Job(*id), "is recorded twice")
     }
 
-    /// Evicts jobs if too many are hot: first those that are needed last, then bodies of reserved ones.
+    /// Evicts if the limit is exceeded: first the jobs that are needed last, then bodies of
+    /// reserved jobs.
     pub(crate) fn evict(&mut self, queue: &mut Queue) -> Result<(), RestoreError> {
         if self.hot_bytes <= self.evict_above {
             return Ok(());
@@ -72,14 +74,14 @@ impl<'a> Loading<'a> {
             freed += evict_reserved_bodies(queue, self.limit.evicted_bytes.saturating_sub(freed));
         }
         self.hot_bytes -= freed;
-        // If little could be evicted, the next try waits until more jobs have come: each writes a file.
+        // Each eviction writes a file, so after a small one the next waits for more jobs.
         let is_little = freed < self.limit.evicted_bytes;
         let next = self.hot_bytes + if is_little { self.limit.evicted_bytes } else { 0 };
         self.evict_above = self.limit.bytes_max.max(next);
         Ok(())
     }
 
-    /// Evicts jobs that are not reserved. Returns how many bytes became free.
+    /// Evicts unreserved jobs. Returns the bytes freed.
     fn evict_loose(&mut self, queue: &mut Queue) -> Result<u64, RestoreError> {
         let (mut jobs, mut freed) = (Vec::new(), 0);
         while freed < self.limit.evicted_bytes {
@@ -119,8 +121,7 @@ impl<'a> Loading<'a> {
     }
 }
 
-/// Evicts bodies of reserved jobs until `bytes` are free or none is left. Returns how many bytes became
-/// free.
+/// Evicts bodies of reserved jobs until `bytes` are freed or none is left. Returns the bytes freed.
 fn evict_reserved_bodies(queue: &mut Queue, bytes: u64) -> u64 {
     let (mut bodies, mut freed) = (Vec::new(), 0);
     for (id, job) in queue.jobs.iter() {

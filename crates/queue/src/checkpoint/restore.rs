@@ -1,7 +1,7 @@
-//! Restores a state from the records of a checkpoint.
+//! Restores the state from the records of a checkpoint, and derives its indexes.
 //!
-//! Records come from a disk or from another member. So everything that the rest of the queue relies on
-//! is checked here, and a contradiction is an error, never a panic.
+//! Records come from a disk or another member, so they are untrusted. Every invariant that the rest
+//! of the crate relies on is checked here, and a violation is an error, never a panic.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,11 +23,12 @@ use crate::state::{
 };
 
 impl Queue {
-    /// The state that `records` are a checkpoint of, with the cold jobs that `cold` had then.
+    /// Restores the state from a checkpoint. `cold` must have the jobs that were cold at that
+    /// checkpoint.
     ///
     /// # Errors
     ///
-    /// [`RestoreError`] when the records are incomplete or contradict each other.
+    /// If the records are incomplete or inconsistent.
     pub fn restore(
         records: impl Iterator<Item = Record>,
         cold: Box<dyn ColdJobs>,
@@ -37,11 +38,11 @@ impl Queue {
         Self::restore_within(records, cold, unlimited)
     }
 
-    /// As [`restore`](Self::restore), and evicts jobs if there are too many.
+    /// Like [`restore`](Self::restore), but evicts jobs to stay within `limit`.
     ///
     /// # Errors
     ///
-    /// As [`restore`](Self::restore).
+    /// If the records are incomplete or inconsistent.
     pub fn restore_within(
         records: impl Iterator<Item = Record>,
         cold: Box<dyn ColdJobs>,
@@ -162,7 +163,7 @@ impl Queue {
             }
             require(tube.cold.is_plausible(), item, "has an invalid count of jobs on disk")?;
         }
-        // There are as many tubes as places, and no two share one: so every place is filled.
+        // The tubes have distinct positions below their number, so every position is filled.
         self.tube_order = order.into_iter().flatten().collect();
         let default = self.tube_ids.get(&TubeName::default_tube());
         require(default == Some(&TubeId::DEFAULT), Item::Tube(TubeId::DEFAULT), "is not `default`")
@@ -244,8 +245,8 @@ impl Queue {
         Ok(())
     }
 
-    /// Counts the cold jobs, and sets the timers of those that are due first. Ready ones count as ready since
-    /// the checkpoint.
+    /// Adds the cold jobs to the counts, and sets the timer of each tube's first cold delayed job.
+    /// Cold ready jobs count as ready since the checkpoint.
     fn derive_cold(&mut self) {
         let ids: Vec<TubeId> = self.tubes.iter().map(|(id, _)| *id).collect();
         for id in ids {
@@ -265,7 +266,8 @@ impl Queue {
         }
     }
 
-    /// `counted` has the jobs among the records. These are all jobs if the records have no counts, as in a backup.
+    /// Falls back on `counted`, the counts of the job records, if the checkpoint has no failure
+    /// counts of its own. That is so in a backup, where all jobs are records.
     fn derive_failures(&mut self, counted: FailureCounts) -> Result<(), RestoreError> {
         if self.failure_counts.0.is_empty() {
             self.failure_counts = counted;
@@ -365,7 +367,7 @@ impl Queue {
                 Continuation::Return { member } => {
                     require(self.members.contains(member), item, "is of an unknown member")?;
                 }
-                // The session that is answered or ended may be gone.
+                // The session may have been removed already.
                 Continuation::EndSession { session } | Continuation::LeaveSession { session } => {
                     let ended = self.sessions.get(session);
                     let ending = ended.is_none_or(|session| session.persisted.closing);
@@ -475,16 +477,17 @@ struct EndingIncarnations {
     leased: BTreeMap<MemberId, Incarnation>,
 }
 
-/// The incarnation of a session's connection.
+/// The status of the incarnation that a session's connection belongs to.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Home {
-    /// The session has no connection, which a leased one may lack.
+    /// The session is detached, so it has no connection.
     Nobody,
-    /// The incarnation is not over.
+    /// The incarnation is live.
     Living,
-    /// The incarnation is over, and a continuation or a grace will end or detach the session.
+    /// The incarnation has ended, and a continuation or a grace timer will close or detach the
+    /// session.
     Ending,
-    /// The incarnation is over or never began, and nothing will end the session.
+    /// The incarnation has ended or never started, and nothing will close the session.
     LeftOver,
 }
 
@@ -513,7 +516,7 @@ impl Home {
 }
 
 impl Leases {
-    /// Adds a leased session to where it is found.
+    /// Validates a lease, adds it to the indexes, and sets its timer if it is detached.
     fn derive(
         &mut self,
         id: SessionId,

@@ -11,15 +11,16 @@ use crate::ids::{JobId, TubeId};
 use crate::state::validation::{Item, RestoreError, check_job, contradiction, require};
 use crate::state::{ColdBody, ColdJobs, ColdShelves, Job, Place, Queue, Record, Shelf};
 
-/// The memory for jobs, bytes. Those beyond it are checked and dropped.
+/// The most memory for jobs, in bytes. Further jobs are checked and dropped.
 const HOT_BYTES_MAX: u64 = 16 << 20;
 
-/// A store that drops what it gets. The queue that uses it never applies an entry.
+/// A cold store that discards its jobs. That is safe because its queue never applies an entry.
 #[derive(Debug)]
 struct Discard;
 
 impl Queue {
-    /// Loads `records` as a start does, and compares them with all of their `cold` jobs.
+    /// Restores `records` as a starting member would, and compares the result with `cold`, which
+    /// must yield all cold jobs.
     ///
     /// # Errors
     ///
@@ -29,7 +30,7 @@ impl Queue {
         cold: impl Iterator<Item = (JobId, Job)>,
     ) -> Result<(), RestoreError> {
         let mut ids = RoaringTreemap::new();
-        // The cold jobs of each tube: as its record has them, and as they are found.
+        // For each tube, the summary of cold jobs in its record, and the one computed from `cold`.
         let mut tubes: BTreeMap<TubeId, [ColdShelves; 2]> = BTreeMap::new();
         let records = records.inspect(|record| match record {
             Record::Tube(id, _, cold) if *cold != ColdShelves::default() => {

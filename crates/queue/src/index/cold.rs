@@ -1,8 +1,8 @@
-//! Cold jobs: those that are needed last are evicted from memory into a store.
+//! Evicts the jobs that are needed last to the cold store, and loads them back.
 //!
-//! Each member decides alone which jobs are cold: no outcome, count or digest depends on it. The store
-//! is behind the trait [`ColdJobs`]. For each order of each tube, the queue itself remembers how many
-//! jobs are cold, and the first of them.
+//! Each member decides independently which jobs are cold, so no outcome, statistic or digest may
+//! depend on it. The store is behind the trait [`ColdJobs`]. For each tube and job state, the queue
+//! keeps only the number of cold jobs and the position of the first.
 
 use std::ops::Bound::{Excluded, Unbounded};
 
@@ -11,19 +11,20 @@ use bytes::Bytes;
 use crate::ids::JobId;
 use crate::state::{Body, ColdJobs, Job, Queue, Tube};
 
-/// The most jobs that are evicted in one go, between two entries: it takes 45 ms in a debug build.
+/// The most jobs that one call evicts. It runs between two entries, and takes 45 ms in a debug
+/// build.
 pub(crate) const EVICTED_JOBS_MAX: usize = 8 << 10;
 
-/// The most reserved jobs and sessions that one call looks at for bodies to evict.
+/// The most reserved jobs and sessions that one call examines for bodies to evict.
 const RESERVED_LOOKED_AT_MAX: u32 = 16 << 10;
 
 impl Queue {
-    /// Evicts the jobs that are needed last, until at least `bytes` of memory are free, no job is left,
-    /// or `EVICTED_JOBS_MAX` are chosen. Returns how many bytes became free.
+    /// Evicts the jobs that are needed last, until at least `bytes` of memory are freed, no job is
+    /// left, or `EVICTED_JOBS_MAX` are chosen. Returns the bytes freed.
     ///
-    /// If that is not enough, bodies of reserved jobs follow. They come last because most reserved jobs
-    /// are deleted soon. The store writes one file for each of the two kinds; a kind of which there are
-    /// fewer than `least` bytes is not worth a file and stays.
+    /// If that is not enough, it evicts the bodies of reserved jobs. They come last because most
+    /// reserved jobs are deleted soon. The store writes one file for jobs and one for bodies, so
+    /// either kind stays in memory if it has fewer than `least` bytes, which is not worth a file.
     pub fn evict(&mut self, bytes: u64, least: u64) -> u64 {
         let (mut chosen, mut freed) = (Vec::new(), 0);
         if self.job_counts.loose_bytes >= least {
@@ -38,12 +39,13 @@ impl Queue {
         freed
     }
 
-    /// What can be evicted, bytes: jobs that are not reserved, and bodies of those that are.
+    /// The bytes that can be evicted: unreserved jobs, and the bodies of reserved ones.
     pub fn evictable_bytes(&self) -> u64 {
         self.job_counts.loose_bytes + self.job_counts.spare_bytes
     }
 
-    /// Chooses jobs from the tubes in turn, at least one from each tube that it looks at.
+    /// Chooses unreserved jobs from the tubes in round-robin order, at least one from each tube
+    /// that it visits. Returns them with their size in bytes.
     fn choose_loose(&mut self, bytes: u64) -> (Vec<JobId>, u64) {
         let (mut chosen, mut freed) = (Vec::new(), 0);
         let from = self.evict_from;
@@ -57,8 +59,8 @@ impl Queue {
         (chosen, freed)
     }
 
-    /// Evicts bodies of reserved jobs, until `bytes` are free or enough jobs were looked at. The next
-    /// call continues there. Returns how many bytes became free.
+    /// Evicts bodies of reserved jobs until `bytes` are freed or the scan reaches its bound. The
+    /// next call resumes there. Returns the bytes freed.
     fn evict_reserved_bodies(&mut self, bytes: u64) -> u64 {
         if bytes == 0 || self.job_counts.spare_bytes == 0 {
             return 0;
@@ -70,7 +72,7 @@ impl Queue {
         freed
     }
 
-    /// Evicts the bodies of reserved jobs. The caller counts them.
+    /// Moves bodies of reserved jobs to the cold store. The caller updates the byte counts.
     pub(crate) fn evict_bodies(&mut self, bodies: Vec<(JobId, Bytes)>) {
         if bodies.is_empty() {
             return;
@@ -108,7 +110,8 @@ impl Queue {
         (chosen, freed)
     }
 
-    /// Chooses the half of each order of a tube that is needed last, until `bytes` would be free.
+    /// Chooses up to the last half of a tube's buried, delayed and ready jobs, in that order, until
+    /// `freed` reaches `bytes`.
     fn choose_cold(&self, tube: &Tube, bytes: u64, chosen: &mut Vec<JobId>, freed: &mut u64) {
         let half = |count: usize| count.div_ceil(2);
         let buried = tube.buried.values().rev().take(half(tube.buried.len())).copied();
@@ -123,7 +126,7 @@ impl Queue {
         }
     }
 
-    /// Evicts jobs that are in memory and not reserved.
+    /// Evicts these jobs, which must be hot and unreserved.
     pub(crate) fn evict_jobs(&mut self, ids: Vec<JobId>) {
         let jobs: Vec<(JobId, Job)> = ids.into_iter().map(|id| (id, self.evict_job(id))).collect();
         if !jobs.is_empty() {
@@ -148,7 +151,7 @@ impl Queue {
         job
     }
 
-    /// Brings a job into memory, unless it is there. Its body may stay cold.
+    /// Makes a job hot, if it is cold. Its body may stay cold.
     pub(crate) fn load(&mut self, id: JobId) {
         if self.jobs.contains(&id) {
             return;
@@ -166,7 +169,8 @@ impl Queue {
         }
         places.list(id, job.priority, job.state);
         if was_first && let Some(since) = job.ready_since() {
-            // The next job was ready a little after this one, if they have the same priority.
+            // An estimate: with the same priority, the next job became ready shortly after this
+            // one.
             match next {
                 Some(_) => drop(self.cold_heads.insert(job.tube, since)),
                 None => drop(self.cold_heads.remove(&job.tube)),
@@ -176,17 +180,17 @@ impl Queue {
         assert!(self.jobs.insert(id, job), "{id:?} was hot and cold");
     }
 
-    /// Replaces the store for cold jobs by another one with the same jobs.
+    /// Replaces the cold store. The new one must have the same jobs.
     pub fn set_cold(&mut self, cold: Box<dyn ColdJobs>) {
         self.cold = cold;
     }
 
-    /// The memory that hot jobs take up, bytes.
+    /// The memory of the hot jobs, in bytes.
     pub fn hot_bytes(&self) -> u64 {
         self.job_counts.hot_bytes
     }
 
-    /// Reads a body, wherever it is.
+    /// Reads a body from memory or the cold store.
     pub fn body(&self, body: &Body) -> Bytes {
         match body {
             Body::Here(bytes) => bytes.clone(),

@@ -1,7 +1,8 @@
-//! The indexes over jobs: the only file that reads or changes where a job is.
+//! Keeps the job indexes consistent. Every change of a job's state or tube must go through this
+//! file.
 //!
-//! A job is hot, that is in memory, or cold (see `cold`). Reads find both; a job has to be hot to be
-//! changed.
+//! [`Queue::find_job`] finds both hot and cold jobs, but a job must be hot to be changed (see
+//! [`Queue::load`]).
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -14,7 +15,7 @@ use crate::state::{
     Session, Table, Timer, Tube, URGENT_BELOW,
 };
 
-/// The indexes that know where a job is.
+/// The indexes and counts that refer to the jobs of one tube, borrowed apart from the job table.
 pub(crate) struct Places<'a> {
     pub(crate) id: TubeId,
     pub(crate) tube: &'a mut Tube,
@@ -33,7 +34,7 @@ impl Queue {
         self.jobs.change(&id).expect("a job that changes is hot")
     }
 
-    /// A job, hot or cold; of a cold one a copy.
+    /// Finds a job. A hot one is borrowed, and a cold one is copied from the store.
     pub fn find_job(&self, id: JobId) -> Option<Cow<'_, Job>> {
         match self.jobs.get(&id) {
             Some(job) => Some(Cow::Borrowed(job)),
@@ -41,17 +42,17 @@ impl Queue {
         }
     }
 
-    /// The least of the tube's ready jobs by priority and id.
+    /// The tube's ready job with the lowest priority value, and then the lowest id.
     pub(crate) fn first_ready(&self, tube: TubeId) -> Option<JobId> {
         self.tube(tube).first(Order::Ready).map(|(_, job)| job)
     }
 
-    /// The tube's delayed job that is ready soonest.
+    /// The tube's delayed job that becomes ready first.
     pub(crate) fn first_delayed(&self, tube: TubeId) -> Option<JobId> {
         self.tube(tube).first(Order::Delayed).map(|(_, job)| job)
     }
 
-    /// The tube's job that was buried first, with its sequence.
+    /// The tube's job that was buried first, with its burial sequence number.
     pub(crate) fn first_buried(&self, tube: TubeId) -> Option<(u64, JobId)> {
         self.tube(tube).first(Order::Buried)
     }
@@ -72,7 +73,7 @@ impl Queue {
         old
     }
 
-    /// Adds a new job, which has no failure record, and lists it by its state.
+    /// Adds a new job, which must have no failure record, to the table and the index of its state.
     pub(crate) fn insert_job(&mut self, id: JobId, job: Job) {
         let (tube, priority, state) = (job.tube, job.priority, job.state);
         self.job_counts.add_bytes(&job);
@@ -81,7 +82,7 @@ impl Queue {
         assert!(self.jobs.insert(id, job), "{id:?} is not new");
     }
 
-    /// Moves a job from its state to another.
+    /// Changes the state of a hot job, and updates the indexes.
     pub(crate) fn move_job(&mut self, id: JobId, to: JobState) -> &mut Job {
         let job = self.jobs.change(&id).expect("a job that is moved exists");
         self.job_counts.remove_bytes(job);
@@ -106,7 +107,7 @@ impl Queue {
         job
     }
 
-    /// Removes a job, and its tube if nothing else is left of that.
+    /// Removes a hot job, and drops its tube if that leaves it unused.
     pub(crate) fn remove_job(&mut self, id: JobId) {
         let job = self.jobs.remove(&id).expect("a job that is removed exists");
         self.places(job.tube).leave(id, job.priority, job.state);
@@ -119,10 +120,10 @@ impl Queue {
         self.drop_if_unused(job.tube);
     }
 
-    /// Moves a job to another tube, in the state that it is in, with priority, delay and TTR. It is new there: its age
-    /// begins, and it has all its tries again. Its old tube ends if nothing else is left of that.
+    /// Moves a job to another tube. It keeps its state, priority, delay and TTR, but its age and
+    /// failure count restart. The old tube is dropped if that leaves it unused.
     ///
-    /// Nobody gets it by this: the caller calls `make_ready` for a ready one.
+    /// This does not serve waiters: if the job is ready, the caller must call `make_ready`.
     pub(crate) fn change_tube(&mut self, id: JobId, to: TubeId) {
         self.load(id);
         let failure = self.set_failure(id, None);
@@ -152,7 +153,8 @@ impl Queue {
 }
 
 impl FailureCounts {
-    /// Counts a job after a change. Its record ends here if it is in its original tube and not buried.
+    /// Counts a job after a change. If the job is back in its original tube and not buried, this
+    /// clears its failure record instead.
     #[inline]
     fn enter(&mut self, job: &mut Job, tube: &Tube) {
         let Some(failure) = &job.failure else { return };
@@ -173,6 +175,7 @@ impl FailureCounts {
 }
 
 impl Places<'_> {
+    /// Indexes a job and counts it in its state.
     pub(crate) fn enter(&mut self, id: JobId, priority: u32, state: JobState) {
         self.list(id, priority, state);
         match state {
@@ -211,7 +214,8 @@ impl Places<'_> {
         }
     }
 
-    /// Adds a hot job to the index of its state. The counts of states do not change.
+    /// Adds a hot job to the index of its state. It does not change the counts per state, which
+    /// include cold jobs.
     pub(super) fn list(&mut self, id: JobId, priority: u32, state: JobState) {
         let now = match state {
             JobState::Ready { .. } => {
@@ -268,8 +272,8 @@ impl Places<'_> {
         }
     }
 
-    /// Sets the first cold job of an order. Among delayed jobs, only the first one has a timer: the
-    /// others are not due before it.
+    /// Sets the first cold job of an order. Only the first cold delayed job has a timer, because no
+    /// other is due before it.
     pub(super) fn set_cold_first(&mut self, order: Order, first: Option<Place>) {
         let earlier = std::mem::replace(&mut self.tube.cold[order].first, first);
         if order == Order::Delayed {

@@ -1,4 +1,4 @@
-//! Brings cold jobs back into memory, when their store cannot write them to the disk.
+//! Loads cold jobs back into memory when the store cannot write them to disk.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +6,7 @@ use crate::ids::JobId;
 use crate::state::{Body, Queue};
 
 impl Queue {
-    /// Makes cold jobs hot. Ignores jobs that are gone or hot.
+    /// Makes cold jobs hot. Ignores jobs that are deleted or hot already.
     pub fn recall(&mut self, ids: impl IntoIterator<Item = JobId>) {
         for id in ids {
             if self.jobs.contains(&id) || self.cold.find(id).is_some() {
@@ -15,7 +15,7 @@ impl Queue {
         }
     }
 
-    /// Brings the bodies of reserved jobs that are in these files into memory.
+    /// Loads the bodies that hot jobs have in these run files.
     pub fn recall_bodies(&mut self, files: &BTreeSet<u128>) {
         let is_there = |body: &Body| matches!(body, Body::Cold(at) if files.contains(&{ at.file }));
         let chosen: Vec<JobId> =

@@ -1,4 +1,4 @@
-//! Reads: what a client may ask without changing anything.
+//! The data for the protocol's read-only commands: `peek*`, `stats*` and `list-tube*`.
 
 use std::ops::Bound::{Excluded, Unbounded};
 use std::time::Duration;
@@ -20,7 +20,7 @@ pub enum JobStateName {
 }
 
 impl JobStateName {
-    /// The word that `stats-job` has for it.
+    /// Its name in the reply to `stats-job`.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Ready => "ready",
@@ -31,7 +31,7 @@ impl JobStateName {
     }
 }
 
-/// What the queue knows for the reply to `stats-job`. Times are whole seconds, rounded down.
+/// The queue's part of the reply to `stats-job`. Times are whole seconds, rounded down.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "each field is the statistic of that name")]
 pub struct JobStats {
@@ -42,7 +42,7 @@ pub struct JobStats {
     pub age: u64,
     pub delay: u32,
     pub ttr: u32,
-    /// Until a reserved job's deadline, or until a delayed job is ready; else 0.
+    /// The time until a reservation expires or a delay ends, and otherwise 0.
     pub time_left: u64,
     pub reserves: u32,
     pub timeouts: u32,
@@ -51,7 +51,7 @@ pub struct JobStats {
     pub kicks: u32,
 }
 
-/// What the queue knows for the reply to `stats-tube`. Times are whole seconds, rounded down.
+/// The queue's part of the reply to `stats-tube`. Times are whole seconds, rounded down.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "each field is the statistic of that name")]
 pub struct TubeStats {
@@ -67,15 +67,15 @@ pub struct TubeStats {
     pub current_waiting: u64,
     pub cmd_delete: u64,
     pub cmd_pause_tube: u64,
-    /// The whole length of the pause, 0 without one.
+    /// The total duration of the pause, or 0 without one.
     pub pause: u64,
     pub pause_time_left: u64,
-    /// How long the next ready job has waited, exactly; `None` if there is none.
+    /// How long the next ready job has waited, not rounded. `None` if there is none.
     pub head_wait: Option<Duration>,
 }
 
 impl Queue {
-    /// `peek`: a job in whatever state.
+    /// `peek`: a job in any state.
     pub fn peek(&self, job: JobId) -> Option<(JobId, Bytes)> {
         self.find_job(job).map(|found| (job, self.body(&found.body)))
     }
@@ -85,7 +85,7 @@ impl Queue {
         self.peek(self.first_ready(*self.tube_ids.get(used)?)?)
     }
 
-    /// `peek-delayed`: the job of the used tube that is ready soonest.
+    /// `peek-delayed`: the delayed job of the used tube that becomes ready first.
     pub fn peek_delayed(&self, used: &TubeName) -> Option<(JobId, Bytes)> {
         self.peek(self.first_delayed(*self.tube_ids.get(used)?)?)
     }
@@ -95,12 +95,12 @@ impl Queue {
         self.peek(self.first_buried(*self.tube_ids.get(used)?)?.1)
     }
 
-    /// `stats-job`, for the time `now`, which is not before the state's clock.
+    /// `stats-job` at the time `now`, which must not be before the state's clock.
     pub fn job_stats(&self, id: JobId, now: LogicalTime) -> Option<JobStats> {
         Some(self.stats_of_job(id, &*self.find_job(id)?, now))
     }
 
-    /// As [`Self::job_stats`], for a job that was found already.
+    /// Like [`Self::job_stats`], for a job that the caller has already found.
     pub fn stats_of_job(&self, id: JobId, job: &Job, now: LogicalTime) -> JobStats {
         let (state, end) = match job.state {
             JobState::Ready { .. } => (JobStateName::Ready, None),
@@ -125,8 +125,8 @@ impl Queue {
         }
     }
 
-    /// `stats-tube`, for the time `now`, which is not before the state's clock. A pause that is over
-    /// at `now` counts as ended.
+    /// `stats-tube` at the time `now`, which must not be before the state's clock. A pause that has
+    /// expired by `now` counts as ended.
     pub fn tube_stats(&self, name: &TubeName, now: LogicalTime) -> Option<TubeStats> {
         let id = *self.tube_ids.get(name)?;
         Some(self.stats_of(id, self.tube(id), now))
@@ -163,7 +163,7 @@ impl Queue {
         }
     }
 
-    /// Since when the next ready job of a tube has been ready.
+    /// The time at which the tube's next ready job became ready. It is an estimate for a cold job.
     fn head_ready_since(&self, id: TubeId, tube: &Tube) -> Option<LogicalTime> {
         let (_, head) = tube.first(Order::Ready)?;
         match self.jobs.get(&head) {
@@ -172,13 +172,14 @@ impl Queue {
         }
     }
 
-    /// `list-tubes`, in order of creation. The last tube takes the place of one that is removed.
+    /// `list-tubes`: in order of creation, except that the last tube fills the gap of a dropped
+    /// one.
     pub fn tube_names(&self) -> impl Iterator<Item = &TubeName> + Clone {
         self.tube_order.iter().map(|id| &self.tube(*id).persisted.name)
     }
 
-    /// `list-tubes-watched`, in order of watching. The last tube takes the place of one that is
-    /// ignored.
+    /// `list-tubes-watched`: in order of watching, except that the last tube fills the gap of an
+    /// ignored one.
     pub fn tubes_watched(&self, session: SessionId) -> Vec<TubeName> {
         let name = |id: &TubeId| self.tube(*id).persisted.name.clone();
         match self.sessions.get(&self.session_of(session)) {
@@ -192,13 +193,14 @@ impl Queue {
         self.tube(self.used(session)).persisted.name.clone()
     }
 
-    /// The tube that a session uses; one that has not been opened yet uses `default`.
+    /// The tube that a session uses, or `default` if the session is not open yet.
     fn used(&self, session: SessionId) -> TubeId {
         let session = self.sessions.get(&self.session_of(session));
         session.map_or(TubeId::DEFAULT, |session| session.persisted.used)
     }
 
-    /// Counted when asked, since a new incarnation of a member ends thousands of waits at once.
+    /// Counts the tube's waiters of live incarnations. This is computed on demand, because a new
+    /// incarnation can invalidate thousands of waiters at once.
     fn count_waiters(&self, tube: &Tube) -> u64 {
         let living = |waiter: &&Waiter| self.is_of_present_incarnation(waiter.connection());
         if firsts_of_incarnations(&tube.waiters).all(|first| living(&first)) {
@@ -208,7 +210,7 @@ impl Queue {
     }
 }
 
-/// What the queue knows for the reply to `stats`.
+/// The queue's part of the reply to `stats`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[expect(missing_docs, reason = "each field is the statistic of that name")]
 pub struct Counters {
@@ -230,7 +232,7 @@ pub struct Counters {
 }
 
 impl Queue {
-    /// All statistics that the state keeps, at a cost that does not depend on its size.
+    /// The global statistics. The cost does not depend on the number of jobs, tubes or sessions.
     pub fn counters(&self) -> Counters {
         let mut counters = self.totals_and_jobs();
         counters.current_tubes = self.tubes.len() as u64;

@@ -1,4 +1,5 @@
-//! Failed jobs: which they are, how many, and their retry. `tube_rules` writes the failure records.
+//! Selects and counts failed jobs. `apply::tube_rules` writes their failure records, and
+//! `apply::operator` retries them.
 
 use std::collections::BTreeMap;
 
@@ -42,7 +43,7 @@ impl FailedFilter {
     fn accepts(&self, tube: &TubeName, (origin, reason): Verdict<'_>) -> bool {
         let is_origin =
             |pattern: &TubePattern| origin.is_some_and(|it| pattern.matches(it.as_str()));
-        // A retry must not bring back what somebody has deleted.
+        // A retry must not bring back a deleted job.
         !tube.as_str().starts_with(TRASH_PREFIX)
             && self.reason.is_none_or(|wanted| wanted == reason)
             && self.origin.as_ref().is_none_or(is_origin)
@@ -51,7 +52,8 @@ impl FailedFilter {
 }
 
 impl Queue {
-    /// Why a job counts as failed, if it does. A reserved job has this only with a failure record.
+    /// Why a job counts as failed, if it does. A reserved job counts only if it has a failure
+    /// record.
     pub fn failure_status(&self, job: &Job, now: LogicalTime) -> Option<FailureStatus> {
         let (origin, reason) = self.verdict(job)?;
         let failure = job.failure.as_deref();
@@ -66,12 +68,14 @@ impl Queue {
         })
     }
 
-    /// Whether a retry knows the tube to which it returns the job.
+    /// True if the job has failed and its original tube is known, so that a retry can return it
+    /// there.
     pub fn knows_origin(&self, job: &Job) -> bool {
         matches!(self.verdict(job), Some((Some(_), _)))
     }
 
-    /// The selected failed jobs that are in a tube. No job is read.
+    /// Counts a tube's failed jobs that match the filter, by origin and reason, without reading any
+    /// job.
     pub fn failed_groups(&self, id: TubeId, filter: &FailedFilter) -> Vec<FailedGroup> {
         let tube = self.tube(id);
         let name = &tube.persisted.name;
@@ -101,7 +105,8 @@ impl Queue {
             .collect()
     }
 
-    /// False if an order has no failed job, so that a listing need not read a healthy backlog.
+    /// False only if the tube has no failed job in this order, so that a listing can skip a healthy
+    /// backlog.
     pub(super) fn may_have_failed_jobs(&self, id: TubeId, order: Order) -> bool {
         let name = &self.tube(id).persisted.name;
         let has_records =

@@ -1,24 +1,24 @@
-//! What always holds, checked over the whole state.
+//! Checks the invariants of the whole state.
 //!
-//! The facts must be such that a restore accepts them, and the rest must be what a restore derives from
-//! them. So the rules are written once, in `restore`.
+//! A restore must accept the persisted state, and must derive the same indexes and counts from it
+//! as the live ones. The invariants are therefore written only once, in `checkpoint::restore`.
 
 use std::fmt::Debug;
 
 use crate::state::{ColdInMemory, Job, Queue};
 
 impl Queue {
-    /// Checks the whole state. For tests and checks: it copies everything.
+    /// Checks the whole state. It copies every job, so it is only for tests and checks.
     ///
     /// # Panics
     ///
-    /// If the state contradicts itself.
+    /// If the state is inconsistent.
     pub fn check_invariants(&self) {
         let mut derived = match Self::restore(self.records(), Box::new(ColdInMemory::default())) {
             Ok(derived) => derived,
             Err(error) => panic!("the state contradicts itself: {error}"),
         };
-        // There all bodies are in memory.
+        // The copy has all bodies in memory, so its byte counts are recomputed from the original.
         derived.evict_jobs(self.cold.all().into_iter().map(|(id, _)| id).collect());
         let sum = |bytes: fn(&Job) -> u64| self.jobs.iter().map(|(_, job)| bytes(job)).sum();
         derived.job_counts.hot_bytes = sum(Job::hot_bytes);

@@ -1,5 +1,5 @@
-//! Lists that go on where they ended: tubes by name, the jobs of a tube in order, and workers. Each call looks at
-//! a bounded number, because clients wait meanwhile.
+//! Resumable listings of tubes, jobs and workers. Each step must be bounded, because clients wait
+//! while it runs.
 
 use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::time::Duration;
@@ -11,31 +11,32 @@ use crate::ids::{JobId, LogicalTime, SessionId, TubeId};
 use crate::ops::peer::Peer;
 use crate::state::{BlockedBy, Job, JobState, Order, Place, Queue, Session, Shelf, Tube};
 
-/// The most jobs that one call returns. They may have to be read from the disk.
+/// The most jobs that one call returns. They may have to be read from disk.
 pub(super) const LISTED_JOBS_MAX: usize = 256;
 
-/// The most jobs and tubes that are told of a worker.
+/// The most jobs, and the most tubes, that are listed for one worker.
 const WORKER_LIST_MAX: usize = 10;
 
 /// A session that reserves jobs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Worker {
-    /// Its connection; `None` while a leased session has none.
+    /// Its connection, or `None` for a detached session.
     pub connection: Option<SessionId>,
-    /// Who it is, if it has said so.
+    /// Its name and address, if it has been identified.
     pub peer: Option<Peer>,
-    /// Whether it waits for a job.
+    /// True if it is blocked in `reserve`.
     pub is_waiting: bool,
     /// Some of the tubes that it watches.
     pub tubes: Vec<TubeName>,
-    /// Some of the jobs that it holds, those whose TTR runs out first, with their tubes and deadlines.
+    /// The reserved jobs whose TTRs expire first, with their tubes and deadlines.
     pub held: Vec<(JobId, TubeName, LogicalTime)>,
-    /// How many jobs it holds.
+    /// The total number of its reserved jobs.
     pub held_count: u64,
 }
 
 impl Queue {
-    /// The tubes that may match the pattern, in order of their names, behind one of them.
+    /// The tubes whose names start with the pattern's literal prefix, in name order, after
+    /// `behind`. The caller must still match them against the pattern.
     pub fn tubes_named(
         &self,
         pattern: &TubePattern,
@@ -51,7 +52,7 @@ impl Queue {
         })
     }
 
-    /// The statistics of a tube that is there.
+    /// The statistics of a tube, which must exist.
     pub fn stats_of_tube(&self, id: TubeId, now: LogicalTime) -> TubeStats {
         self.stats_of(id, self.tube(id), now)
     }
@@ -69,8 +70,8 @@ impl Queue {
         }
     }
 
-    /// The next jobs of an order behind a place, hot or cold. There are no more if fewer than
-    /// [`LISTED_JOBS_MAX`] come.
+    /// The next hot and cold jobs of one tube and order, after the position `behind`. Fewer than
+    /// [`LISTED_JOBS_MAX`] mean that there are no more.
     pub(super) fn jobs_behind(&self, shelf: Shelf, behind: Place) -> Vec<(Place, Job)> {
         let tube = self.tube(shelf.tube);
         let hot = tube.hot_behind(shelf.order, behind);
@@ -88,8 +89,8 @@ impl Queue {
         jobs
     }
 
-    /// The workers among the sessions behind one of them, in order, each with the time for which it has held a
-    /// job; `None` for sessions that are no workers.
+    /// The sessions after `last`, in order of their ids. A worker comes with how long it has held a
+    /// job, and any other session with `None`.
     pub fn workers_behind(
         &self,
         last: Option<SessionId>,
@@ -101,7 +102,7 @@ impl Queue {
         })
     }
 
-    /// What a worker does; `None` if the session has ended.
+    /// Describes a worker. `None` if its session has ended.
     pub fn worker(&self, id: SessionId) -> Option<Worker> {
         let session = self.sessions.get(&id)?;
         let name = |tube: TubeId| self.tube(tube).persisted.name.clone();

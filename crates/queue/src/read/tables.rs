@@ -1,8 +1,9 @@
-//! What the tables take up in memory besides jobs: tubes, sessions, watches and waits.
+//! Estimates the memory of everything but jobs: tubes, sessions, watches and waits.
 //!
-//! An estimate from counts that are kept up to date, so that it costs nothing to ask. The bytes are
-//! those of a 64-bit machine whose B-trees are little more than half full, as they are when keys come
-//! in order, and of an allocator that rounds up to 16 and adds 8. A test measures it.
+//! The estimate uses counts that are always up to date, so it takes constant time. The sizes, all
+//! in bytes, assume a 64-bit machine, B-tree nodes that are just over half full (as after insertion
+//! in key order), and an allocator that rounds up to 16 and adds 8. A test compares them with
+//! measurements.
 
 use beanpole_protocol::TUBE_NAME_LENGTH_MAX;
 
@@ -11,47 +12,45 @@ use crate::ids::TubeId;
 use crate::log::{LIMIT_MAX, Limits};
 use crate::state::{JOB_BYTES, KEPT_OUTCOMES_MAX, PIECE_BYTES, Queue};
 
-/// A tube, with its places in the tables by id, by name and in the order of listing; without its
-/// name.
+/// A tube and its entries in the indexes by id, by name and by listing order, without its name.
 const TUBE_BYTES: u64 = 800;
 
-/// What a tube with cold ready jobs takes more.
+/// The extra for a tube with cold ready jobs.
 const COLD_HEAD_BYTES: u64 = 32;
 
 /// A session that watches one tube.
 const SESSION_BYTES: u64 = 290;
 
-/// The identity of a worker, with a name of ordinary length.
+/// The identity of a worker, with a name of typical length.
 const PEER_BYTES: u64 = 170;
 
-/// The count of a group of failed jobs, with the longest name of its origin.
+/// The counter of a group of failed jobs, with the longest possible origin.
 const FAILURE_GROUP_BYTES: u64 = 290;
 
-/// The lease of a session, with its places by token and by connection, and room for a few outcomes.
+/// A lease, with its index entries by token and by connection, and capacity for a few outcomes.
 const LEASE_BYTES: u64 = 480;
 
-/// One outcome that is kept: the room for them doubles.
+/// One stored outcome, allowing for a capacity that grows by doubling.
 const KEPT_BYTES: u64 = 64;
 
-/// One tube more that a session watches.
+/// Each additional tube that a session watches.
 const WATCH_BYTES: u64 = 12;
 
 /// The wait of a session, with its timer.
 const WAIT_BYTES: u64 = 110;
 
-/// The place of a waiter in one tube.
+/// A waiter's entry in the wait queue of one tube.
 const WAITER_BYTES: u64 = 62;
 
-/// What the first waiter of a tube takes more: a node of a tree has room for eleven.
+/// The extra for a tube's first waiter, which allocates a B-tree node for eleven.
 const FIRST_WAITER_BYTES: u64 = 310;
 
-/// What the first job of a tube's order, or of those that a session holds, takes more than what is
-/// counted for each job, for the same reason.
+/// The extra, for the same reason, for the first job in each index of a tube or session.
 const FIRST_JOB_BYTES: u64 = 170;
 
-/// About what everything that `limits` allow takes up in memory, bytes: names are as long as they may be, each session
-/// waits and each watch waits for a job, of a tube that none else waits for, and each reserved job is cold but for
-/// that.
+/// Estimates the memory at `limits`, in bytes. It assumes the worst case: names have the maximum
+/// length, every session waits on all its tubes, and every tube has a waiter. Reserved jobs count
+/// without their bodies, which can be evicted.
 pub fn table_bytes_max(limits: &Limits) -> u64 {
     let name = 2 * (TUBE_NAME_LENGTH_MAX as u64 + PIECE_BYTES);
     let tube = TUBE_BYTES + name + FIRST_WAITER_BYTES;
@@ -64,7 +63,7 @@ pub fn table_bytes_max(limits: &Limits) -> u64 {
 }
 
 impl Queue {
-    /// About what tubes, sessions, watches and waits take up in memory, bytes.
+    /// Estimates the current memory of tubes, sessions, watches and waits, in bytes.
     pub fn table_bytes(&self) -> u64 {
         let watches = self.watches + self.tube(TubeId::DEFAULT).watching;
         let sessions = self.sessions.len() as u64;

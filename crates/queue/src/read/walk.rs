@@ -1,7 +1,8 @@
-//! A walk over the jobs that an operator selects, in steps, between which clients are served.
+//! Scans the jobs that an operator selects, in steps between which clients are served.
 //!
-//! It goes through the tubes by name, and through each tube as workers get its jobs. Reserved jobs come last. Jobs that
-//! are put after it has begun are left out, so that it ends. How far it has come can be told as text.
+//! The scan, or *walk*, visits the tubes in name order, and each tube's jobs in the order in which
+//! workers would get them. Reserved jobs come last. It ignores jobs that were put after it started,
+//! so that it terminates. Its position can be exported as a text cursor.
 
 use std::collections::BTreeSet;
 use std::ops::Bound::{Excluded, Unbounded};
@@ -17,48 +18,48 @@ use super::listing::LISTED_JOBS_MAX;
 use crate::ids::{ConnectionNumber, Incarnation, JobId, LogicalTime, MemberId, SessionId};
 use crate::state::{Job, JobState, Order, Place, Queue, Shelf};
 
-/// The most bytes of bodies that one step searches, and one body more.
+/// A step ends after it has searched this many bytes of bodies. The last body can exceed it.
 const SEARCHED_BYTES_MAX: u64 = 256 << 10;
 
-/// The walk.
+/// A resumable scan over the selected jobs.
 #[derive(Debug)]
 pub struct JobWalk {
     pattern: TubePattern,
-    /// All if it is empty.
+    /// The selected states. Empty means all.
     states: Vec<Selected>,
-    /// Only these, if there are any.
+    /// The selected ids. Empty means all.
     ids: BTreeSet<JobId>,
     older_than: Duration,
     contains: Option<Finder<'static>>,
     failed: Option<FailedFilter>,
-    /// The last job that was there when it began.
+    /// The greatest job id when the walk started.
     last: JobId,
     at: Position,
     looked_at: u64,
 }
 
-/// Where a walk goes on.
+/// The position at which a walk resumes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Position {
-    /// Behind a place of an order of a tube.
+    /// After a job in one order of a tube.
     Tube {
         name: TubeName,
         order: Order,
         behind: Place,
     },
-    /// Behind a reserved job of a session.
+    /// After a reserved job of a session.
     Reserved {
         session: SessionId,
         behind: (LogicalTime, JobId),
     },
-    /// Behind one of the ids that are asked for.
+    /// After one of the selected ids.
     Listed {
         behind: JobId,
     },
     Over,
 }
 
-/// A selection that means nothing.
+/// The selection or the cursor is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages say it")]
 pub enum WalkError {
@@ -70,21 +71,21 @@ pub enum WalkError {
     Ids(usize),
 }
 
-/// What to do after a job.
+/// The caller's response to a matching job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Take {
-    /// It is taken, and the walk goes on.
+    /// The job is accepted, and the walk continues.
     Taken,
-    /// There is no room for it: the walk stops before it.
+    /// The caller has no capacity for the job. The walk stops, and will resume with it.
     Full,
 }
 
 impl JobWalk {
-    /// Begins a walk, or goes on with one from what [`Self::next`] has told.
+    /// Starts a walk, or resumes one at the cursor `after`, which [`Self::next`] returned.
     ///
     /// # Errors
     ///
-    /// [`WalkError`], if there is no such pattern or place.
+    /// If a pattern or the cursor is invalid, or the selection has too many ids.
     pub fn new(
         selection: &JobSelection,
         after: Option<&str>,
@@ -117,8 +118,8 @@ impl JobWalk {
         Ok(walk)
     }
 
-    /// Looks at the next jobs, and gives `take` those that match. Returns false when the walk is over, or was
-    /// stopped by `take`.
+    /// Examines the next jobs, and passes those that match to `take`. Returns false when the walk
+    /// is complete, or `take` has stopped it.
     pub fn step(
         &mut self,
         queue: &Queue,
@@ -152,12 +153,12 @@ impl JobWalk {
         Precondition { tubes, states, age_min: self.older_than.as_secs(), start }
     }
 
-    /// How many jobs it has looked at.
+    /// The number of jobs examined so far.
     pub fn looked_at(&self) -> u64 {
         self.looked_at
     }
 
-    /// Where it goes on; `None` if it is over.
+    /// The cursor from which to resume, or `None` if the walk is complete.
     pub fn next(&self) -> Option<String> {
         let last = self.last.0;
         Some(match &self.at {
@@ -205,7 +206,7 @@ impl JobWalk {
         }
     }
 
-    /// Goes on behind the end of an order, a session or the ids.
+    /// Advances past the end of the current order, session or list of ids.
     fn pass(&mut self, queue: &Queue) {
         match &self.at {
             Position::Tube { name, order, .. } => {
@@ -230,7 +231,8 @@ impl JobWalk {
         }
     }
 
-    /// The start of the next tube. Behind the last one, that of the reserved jobs, if there are any.
+    /// The start of the next tube. After the last tube, it is the start of the reserved jobs if any
+    /// can match.
     fn tube_behind(&self, queue: &Queue, behind: Option<&TubeName>) -> Position {
         if let Some((name, _)) = queue.tubes_named(&self.pattern, behind).next() {
             let (name, behind) = (name.clone(), Place::default());
@@ -271,7 +273,7 @@ impl JobWalk {
 }
 
 impl Position {
-    /// Moves to a place that [`JobWalk::next_jobs`] has returned.
+    /// Advances to a position that [`JobWalk::next_jobs`] has returned.
     fn advance(&mut self, (key, id): Place) {
         match self {
             Self::Tube { behind, .. } => *behind = (key, id),
@@ -283,7 +285,7 @@ impl Position {
 }
 
 impl Job {
-    /// Its state by name.
+    /// The job's state, as admin messages name it.
     pub fn state_name(&self) -> Selected {
         match self.state {
             JobState::Ready { .. } => Selected::Ready,
@@ -293,7 +295,7 @@ impl Job {
         }
     }
 
-    /// Its place in a list that is sorted by something else than the order of workers.
+    /// The job's sort key, for listings that are not in the order in which workers get jobs.
     pub fn place_by(&self, id: JobId, sort: JobSort) -> Place {
         match sort {
             JobSort::Queue | JobSort::Id => (0, id),
@@ -323,7 +325,7 @@ fn word(order: Order) -> &'static str {
     }
 }
 
-/// Reads what [`JobWalk::next`] has told.
+/// Parses a cursor from [`JobWalk::next`].
 fn position_of(text: &str) -> Option<(Position, JobId)> {
     let n = |number: &str| number.parse::<u64>().ok();
     Some(match text.split(':').collect::<Vec<_>>()[..] {

@@ -1,8 +1,9 @@
-//! The records of a backup, as those of a new queue.
+//! Converts the records of a backup into those of a new queue.
 //!
-//! Sessions and members stay behind, and with them work that was under way. The jobs that sessions held are
-//! ready, as after a lost connection. Records have to be read twice: [`Backup`] first looks at all of them,
-//! because a new queue begins with its numbers and its tubes.
+//! Members, sessions and unfinished work are dropped. Reserved jobs become ready, as after a lost
+//! connection. The conversion takes two passes, because the new checkpoint starts with a header and
+//! tubes that depend on all records: [`Backup`] is the first pass, and [`Record::for_new_queue`]
+//! the second.
 
 use std::collections::BTreeMap;
 
@@ -10,19 +11,20 @@ use crate::ids::{LogicalTime, TubeId};
 use crate::state::validation::{Item, RestoreError, contradiction};
 use crate::state::{ColdShelves, Header, Job, Lengths, PersistedTube, Record};
 
-/// How many numbers are left out for jobs that were put after the backup. Clients that remember one of those
-/// must not meet another job under it.
+/// The number of job ids that the new queue skips. Clients may remember the ids of jobs that were
+/// put after the backup, and must not find different jobs under them.
 pub(super) const SKIPPED_JOBS: u64 = 1 << 32;
 
-/// A first look at the records of a backup.
+/// The summary from a first pass over the records of a backup.
 #[derive(Debug, Default)]
 pub struct Backup {
     header: Option<Header>,
     tubes: BTreeMap<TubeId, BackupTube>,
-    /// Hot jobs by tube.
+    /// The number of hot jobs in each tube.
     jobs: BTreeMap<TubeId, u64>,
     keys: u64,
-    /// The rules, and what they depend on.
+    /// The records that are copied unchanged: rules, last scheduled runs, credentials and the
+    /// level.
     rules: Vec<Record>,
 }
 
@@ -33,7 +35,7 @@ struct BackupTube {
 }
 
 impl Backup {
-    /// Looks at the next record.
+    /// Adds a record to the summary.
     pub fn look(&mut self, record: &Record) {
         match record {
             Record::Header(header) => self.header = Some(**header),
@@ -72,16 +74,16 @@ impl Backup {
     ///
     /// # Errors
     ///
-    /// When there was no header.
+    /// If there was no header.
     pub fn time(&self) -> Result<LogicalTime, RestoreError> {
         self.header.as_ref().map(|header| header.clock).ok_or(RestoreError::NoHeader)
     }
 
-    /// The first records of the new queue. Those of the jobs and others [follow](Record::for_new_queue).
+    /// The first records of the new queue. Jobs and keys [follow](Record::for_new_queue).
     ///
     /// # Errors
     ///
-    /// When there was no header, or it has impossible numbers.
+    /// If there was no header, or its next job id is out of range.
     pub fn head(&self) -> Result<Vec<Record>, RestoreError> {
         let mut header = self.header.ok_or(RestoreError::NoHeader)?;
         let next_job = header.next.job.checked_add(SKIPPED_JOBS);
@@ -117,7 +119,8 @@ impl Backup {
 }
 
 impl Record {
-    /// What the new queue has instead of this record behind its [head](Backup::head).
+    /// Converts a record for the part of the new queue after its [head](Backup::head). `None` if it
+    /// is dropped, or covered by the head.
     pub fn for_new_queue(self) -> Option<Self> {
         match self {
             Self::Job(id, job) => Some(Self::Job(id, job.let_go())),

@@ -1,7 +1,5 @@
-//! The records of a queue that begins with jobs from elsewhere. [`Queue::restore`] takes them, as those
-//! of a checkpoint.
-//!
-//! [`Queue::restore`]: crate::Queue::restore
+//! Builds the records of a new queue from imported jobs. [`Queue::restore`] loads them like a
+//! checkpoint.
 
 use beanpole_protocol::TubeName;
 use bytes::Bytes;
@@ -9,20 +7,20 @@ use bytes::Bytes;
 use crate::ids::{JobId, LogicalTime};
 use crate::state::{Body, ColdShelves, Job, JobState, Queue, Record, Tallies};
 
-/// The numbers of a queue that is founded.
+/// The initial clock and counters of the new queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FoundingNumbers {
-    /// The present time.
+    /// The current time.
     pub now: LogicalTime,
-    /// The number of jobs that come.
+    /// The number of imported jobs.
     pub jobs: u64,
-    /// The id of the next job, greater than those of all that come.
+    /// The id of the next job. It must be greater than all imported ids.
     pub next_job: JobId,
-    /// Greater than the order of all buried jobs that come.
+    /// The next burial sequence number. It must be greater than all imported ones.
     pub next_burial: u64,
 }
 
-/// A job from elsewhere.
+/// An imported job.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the other fields are those of `stats-job`")]
 pub struct FoundingJob {
@@ -44,23 +42,22 @@ pub struct FoundingJob {
     pub body: Bytes,
 }
 
-/// Where a job from elsewhere is in its tube.
+/// The state of an imported job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FoundingPlace {
     /// It is ready.
     Ready,
     /// It becomes ready at this time, or at once if that has passed.
     Delayed(LogicalTime),
-    /// It is buried. `kick` takes the one with the least number first.
+    /// It is buried, with this sequence number. `kick` takes the lowest first.
     Buried(u64),
 }
 
-/// The records of a queue with these jobs. `tubes` are those of the jobs, in the order in which clients
-/// see them.
+/// The records of a queue with these jobs. `tubes` lists their tubes, in the order of `list-tubes`.
 ///
 /// # Panics
 ///
-/// When a job is in none of the tubes.
+/// If a job's tube is not in `tubes`.
 pub fn founding_records<E>(
     numbers: FoundingNumbers,
     tubes: &[TubeName],

@@ -1,11 +1,13 @@
-//! What is left of a damaged queue, as the records of a new one.
+//! Salvages a damaged queue as the records of a new one.
 //!
-//! [`Remains`] gets the records that could be read, and the batches that follow a gap in the log. The log has
-//! commands, not their outcomes, and after a gap these cannot be computed. When in doubt, a job is kept:
+//! [`Remains`] gets the readable records, and the batches that follow a gap in the log. The log has
+//! commands but not their outcomes, which cannot be computed after a gap. When in doubt, a job is
+//! kept:
 //!
-//! - A put or a copy makes a job with a new id, although it may have been refused, or the job finished.
-//! - A delete buries its job. It may have been refused, so the job must survive; it probably succeeded, so the
-//!   job must not run again unless an operator decides so.
+//! - A put or a copy creates a job with a new id, although it may have been refused, or the job may
+//!   have been finished.
+//! - A delete buries its job. It may have been refused, so the job must survive. It probably
+//!   succeeded, so the job must not run again unless an operator decides so.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -40,13 +42,13 @@ pub struct Doubts {
     pub missing_scheduled: u64,
 }
 
-/// What was found so far.
+/// The state that has been salvaged so far.
 #[derive(Clone, Debug)]
 pub struct Remains {
     header: Header,
-    /// Whether a record of it was found. It only has what others tell otherwise.
+    /// True if a header was found. Otherwise, `header` has only what other records imply.
     has_header: bool,
-    /// Whether a record of the tube `default` was found, which exists from the start.
+    /// True if a record of the tube `default` was found. The tube exists either way.
     has_default: bool,
     /// The tubes of the new queue.
     tubes: BTreeMap<TubeName, (TubeId, PersistedTube)>,
@@ -54,11 +56,13 @@ pub struct Remains {
     credentials: CredentialBook,
     /// The highest level that was found.
     level: Level,
-    /// Their ids, by those that the tubes had at some time.
+    /// Maps each id that a tube has had in the damaged queue to its id in the new one.
     tube_ids: BTreeMap<TubeId, TubeId>,
     /// The names of the new queue's tubes.
     names: BTreeMap<TubeId, TubeName>,
+    /// The ids of the salvaged jobs.
     found: RoaringTreemap,
+    /// The ids of the jobs that the batches try to delete.
     deleted: RoaringTreemap,
     /// The sequence numbers of the buried jobs.
     burials: RoaringTreemap,
@@ -66,15 +70,16 @@ pub struct Remains {
     doubts: Doubts,
     used: BTreeMap<Client, TubeId>,
     attached: BTreeMap<SessionId, TokenHash>,
-    /// Jobs that were put from then on may be in the batches too.
+    /// The time of the earliest batch. A job created since then may be both a record and a put.
     puts_since: LogicalTime,
-    /// Such jobs that were found, each after a digest of what a put tells of it.
+    /// The salvaged jobs created since then, by their [`twin`] hash, so that their puts are not
+    /// applied again.
     twins: BTreeSet<(u64, JobId)>,
-    /// Whether a put was taken from a batch.
+    /// True once a batch has created a job, which means that [`SKIPPED_JOBS`] ids were skipped.
     has_puts: bool,
 }
 
-/// Who uses a tube.
+/// The owner of a used tube: a connection, or a leased session across its connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Client {
     Connection(SessionId),
@@ -82,7 +87,7 @@ enum Client {
 }
 
 impl Default for Remains {
-    /// Nothing was found yet.
+    /// Starts with only the tube `default`.
     fn default() -> Self {
         let mut remains = Self {
             header: Queue::new().header(),
@@ -111,7 +116,8 @@ impl Default for Remains {
 }
 
 impl Remains {
-    /// Takes in what a record says of the queue and its tubes. Of several, the first counts.
+    /// Collects what a record says about the queue, its tubes and its sessions. If several records
+    /// describe the same tube or pattern, the first wins.
     pub fn look(&mut self, record: &Record) {
         match record {
             Record::Header(header) if !self.has_header => {
@@ -143,13 +149,15 @@ impl Remains {
         }
     }
 
-    /// As [`look`](Self::look), for a complete state that precedes all batches.
+    /// Like [`look`](Self::look), for a record of a complete state that precedes all batches. Its
+    /// op numbers and keys can be trusted to detect duplicates.
     pub fn look_at_certain(&mut self, record: &Record) {
         self.look(record);
         self.repeats.look(record);
     }
 
-    /// The record of a job, whose body must be in memory; `None` if the job was found before.
+    /// Salvages a job, whose body must be in memory, and returns its record. `None` if the job was
+    /// salvaged before.
     pub fn job(&mut self, id: JobId, mut job: Job) -> Option<Record> {
         if !self.found.insert(id.0) {
             return None;
@@ -173,8 +181,8 @@ impl Remains {
         Some(Record::Job(id, job))
     }
 
-    /// Announces a batch for [`puts`](Self::puts). To be called before [`job`](Self::job), which buries what the
-    /// batch deletes.
+    /// Notes the time and the deletes of a batch that will be passed to [`puts`](Self::puts). Must
+    /// be called before [`job`](Self::job), which buries the deleted jobs.
     pub fn expect(&mut self, batch: &Batch) {
         self.puts_since = self.puts_since.min(batch.now);
         let deleted = |op: &Op| match op.action {
@@ -199,13 +207,14 @@ impl Remains {
         }
     }
 
-    /// Whether the job was found.
+    /// True if the job has been salvaged.
     pub fn has(&self, id: JobId) -> bool {
         self.found.contains(id.0)
     }
 
-    /// Applies the pauses, rules and limits of a batch, and returns its new jobs, without those that were found.
-    /// `originals` returns those of the given jobs that are known, with their bodies.
+    /// Applies the pauses, rules and limits of a batch, and returns the jobs that it creates,
+    /// except those that were salvaged already. For copies, `originals` returns the known jobs
+    /// among the given ids, with their bodies.
     pub fn puts(&mut self, batch: &Batch, originals: impl Fn(&[JobId]) -> Vec<Job>) -> Vec<Record> {
         self.header.clock = self.header.clock.max(batch.now);
         let mut jobs = Vec::new();
@@ -246,7 +255,8 @@ impl Remains {
         &self.doubts
     }
 
-    /// The header and the tubes of what was found so far.
+    /// The records that precede the jobs: the header, the tubes, the rules, the credentials and the
+    /// level.
     pub fn head(&self) -> impl Iterator<Item = Record> {
         let header = Record::Header(Box::new(self.header));
         let tubes = self.tubes.values();
@@ -327,7 +337,7 @@ impl Remains {
         None
     }
 
-    /// The job of a client's put, unless it was found or repeats an earlier one.
+    /// The job of a client's put, unless it was salvaged already or the put repeats an earlier one.
     fn client_put(
         &mut self,
         tube: TubeId,
@@ -336,7 +346,8 @@ impl Remains {
         now: LogicalTime,
     ) -> Option<Record> {
         let name = self.names[&tube].clone();
-        // Only an identical put is a repeat for certain. The real queue may have forgotten the key earlier.
+        // Only an identical put is certainly a repeat. A different one may have succeeded, if the
+        // original queue had already dropped the key.
         if let Some(key) = key
             && let Some(known) = self.repeats.key(KeyHash(key.key), now)
             && (known.body, known.tube) == (key.body, digest::of_text(name.as_str()))
@@ -358,7 +369,7 @@ impl Remains {
         Some(record)
     }
 
-    /// The id of a put's job, and the job unless it was found.
+    /// The id of a put's job, and the job itself unless it was salvaged already.
     fn put(&mut self, tube: TubeId, new: &NewJob<'_>, now: LogicalTime) -> (JobId, Option<Job>) {
         let (priority, delay, ttr, body) = (new.priority, new.delay, new.ttr.max(1), new.body);
         let digest = twin(now, ttr, body);
@@ -431,7 +442,7 @@ impl Remains {
         *next = (*next).max(id.0.saturating_add(1));
     }
 
-    /// The id that a tube has in the new queue. A tube whose name is lost gets a new one.
+    /// A tube's id in the new queue. A tube whose name is lost is named `recovered-` and its id.
     fn tube_of(&mut self, id: TubeId) -> TubeId {
         if let Some(known) = self.tube_ids.get(&id) {
             return *known;
@@ -464,7 +475,7 @@ fn after(now: LogicalTime, seconds: u32) -> LogicalTime {
     now.after(Duration::from_secs(seconds.into()))
 }
 
-/// A digest of what the put of a job tells of it, and of its time.
+/// A hash by which a salvaged job is matched with its put, which has no job id.
 fn twin(created: LogicalTime, ttr: u32, body: &[u8]) -> u64 {
     let bytes = created.0.to_le_bytes().into_iter().chain(ttr.to_le_bytes());
     digest::of_bytes(bytes.chain(body.iter().copied()))

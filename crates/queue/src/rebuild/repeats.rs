@@ -1,4 +1,4 @@
-//! Recognizes ops and puts that are in a damaged log more than once, but took effect only once.
+//! Detects ops and puts that occur more than once in a damaged log, but took effect only once.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,8 @@ use crate::state::{KeyHash, PersistedKey, Record};
 /// The op numbers and idempotency keys seen so far.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Repeats {
-    /// The last op of each incarnation that was certainly applied, and the later ones.
+    /// For each incarnation, the last op that was certainly applied, and the later ones seen so
+    /// far.
     ops: BTreeMap<(MemberId, Incarnation), (u64, RoaringTreemap)>,
     /// At most [`KEYS_MAX`], as in a queue.
     keys: BTreeMap<KeyHash, PersistedKey>,
@@ -19,7 +20,7 @@ pub(super) struct Repeats {
 }
 
 impl Repeats {
-    /// Reads a record of the state that precedes all ops to come.
+    /// Reads a record of the state that precedes all batches.
     pub(crate) fn look(&mut self, record: &Record) {
         match record {
             Record::Member(id, persisted) => {
@@ -30,13 +31,13 @@ impl Repeats {
         }
     }
 
-    /// Notes an op. Returns false if its member has sent it before, as after a failover.
+    /// Records an op. Returns false if it is a duplicate, such as one resent after a failover.
     pub(super) fn add_op(&mut self, sender: (MemberId, Incarnation), number: u64) -> bool {
         let (applied, later) = self.ops.entry(sender).or_default();
         number > *applied && later.insert(number)
     }
 
-    /// The put that holds a key at the time `now`.
+    /// The earlier put with this key, if the key is still valid at `now`.
     pub(crate) fn key(&self, hash: KeyHash, now: LogicalTime) -> Option<&PersistedKey> {
         self.keys.get(&hash).filter(|known| known.until > now)
     }

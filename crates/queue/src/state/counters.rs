@@ -166,7 +166,7 @@ impl JobCounts {
     }
 }
 
-/// Counts for the estimate of memory in `tables`.
+/// Counts for the estimate of memory in `read::tables`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct TableCounts {
     /// The memory that names of tubes take up, bytes.

@@ -32,13 +32,13 @@ pub(crate) enum MemberState {
     Removed,
 }
 
-/// Whether a member is silent.
+/// Whether the leader is in contact with a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Responsiveness {
     Heard,
     Silent,
-    /// It is heard again. Its waiters with a sequence in `from..before` are still to be looked at;
-    /// those that began to wait later found nothing ready.
+    /// It responds again. Its waiters with a sequence number in `from..before` have yet to be
+    /// revisited. Later ones found no ready job when they started to wait.
     Returning {
         from: u64,
         before: u64,

@@ -1,37 +1,39 @@
-//! A table of the state: ordered by key, and walkable while it changes.
+//! An ordered map from which a consistent snapshot can be read while it changes.
 //!
-//! A checkpoint wants the table as it was at one moment, and nobody may notice that it is made
-//!. So the table is frozen by a word, and copied in key order in slices. An entry that
-//! changes before the walk has come to it is copied first; one that is added after the freeze is
-//! left out. The order of the copies is therefore not the order of the keys.
+//! A checkpoint needs each table as it was at one moment, without stalling clients.
+//! [`Table::freeze`] marks that moment without copying anything, and [`Table::slice`] then *walks*
+//! the keys in order and copies a few entries per call. An entry that changes before the walk
+//! reaches it is copied first (copy-on-write), and one that is added after the freeze is left out.
+//! The copies are therefore not in key order.
 //!
-//! What a walk costs in memory: the keys that were dealt with ahead of it, and the copies that
-//! nobody has fetched yet. When there are more than [`EARLY_KEYS_MAX`] such keys, each further
-//! change walks on by [`WALK_ON`] entries, so that a table of n entries never has more than
-//! `EARLY_KEYS_MAX + n / WALK_ON` of them. Copies are at most the entries at the freeze, each once;
-//! how many wait is told by [`Table::copies_waiting`], and it is for the caller to fetch them or to
-//! give the walk up.
+//! A walk needs memory for two things:
+//!
+//! - The *early* keys, which were changed ahead of it. Above [`EARLY_KEYS_MAX`] of them, each new
+//!   one advances the walk by [`WALK_ON`] entries, so a table of n entries has at most
+//!   `EARLY_KEYS_MAX + n / WALK_ON`.
+//! - The copies that have not been fetched, at most one per entry at the freeze. The caller must
+//!   watch [`Table::copies_waiting`], and either fetch them or abandon the walk.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque, btree_map};
 use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::ops::RangeBounds;
 
-/// How many keys may be dealt with ahead of a walk before changes push the walk on.
+/// The number of early keys above which changes also advance the walk.
 pub(crate) const EARLY_KEYS_MAX: usize = 4096;
 
-/// How many entries a change walks on when [`EARLY_KEYS_MAX`] is reached.
+/// The number of entries by which such a change advances the walk.
 pub(crate) const WALK_ON: usize = 32;
 
-/// An entry of a table: facts, which a checkpoint keeps, and what is derived from other tables.
+/// A table entry. Only part of it is persisted; a restore derives the rest from other tables.
 pub(crate) trait Recorded {
-    /// What a checkpoint keeps of it.
+    /// The part that a checkpoint stores.
     type Persisted;
 
-    /// A copy of the facts.
+    /// Copies that part.
     fn persisted(&self) -> Self::Persisted;
 }
 
-/// An ordered table. Every change goes through it, so that a walk sees the state at the freeze.
+/// An ordered map that intercepts every change, so that a walk sees the state at the freeze.
 #[derive(Debug)]
 pub(crate) struct Table<K, V: Recorded> {
     entries: BTreeMap<K, V>,
@@ -40,15 +42,16 @@ pub(crate) struct Table<K, V: Recorded> {
 
 #[derive(Debug)]
 struct Walk<K, F> {
-    /// The last key walked over.
+    /// The last key that the walk has visited.
     passed: Option<K>,
-    /// The greatest key at the freeze: what is added above it is not part of the walk.
+    /// The greatest key at the freeze. Greater keys were added later, and are ignored.
     last: K,
-    /// Keys still ahead that need no copy: copied already, or not there at the freeze.
+    /// Unvisited keys that the walk must skip, because they are copied already or were added after
+    /// the freeze.
     early: BTreeSet<K>,
-    /// Copies that wait to be fetched.
+    /// Copies that have not been fetched yet.
     copies: VecDeque<(K, F)>,
-    /// Nothing is ahead any more.
+    /// True when all keys have been visited.
     over: bool,
 }
 
@@ -81,13 +84,13 @@ impl<K: Ord + Copy, V: Recorded> Table<K, V> {
         self.entries.range(keys)
     }
 
-    /// The entry, to be changed.
+    /// Returns an entry for modification, after copying it if the walk needs it.
     pub(crate) fn change(&mut self, key: &K) -> Option<&mut V> {
         self.copy_early(key);
         self.entries.get_mut(key)
     }
 
-    /// Adds an entry under a new key; returns false, and changes nothing, when the key is taken.
+    /// Adds an entry. Returns false, and leaves the existing entry, if the key is in use.
     pub(crate) fn insert(&mut self, key: K, value: V) -> bool {
         self.copy_early(&key);
         match self.entries.entry(key) {
@@ -104,7 +107,7 @@ impl<K: Ord + Copy, V: Recorded> Table<K, V> {
         self.entries.remove(key)
     }
 
-    /// Begins a walk over the table as it is now.
+    /// Starts a walk over the current contents.
     pub(crate) fn freeze(&mut self) {
         self.walk = self.entries.last_key_value().map(|(last, _)| Walk {
             passed: None,
@@ -115,12 +118,13 @@ impl<K: Ord + Copy, V: Recorded> Table<K, V> {
         });
     }
 
-    /// Gives the walk up.
+    /// Abandons the walk and drops its copies.
     pub(crate) fn thaw(&mut self) {
         self.walk = None;
     }
 
-    /// Hands over at most `budget` copies, which it counts down; true when the walk is over.
+    /// Passes up to `budget` copies to `take`, and subtracts their number from `budget`. Returns
+    /// true when the walk is complete.
     pub(crate) fn slice(
         &mut self,
         budget: &mut usize,
@@ -143,12 +147,12 @@ impl<K: Ord + Copy, V: Recorded> Table<K, V> {
         false
     }
 
-    /// Copies that wait to be fetched.
+    /// Copies that have not been fetched yet.
     pub(crate) fn copies_waiting(&self) -> usize {
         self.walk.as_ref().map_or(0, |walk| walk.copies.len())
     }
 
-    /// Copies the entry of `key` ahead of its change, if the walk still needs it.
+    /// Copies the entry of `key` before it changes, if the walk still needs it.
     fn copy_early(&mut self, key: &K) {
         let Some(walk) = &mut self.walk else {
             return;
@@ -167,6 +171,7 @@ impl<K: Ord + Copy, V: Recorded> Table<K, V> {
 }
 
 impl<K: Ord + Copy, F> Walk<K, F> {
+    /// True if the walk has yet to copy this key.
     fn awaits(&self, key: &K) -> bool {
         !self.over
             && *key <= self.last
@@ -174,7 +179,7 @@ impl<K: Ord + Copy, F> Walk<K, F> {
             && !self.early.contains(key)
     }
 
-    /// Walks over at most `entries_max` entries.
+    /// Advances by at most `entries_max` entries.
     fn walk_on<V>(&mut self, entries: &BTreeMap<K, V>, entries_max: usize)
     where
         V: Recorded<Persisted = F>,
@@ -192,7 +197,7 @@ impl<K: Ord + Copy, F> Walk<K, F> {
             self.over = true;
             self.early.clear();
         }
-        // Entries that were removed ahead of the walk are not met by it.
+        // The loop above never visits the early keys of removed entries.
         while self.early.first().is_some_and(|key| Some(*key) <= self.passed) {
             self.early.pop_first();
         }

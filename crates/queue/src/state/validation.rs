@@ -1,12 +1,12 @@
-//! The rules for the records of a checkpoint, and the error for records that break them.
+//! Checks of single checkpoint records, and the error for invalid ones.
 
 use super::{Job, JobState, KeyHash, Lengths, NextNumbers};
 use crate::ids::{JobId, MemberId, SessionId, TubeId};
 
-/// The greatest plausible counter: one that starts below it never overflows.
+/// The greatest counter value that a restore accepts. A counter that starts there never overflows.
 pub(crate) const NUMBER_MAX: u64 = 1 << 62;
 
-/// Records that are not a checkpoint.
+/// The records do not form a valid checkpoint.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RestoreError {
     /// The header is missing.
@@ -49,7 +49,7 @@ pub enum Item {
     Credentials,
 }
 
-/// Checks a job as far as the header is enough for it.
+/// Runs the checks of a job that need only the header's counters.
 pub(crate) fn check_job(next: &NextNumbers, id: JobId, job: &Job) -> Result<(), RestoreError> {
     let item = Item::Job(id);
     require((1..next.job).contains(&id.0), item, "has an id that was never allocated")?;
@@ -69,6 +69,7 @@ pub(crate) fn is_plausible(number: &u64) -> bool {
     *number <= NUMBER_MAX
 }
 
+/// Fails with `rule`, which describes the violation, unless `kept` is true.
 pub(crate) fn require(kept: bool, item: Item, rule: &'static str) -> Result<(), RestoreError> {
     if kept { Ok(()) } else { Err(contradiction(item, rule)) }
 }

@@ -1,40 +1,42 @@
-//! What one log entry may still do, and what has come of it so far.
+//! The work quota of one log entry, and the outcomes that the entry has produced so far.
+//!
+//! The unit is the *move*: one change of a job's state, or work of similar cost.
 
 use super::outcome::Outcome;
 use crate::ids::SessionId;
 
-/// How many jobs one log entry may move besides what its ops move one by one: by kicks, expiries,
-/// ends of delays, pauses and sessions. What is beyond goes on in the next entry. A
-/// million jobs moved at once would stop a member for about a second.
+/// The most jobs that one log entry may move in bulk: by kicks, by timers, and when pauses or
+/// sessions end. Ops on single jobs do not count. The remainder continues in the next entry,
+/// because moving a million jobs at once would stall a member for about a second.
 pub const WORK_QUOTA_JOBS: u32 = 1024;
 
-/// How many bytes of bodies one log entry may hand out with those moves, or two bodies, or three: they
-/// are in memory until the clients take them.
+/// The most bytes of bodies that those moves may deliver in one entry, because bodies stay in
+/// memory until clients read them. Two or three very large bodies can exceed it.
 pub const HANDED_OUT_BYTES_MAX: u64 = 4 << 20;
 
-/// So many bytes of a body that is handed out count as one move more.
+/// A delivered body costs one extra move per this many bytes.
 const MOVE_BYTES: u64 = HANDED_OUT_BYTES_MAX / WORK_QUOTA_JOBS as u64;
 
-/// The most that one body counts for. Half of the work is for timers: one of them leaves a step of it
-/// to what goes on from an earlier entry, however long the body is.
+/// The most moves that one body costs. It is less than half of the quota, so that a timer which
+/// delivers a large body still leaves a move for continuations.
 const BODY_MOVES_MAX: u64 = WORK_QUOTA_JOBS as u64 / 2 - 1;
 
-/// The work of one entry.
+/// The progress of the entry that is being applied.
 #[derive(Debug, Default)]
 pub(crate) struct Work {
-    /// Jobs that may still be moved in bulk.
+    /// The remaining quota.
     pub(crate) moves_left: u32,
-    /// What came of it and has not been told yet.
+    /// Outcomes that have not been passed to the observer yet.
     pub(crate) outcomes: Vec<(SessionId, Outcome)>,
 }
 
 impl Work {
-    /// Counts moves; a last step that is larger than what is left is allowed.
+    /// Charges moves to the quota. The last step may cost more than is left.
     pub(crate) fn spend(&mut self, moves: u32) {
         self.moves_left = self.moves_left.saturating_sub(moves);
     }
 
-    /// Counts that a body of so many bytes is handed out.
+    /// Charges the delivery of a body of this size.
     pub(crate) fn spend_body(&mut self, bytes: u64) {
         let moves = (bytes / MOVE_BYTES).min(BODY_MOVES_MAX);
         self.spend(u32::try_from(moves).expect("it is less than the quota"));
