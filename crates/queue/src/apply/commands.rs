@@ -24,7 +24,7 @@ pub(crate) struct NewJob<'a> {
 }
 
 impl Queue {
-    pub(crate) fn put(&mut self, id: SessionId, new: &NewJob<'_>, work: &mut Work) -> Reply {
+    pub(super) fn put(&mut self, id: SessionId, new: &NewJob<'_>, work: &mut Work) -> Reply {
         self.put_job(id, new, work).map_or(Reply::OutOfMemory, |job| Reply::Inserted(job.0))
     }
 
@@ -81,7 +81,7 @@ impl Queue {
     }
 
     /// Allocates a job id, and counts the job in the totals of the queue and the tube.
-    pub(crate) fn new_job(&mut self, tube: TubeId) -> JobId {
+    pub(super) fn new_job(&mut self, tube: TubeId) -> JobId {
         while planted::is(Bug::IdsReused) && self.find_job(JobId(self.next.job)).is_some() {
             self.next.job += 1;
         }
@@ -92,7 +92,7 @@ impl Queue {
         job
     }
 
-    pub(crate) fn reserve(&mut self, id: SessionId, wait: Wait, half_closed: bool) -> Outcome {
+    pub(super) fn reserve(&mut self, id: SessionId, wait: Wait, half_closed: bool) -> Outcome {
         self.mark_worker(id);
         let has_room = self.has_room();
         if has_room && let Some(job) = self.best_ready(id) {

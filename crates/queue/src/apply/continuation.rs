@@ -63,7 +63,7 @@ impl Queue {
 
     /// `kick`: makes up to `bound` jobs of the used tube ready. It takes buried jobs if there are
     /// any, and otherwise delayed ones.
-    pub(crate) fn kick(&mut self, session: SessionId, bound: u32, work: &mut Work) -> Outcome {
+    pub(super) fn kick(&mut self, session: SessionId, bound: u32, work: &mut Work) -> Outcome {
         let tube = self.session(session).persisted.used;
         let mut kick = self.begin_kick(tube, bound);
         if self.kick_on(&mut kick, work) {

@@ -66,13 +66,13 @@ impl Queue {
 
     /// The connection that receives a session's outcomes. `None` if it is detached, or if the
     /// connection's incarnation has ended.
-    pub(crate) fn address(&self, id: SessionId) -> Option<SessionId> {
+    pub(super) fn address(&self, id: SessionId) -> Option<SessionId> {
         self.connection_of(id).filter(|connection| self.is_of_present_incarnation(*connection))
     }
 
     /// Attaches a connection to the leased session with this token, and detaches the previous one.
     /// Opens the session if it does not exist and the op asks for that.
-    pub(crate) fn attach(
+    pub(super) fn attach(
         &mut self,
         connection: SessionId,
         attach: &Attach,
@@ -169,7 +169,7 @@ impl Queue {
 
     /// Detaches a connection from its leased session, and starts the lease. Does nothing if it has
     /// no leased session.
-    pub(crate) fn detach(&mut self, connection: SessionId) {
+    pub(super) fn detach(&mut self, connection: SessionId) {
         let Some(id) = self.leases.by_connection.get(&connection).copied() else { return };
         self.dequeue_waiter(id);
         self.leases.by_connection.remove(&connection);
@@ -254,7 +254,7 @@ impl Queue {
     /// True if an op may be applied to this session. A numbered op needs a leased session and a
     /// number that has not been applied, and an unnumbered op needs an ordinary session. Numbers
     /// above [`NUMBER_MAX`] are rejected, because a restore would refuse them.
-    pub(crate) fn is_in_place(&self, id: SessionId, numbered: Option<Numbered>) -> bool {
+    pub(super) fn is_in_place(&self, id: SessionId, numbered: Option<Numbered>) -> bool {
         let Some(numbered) = numbered else { return !id.is_leased() };
         let lease = self.sessions.get(&id).and_then(|session| session.persisted.lease.as_ref());
         lease.is_some_and(|lease| (lease.last + 1..=NUMBER_MAX).contains(&numbered.number))

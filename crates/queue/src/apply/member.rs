@@ -174,7 +174,7 @@ impl Queue {
 
     /// Ends the sessions of a member's incarnations up to and including `last`, until the quota is
     /// used up. Returns true when none is left.
-    pub(crate) fn end_incarnations(
+    pub(super) fn end_incarnations(
         &mut self,
         id: MemberId,
         last: Incarnation,

@@ -14,7 +14,7 @@ use crate::state::{Body, Job, JobState, Queue, Tallies, tally};
 struct NoRoom;
 
 impl Queue {
-    pub(crate) fn operate(&mut self, action: &OperatorAction, work: &mut Work) -> OperatorOutcome {
+    pub(super) fn operate(&mut self, action: &OperatorAction, work: &mut Work) -> OperatorOutcome {
         let outcome = match action {
             OperatorAction::Delete { jobs } => self.for_each(jobs, work, |queue, id, _, _| {
                 queue.delete_loose(id);

@@ -36,7 +36,7 @@ impl Queue {
     }
 
     /// Makes a job ready, or delivers it directly to the tube's next waiter.
-    pub(crate) fn make_ready(&mut self, id: JobId, work: &mut Work) {
+    pub(super) fn make_ready(&mut self, id: JobId, work: &mut Work) {
         self.load(id);
         let Job { tube, state, .. } = *self.job(id);
         match self.next_waiter(tube).filter(|_| self.has_room()) {
@@ -213,7 +213,7 @@ impl Queue {
     }
 
     /// Unblocks a session and cancels its timers. Returns false if it is not blocked in `reserve`.
-    pub(crate) fn end_wait(&mut self, id: SessionId) -> bool {
+    pub(super) fn end_wait(&mut self, id: SessionId) -> bool {
         let BlockedBy::Reserve { until, .. } = self.session(id).persisted.blocked_by else {
             return false;
         };
