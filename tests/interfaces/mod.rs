@@ -6,4 +6,4 @@ mod command_tests;
 mod json_tests;
 mod paths;
 mod setting_tests;
-mod surface_tests;
+mod surface;
