@@ -1,382 +1,136 @@
 #!/usr/bin/env python3
-"""Packs data directories that a released program has written, for the tests beside this file.
+"""Packs the files that a released program has written, for the tests beside this file.
 
-    make.py PROGRAM FOLDER
+    make.py PROGRAM FOLDER [SCENE ..]
 
-makes FOLDER (say `format-2`) with an archive for each scene below, and beside it what PROGRAM itself
-says of a copy of it, as a transcript (see ../conformance/transcripts/README.md). A folder is written
-once, by the release that it is named after, and never again: nobody's data is written anew either.
+makes FOLDER (say `format-3`) with an archive for each scene, and beside it what PROGRAM itself says
+of a copy of it: a transcript (SCENE.txt), answers to commands (SCENE.json), or both. An archive is
+written once, by the release that its folder is named after, and never again: nobody's data is
+written anew either. PROGRAM must be 0.3.0 or later, and libfaketime and tzdata must be installed.
+Do not run the tests meanwhile, because they use the same addresses.
 
 What a scene holds must mean the same in ten years: a delay or a pause is either over before the
 copy is looked at, or lasts for more than a hundred years. So does the time to run of what is
 reserved at the end: else it would depend on the day whether it ran out or its connection was lost.
+Invitations stay open for 26 years, and the CA of `cluster create` is valid for 27.
 """
 
-import random
-import re
 import shutil
-import socket
-import subprocess
 import sys
+import tarfile
 import tempfile
-import threading
 import time
 from pathlib import Path
 
-# Members keep the addresses that they were taken in with. No other test listens on these; the tests
-# know them too.
-MEMBER_ADDRESSES = ["127.0.111.%d:11400" % member for member in (1, 2, 3)]
-SECRET = "a secret of packed members, not of anybody\n"
+sys.dont_write_bytecode = True
 
-SMALL_SEGMENTS = ["-s", "1048576"]
-# Seconds: more than a hundred years.
-LONG = 4_000_000_000
-# Long enough for a slow test to delete a job that it has reserved.
-TIMEOUT = 20
+from generator import operated_scenes, queue_scenes
+from generator.answers import Answers
+from generator.harness import Client, Server, wait_until
+from generator.operated_scenes import member_data, member_hosts, single_flags, single_operator
+from generator.transcript import what_is_given_out, what_is_there
+
 # Longer than a connection that was lost is waited for.
 SETTLES_WITHIN = 5
-BIG = 1 << 20
-
-JOB_FIELDS = "tube state pri delay ttr reserves timeouts releases buries kicks"
-TUBE_FIELDS = (
-    "current-jobs-urgent current-jobs-ready current-jobs-reserved current-jobs-delayed "
-    "current-jobs-buried total-jobs cmd-delete cmd-pause-tube pause"
-)
-# What is kept of the whole, and not counted for each process.
-FIELDS = (
-    "current-jobs-urgent current-jobs-ready current-jobs-reserved current-jobs-delayed "
-    "current-jobs-buried job-timeouts total-jobs current-tubes"
-)
+# Stands for the directory of an archive in its configuration files. The tests know it too.
+ROOT = "@ROOT@"
 
 
-class Server:
-    """A process on a data directory."""
-
-    def __init__(self, program, home, flags):
-        self.log = home / "log"
-        with open(self.log, "w") as log:
-            command = [program, "-l", "127.0.0.1", "-p", "0", "-b", str(home / "data"), *flags]
-            self.process = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=log)
-
-    def port(self):
-        """Waits until it serves."""
-        while True:
-            log = self.log.read_text()
-            ready = re.search(r"ready, listening on 127\.0\.0\.1:(\d+)", log)
-            if ready:
-                return int(ready[1])
-            assert self.process.poll() is None, log
-            time.sleep(0.01)
-
-    def client(self):
-        return Client(self.port())
-
-    def kill(self):
-        self.process.kill()
-        self.process.wait()
+def record_queue(program, home, scene, stem):
+    flags = scene(program, home)
+    contents = ["secret"] * (home / "secret").exists()
+    contents += [f"{at}/data" for at in range(1, len(flags) + 1)]
+    pack(home, ["backup"] if scene is queue_scenes.backup else contents, stem)
+    servers = queue_scenes.start_all(program, home, flags)
+    client = settled(servers[0].client())
+    stem.with_suffix(".txt").write_text(what_is_there(client) + "\n" + what_is_given_out(client))
+    for server in servers:
+        server.kill()
 
 
-class Client:
-    def __init__(self, port):
-        self.socket = socket.create_connection(("127.0.0.1", port))
-        self.replies = self.socket.makefile("rb")
-
-    def ask(self, command, body=None):
-        """The first line of the reply, and the body if there is one."""
-        line = command.encode() + b"\r\n"
-        if body is not None:
-            line = b"%s %d\r\n%s\r\n" % (command.encode(), len(body), body)
-        self.socket.sendall(line)
-        reply = self.replies.readline().decode().strip()
-        words = reply.split()
-        if words and words[0] in ("OK", "RESERVED", "FOUND"):
-            return reply, self.replies.read(int(words[-1]) + 2)[:-2]
-        return reply, None
-
-    def expect(self, reply, command, body=None):
-        answered = self.ask(command, body)[0]
-        assert re.fullmatch(reply, answered), f"{command}: {answered}"
-        return answered
-
-    def put(self, priority, delay, ttr, body):
-        answered = self.expect(r"INSERTED \d+", f"put {priority} {delay} {ttr}", body)
-        return int(answered.split()[1])
-
-    def fields(self, command, names):
-        """These fields of a reply in YAML; `None` without such a job or tube."""
-        text = self.ask(command)[1]
-        if text is None:
-            return None
-        found = dict(line.split(": ", 1) for line in text.decode().splitlines() if ": " in line)
-        return " ".join(f"{name}={found[name]}" for name in names.split())
-
-
-# ---- Scenes: each leaves its directories in `home`, of servers that were killed.
-
-
-def killed(program, home):
-    """A server that is killed while four clients are at work."""
-    (home / "1").mkdir()
-    server = Server(program, home / "1", SMALL_SEGMENTS)
-    clients = [threading.Thread(target=work, args=(server.client(), seed)) for seed in range(4)]
-    for client in clients:
-        client.start()
-    watching = server.client()
-    while int(watching.fields("stats", "total-jobs").split("=")[1]) < 500:
-        time.sleep(0.01)
-    server.kill()
-    for client in clients:
-        client.join()
-    return [SMALL_SEGMENTS]
-
-
-def work(client, seed):
-    """Puts, takes and deletes at random until the server is gone."""
-    choice = random.Random(seed)
-    try:
-        client.ask(f"use tube-{seed % 2}")
-        client.ask(f"watch tube-{seed % 2}")
-        while True:
-            for _ in range(choice.randrange(8)):
-                body = b"body %d " % seed * choice.randrange(20)
-                client.put(choice.randrange(3000), 0, LONG, body)
-            for _ in range(choice.randrange(8)):
-                reserved = client.ask("reserve-with-timeout 0")[0].split()
-                if reserved[0] == "RESERVED":
-                    ends = [f"delete {reserved[1]}"] * 6 + [f"bury {reserved[1]} 7", ""]
-                    client.ask(choice.choice(ends) or f"release {reserved[1]} 2000 0")
-    except (OSError, IndexError, AssertionError):
-        # The last reply is cut off, or does not come.
-        pass
-
-
-def kept(program, home):
-    """Everything that a server can keep: some of it in run files, some in a checkpoint, some in the log
-    only."""
-    flags = SMALL_SEGMENTS + ["-z", str(BIG), "--memory", "96M", "--checkpoint-ops-max", "1000"]
-    (home / "1").mkdir()
+def record_single(program, home, scene, stem):
+    secrets, flags = scene(program, home), single_flags(home)
+    pack(home, ["tokens", "1/data" if scene is operated_scenes.operated else "backup"], stem)
     server = Server(program, home / "1", flags)
-    client, runs = server.client(), home / "1" / "data" / "runs"
-    client.expect("USING big", "use big")
-    jobs = []
-    while len(list(runs.glob("run-*[0-9a-f]"))) < 3:
-        jobs.append(client.put(10 + len(jobs), 0, 60, b"big %d ".ljust(BIG, b"\0") % len(jobs)))
-    # Those that are needed last are in the files. The others would only make the checkpoint long.
-    for job in jobs[:-8]:
-        client.expect("DELETED", f"delete {job}")
-    holding = [change_all(server.client(), "first")]
-    checkpoints = home / "1" / "data" / "checkpoints"
-    before = set(checkpoints.glob("checkpoint-*[0-9]"))
-    while set(checkpoints.glob("checkpoint-*[0-9]")) <= before:
-        client.expect("NOT_FOUND", "kick-job 0")
-    holding.append(change_all(server.client(), "second"))
-    wait_for_timeouts(client, len(holding))
+    client = settled(server.client())
+    there = what_is_there(client)
+    answers = Answers(single_operator(program, home), server.client, secrets)
+    answers.look()
+    answers.use()
+    stem.with_suffix(".json").write_text(answers.text())
+    stem.with_suffix(".txt").write_text(there + "\n" + what_is_given_out(client))
     server.kill()
-    return [flags]
 
 
-def change_all(client, name):
-    """Jobs in all states, counters, pauses and keys. Returns a connection that holds a job."""
-    client.expect(f"USING {name}", f"use {name}")
-    client.expect(r"WATCHING \d+", f"watch {name}")
-    client.expect(r"WATCHING \d+", "ignore default")
-    jobs = [client.put(priority, 0, 600, b"body of %d" % priority) for priority in (9, 9, 2000, 8)]
-    # Buried in another order than put.
-    for job in (jobs[2], jobs[0]):
-        client.expect(rf"RESERVED {job} \d+", f"reserve-job {job}")
-        client.expect("BURIED", f"bury {job} {job}")
-    client.expect(r"RESERVED \d+ \d+", "reserve")
-    client.expect("TOUCHED", f"touch {jobs[3]}")
-    client.expect("RELEASED", f"release {jobs[3]} 77 {LONG}")
-    client.put(5, LONG - 5, 60, b"delayed for longer than this is needed")
-    client.put(6, 1, 60, b"delayed for a moment")
-    client.expect("KEYED", f"key {name}-key")
-    client.put(7, 0, 60, b"put with a key")
-    client.put(7, 0, 4_000_000, b"")
-    # Of two that are reserved the time of one runs out, see `wait_for_timeouts`.
-    for priority, ttr in ((0, LONG), (1, TIMEOUT)):
-        job = client.put(priority, 0, ttr, b"to be reserved")
-        client.expect(rf"RESERVED {job} \d+", "reserve")
-    for tube, seconds in ((f"{name}-paused", LONG), (f"{name}-paused-shortly", 1)):
-        client.expect(f"USING {tube}", f"use {tube}")
-        client.put(50, 0, 60, b"in a tube that is paused")
-        client.expect("PAUSED", f"pause-tube {tube} {seconds}")
+def record_cluster(program, home, scene, stem):
+    secrets, members = scene(program, home), member_hosts(program, home)
+    hosts = [member.home.name for member in members] + ["agent", "operator"]
+    pack(home, [f"{host}/beanpole" for host in hosts], stem)
+    for member in members:
+        member.start("--config", str(member_data(member) / "config.toml"))
+    for member in members:
+        member.wait_for("ready, listening")
+
+    def connect():
+        return Client(member_data(members[0]) / "client.sock")
+
+    settled(connect())
+    answers = Answers(operated_scenes.remote_operator(program, home), connect, secrets)
+    answers.look()
+    answers.use()
+    answers.use_cluster()
+    stem.with_suffix(".json").write_text(answers.text())
+    for member in members:
+        member.kill()
+
+
+SCENES = {
+    queue_scenes.killed: record_queue,
+    queue_scenes.kept: record_queue,
+    queue_scenes.members: record_queue,
+    queue_scenes.rules: record_queue,
+    queue_scenes.backup: record_queue,
+    operated_scenes.operated: record_single,
+    operated_scenes.created: record_cluster,
+    operated_scenes.created_backup: record_single,
+}
+
+
+def settled(client):
+    """Waits until the jobs of lost connections have returned."""
+    time.sleep(SETTLES_WITHIN)
+    field = "current-jobs-reserved"
+    wait_until("no job is reserved", lambda: client.fields("stats", field) == f"{field}=0")
     return client
 
 
-def wait_for_timeouts(client, count):
-    while client.fields("stats", "job-timeouts") != f"job-timeouts={count}":
-        time.sleep(0.1)
+def pack(home, contents, stem):
+    """Archives these paths below `home`, without sockets, owners and the path of `home` itself."""
 
+    def portable(entry):
+        if entry.isfile():
+            assert bytes(home) not in (home / entry.name).read_bytes(), f"{entry.name} has a path"
+        entry.uid, entry.gid, entry.uname, entry.gname, entry.mtime = 0, 0, "", "", 0
+        return entry
 
-def members(program, home):
-    """Three members, killed at once, after one of them was away for a while."""
-    secret = home / "secret"
-    secret.write_text(SECRET)
-    secret.chmod(0o600)
-    flags = []
-    for number, address in enumerate(MEMBER_ADDRESSES, 1):
-        place = home / str(number)
-        place.mkdir()
-        flags.append(SMALL_SEGMENTS + ["--config", str(write_config(home, number, address))])
-    servers = start_all(program, home, flags)
-    first = str(home / "1" / "data")
-    while not (home / "1" / "data" / "admin.sock").exists():
-        time.sleep(0.01)
-    form = [program, "cluster", "init", *MEMBER_ADDRESSES[1:], "--data-dir", first]
-    subprocess.run(form, check=True)
-    clients = [server.client() for server in servers]
-    holding = [change_all(clients[0], "first"), change_all(clients[1], "second")]
-    servers[2].kill()
-    holding.append(change_all(servers[1].client(), "third"))
-    wait_for_timeouts(clients[0], len(holding))
-    for server in servers:
-        server.kill()
-    return flags
-
-
-def rules(program: str, home: Path) -> list[list[str]]:
-    """Tube rules and operators' changes, some in a checkpoint and some only in the log."""
-    flags = SMALL_SEGMENTS
-    (home / "1").mkdir()
-    server = Server(program, home / "1", flags)
-    client = server.client()
-
-    def run(*arguments: str) -> None:
-        subprocess.run([program, *arguments, "--data-dir", str(home / "1" / "data")], check=True)
-
-    for name in ("early", "late"):
-        run("tube", "set", f"{name}*", "max_failures=1", "failed_to=failed", "max_jobs=5")
-        run("tube", "set", f"{name}-slow", "retry_delays=10s,1m", "expire=40000d", "max_reserved=2")
-        client.expect(f"USING {name}", f"use {name}")
-        jobs = [client.put(9 - at, 0, 600, b"job %d" % at) for at in range(5)]
-        client.expect("OUT_OF_MEMORY", "put 0 0 60", b"beyond max_jobs")
-        worker = server.client()
-        worker.expect(r"RESERVED .*", f"reserve-job {jobs[0]}")
-        worker.socket.shutdown(socket.SHUT_RDWR)
-        while "failed" not in client.fields(f"stats-job {jobs[0]}", "tube"):
-            time.sleep(0.01)
-        run("tube", "bury", "--id", f"{jobs[1]},{jobs[2]}", "--yes")
-        run("tube", "kick", "--id", str(jobs[2]), "--yes")
-        run("tube", "copy", name, "--to", "copies", "--yes")
-        run("tube", "move", "--id", str(jobs[3]), "--to", f"{name}-slow", "--yes")
-        run("tube", "clear", "--id", str(jobs[4]), "--yes")
-        run("tube", "put", f"{name}-slow", "by an operator", "--delay", str(LONG))
-        run("tube", "pause", f"{name}-slow", "--for", str(LONG))
-        if name == "early":
-            # A backup forces a checkpoint.
-            run("backup", "--to", str(home / "backup"))
-    server.kill()
-    return [flags]
-
-
-def backup(program: str, home: Path) -> list[list[str]]:
-    """A backup with rules and run files. The transcript describes what `restore` makes of it."""
-    [flags] = kept(program, home)
-    server = Server(program, home / "1", flags)
-    server.port()
-    data = ["--data-dir", str(home / "1" / "data")]
-    rule = ["early*", "max_failures=1", "failed_to=failed", "max_jobs=5"]
-    subprocess.run([program, "tube", "set", *rule, *data], check=True)
-    subprocess.run([program, "backup", "--to", str(home / "backup"), *data], check=True)
-    server.kill()
-    shutil.rmtree(home / "1" / "data")
-    subprocess.run([program, "restore", "--from", str(home / "backup"), *data], check=True)
-    return [flags]
-
-
-def write_config(home, number, address):
-    config = home / str(number) / "config.toml"
-    config.write_text(f'[cluster]\nlisten = "{address}"\nsecret_file = "{home}/secret"\n')
-    return config
-
-
-# ---- What the program that wrote it says of it
-
-
-def start_all(program, home, flags):
-    return [Server(program, home / str(at), own) for at, own in enumerate(flags, 1)]
-
-
-def describe(client):
-    """What is there, and then what is given out, as two sections of a transcript."""
-    lines = ["== what is there", "1?? stats: " + client.fields("stats", FIELDS)]
-    tubes = [line[2:] for line in client.ask("list-tubes")[1].decode().splitlines()[1:]]
-    for tube in tubes:
-        lines.append(f"1? stats-tube {tube}: " + client.fields(f"stats-tube {tube}", TUBE_FIELDS))
-    total = int(client.fields("stats", "total-jobs").split("=")[1])
-    for job in range(1, total + 1):
-        fields = client.fields(f"stats-job {job}", JOB_FIELDS)
-        if fields is not None:
-            lines.append(f"1? stats-job {job}: {fields}")
-    lines += ["", "== what is given out, in which order"]
-
-    def say(command, body=None):
-        reply, given = client.ask(command, body)
-        lines.append(f"1> {command}" + ("" if body is None else f" {len(body)}"))
-        lines.extend([] if body is None else [f"1> {written(body)}"])
-        lines.append(f"1< {reply}")
-        lines.extend([] if given is None else [f"1< {written(given)}".rstrip()])
-        return reply
-
-    def take_all():
-        while True:
-            reply = say("reserve-with-timeout 0")
-            if reply == "TIMED_OUT":
-                return
-            say(f"delete {reply.split()[1]}")
-
-    for tube in tubes:
-        say(f"watch {tube}")
-        say(f"pause-tube {tube} 0")
-    take_all()
-    for tube in tubes:
-        say(f"use {tube}")
-        while say("kick 1") != "KICKED 0":
-            take_all()
-    say("put 0 0 60", b"the next id")
-    return "\n".join(lines) + "\n"
-
-
-def written(body):
-    """A body as transcripts write it."""
-    text, zeros = body.rstrip(b"\0").decode(), len(body) - len(body.rstrip(b"\0"))
-    assert not set(text) & set("\\{}<>\r\n"), text
-    if text.endswith(" "):
-        # White space at the end of a line gets lost.
-        text = text[:-1] + "\\x20"
-    return text + (f"{{\\x00*{zeros}}}" if zeros else "")
-
-
-def pack(program, folder, scene):
-    with tempfile.TemporaryDirectory(prefix="bp-") as scratch:
-        home = Path(scratch) / "home"
-        home.mkdir()
-        flags = scene(program, home)
-        archive = folder / f"{scene.__name__}.tar.gz"
-        contents = ["secret"] * (home / "secret").exists()
-        contents += [f"{at}/data" for at in range(1, len(flags) + 1)]
-        if scene is backup:
-            contents = ["backup"]
-        exclude = "--exclude=admin.sock"
-        packing = ["tar", "--owner=0", "--group=0", exclude, "-I", "gzip -9n", "-cf", str(archive)]
-        subprocess.run([*packing, "-C", str(home), *contents], check=True)
-        servers = start_all(program, home, flags)
-        client = servers[0].client()
-        time.sleep(SETTLES_WITHIN)
-        while client.fields("stats", "current-jobs-reserved") != "current-jobs-reserved=0":
-            time.sleep(0.1)
-        archive.with_name(f"{scene.__name__}.txt").write_text(describe(client))
-        for server in servers:
-            server.kill()
+    configs = {file: file.read_text() for file in home.glob("*/beanpole/member/config.toml")}
+    for file, text in configs.items():
+        file.write_text(text.replace(str(home), ROOT))
+    with tarfile.open(stem.with_suffix(".tar.gz"), "x:gz") as archive:
+        for path in contents:
+            archive.add(home / path, path, filter=portable)
+    for file, text in configs.items():
+        file.write_text(text)
 
 
 def main():
-    program, folder = sys.argv[1], Path(sys.argv[2])
-    assert shutil.which(program), program
-    folder.mkdir()
-    for scene in (killed, kept, members, rules, backup):
-        pack(program, folder, scene)
+    program, folder, names = shutil.which(sys.argv[1]), Path(sys.argv[2]), sys.argv[3:]
+    assert program, f"{sys.argv[1]} is not a program"
+    scenes = {scene.__name__.replace("_", "-"): scene for scene in SCENES}
+    folder.mkdir(exist_ok=bool(names))
+    for name in names or scenes:
+        with tempfile.TemporaryDirectory(prefix="bp-") as scratch:
+            SCENES[scenes[name]](program, Path(scratch), scenes[name], folder / name)
 
 
 if __name__ == "__main__":
