@@ -7,20 +7,11 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 
-use super::Left;
+use super::{Left, NEWEST, format_of};
 use crate::support::{
-    Cluster, ClusterOptions, PATIENCE, Server, ServerOptions, Target, cluster_command,
-    cluster_options, run_to_end, tube_command, wait_for_log,
+    Client, Cluster, ClusterOptions, PATIENCE, Server, ServerOptions, Target, cluster_command,
+    cluster_options, run_to_end, tube_command, wait_for_log, wait_until,
 };
-
-/// The level and data format of this build.
-const NEWEST: u32 = 4;
-
-/// The format that a version must know to start with this directory.
-fn format_of(directory: &Path) -> u32 {
-    let identity = fs::read(directory.join("identity")).expect("a server was here");
-    u32::from_le_bytes(identity[12..16].try_into().expect("four bytes"))
-}
 
 fn status(directory: &Path) -> Value {
     let ended = run_to_end(&mut cluster_command(directory, &["status", "--json"]));
@@ -104,6 +95,55 @@ fn dead_letters_of_format_2_have_an_unknown_origin_and_can_be_retried_after_the_
     assert!(buried.stderr.contains("unknown origin are skipped"), "{buried:?}");
     let unknown = tube(&cluster.data(0), "retry * --unknown-to early --yes");
     assert_eq!(unknown.stdout, "jobs retried: 2\n");
+}
+
+#[test]
+fn a_server_upgraded_from_format_3_keeps_its_features_while_it_can_be_downgraded() {
+    let left = Left::of_format(3, "operated");
+    let (mut server, data) = (left.single(), left.data(1));
+    let run = |line: &str| {
+        let ended = run_to_end(&mut left.command(&format!("{line} --json"))).expect("it ends");
+        assert_eq!(ended.code, Some(0), "{line}: {ended:?}");
+        serde_json::from_str::<Value>(&ended.stdout).expect("it is JSON")
+    };
+    let expect = |client: &mut Client, command: &str, reply: &str| {
+        assert_eq!(client.ask(command).expect("a reply"), reply, "{command}");
+    };
+
+    run("tube set x max_failures=2 dead_letter=y backoff=1h");
+    let token = run("token new w --allow work=x")["token"].clone();
+    let auth = format!("auth w {}", token.as_str().expect("a token"));
+    let id = run("tube put x body")["id"].clone();
+    let job = || run(&format!("tube job {id}"))["job"].clone();
+    for (key, value) in [("state", "delayed"), ("tube", "y")] {
+        let mut worker = server.connect();
+        expect(&mut worker, &auth, "AUTHORIZED");
+        expect(&mut worker, &format!("reserve-job {id}"), &format!("RESERVED {id} 4\r\nbody"));
+        drop(worker);
+        wait_until(&format!("the job's {key} is {value}"), PATIENCE, || job()[key] == value);
+    }
+    let failure = &job()["failure"];
+    let found = json!([failure["origin"], failure["attempts"], failure["worker_name"]]);
+    assert_eq!(found, json!(["x", 2, "w"]), "{failure}");
+    assert_eq!(run("tube retry x --yes")["jobs"], 1);
+    run("token revoke w");
+    expect(&mut server.connect(), &auth, "DENIED");
+
+    run("tube pause x");
+    let mut client = server.connect();
+    expect(&mut client, "pause-tube x 0", "PAUSED");
+    expect(&mut client, "watch x", "WATCHING 2");
+    expect(&mut client, "reserve-with-timeout 0", "TIMED_OUT");
+    run("tube set z schedule=@yearly schedule_zone=UTC");
+    // It writes a checkpoint.
+    run("backup --to backup");
+
+    server.restart();
+    let status = status(&data);
+    assert_eq!(status["level"], 3, "{status}");
+    let seconds = status["level_rises_in_seconds"].as_u64();
+    assert!(seconds.is_some_and(|seconds| (3000..=3600).contains(&seconds)), "{status}");
+    assert_eq!(format_of(&data), 3);
 }
 
 #[test]

@@ -1,29 +1,38 @@
 //! Tests that this build can read the data directories of all releases.
 //!
 //! `format-N/` was written by the first release with format N. For each scene, it has an archive of the
-//! directories, and a transcript with the replies of that release for a copy of them. Users have such data,
-//! so these files must never be changed: if a test fails, the code is wrong. A new format gets a new folder,
-//! written by `make.py` with the program of that release. The tests use all folders.
+//! directories, and what that release said about a copy of them: a transcript, answers to commands, or both.
+//! Users have such data, so these files must never be changed: if a test fails, the code is wrong. A new format
+//! gets a new folder, written by `make.py` with the program of that release. The tests use all folders.
 
+mod answers;
+mod created_tests;
 mod level_tests;
 mod opening_tests;
 
 use std::fs::{self, File};
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::thread;
 use std::time::Duration;
 
 use flate2::read::GzDecoder;
 use tempfile::TempDir;
 
+use self::answers::Answers;
 use crate::conformance::converse;
 use crate::support::{Host, PATIENCE, Server, ServerOptions, Target, now};
 
-/// The addresses of the members, which are in their data. See `make.py`.
+/// The level and data format of this build.
+const NEWEST: u32 = 4;
+
+/// The addresses of the members, which are in their data. See `generator/queue_scenes.py`.
 const MEMBER_ADDRESSES: [&str; 3] = ["127.0.111.1:11400", "127.0.111.2:11400", "127.0.111.3:11400"];
 /// A test that listens here may use those addresses.
 const TURN_ADDRESS: &str = "127.0.111.100:11400";
+/// Several tests may be ahead of one that waits for its turn, each with a cluster for every format.
+const TURN_TIMEOUT: Duration = PATIENCE.saturating_mul(10);
 /// The size of a log segment, bytes. It is small, because filling new segments with zeros keeps the disk busy.
 const SEGMENT_SIZE: &str = "1048576";
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -33,10 +42,8 @@ struct Left {
     /// The format and the scene, for messages.
     name: String,
     home: TempDir,
-    /// The transcript that reads all jobs and tubes.
-    there: String,
-    /// The transcript that reserves all jobs in order, and checks the next id.
-    given_out: String,
+    /// The path of the scene's files, without an extension.
+    stem: PathBuf,
 }
 
 /// A copy of this scene in each format that has it.
@@ -44,7 +51,7 @@ fn left(scene: &str) -> Vec<Left> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released");
     let entries = fs::read_dir(folder).expect("the folder of this file can be read");
     let entries = entries.map(|entry| entry.expect("the folder of this file can be read"));
-    let formats = entries.filter(|entry| entry.path().join(scene).with_extension("txt").exists());
+    let formats = entries.filter(|it| it.path().join(scene).with_extension("tar.gz").exists());
     let left: Vec<_> = formats.map(|format| Left::unpack(&format.path(), scene)).collect();
     assert!(!left.is_empty(), "no format has the scene {scene}");
     left
@@ -58,10 +65,7 @@ impl Left {
         let archive = GzDecoder::new(archive.unwrap_or_else(|error| panic!("{name}: {error}")));
         let unpacked = tar::Archive::new(archive).unpack(home.path());
         unpacked.unwrap_or_else(|error| panic!("{name}: {error}"));
-        let transcript = fs::read_to_string(format.join(scene).with_extension("txt"));
-        let transcript = transcript.unwrap_or_else(|error| panic!("{name}: {error}"));
-        let (there, given_out) = transcript.split_once("\n\n").expect("it has two sections");
-        Self { name, home, there: there.to_owned(), given_out: given_out.to_owned() }
+        Self { name, home, stem: format.join(scene) }
     }
 
     /// A copy of this scene in one format.
@@ -76,9 +80,23 @@ impl Left {
         self.home.path().join(format!("{member}/data"))
     }
 
+    /// This build with these words, in the unpacked directory, and for the data directory of a single server.
+    fn command(&self, line: &str) -> Command {
+        let mut command = Command::new(Target::Beanpole.program().expect("it was built"));
+        command.current_dir(self.home.path()).args(line.split(' ')).args(["--data-dir", "1/data"]);
+        command
+    }
+
     /// Starts this build with the directory of a single server.
     fn server(&self) -> Host {
-        Host::One(Box::new(self.start(1, &[])))
+        Host::One(Box::new(self.single()))
+    }
+
+    /// The same, for a test that needs the server itself. It gets the tokens file of the scene, if any.
+    fn single(&self) -> Server {
+        let tokens = self.home.path().join("tokens");
+        let flags = ["--tokens", tokens.to_str().expect("a path made here")];
+        self.start(1, if tokens.exists() { &flags } else { &[] })
     }
 
     /// Starts this build with the directories of three members.
@@ -119,22 +137,48 @@ impl Left {
 
     /// Checks all jobs and tubes.
     fn look(&self, host: Host) -> Host {
-        converse(&self.name, &self.there, host).unwrap_or_else(|what| panic!("{what}"))
+        let [there, _] = self.sections();
+        converse(&self.name, &there, host).unwrap_or_else(|what| panic!("{what}"))
     }
 
     /// Takes out all jobs, and checks their order.
     fn take_all(&self, host: Host) {
-        converse(&self.name, &self.given_out, host).unwrap_or_else(|what| panic!("{what}"));
+        let [_, given_out] = self.sections();
+        converse(&self.name, &given_out, host).unwrap_or_else(|what| panic!("{what}"));
+    }
+
+    /// The transcript that reads all jobs and tubes, and the one that reserves all jobs in order and checks the
+    /// next id.
+    fn sections(&self) -> [String; 2] {
+        let transcript = self.read("txt");
+        let (there, given_out) = transcript.split_once("\n\n").expect("it has two sections");
+        [there, given_out].map(str::to_owned)
+    }
+
+    /// What the release answered. In a scene with a transcript, that was between its two sections.
+    fn answers(&self) -> Answers {
+        Answers::parse(&self.name, &self.read("json"))
+    }
+
+    fn read(&self, extension: &str) -> String {
+        let text = fs::read_to_string(self.stem.with_extension(extension));
+        text.unwrap_or_else(|error| panic!("{}: {error}", self.name))
     }
 }
 
-/// Waits until no other run of these tests uses the addresses of the members.
-fn take_turn() -> TcpListener {
-    let deadline = now() + PATIENCE;
+/// The format that a version must know to start with this directory.
+fn format_of(directory: &Path) -> u32 {
+    let identity = fs::read(directory.join("identity")).expect("a server was here");
+    u32::from_le_bytes(identity[12..16].try_into().expect("four bytes"))
+}
+
+/// Waits until no other test, also of another run, uses the member addresses that `address` stands for.
+fn take_turn(address: &str) -> TcpListener {
+    let deadline = now() + TURN_TIMEOUT;
     loop {
-        match TcpListener::bind(TURN_ADDRESS) {
+        match TcpListener::bind(address) {
             Ok(turn) => return turn,
-            Err(error) => assert!(now() < deadline, "{TURN_ADDRESS}: {error}"),
+            Err(error) => assert!(now() < deadline, "{address}: {error}"),
         }
         thread::sleep(POLL_INTERVAL);
     }

@@ -4,8 +4,8 @@
 use std::fs;
 use std::process::Command;
 
-use super::{Left, left, take_turn};
-use crate::support::{Target, run_to_end, tube_command};
+use super::{Left, TURN_ADDRESS, left, take_turn};
+use crate::support::{Client, Host, Target, run_to_end, tube_command};
 
 #[test]
 fn the_data_of_a_server_that_was_killed_under_load_is_complete() {
@@ -25,7 +25,7 @@ fn the_complete_state_is_read_from_run_files_checkpoint_and_log() {
 
 #[test]
 fn three_members_form_their_cluster_again_with_their_old_data() {
-    let _turn = take_turn();
+    let _turn = take_turn(TURN_ADDRESS);
     for left in left("members") {
         let members = left.members();
         let mut members: Vec<_> = members.into_iter().map(|member| left.look(member)).collect();
@@ -51,17 +51,43 @@ fn rules_and_the_changes_of_operators_are_read_from_checkpoint_and_log() {
 #[test]
 fn a_backup_is_verified_and_restored_with_its_rules() {
     for left in left("backup") {
-        fs::create_dir(left.home.path().join("1")).expect("the directory is writable");
-        for arguments in ["backup check backup", "restore --from backup --data-dir 1/data"] {
-            let mut command = Command::new(Target::Beanpole.program().expect("it was built"));
-            command.current_dir(left.home.path()).args(arguments.split(' '));
-            let ended = run_to_end(&mut command).expect("it ends");
-            assert_eq!(ended.code, Some(0), "{arguments}: {ended:?}");
-        }
+        restore(&left);
         let server = left.look(left.server());
         expect_rules(&left, "early", FAILURE_RULES);
         left.take_all(server);
     }
+}
+
+#[test]
+fn failure_records_schedules_pauses_and_tokens_are_read_from_run_files_checkpoint_and_log() {
+    left("operated").iter().for_each(expect_everything);
+}
+
+#[test]
+fn a_backup_of_a_cluster_is_restored_with_failure_records_schedules_pauses_and_credentials() {
+    for left in left("created-backup") {
+        restore(&left);
+        expect_everything(&left);
+    }
+}
+
+fn restore(left: &Left) {
+    fs::create_dir(left.home.path().join("1")).expect("the directory is writable");
+    for arguments in ["backup check backup", "restore --from backup --data-dir 1/data"] {
+        let mut command = Command::new(Target::Beanpole.program().expect("it was built"));
+        command.current_dir(left.home.path()).args(arguments.split(' '));
+        let ended = run_to_end(&mut command).expect("it ends");
+        assert_eq!(ended.code, Some(0), "{arguments}: {ended:?}");
+    }
+}
+
+/// Starts a single server, and compares it with both the transcript and the answers.
+fn expect_everything(left: &Left) {
+    let server = left.single();
+    let port = server.port().expect("it listens on TCP");
+    let host = left.look(Host::One(Box::new(server)));
+    left.answers().compare(|line| left.command(line), || Client::tcp(port).expect("it listens"));
+    left.take_all(host);
 }
 
 const FAILURE_RULES: &str = r#"{"failed_to":"failed","max_failures":"1","max_jobs":"5"}"#;

@@ -1,0 +1,104 @@
+//! Repeats the commands and conversations that `generator/answers.py` has recorded from a release.
+
+use std::path::Path;
+use std::process::Command;
+
+use serde_json::Value;
+
+use crate::support::{Client, left_out, run_to_end};
+
+/// Without the time zone database, a server cannot tell when a schedule has run.
+const ZONE_FILE: &str = "/usr/share/zoneinfo/Europe/Berlin";
+
+/// The steps of a scene, and the secrets of its tokens and invitations.
+pub(super) struct Answers {
+    name: String,
+    recorded: Value,
+}
+
+impl Answers {
+    pub(super) fn parse(name: &str, text: &str) -> Self {
+        let recorded = serde_json::from_str(text).unwrap_or_else(|error| panic!("{name}: {error}"));
+        Self { name: name.to_owned(), recorded }
+    }
+
+    pub(super) fn secret(&self, name: &str) -> &str {
+        text(&self.recorded["secrets"][name])
+    }
+
+    /// Takes all steps in order. `command` makes an operator's command from a line, and `connect` a client.
+    pub(super) fn compare(&self, command: impl Fn(&str) -> Command, connect: impl Fn() -> Client) {
+        for step in self.recorded["steps"].as_array().expect("there are steps") {
+            match step["converse"].as_array() {
+                Some(exchanges) => self.converse(connect(), exchanges),
+                None => self.run(&command, step),
+            }
+        }
+    }
+
+    fn converse(&self, mut client: Client, exchanges: &[Value]) {
+        let place = format!("{}, after `{}`", self.name, text(&exchanges[0][0]));
+        for exchange in exchanges {
+            let reply = client.ask(text(&exchange[0]));
+            let reply = reply.unwrap_or_else(|error| panic!("{place}: {exchange}: {error}"));
+            assert_eq!(reply.split(' ').next(), exchange[1].as_str(), "{place}: {exchange}");
+        }
+    }
+
+    fn run(&self, command: impl Fn(&str) -> Command, step: &Value) {
+        let line = text(&step["run"]);
+        let place = format!("{}, `{line}`", self.name);
+        if step["answer"].get("schedules").is_some() && !Path::new(ZONE_FILE).exists() {
+            return left_out(&format!("{place}: tzdata is not installed"));
+        }
+        let ended = run_to_end(&mut command(&format!("{line} --json"))).expect("it ends");
+        assert_eq!(ended.code.map(i64::from), step["code"].as_i64(), "{place}: {ended:?}");
+        let json = if ended.stdout.is_empty() { "null" } else { &ended.stdout };
+        let answer = serde_json::from_str(json).unwrap_or_else(|_| panic!("{place}: {ended:?}"));
+        if let Some(difference) = difference(&step["answer"], &answer) {
+            panic!("{place}: {difference}\n{answer}");
+        }
+    }
+}
+
+fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_else(|| panic!("{value} is not a string"))
+}
+
+/// The first place where `found` differs from `recorded`. Objects may have more keys.
+fn difference(recorded: &Value, found: &Value) -> Option<String> {
+    match (recorded, found) {
+        (Value::Object(recorded), Value::Object(found)) => {
+            recorded.iter().find_map(|(key, recorded)| match found.get(key) {
+                Some(found) => difference(recorded, found).map(|it| format!(".{key}{it}")),
+                None => Some(format!(".{key} is missing")),
+            })
+        }
+        (Value::Array(recorded), Value::Array(found)) if recorded.len() == found.len() => {
+            recorded.iter().zip(found).enumerate().find_map(|(at, (recorded, found))| {
+                difference(recorded, found).map(|it| format!("[{at}]{it}"))
+            })
+        }
+        _ => (recorded != found).then(|| format!(" is {found}, but was {recorded}")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::difference;
+
+    #[test]
+    fn an_answer_may_gain_keys_and_differ_in_nothing_else() {
+        let recorded = json!({"jobs": [{"id": 1, "origin": null}]});
+        for (found, expected) in [
+            (json!({"jobs": [{"id": 1, "origin": null, "new": 2}]}), None),
+            (json!({"jobs": [{"id": 2, "origin": null}]}), Some(".jobs[0].id is 2, but was 1")),
+            (json!({"jobs": [{"id": 1}]}), Some(".jobs[0].origin is missing")),
+            (json!({"jobs": []}), Some(r#".jobs is [], but was [{"id":1,"origin":null}]"#)),
+        ] {
+            assert_eq!(difference(&recorded, &found).as_deref(), expected);
+        }
+    }
+}
