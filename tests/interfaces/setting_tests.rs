@@ -19,7 +19,7 @@ const TLS: &[&str] = &["--tls-certificate SCRATCH/tls/a.pem --tls-key SCRATCH/tl
 const CONSOLE: &[&str] =
     &["--metrics 127.0.0.1:11380 --console --console-password SCRATCH/password"];
 
-const SETTINGS: [Setting; 37] = [
+const SETTINGS: [Setting; 40] = [
     (
         "data_dir",
         "\"SCRATCH/data\"",
@@ -38,6 +38,8 @@ const SETTINGS: [Setting; 37] = [
     ("tls_listen", "\"127.0.0.1:11301\"", TLS),
     ("tls_verify_clients", "true", TLS),
     ("tls_only", "true", TLS),
+    ("tls_ca_key", "\"SCRATCH/tls/authority.key\"", &[]),
+    ("tls_certificate_life", "\"30d\"", &["--tls-certificate-life 30d"]),
     ("tokens", "\"SCRATCH/tokens\"", &["--tokens SCRATCH/tokens"]),
     ("user", "\"worker\"", &["-u worker", "--user worker"]),
     ("job_size_max", "1000", &["-z 1000", "-Vz1000", "--job-size-max 1000"]),
@@ -46,6 +48,7 @@ const SETTINGS: [Setting; 37] = [
     ("disk_free_min", "16777216", &["--disk-free-min 16777216", "--disk-free-min 16m"]),
     ("checkpoint_log_min", "1073741824", &["--checkpoint-log-min 1G"]),
     ("checkpoint_ops_max", "1001", &["--checkpoint-ops-max 1001"]),
+    ("stats_format", "\"1.12\"", &["--stats-format 1.12"]),
     ("log_format", "\"json\"", &["--log-format json"]),
     ("verbose", "2", &["-VV", "-V -V", "--verbose --verbose"]),
     ("cluster.listen", "\"127.0.0.1:1\"", &[]),
@@ -173,6 +176,29 @@ fn every_variable_is_taken_and_takes_effect() {
         let variables = [(variable("must_exist"), word.to_owned())];
         scratch.expect("-c", &variables, &[(setting, variable("must_exist"))]);
     }
+}
+
+#[test]
+fn the_newer_names_of_the_ca_and_the_crl_are_taken_and_shown_under_the_older_ones() {
+    let scratch = Scratch::new();
+    let shown = |source: fn(&str) -> String| {
+        [("tls_authority", "tls_ca"), ("tls_revoked", "tls_crl")].map(|(older, newer)| {
+            let setting = SETTINGS.into_iter().find(|it| it.0 == older).expect("it is listed");
+            (setting, source(newer))
+        })
+    };
+    let (ca, crl) = ("SCRATCH/tls/authority.pem", "SCRATCH/tls/revoked.pem");
+    let own =
+        "--tls-certificate SCRATCH/tls/a.pem --tls-key SCRATCH/tls/a.key --tls-listen 127.0.0.1:1";
+    let flags = format!("{own} --tls-ca {ca} --tls-crl {crl}");
+    scratch.expect(&flags, &[], &shown(|_| "flag".to_owned()));
+    let variables = [("tls_ca", ca), ("tls_crl", crl)];
+    let variables = variables.map(|(key, value)| (variable(key), scratch.fill(value)));
+    scratch.expect(own, &variables, &shown(variable));
+    let text = scratch.fill(&format!("tls_ca = '{ca}'\ntls_crl = '{crl}'\n"));
+    fs::write(scratch.0.path().join("config.toml"), text).expect("the directory is writable");
+    let flags = format!("{own} --config SCRATCH/config.toml");
+    scratch.expect(&flags, &[], &shown(|_| "SCRATCH/config.toml".to_owned()));
 }
 
 #[test]
