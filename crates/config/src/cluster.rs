@@ -3,13 +3,14 @@
 use std::path::Path;
 use std::time::Duration;
 
-use super::address::{port_of, read_dialled};
 use super::error::ConfigError;
 use super::settings::ClusterSettings;
 use super::word::shell_word;
 use beanpole_link::{Secret, SecretError};
 use beanpole_raft::Timing;
 use beanpole_server::ClusterConfig;
+use beanpole_server::address::{port_of, read_dialled};
+use beanpole_server::limits::{self, TIME_MS, TooShort};
 use beanpole_system::disk::read_small_file;
 
 /// The largest file with a secret, bytes.
@@ -20,9 +21,6 @@ const OF_OTHERS: u32 = 0o077;
 
 /// The same for a file of root. Kubernetes hands a secret to the server's group.
 const OF_OTHERS_THAN_GROUP: u32 = 0o037;
-
-/// The range of every time, milliseconds.
-const TIME_MS: std::ops::RangeInclusive<u64> = 10..=600_000;
 
 /// Checks the settings, and reads the secret. The defaults must be merged into them.
 pub(super) fn check(settings: &ClusterSettings) -> Result<ClusterConfig, ConfigError> {
@@ -35,7 +33,7 @@ pub(super) fn check(settings: &ClusterSettings) -> Result<ClusterConfig, ConfigE
         let Some(address) = address else { continue };
         check_address(key, address, read_dialled)?;
     }
-    if settings.address.is_none() && is_every_interface(&listen) {
+    if settings.address.is_none() && limits::is_wildcard(&listen) {
         let why = "it is a wildcard: set cluster.address to the address that other members \
                        connect to";
         return Err(refused_address("cluster.listen", &listen, why));
@@ -77,38 +75,22 @@ fn timing(settings: &ClusterSettings) -> Result<Timing, ConfigError> {
 
 /// Refuses times with which a healthy cluster would have elections.
 fn check_times(timing: &Timing) -> Result<(), ConfigError> {
-    // openraft checks every 13/64 of a heartbeat interval whether a heartbeat is due.
-    let late = timing.heartbeat + timing.heartbeat * 13 / 64;
-    let rules = [
-        ("cluster.election_min_ms", timing.election_min, "heartbeat_ms plus timer jitter", late),
-        ("cluster.election_max_ms", timing.election_max, "election_min_ms", timing.election_min),
-        ("cluster.silent_after_ms", timing.silent_after, "heartbeat_ms plus timer jitter", late),
-        ("cluster.lease_ms", timing.lease, "twice election_max_ms", timing.election_max * 2),
-    ];
-    for (key, value, of, least) in rules {
-        if value <= least {
-            return Err(ConfigError::TooShort {
-                key,
-                value_ms: value.as_millis(),
-                of,
-                least_ms: least.as_millis(),
-            });
-        }
-    }
-    Ok(())
+    let Some(TooShort { key, value, of, least, .. }) = limits::too_short(timing) else {
+        return Ok(());
+    };
+    Err(ConfigError::TooShort { key, value_ms: value.as_millis(), of, least_ms: least.as_millis() })
 }
 
 /// Refuses settings with which jobs would become ready again while a silent member may still serve the clients
 /// that hold them.
 fn check_silent_release(timing: &Timing) -> Result<(), ConfigError> {
-    let least = timing.lease_seen_from_outside();
-    if !timing.silent_release || timing.dead_after > least {
+    if !limits::releases_too_early(timing) {
         return Ok(());
     }
     Err(ConfigError::SilentRelease {
         dead_after_ms: timing.dead_after.as_millis(),
         lease_ms: timing.lease.as_millis(),
-        least_ms: least.as_millis(),
+        least_ms: timing.lease_seen_from_outside().as_millis(),
     })
 }
 
@@ -135,10 +117,6 @@ fn check_address<T>(
 
 fn refused_address(key: &'static str, address: &str, why: &'static str) -> ConfigError {
     ConfigError::Address { key, address: address.to_owned(), why }
-}
-
-fn is_every_interface(listen: &str) -> bool {
-    ["0.0.0.0:", "[::]:"].iter().any(|front| listen.starts_with(front))
 }
 
 /// Reads the secret. Also returns whether an editor may change its bytes.

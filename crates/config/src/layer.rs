@@ -88,10 +88,10 @@ impl Layer {
     pub(super) fn defaults(is_cluster: bool) -> Self {
         let mut layer = Self { is_cluster, ..Self::default() };
         for &(key, kind, default) in KEYS {
-            let Some(default) = default.filter(|_| is_cluster || !is_of_cluster(key)) else {
+            let Some(default) = default.text().filter(|_| is_cluster || !is_of_cluster(key)) else {
                 continue;
             };
-            let value = read_value(kind, default).expect("a default is a value of its kind");
+            let value = read_value(kind, &default).expect("a default is a value of its kind");
             layer.set(key, value, Source::Default);
         }
         layer
@@ -252,7 +252,7 @@ mod tests {
     #[test]
     fn every_setting_has_a_key_of_its_kind_and_every_key_is_a_setting() {
         let mut all = Layer::defaults(true);
-        for &(key, kind, _) in KEYS.iter().filter(|(_, _, default)| default.is_none()) {
+        for &(key, kind, _) in KEYS.iter().filter(|(_, _, default)| default.text().is_none()) {
             let sample = if kind == Kind::Size { "1" } else { "x" };
             all.set(key, read_value(kind, sample).expect("it is one"), Source::Default);
         }

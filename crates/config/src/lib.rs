@@ -2,10 +2,9 @@
 //! refused with both numbers, never corrected in silence.
 //!
 //! `settings` has every setting with its flag, key, kind and default. `layer` merges the sources, `file`
-//! reads the configuration file, and `cluster` checks the table `[cluster]`. `value`, `number`, `path`,
-//! `address` and `word` read and write single values.
+//! reads the configuration file, and `cluster` checks the table `[cluster]`. `value`, `number`, `path`
+//! and `word` read and write single values.
 
-mod address;
 mod cluster;
 mod error;
 mod extras;
@@ -25,7 +24,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-pub use address::{port_of, read_dialled, read_listened};
+pub use beanpole_server::address::{port_of, read_dialled, read_listened};
+pub use beanpole_server::limits::{JOB_SIZE_MAX_LIMIT, PORT_DEFAULT};
 pub use beanpole_server::{Address, ClusterConfig, TlsConfig};
 pub use error::ConfigError;
 pub use extras::{Extras, StatsFormat};
@@ -33,30 +33,18 @@ pub use issuing::{Issuing, certificate_seconds};
 use layer::Layer;
 pub use number::NumberError;
 pub use path::{PathError, path_parser, read_path};
-pub use settings::{ClusterSettings, LogFormat, PORT_DEFAULT, Settings};
+pub use settings::{ClusterSettings, LogFormat, Settings};
 pub use tls::tls_of_agent;
 pub use word::shell_word;
 
 use beanpole_console::Password;
 use beanpole_raft::SyncPolicy;
 use beanpole_server::access::Names;
+use beanpole_server::limits::{
+    CHECKPOINT_LOG_MIN_FLOOR, CHECKPOINT_OPS_MAX_FLOOR, DISK_FREE_MIN_FLOOR,
+    SEGMENT_SIZE_MAX_FLOOR, job_size_most,
+};
 use beanpole_system::memory::{BUDGET_FLOOR_BYTES, Machine};
-
-/// The largest possible body, bytes. A job is one log record, and is in memory several times on its way.
-pub const JOB_SIZE_MAX_LIMIT: u64 = 64 << 20;
-
-/// A body can have at most this part of the memory budget: 1/32.
-const JOB_PER_MEMORY: u64 = 32;
-
-/// The least size of a log segment, bytes.
-const SEGMENT_SIZE_MAX_FLOOR: u64 = 1 << 20;
-
-/// With less free space, commands that empty the queue could not be logged.
-const DISK_FREE_MIN_FLOOR: u64 = 8 << 20;
-
-/// With less, the server would write checkpoints most of the time.
-const CHECKPOINT_LOG_MIN_FLOOR: u64 = 1 << 20;
-const CHECKPOINT_OPS_MAX_FLOOR: u64 = 1000;
 
 /// The highest verbosity. Larger values mean the same.
 const VERBOSITY_MAX: u8 = 2;
@@ -182,8 +170,7 @@ impl Config {
     fn check(settings: &Settings, machine: &Machine) -> Result<Self, ConfigError> {
         let memory = memory(settings, machine)?;
         // A larger value is lowered, not refused, because users of beanstalkd ask for more than they need.
-        let job_size_most = JOB_SIZE_MAX_LIMIT.min(memory / JOB_PER_MEMORY);
-        let job_size_max = settings.job_size_max.expect(HAS_DEFAULT).min(job_size_most);
+        let job_size_max = settings.job_size_max.expect(HAS_DEFAULT).min(job_size_most(memory));
         let segment_size_typed = settings.segment_size_max.expect(HAS_DEFAULT);
         let sync = sync_policy(settings);
         let cluster = settings.cluster.as_ref().map(cluster::check).transpose()?;

@@ -6,12 +6,12 @@ use std::path::PathBuf;
 use clap::{ArgAction, Args, ValueEnum};
 use serde::{Deserialize, Serialize, Serializer};
 
+use self::Preset::{Shared, Typed, Unset};
 use super::number::{NUMBER_MAX, NumberError, read_millis, read_number, read_size};
 use super::path::path_parser;
 use super::value::Kind;
-
-/// beanstalkd's port.
-pub const PORT_DEFAULT: u16 = 11_300;
+use beanpole_raft::CheckpointLimits;
+use beanpole_server::limits;
 
 /// The table with the settings of a member of a cluster.
 pub(super) const CLUSTER: &str = "cluster";
@@ -19,50 +19,72 @@ pub(super) const CLUSTER: &str = "cluster";
 /// A number without a limit of its own.
 const NUMBER: Kind = Kind::Number { most: NUMBER_MAX };
 
+/// The default of a key.
+#[derive(Clone, Copy)]
+pub(super) enum Preset {
+    /// It has none.
+    Unset,
+    /// A value as a user would type it.
+    Typed(&'static str),
+    /// A number that is also the default of [`ServerBuilder`](beanpole_server::ServerBuilder).
+    Shared(fn() -> u64),
+}
+
+impl Preset {
+    /// The default as a user would type it.
+    pub(super) fn text(self) -> Option<String> {
+        match self {
+            Unset => None,
+            Typed(text) => Some(text.to_owned()),
+            Shared(number) => Some(number().to_string()),
+        }
+    }
+}
+
 /// Every key with the kind of its value and its default, in the order of `--check-config`.
-pub(super) const KEYS: &[(&str, Kind, Option<&str>)] = &[
-    ("data_dir", Kind::Path, None),
-    ("must_exist", Kind::Switch, Some("false")),
-    ("sync_every", Kind::Millis, Some("0")),
-    ("never_sync", Kind::Switch, Some("false")),
-    ("listen", Kind::Text, Some("0.0.0.0")),
-    ("port", Kind::Number { most: u16::MAX as u64 }, Some("11300")),
-    ("metrics", Kind::Address, None),
-    ("console", Kind::Switch, Some("false")),
-    ("console_password", Kind::Path, None),
-    ("tls_certificate", Kind::Path, None),
-    ("tls_key", Kind::Path, None),
-    ("tls_ca", Kind::Path, None),
-    ("tls_crl", Kind::Path, None),
-    ("tls_listen", Kind::Text, None),
-    ("tls_verify_clients", Kind::Switch, Some("false")),
-    ("tls_only", Kind::Switch, Some("false")),
-    ("tls_ca_key", Kind::Path, None),
-    ("tls_certificate_life", Kind::Text, Some("90d")),
-    ("tokens", Kind::Path, None),
-    ("user", Kind::Text, None),
-    ("job_size_max", Kind::Size, Some("65535")),
-    ("segment_size_max", Kind::Size, Some("64M")),
-    ("memory", Kind::Size, None),
-    ("disk_free_min", Kind::Size, Some("8M")),
-    ("checkpoint_log_min", Kind::Size, Some("256M")),
-    ("checkpoint_ops_max", NUMBER, Some("3000000")),
-    ("stats_format", Kind::Word(&["1.12", "1.13"]), Some("1.13")),
-    ("log_format", Kind::Word(&["text", "json"]), Some("text")),
-    ("verbose", Kind::Number { most: u8::MAX as u64 }, Some("0")),
-    ("cluster.listen", Kind::Text, None),
-    ("cluster.address", Kind::Text, None),
-    ("cluster.client_address", Kind::Text, None),
-    ("cluster.secret_file", Kind::Path, None),
-    ("cluster.old_secret_file", Kind::Path, None),
-    ("cluster.heartbeat_ms", Kind::Millis, Some("60")),
-    ("cluster.election_min_ms", Kind::Millis, Some("200")),
-    ("cluster.election_max_ms", Kind::Millis, Some("400")),
-    ("cluster.dead_after_ms", Kind::Millis, Some("2000")),
-    ("cluster.lease_ms", Kind::Millis, Some("2000")),
-    ("cluster.silent_after_ms", Kind::Millis, Some("300")),
-    ("cluster.silent_release", Kind::Switch, Some("false")),
-    ("cluster.close_without_majority", Kind::Switch, Some("true")),
+pub(super) const KEYS: &[(&str, Kind, Preset)] = &[
+    ("data_dir", Kind::Path, Unset),
+    ("must_exist", Kind::Switch, Typed("false")),
+    ("sync_every", Kind::Millis, Typed("0")),
+    ("never_sync", Kind::Switch, Typed("false")),
+    ("listen", Kind::Text, Typed("0.0.0.0")),
+    ("port", Kind::Number { most: u16::MAX as u64 }, Shared(|| limits::PORT_DEFAULT.into())),
+    ("metrics", Kind::Address, Unset),
+    ("console", Kind::Switch, Typed("false")),
+    ("console_password", Kind::Path, Unset),
+    ("tls_certificate", Kind::Path, Unset),
+    ("tls_key", Kind::Path, Unset),
+    ("tls_ca", Kind::Path, Unset),
+    ("tls_crl", Kind::Path, Unset),
+    ("tls_listen", Kind::Text, Unset),
+    ("tls_verify_clients", Kind::Switch, Typed("false")),
+    ("tls_only", Kind::Switch, Typed("false")),
+    ("tls_ca_key", Kind::Path, Unset),
+    ("tls_certificate_life", Kind::Text, Typed("90d")),
+    ("tokens", Kind::Path, Unset),
+    ("user", Kind::Text, Unset),
+    ("job_size_max", Kind::Size, Shared(|| limits::JOB_SIZE_MAX_DEFAULT.into())),
+    ("segment_size_max", Kind::Size, Shared(|| limits::SEGMENT_SIZE_MAX_DEFAULT)),
+    ("memory", Kind::Size, Unset),
+    ("disk_free_min", Kind::Size, Shared(|| limits::DISK_FREE_MIN_FLOOR)),
+    ("checkpoint_log_min", Kind::Size, Shared(|| CheckpointLimits::default().log_bytes_min)),
+    ("checkpoint_ops_max", NUMBER, Shared(|| CheckpointLimits::default().replay_ops_max)),
+    ("stats_format", Kind::Word(&["1.12", "1.13"]), Typed("1.13")),
+    ("log_format", Kind::Word(&["text", "json"]), Typed("text")),
+    ("verbose", Kind::Number { most: u8::MAX as u64 }, Typed("0")),
+    ("cluster.listen", Kind::Text, Unset),
+    ("cluster.address", Kind::Text, Unset),
+    ("cluster.client_address", Kind::Text, Unset),
+    ("cluster.secret_file", Kind::Path, Unset),
+    ("cluster.old_secret_file", Kind::Path, Unset),
+    ("cluster.heartbeat_ms", Kind::Millis, Typed("60")),
+    ("cluster.election_min_ms", Kind::Millis, Typed("200")),
+    ("cluster.election_max_ms", Kind::Millis, Typed("400")),
+    ("cluster.dead_after_ms", Kind::Millis, Typed("2000")),
+    ("cluster.lease_ms", Kind::Millis, Typed("2000")),
+    ("cluster.silent_after_ms", Kind::Millis, Typed("300")),
+    ("cluster.silent_release", Kind::Switch, Typed("false")),
+    ("cluster.close_without_majority", Kind::Switch, Typed("true")),
 ];
 
 /// The name under which a key was first released. It remains an alias, the name of the field, and the name

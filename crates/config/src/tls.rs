@@ -3,10 +3,10 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use super::address::read_listened;
 use super::error::ConfigError;
 use super::settings::Settings;
 use beanpole_server::TlsConfig;
+use beanpole_server::address::read_listened;
 use beanpole_tls::{Clients, Files, Role, Tls};
 
 /// Checks the settings, and reads the files. `None` if there is no certificate.

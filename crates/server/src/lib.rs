@@ -1,10 +1,14 @@
 //! One member, or a single server, as a library. It knows neither flags, signals nor HTTP. Begin with [`Server`].
 
 pub mod access;
+#[doc(hidden)]
+pub mod address;
 mod connection;
 mod context;
 mod error;
 mod lifecycle;
+#[doc(hidden)]
+pub mod limits;
 mod listener;
 mod metrics;
 mod operator;
