@@ -1,8 +1,57 @@
-//! One member, or a single server, as a library. It knows neither flags, signals nor HTTP. Begin with [`Server`].
+//! A beanpole server or cluster member as a library. It knows neither flags, signals nor HTTP.
+//!
+//! Start one with [`Server::builder`], and connect with any beanstalkd client:
+//!
+//! ```
+//! use beanpole_server::Server;
+//! use tokio::io::{AsyncReadExt, AsyncWriteExt};
+//!
+//! #[tokio::main(flavor = "current_thread")]
+//! async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//!     // Add `.data_dir("jobs")` to keep the jobs on disk.
+//!     let server = Server::builder().listen("127.0.0.1:0").start().await?;
+//!
+//!     let mut client = tokio::net::TcpStream::connect(server.client_address()).await?;
+//!     client.write_all(b"put 0 0 60 5\r\nhello\r\nquit\r\n").await?;
+//!     let mut reply = String::new();
+//!     client.read_to_string(&mut reply).await?;
+//!     assert_eq!(reply, "INSERTED 1\r\n");
+//!
+//!     Ok(server.stop().await?)
+//! }
+//! ```
+//!
+//! # The runtime
+//!
+//! The server runs as tasks of the caller's tokio runtime, which must have a single thread. It makes progress only
+//! while that thread awaits, so a blocking client needs a thread of its own. In a multi-threaded program, give the
+//! server a separate thread with a current-thread runtime.
+//!
+//! # Sharing the process
+//!
+//! - The server **aborts the process** if it cannot write its log, read a stored job or apply an entry, because
+//!   continuing could lose acknowledged jobs.
+//! - It compares its [memory budget](ServerBuilder::memory) with the resident size of the whole process.
+//! - It does not raise the limit of open files, which also limits the number of clients.
+//! - It logs through `tracing`.
+//!
+//! # Saving 26 MiB
+//!
+//! openraft keeps histograms that nothing reads, and whose tables take 26 MiB. beanpole's workspace replaces them with
+//! a `[patch]`, but Cargo ignores the patches of dependencies. To get the same saving, add this to the `Cargo.toml` at
+//! the root of your workspace, with the path of your beanpole checkout:
+//!
+//! ```toml
+//! [patch.crates-io]
+//! base2histogram = { path = "../beanpole/patches/base2histogram" }
+//! ```
+//!
+//! If you depend on beanpole through `git`, give the patch the same `git` and `rev` instead of a path.
 
 pub mod access;
 #[doc(hidden)]
 pub mod address;
+mod builder;
 mod connection;
 mod context;
 mod error;
@@ -14,9 +63,13 @@ mod metrics;
 mod operator;
 mod options;
 mod server;
+mod settings;
 #[cfg(test)]
 mod tests;
 
+pub use beanpole_link::Secret;
+pub use beanpole_raft::{SyncPolicy, Timing};
+pub use builder::{BoundServer, BuildError, ServerBuilder};
 pub use error::ServerError;
 pub use listener::{BindError, Ports};
 pub use options::{Address, ClusterConfig, Enrolment, Machine, Options, TlsConfig};

@@ -8,11 +8,20 @@ use super::access::Names;
 use beanpole_link::Secret;
 use beanpole_protocol::admin::SecretText;
 use beanpole_raft::{CheckpointLimits, SyncPolicy, Timing};
-use beanpole_system::clock::Clock;
-use beanpole_system::disk::Disk;
+use beanpole_system::clock::{Clock, SystemClock};
+use beanpole_system::disk::{Disk, RealDisk, read_small_file};
 use beanpole_tls::{Clients, Encryption, Issuer, Stream, Tls};
 
-/// The settings of a server. The caller has validated them.
+/// Changes with each boot of the machine.
+const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
+
+/// The kernel's boot id is 36 characters and the end of a line.
+const BOOT_ID_BYTES_MAX: u64 = 64;
+
+/// The settings for [`Server::start`](crate::Server::start). The caller has validated them.
+///
+/// Programs construct this struct, so it cannot get new fields. [`Server::builder`](crate::Server::builder) has
+/// defaults, validation and all newer settings.
 #[derive(Clone, Debug)]
 pub struct Options {
     /// The directory for jobs. `None`: they are in memory only.
@@ -69,6 +78,15 @@ pub struct Machine {
     pub disk: Arc<dyn Disk>,
     /// Tells the time.
     pub clock: Arc<dyn Clock>,
+}
+
+impl Default for Machine {
+    /// The real disk and clock.
+    fn default() -> Self {
+        let file = read_small_file(BOOT_ID.as_ref(), BOOT_ID_BYTES_MAX).ok();
+        let boot_id = file.and_then(|file| String::from_utf8(file.bytes).ok());
+        Self { disk: Arc::new(RealDisk), clock: Arc::new(SystemClock::new(boot_id.as_deref())) }
+    }
 }
 
 /// The address for clients.

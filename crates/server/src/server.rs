@@ -7,27 +7,53 @@ use tokio::task::JoinHandle;
 use super::error::ServerError;
 use super::lifecycle::{Control, Lifecycle, Stage};
 use super::listener::Ports;
-use super::options::{Machine, Options};
+use super::options::Machine;
+use super::settings::Settings;
 use beanpole_metrics::Board;
 use beanpole_protocol::admin::Administrator;
 use beanpole_system::task;
 
-/// A single server, or a member of a cluster. Dropping the handle stops it in the background.
+/// A single server, or a member of a cluster. Start one with [`Self::builder`].
+///
+/// Dropping the handle stops it in the background.
 pub struct Server {
     control: Arc<Control>,
     board: Arc<Board>,
+    client_address: String,
+    tls_address: Option<String>,
+    member_address: Option<String>,
     /// `None` when its result was taken.
     task: Option<JoinHandle<Result<(), ServerError>>>,
 }
 
 impl Server {
-    /// Starts a server in the current runtime, which must have a single thread: reads rely on the order of its
-    /// tasks. Opening the data directory blocks that thread.
-    pub fn start(options: Options, machine: Machine, ports: Ports) -> Self {
+    pub(super) fn spawn(settings: Settings, machine: Machine, ports: Ports) -> Self {
         let control = Arc::new(Control::default());
         let board = Arc::new(Board::new(Arc::clone(&machine.clock)));
-        let lifecycle = Lifecycle::new(options, machine, Arc::clone(&control), Arc::clone(&board));
-        Self { control, board, task: Some(task::spawn(lifecycle.run(ports))) }
+        let lifecycle = Lifecycle::new(settings, machine, Arc::clone(&control), Arc::clone(&board));
+        Self {
+            control,
+            board,
+            client_address: ports.client_address(),
+            tls_address: ports.with_tls.as_ref().map(|port| port.name().to_owned()),
+            member_address: ports.member_address(),
+            task: Some(task::spawn(lifecycle.run(ports))),
+        }
+    }
+
+    /// The plaintext address for clients: `IP:PORT` with the port that was actually bound, or `unix:PATH`.
+    pub fn client_address(&self) -> &str {
+        &self.client_address
+    }
+
+    /// The bound address for clients with TLS, if there is one.
+    pub fn tls_address(&self) -> Option<&str> {
+        self.tls_address.as_deref()
+    }
+
+    /// The bound address for other members. `None` for a single server.
+    pub fn member_address(&self) -> Option<&str> {
+        self.member_address.as_deref()
     }
 
     /// Answers an operator's requests at every stage, also while the server waits to become a member.
@@ -35,7 +61,7 @@ impl Server {
         Arc::clone(&self.control) as _
     }
 
-    /// Has the server's phase, and its metrics if [`Options::posts_metrics`] is set.
+    /// Has the server's phase, and its metrics if [`posts_metrics`](crate::ServerBuilder::posts_metrics) is set.
     pub fn board(&self) -> Arc<Board> {
         Arc::clone(&self.board)
     }
@@ -45,9 +71,24 @@ impl Server {
         self.reached(Stage::Running)
     }
 
-    /// Completes when the server first accepts clients. It never does if the start fails.
+    /// Completes when the server first accepts clients. It never does if the start fails, unlike
+    /// [`Self::until_ready`].
     pub fn ready(&self) -> impl Future<Output = ()> + use<> {
         self.reached(Stage::Ready)
+    }
+
+    /// Waits until the server first accepts clients. A member needs a quorum for that. Cancel-safe.
+    ///
+    /// # Errors
+    ///
+    /// The server has ended by itself. Only the first call of this or [`Self::failed`] gets the cause.
+    pub async fn until_ready(&mut self) -> Result<(), ServerError> {
+        self.until(Stage::Ready).await
+    }
+
+    /// Like [`Self::until_ready`], but only until the server answers admin requests, which needs no quorum.
+    pub(super) async fn until_administrable(&mut self) -> Result<(), ServerError> {
+        self.until(Stage::Joining).await
     }
 
     /// Refuses all further puts. It has no effect while the server waits to become a member.
@@ -72,6 +113,15 @@ impl Server {
     pub async fn stop(mut self) -> Result<(), ServerError> {
         self.control.stop.notify_one();
         self.ended().await
+    }
+
+    async fn until(&mut self, stage: Stage) -> Result<(), ServerError> {
+        let reached = self.reached(stage);
+        tokio::select! {
+            biased;
+            ended = self.ended() => ended.and(Err(ServerError::Failed("the server has stopped".to_owned()))),
+            () = reached => Ok(()),
+        }
     }
 
     fn reached(&self, stage: Stage) -> impl Future<Output = ()> + use<> {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use nix::sys::resource::{UsageWho, getrusage};
 
-use crate::options::Options;
+use crate::settings::Settings;
 use beanpole_raft::StorageGauges;
 use beanpole_system::clock::Clock;
 use beanpole_system::random;
@@ -60,12 +60,14 @@ impl Host {
 
 impl MemberFacts {
     /// The facts of a process that has just started.
-    pub(crate) fn new(options: &Options, storage: StorageGauges, clock: Arc<dyn Clock>) -> Self {
+    pub(crate) fn new(settings: &Settings, storage: StorageGauges, clock: Arc<dyn Clock>) -> Self {
         // The length of a reply must not differ between two simulations of one seed.
         let host = if world().is_none() { Host::of_process() } else { Host::default() };
         let started_boot_nanos = clock.boot_nanos();
         let id = id_of(random::number());
-        let Options { job_size_max, segment_size_typed, quotes_names, .. } = *options;
+        let Settings { job_size_max, quotes_names, .. } = *settings;
+        let segment_size_typed =
+            settings.segment_size_reported.unwrap_or(settings.segment_size_max);
         Self {
             job_size_max,
             segment_size_typed,

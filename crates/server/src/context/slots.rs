@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use tokio::sync::Notify;
 
-use crate::options::Options;
+use crate::settings::Settings;
 use beanpole_link::HANDSHAKES_MAX;
 use beanpole_runs::OPEN_FILES_MAX;
 use beanpole_system::open_files;
@@ -59,10 +59,11 @@ impl Slots {
     }
 
     /// The slots of a server with these settings. Logs a warning if they are few.
-    pub(crate) fn of(options: &Options) -> Arc<Self> {
-        let own = reserved(options.data_dir.is_some(), options.cluster.is_some());
-        let is_remote = options.cluster.is_some() && options.tls.is_some();
-        let slots = Self::new(options.other_files + own + if is_remote { REMOTE_FILES } else { 0 });
+    pub(crate) fn of(settings: &Settings) -> Arc<Self> {
+        let own = reserved(settings.data_dir.is_some(), settings.cluster.is_some());
+        let is_remote = settings.cluster.is_some() && settings.tls.is_some();
+        let slots =
+            Self::new(settings.other_files + own + if is_remote { REMOTE_FILES } else { 0 });
         let room = slots.room(open_files::limit());
         if room < SLOTS_FEW {
             tracing::warn!(

@@ -11,9 +11,11 @@ use beanpole_protocol::admin::{Administrator, ClusterStatus, PHASE_REPLAYING, Re
 /// The progress of the start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Stage {
-    /// Waiting to become a member, or opening the data directory.
+    /// Inspecting or opening the data directory.
     #[default]
     Starting,
+    /// Waiting to become a member, and then opening the data directory. Only a new member has this stage.
+    Joining,
     /// Taking part in Raft, and answering all admin requests.
     Running,
     /// Accepting clients.
@@ -51,7 +53,7 @@ impl Administrator for Control {
         Box::pin(async move {
             match (administrator, request) {
                 (Some(administrator), request) => administrator.execute(request).await,
-                (None, Request::Status) if *self.stage.borrow() == Stage::Starting => {
+                (None, Request::Status) if *self.stage.borrow() < Stage::Running => {
                     let phase = PHASE_REPLAYING.to_owned();
                     Reply::Status(ClusterStatus { phase, ..ClusterStatus::default() })
                 }

@@ -18,7 +18,8 @@ use crate::error::{OPEN_SOCKET, ServerError};
 use crate::listener::{Listeners, Port, Ports};
 use crate::metrics::{keep_copied, keep_posted};
 use crate::operator::{Operator, Remote};
-use crate::options::{Machine, Options};
+use crate::options::Machine;
+use crate::settings::Settings;
 use beanpole_admin::AdminSocket;
 use beanpole_link::MemberPort;
 use beanpole_metrics::{Board, PHASE_ENDING};
@@ -40,7 +41,7 @@ const STOP_MAX: Duration = Duration::from_secs(5);
 const READY_WARNING_AFTER: Duration = Duration::from_secs(5);
 
 pub(super) struct Lifecycle {
-    options: Options,
+    settings: Settings,
     machine: Machine,
     control: Arc<Control>,
     board: Arc<Board>,
@@ -57,12 +58,12 @@ impl Drop for Lifecycle {
 
 impl Lifecycle {
     pub(super) fn new(
-        options: Options,
+        settings: Settings,
         machine: Machine,
         control: Arc<Control>,
         board: Arc<Board>,
     ) -> Self {
-        Self { options, machine, control, board, tasks: JoinSet::new() }
+        Self { settings, machine, control, board, tasks: JoinSet::new() }
     }
 
     /// Runs until the server is told to stop, or fails.
@@ -70,20 +71,21 @@ impl Lifecycle {
         let Some(owner) = self.owner(&ports).await? else { return Ok(()) };
         self.board.enter(PHASE_REPLAYING);
         let Ports { plain, with_tls, members } = ports;
-        let remote = Remote::of(&self.options);
+        let remote = Remote::of(&self.settings);
         let members = members.map(|port| match &remote {
             Some(remote) => port.with_guests(Arc::clone(remote) as _),
             None => port,
         });
         let cluster = members.map(|port| self.cluster_options(&plain, port));
-        let memory = Arc::new(Memory::new(self.options.memory, self.options.data_dir.is_some()));
+        let memory =
+            Arc::new(Memory::new(self.settings.memory_budget(), self.settings.data_dir.is_some()));
         let opened = Opened::open(self.open_options(owner, &memory), cluster)?;
         let facts =
-            MemberFacts::new(&self.options, opened.gauges(), Arc::clone(&self.machine.clock));
+            MemberFacts::new(&self.settings, opened.gauges(), Arc::clone(&self.machine.clock));
         self.write_port_file(&plain);
         let admin = self.admin_socket()?;
         let (lease, short_lives) = (opened.lease(), opened.short_lives());
-        let (slots, names) = (Slots::of(&self.options), self.options.names.clone());
+        let (slots, names) = (Slots::of(&self.settings), self.settings.names.clone());
         let server = Arc::new(ServerContext::new(&opened, facts, memory, slots, names));
         let starting = opened.start(Arc::clone(&server) as _);
         let gate = Arc::clone(&server);
@@ -94,7 +96,7 @@ impl Lifecycle {
         };
         let (member, disk) = (node.administration(), Arc::clone(&self.machine.disk));
         let operator =
-            Operator::new(Arc::clone(&server), member, &self.options, disk, plain.name());
+            Operator::new(Arc::clone(&server), member, &self.settings, disk, plain.name());
         remote.inspect(|remote| remote.answer_with(&operator));
         self.control.answer_with(Some(Arc::clone(&operator) as _));
         if let Some(admin) = admin {
@@ -111,7 +113,7 @@ impl Lifecycle {
             task::spawn_in(&mut self.tasks, async move { careful.recover().await });
         }
         server.count_from(node.counters());
-        let closes = self.options.cluster.as_ref().is_some_and(|it| it.close_without_majority)
+        let closes = self.settings.cluster.as_ref().is_some_and(|it| it.close_without_majority)
             && !planted::is(Bug::ServesWithoutQuorum);
         let ports = [plain].into_iter().chain(with_tls).collect();
         self.serve_clients(Listeners { closes, server, lease, ports }, node, operator).await
@@ -120,8 +122,8 @@ impl Lifecycle {
     /// The identity to give the data directory if it is new. A future member waits here until it creates or joins a
     /// cluster. Returns `None` if it is stopped meanwhile.
     async fn owner(&self, ports: &Ports) -> Result<Option<Owner>, ServerError> {
-        let Options { cluster: Some(cluster), data_dir: Some(dir), must_exist: false, .. } =
-            &self.options
+        let Settings { cluster: Some(cluster), data_dir: Some(dir), must_exist: false, .. } =
+            &self.settings
         else {
             return Ok(Some(first_member()));
         };
@@ -147,7 +149,7 @@ impl Lifecycle {
     ) -> Result<(), ServerError> {
         listeners.open()?;
         let mut posting = JoinSet::new();
-        if self.options.posts_metrics {
+        if self.settings.posts_metrics {
             let (board, server, lease) =
                 (&self.board, &listeners.server, Arc::clone(&listeners.lease));
             task::spawn_in(&mut posting, keep_copied(Arc::clone(board), operator));
@@ -182,8 +184,8 @@ impl Lifecycle {
     }
 
     fn open_options(&self, newcomer: Owner, memory: &Arc<Memory>) -> OpenOptions {
-        let options = &self.options;
-        let durability = match &options.data_dir {
+        let settings = &self.settings;
+        let durability = match &settings.data_dir {
             None => {
                 tracing::warn!(
                     "no data directory (-b): jobs are kept in memory only, and are lost when the \
@@ -194,27 +196,27 @@ impl Lifecycle {
             Some(dir) => Durability::Disk {
                 disk: Arc::clone(&self.machine.disk),
                 dir: dir.clone(),
-                must_exist: options.must_exist,
-                sync: options.sync,
-                segment_size_max: options.segment_size_max,
-                free_min: options.disk_free_min,
+                must_exist: settings.must_exist,
+                sync: settings.sync,
+                segment_size_max: settings.segment_size_max,
+                free_min: settings.disk_free_min,
             },
         };
         OpenOptions {
             durability,
             clock: Arc::clone(&self.machine.clock),
             newcomer,
-            checkpoints: options.checkpoints,
+            checkpoints: settings.checkpoints,
             hot_bytes_max: memory
                 .has_cold()
-                .then(|| options.hot_bytes_max.unwrap_or(memory.hot.limit / 8 * 7)),
+                .then(|| settings.hot_bytes_max.unwrap_or(memory.hot.limit / 8 * 7)),
             memory: Arc::clone(memory),
         }
     }
 
     /// Completes the cluster settings with the addresses that were actually bound.
     fn cluster_options(&self, clients: &Port, port: MemberPort) -> ClusterOptions {
-        let cluster = self.options.cluster.as_ref().expect("only a member has a member port");
+        let cluster = self.settings.cluster.as_ref().expect("only a member has a member port");
         let address = cluster.address.clone().unwrap_or_else(|| port.local_addr().to_string());
         let client_address =
             cluster.client_address.clone().unwrap_or_else(|| clients.name().to_owned());
@@ -229,13 +231,13 @@ impl Lifecycle {
 
     /// Opens the admin socket, unless the disk is simulated. A failure is fatal only for a cluster member.
     fn admin_socket(&self) -> Result<Option<AdminSocket>, ServerError> {
-        let dir = self.options.data_dir.as_ref();
+        let dir = self.settings.data_dir.as_ref();
         let Some(dir) = dir.and_then(|dir| self.machine.disk.machine_path(dir)) else {
             return Ok(None);
         };
         match AdminSocket::bind(&dir) {
             Ok(socket) => Ok(Some(socket)),
-            Err(source) if self.options.cluster.is_some() => {
+            Err(source) if self.settings.cluster.is_some() => {
                 Err(ServerError::cannot(OPEN_SOCKET)(source))
             }
             Err(error) => {
@@ -247,7 +249,7 @@ impl Lifecycle {
 
     /// Writes the port into the data directory, for scripts that let the system choose it.
     fn write_port_file(&self, clients: &Port) {
-        let (Some(dir), Some(port)) = (&self.options.data_dir, clients.number()) else { return };
+        let (Some(dir), Some(port)) = (&self.settings.data_dir, clients.number()) else { return };
         let contents = format!("{port}\n");
         if let Err(error) =
             replace_file(self.machine.disk.as_ref(), dir, "port", contents.as_bytes())

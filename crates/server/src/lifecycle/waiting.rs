@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 
-use super::control::Control;
+use super::control::{Control, Stage};
 use crate::options::ClusterConfig;
 use beanpole_admin::AdminSocket;
 use beanpole_link::{DialError, MemberPort, Purpose, Us, dial};
@@ -38,6 +38,7 @@ pub(super) async fn member(
     let us = Us { cluster: first.cluster, member: first.member, secret, encryption };
     let administrator = Arc::new(Waiting { init: Arc::clone(&init), us, address });
     control.answer_with(Some(Arc::clone(&administrator) as _));
+    control.stage.send_replace(Stage::Joining);
     let begun = async {
         match &admin {
             Some(admin) => admin.run_until(administrator, init.notified()).await,

@@ -6,6 +6,7 @@ use socket2::Socket;
 use super::listeners::Port;
 use super::socket::{BindError, Bound};
 use crate::options::{Options, TlsConfig};
+use crate::settings::Settings;
 use beanpole_link::MemberPort;
 
 /// The ports for clients and for other members. Clients cannot connect yet.
@@ -22,10 +23,17 @@ impl Ports {
     ///
     /// [`BindError`].
     pub async fn bind(options: &Options, inherited: Option<Socket>) -> Result<Self, BindError> {
+        Self::bind_with(&options.clone().into(), inherited).await
+    }
+
+    pub(crate) async fn bind_with(
+        settings: &Settings,
+        inherited: Option<Socket>,
+    ) -> Result<Self, BindError> {
         Ok(Self {
-            plain: Port::new(Bound::new(&options.listen, inherited)?, None),
-            with_tls: tls_port(options)?,
-            members: member_port(options).await?,
+            plain: Port::new(Bound::new(&settings.listen, inherited)?, None),
+            with_tls: tls_port(settings)?,
+            members: member_port(settings).await?,
         })
     }
 
@@ -40,17 +48,17 @@ impl Ports {
     }
 }
 
-async fn member_port(options: &Options) -> Result<Option<MemberPort>, BindError> {
-    let Some(cluster) = &options.cluster else { return Ok(None) };
+async fn member_port(settings: &Settings) -> Result<Option<MemberPort>, BindError> {
+    let Some(cluster) = &settings.cluster else { return Ok(None) };
     let bound = MemberPort::bind(&cluster.listen).await;
     let port =
         bound.map_err(|source| BindError::Bind { address: cluster.listen.clone(), source })?;
-    let encryption = options.tls.as_ref().map(TlsConfig::of_members).unwrap_or_default();
+    let encryption = settings.tls.as_ref().map(TlsConfig::of_members).unwrap_or_default();
     Ok(Some(port.encrypted(encryption)))
 }
 
-fn tls_port(options: &Options) -> Result<Option<Port>, BindError> {
-    let Some(tls) = &options.tls else { return Ok(None) };
+fn tls_port(settings: &Settings) -> Result<Option<Port>, BindError> {
+    let Some(tls) = &settings.tls else { return Ok(None) };
     let Some(address) = &tls.listen else { return Ok(None) };
     Ok(Some(Port::new(Bound::tcp(address)?, Some(tls.clone()))))
 }

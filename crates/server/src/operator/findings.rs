@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::state::Operator;
-use crate::options::Options;
+use crate::settings::Settings;
 use beanpole_protocol::admin::{Findings, Problem};
 use beanpole_protocol::format_seconds;
 use beanpole_tls::Clients;
@@ -44,14 +44,14 @@ impl Operator {
 }
 
 /// The settings with which clients or failovers would behave differently from member to member.
-pub(super) fn common_settings(options: &Options) -> BTreeMap<String, String> {
-    let Some(cluster) = &options.cluster else { return BTreeMap::new() };
-    let (timing, tls) = (&cluster.timing, options.tls.as_ref());
+pub(super) fn common_settings(settings: &Settings) -> BTreeMap<String, String> {
+    let Some(cluster) = &settings.cluster else { return BTreeMap::new() };
+    let (timing, tls) = (&cluster.timing, settings.tls.as_ref());
     let millis = |time: Duration| time.as_millis().to_string();
     let settings = [
-        ("job_size_max", options.job_size_max.to_string()),
-        ("stats_format", if options.quotes_names { "1.13" } else { "1.12" }.to_owned()),
-        ("tokens", if options.names.is_some() { "set" } else { "unset" }.to_owned()),
+        ("job_size_max", settings.job_size_max.to_string()),
+        ("stats_format", if settings.quotes_names { "1.13" } else { "1.12" }.to_owned()),
+        ("tokens", if settings.names.is_some() { "set" } else { "unset" }.to_owned()),
         ("tls_only", tls.is_some_and(|it| it.is_required).to_string()),
         ("tls_verify_clients", tls.is_some_and(|it| it.clients == Clients::Certified).to_string()),
         ("cluster.heartbeat_ms", millis(timing.heartbeat)),

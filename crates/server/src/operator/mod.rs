@@ -24,7 +24,7 @@ use futures_util::future::BoxFuture;
 
 use self::files::Checkpoints;
 use super::context::ServerContext;
-use crate::options::Options;
+use crate::settings::Settings;
 use beanpole_protocol::admin::{Administrator, Findings, RefusedPuts, Reply, Request};
 use beanpole_raft::{Administration, Delegate, Refusal, Scope};
 use beanpole_system::disk::Disk;
@@ -62,7 +62,7 @@ impl Operator {
     pub(crate) fn new(
         server: Arc<ServerContext>,
         member: Administration,
-        options: &Options,
+        settings: &Settings,
         disk: Arc<dyn Disk>,
         client_address: &str,
     ) -> Arc<Self> {
@@ -74,11 +74,11 @@ impl Operator {
         let operator = Arc::new(Self {
             server,
             member,
-            enrolment: options.enrolment.clone(),
-            tls: options.tls.as_ref().map(|config| Arc::clone(&config.tls)),
-            settings: findings::common_settings(options),
+            enrolment: settings.enrolment.clone(),
+            tls: settings.tls.as_ref().map(|config| Arc::clone(&config.tls)),
+            settings: findings::common_settings(settings),
             client_address,
-            checkpoints: Checkpoints::new(disk, options.data_dir.clone()),
+            checkpoints: Checkpoints::new(disk, settings.data_dir.clone()),
             changing_access: tokio::sync::Mutex::default(),
             changing_rules: tokio::sync::Mutex::default(),
         });

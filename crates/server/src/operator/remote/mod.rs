@@ -20,7 +20,8 @@ use super::credentials::is_stale;
 use super::state::Operator;
 use crate::access::{Names, hash};
 use crate::context::first_line;
-use crate::options::{Options, TlsConfig};
+use crate::options::TlsConfig;
+use crate::settings::Settings;
 use beanpole_admin::{CA_REQUEST, answer_all, write_reply};
 use beanpole_link::Guests;
 use beanpole_metrics::Cause;
@@ -57,11 +58,11 @@ struct Caller {
 
 impl Remote {
     /// `None` unless the member has TLS and tokens.
-    pub(crate) fn of(options: &Options) -> Option<Arc<Self>> {
+    pub(crate) fn of(settings: &Settings) -> Option<Arc<Self>> {
         let slots = || Arc::new(Semaphore::new(CONNECTIONS_MAX));
         Some(Arc::new(Self {
-            tls: options.tls.clone().filter(|config| config.tls.is_mutual())?,
-            names: options.names.clone()?,
+            tls: settings.tls.clone().filter(|config| config.tls.is_mutual())?,
+            names: settings.names.clone()?,
             operator: OnceLock::new(),
             administrators: slots(),
             others: slots(),
