@@ -8,7 +8,7 @@ use crate::reload;
 use crate::signals::Signals;
 use beanpole_config::{Config, Extras};
 use beanpole_raft::StartError;
-use beanpole_server::{BindError, Server, ServerError};
+use beanpole_server::{BindError, BuildError, Server, ServerError};
 
 /// Why the server could not start, or had to stop.
 #[derive(Debug, thiserror::Error)]
@@ -59,6 +59,14 @@ impl From<ServerError> for RunError {
 }
 
 impl RunError {
+    /// Only a [`Config`] that was not loaded can have invalid settings, and this enum cannot get a variant for them.
+    pub(super) fn of_builder(error: BuildError) -> Self {
+        match error {
+            BuildError::Server(error) => error.into(),
+            invalid => Self::Failed(invalid.to_string()),
+        }
+    }
+
     /// The error when the operating system refuses `what`.
     pub(super) fn cannot(what: &'static str) -> impl FnOnce(io::Error) -> Self {
         move |source| Self::System { what, source }

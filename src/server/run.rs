@@ -10,21 +10,13 @@ use super::process::{RunError, ServerSignals};
 use crate::http::{CONNECTIONS_MAX, MetricsPort};
 use beanpole_config::{Config, Extras, StatsFormat};
 use beanpole_console::Console;
-use beanpole_raft::CheckpointLimits;
-use beanpole_server::{BindError, Machine, Options, Ports, Server};
-use beanpole_system::clock::{Clock, SystemClock};
-use beanpole_system::disk::{RealDisk, read_small_file};
+use beanpole_server::{BindError, Machine, Server, ServerBuilder};
+use beanpole_system::clock::Clock;
 use beanpole_system::open_files;
 use beanpole_system::task;
 
 /// Descriptors for the runtime of the metrics port, its listener and its connections.
 const METRICS_FILES: u64 = 8 + CONNECTIONS_MAX as u64;
-
-/// The kernel's boot id is 36 characters and the end of a line.
-const BOOT_ID_BYTES_MAX: u64 = 64;
-
-/// Changes with each boot of the machine.
-const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 
 /// Serves clients until a signal stops the process.
 ///
@@ -52,16 +44,19 @@ pub(crate) fn run_with(config: Config, extras: &Extras) -> Result<(), RunError> 
 async fn serve(config: Config, extras: &Extras) -> Result<(), RunError> {
     let signals =
         ServerSignals::new(&config, extras).map_err(RunError::cannot("install signal handlers"))?;
-    let options = options(&config, extras);
-    let ports = Ports::bind(&options, inherited()?).await?;
+    let machine = Machine::default();
+    let clock = Arc::clone(&machine.clock);
+    let mut builder = builder(&config, extras).machine(machine);
+    if let Some(socket) = inherited()? {
+        builder = builder.inherited_socket(socket);
+    }
+    let bound = builder.bind().await.map_err(RunError::of_builder)?;
     let metrics = metrics_port(&config)?;
     if let Some(user) = &config.user {
         become_user(user)?;
     }
-    let clock: Arc<dyn Clock> = Arc::new(SystemClock::new(boot_id().as_deref()));
-    let machine = Machine { disk: Arc::new(RealDisk), clock: Arc::clone(&clock) };
     // It does not run before the next `await`, so health checks are answered while it opens its directory.
-    let server = Server::start(options, machine, ports);
+    let server = bound.spawn();
     if let Some(port) = metrics {
         let console = config.console.then(|| console(&config, &server, clock));
         port.start(server.board(), config.tls, console)
@@ -70,29 +65,27 @@ async fn serve(config: Config, extras: &Extras) -> Result<(), RunError> {
     Ok(signals.control(server).await?)
 }
 
-fn options(config: &Config, extras: &Extras) -> Options {
-    Options {
-        data_dir: config.data_dir.clone(),
-        must_exist: config.must_exist,
-        sync: config.sync,
-        listen: config.listen.clone(),
-        tls: config.tls.clone(),
-        names: config.names.clone(),
-        enrolment: extras.issuing.as_ref().map(|it| Arc::clone(&it.enrolment)),
-        job_size_max: config.job_size_max,
-        segment_size_max: config.segment_size_max,
-        segment_size_typed: config.segment_size_typed,
-        memory: config.memory,
-        hot_bytes_max: None,
-        disk_free_min: config.disk_free_min,
-        checkpoints: CheckpointLimits {
-            log_bytes_min: config.checkpoint_log_min,
-            replay_ops_max: config.checkpoint_ops_max,
-        },
-        quotes_names: extras.stats_format.unwrap_or_default() == StatsFormat::Quoted,
-        posts_metrics: config.metrics.is_some(),
-        other_files: if config.metrics.is_some() { METRICS_FILES } else { 0 },
-        cluster: config.cluster.clone(),
+fn builder(config: &Config, extras: &Extras) -> ServerBuilder {
+    let builder = Server::builder()
+        .sync(config.sync)
+        .listen_address(config.listen.clone())
+        .tls(config.tls.clone())
+        .tokens(config.names.clone())
+        .enrolment(extras.issuing.as_ref().map(|it| Arc::clone(&it.enrolment)))
+        .job_size_max(config.job_size_max)
+        .segment_size_max(config.segment_size_max)
+        .segment_size_reported(config.segment_size_typed)
+        .memory(config.memory)
+        .disk_free_min(config.disk_free_min)
+        .checkpoint_log_min(config.checkpoint_log_min)
+        .checkpoint_ops_max(config.checkpoint_ops_max)
+        .quotes_names(extras.stats_format.unwrap_or_default() == StatsFormat::Quoted)
+        .posts_metrics(config.metrics.is_some())
+        .other_files(if config.metrics.is_some() { METRICS_FILES } else { 0 })
+        .cluster(config.cluster.clone());
+    match &config.data_dir {
+        Some(dir) => builder.data_dir(dir).must_exist(config.must_exist),
+        None => builder,
     }
 }
 
@@ -142,9 +135,4 @@ fn drop_to(uid: Uid, gid: Gid) -> nix::Result<()> {
     nix::unistd::setgroups(&[gid])?;
     nix::unistd::setgid(gid)?;
     nix::unistd::setuid(uid)
-}
-
-fn boot_id() -> Option<String> {
-    let file = read_small_file(BOOT_ID.as_ref(), BOOT_ID_BYTES_MAX).ok()?;
-    String::from_utf8(file.bytes).ok()
 }
