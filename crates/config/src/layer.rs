@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 use serde::Deserialize;
 use toml::{Table, Value};
 
+use super::added::AddedSettings;
 use super::error::ConfigError;
-use super::extras::{EXTRA_KEYS, Extras};
 use super::settings::{CLUSTER, KEYS, Settings, original_name};
 use super::value::read_value;
 use beanpole_planted as planted;
@@ -40,9 +40,9 @@ pub(super) enum Source {
 
 impl Layer {
     /// The values of the flags.
-    pub(super) fn of_flags(flags: &Settings, extras: &Extras) -> Self {
+    pub(super) fn of_flags(flags: &Settings, added: &AddedSettings) -> Self {
         let mut table = Table::try_from(flags).expect("settings are tables of plain values");
-        table.extend(Table::try_from(extras).expect("settings are tables of plain values"));
+        table.extend(Table::try_from(added).expect("settings are tables of plain values"));
         let port = flags.port_typed.as_ref().and_then(|port| port.parse::<u16>().ok());
         table.extend(port.map(|port| ("port".to_owned(), i64::from(port).into())));
         let mut layer = Self::default();
@@ -136,7 +136,8 @@ impl Layer {
         if self.is_cluster {
             table.insert(CLUSTER.to_owned(), Table::new().into());
         }
-        for (key, (value, _)) in self.values.iter().filter(|(key, _)| !EXTRA_KEYS.contains(key)) {
+        let added = AddedSettings::keys();
+        for (key, (value, _)) in self.values.iter().filter(|(key, _)| !added.contains(key)) {
             let (within, name) = match key.split_once('.') {
                 Some((outer, inner)) => {
                     (table[outer].as_table_mut().expect("is_cluster has added the table"), inner)
@@ -149,10 +150,10 @@ impl Layer {
     }
 
     /// The values that [`Self::settings`] leaves out.
-    pub(super) fn extras(&self) -> Extras {
+    pub(super) fn added(&self) -> AddedSettings {
         let entry = |key: &str| Some((key.to_owned(), self.values.get(key)?.0.clone()));
-        let table: Table = EXTRA_KEYS.into_iter().filter_map(entry).collect();
-        Extras::deserialize(table).expect("each value has the kind of its key")
+        let table: Table = AddedSettings::keys().iter().copied().filter_map(entry).collect();
+        AddedSettings::deserialize(table).expect("each value has the kind of its key")
     }
 
     /// Refuses a source that has both settings about syncing.
@@ -256,9 +257,10 @@ mod tests {
             let sample = if kind == Kind::Size { "1" } else { "x" };
             all.set(key, read_value(kind, sample).expect("it is one"), Source::Default);
         }
-        // `settings` panics if a value has the wrong type, or no field.
+        // `settings` and `added` panic if a value has the wrong type, or no field.
         let settings =
             format!("{:?}", Settings { port_typed: Some(String::new()), ..all.settings() });
         assert!(!settings.contains("None"), "a field has no key: {settings}");
+        assert!(all.added().tls_ca_key.is_some());
     }
 }

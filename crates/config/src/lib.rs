@@ -1,13 +1,14 @@
 //! Reads the settings from flags, variables and the configuration file, and checks them. Bad values are
 //! refused with both numbers, never corrected in silence.
 //!
-//! `settings` has every setting with its flag, key, kind and default. `layer` merges the sources, `file`
-//! reads the configuration file, and `cluster` checks the table `[cluster]`. `value`, `number`, `path`
+//! `settings` lists every key with its kind and default, and a new setting goes into `added`. `layer` merges the
+//! sources, `file` reads the configuration file, and `cluster` checks the table `[cluster]`. `value`, `number`, `path`
 //! and `word` read and write single values.
 
+mod added;
 mod cluster;
+mod compat;
 mod error;
-mod extras;
 mod file;
 mod issuing;
 mod layer;
@@ -24,11 +25,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+pub use added::{AddedSettings, StatsFormat};
 pub use beanpole_server::address::{port_of, read_dialled, read_listened};
 pub use beanpole_server::limits::{JOB_SIZE_MAX_LIMIT, PORT_DEFAULT};
 pub use beanpole_server::{Address, ClusterConfig, TlsConfig};
+#[doc(hidden)]
+pub use compat::Extras;
 pub use error::ConfigError;
-pub use extras::{Extras, StatsFormat};
 pub use issuing::{Issuing, certificate_seconds};
 use layer::Layer;
 pub use number::NumberError;
@@ -121,48 +124,64 @@ impl Loaded {
         flags: &Settings,
         variables: impl Iterator<Item = (OsString, OsString)>,
     ) -> Result<Self, ConfigError> {
-        Ok(load(file, flags, &Extras::default(), variables)?.0)
+        Ok(Self::read_with(file, flags, &AddedSettings::default(), variables)?.0)
+    }
+
+    /// Like [`Self::read`], and also merges the flags in `added` with the other sources, and returns the result.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::read`].
+    pub fn read_with(
+        file: Option<&Path>,
+        flags: &Settings,
+        added: &AddedSettings,
+        variables: impl Iterator<Item = (OsString, OsString)>,
+    ) -> Result<(Self, AddedSettings), ConfigError> {
+        let of_file = file.map(file::read).transpose()?.unwrap_or_default();
+        let (of_variables, unknown_variables) = Layer::of_variables(variables)?;
+        if let Some(path) = file {
+            of_file.check_syncing(&path.display())?;
+        }
+        of_variables.check_syncing(&"the environment")?;
+        let said = Layer::of_flags(flags, added).over(of_variables).over(of_file);
+        let defaults = Layer::defaults(said.is_cluster);
+        let mut in_force = said.over(defaults);
+
+        let mut settings = in_force.settings();
+        if let Some(dir) = &flags.data_dir {
+            // The merged value is text, and replaces what is not UTF-8.
+            settings.data_dir = Some(dir.clone());
+        }
+        check_port(flags, &settings)?;
+        let machine = Machine::read();
+        let config = Config::check(&settings, &machine).map_err(|error| in_force.locate(error))?;
+        let mut warnings = warnings(&unknown_variables, &in_force, &config);
+        warnings.extend(warnings_of_sizes(&settings, &config, &machine));
+        in_force.correct("job_size_max", i64::from(config.job_size_max));
+        let mut added = in_force.added();
+        if let Some(key) = &added.tls_ca_key {
+            let life = added.tls_certificate_life.as_deref().expect(HAS_DEFAULT);
+            added.issuing = Some(Arc::new(Issuing::check(&settings, key, life)?));
+        }
+        Ok((Self { config, warnings, description: in_force.describe() }, added))
     }
 }
 
-/// Like [`Loaded::read`], and also merges the flags in `extras` with the other sources.
+/// Like [`Loaded::read_with`], for the [`Extras`] of 0.3.0.
 ///
 /// # Errors
 ///
 /// As [`Loaded::read`].
+#[doc(hidden)]
 pub fn load(
     file: Option<&Path>,
     flags: &Settings,
     extras: &Extras,
     variables: impl Iterator<Item = (OsString, OsString)>,
 ) -> Result<(Loaded, Extras), ConfigError> {
-    let of_file = file.map(file::read).transpose()?.unwrap_or_default();
-    let (of_variables, unknown_variables) = Layer::of_variables(variables)?;
-    if let Some(path) = file {
-        of_file.check_syncing(&path.display())?;
-    }
-    of_variables.check_syncing(&"the environment")?;
-    let said = Layer::of_flags(flags, extras).over(of_variables).over(of_file);
-    let defaults = Layer::defaults(said.is_cluster);
-    let mut in_force = said.over(defaults);
-
-    let mut settings = in_force.settings();
-    if let Some(dir) = &flags.data_dir {
-        // The merged value is text, and replaces what is not UTF-8.
-        settings.data_dir = Some(dir.clone());
-    }
-    check_port(flags, &settings)?;
-    let machine = Machine::read();
-    let config = Config::check(&settings, &machine).map_err(|error| in_force.locate(error))?;
-    let mut warnings = warnings(&unknown_variables, &in_force, &config);
-    warnings.extend(warnings_of_sizes(&settings, &config, &machine));
-    in_force.correct("job_size_max", i64::from(config.job_size_max));
-    let mut extras = in_force.extras();
-    if let Some(key) = &extras.tls_ca_key {
-        let life = extras.tls_certificate_life.as_deref().expect(HAS_DEFAULT);
-        extras.issuing = Some(Arc::new(Issuing::check(&settings, key, life)?));
-    }
-    Ok((Loaded { config, warnings, description: in_force.describe() }, extras))
+    let (loaded, added) = Loaded::read_with(file, flags, &extras.to_added(), variables)?;
+    Ok((loaded, Extras::of_added(added)))
 }
 
 impl Config {
@@ -281,7 +300,7 @@ pub fn metrics_of_server(
     let of_file = file.map(file::read).transpose()?.unwrap_or_default();
     let (of_variables, _) = Layer::of_variables(variables)?;
     let flags = Settings { metrics: flag, ..Settings::default() };
-    let said = Layer::of_flags(&flags, &Extras::default()).over(of_variables).over(of_file);
+    let said = Layer::of_flags(&flags, &AddedSettings::default()).over(of_variables).over(of_file);
     metrics_address(&said.settings()).map_err(|error| said.locate(error))
 }
 

@@ -1,5 +1,6 @@
-//! Defines every setting. Each field of [`Settings`] is a key of the configuration file and a flag, and its doc
-//! comment is the help of that flag. [`KEYS`] has the kind of each value, and its default.
+//! [`KEYS`] lists every setting, with the kind of its value and its default. [`Settings`] has those of 0.2.0, and
+//! `added` the newer ones. Each field is a key of the configuration file and a flag, and its doc comment is the help
+//! of that flag.
 
 use std::path::PathBuf;
 
@@ -293,11 +294,14 @@ fn job_size(text: &str) -> Result<u64, NumberError> {
 }
 
 /// Whether a flag that takes no value was left out.
-fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
 /// Writes a path as text. Bytes that are not UTF-8 are replaced.
-fn lossy<S: Serializer>(path: &Option<PathBuf>, serializer: S) -> Result<S::Ok, S::Error> {
+pub(super) fn lossy<S: Serializer>(
+    path: &Option<PathBuf>,
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
     path.as_ref().map(|path| path.to_string_lossy().into_owned()).serialize(serializer)
 }
