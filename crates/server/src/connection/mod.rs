@@ -30,7 +30,7 @@ use crate::context::{
     CONNECTION_BYTES, Client, PutWait, ReadContext, SLOWDOWN, ServerContext, WAIT_MAX, Wake,
 };
 use beanpole_queue::{ConnectionNumber, Outcome, Queue};
-use beanpole_raft::{Ask, Scope};
+use beanpole_raft::{ReadId, Scope};
 use beanpole_system::net::READ_BYTES_MAX;
 use beanpole_tls::Stream;
 
@@ -180,7 +180,7 @@ impl Connection {
     }
 
     /// Returns a new read index request, if one is needed (see [`Pipeline::ask_reads`]).
-    fn ask_reads(&self, state: &mut ConnectionState) -> Option<(Ask, Scope)> {
+    fn ask_reads(&self, state: &mut ConnectionState) -> Option<(ReadId, Scope)> {
         if self.wake.awaits_list() {
             return None;
         }
@@ -263,7 +263,7 @@ impl Connection {
             match self.stream.try_write(&output[written..]) {
                 Ok(count) => written += count,
                 Err(error) => {
-                    if !is_passing(&error) {
+                    if !is_transient(&error) {
                         self.fail(&error);
                     }
                     break;
@@ -494,7 +494,7 @@ impl Connection {
         match self.stream.try_append(buffer, bytes_max) {
             Ok(0) => Ok(Woken::InputEnded),
             Ok(_) => Ok(Woken::Other),
-            Err(error) if is_passing(&error) => Ok(Woken::Other),
+            Err(error) if is_transient(&error) => Ok(Woken::Other),
             Err(error) => Err(error),
         }
     }
@@ -547,7 +547,7 @@ impl Client for Connection {
         !std::mem::replace(&mut state.touched, true)
     }
 
-    fn answer_reads(&self, queue: &Queue, context: &ReadContext<'_>, ask: Ask) -> bool {
+    fn answer_reads(&self, queue: &Queue, context: &ReadContext<'_>, ask: ReadId) -> bool {
         let mut state = self.state.lock();
         let ops = state.pipeline.answer_or_send_op(queue, context, ask);
         ops.into_iter().for_each(|op| self.server.submit(op));
@@ -585,6 +585,6 @@ fn body_bytes(put: &Request) -> usize {
 }
 
 /// Whether a retry of the same call can succeed.
-fn is_passing(error: &io::Error) -> bool {
+fn is_transient(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted)
 }

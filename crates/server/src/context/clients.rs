@@ -9,7 +9,7 @@ use tokio::sync::Notify;
 
 use super::reads::ReadContext;
 use beanpole_queue::{ConnectionNumber, Outcome, Queue};
-use beanpole_raft::Ask;
+use beanpole_raft::ReadId;
 use beanpole_system::memory::Memory;
 
 /// The memory of an idle connection, bytes.
@@ -47,7 +47,7 @@ pub(crate) trait Client: Send + Sync {
     fn sequenced(&self, number: ConnectionNumber) -> bool;
 
     /// Answers the reads that waited for the read index request `ask`. Returns the same as [`Self::outcome`].
-    fn answer_reads(&self, queue: &Queue, context: &ReadContext<'_>, ask: Ask) -> bool;
+    fn answer_reads(&self, queue: &Queue, context: &ReadContext<'_>, ask: ReadId) -> bool;
 
     /// Writes the replies, and wakes the task if the socket does not accept them all.
     fn flush(&self);

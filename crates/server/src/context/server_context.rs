@@ -22,7 +22,7 @@ use beanpole_queue::{
     Action, ConnectionNumber, Counters, LogicalTime, Op, Outcome, Queue, SessionId,
 };
 use beanpole_raft::{
-    Ask, Lease, LeaseState, Opened, Outbox, OwnIncarnation, ReadRequests, Scope, SessionHost,
+    Lease, LeaseState, Opened, Outbox, OwnIncarnation, ReadId, ReadRequests, Scope, SessionHost,
     Signature,
 };
 use beanpole_system::memory::Memory;
@@ -141,7 +141,7 @@ impl ServerContext {
     }
 
     /// Requests a read index from the leader for the reads of `connection`.
-    pub(crate) fn want_read(&self, connection: ConnectionNumber, (ask, scope): (Ask, Scope)) {
+    pub(crate) fn want_read(&self, connection: ConnectionNumber, (ask, scope): (ReadId, Scope)) {
         self.reads.push(connection, ask, scope);
     }
 
@@ -304,7 +304,7 @@ impl SessionHost for ServerContext {
         }
     }
 
-    fn answer_reads(&self, queue: &Queue, now: LogicalTime, asked: (ConnectionNumber, Ask)) {
+    fn answer_reads(&self, queue: &Queue, now: LogicalTime, asked: (ConnectionNumber, ReadId)) {
         let (number, ask) = asked;
         let Some(client) = self.clients.find(number) else { return };
         if client.answer_reads(queue, &self.read_context(number, now), ask) {

@@ -9,7 +9,7 @@ use tokio::sync::Notify;
 use super::control::{Control, Stage};
 use crate::options::ClusterConfig;
 use beanpole_admin::AdminSocket;
-use beanpole_link::{DialError, MemberPort, Purpose, Us, dial};
+use beanpole_link::{DialError, LocalIdentity, MemberPort, Purpose, dial};
 use beanpole_protocol::admin::{Administrator, ClusterStatus, PHASE_WAITING, Reply, Request};
 use beanpole_raft::first_member;
 use beanpole_storage::Owner;
@@ -35,7 +35,7 @@ pub(super) async fn member(
     let init = Arc::new(Notify::new());
     let first = first_member();
     let (secret, encryption) = (cluster.secret.clone(), port.encryption().clone());
-    let us = Us { cluster: first.cluster, member: first.member, secret, encryption };
+    let us = LocalIdentity { cluster: first.cluster, member: first.member, secret, encryption };
     let administrator = Arc::new(Waiting { init: Arc::clone(&init), us, address });
     control.answer_with(Some(Arc::clone(&administrator) as _));
     control.stage.send_replace(Stage::Joining);
@@ -58,7 +58,7 @@ pub(super) async fn member(
 struct Waiting {
     init: Arc<Notify>,
     /// The identity that this process would have as the first member of a new cluster.
-    us: Us,
+    us: LocalIdentity,
     address: String,
 }
 

@@ -31,7 +31,7 @@ use super::wire::Wire;
 use crate::context::{ListPass, LocalCounters};
 use beanpole_planted::{self as planted, Bug};
 use beanpole_queue::{Action, ConnectionNumber, Numbered, Op, Outcome, Turn};
-use beanpole_raft::Ask;
+use beanpole_raft::ReadId;
 use beanpole_system::simulated::reached;
 
 /// The most unanswered commands of one connection.
@@ -86,7 +86,7 @@ pub(super) struct Pipeline {
     /// How many reads at the front wait for the read index that was requested last.
     reads_asked: usize,
     /// The id of that request.
-    ask: Ask,
+    ask: ReadId,
     /// The first command asks for a list, and [`LIST_BEGINS`] is in the output or was sent.
     list_begun: bool,
     half_closed: bool,
@@ -121,7 +121,7 @@ impl Pipeline {
             output: BytesMut::new(),
             list: None,
             reads_asked: 0,
-            ask: Ask(0),
+            ask: ReadId(0),
             list_begun: false,
             half_closed: false,
             has_ended: false,

@@ -9,7 +9,7 @@ use super::pending::{Pending, Stage};
 use crate::context::{ReadContext, reads};
 use beanpole_protocol::{Command, TubeName};
 use beanpole_queue::{Op, Queue};
-use beanpole_raft::{Ask, Scope};
+use beanpole_raft::{ReadId, Scope};
 
 /// The first bytes of each reply with a list of tubes.
 pub(super) const LIST_BEGINS: &[u8] = b"OK ";
@@ -50,7 +50,7 @@ impl Pipeline {
 
     /// Returns a new read index request, if the reads or the op at the front need one. Reads need none if an op behind
     /// them is in flight, because they are answered just before that op is applied.
-    pub(crate) fn ask_reads(&mut self) -> Option<(Ask, Scope)> {
+    pub(crate) fn ask_reads(&mut self) -> Option<(ReadId, Scope)> {
         if self.reads_asked > 0 {
             return None;
         }
@@ -115,7 +115,7 @@ impl Pipeline {
         &mut self,
         queue: &Queue,
         context: &ReadContext<'_>,
-        ask: Ask,
+        ask: ReadId,
     ) -> bool {
         // The reads of an earlier request were already answered, just before an op that followed them.
         if ask != self.ask {
@@ -145,7 +145,7 @@ impl Pipeline {
         &mut self,
         queue: &Queue,
         context: &ReadContext<'_>,
-        ask: Ask,
+        ask: ReadId,
     ) -> Vec<Op> {
         let Some(Pending::Op(op)) = self.pending.front_mut() else { return Vec::new() };
         if op.stage != Stage::AwaitsReadIndex || ask != self.ask || self.has_ended {

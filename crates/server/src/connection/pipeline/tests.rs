@@ -133,7 +133,7 @@ fn a_poll_that_finds_nothing_locally_is_no_op() {
     let mut pipeline = Pipeline::new(ConnectionNumber(1));
     let poll = Command::ReserveWithTimeout(0).try_into().expect("it is a change");
     assert_eq!(pipeline.op(CommandName::ReserveWithTimeout, poll, None, true), None);
-    assert_eq!(pipeline.ask_reads(), Some((Ask(1), beanpole_raft::Scope::NOTHING)));
+    assert_eq!(pipeline.ask_reads(), Some((ReadId(1), beanpole_raft::Scope::NOTHING)));
     assert_eq!(pipeline.ask_reads(), None, "it was asked");
     assert_eq!(take(&mut pipeline, Command::Delete(1)), None, "it comes after the poll");
     assert_eq!(pipeline.end_early(Action::Close), [], "the session is still needed");

@@ -23,7 +23,7 @@ use super::buffer::give_up_empty;
 use super::{Connection, End, INPUT_BYTES_KEPT_MAX, SHORT_READ_BYTES_MAX};
 use crate::context::{Client, ReadContext, ServerContext, TRUNK_OUTPUT_BYTES_MAX};
 use beanpole_queue::{ConnectionNumber, Outcome, Queue};
-use beanpole_raft::Ask;
+use beanpole_raft::ReadId;
 use silence::Silence;
 use state::{Breach, TrunkState};
 
@@ -269,7 +269,7 @@ impl Client for Trunk {
         self.handle(|state| state.sequenced(number))
     }
 
-    fn answer_reads(&self, queue: &Queue, context: &ReadContext<'_>, ask: Ask) -> bool {
+    fn answer_reads(&self, queue: &Queue, context: &ReadContext<'_>, ask: ReadId) -> bool {
         self.handle(|state| {
             state.answer_reads(queue, context, ask);
             Ok(())

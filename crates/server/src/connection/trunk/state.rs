@@ -28,7 +28,7 @@ use beanpole_queue::{
     Action, Attachment, ConnectionNumber, EarlyAction, KeptOutcome, Numbered, Op, Outcome, Queue,
     TokenHash, Turn,
 };
-use beanpole_raft::Ask;
+use beanpole_raft::ReadId;
 use beanpole_system::simulated::reached;
 
 /// The most channels of one trunk.
@@ -465,7 +465,7 @@ impl TrunkState {
 
     /// Answers the reads of a channel that waited for the read index request `ask`, and requests another index for
     /// later reads.
-    pub(super) fn answer_reads(&mut self, queue: &Queue, context: &ReadContext<'_>, ask: Ask) {
+    pub(super) fn answer_reads(&mut self, queue: &Queue, context: &ReadContext<'_>, ask: ReadId) {
         let number = context.session.connection;
         let Some(attached) = self.channels.get_mut(&number).and_then(Channel::attached) else {
             return;
