@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use tokio::signal::unix::SignalKind;
 
-use crate::cli::AgentArguments;
-use crate::cli::connection::read_token;
+use crate::commands::AgentArguments;
+use crate::commands::connection::read_token;
 use crate::http::MetricsPort;
 use crate::reload;
 use crate::signals::Signals;

@@ -1,6 +1,6 @@
 //! beanpole: a durable work queue that beanstalkd clients use unchanged.
 //!
-//! This crate is the program: the command line (`cli`, `program`), the processes of a server and of an agent with
+//! This crate is the program: the command line (`commands`, `program`), the processes of a server and of an agent with
 //! their HTTP port, and `demo`. The server itself is `beanpole-server`. See `docs/ARCHITECTURE.md`.
 //!
 //! Applications need only [`client`], which is also the much smaller crate `beanpole-client`. The hidden modules keep
@@ -10,12 +10,9 @@
 pub mod access;
 #[doc(hidden)]
 pub mod agent;
-#[doc(hidden)]
-pub mod cli;
+mod commands;
 #[doc(hidden)]
 pub mod config;
-#[doc(hidden)]
-pub mod demo;
 mod http;
 #[doc(hidden)]
 pub mod logging;
@@ -30,6 +27,16 @@ mod tools;
 #[doc(hidden)]
 pub mod admin {
     pub use beanpole_admin::{AdminSocket, AskError, ask_to_the_end, ask_within, status_when};
+}
+
+#[doc(hidden)]
+pub mod cli {
+    pub use crate::commands::*;
+}
+
+#[doc(hidden)]
+pub mod demo {
+    pub use crate::commands::demo::{DemoError, end_with_parent, run};
 }
 
 #[doc(hidden)]

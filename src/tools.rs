@@ -5,8 +5,8 @@ pub mod backup {
     use std::ffi::OsString;
     use std::io::Write;
 
-    use crate::cli::cluster::{ClusterArguments, RecoverArguments};
-    use crate::cli::{BackupArguments, BackupCommand, RestoreArguments, SalvageArguments};
+    use crate::commands::cluster::{ClusterArguments, RecoverArguments};
+    use crate::commands::{BackupArguments, BackupCommand, RestoreArguments, SalvageArguments};
     use beanpole_admin::{AtMember, Route};
     use beanpole_config::data_dir_of_server;
     pub use beanpole_tools::backup::BackupError;
@@ -83,7 +83,7 @@ pub mod backup {
 pub mod import {
     use std::io::Write;
 
-    use crate::cli::ImportArguments;
+    use crate::commands::ImportArguments;
     use beanpole_tools::ClientPorts;
     pub use beanpole_tools::import::ImportError;
 
@@ -101,7 +101,7 @@ pub mod import {
 pub mod mover {
     use std::io::Write;
 
-    use crate::cli::MoveArguments;
+    use crate::commands::MoveArguments;
     use beanpole_tools::ClientPorts;
     pub use beanpole_tools::mover::MoveError;
     use beanpole_tools::mover::Order;
@@ -123,7 +123,7 @@ pub mod top {
     use std::ffi::OsString;
     use std::io::Write;
 
-    use crate::cli::TopArguments;
+    use crate::commands::TopArguments;
     use beanpole_admin::{AtMember, Route};
     use beanpole_config::data_dir_of_server;
     use beanpole_tools::ClientPorts;

@@ -10,15 +10,19 @@ use super::status::{
 use super::tools;
 use crate::access::token;
 use crate::agent::{self, AgentError};
-use crate::cli::cluster::{self, ClusterArguments, ClusterCommand, CommandError, certificates};
-use crate::cli::connection::{Target, block_on, profile_dir};
-use crate::cli::line::{Line, Shared, TokenLine};
-use crate::cli::setup::AgentEnrolment;
-use crate::cli::{AgentArguments, Arguments, EXIT_USAGE, Invocation, not_its_own_member, tube};
+use crate::commands::cluster::{
+    self, ClusterArguments, ClusterCommand, CommandError, certificates,
+};
+use crate::commands::connection::{Target, block_on, profile_dir};
+use crate::commands::line::{Line, Shared, TokenLine};
+use crate::commands::setup::AgentEnrolment;
+use crate::commands::{
+    AgentArguments, Arguments, EXIT_USAGE, Invocation, not_its_own_member, tube,
+};
 use crate::setup::agents::{self, Start};
 use crate::setup::members::{self, Prepared};
 use crate::setup::tokens;
-use crate::{backup, demo, logging};
+use crate::{backup, commands::demo, logging};
 use beanpole_admin::table::shown;
 use beanpole_config::LogFormat;
 use beanpole_planted::Bug;

@@ -9,9 +9,9 @@ use std::process::ExitCode;
 
 use self::serve::serve;
 use self::status::{EXIT_FAILED, end, print};
-use crate::cli::line::{Line, in_order};
-use crate::cli::{Arguments, EXIT_USAGE, Invocation, UsageError, help_or_error, pages};
-use crate::demo;
+use crate::commands::demo;
+use crate::commands::line::{Line, in_order};
+use crate::commands::{Arguments, EXIT_USAGE, Invocation, UsageError, help_or_error, pages};
 use beanpole_planted as planted;
 use beanpole_system::chain::Chain;
 use beanpole_system::stderr;

@@ -3,8 +3,8 @@
 use std::process::ExitCode;
 
 use super::status::{EXIT_ADDRESS, EXIT_FAILED, end, exit_status, print, say};
-use crate::cli::{Arguments, EXIT_USAGE};
-use crate::{demo, logging, server};
+use crate::commands::{Arguments, EXIT_USAGE};
+use crate::{commands::demo, logging, server};
 use beanpole_config::Loaded;
 use beanpole_planted::{self as planted, Bug};
 use beanpole_system::chain::Chain;

@@ -3,8 +3,8 @@
 use std::io::Write;
 use std::process::ExitCode;
 
-use crate::cli::EXIT_USAGE;
-use crate::cli::cluster::CommandError;
+use crate::commands::EXIT_USAGE;
+use crate::commands::cluster::CommandError;
 use crate::server::RunError;
 use beanpole_setup::SetupError;
 use beanpole_system::chain::Chain;

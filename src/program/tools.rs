@@ -9,11 +9,11 @@ use serde_json::json;
 use super::status::{
     EXIT_DATA_DIR, EXIT_FAILED, EXIT_NOBODY, end, keep_files_private, print, say, told,
 };
-use crate::cli::cluster::CommandError;
-use crate::cli::connection::{Target, block_on, tls_address};
-use crate::cli::health::{self, HealthArguments, HealthError};
-use crate::cli::line::{Shared, Tool};
-use crate::cli::{BackupArguments, BackupCommand, EXIT_USAGE, ImportArguments, TopArguments};
+use crate::commands::cluster::CommandError;
+use crate::commands::connection::{Target, block_on, tls_address};
+use crate::commands::health::{self, HealthArguments, HealthError};
+use crate::commands::line::{Shared, Tool};
+use crate::commands::{BackupArguments, BackupCommand, EXIT_USAGE, ImportArguments, TopArguments};
 use beanpole_admin::{Client, RequestError};
 use beanpole_config::client_address_in;
 use beanpole_protocol::TubeName;

@@ -2,9 +2,9 @@
 
 use std::path::PathBuf;
 
-use crate::cli::AgentArguments;
-use crate::cli::connection::block_on;
-use crate::cli::setup::AgentEnrolment;
+use crate::commands::AgentArguments;
+use crate::commands::connection::block_on;
+use crate::commands::setup::AgentEnrolment;
 use beanpole_setup::{JoinToken, Profile, Role, Service, SetupError, state_dir};
 
 /// Who runs the agent.

@@ -5,9 +5,9 @@ use std::path::PathBuf;
 
 use serde_json::json;
 
-use crate::cli::connection::{Target, block_on};
-use crate::cli::line::Shared;
-use crate::cli::setup::{CreateArguments, InviteArguments, JoinArguments, MemberArguments};
+use crate::commands::connection::{Target, block_on};
+use crate::commands::line::Shared;
+use crate::commands::setup::{CreateArguments, InviteArguments, JoinArguments, MemberArguments};
 use beanpole_config::shell_word;
 use beanpole_protocol::format_seconds;
 use beanpole_setup::{

@@ -5,9 +5,9 @@ use std::io::Write;
 use serde_json::json;
 
 use crate::access::token::NewToken;
-use crate::cli::cluster::{CommandError, print, show};
-use crate::cli::connection::{ConnectionError, Target};
-use crate::cli::line::Shared;
+use crate::commands::cluster::{CommandError, print, show};
+use crate::commands::connection::{ConnectionError, Target};
+use crate::commands::line::Shared;
 use beanpole_admin::AtMember;
 use beanpole_admin::table::{aligned, shown};
 use beanpole_protocol::admin::{AccessReply, AccessRequest, Reply, Request, TokenStatus};

@@ -105,7 +105,7 @@ fn each_rule_applies_to_existing_files() {
 #[test]
 fn a_breach_of_each_rule_is_noticed() {
     let breaches = [
-        ("src/demo/watch.rs", "use beanpole_raft::Node;"),
+        ("src/commands/demo/watch.rs", "use beanpole_raft::Node;"),
         ("src/agent.rs", "use crate::{client, server::run};"),
         ("crates/storage/src/wal/mod.rs", "use std::fs::File;"),
         ("crates/storage/src/wal/mod.rs", "use std::{\n    fs::{self, File},\n    io,\n};"),
@@ -138,7 +138,7 @@ fn allowed_code_breaks_no_rule() {
         ("src/server/run.rs", "#[cfg(test)]\nmod tests {\n    use std::fs::File;\n}\n"),
         ("crates/storage/src/wal/tests/crash.rs", "use std::fs::File;"),
         ("src/server/listener.rs", "fn f() { rustix::fs::unlink(path) }"),
-        ("src/demo/run.rs", "fn f<'a>(x: &'a str) -> char { '\"' } // beanpole_raft"),
+        ("src/commands/demo/run.rs", "fn f<'a>(x: &'a str) -> char { '\"' } // beanpole_raft"),
     ];
     for (path, text) in allowed {
         let found = rules::breaches(&Source::new(path, text));

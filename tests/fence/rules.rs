@@ -18,7 +18,7 @@ pub(super) struct Rule {
 pub(super) const RULES: &[Rule] = &[
     Rule {
         says: "demo and agent reach a member through its sockets alone",
-        within: &["src/agent.rs", "src/demo/"],
+        within: &["src/agent.rs", "src/commands/demo/"],
         except: &[],
         names: &["beanpole_queue", "beanpole_raft", "beanpole_server", "crate::server"],
     },

@@ -12,7 +12,7 @@ use std::time::Duration;
 use beanpole_protocol::admin::*;
 
 use super::run;
-use crate::cli::Invocation;
+use crate::commands::Invocation;
 use beanpole_admin::{AdminSocket, AskError, ask_to_the_end, ask_within};
 
 /// Answers each request with its own name, and `Transfer` never.

@@ -4,6 +4,7 @@
 //! prints what happens. The members run as in production: the demo uses only their admin sockets, and restarts
 //! none of them.
 
+mod arguments;
 mod error;
 mod formation;
 mod layout;
@@ -18,8 +19,8 @@ use std::time::Duration;
 use serde::Serialize;
 use tokio::signal::unix::SignalKind;
 
-use crate::cli::DemoArguments;
 use crate::signals::Signals;
+pub use arguments::DemoArguments;
 use beanpole_config::shell_word;
 use beanpole_system::clock::{Clock, SystemClock};
 use beanpole_system::disk::{Disk, RealDisk, replace_file};

@@ -8,7 +8,7 @@ mod agent;
 mod backup;
 pub mod cluster;
 pub(crate) mod connection;
-mod demo;
+pub(crate) mod demo;
 mod error;
 pub mod health;
 mod import;

@@ -18,9 +18,9 @@ use super::line::{Command, CommandLine};
 use super::member::{Member, tell_of_more};
 use super::rules::RulesReport;
 use super::{change, rules, table};
-use crate::cli::cluster::local_member;
-use crate::cli::cluster::{CommandError, print, show};
-use crate::cli::connection::block_on;
+use crate::commands::cluster::local_member;
+use crate::commands::cluster::{CommandError, print, show};
+use crate::commands::connection::block_on;
 use beanpole_admin::AtMember;
 
 /// The longest body that `put` can send: in base64, it fits into one message with the rest of the request.

@@ -8,7 +8,7 @@ use beanpole_protocol::admin::*;
 use parking_lot::Mutex;
 
 use super::run;
-use crate::cli::Invocation;
+use crate::commands::Invocation;
 use beanpole_admin::AdminSocket;
 
 /// The jobs in a page, and those of a step.

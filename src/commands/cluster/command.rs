@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 
 use super::arguments::{ClusterArguments, ClusterCommand};
-use crate::cli::connection::block_on;
+use crate::commands::connection::block_on;
 use beanpole_admin::table;
 use beanpole_admin::{AskError, AtMember, Route, status_when};
 use beanpole_config::{ConfigError, data_dir_of_server};
