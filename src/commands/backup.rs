@@ -1,18 +1,18 @@
-//! The arguments of `beanpole backup`, `beanpole restore` and `beanpole recover`.
+//! `beanpole backup`.
 
+use std::io::{IsTerminal, stdout};
 use std::path::PathBuf;
 
-use clap::{Parser, Subcommand};
+use clap::{Args, Subcommand};
 
+use super::connection::{LocalArguments, RemoteArguments};
+use super::exit::{Step, failed, keep_files_private, report, usage};
 use beanpole_config::path_parser;
+use beanpole_tools::backup;
 
-/// `beanpole backup ..`
-#[derive(Debug, Parser)]
+/// Back up a running server or member
+#[derive(Debug, Args)]
 #[command(
-    name = "beanpole backup",
-    bin_name = "beanpole backup",
-    about = "Back up a running server or member",
-    long_about = None,
     disable_help_subcommand = true,
     subcommand_negates_reqs = true,
     args_conflicts_with_subcommands = true,
@@ -20,31 +20,37 @@ use beanpole_config::path_parser;
                   Restore it with `beanpole restore`.\nExit status: 0 done; 1 refused or failed; \
                   5 bad usage; 69 no member answers."
 )]
-pub struct BackupArguments {
+pub(super) struct Arguments {
     /// A new directory for the backup, or - for a tar archive on standard output
     #[arg(long, value_name = "DIR", required = true, value_parser = path_parser())]
-    pub to: Option<PathBuf>,
+    to: Option<PathBuf>,
 
+    // Not `LocalArguments`, whose options `check` would inherit.
     /// The member's configuration file
     #[arg(long, value_name = "FILE", conflicts_with = "data_dir", value_parser = path_parser())]
-    pub config: Option<PathBuf>,
+    config: Option<PathBuf>,
 
     /// The member's data directory (default: BEANPOLE_DATA_DIR)
     #[arg(long, short = 'b', value_name = "DIR", value_parser = path_parser())]
-    pub data_dir: Option<PathBuf>,
+    data_dir: Option<PathBuf>,
 
     /// If there is no quorum, back up this member's local state
     #[arg(long)]
-    pub stale: bool,
+    stale: bool,
 
-    /// The command.
     #[command(subcommand)]
-    pub command: Option<BackupCommand>,
+    command: Option<Command>,
+
+    /// Print the result as one line of JSON
+    #[arg(long, global = true)]
+    json: bool,
+
+    #[command(flatten)]
+    remote: RemoteArguments,
 }
 
-/// A command for a backup.
-#[derive(Clone, Debug, PartialEq, Eq, Subcommand)]
-pub enum BackupCommand {
+#[derive(Debug, Subcommand)]
+enum Command {
     /// Verify the checksums of a backup, and that its queue can be loaded
     Check {
         /// The backup: a directory, a tar file, or - for standard input. An archive is unpacked in TMPDIR
@@ -53,44 +59,27 @@ pub enum BackupCommand {
     },
 }
 
-/// `beanpole restore ..`
-#[derive(Debug, Parser)]
-#[command(
-    name = "beanpole restore",
-    bin_name = "beanpole restore",
-    about = "Restore a backup into a new data directory",
-    long_about = None,
-    after_help = "Use the directory for a new server, or for the first member of a new cluster. \
-                  Jobs deleted since the backup reappear."
-)]
-pub struct RestoreArguments {
-    /// The backup: a directory, a tar file, or - for standard input
-    #[arg(long, value_name = "DIR", value_parser = path_parser())]
-    pub from: PathBuf,
-
-    /// The new data directory
-    #[arg(long, short = 'b', value_name = "DIR", value_parser = path_parser())]
-    pub data_dir: PathBuf,
-}
-
-/// `beanpole recover ..`
-#[derive(Debug, Parser)]
-#[command(
-    name = "beanpole recover",
-    bin_name = "beanpole recover",
-    about = "Salvage jobs from a corrupt data directory",
-    long_about = None,
-    after_help = "Copies all readable jobs to a new directory, after reporting what is damaged, \
-                  what is missing, and which deleted jobs may reappear. The damaged directory is \
-                  not modified.\nExit status: 0 done; 1 refused, failed, or nothing is damaged; 5 \
-                  bad usage."
-)]
-pub struct SalvageArguments {
-    /// The damaged data directory
-    #[arg(long, value_name = "DIR", value_parser = path_parser())]
-    pub from: PathBuf,
-
-    /// The new data directory
-    #[arg(long, value_name = "DIR", value_parser = path_parser())]
-    pub to: PathBuf,
+impl Arguments {
+    pub(super) fn run(self) -> Step {
+        keep_files_private();
+        if let Some(Command::Check { dir }) = &self.command {
+            return report(backup::verify(dir), self.json);
+        }
+        let mut out = stdout().lock();
+        let to = self.to.expect("clap requires it without a command");
+        let is_archive = to.as_os_str() == backup::STANDARD_STREAM;
+        if is_archive && self.json {
+            return Err(usage(
+                "--json cannot be combined with --to -, because both write to standard output",
+            ));
+        }
+        if is_archive && out.is_terminal() {
+            let error = "cannot write an archive to a terminal, which would corrupt it: redirect standard \
+                     output, and run docker, kubectl or ssh without -t";
+            return Err(failed(error));
+        }
+        let local = LocalArguments { config: self.config, data_dir: self.data_dir };
+        let member = self.remote.target(&local)?.member();
+        report(backup::back_up(&member, &to, self.stale, &mut out), self.json)
+    }
 }

@@ -6,6 +6,8 @@ use std::sync::Arc;
 
 use clap::Args;
 
+use super::answer::CommandError;
+use super::exit::{self, Step, failed, request_failed};
 use beanpole_admin::{AtMember, Client, Remote, RequestError, Route};
 use beanpole_client::Credentials;
 use beanpole_config::{ConfigError, PORT_DEFAULT, data_dir_of_server, path_parser, read_dialled};
@@ -18,16 +20,45 @@ use beanpole_tls::{FileError, Files, Tls};
 use beanpole_tools::ClientPorts;
 
 /// The profile that `beanpole login` saves, and that commands use, unless another is named.
-pub(crate) const DEFAULT_PROFILE: &str = "default";
+pub(super) const DEFAULT_PROFILE: &str = "default";
 
 /// The largest file with a token, bytes.
 const TOKEN_FILE_BYTES_MAX: u64 = 1024;
 
-const HEADING: &str = "Remote cluster";
+/// The section of the help with [`RemoteArguments`].
+pub(super) const HEADING: &str = "Remote cluster";
 
-// `--config` and `--data-dir` are fields of the commands' own arguments, as in 0.2.0.
-#[derive(Clone, Debug, Default, Args)]
-pub(crate) struct ConnectionArguments {
+/// The options of the commands that talk to a cluster. A command in which one of them has another meaning declares
+/// that one itself, and flattens the other parts.
+#[derive(Debug, Args)]
+pub(super) struct ConnectionArguments {
+    #[command(flatten)]
+    pub local: LocalArguments,
+
+    /// Print the result as one line of JSON
+    #[arg(long, global = true)]
+    pub json: bool,
+
+    // After the flags of any subcommand, also in the synopsis of a manual page.
+    #[command(flatten, next_display_order = 100)]
+    pub remote: RemoteArguments,
+}
+
+/// The options that name a member on this host.
+#[derive(Clone, Debug, Args)]
+pub(super) struct LocalArguments {
+    /// The member's configuration file
+    #[arg(long, value_name = "FILE", global = true, conflicts_with = "data_dir", value_parser = path_parser())]
+    pub config: Option<PathBuf>,
+
+    /// The member's data directory (default: BEANPOLE_DATA_DIR)
+    #[arg(long, short = 'b', value_name = "DIR", global = true, value_parser = path_parser())]
+    pub data_dir: Option<PathBuf>,
+}
+
+/// The options that name a remote cluster, and the credentials for it.
+#[derive(Debug, Args)]
+pub(super) struct RemoteArguments {
     /// Connect to these member addresses with TLS; the default port is 11390 (default: BEANPOLE_SERVER)
     #[arg(long, value_name = "HOST[:PORT],..", value_delimiter = ',', value_parser = read_server, global = true,
           help_heading = HEADING)]
@@ -45,6 +76,13 @@ pub(crate) struct ConnectionArguments {
     #[arg(long, value_name = "FILE", value_parser = path_parser(), global = true, help_heading = HEADING)]
     pub tls_ca: Option<PathBuf>,
 
+    #[command(flatten)]
+    pub certificate: ClientCertificate,
+}
+
+/// The options for mutual TLS.
+#[derive(Debug, Args)]
+pub(super) struct ClientCertificate {
     /// The client certificate, for mutual TLS (default: BEANPOLE_TLS_CERTIFICATE)
     #[arg(long, value_name = "FILE", value_parser = path_parser(), global = true, help_heading = HEADING)]
     pub tls_certificate: Option<PathBuf>,
@@ -56,7 +94,7 @@ pub(crate) struct ConnectionArguments {
 
 /// Why it is unknown how to reach a cluster.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum ConnectionError {
+pub(super) enum ConnectionError {
     #[error(transparent)]
     Config(#[from] ConfigError),
     #[error(transparent)]
@@ -69,20 +107,49 @@ pub(crate) enum ConnectionError {
 
 /// The cluster that a command is for.
 #[derive(Debug)]
-pub(crate) enum Target {
+pub(super) enum Target {
     Local { data_dir: PathBuf },
     Remote { addresses: Vec<String>, tls: Arc<Tls>, credentials: Credentials },
 }
 
+impl LocalArguments {
+    /// Whether the flags name a member.
+    pub(super) fn names_member(&self) -> bool {
+        self.config.is_some() || self.data_dir.is_some()
+    }
+}
+
 impl ConnectionArguments {
+    /// The cluster that the options, the variables or the defaults name. It is a usage error if there is none.
+    pub(super) fn target(&self) -> Step<Target> {
+        self.remote.target(&self.local)
+    }
+}
+
+impl RemoteArguments {
+    /// Like [`Self::find_target`], but it is a usage error if there is none.
+    pub(super) fn target(&self, local: &LocalArguments) -> Step<Target> {
+        let found = self.find_target(local).map_err(exit::usage)?;
+        found.ok_or_else(|| exit::usage(CommandError::NoDirectory))
+    }
+
+    /// The client ports of [`Self::target`].
+    pub(super) fn cluster_ports(&self, local: &LocalArguments) -> Step<ClientPorts> {
+        self.target(local)?.client_ports().map_err(|error| match error {
+            RequestError::Refused(why) => failed(format!(
+                "cannot find the cluster's client address: {why}. Pass the address instead"
+            )),
+            error => request_failed(error),
+        })
+    }
+
     /// Finds the target from the flags, then the variables, then a member that runs here with the default
     /// configuration, then the default profile. `None` if there is none of them.
-    pub(crate) fn target(
+    pub(super) fn find_target(
         &self,
-        config: Option<PathBuf>,
-        data_dir: Option<PathBuf>,
+        local: &LocalArguments,
     ) -> Result<Option<Target>, ConnectionError> {
-        let is_local = config.is_some() || data_dir.is_some();
+        let is_local = local.names_member();
         if self.names_remote() {
             let both = "--server and --profile cannot be combined with --config or --data-dir";
             return if is_local { Err(usage(both)) } else { self.remote().map(Some) };
@@ -95,6 +162,7 @@ impl ConnectionArguments {
             // Its socket is there, or this user may not look.
             dir.filter(|dir| dir.join(SOCKET_NAME).try_exists().unwrap_or(!has_default_profile()))
         };
+        let LocalArguments { config, data_dir } = local.clone();
         let named = data_dir_of_server(data_dir, std::env::var_os("BEANPOLE_DATA_DIR"), config)?;
         match named.or_else(|| Layout::default_configs().filter(|_| !is_local).find_map(running)) {
             Some(data_dir) => Ok(Some(Target::Local { data_dir })),
@@ -104,17 +172,19 @@ impl ConnectionArguments {
     }
 
     /// Whether the flags name a remote cluster.
-    pub(crate) fn names_remote(&self) -> bool {
+    pub(super) fn names_remote(&self) -> bool {
         !self.server.is_empty() || self.profile.is_some()
     }
 
     /// Whether the flags name files that are only used with TLS.
-    pub(crate) fn has_files(&self) -> bool {
-        self.tls_ca.is_some() || self.token_file.is_some() || self.tls_certificate.is_some()
+    pub(super) fn has_files(&self) -> bool {
+        self.tls_ca.is_some()
+            || self.token_file.is_some()
+            || self.certificate.tls_certificate.is_some()
     }
 
     /// The client port at an address that was typed. Only `tls:HOST:PORT` gets TLS and the token.
-    pub(crate) fn client_port(&self, typed: &str) -> Result<ClientPorts, ConnectionError> {
+    pub(super) fn client_port(&self, typed: &str) -> Result<ClientPorts, ConnectionError> {
         let Some(address) = tls_address(typed) else { return Ok(ClientPorts::plain(typed)) };
         let profile = self.named_profile()?;
         let tls = match self.tls()? {
@@ -132,7 +202,7 @@ impl ConnectionArguments {
     }
 
     /// Like [`Self::client_port`], for a command with only one address: the flags for TLS imply the prefix.
-    pub(crate) fn only_client_port(&self, typed: &str) -> Result<ClientPorts, ConnectionError> {
+    pub(super) fn only_client_port(&self, typed: &str) -> Result<ClientPorts, ConnectionError> {
         match self.has_files() && tls_address(typed).is_none() {
             true if typed.starts_with("unix:") => {
                 Err(usage("a Unix socket uses neither TLS nor a token"))
@@ -187,8 +257,8 @@ impl ConnectionArguments {
     fn tls(&self) -> Result<Option<Arc<Tls>>, ConnectionError> {
         let Some(authority) = or_variable(&self.tls_ca, "TLS_CA") else { return Ok(None) };
         let own = match (
-            or_variable(&self.tls_certificate, "TLS_CERTIFICATE"),
-            or_variable(&self.tls_key, "TLS_KEY"),
+            or_variable(&self.certificate.tls_certificate, "TLS_CERTIFICATE"),
+            or_variable(&self.certificate.tls_key, "TLS_KEY"),
         ) {
             (Some(certificate), Some(key)) => Some((certificate, key)),
             (None, None) => None,
@@ -200,7 +270,7 @@ impl ConnectionArguments {
 
 impl Target {
     /// The transport for an operator's requests.
-    pub(crate) fn member(&self) -> AtMember {
+    pub(super) fn member(&self) -> AtMember {
         let route =
             match self {
                 Self::Local { data_dir } => Route::Socket(data_dir.clone()),
@@ -212,7 +282,7 @@ impl Target {
     }
 
     /// Asks the cluster where this process can connect as a client.
-    pub(crate) fn client_ports(&self) -> Result<ClientPorts, RequestError> {
+    pub(super) fn client_ports(&self) -> Result<ClientPorts, RequestError> {
         let member = Client(self.member());
         let Self::Remote { tls, credentials, .. } = self else {
             return Ok(ClientPorts::plain(&block_on(member.client_address())?));
@@ -227,13 +297,13 @@ impl Target {
 }
 
 /// The HOST:PORT of an address that is written as `tls:HOST:PORT`.
-pub(crate) fn tls_address(address: &str) -> Option<&str> {
+pub(super) fn tls_address(address: &str) -> Option<&str> {
     // `tls:11300` is a host of that name.
     address.strip_prefix("tls:").filter(|rest| rest.contains(':'))
 }
 
 /// The directory of a profile: a name without a slash is one of this user's.
-pub(crate) fn profile_dir(profile: &Path) -> Result<PathBuf, ConnectionError> {
+pub(super) fn profile_dir(profile: &Path) -> Result<PathBuf, ConnectionError> {
     if profile.as_os_str().as_encoded_bytes().contains(&b'/') {
         return Ok(profile.to_owned());
     }
@@ -258,7 +328,7 @@ fn open_profile(name: OsString) -> Result<Profile, ConnectionError> {
 }
 
 /// Reads the file that `beanpole token new` has printed.
-pub(crate) fn read_token(path: &Path) -> Result<Credentials, FileError> {
+pub(super) fn read_token(path: &Path) -> Result<Credentials, FileError> {
     let invalid = |why: String| FileError { path: path.to_owned(), why };
     let bytes = read_small_file(path, TOKEN_FILE_BYTES_MAX)
         .map_err(|error| invalid(error.to_string()))?
@@ -268,12 +338,12 @@ pub(crate) fn read_token(path: &Path) -> Result<Credentials, FileError> {
 }
 
 /// Runs the requests of a command.
-pub(crate) fn block_on<T>(requests: impl Future<Output = T>) -> T {
+pub(super) fn block_on<T>(requests: impl Future<Output = T>) -> T {
     let runtime = task::runtime();
     task::block_on(&runtime.expect("a new process has the descriptors for a runtime"), requests)
 }
 
-fn read_server(text: &str) -> Result<String, &'static str> {
+pub(super) fn read_server(text: &str) -> Result<String, &'static str> {
     read_dialled(text).or_else(|why| {
         read_dialled(&format!("{}:{}", text.trim(), PORT_DEFAULT + MEMBER_PORT_OFFSET))
             .map_err(|_| why)

@@ -5,16 +5,23 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::Parser;
+use clap::Args;
 use http_body_util::{BodyExt, Empty, Limited};
 use hyper::body::Bytes;
 use hyper::client::conn::http1;
 use hyper::{Request, StatusCode};
 use hyper_util::rt::TokioIo;
+use serde_json::json;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
+use super::connection::{LocalArguments, RemoteArguments, block_on};
+use super::exit::{
+    EXIT_NOBODY, Step, end, keep_files_private, print, request_failed, succeed_if, usage,
+};
+use beanpole_admin::Client;
 use beanpole_config::{ConfigError, metrics_of_server, path_parser};
+use beanpole_protocol::admin::PHASE_SERVING;
 use beanpole_system::task;
 
 /// How long the server may take.
@@ -23,17 +30,31 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(5);
 /// The longest answer, bytes.
 const ANSWER_BYTES_MAX: usize = 4096;
 
-/// `beanpole health ..`
-#[derive(Debug, Parser)]
+/// Check the health of a server, and print its phase
+#[derive(Debug, Args)]
 #[command(
-    name = "beanpole health",
-    bin_name = "beanpole health",
-    about = "Check the health of a server, and print its phase",
-    long_about = None,
     after_help = "Queries the server's `metrics` port if one is given, or else asks for its status.\n\
                   Exit status: 0 healthy; 1 not ready; 5 bad usage; 69 unreachable."
 )]
-pub struct HealthArguments {
+pub(super) struct Arguments {
+    #[command(flatten)]
+    probe: Probe,
+
+    /// The member's data directory (default: BEANPOLE_DATA_DIR)
+    #[arg(long, short = 'b', value_name = "DIR", value_parser = path_parser())]
+    data_dir: Option<PathBuf>,
+
+    /// Print the result as one line of JSON
+    #[arg(long)]
+    json: bool,
+
+    #[command(flatten)]
+    remote: RemoteArguments,
+}
+
+/// The question for a metrics port.
+#[derive(Debug, Default, Args)]
+pub(crate) struct Probe {
     /// Exit with 1 unless the server is ready for clients
     #[arg(long)]
     pub ready: bool,
@@ -69,24 +90,56 @@ pub enum HealthError {
     },
 }
 
-/// Asks the server. Returns whether it is well, and its phase.
-///
-/// # Errors
-///
-/// [`HealthError`].
-pub fn ask(
-    arguments: &HealthArguments,
-    variables: impl Iterator<Item = (OsString, OsString)>,
-) -> Result<(bool, String), HealthError> {
-    let config = arguments.config.as_deref();
-    let address = metrics_of_server(arguments.metrics.clone(), variables, config)?
-        .ok_or(HealthError::NoAddress)?;
-    let path = if arguments.ready { "/readyz" } else { "/livez" };
-    let runtime = task::runtime();
-    let answered = runtime.and_then(|runtime| {
-        task::block_on(&runtime, async { timeout(ANSWER_LIMIT, get(&address, path)).await? })
-    });
-    answered.map_err(|source| HealthError::Nobody { address, source })
+impl Arguments {
+    pub(super) fn run(self) -> Step {
+        keep_files_private();
+        let (is_healthy, text) = self.ask()?;
+        let phase = text.split([':', ' ', '\n']).next();
+        let json = json!({"phase": phase, "is_healthy": is_healthy});
+        print(&if self.json { format!("{json}\n") } else { text });
+        succeed_if(is_healthy)
+    }
+
+    /// Asks the metrics port, or the member if the flags name one or there is no such port.
+    fn ask(&self) -> Step<(bool, String)> {
+        if self.data_dir.is_some() || self.remote.names_remote() {
+            let both = "--metrics cannot be combined with --data-dir, --server or --profile";
+            return if self.probe.metrics.is_some() { Err(usage(both)) } else { self.ask_member() };
+        }
+        match self.probe.ask(std::env::vars_os()) {
+            Ok(answer) => Ok(answer),
+            Err(HealthError::NoAddress) => self.ask_member(),
+            Err(error @ HealthError::Nobody { .. }) => Err(end(EXIT_NOBODY, error)),
+            Err(error @ HealthError::Config(_)) => Err(usage(error)),
+        }
+    }
+
+    fn ask_member(&self) -> Step<(bool, String)> {
+        let local =
+            LocalArguments { config: self.probe.config.clone(), data_dir: self.data_dir.clone() };
+        let target = self.remote.find_target(&local).map_err(usage)?;
+        let member = target.ok_or_else(|| usage(HealthError::NoAddress))?.member();
+        let phase = block_on(Client(member).status()).map_err(request_failed)?.phase;
+        Ok((!self.probe.ready || phase == PHASE_SERVING, format!("{phase}\n")))
+    }
+}
+
+impl Probe {
+    /// Asks the server. Returns whether it is well, and its phase.
+    pub(crate) fn ask(
+        &self,
+        variables: impl Iterator<Item = (OsString, OsString)>,
+    ) -> Result<(bool, String), HealthError> {
+        let config = self.config.as_deref();
+        let address = metrics_of_server(self.metrics.clone(), variables, config)?
+            .ok_or(HealthError::NoAddress)?;
+        let path = if self.ready { "/readyz" } else { "/livez" };
+        let runtime = task::runtime();
+        let answered = runtime.and_then(|runtime| {
+            task::block_on(&runtime, async { timeout(ANSWER_LIMIT, get(&address, path)).await? })
+        });
+        answered.map_err(|source| HealthError::Nobody { address, source })
+    }
 }
 
 async fn get(address: &str, path: &str) -> io::Result<(bool, String)> {

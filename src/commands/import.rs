@@ -1,59 +1,119 @@
-//! The arguments of `beanpole import`.
+//! `beanpole import`.
+//!
+//! Its `--data-dir` is the directory to create, and the connection options belong to `--to`. So it declares them
+//! itself, with these constraints.
 
+use std::ffi::OsString;
+use std::io::stdout;
 use std::path::PathBuf;
 
-use clap::Parser;
+use clap::Args;
 
+use super::connection::{
+    ClientCertificate, HEADING, LocalArguments, RemoteArguments, read_server, tls_address,
+};
+use super::exit::{EXIT_DATA_DIR, Step, end, failed, keep_files_private, usage};
+use super::values::NEEDLESS_YES_HELP;
 use beanpole_config::{path_parser, read_dialled};
-use beanpole_tools::ClientPorts;
+use beanpole_system::chain::Chain;
 use beanpole_tools::import::Order;
 
-/// `beanpole import ..`
-#[derive(Debug, Parser)]
+/// Import the jobs of a stopped beanstalkd
+#[derive(Debug, Args)]
 #[command(
-    name = "beanpole import",
-    bin_name = "beanpole import",
-    about = "Import the jobs of a stopped beanstalkd",
-    long_about = None,
     after_help = "Jobs get the state that they would have after a restart of beanstalkd. Its directory is \
          not modified."
 )]
-pub struct ImportArguments {
+pub(super) struct Arguments {
     /// beanstalkd's binlog directory (its flag -b)
     #[arg(long, value_name = "DIR", value_parser = path_parser())]
-    pub from: PathBuf,
+    from: PathBuf,
 
     /// Create this data directory for a new server
     #[arg(long, short = 'b', value_name = "DIR", value_parser = path_parser(),
           required_unless_present_any = ["to", "dry_run"])]
-    pub data_dir: Option<PathBuf>,
+    data_dir: Option<PathBuf>,
+
+    /// Only report tubes, jobs and damaged records
+    #[arg(long, display_order = 3)]
+    dry_run: bool,
+
+    /// Import the rest if records are damaged, and keep the damaged bytes in the file `skipped` of the new
+    /// directory, or of the working directory
+    #[arg(long, display_order = 4)]
+    skip_damaged: bool,
+
+    /// Print the result as one line of JSON
+    #[arg(long, display_order = 6)]
+    json: bool,
+
+    #[command(flatten, next_display_order = 11)]
+    certificate: ClientCertificate,
 
     /// Put the jobs into the queue of a running beanpole, with new ids: at this client address, or without
     /// one, in the cluster of the connection options. To resume, repeat it in the same working directory,
     /// where the file `beanpole-import` records the progress
-    #[arg(long, value_name = "HOST:PORT", conflicts_with = "data_dir", value_parser = read_dialled)]
-    pub to: Option<String>,
+    #[arg(long, value_name = "HOST:PORT", conflicts_with = "data_dir", value_parser = read_client_address,
+          display_order = 2)]
+    to: Option<Option<String>>,
 
-    /// Only report tubes, jobs and damaged records
-    #[arg(long)]
-    pub dry_run: bool,
+    #[arg(long, short, help = NEEDLESS_YES_HELP)]
+    yes: bool,
 
-    /// Import the rest if records are damaged, and keep the damaged bytes in the file `skipped` of the new
-    /// directory, or of the working directory
-    #[arg(long)]
-    pub skip_damaged: bool,
+    // The released completions for zsh name the conflict twice.
+    /// The member's configuration file
+    #[arg(long, value_name = "FILE", value_parser = path_parser(), requires = "to",
+          conflicts_with_all = ["data_dir", "data_dir"], display_order = 5)]
+    config: Option<PathBuf>,
+
+    /// Connect to these member addresses with TLS; the default port is 11390 (default: BEANPOLE_SERVER)
+    #[arg(long, value_name = "HOST[:PORT],..", value_delimiter = ',', value_parser = read_server, requires = "to",
+          conflicts_with = "data_dir", help_heading = HEADING, display_order = 7)]
+    server: Vec<String>,
+
+    /// Use the credentials that `beanpole login` has saved, by name or directory (default: BEANPOLE_PROFILE)
+    #[arg(long, value_name = "NAME", requires = "to", conflicts_with = "data_dir", help_heading = HEADING,
+          display_order = 8)]
+    profile: Option<OsString>,
+
+    /// Authenticate with the token in FILE (default: BEANPOLE_TOKEN_FILE)
+    #[arg(long, value_name = "FILE", value_parser = path_parser(), requires = "to", conflicts_with = "data_dir",
+          help_heading = HEADING, display_order = 9)]
+    token_file: Option<PathBuf>,
+
+    /// Verify the server with the CA certificates in FILE (default: BEANPOLE_TLS_CA)
+    #[arg(long, value_name = "FILE", value_parser = path_parser(), requires = "to", conflicts_with = "data_dir",
+          help_heading = HEADING, display_order = 10)]
+    tls_ca: Option<PathBuf>,
 }
 
-impl ImportArguments {
-    /// `to` replaces the address in the arguments.
-    pub(crate) fn order(&self, to: Option<ClientPorts>, is_json: bool) -> Order<'_> {
-        Order {
+impl Arguments {
+    pub(super) fn run(self) -> Step {
+        keep_files_private();
+        let Self { config, server, profile, token_file, tls_ca, certificate, .. } = self;
+        let local = LocalArguments { config, data_dir: None };
+        let remote = RemoteArguments { server, profile, token_file, tls_ca, certificate };
+        let to = match self.to.filter(|_| !self.dry_run) {
+            Some(Some(typed)) => Some(remote.only_client_port(&typed).map_err(usage)?),
+            Some(None) => Some(remote.cluster_ports(&local)?),
+            None => None,
+        };
+        let order = Order {
             from: &self.from,
             data_dir: self.data_dir.as_deref(),
             to,
             is_dry_run: self.dry_run,
             skips_damaged: self.skip_damaged,
-            is_json,
-        }
+            is_json: self.json,
+        };
+        order.run(&mut stdout().lock()).map_err(|error| match error.is_about_the_directory() {
+            true => end(EXIT_DATA_DIR, Chain(&error)),
+            false => failed(Chain(&error)),
+        })
     }
+}
+
+/// Reads HOST:PORT or tls:HOST:PORT.
+fn read_client_address(typed: &str) -> Result<String, &'static str> {
+    read_dialled(tls_address(typed).unwrap_or(typed)).map(|_| typed.trim().to_owned())
 }

@@ -1,30 +1,67 @@
-//! The arguments of `beanpole move`.
+//! `beanpole move`.
 
-use clap::Parser;
+use std::io::stdout;
 
+use clap::Args;
+
+use super::connection::{ConnectionArguments, tls_address};
+use super::exit::{EXIT_NOBODY, Step, end, failed, keep_files_private, usage};
+use super::values::{NEEDLESS_YES_HELP, read_tube};
 use beanpole_protocol::TubeName;
+use beanpole_tools::mover::{MoveError, Order};
 
-/// `beanpole move ..`
-#[derive(Debug, Parser)]
+/// Move jobs from one server to another without downtime
+#[derive(Debug, Args)]
 #[command(
-    name = "beanpole move",
-    bin_name = "beanpole move",
-    about = "Move jobs from one server to another without downtime",
-    long_about = None,
+    next_display_order = 2,
     after_help = "Either server may be beanstalkd 1.12 or newer. If --from or --to is left out, that side is \
          the cluster of the connection options. Only it and tls: addresses get the token. Reserved jobs \
          are skipped: run the command again when the workers have finished."
 )]
-pub struct MoveArguments {
+pub(super) struct Arguments {
+    /// Move this tube only; may be repeated
+    #[arg(long, value_name = "TUBE", value_parser = read_tube)]
+    tube: Vec<TubeName>,
+
+    #[command(flatten)]
+    connection: ConnectionArguments,
+
     /// The source server: HOST:PORT, tls:HOST:PORT or unix:PATH
-    #[arg(long, value_name = "HOST:PORT")]
-    pub from: String,
+    #[arg(long, value_name = "HOST:PORT", required_unless_present = "to", display_order = 0)]
+    from: Option<String>,
 
     /// The target server: HOST:PORT, tls:HOST:PORT or unix:PATH
-    #[arg(long, value_name = "HOST:PORT")]
-    pub to: String,
+    #[arg(long, value_name = "HOST:PORT", display_order = 1)]
+    to: Option<String>,
 
-    /// Move this tube only; may be repeated
-    #[arg(long, value_name = "TUBE", value_parser = |name: &str| TubeName::new(name.as_bytes()))]
-    pub tube: Vec<TubeName>,
+    /// Only count the jobs that would be moved
+    #[arg(long)]
+    dry_run: bool,
+
+    #[arg(long, short, help = NEEDLESS_YES_HELP)]
+    yes: bool,
+}
+
+impl Arguments {
+    pub(super) fn run(self) -> Step {
+        keep_files_private();
+        let ConnectionArguments { local, json, remote } = &self.connection;
+        let sides = [self.from.as_deref(), self.to.as_deref()];
+        let is_plain = |side: &Option<&str>| side.is_some_and(|typed| tls_address(typed).is_none());
+        if sides.iter().all(is_plain) && (remote.has_files() || remote.names_remote()) {
+            return Err(usage(
+                "neither side uses TLS: write that side as tls:HOST:PORT, or leave it out to use --server or --profile",
+            ));
+        }
+        let ports = |side: Option<&str>| match side {
+            Some(typed) => remote.client_port(typed).map_err(usage),
+            None => remote.cluster_ports(local),
+        };
+        let (from, to) = (ports(sides[0])?, ports(sides[1])?);
+        let order = Order { from, to, tubes: &self.tube, is_dry_run: self.dry_run, is_json: *json };
+        order.run(&mut stdout().lock()).map_err(|error| match error {
+            MoveError::Server { .. } => end(EXIT_NOBODY, error),
+            _ => failed(error),
+        })
+    }
 }

@@ -1,15 +1,33 @@
-//! The server's flags. Those of beanstalkd have its errors, and a long name in addition.
+//! The server's flags, and its exit statuses. The flags of beanstalkd have its errors, and a long name in addition.
 
 use std::ffi::OsString;
 use std::path::PathBuf;
+use std::process::ExitCode;
 
 use clap::Parser;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 
 use beanpole_protocol::DurationError;
 
+use super::demo;
 use super::error::UsageError;
-use beanpole_config::{Extras, NumberError, PathError, Settings, path_parser};
+use super::exit::{EXIT_ADDRESS, EXIT_DATA_DIR, EXIT_FAILED, Step, end, failed, print, say, usage};
+use crate::logging;
+use crate::server::{self, RunError};
+use beanpole_config::{Extras, Loaded, NumberError, PathError, Settings, path_parser};
+use beanpole_planted::{self as planted, Bug};
+use beanpole_system::chain::Chain;
+use beanpole_system::stderr;
+
+/// The user of `-u` does not exist.
+const EXIT_NO_USER: u8 = 33;
+/// The process cannot become that user.
+const EXIT_USER: u8 = 34;
+/// The member was removed, or its state differs from that of the others: starting it again does not help.
+const EXIT_EXPELLED: u8 = 78;
+
+/// Follows an error in the flags of a server.
+const SHORT_USAGE: &str = "Usage: beanpole [OPTIONS], or beanpole COMMAND [OPTIONS]\nFor more information, try 'beanpole help'.\n";
 
 /// The end of the text of `-h`.
 const OTHER_COMMANDS: &str = "Other commands, described by `beanpole help COMMAND`:
@@ -81,7 +99,7 @@ impl Arguments {
     ///
     /// # Errors
     ///
-    /// [`UsageError`], for exit status [`EXIT_USAGE`](super::EXIT_USAGE).
+    /// [`UsageError`], for exit status [`EXIT_USAGE`](super::exit::EXIT_USAGE).
     pub fn read(arguments: impl Iterator<Item = OsString>) -> Result<Self, UsageError> {
         Self::try_parse_from(arguments).map_err(|error| usage_error(&error))
     }
@@ -95,6 +113,82 @@ impl Arguments {
     /// The text of `-h`.
     pub fn usage() -> String {
         <Self as clap::CommandFactory>::command().render_help().to_string()
+    }
+}
+
+/// Runs the server with these flags.
+pub(super) fn run(flags: Vec<OsString>, bug: Option<Bug>) -> Step {
+    match Arguments::read(["beanpole".into()].into_iter().chain(flags)) {
+        Ok(arguments) => serve(&arguments, bug),
+        Err(error @ UsageError::OfCommand(_)) => Err(usage(error)),
+        Err(error) => {
+            let status = usage(error);
+            stderr::print(SHORT_USAGE);
+            Err(status)
+        }
+    }
+}
+
+fn serve(arguments: &Arguments, bug: Option<Bug>) -> Step {
+    let notice = planted::notice(bug);
+    if arguments.help {
+        stderr::print(&Arguments::usage());
+        return Ok(());
+    }
+    if arguments.version {
+        let notice = notice.map(|notice| format!(" ({notice})")).unwrap_or_default();
+        print(&format!("beanpole {}{notice}\n", env!("CARGO_PKG_VERSION")));
+        return Ok(());
+    }
+    let read = beanpole_config::load(
+        arguments.config.as_deref(),
+        &arguments.settings,
+        &arguments.extras,
+        std::env::vars_os(),
+    );
+    let (mut loaded, extras) = match read {
+        Ok(loaded) => loaded,
+        Err(error) if error.is_about_listening() => return Err(end(EXIT_ADDRESS, error)),
+        Err(error) => return Err(usage(error)),
+    };
+    loaded.warnings.extend(arguments.warning().map(str::to_owned));
+    if arguments.check_config {
+        return check_config(&loaded);
+    }
+    if let Some(parent) = arguments.end_with_parent {
+        demo::end_with_parent(parent).map_err(failed)?;
+    }
+    logging::start(loaded.config.verbosity, loaded.config.log_format);
+    notice.iter().for_each(|notice| tracing::warn!(target: "beanpole", "{notice}"));
+    loaded.warnings.iter().for_each(|warning| tracing::warn!(target: "beanpole", "{warning}"));
+    match server::run_with(loaded.config, &extras) {
+        Ok(()) => Ok(()),
+        Err(error) => {
+            tracing::error!(target: "beanpole", "{}", Chain(&error));
+            Err(ExitCode::from(exit_status(&error)))
+        }
+    }
+}
+
+/// Fails for a certificate that would keep a member out of its cluster. A start only warns of that.
+fn check_config(loaded: &Loaded) -> Step {
+    print(&loaded.description);
+    loaded.warnings.iter().for_each(|warning| say(warning));
+    let tls = loaded.config.tls.as_ref().filter(|_| loaded.config.cluster.is_some());
+    if tls.is_some_and(|config| config.is_required && config.tls.verify_chain().is_err()) {
+        return Err(usage("tls_only is set, and other members would reject this certificate"));
+    }
+    Ok(())
+}
+
+fn exit_status(error: &RunError) -> u8 {
+    match error {
+        RunError::NoSuchUser(_) => EXIT_NO_USER,
+        RunError::Become { .. } => EXIT_USER,
+        RunError::Bind(_) => EXIT_ADDRESS,
+        RunError::Expelled(_) => EXIT_EXPELLED,
+        RunError::Start(error) if error.is_about_the_directory() => EXIT_DATA_DIR,
+        RunError::Start(_) | RunError::Failed(_) | RunError::System { .. } => EXIT_FAILED,
     }
 }
 

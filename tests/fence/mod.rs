@@ -106,7 +106,9 @@ fn each_rule_applies_to_existing_files() {
 fn a_breach_of_each_rule_is_noticed() {
     let breaches = [
         ("src/commands/demo/watch.rs", "use beanpole_raft::Node;"),
-        ("src/agent.rs", "use crate::{client, server::run};"),
+        ("src/commands/agent.rs", "use crate::{client, server::run};"),
+        ("src/commands/top.rs", "use crate::compat::cli::TopArguments;"),
+        ("src/server/run.rs", "fn f(_: crate::cli::Invocation) {}"),
         ("crates/storage/src/wal/mod.rs", "use std::fs::File;"),
         ("crates/storage/src/wal/mod.rs", "use std::{\n    fs::{self, File},\n    io,\n};"),
         ("src/server/run.rs", "async fn f() { tokio::fs::read(\"x\").await }"),
@@ -134,7 +136,7 @@ fn a_breach_of_each_rule_is_noticed() {
 fn allowed_code_breaks_no_rule() {
     let allowed = [
         ("crates/queue/src/job.rs", "// Not std::fs.\nuse std::time::Duration;"),
-        ("src/agent.rs", "/* crate::server */ const NAME: &str = \"crate::server\";"),
+        ("src/commands/agent.rs", "/* crate::server */ const NAME: &str = \"crate::server\";"),
         ("src/server/run.rs", "#[cfg(test)]\nmod tests {\n    use std::fs::File;\n}\n"),
         ("crates/storage/src/wal/tests/crash.rs", "use std::fs::File;"),
         ("src/server/listener.rs", "fn f() { rustix::fs::unlink(path) }"),

@@ -18,9 +18,28 @@ pub(super) struct Rule {
 pub(super) const RULES: &[Rule] = &[
     Rule {
         says: "demo and agent reach a member through its sockets alone",
-        within: &["src/agent.rs", "src/commands/demo/"],
+        within: &["src/commands/agent.rs", "src/commands/demo/"],
         except: &[],
         names: &["beanpole_queue", "beanpole_raft", "beanpole_server", "crate::server"],
+    },
+    Rule {
+        says: "the program never imports src/compat, nor the paths at which it is exported",
+        within: &["src/"],
+        except: &["src/compat/", "src/lib.rs"],
+        names: &[
+            "crate::compat",
+            "crate::access",
+            "crate::admin",
+            "crate::agent",
+            "crate::backup",
+            "crate::cli",
+            "crate::console",
+            "crate::demo",
+            "crate::import",
+            "crate::metrics",
+            "crate::mover",
+            "crate::top",
+        ],
     },
     Rule {
         says: "only crates/system/src/disk.rs names std::fs",

@@ -1,22 +1,29 @@
 //! `beanpole cluster certificates`: creates a CA, and issues and revokes certificates.
 
 use std::collections::BTreeSet;
+use std::io::stdout;
 use std::path::PathBuf;
 
 use clap::Args;
 
+use crate::commands::answer::{answered, show};
+use crate::commands::exit::{Step, failed, say};
+use beanpole_admin::table::shown;
 use beanpole_config::path_parser;
+use beanpole_protocol::admin::Reply;
 use beanpole_tls::{Authority, FileError, certificate_host};
 
 /// How long certificates are valid, days. One that expires unnoticed stops a cluster.
-const DAYS: u32 = 3650;
+pub(crate) const DAYS: u32 = 3650;
 
 /// The names of an authority's own files.
 const RESERVED: [&str; 2] = ["authority", "revoked"];
 
-/// `beanpole cluster certificates ..`
-#[derive(Clone, Debug, PartialEq, Eq, Args)]
-pub struct CertificatesArguments {
+/// Create a private CA, and issue or revoke TLS certificates
+///
+/// Works offline. Run it on a machine outside the cluster, and copy the files.
+#[derive(Debug, Default, Args)]
+pub(crate) struct Arguments {
     /// The CA directory; a new CA is created if it has none
     #[arg(long, value_name = "DIR", value_parser = path_parser())]
     pub to: PathBuf,
@@ -42,8 +49,19 @@ pub struct Holder {
     hosts: Vec<String>,
 }
 
-/// Reads NAME[=HOST,..].
-fn holder(text: &str) -> Result<Holder, String> {
+impl Arguments {
+    pub(super) fn run(self, is_json: bool) -> Step {
+        let text = issue_and_revoke(&self).map_err(failed)?;
+        if is_json {
+            return answered(show(&Reply::Done { text }, true, shown, &mut stdout()));
+        }
+        say(&text);
+        Ok(())
+    }
+}
+
+/// Reads `NAME[=HOST,..]`.
+pub(crate) fn holder(text: &str) -> Result<Holder, String> {
     let (name, hosts) = text.split_once('=').unwrap_or((text, ""));
     let is_good = |char: char| char.is_ascii_alphanumeric() || "-_.".contains(char);
     if name.is_empty() || name.starts_with(['.', '-']) || !name.chars().all(is_good) {
@@ -64,8 +82,8 @@ fn holder(text: &str) -> Result<Holder, String> {
 /// # Errors
 ///
 /// [`FileError`]: a file is there already, or cannot be read or written.
-pub fn run(arguments: &CertificatesArguments) -> Result<String, FileError> {
-    let CertificatesArguments { to, holders, revoke, days } = arguments;
+pub(crate) fn issue_and_revoke(arguments: &Arguments) -> Result<String, FileError> {
+    let Arguments { to, holders, revoke, days } = arguments;
     check_files(arguments)?;
     // The CA must outlive the renewals of short-lived certificates.
     let authority = Authority::open(to, DAYS.max(*days))?;
@@ -89,8 +107,8 @@ pub fn run(arguments: &CertificatesArguments) -> Result<String, FileError> {
 }
 
 /// Finds mistakes before anything is written, so that the corrected command can be repeated.
-fn check_files(arguments: &CertificatesArguments) -> Result<(), FileError> {
-    let CertificatesArguments { to, holders, revoke, .. } = arguments;
+fn check_files(arguments: &Arguments) -> Result<(), FileError> {
+    let Arguments { to, holders, revoke, .. } = arguments;
     let fail = |path, why: &str| Err(FileError { path, why: why.to_owned() });
     let mut revoked = revoke.iter().map(|name| to.join(format!("{name}.pem")));
     if let Some(path) = revoked.find(|path| !path.exists()) {

@@ -1,13 +1,113 @@
-//! `beanpole cluster`: sends commands to a running member through the socket in its data directory.
-//!
-//! `arguments` has the command line, and `command` asks the member.
+//! `beanpole cluster`: creates, inspects and changes a cluster.
 
-mod arguments;
-pub mod certificates;
-mod command;
+pub(crate) mod certificates;
+mod create;
+mod exchange;
+pub(crate) mod init;
+mod invite;
+pub(crate) mod limits;
+pub(crate) mod members;
+mod recover;
+mod status;
 #[cfg(test)]
 mod tests;
 
-pub use arguments::{ClusterArguments, ClusterCommand, RecoverArguments};
-pub use command::{CommandError, run};
-pub(crate) use command::{local_member, print, run_at, show};
+use std::io::{Write, stdout};
+
+use clap::{Args, Subcommand};
+
+use self::exchange::Exchange;
+use super::answer::{CommandError, answered};
+use super::connection::{ConnectionArguments, block_on};
+use super::exit::Step;
+use beanpole_admin::AtMember;
+use beanpole_planted::Bug;
+use beanpole_protocol::admin::Request;
+
+/// Create, inspect and change a cluster
+#[derive(Debug, Args)]
+#[command(
+    disable_help_subcommand = true,
+    after_help = "Exit status: 0 done; 1 refused, or `check` says that the member is needed; \
+                  5 bad usage; 69 no member answers."
+)]
+pub(super) struct Arguments {
+    #[command(flatten)]
+    connection: ConnectionArguments,
+
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Command {
+    Init(init::Arguments),
+    /// Show the members, the leader, replication progress, and problems with their fixes
+    Status,
+    Add(members::Add),
+    Remove(members::Remove),
+    Replace(members::Replace),
+    Recover(recover::Arguments),
+    Certificates(certificates::Arguments),
+    Transfer(members::Transfer),
+    /// Exit with 0 if this member can be stopped without losing quorum, otherwise with 1
+    Check,
+    /// Show the memory budget of this member, and how much of each share is used
+    Memory,
+    /// Show this member's starts, exits and checkpoints
+    History,
+    Limits(limits::Arguments),
+    Create(create::Arguments),
+    Invite(invite::Arguments),
+}
+
+impl Arguments {
+    pub(super) fn run(self, bug: Option<Bug>) -> Step {
+        let Self { connection, command } = self;
+        match command {
+            Command::Recover(it) => it.run(connection),
+            Command::Certificates(it) => it.run(connection.json),
+            Command::Create(it) => it.run(connection, bug),
+            Command::Invite(it) => it.run(&connection),
+            _ => answered(command.send(
+                &connection.target()?.member(),
+                connection.json,
+                &mut stdout(),
+            )),
+        }
+    }
+}
+
+impl Command {
+    /// Sends the command to a member, and writes the answers to `out`. Returns whether it was carried out; for
+    /// `check`, whether the member can be stopped.
+    ///
+    /// # Panics
+    ///
+    /// For a command that [`Arguments::run`] runs in another way.
+    pub(crate) fn send(
+        &self,
+        member: &AtMember,
+        is_json: bool,
+        out: &mut dyn Write,
+    ) -> Result<bool, CommandError> {
+        let exchange = &mut Exchange { member, is_json, out };
+        block_on(async {
+            match self {
+                Self::Init(it) => it.run(exchange).await,
+                Self::Status => status::run(exchange).await,
+                Self::Add(it) => it.run(exchange).await,
+                Self::Remove(it) => it.run(exchange).await,
+                Self::Replace(it) => it.run(exchange).await,
+                Self::Transfer(it) => it.run(exchange).await,
+                Self::Check => exchange.ask_and_show(Request::Check).await,
+                Self::Memory => exchange.ask_and_show(Request::Memory).await,
+                Self::History => exchange.ask_and_show(Request::History).await,
+                Self::Limits(it) => it.run(exchange).await,
+                Self::Recover(_) | Self::Certificates(_) | Self::Create(_) | Self::Invite(_) => {
+                    unreachable!("it is no request to a running member")
+                }
+            }
+        })
+    }
+}

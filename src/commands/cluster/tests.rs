@@ -11,9 +11,9 @@ use std::time::Duration;
 
 use beanpole_protocol::admin::*;
 
-use super::run;
-use crate::commands::Invocation;
-use beanpole_admin::{AdminSocket, AskError, ask_to_the_end, ask_within};
+use crate::commands::Command;
+use crate::commands::tests::read;
+use beanpole_admin::{AdminSocket, AskError, AtMember, Route, ask_to_the_end, ask_within};
 
 /// Answers each request with its own name, and `Transfer` never.
 struct Echo;
@@ -71,12 +71,40 @@ fn runtime() -> tokio::runtime::Runtime {
 
 /// What `beanpole cluster LINE` prints and answers at the member with the data directory `dir`.
 fn command(dir: &Path, line: &str) -> (bool, String) {
-    let line = format!("beanpole cluster {line}");
-    let words = line.split(' ').map(Into::into);
-    let Ok(Invocation::Cluster(arguments)) = Invocation::read(words) else { panic!("{line}") };
+    let Ok(Command::Cluster(arguments)) = read(&format!("cluster {line}")) else {
+        panic!("{line}")
+    };
+    let member = AtMember { route: Route::Socket(dir.to_owned()), limit: None };
     let mut out = Vec::new();
-    let is_done = run(&arguments, Some(dir.into()), &mut out).unwrap();
+    let is_done = arguments.command.send(&member, arguments.connection.json, &mut out).unwrap();
     (is_done, String::from_utf8(out).unwrap())
+}
+
+#[test]
+fn the_commands_are_read_with_their_values() {
+    let member = Member::start();
+    for (line, request) in [
+        ("init", Request::Init),
+        ("add a:1", Request::Add { address: "a:1".into() }),
+        ("replace 3 a:1", Request::Replace { member: 3, address: "a:1".into() }),
+        ("memory", Request::Memory),
+        ("history", Request::History),
+        ("limits --held 7", Request::Limits(LimitsRequest { held: Some(7), ..Default::default() })),
+    ] {
+        assert_eq!(member.command(line), (true, format!("{request:?}\n")));
+    }
+    for (line, expected) in [
+        ("status", "Status"),
+        ("remove 3", "Remove(Remove { member: 3 })"),
+        ("transfer", "Transfer(Transfer { to: None })"),
+        ("transfer 2", "Transfer(Transfer { to: Some(2) })"),
+    ] {
+        let read = read(&format!("cluster {line} --json --data-dir /srv/x"));
+        let Ok(Command::Cluster(arguments)) = read else { panic!("{line}: {read:?}") };
+        assert_eq!(format!("{:?}", arguments.command), expected);
+        assert!(arguments.connection.json);
+        assert_eq!(arguments.connection.local.data_dir.as_deref(), Some("/srv/x".as_ref()));
+    }
 }
 
 #[test]

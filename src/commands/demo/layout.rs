@@ -227,7 +227,7 @@ mod tests {
     use std::fs;
 
     use super::*;
-    use crate::commands::Arguments;
+    use crate::commands::server::Arguments;
     use beanpole_config::Loaded;
 
     fn prepare(dir: &Path, port: Option<u16>) -> Vec<Place> {

@@ -4,7 +4,6 @@
 //! prints what happens. The members run as in production: the demo uses only their admin sockets, and restarts
 //! none of them.
 
-mod arguments;
 mod error;
 mod formation;
 mod layout;
@@ -16,12 +15,14 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use clap::Args;
 use serde::Serialize;
 use tokio::signal::unix::SignalKind;
 
+use super::exit::{self, Step};
 use crate::signals::Signals;
-pub use arguments::DemoArguments;
-use beanpole_config::shell_word;
+use beanpole_config::{path_parser, shell_word};
+use beanpole_system::chain::Chain;
 use beanpole_system::clock::{Clock, SystemClock};
 use beanpole_system::disk::{Disk, RealDisk, replace_file};
 use beanpole_system::task;
@@ -38,6 +39,19 @@ const LIST_NAME: &str = "demo.json";
 /// The pause between two checks of the members.
 const WATCH_PAUSE: Duration = Duration::from_millis(200);
 
+/// Run a local three-member cluster with an agent and the console, and show its state; Ctrl-C stops it
+#[derive(Debug, Default, Args)]
+pub(crate) struct Arguments {
+    /// The directory for the members' data; existing jobs are kept
+    #[arg(long, value_name = "DIR", default_value = "beanpole-demo", value_parser = path_parser())]
+    pub dir: PathBuf,
+
+    /// The client port of the first member; the others use the next two, the agent PORT+3, and the console
+    /// PORT+80. 0 chooses free ports (default: those in DIR, else 11300)
+    #[arg(long, value_name = "PORT")]
+    pub port: Option<u16>,
+}
+
 /// A member in `demo.json`.
 #[derive(Serialize)]
 struct Listed<'a> {
@@ -50,12 +64,18 @@ struct Listed<'a> {
     log: &'a Path,
 }
 
+impl Arguments {
+    pub(super) fn run(self) -> Step {
+        run_until_signal(&self).map_err(|error| exit::failed(Chain(&error)))
+    }
+}
+
 /// Runs until SIGINT, SIGTERM or SIGHUP. The members have ended when it returns.
 ///
 /// # Errors
 ///
 /// [`DemoError`], if there is no cluster.
-pub fn run(arguments: &DemoArguments) -> Result<(), DemoError> {
+pub(crate) fn run_until_signal(arguments: &Arguments) -> Result<(), DemoError> {
     let failed = |source| DemoError::Io { action: "run in", path: arguments.dir.clone(), source };
     // This thread starts the members, and must not end before them: the kernel would kill them.
     let runtime = task::runtime();

@@ -1,19 +1,23 @@
-//! Changes jobs step by step: says first how many, and asks.
+//! `tube clear`, `kick`, `bury`, `move` and `copy`. They change jobs step by step, after saying how many and asking.
 
 use std::io::{BufRead, IsTerminal, stdin};
 use std::num::NonZeroU32;
 use std::time::Duration;
 
+use clap::Args;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::sleep;
 
 use beanpole_admin::RequestError;
 use beanpole_protocol::admin::{
-    JobChange, JobChangeRequest, JobSelection, JobSort, JobStatus, JobsChanged, PAGE_MAX,
-    TubesRequest,
+    JobChange, JobChangeRequest, JobSelection, JobSort, JobStatus, JobsChanged, JobsRequest,
+    PAGE_MAX, TubesRequest,
 };
+use beanpole_protocol::{TubeName, TubePattern};
 
 use super::member::Member;
+use super::selection::Choice;
+use crate::commands::values::read_tube;
 use beanpole_tools::progress::say;
 
 /// Jobs are counted up to this number if they have to be looked at one by one.
@@ -25,16 +29,58 @@ const LAST_STEP_LIMIT: Duration = Duration::from_secs(5);
 /// With a limited rate, the jobs of one second are spread over this many steps.
 const STEPS_PER_SECOND: u32 = 10;
 
+pub(super) const DRY_RUN_HELP: &str = "Only count the jobs that would be changed";
+
+/// The arguments of `clear`, `kick` and `bury`.
+#[derive(Debug, Default, Args)]
+pub(crate) struct Change {
+    /// Jobs of these tubes
+    #[arg(value_name = "PATTERN", value_parser = TubePattern::new, required_unless_present = "ids")]
+    pub tubes: Option<TubePattern>,
+
+    #[command(flatten)]
+    pub choice: Choice,
+
+    #[arg(long, help = DRY_RUN_HELP)]
+    pub dry_run: bool,
+}
+
+/// The arguments of `move` and `copy`.
+#[derive(Debug, Args)]
+pub(crate) struct ToTube {
+    /// The destination tube
+    #[arg(long, value_name = "TUBE", value_parser = read_tube)]
+    to: TubeName,
+
+    #[command(flatten)]
+    jobs: Change,
+}
+
+/// How a change is carried out.
+pub(super) struct Options {
+    /// Only count the jobs.
+    pub(super) is_dry_run: bool,
+    /// Do not ask first.
+    pub(super) is_confirmed: bool,
+    /// The most jobs per second.
+    pub(super) rate: Option<NonZeroU32>,
+}
+
 /// The result of a command that changes jobs.
 pub(super) enum Outcome {
-    Changed(JobsChanged),
+    /// `done` says what has happened to the jobs.
+    Changed {
+        changed: JobsChanged,
+        done: String,
+    },
     DryRun(Count),
 }
 
 impl Outcome {
     pub(super) fn jobs(&self) -> u64 {
         match self {
-            Self::Changed(JobsChanged { jobs, .. }) | Self::DryRun(Count { jobs, .. }) => *jobs,
+            Self::Changed { changed: JobsChanged { jobs, .. }, .. }
+            | Self::DryRun(Count { jobs, .. }) => *jobs,
         }
     }
 }
@@ -51,17 +97,42 @@ pub(super) struct Count {
     pub(super) text: String,
 }
 
-/// Changes jobs, after a question unless it `is_confirmed`. `rate` is in jobs per second.
+impl Change {
+    pub(super) async fn run(
+        &self,
+        member: &Member,
+        what: JobChange,
+    ) -> Result<Outcome, RequestError> {
+        let options =
+            Options { is_dry_run: self.dry_run, is_confirmed: self.choice.yes, rate: None };
+        change(member, self.choice.of(self.tubes.as_ref()), what, options).await
+    }
+}
+
+impl ToTube {
+    pub(crate) fn new(to: TubeName, jobs: Change) -> Self {
+        Self { to, jobs }
+    }
+
+    pub(super) async fn run(
+        &self,
+        member: &Member,
+        what: fn(String) -> JobChange,
+    ) -> Result<Outcome, RequestError> {
+        self.jobs.run(member, what(self.to.to_string())).await
+    }
+}
+
+/// Changes the selected jobs.
 pub(super) async fn change(
     member: &Member,
     selection: JobSelection,
     change: JobChange,
-    is_confirmed: bool,
-    rate: Option<NonZeroU32>,
+    Options { is_dry_run, is_confirmed, rate }: Options,
 ) -> Result<Outcome, RequestError> {
     let selection = changeable(selection, &change)?;
     let done = done(&change);
-    if member.flags.is_dry_run {
+    if is_dry_run {
         let count = count(member, &selection, &change).await?;
         return Ok(Outcome::DryRun(Count {
             text: format!("{} would be {done}", count.text),
@@ -87,7 +158,7 @@ pub(super) async fn change(
     if ended.is_err() && changed.jobs > 0 {
         say(&format!("jobs {done} before the interruption: {}\n", changed.jobs));
     }
-    ended.map(|()| Outcome::Changed(changed))
+    ended.map(|()| Outcome::Changed { changed, done })
 }
 
 /// Sends steps until there are no more jobs, or somebody stops it: `next` is left then.
@@ -183,7 +254,9 @@ async fn count(
             summary.jobs - if skips_unknown { summary.unknown } else { 0 }
         }
         _ => {
-            let found = member.jobs(selection.clone(), JobSort::default(), COUNTED_MAX).await?;
+            let (selection, sort) = (selection.clone(), JobSort::default());
+            let request = JobsRequest { selection, sort, after: None, limit: None };
+            let found = member.jobs(request, COUNTED_MAX).await?;
             at_least = if found.next.is_some() { "at least " } else { "" };
             let has_origin =
                 |job: &JobStatus| job.failure.as_ref().is_some_and(|it| it.origin.is_some());
@@ -198,7 +271,7 @@ async fn count(
 }
 
 /// What happens to the jobs.
-pub(super) fn done(change: &JobChange) -> String {
+fn done(change: &JobChange) -> String {
     match change {
         JobChange::Delete => "deleted".to_owned(),
         JobChange::Kick => "kicked".to_owned(),

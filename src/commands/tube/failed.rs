@@ -3,14 +3,18 @@
 use std::num::NonZeroU32;
 
 use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
 
 use beanpole_admin::RequestError;
 use beanpole_protocol::admin::{FailedSelection, FailureReason, JobChange, JobSelection, Reply};
 use beanpole_protocol::{TubeName, TubePattern};
 
-use super::arguments::{ChosenJobs, Filter, JobList, pattern, read_tube, word};
-use super::change::{self, Outcome};
+use super::change::{self, DRY_RUN_HELP, Options, Outcome};
 use super::member::Member;
+use super::selection::{
+    AFTER_HELP, CONTAINS_HELP, Choice, Filter, IDS_HELP, JobList, pattern, word,
+};
+use crate::commands::values::read_tube;
 use beanpole_tools::progress::say;
 
 const REASONS: [&str; 5] = {
@@ -18,8 +22,9 @@ const REASONS: [&str; 5] = {
     [first.name(), second.name(), third.name(), fourth.name(), fifth.name()]
 };
 
+/// List failed and buried jobs with their origin and reason
 #[derive(Debug, Args)]
-pub(super) struct FailedArguments {
+pub(crate) struct Failed {
     /// Only jobs that failed in these tubes, or that are in them now
     #[arg(value_name = "PATTERN", value_parser = TubePattern::new)]
     tubes: Option<TubePattern>,
@@ -37,13 +42,28 @@ pub(super) struct FailedArguments {
     /// Count the jobs by tube and reason instead of listing them
     #[arg(long, conflicts_with_all = ["states", "older_than", "sort", "limit"])]
     summary: bool,
+
+    #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new(), help = CONTAINS_HELP,
+          display_order = 3, conflicts_with = "summary")]
+    contains: Option<String>,
+
+    #[arg(long = "id", value_name = "ID,..", value_delimiter = ',', help = IDS_HELP, display_order = 0,
+          conflicts_with = "summary")]
+    ids: Vec<u64>,
+
+    #[arg(long, value_name = "CURSOR", allow_hyphen_values = true, help = AFTER_HELP, conflicts_with = "summary")]
+    after: Option<String>,
 }
 
+/// Return failed and buried jobs to their original tubes, with fresh counters
 #[derive(Debug, Args)]
-#[command(mut_arg("tubes", |it| it.help("Jobs that failed in these tubes, or that are in them now")))]
-pub(super) struct RetryArguments {
+pub(crate) struct Retry {
+    /// Jobs that failed in these tubes, or that are in them now
+    #[arg(value_name = "PATTERN", value_parser = TubePattern::new, required_unless_present = "ids")]
+    tubes: Option<TubePattern>,
+
     #[command(flatten)]
-    jobs: ChosenJobs,
+    choice: Choice,
 
     /// Only jobs that failed for this reason
     #[arg(long, ignore_case = true, value_parser = word::<FailureReason>(&REASONS))]
@@ -56,11 +76,12 @@ pub(super) struct RetryArguments {
     /// The tube for jobs whose origin is unknown (default: skip them)
     #[arg(long, value_name = "TUBE", value_parser = read_tube)]
     unknown_to: Option<TubeName>,
+
+    #[arg(long, help = DRY_RUN_HELP)]
+    dry_run: bool,
 }
 
-impl FailedArguments {
-    pub(super) const ABOUT: &str = "List failed and buried jobs with their origin and reason";
-
+impl Failed {
     pub(super) async fn run(&self, member: &Member) -> Result<Reply, RequestError> {
         let failed = selection(self.tubes.as_ref(), self.reason);
         // Also before a listing: 0.2.0 refuses this request, but would ignore `failed` and list all jobs.
@@ -68,26 +89,24 @@ impl FailedArguments {
         if self.summary {
             return Ok(Reply::Failed(summary));
         }
-        member.list(JobSelection { failed: Some(failed), ..self.filter.of(None) }, self.list).await
+        let (ids, contains) = (self.ids.clone(), self.contains.clone());
+        let jobs = JobSelection { ids, contains, failed: Some(failed), ..self.filter.of(None) };
+        member.list(jobs, &self.list, self.after.clone()).await
     }
 }
 
-impl RetryArguments {
-    pub(super) const ABOUT: &str =
-        "Return failed and buried jobs to their original tubes, with fresh counters";
-
-    pub(super) fn change(&self) -> JobChange {
-        JobChange::Retry { unknown_to: self.unknown_to.as_ref().map(TubeName::to_string) }
-    }
-
+impl Retry {
     pub(super) async fn run(&self, member: &Member) -> Result<Outcome, RequestError> {
-        let failed = selection(self.jobs.tubes.as_ref(), self.reason);
+        let failed = selection(self.tubes.as_ref(), self.reason);
         let unknown = member.client.failed(failed.clone()).await?.unknown;
-        let jobs =
-            JobSelection { tubes: String::new(), failed: Some(failed), ..self.jobs.selection() };
-        let outcome = change::change(member, jobs, self.change(), self.jobs.yes, self.rate).await?;
+        let jobs = JobSelection { failed: Some(failed), ..self.choice.of(None) };
+        let retry =
+            JobChange::Retry { unknown_to: self.unknown_to.as_ref().map(TubeName::to_string) };
+        let options =
+            Options { is_dry_run: self.dry_run, is_confirmed: self.choice.yes, rate: self.rate };
+        let outcome = change::change(member, jobs, retry, options).await?;
         let may_have_skipped =
-            self.jobs.ids.is_empty() || outcome.jobs() < self.jobs.ids.len() as u64;
+            self.choice.ids.is_empty() || outcome.jobs() < self.choice.ids.len() as u64;
         if unknown > 0 && self.unknown_to.is_none() && may_have_skipped {
             say("jobs with an unknown origin are skipped: name their tube with --unknown-to\n");
         }

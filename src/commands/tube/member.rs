@@ -2,45 +2,34 @@
 
 use std::sync::Arc;
 
-use super::arguments::JobList;
+use super::selection::JobList;
 use beanpole_admin::{AtMember, Client, RequestError};
 use beanpole_config::shell_word;
-use beanpole_protocol::admin::{JobSelection, JobSort, JobsPage, JobsRequest, Reply};
+use beanpole_protocol::admin::{JobSelection, JobsPage, JobsRequest, Reply};
 use beanpole_system::clock::SystemClock;
 use beanpole_tools::progress::{Progress, say};
-
-/// The flags that came after 0.2.0, and that several commands have.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Flags {
-    pub(super) ids: Vec<u64>,
-    pub(super) contains: Option<String>,
-    /// The cursor of a listing.
-    pub(super) after: Option<String>,
-    pub(super) is_dry_run: bool,
-}
 
 /// The member that answers, and the progress line of long commands.
 pub(super) struct Member {
     pub(super) client: Client<AtMember>,
     pub(super) progress: Progress,
-    pub(super) flags: Flags,
 }
 
 impl Member {
-    pub(super) fn new(member: AtMember, flags: Flags) -> Self {
+    pub(super) fn new(member: AtMember) -> Self {
         let progress = Progress::new(Arc::new(SystemClock::new(None)));
-        Self { client: Client(member), progress, flags }
+        Self { client: Client(member), progress }
     }
 
-    /// The jobs for a listing.
+    /// The jobs for a listing, from the cursor `after`.
     pub(super) async fn list(
         &self,
         selection: JobSelection,
-        list: JobList,
+        list: &JobList,
+        after: Option<String>,
     ) -> Result<Reply, RequestError> {
-        let contains = selection.contains.or_else(|| self.flags.contains.clone());
-        let selection = JobSelection { ids: self.flags.ids.clone(), contains, ..selection };
-        let page = self.jobs(selection, list.sort, list.limit).await?;
+        let request = JobsRequest { selection, sort: list.sort, after, limit: None };
+        let page = self.jobs(request, list.limit).await?;
         tell_of_more(page.next.as_deref(), list.limit);
         Ok(Reply::Jobs(page))
     }
@@ -48,11 +37,9 @@ impl Member {
     /// The first jobs, up to a limit. `next` says that there may be more.
     pub(super) async fn jobs(
         &self,
-        selection: JobSelection,
-        sort: JobSort,
+        request: JobsRequest,
         limit: usize,
     ) -> Result<JobsPage, RequestError> {
-        let request = JobsRequest { selection, sort, after: self.flags.after.clone(), limit: None };
         let progress = |jobs| self.progress.tell(|| format!("jobs scanned: {jobs}"));
         let jobs = self.client.first_jobs(request, limit, progress).await?;
         self.progress.end();

@@ -1,22 +1,123 @@
-//! `beanpole tube`: looks at tubes and jobs, changes them, and sets rules, through the socket in a member's data
-//! directory.
+//! `beanpole tube`: looks at tubes and jobs, changes them, and sets rules.
 //!
-//! `arguments` and `line` have the command line, and `command` carries it out. `member` asks page by page, `change` step by step,
-//! `rules` and `failed` have the commands for rules and failed jobs, `table` and `body` show the answers.
+//! `selection` has the flags that several subcommands share, `member` asks page by page, and `answer` prints the
+//! result with `table` and `body`.
 
-mod arguments;
+mod answer;
 mod body;
-mod change;
-mod command;
+pub(crate) mod change;
 mod failed;
-mod line;
+pub(crate) mod jobs;
 mod member;
-mod rules;
+pub(crate) mod put;
+pub(crate) mod rules;
+pub(crate) mod selection;
 mod table;
 #[cfg(test)]
 mod tests;
+pub(crate) mod tubes;
 
-pub use arguments::{TubeArguments, TubeCommand};
-pub use command::run;
-pub(crate) use command::run_line;
-pub(crate) use line::CommandLine;
+use std::io::{Write, stdout};
+
+use clap::{Args, Subcommand};
+
+use self::answer::Answer;
+use self::member::Member;
+use super::answer::{CommandError, answered};
+use super::connection::{ConnectionArguments, block_on};
+use super::exit::Step;
+use beanpole_admin::{AtMember, RequestError};
+use beanpole_protocol::admin::{JobChange, Reply, Request};
+
+/// Inspect and edit tubes and jobs, and set rules
+#[derive(Debug, Args)]
+#[command(
+    disable_help_subcommand = true,
+    after_help = "A PATTERN is the name of a tube, in which * stands for any characters: quote it. A TIME is like 90s, \
+                  10m, 1h30m or 7d.\n\
+                  Exit status: 0 done; 1 refused or stopped; 5 bad usage; 69 no member answers."
+)]
+pub(super) struct Arguments {
+    #[command(flatten)]
+    connection: ConnectionArguments,
+
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Command {
+    List(tubes::List),
+    Jobs(jobs::Jobs),
+    Job(jobs::Job),
+    Search(jobs::Search),
+    /// List the connections that reserve jobs, and the jobs that they hold
+    Workers,
+    /// Delete jobs
+    Clear(change::Change),
+    /// Make buried and delayed jobs ready
+    Kick(change::Change),
+    /// Bury ready and delayed jobs
+    Bury(change::Change),
+    /// Move jobs to another tube
+    Move(change::ToTube),
+    /// Put copies of jobs into another tube
+    Copy(change::ToTube),
+    Put(put::Put),
+    Pause(tubes::Pause),
+    Resume(tubes::Resume),
+    #[command(display_order = 201)]
+    Show(rules::Show),
+    #[command(display_order = 200)]
+    Set(rules::Set),
+    #[command(display_order = 202)]
+    Failed(failed::Failed),
+    #[command(display_order = 203)]
+    Retry(failed::Retry),
+}
+
+impl Arguments {
+    pub(super) fn run(self) -> Step {
+        let member = self.connection.target()?.member();
+        answered(self.command.send(member, self.connection.json, &mut stdout()))
+    }
+}
+
+impl Command {
+    /// Sends the command to a member, and writes the answer to `out`. Returns whether it was carried out to its end.
+    pub(crate) fn send(
+        &self,
+        member: AtMember,
+        is_json: bool,
+        out: &mut dyn Write,
+    ) -> Result<bool, CommandError> {
+        let answer = match block_on(self.answer(&Member::new(member))) {
+            Ok(answer) => answer,
+            Err(RequestError::Refused(reason)) => Answer::Reply(Reply::refused(reason)),
+            Err(RequestError::Unanswered(error)) => return Err(error.into()),
+        };
+        answer.show(is_json, out)
+    }
+
+    async fn answer(&self, member: &Member) -> Result<Answer, RequestError> {
+        Ok(match self {
+            Self::List(it) => Answer::Reply(it.run(member).await?),
+            Self::Jobs(it) => Answer::Reply(it.run(member).await?),
+            Self::Job(it) => it.run(member).await?,
+            Self::Search(it) => Answer::Reply(it.run(member).await?),
+            Self::Workers => Answer::Reply(member.client.ask(Request::Workers).await?),
+            Self::Clear(it) => Answer::Change(it.run(member, JobChange::Delete).await?),
+            Self::Kick(it) => Answer::Change(it.run(member, JobChange::Kick).await?),
+            Self::Bury(it) => Answer::Change(it.run(member, JobChange::Bury).await?),
+            Self::Move(it) => Answer::Change(it.run(member, JobChange::MoveTo).await?),
+            Self::Copy(it) => Answer::Change(it.run(member, JobChange::CopyTo).await?),
+            Self::Put(it) => Answer::Reply(it.run(member).await?),
+            Self::Pause(it) => Answer::Reply(it.run(member).await?),
+            Self::Resume(it) => Answer::Reply(it.run(member).await?),
+            Self::Show(it) => Answer::Rules(it.run(member).await?),
+            Self::Set(it) => Answer::Rules(it.run(member).await?),
+            Self::Failed(it) => Answer::Failed(it.run(member).await?),
+            Self::Retry(it) => Answer::Change(it.run(member).await?),
+        })
+    }
+}

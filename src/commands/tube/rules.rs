@@ -2,14 +2,57 @@
 
 use std::collections::BTreeMap;
 
+use clap::Args;
 use serde::Serialize;
 
 use beanpole_admin::{RequestError, inheritance};
-use beanpole_protocol::TubePattern;
 use beanpole_protocol::admin::{PatternRules, Reply, RulesChange, ScheduleStatus};
+use beanpole_protocol::{TubePattern, canonical_rule};
 
 use super::member::Member;
 use super::table;
+
+/// The end of `set --help`.
+pub(crate) const RULES_HELP: &str = "\
+Rules:
+  max_failures=3              Bury a job at its third failure (TTR expiry or worker disconnect)
+  dead_letter=failed          Move failed and expired jobs to this tube instead of burying them
+  backoff=10s,1m,10m          Delay a job after each failure; the last value repeats
+  retry_delays=10s,1m         Like backoff, but only after a TTR expiry
+  expire=7d                   Bury ready jobs older than this
+  max_jobs=100000             Refuse puts at this many jobs
+  max_reserved=10             Limit the number of reserved jobs
+  'schedule=30 3 * * 1'       Put a job on a cron schedule
+  schedule_zone=Europe/Berlin Time zone of the schedule (default: UTC)
+  schedule_body=TEXT          Body of the scheduled job (default: empty)
+  schedule_ttr=10m            TTR of the scheduled job (default: 60s)
+
+Only the most specific pattern applies to a tube: rules are not merged. See --inherit.";
+
+/// Set rules of the tubes that match a pattern
+#[derive(Debug, Args)]
+#[command(after_help = RULES_HELP)]
+pub(crate) struct Set {
+    /// The tubes, including those created later
+    #[arg(value_name = "PATTERN", value_parser = TubePattern::new)]
+    tubes: TubePattern,
+
+    /// Also copy the rules that these tubes would get from a less specific pattern
+    #[arg(long)]
+    inherit: bool,
+
+    /// A rule, as in max_failures=3; an empty value removes it
+    #[arg(value_name = "KEY=VALUE", required_unless_present = "inherit", value_parser = read_rule)]
+    rules: Vec<(&'static str, String)>,
+}
+
+/// Show rules: all, those of a pattern, or those that apply to a tube
+#[derive(Debug, Default, Args)]
+pub(crate) struct Show {
+    /// The pattern or the tube
+    #[arg(value_name = "PATTERN|TUBE", value_parser = TubePattern::new)]
+    pub tubes: Option<TubePattern>,
+}
 
 /// Rules, and what follows from them.
 #[derive(Serialize)]
@@ -40,27 +83,46 @@ impl RulesReport {
     }
 }
 
-pub(super) async fn set(
-    member: &Member,
-    tubes: &TubePattern,
-    values: BTreeMap<String, String>,
-    inherit: bool,
-) -> Result<RulesReport, RequestError> {
-    let before = member.client.rules().await?;
-    let mut change = RulesChange { pattern: tubes.to_string(), values };
-    if inherit && let Some(parent) = inheritance::parent(&before, tubes) {
-        inheritance::inherit(&mut change, parent, &before);
+impl Set {
+    pub(crate) fn new(tubes: TubePattern, rules: Vec<(&'static str, String)>) -> Self {
+        Self { tubes, inherit: false, rules }
     }
-    let dropped = inheritance::dropped(&change, &before);
-    let after = member.client.change_rules(change).await?;
-    Ok(RulesReport { dropped, ..report(member, after, Some(tubes)).await })
+
+    pub(super) async fn run(&self, member: &Member) -> Result<RulesReport, RequestError> {
+        let (tubes, values) = (&self.tubes, once_each(&self.rules)?);
+        let before = member.client.rules().await?;
+        let mut change = RulesChange { pattern: tubes.to_string(), values };
+        if self.inherit
+            && let Some(parent) = inheritance::parent(&before, tubes)
+        {
+            inheritance::inherit(&mut change, parent, &before);
+        }
+        let dropped = inheritance::dropped(&change, &before);
+        let after = member.client.change_rules(change).await?;
+        Ok(RulesReport { dropped, ..report(member, after, Some(tubes)).await })
+    }
 }
 
-pub(super) async fn show(
-    member: &Member,
-    of: Option<&TubePattern>,
-) -> Result<RulesReport, RequestError> {
-    Ok(report(member, member.client.rules().await?, of).await)
+impl Show {
+    pub(super) async fn run(&self, member: &Member) -> Result<RulesReport, RequestError> {
+        Ok(report(member, member.client.rules().await?, self.tubes.as_ref()).await)
+    }
+}
+
+pub(crate) fn read_rule(typed: &str) -> Result<(&'static str, String), String> {
+    let (key, value) = typed.split_once('=').ok_or("expected KEY=VALUE, such as max_failures=3")?;
+    canonical_rule(key, value).map_err(|error| error.to_string())
+}
+
+/// Refuses a rule that is given twice.
+fn once_each(rules: &[(&'static str, String)]) -> Result<BTreeMap<String, String>, RequestError> {
+    let mut values = BTreeMap::new();
+    for (key, value) in rules {
+        if values.insert((*key).to_owned(), value.clone()).is_some() {
+            return Err(RequestError::Refused(format!("{key} is given twice")));
+        }
+    }
+    Ok(values)
 }
 
 async fn report(member: &Member, all: Vec<PatternRules>, of: Option<&TubePattern>) -> RulesReport {

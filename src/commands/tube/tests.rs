@@ -7,9 +7,9 @@ use std::sync::Arc;
 use beanpole_protocol::admin::*;
 use parking_lot::Mutex;
 
-use super::run;
-use crate::commands::Invocation;
-use beanpole_admin::AdminSocket;
+use crate::commands::Command;
+use crate::commands::tests::{read, refusal};
+use beanpole_admin::{AdminSocket, AtMember, Route};
 
 /// The jobs in a page, and those of a step.
 const PAGE: usize = 2;
@@ -180,11 +180,12 @@ impl Member {
 }
 
 fn printed(dir: &Path, words: &[&str]) -> (bool, Vec<u8>) {
-    let line = ["beanpole", "tube"].iter().chain(words).map(Into::into);
-    let Ok(Invocation::Tube(arguments)) = Invocation::read(line) else { panic!("{words:?}") };
+    let line: Vec<_> = ["tube"].iter().chain(words).map(Into::into).collect();
+    let Some(Ok(Command::Tube(arguments))) = Command::read(&line) else { panic!("{words:?}") };
+    let member = AtMember { route: Route::Socket(dir.to_owned()), limit: None };
     let mut out = Vec::new();
-    let is_done = run(&arguments, Some(dir.into()), &mut out).expect("the member answers");
-    (is_done, out)
+    let is_done = arguments.command.send(member, arguments.connection.json, &mut out);
+    (is_done.expect("the member answers"), out)
 }
 
 #[test]
@@ -318,8 +319,26 @@ fn bad_arguments_say_what_is_wanted() {
         ("set a sing=1", "unknown rule `sing`"),
         ("set a expire=never", "such as 90s"),
     ] {
-        let line = format!("beanpole tube {words}");
-        let error = Invocation::read(line.split(' ').map(Into::into)).expect_err(words).to_string();
+        let error = refusal(&format!("tube {words}"));
         assert!(error.contains(expected), "{words}: {error}");
+    }
+}
+
+#[test]
+fn incomplete_commands_are_usage_errors() {
+    for line in ["set a", "retry", "retry a --rate 0", "failed --reason bad", "show --inherit"] {
+        assert!(read(&format!("tube {line}")).is_err_and(|error| error.use_stderr()), "{line}");
+    }
+    for line in ["set a --inherit", "retry --id 1 --rate 5", "failed --summary --json -b dir"] {
+        read(&format!("tube {line}")).expect(line);
+    }
+}
+
+#[test]
+fn the_help_of_set_lists_every_rule() {
+    let help = read("tube set --help").expect_err("it is the help").to_string();
+    let error = beanpole_protocol::known_key("?").expect_err("there is no such rule").to_string();
+    for key in error.split_once("expected ").expect("it lists the keys").1.split(", ") {
+        assert!(help.contains(&format!("{key}=")), "{key}");
     }
 }

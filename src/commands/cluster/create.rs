@@ -1,0 +1,49 @@
+//! `beanpole cluster create`.
+
+use clap::Args;
+
+use super::invite::announce;
+use crate::commands::connection::{ConnectionArguments, block_on};
+use crate::commands::exit::{Step, say_now, setup_failed};
+use crate::commands::new_member::{MemberArguments, Prepared, must_start, start};
+use beanpole_config::certificate_seconds;
+use beanpole_planted::Bug;
+use beanpole_setup::{NewInvitation, Role, SetupError};
+
+/// The invitation that `create` prints is for the other two members of three, within an hour.
+const FIRST_USES: u32 = 2;
+const FIRST_SECONDS: u32 = 3600;
+
+/// Create a cluster with TLS and tokens, start its first member, and print the next command
+#[derive(Debug, Args)]
+pub(crate) struct Arguments {
+    #[command(flatten)]
+    member: MemberArguments,
+
+    /// The lifetime of certificates, which renew themselves after half of it
+    #[arg(long, value_name = "TIME", default_value = "90d", value_parser = certificate_seconds)]
+    certificate_life: u32,
+}
+
+impl Arguments {
+    pub(super) fn run(self, connection: ConnectionArguments, bug: Option<Bug>) -> Step {
+        self.prepare(connection).map_err(setup_failed)?.run(bug)
+    }
+
+    fn prepare(self, connection: ConnectionArguments) -> Result<Prepared, SetupError> {
+        let ConnectionArguments { local, json, .. } = connection;
+        let (layout, address) = self.member.place(local.config, local.data_dir)?;
+        let must_start = must_start(&layout)?;
+        beanpole_setup::prepare_first(&layout, &address, self.certificate_life)?;
+        start(layout, must_start, move |layout| {
+            let invitation = NewInvitation::new(Role::Member, None, FIRST_SECONDS, FIRST_USES);
+            let token = block_on(beanpole_setup::found(layout, &invitation))?;
+            say_now(&format!(
+                "The cluster is running, with the configuration {}.",
+                layout.config.display()
+            ));
+            announce(&token, Role::Member, (FIRST_SECONDS, FIRST_USES), json);
+            Ok(())
+        })
+    }
+}

@@ -1,0 +1,40 @@
+//! `beanpole cluster init`.
+
+use clap::Args;
+
+use super::exchange::Exchange;
+use crate::commands::answer::CommandError;
+use beanpole_admin::{AskError, Route, status_when};
+use beanpole_config::read_dialled;
+use beanpole_protocol::admin::{PHASE_SERVING, Request};
+
+/// Create a cluster on this node, and add the nodes at the given addresses
+#[derive(Debug, Default, Args)]
+pub(crate) struct Arguments {
+    /// Member addresses (HOST:PORT) of the other new nodes
+    #[arg(value_name = "ADDRESS", value_parser = read_dialled)]
+    pub addresses: Vec<String>,
+}
+
+impl Arguments {
+    pub(super) async fn run(&self, exchange: &mut Exchange<'_>) -> Result<bool, CommandError> {
+        let init = match self.addresses.is_empty() {
+            true => Request::Init,
+            false => Request::InitWith { addresses: self.addresses.clone() },
+        };
+        if !exchange.ask_and_show(init).await? {
+            return Ok(false);
+        }
+        for address in &self.addresses {
+            // A member that does not serve yet would refuse the request. After a minute it is sent
+            // nevertheless, because the refusal names the reason.
+            if let Route::Socket(dir) = &exchange.member.route {
+                status_when(dir, || Ok::<_, AskError>(()), |it| it.phase == PHASE_SERVING).await?;
+            }
+            if !exchange.ask_and_show(Request::Add { address: address.clone() }).await? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+}

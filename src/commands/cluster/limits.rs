@@ -1,0 +1,42 @@
+//! `beanpole cluster limits`.
+
+use clap::Args;
+
+use super::exchange::Exchange;
+use crate::commands::answer::CommandError;
+use beanpole_protocol::admin::{LimitsRequest, Request};
+use beanpole_queue::LIMIT_MAX;
+
+/// Show or set the limits on tubes, watches, reserved jobs and sessions
+#[derive(Debug, Default, Args)]
+pub(crate) struct Arguments {
+    /// Tubes, without `default`
+    #[arg(long, value_name = "N", value_parser = limit())]
+    pub tubes: Option<u64>,
+
+    /// Watched tubes, summed over all connections, without `default`
+    #[arg(long, value_name = "N", value_parser = limit())]
+    pub watches: Option<u64>,
+
+    /// Reserved jobs
+    #[arg(long, value_name = "N", value_parser = limit())]
+    pub held: Option<u64>,
+
+    /// Sessions: connections that have sent a write command
+    #[arg(long, value_name = "N", value_parser = limit())]
+    pub sessions: Option<u64>,
+}
+
+impl Arguments {
+    pub(super) async fn run(&self, exchange: &mut Exchange<'_>) -> Result<bool, CommandError> {
+        let Self { tubes, watches, held, sessions } = *self;
+        exchange
+            .ask_and_show(Request::Limits(LimitsRequest { tubes, watches, held, sessions }))
+            .await
+    }
+}
+
+/// Reads a limit.
+pub(crate) fn limit() -> clap::builder::RangedU64ValueParser {
+    clap::value_parser!(u64).range(..=LIMIT_MAX)
+}

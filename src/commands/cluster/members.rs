@@ -1,0 +1,92 @@
+//! `beanpole cluster add`, `remove`, `replace` and `transfer`.
+
+use clap::Args;
+
+use super::exchange::Exchange;
+use crate::commands::answer::CommandError;
+use crate::commands::exit::say_now;
+use beanpole_config::read_dialled;
+use beanpole_protocol::admin::{ClusterStatus, Contact, Reply, Request, Role};
+
+/// Add a new node to the cluster
+#[derive(Debug, Default, Args)]
+pub(crate) struct Add {
+    /// Its member address, HOST:PORT
+    #[arg(value_name = "ADDRESS", value_parser = read_dialled)]
+    pub address: String,
+}
+
+/// Remove a member permanently
+#[derive(Debug, Default, Args)]
+pub(crate) struct Remove {
+    /// Its id
+    #[arg(value_name = "ID")]
+    pub member: u64,
+}
+
+/// Replace a member with a new node
+#[derive(Debug, Default, Args)]
+pub(crate) struct Replace {
+    /// The member to replace
+    #[arg(value_name = "ID")]
+    pub member: u64,
+
+    /// The member address of the new node, HOST:PORT
+    #[arg(value_name = "ADDRESS", value_parser = read_dialled)]
+    pub address: String,
+}
+
+/// Transfer leadership to another member
+#[derive(Debug, Default, Args)]
+pub(crate) struct Transfer {
+    /// Its id (default: the most up-to-date member)
+    #[arg(value_name = "ID")]
+    pub to: Option<u64>,
+}
+
+impl Add {
+    pub(super) async fn run(&self, exchange: &mut Exchange<'_>) -> Result<bool, CommandError> {
+        exchange.ask_and_show(Request::Add { address: self.address.clone() }).await
+    }
+}
+
+impl Remove {
+    pub(super) async fn run(&self, exchange: &mut Exchange<'_>) -> Result<bool, CommandError> {
+        // Beforehand, because a member that removes itself exits.
+        let before = exchange.ask(Request::Status).await?;
+        let is_done = exchange.ask_and_show(Request::Remove { member: self.member }).await?;
+        if let (Reply::Status(before), true) = (before, is_done)
+            && let Some(warning) = fragility(&before, self.member)
+        {
+            say_now(&warning);
+        }
+        Ok(is_done)
+    }
+}
+
+impl Replace {
+    pub(super) async fn run(&self, exchange: &mut Exchange<'_>) -> Result<bool, CommandError> {
+        let request = Request::Replace { member: self.member, address: self.address.clone() };
+        exchange.ask_and_show(request).await
+    }
+}
+
+impl Transfer {
+    pub(super) async fn run(&self, exchange: &mut Exchange<'_>) -> Result<bool, CommandError> {
+        exchange.ask_and_show(Request::Transfer { to: self.to }).await
+    }
+}
+
+/// A warning if one more failure would stop the cluster, once `removed` has left it.
+fn fragility(status: &ClusterStatus, removed: u64) -> Option<String> {
+    let voters = status.members.iter().filter(|it| it.id != removed && it.role != Role::Learner);
+    let is_down = |contact| matches!(contact, Contact::Silent | Contact::Dead);
+    let (all, up) = (voters.clone().count(), voters.filter(|it| !is_down(it.contact)).count());
+    (up <= all / 2 + 1).then(|| {
+        format!(
+            "warning: the cluster can no longer survive the failure of a member: {up} of {all} voters are \
+             reachable, and a quorum needs {}. Add a member",
+            all / 2 + 1
+        )
+    })
+}

@@ -1,0 +1,102 @@
+//! The exit statuses that several commands share, and the last words of a command.
+//!
+//! Where beanstalkd has a status for the same error, it is the same.
+
+use std::fmt::Display;
+use std::io::Write;
+use std::process::ExitCode;
+
+use beanpole_admin::RequestError;
+use beanpole_setup::SetupError;
+use beanpole_system::chain::Chain;
+use beanpole_system::stderr;
+use beanpole_tools::backup::{BackupError, Outcome};
+
+/// beanstalkd's exit code for a bad flag.
+pub const EXIT_USAGE: u8 = 5;
+/// The command was refused, or has failed.
+pub(super) const EXIT_FAILED: u8 = 1;
+/// The data directory cannot be used.
+pub(super) const EXIT_DATA_DIR: u8 = 10;
+/// No member answers (EX_UNAVAILABLE of sysexits).
+pub(super) const EXIT_NOBODY: u8 = 69;
+/// An address cannot be bound.
+pub(super) const EXIT_ADDRESS: u8 = 111;
+
+/// The result of a command, or of a part of it. The error is the exit status of a failure that has been printed.
+pub(super) type Step<T = ()> = Result<T, ExitCode>;
+
+/// Prints an error, and returns the status.
+pub(super) fn end(status: u8, error: impl Display) -> ExitCode {
+    let program = std::env::args().next().unwrap_or_else(|| "beanpole".to_owned());
+    stderr::print(&format!("{program}: {error}\n"));
+    ExitCode::from(status)
+}
+
+/// Prints an error, and returns [`EXIT_USAGE`].
+pub(super) fn usage(error: impl Display) -> ExitCode {
+    end(EXIT_USAGE, error)
+}
+
+/// Prints an error, and returns [`EXIT_FAILED`].
+pub(super) fn failed(error: impl Display) -> ExitCode {
+    end(EXIT_FAILED, error)
+}
+
+/// [`EXIT_FAILED`] for a negative answer, which has been printed.
+pub(super) fn succeed_if(is_good: bool) -> Step {
+    if is_good { Ok(()) } else { Err(ExitCode::from(EXIT_FAILED)) }
+}
+
+pub(super) fn request_failed(error: RequestError) -> ExitCode {
+    match error {
+        RequestError::Unanswered(_) => end(EXIT_NOBODY, error),
+        RequestError::Refused(_) => failed(error),
+    }
+}
+
+pub(super) fn setup_failed(error: SetupError) -> ExitCode {
+    end(setup_status(&error), error)
+}
+
+pub(super) fn setup_status(error: &SetupError) -> u8 {
+    match error {
+        SetupError::Invalid(_) => EXIT_USAGE,
+        SetupError::Unanswered(_) => EXIT_NOBODY,
+        _ => EXIT_FAILED,
+    }
+}
+
+/// Prints the outcome of a backup, a restore or a recovery.
+pub(super) fn report(done: Result<Outcome, BackupError>, is_json: bool) -> Step {
+    let Outcome { text, json } = done.map_err(|error| match error {
+        BackupError::Config(_) | BackupError::NoDirectory => usage(error),
+        BackupError::Ask(_) => end(EXIT_NOBODY, error),
+        _ => failed(Chain(&error)),
+    })?;
+    match is_json {
+        true => print(&format!("{json}\n")),
+        false => say(&text),
+    }
+    Ok(())
+}
+
+/// Prints to stdout. Ignores errors: the reader may have closed it.
+pub(super) fn print(text: &str) {
+    let _ = std::io::stdout().write_all(text.as_bytes());
+}
+
+/// Prints a text for people. Not to stdout, which may have an archive.
+pub(super) fn say(text: &str) {
+    stderr::print(&format!("{text}\n"));
+}
+
+/// Like [`say`], but returns only when the text is written, so that it keeps its place among the lines on stdout.
+pub(super) fn say_now(text: &str) {
+    drop(writeln!(std::io::stderr(), "{text}"));
+}
+
+/// Lets only the user read new files, because they contain the bodies of jobs.
+pub(super) fn keep_files_private() {
+    rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o077));
+}

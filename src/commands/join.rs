@@ -1,0 +1,63 @@
+//! `beanpole join`.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use serde_json::json;
+
+use super::connection::block_on;
+use super::exit::{Step, print, say_now, setup_failed};
+use super::new_member::{MemberArguments, Prepared, must_start, start};
+use super::values::TOKEN_HELP;
+use beanpole_config::path_parser;
+use beanpole_planted::Bug;
+use beanpole_setup::{JoinToken, Role, SetupError};
+
+/// Make this host a member of a cluster, and start its server
+#[derive(Debug, Args)]
+pub(super) struct Arguments {
+    #[arg(value_name = "TOKEN", help = TOKEN_HELP)]
+    token: String,
+
+    #[command(flatten)]
+    member: MemberArguments,
+
+    /// Take the place of this member, which is removed
+    #[arg(long, value_name = "ID")]
+    replace: Option<u64>,
+
+    /// The configuration file to write (default: that of the package, or config.toml in the data directory)
+    #[arg(long, value_name = "FILE", value_parser = path_parser(), conflicts_with = "data_dir")]
+    config: Option<PathBuf>,
+
+    /// The data directory (default: that of the package, or ~/.local/state/beanpole/member)
+    #[arg(long, short = 'b', value_name = "DIR", value_parser = path_parser())]
+    data_dir: Option<PathBuf>,
+
+    /// Print the result as one line of JSON
+    #[arg(long)]
+    json: bool,
+}
+
+impl Arguments {
+    pub(super) fn run(self, bug: Option<Bug>) -> Step {
+        self.prepare().map_err(setup_failed)?.run(bug)
+    }
+
+    fn prepare(self) -> Result<Prepared, SetupError> {
+        let token = JoinToken::read(&self.token, Role::Member)?;
+        let (layout, address) = self.member.place(self.config, self.data_dir)?;
+        let must_start = must_start(&layout)?;
+        block_on(beanpole_setup::prepare_joining(&layout, &address, &token))?;
+        start(layout, must_start, move |layout| {
+            let id =
+                block_on(beanpole_setup::join(layout, (&address, &token), self.replace, say_now))?;
+            let config = layout.config.display().to_string();
+            print(&match self.json {
+                true => format!("{}\n", json!({"config": config, "member": id})),
+                false => format!("This host is member {id}, with the configuration {config}.\n"),
+            });
+            Ok(())
+        })
+    }
+}

@@ -1,0 +1,92 @@
+//! What `cluster create` and `join` share: they write the files of a member, and start its server.
+
+use std::path::PathBuf;
+
+use clap::Args;
+
+use super::connection::block_on;
+use super::exit::{Step, end, setup_failed, setup_status};
+use super::server;
+use beanpole_config::PORT_DEFAULT;
+use beanpole_planted::Bug;
+use beanpole_setup::{Layout, MemberAddress, SetupError, is_running_as_member};
+use beanpole_system::stderr;
+
+#[derive(Debug, Args)]
+pub(super) struct MemberArguments {
+    /// The DNS name or IP address by which other hosts reach this one
+    #[arg(long, value_name = "HOST")]
+    address: String,
+
+    /// The base port: TLS clients use the next one, metrics the 80th after it, and members the 90th
+    #[arg(long, value_name = "PORT", default_value_t = PORT_DEFAULT)]
+    port: u16,
+
+    /// Run the server in this process, even if the systemd unit is installed
+    #[arg(long)]
+    foreground: bool,
+}
+
+/// A member whose files are written.
+pub(super) struct Prepared {
+    /// The configuration of a server that this process has to run; `None` if another process does.
+    foreground: Option<PathBuf>,
+    /// Waits for the server, and makes it a voter.
+    settle: Box<dyn FnOnce() -> Result<(), SetupError> + Send>,
+}
+
+impl MemberArguments {
+    /// Where the member's files are, and its address.
+    pub(super) fn place(
+        &self,
+        config: Option<PathBuf>,
+        data_dir: Option<PathBuf>,
+    ) -> Result<(Layout, MemberAddress), SetupError> {
+        let address = MemberAddress::new(&self.address, self.port)?;
+        Ok((Layout::choose(config, data_dir, self.foreground)?, address))
+    }
+}
+
+impl Prepared {
+    /// Completes the set-up of the member, beside its server if that runs in this process.
+    pub(super) fn run(self, bug: Option<Bug>) -> Step {
+        let Self { foreground, settle } = self;
+        let Some(config) = foreground else { return settle().map_err(setup_failed) };
+        std::thread::spawn(|| {
+            if let Err(error) = settle() {
+                end(setup_status(&error), &error);
+                stderr::finish();
+                // Like a crash, this loses nothing.
+                std::process::exit(setup_status(&error).into());
+            }
+        });
+        server::run(vec!["--config".into(), config.into()], bug)
+    }
+}
+
+/// False if an earlier attempt has started the server.
+pub(super) fn must_start(layout: &Layout) -> Result<bool, SetupError> {
+    match block_on(is_running_as_member(layout)) {
+        Some(false) if !layout.is_service => Err(SetupError::Refused(format!(
+            "a server is running in {}: stop it, and repeat this command",
+            layout.data_dir.display()
+        ))),
+        is_member => Ok(is_member != Some(true)),
+    }
+}
+
+/// Starts the systemd unit, if the member has one.
+pub(super) fn start(
+    layout: Layout,
+    must_start: bool,
+    settle: impl FnOnce(&Layout) -> Result<(), SetupError> + Send + 'static,
+) -> Result<Prepared, SetupError> {
+    match layout.is_service {
+        true if must_start => layout.start_service()?,
+        // The certificate was written again, by root.
+        true => layout.hand_over()?,
+        false => {}
+    }
+    let foreground = (must_start && !layout.is_service).then(|| layout.config.clone());
+    Ok(Prepared { foreground, settle: Box::new(move || settle(&layout)) })
+}

@@ -1,0 +1,54 @@
+//! `beanpole token list`.
+
+use std::io::{Write, stdout};
+
+use clap::Args;
+use serde_json::json;
+
+use crate::commands::answer::{CommandError, answered, print, show};
+use crate::commands::connection::{ConnectionArguments, block_on};
+use crate::commands::exit::Step;
+use beanpole_admin::AtMember;
+use beanpole_admin::table::{aligned, shown};
+use beanpole_protocol::admin::{AccessReply, AccessRequest, Reply, Request, TokenStatus};
+use beanpole_protocol::format_seconds;
+
+/// List the tokens and invitations that the cluster stores
+#[derive(Debug, Args)]
+pub(super) struct Arguments {}
+
+impl Arguments {
+    pub(super) fn run(self, connection: &ConnectionArguments) -> Step {
+        let member = connection.target()?.member();
+        answered(block_on(list(&member, connection.json, &mut stdout())))
+    }
+}
+
+async fn list(member: &AtMember, is_json: bool, out: &mut dyn Write) -> Result<bool, CommandError> {
+    let mut all: Vec<TokenStatus> = Vec::new();
+    loop {
+        let after = all.last().map(|token| token.name.clone());
+        match member.ask(&Request::Access(AccessRequest::Tokens { after })).await? {
+            Reply::Access(AccessReply::Tokens { tokens }) if tokens.is_empty() => break,
+            Reply::Access(AccessReply::Tokens { tokens }) => all.extend(tokens),
+            other => return show(&other, is_json, shown, out),
+        }
+    }
+    print(&json!({"tokens": all}), is_json, |_| table(&all), out).map(|()| true)
+}
+
+fn table(tokens: &[TokenStatus]) -> String {
+    let row = |token: &TokenStatus| {
+        let expires = match token.seconds_left {
+            None => "never".to_owned(),
+            Some(0) => "expired".to_owned(),
+            Some(seconds) => {
+                format!("in {}", format_seconds(seconds.try_into().unwrap_or(u32::MAX)))
+            }
+        };
+        let uses = token.uses_left.map_or("-".to_owned(), |uses| uses.to_string());
+        [token.name.clone(), token.kind.clone(), expires, uses, token.allow.clone()]
+    };
+    let head = ["NAME", "KIND", "EXPIRES", "USES LEFT", "PERMISSIONS"].map(str::to_owned);
+    aligned(&[head].into_iter().chain(tokens.iter().map(row)).collect::<Vec<_>>())
+}

@@ -1,0 +1,48 @@
+//! Prints the result of a subcommand.
+
+use std::io::Write;
+
+use super::change::Outcome;
+use super::rules::RulesReport;
+use super::table;
+use crate::commands::answer::{CommandError, print, show};
+use beanpole_protocol::admin::{JobBody, Reply};
+
+/// The result of a subcommand.
+pub(super) enum Answer {
+    Reply(Reply),
+    /// A reply in which jobs are listed with their failures.
+    Failed(Reply),
+    /// Bytes that are written as they are.
+    Body(JobBody),
+    Change(Outcome),
+    Rules(RulesReport),
+}
+
+impl Answer {
+    /// Writes it to `out`, and returns whether the subcommand was carried out to its end.
+    pub(super) fn show(self, is_json: bool, out: &mut dyn Write) -> Result<bool, CommandError> {
+        match self {
+            Self::Reply(reply) => show(&reply, is_json, table::text, out),
+            Self::Failed(reply) => show(&reply, is_json, failed_text, out),
+            Self::Body(body) => Ok(out.write_all(&body.0).map(|()| true)?),
+            Self::Change(Outcome::Changed { changed, done }) => {
+                let is_complete = changed.next.is_none();
+                let stopped = if is_complete { "" } else { "stopped; " };
+                let text = format!("{stopped}jobs {done}: {}", changed.jobs);
+                print(&Reply::JobsChanged(changed), is_json, |_| text, out).map(|()| is_complete)
+            }
+            Self::Change(Outcome::DryRun(count)) => {
+                print(&count, is_json, |it| it.text.clone(), out).map(|()| true)
+            }
+            Self::Rules(report) => print(&report, is_json, RulesReport::text, out).map(|()| true),
+        }
+    }
+}
+
+fn failed_text(reply: &Reply) -> String {
+    match reply {
+        Reply::Jobs(page) => table::failed_jobs(&page.jobs),
+        _ => table::text(reply),
+    }
+}

@@ -1,0 +1,95 @@
+//! `tube jobs`, `tube job` and `tube search`.
+
+use clap::Args;
+use clap::builder::{ArgPredicate, NonEmptyStringValueParser};
+
+use super::answer::Answer;
+use super::member::Member;
+use super::selection::{AFTER_HELP, CONTAINS_HELP, Filter, IDS_HELP, JobList};
+use beanpole_admin::RequestError;
+use beanpole_protocol::TubePattern;
+use beanpole_protocol::admin::{JobSelection, Reply};
+
+/// List the jobs of tubes
+#[derive(Debug, Default, Args)]
+pub(crate) struct Jobs {
+    /// The tubes
+    #[arg(value_name = "PATTERN", value_parser = TubePattern::new, required_unless_present = "ids",
+          default_value_if("ids", ArgPredicate::IsPresent, "*"))]
+    pub tubes: Option<TubePattern>,
+
+    #[command(flatten)]
+    pub filter: Filter,
+
+    #[command(flatten)]
+    pub list: JobList,
+
+    #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new(), help = CONTAINS_HELP,
+          display_order = 3)]
+    pub contains: Option<String>,
+
+    #[arg(long = "id", value_name = "ID,..", value_delimiter = ',', help = IDS_HELP, display_order = 0)]
+    pub ids: Vec<u64>,
+
+    #[arg(long, value_name = "CURSOR", allow_hyphen_values = true, help = AFTER_HELP)]
+    pub after: Option<String>,
+}
+
+/// Show a job's details and body
+#[derive(Debug, Default, Args)]
+pub(crate) struct Job {
+    /// Its id
+    #[arg(value_name = "ID")]
+    pub id: u64,
+
+    /// Write only the raw body
+    #[arg(long, conflicts_with = "json")]
+    pub raw: bool,
+}
+
+/// List the jobs whose bodies contain a text
+#[derive(Debug, Default, Args)]
+pub(crate) struct Search {
+    /// The text to search for (case-sensitive)
+    #[arg(value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
+    pub text: String,
+
+    /// Only jobs of these tubes
+    #[arg(long = "tube", value_name = "PATTERN", value_parser = TubePattern::new)]
+    pub tubes: Option<TubePattern>,
+
+    #[command(flatten)]
+    pub filter: Filter,
+
+    #[command(flatten)]
+    pub list: JobList,
+
+    #[arg(long = "id", value_name = "ID,..", value_delimiter = ',', help = IDS_HELP, display_order = 0)]
+    pub ids: Vec<u64>,
+
+    #[arg(long, value_name = "CURSOR", allow_hyphen_values = true, help = AFTER_HELP)]
+    pub after: Option<String>,
+}
+
+impl Jobs {
+    pub(super) async fn run(&self, member: &Member) -> Result<Reply, RequestError> {
+        let (ids, contains) = (self.ids.clone(), self.contains.clone());
+        let selection = JobSelection { ids, contains, ..self.filter.of(self.tubes.as_ref()) };
+        member.list(selection, &self.list, self.after.clone()).await
+    }
+}
+
+impl Job {
+    pub(super) async fn run(&self, member: &Member) -> Result<Answer, RequestError> {
+        let job = member.client.job(self.id, u64::MAX).await?;
+        Ok(if self.raw { Answer::Body(job.body) } else { Answer::Reply(Reply::Job(Box::new(job))) })
+    }
+}
+
+impl Search {
+    pub(super) async fn run(&self, member: &Member) -> Result<Reply, RequestError> {
+        let (ids, contains) = (self.ids.clone(), Some(self.text.clone()));
+        let selection = JobSelection { ids, contains, ..self.filter.of(self.tubes.as_ref()) };
+        member.list(selection, &self.list, self.after.clone()).await
+    }
+}

@@ -1,0 +1,84 @@
+//! `tube list`, `tube pause` and `tube resume`.
+
+use clap::Args;
+
+use super::member::{Member, tell_of_more};
+use super::selection::{AFTER_HELP, pattern, word};
+use beanpole_admin::RequestError;
+use beanpole_protocol::admin::{PauseRequest, Reply, Request, TubeSort, TubesRequest};
+use beanpole_protocol::{TubePattern, parse_seconds};
+
+/// List tubes with their jobs by state, and how long the next job has waited
+#[derive(Debug, Default, Args)]
+pub(crate) struct List {
+    /// Only tubes that match
+    #[arg(value_name = "PATTERN", value_parser = TubePattern::new)]
+    pub tubes: Option<TubePattern>,
+
+    /// Sort order; descending except for `name`
+    #[arg(long, default_value = "name", ignore_case = true,
+          value_parser = word::<TubeSort>(&["name", "wait", "ready", "buried"]))]
+    pub sort: TubeSort,
+
+    /// Maximum number of tubes to list
+    #[arg(long, value_name = "N", default_value = "1000")]
+    pub limit: usize,
+
+    #[arg(long, value_name = "CURSOR", allow_hyphen_values = true, help = AFTER_HELP)]
+    pub after: Option<String>,
+}
+
+/// Pause tubes, so that workers get no jobs from them
+#[derive(Debug, Args)]
+pub(crate) struct Pause {
+    /// The tubes; a pattern with `*` pauses only existing ones
+    #[arg(value_name = "PATTERN", value_parser = TubePattern::new)]
+    tubes: TubePattern,
+
+    /// For how long (default: until `resume`)
+    #[arg(long = "for", value_name = "TIME", value_parser = parse_seconds)]
+    seconds: Option<u32>,
+}
+
+/// Resume paused tubes
+#[derive(Debug, Args)]
+pub(crate) struct Resume {
+    /// The tubes
+    #[arg(value_name = "PATTERN", value_parser = TubePattern::new)]
+    tubes: TubePattern,
+}
+
+impl List {
+    pub(super) async fn run(&self, member: &Member) -> Result<Reply, RequestError> {
+        let (pattern, after) = (pattern(self.tubes.as_ref()), self.after.clone());
+        let request = TubesRequest { pattern, sort: self.sort, after, limit: None };
+        let page = member.client.first_tubes(request, self.limit).await?;
+        tell_of_more(page.next.as_deref(), self.limit);
+        Ok(Reply::Tubes(page))
+    }
+}
+
+impl Pause {
+    pub(crate) fn new(tubes: TubePattern, seconds: Option<u32>) -> Self {
+        Self { tubes, seconds }
+    }
+
+    pub(super) async fn run(&self, member: &Member) -> Result<Reply, RequestError> {
+        pause(member, &self.tubes, self.seconds.unwrap_or(u32::MAX)).await
+    }
+}
+
+impl Resume {
+    pub(crate) fn new(tubes: TubePattern) -> Self {
+        Self { tubes }
+    }
+
+    pub(super) async fn run(&self, member: &Member) -> Result<Reply, RequestError> {
+        pause(member, &self.tubes, 0).await
+    }
+}
+
+async fn pause(member: &Member, tubes: &TubePattern, seconds: u32) -> Result<Reply, RequestError> {
+    let pause = PauseRequest { tubes: tubes.to_string(), seconds };
+    member.client.ask(Request::Pause(pause)).await
+}
