@@ -14,7 +14,7 @@ use super::error::UsageError;
 use super::exit::{EXIT_ADDRESS, EXIT_DATA_DIR, EXIT_FAILED, Step, end, failed, print, say, usage};
 use crate::logging;
 use crate::server::{self, RunError};
-use beanpole_config::{Extras, Loaded, NumberError, PathError, Settings, path_parser};
+use beanpole_config::{AddedSettings, Loaded, NumberError, PathError, Settings, path_parser};
 use beanpole_planted::{self as planted, Bug};
 use beanpole_system::chain::Chain;
 use beanpole_system::stderr;
@@ -71,7 +71,7 @@ pub struct Arguments {
 
     /// The newer settings among the flags.
     #[command(flatten)]
-    pub(crate) extras: Extras,
+    pub(crate) added: AddedSettings,
 
     /// Exit when the parent process PID exits
     #[arg(long, value_name = "PID", hide = true)]
@@ -140,13 +140,13 @@ fn serve(arguments: &Arguments, bug: Option<Bug>) -> Step {
         print(&format!("beanpole {}{notice}\n", env!("CARGO_PKG_VERSION")));
         return Ok(());
     }
-    let read = beanpole_config::load(
+    let read = Loaded::read_with(
         arguments.config.as_deref(),
         &arguments.settings,
-        &arguments.extras,
+        &arguments.added,
         std::env::vars_os(),
     );
-    let (mut loaded, extras) = match read {
+    let (mut loaded, added) = match read {
         Ok(loaded) => loaded,
         Err(error) if error.is_about_listening() => return Err(end(EXIT_ADDRESS, error)),
         Err(error) => return Err(usage(error)),
@@ -161,7 +161,7 @@ fn serve(arguments: &Arguments, bug: Option<Bug>) -> Step {
     logging::start(loaded.config.verbosity, loaded.config.log_format);
     notice.iter().for_each(|notice| tracing::warn!(target: "beanpole", "{notice}"));
     loaded.warnings.iter().for_each(|warning| tracing::warn!(target: "beanpole", "{warning}"));
-    match server::run_with(loaded.config, &extras) {
+    match server::run_with(loaded.config, &added) {
         Ok(()) => Ok(()),
         Err(error) => {
             tracing::error!(target: "beanpole", "{}", Chain(&error));

@@ -6,7 +6,7 @@ use tokio::signal::unix::SignalKind;
 
 use crate::reload;
 use crate::signals::Signals;
-use beanpole_config::{Config, Extras};
+use beanpole_config::{AddedSettings, Config};
 use beanpole_raft::StartError;
 use beanpole_server::{BindError, BuildError, Server, ServerError};
 
@@ -81,11 +81,11 @@ pub(super) struct ServerSignals {
 
 impl ServerSignals {
     /// Also lets SIGHUP read certificates and tokens again.
-    pub(super) fn new(config: &Config, extras: &Extras) -> io::Result<Self> {
+    pub(super) fn new(config: &Config, added: &AddedSettings) -> io::Result<Self> {
         reload::start(
             config.tls.as_ref().map(|config| &config.tls),
             config.names.as_ref(),
-            extras.issuing.clone(),
+            added.issuing.clone(),
         )?;
         let stop = Signals::new(&[SignalKind::terminate(), SignalKind::interrupt()])?;
         Ok(Self { stop, drain: Signals::new(&[SignalKind::user_defined1()])? })

@@ -8,7 +8,7 @@ use socket2::Socket;
 
 use super::process::{RunError, ServerSignals};
 use crate::http::{CONNECTIONS_MAX, MetricsPort};
-use beanpole_config::{Config, Extras, StatsFormat};
+use beanpole_config::{AddedSettings, Config, StatsFormat};
 use beanpole_console::Console;
 use beanpole_server::{BindError, Machine, Server, ServerBuilder};
 use beanpole_system::clock::Clock;
@@ -27,7 +27,7 @@ const METRICS_FILES: u64 = 8 + CONNECTIONS_MAX as u64;
 ///
 /// [`RunError`]. None of them loses an acknowledged job.
 pub fn run(config: Config) -> Result<(), RunError> {
-    run_with(config, &Extras::default())
+    run_with(config, &AddedSettings::default())
 }
 
 /// Like [`run`], with the settings that are not in [`Config`].
@@ -35,18 +35,18 @@ pub fn run(config: Config) -> Result<(), RunError> {
 /// # Errors
 ///
 /// As [`run`].
-pub(crate) fn run_with(config: Config, extras: &Extras) -> Result<(), RunError> {
+pub(crate) fn run_with(config: Config, added: &AddedSettings) -> Result<(), RunError> {
     open_files::raise_limit();
     let runtime = task::runtime().map_err(RunError::cannot("start the runtime"))?;
-    task::block_on(&runtime, serve(config, extras))
+    task::block_on(&runtime, serve(config, added))
 }
 
-async fn serve(config: Config, extras: &Extras) -> Result<(), RunError> {
+async fn serve(config: Config, added: &AddedSettings) -> Result<(), RunError> {
     let signals =
-        ServerSignals::new(&config, extras).map_err(RunError::cannot("install signal handlers"))?;
+        ServerSignals::new(&config, added).map_err(RunError::cannot("install signal handlers"))?;
     let machine = Machine::default();
     let clock = Arc::clone(&machine.clock);
-    let mut builder = builder(&config, extras).machine(machine);
+    let mut builder = builder(&config, added).machine(machine);
     if let Some(socket) = inherited()? {
         builder = builder.inherited_socket(socket);
     }
@@ -65,13 +65,13 @@ async fn serve(config: Config, extras: &Extras) -> Result<(), RunError> {
     Ok(signals.control(server).await?)
 }
 
-fn builder(config: &Config, extras: &Extras) -> ServerBuilder {
+fn builder(config: &Config, added: &AddedSettings) -> ServerBuilder {
     let builder = Server::builder()
         .sync(config.sync)
         .listen_address(config.listen.clone())
         .tls(config.tls.clone())
         .tokens(config.names.clone())
-        .enrolment(extras.issuing.as_ref().map(|it| Arc::clone(&it.enrolment)))
+        .enrolment(added.issuing.as_ref().map(|it| Arc::clone(&it.enrolment)))
         .job_size_max(config.job_size_max)
         .segment_size_max(config.segment_size_max)
         .segment_size_reported(config.segment_size_typed)
@@ -79,7 +79,7 @@ fn builder(config: &Config, extras: &Extras) -> ServerBuilder {
         .disk_free_min(config.disk_free_min)
         .checkpoint_log_min(config.checkpoint_log_min)
         .checkpoint_ops_max(config.checkpoint_ops_max)
-        .quotes_names(extras.stats_format.unwrap_or_default() == StatsFormat::Quoted)
+        .quotes_names(added.stats_format.unwrap_or_default() == StatsFormat::Quoted)
         .posts_metrics(config.metrics.is_some())
         .other_files(if config.metrics.is_some() { METRICS_FILES } else { 0 })
         .cluster(config.cluster.clone());
