@@ -87,7 +87,7 @@ pub(super) struct Pipeline {
     reads_asked: usize,
     /// The id of that request.
     ask: ReadId,
-    /// The first command asks for a list, and [`LIST_BEGINS`] is in the output or was sent.
+    /// The first command asks for a list, and [`reading::LIST_BEGINS`] is in the output or was sent.
     list_begun: bool,
     half_closed: bool,
     /// The op that ends the session was submitted: no op may follow.
