@@ -1,5 +1,6 @@
-//! Writes the configuration file of a member. Settings that have nothing to do with the cluster are kept.
+//! Writes the configuration file of a member. Comments and unrelated settings are kept.
 
+use std::error::Error;
 use std::net::{IpAddr, ToSocketAddrs};
 use std::os::unix::fs::{MetadataExt, chown};
 use std::path::{Path, PathBuf};
@@ -9,6 +10,7 @@ use toml::{Table, Value};
 
 use super::error::SetupError;
 use super::files::{Directory, find_text, replace};
+use super::toml_editor::TomlEditor;
 use beanpole_protocol::format_seconds;
 use beanpole_tls::certificate_host;
 
@@ -31,8 +33,7 @@ const METRICS_PORT_OFFSET: u16 = 80;
 /// Settings of a single server that a member cannot have.
 const DROPPED: [&str; 3] = ["port", "sync_every", "never_sync"];
 
-const HEADER: &str =
-    "# Written by `beanpole cluster create` or `beanpole join`. You may edit it.\n";
+const HEADING: &str = "Written by `beanpole cluster create` or `beanpole join`. You may edit it.";
 
 /// How other hosts reach a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -91,8 +92,11 @@ impl MemberAddress {
 }
 
 fn read(path: &Path) -> Result<Table, SetupError> {
-    let parsed = find_text(path)?.unwrap_or_default().parse::<Table>();
-    parsed.map_err(|error| SetupError::Invalid(format!("{}: {error}", path.display())))
+    find_text(path)?.unwrap_or_default().parse().map_err(|error| invalid(path, &error))
+}
+
+fn invalid(path: &Path, error: &dyn Error) -> SetupError {
+    SetupError::Invalid(format!("{}: {error}", path.display()))
 }
 
 pub(crate) fn data_dir(config: &Path) -> Result<Option<PathBuf>, SetupError> {
@@ -119,36 +123,28 @@ pub(crate) fn check(config: &Path) -> Result<(), SetupError> {
     }
 }
 
-/// Writes the file. An earlier one is saved beside it, because its comments are lost.
+/// Writes the file. An earlier one is saved beside it, because some of its settings are replaced.
 pub(crate) fn write(
     config: &Path,
     (data_dir, credentials): (&Path, &Directory),
     address: &MemberAddress,
     certificate_seconds: u32,
 ) -> Result<(), SetupError> {
-    let mut table = read(config)?;
+    let text = find_text(config)?;
+    let mut editor = TomlEditor::parse(text.as_deref().unwrap_or_default(), &DROPPED)
+        .map_err(|error| invalid(config, &error))?;
     let old = config.metadata().ok();
     let like_old = |draft: &Path| {
         let Some(old) = &old else { return Ok(()) };
         chown(draft, Some(old.uid()), Some(old.gid()))?;
         Ok(rustix::fs::chmod(draft, Mode::from_raw_mode(old.mode()))?)
     };
-    if let Some(text) = find_text(config)?.filter(|_| !table.contains_key("tls_ca_key")) {
+    if let Some(text) = text.filter(|_| !editor.contains("tls_ca_key")) {
         replace(&config.with_added_extension("before-cluster"), &text, like_old)?;
     }
-    let file = |name| Value::from(credentials.path(name).to_string_lossy().as_ref());
+    let file = |name| credentials.path(name).to_string_lossy().as_ref().into();
     let listened = address.listened();
-    let mut cluster =
-        table.remove("cluster").and_then(|it| it.as_table().cloned()).unwrap_or_default();
-    cluster.extend(owned([
-        ("listen", address.with_port(&listened, MEMBER_PORT_OFFSET).into()),
-        ("address", address.member().into()),
-        ("client_address", address.with_port(&address.host, TLS_PORT_OFFSET).into()),
-        ("secret_file", file(SECRET)),
-    ]));
-    table.retain(|key, _| !DROPPED.contains(&key));
-    table.entry("metrics").or_insert(address.with_port("127.0.0.1", METRICS_PORT_OFFSET).into());
-    table.extend(owned([
+    let mut settings = vec![
         ("data_dir", data_dir.to_string_lossy().as_ref().into()),
         ("listen", format!("unix:{}", data_dir.join(CLIENT_SOCKET).display()).into()),
         ("tls_listen", address.with_port(&listened, TLS_PORT_OFFSET).into()),
@@ -160,11 +156,17 @@ pub(crate) fn write(
         ("tls_verify_clients", true.into()),
         ("tls_only", true.into()),
         ("tokens", file(TOKENS)),
-        ("cluster", cluster.into()),
-    ]));
-    replace(config, &format!("{HEADER}{table}"), like_old)
-}
-
-fn owned<const N: usize>(entries: [(&str, Value); N]) -> [(String, Value); N] {
-    entries.map(|(key, value)| (key.to_owned(), value))
+    ];
+    if !editor.contains("metrics") {
+        settings.push(("metrics", address.with_port("127.0.0.1", METRICS_PORT_OFFSET).into()));
+    }
+    editor.set(settings, HEADING);
+    let cluster = vec![
+        ("listen", address.with_port(&listened, MEMBER_PORT_OFFSET).into()),
+        ("address", address.member().into()),
+        ("client_address", address.with_port(&address.host, TLS_PORT_OFFSET).into()),
+        ("secret_file", file(SECRET)),
+    ];
+    editor.set_in("cluster", cluster);
+    replace(config, &editor.into_text(), like_old)
 }

@@ -13,6 +13,7 @@ mod profile;
 mod redeem;
 mod settle;
 mod token;
+mod toml_editor;
 
 pub use configuration::{CLIENT_SOCKET, MEMBER_PORT_OFFSET, MemberAddress};
 pub use error::SetupError;
