@@ -5,28 +5,24 @@ use std::time::Duration;
 
 use crate::support::{Client, agent_before, cluster_of, now};
 
-fn expect(client: &mut Client, command: &str, reply: &str) {
-    assert_eq!(client.ask(command).expect("a reply"), reply, "to {command}");
-}
-
 #[test]
 fn an_agent_answers_like_a_server() {
     let cluster = cluster_of(3);
     let mut agent = agent_before(&cluster);
     let mut client = agent.client();
-    expect(&mut client, "use jobs", "USING jobs");
+    client.expect("use jobs", "USING jobs");
     assert_eq!(client.put("0 0 60", b"body").expect("a reply"), "INSERTED 1");
-    expect(&mut client, "watch jobs", "WATCHING 2");
-    expect(&mut client, "reserve", "RESERVED 1 4\r\nbody");
-    expect(&mut client, "nonsense", "UNKNOWN_COMMAND");
-    expect(&mut client, "delete x", "BAD_FORMAT");
+    client.expect("watch jobs", "WATCHING 2");
+    client.expect("reserve", "RESERVED 1 4\r\nbody");
+    client.expect("nonsense", "UNKNOWN_COMMAND");
+    client.expect("delete x", "BAD_FORMAT");
     assert_eq!(client.put("0 0 60", &[b'x'; 70_000]).expect("a reply"), "JOB_TOO_BIG");
-    expect(&mut client, "key once", "KEYED");
+    client.expect("key once", "KEYED");
     assert_eq!(client.put("0 0 60", b"b").expect("a reply"), "INSERTED 2");
-    expect(&mut client, "key once", "KEYED");
+    client.expect("key once", "KEYED");
     assert_eq!(client.put("0 0 60", b"b").expect("a reply"), "INSERTED 2");
     // Commands in one write are answered in order, even after one that waits.
-    expect(&mut client, "ignore jobs", "WATCHING 1");
+    client.expect("ignore jobs", "WATCHING 1");
     client
         .send(b"reserve-with-timeout 1\r\ndelete 1\r\nstats-job 1\r\npeek 2\r\n")
         .expect("it reads");
@@ -44,7 +40,7 @@ fn reserved_jobs_are_ready_when_their_library_leaves() {
     let agent = agent_before(&cluster);
     let mut holder = agent.client();
     assert_eq!(holder.put("0 0 600", b"held").expect("a reply"), "INSERTED 1");
-    expect(&mut holder, "reserve", "RESERVED 1 4\r\nheld");
+    holder.expect("reserve", "RESERVED 1 4\r\nheld");
     let mut other = agent.client();
     other.send(b"reserve\r\n").expect("it reads");
     assert!(other.is_silent_for(Duration::from_millis(300)));
@@ -62,7 +58,7 @@ fn jobs_are_ready_at_once_when_their_agent_stops() {
     let mut agent = agent_before(&cluster);
     let mut holder = agent.client();
     assert_eq!(holder.put("0 0 600", b"held").expect("a reply"), "INSERTED 1");
-    expect(&mut holder, "reserve", "RESERVED 1 4\r\nheld");
+    holder.expect("reserve", "RESERVED 1 4\r\nheld");
     // Neither a waiting command nor one after it may delay the end of the agent.
     holder.send(b"reserve\r\ntouch 1\r\n").expect("it reads");
     assert!(holder.is_silent_for(Duration::from_millis(200)));
@@ -70,7 +66,7 @@ fn jobs_are_ready_at_once_when_their_agent_stops() {
     assert!(agent.terminate().success());
     assert!(now() - began < Duration::from_secs(4), "it waited as well");
     let mut other = cluster.client(0);
-    expect(&mut other, "reserve-with-timeout 3", "RESERVED 1 4\r\nheld");
+    other.expect("reserve-with-timeout 3", "RESERVED 1 4\r\nheld");
 }
 
 #[test]
@@ -80,7 +76,7 @@ fn a_thousand_idle_connections_take_less_than_10_mib() {
     let agent = agent_before(&cluster);
     let mut clients: Vec<Client> = (0..1000).map(|_| agent.client()).collect();
     for client in &mut clients {
-        expect(client, "watch jobs", "WATCHING 2");
+        client.expect("watch jobs", "WATCHING 2");
     }
     thread::sleep(Duration::from_millis(500));
     let status = std::fs::read_to_string(format!("/proc/{}/status", agent.pid())).expect("it runs");

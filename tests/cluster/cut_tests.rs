@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use beanpole_chaos::testbed::Cut;
 
-use super::scene::{cabled, expect, lead};
+use super::scene::{cabled, lead};
 use crate::support::{Cluster, PATIENCE, alone, now};
 
 /// A member takes a leader for dead in less time.
@@ -50,10 +50,10 @@ fn a_silent_member_that_becomes_leader_serves_its_waiting_clients() {
         let silent = cluster.follower_beside(leader);
         let third = 3 - leader - silent;
         let mut waiting = cluster.client(silent);
-        expect(&mut waiting, "watch passed-over", "WATCHING 2");
+        waiting.expect("watch passed-over", "WATCHING 2");
         waiting.send(b"reserve\r\n").expect("the member serves");
         let mut putter = cluster.client(third);
-        expect(&mut putter, "use passed-over", "USING passed-over");
+        putter.expect("use passed-over", "USING passed-over");
         cluster.cut(leader, silent);
         cluster.cut(silent, leader);
         // The member has to be silent for this long.
@@ -68,7 +68,7 @@ fn a_silent_member_that_becomes_leader_serves_its_waiting_clients() {
         let reply = waiting.reply(Duration::from_secs(3)).unwrap_or_default();
         let reply = String::from_utf8_lossy(&reply);
         assert_eq!(reply, format!("RESERVED {id} 1\r\nx\r\n"), "{}", cluster.logs());
-        expect(&mut waiting, &format!("delete {id}"), "DELETED");
+        waiting.expect(&format!("delete {id}"), "DELETED");
         cluster.restart(leader);
         cluster.wait_in_step();
     }

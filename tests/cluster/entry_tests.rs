@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use super::scene::expect;
 use crate::support::{Client, PATIENCE, alone, cluster_of};
 
 #[test]
@@ -17,7 +16,7 @@ fn a_process_with_another_secret_is_not_taken_in() {
     assert!(reason.contains("secret"), "{reason}");
     let view = cluster.status(0).unwrap_or_else(|why| panic!("{why}"));
     assert_eq!(view.members.len(), 1, "{view:?}");
-    expect(&mut cluster.client(0), "list-tube-used", "USING default");
+    cluster.client(0).expect("list-tube-used", "USING default");
 }
 
 #[test]
@@ -54,7 +53,7 @@ fn a_known_member_with_an_empty_directory_does_not_vote() {
     std::thread::sleep(Duration::from_secs(3));
     assert!(cluster.refuses(third), "a majority of one\n{}", cluster.logs());
     cluster.restart(leader);
-    expect(&mut cluster.client(leader), "peek 1", "FOUND 1 4\r\nkept");
+    cluster.client(leader).expect("peek 1", "FOUND 1 4\r\nkept");
 }
 
 #[test]
@@ -101,5 +100,5 @@ fn invalid_requests_are_refused() {
     for request in [json!({"do": "nonsense"}), json!({}), json!("init"), json!({"do": "add"})] {
         assert!(cluster.change(0, &request).is_err(), "{request}");
     }
-    expect(&mut cluster.client(0), "list-tube-used", "USING default");
+    cluster.client(0).expect("list-tube-used", "USING default");
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::scene::{Keepers, expect, under_load};
+use super::scene::{Keepers, under_load};
 use crate::support::{
     Cluster, Load, PATIENCE, Random, Work, alone, cluster_of, left_out, number_from_environment,
 };
@@ -129,5 +129,5 @@ fn a_member_that_stops_answers_accepted_commands() {
     let ready = stats.lines().find_map(|line| line.strip_prefix("current-jobs-ready: "));
     let ready: usize = ready.and_then(|count| count.parse().ok()).expect("a count");
     assert_eq!(ready, answered, "jobs beside answers; {stats}");
-    expect(&mut other, "delete 1", "DELETED");
+    other.expect("delete 1", "DELETED");
 }

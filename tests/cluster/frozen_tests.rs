@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::scene::{Keepers, expect, lead};
+use super::scene::{Keepers, lead};
 use crate::support::{Client, Cluster, PATIENCE, alone, cluster_of, now};
 
 /// It becomes the leader before the log says that it is heard again. So it has to write that itself.
@@ -64,12 +64,12 @@ fn after_a_pause_of_all_members_connections_and_reservations_still_exist() {
     let mut collector = cluster.client(0);
     for member in 0..3 {
         let watching = format!("WATCHING {}", member + 2);
-        expect(&mut collector, &format!("watch held-kept-{member}"), &watching);
+        collector.expect(&format!("watch held-kept-{member}"), &watching);
     }
-    expect(&mut collector, "ignore default", "WATCHING 3");
+    collector.expect("ignore default", "WATCHING 3");
     collector.send(b"reserve\r\n").expect("the member serves");
     for putter in &mut putters {
-        expect(putter, "use unwatched", "USING unwatched");
+        putter.expect("use unwatched", "USING unwatched");
     }
     (0..3).for_each(|member| cluster.freeze(member));
     // This is longer than the lease.

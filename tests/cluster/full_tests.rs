@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use super::scene::{Keepers, expect, lead, next, under_load};
+use super::scene::{Keepers, lead, next, under_load};
 use crate::support::{
     Client, Cluster, ClusterOptions, Load, LoopDisk, PATIENCE, alone, cluster_options, left_out,
     longest_gap, wait_for_log,
@@ -45,7 +45,7 @@ fn on_small_disk(what: &str) -> Option<(LoopDisk, Cluster)> {
 /// A client with its own tube, whose jobs no other client takes.
 fn apart(cluster: &Cluster, member: usize) -> Client {
     let mut client = cluster.client(member);
-    expect(&mut client, "use apart", "USING apart");
+    client.expect("use apart", "USING apart");
     client
 }
 

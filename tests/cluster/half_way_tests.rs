@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::scene::expect;
 use crate::support::{Cluster, PATIENCE, alone, cluster_command, cluster_of};
 
 /// The address of a member for others.
@@ -159,7 +158,7 @@ fn one_of_two_goes_on_alone_when_the_other_is_lost_for_good() {
     assert!(reason.contains("`remove 2` here"), "{reason}");
     let removed = cluster.change(0, &json!({"do": "remove", "member": 2}));
     removed.unwrap_or_else(|why| panic!("remove: {why}\n{}", cluster.logs()));
-    expect(&mut cluster.client(0), "delete 1", "DELETED");
+    cluster.client(0).expect("delete 1", "DELETED");
     // The lost member returns, and learns that it was removed.
     cluster.spawn(newcomer);
     let ended = cluster.wait_for_end(newcomer, PATIENCE);
@@ -184,7 +183,7 @@ fn the_second_of_two_goes_on_alone_when_the_first_has_lost_its_disk() {
     cluster.wait_for("it to wait", PATIENCE, |it| it.status(0).is_ok());
     cluster.replace(second, 1, 0).unwrap_or_else(|why| panic!("{why}\n{}", cluster.logs()));
     assert_eq!(voters(&cluster, second), json!([[2, 3]]));
-    expect(&mut cluster.client(0), "delete 1", "DELETED");
+    cluster.client(0).expect("delete 1", "DELETED");
 }
 
 #[test]

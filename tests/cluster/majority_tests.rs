@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 
-use super::scene::{expect, lead};
+use super::scene::lead;
 use crate::support::{Cluster, PATIENCE, alone, cluster_of, cluster_options, wait_for_log};
 
 const CLOSED_WITHIN: Duration = Duration::from_secs(6);
@@ -15,7 +15,7 @@ fn the_last_of_three_closes_its_clients_and_comes_back_by_itself() {
     let last = cluster.leader();
     let others: Vec<usize> = (0..3).filter(|&member| member != last).collect();
     let mut client = cluster.client(last);
-    expect(&mut client, "use kept", "USING kept");
+    client.expect("use kept", "USING kept");
     let put = client.put("0 0 100", b"kept").expect("the member serves");
     assert!(put.starts_with("INSERTED "), "{put}");
     others.iter().for_each(|&member| cluster.kill(member));
@@ -27,10 +27,10 @@ fn the_last_of_three_closes_its_clients_and_comes_back_by_itself() {
     cluster.wait_serving(last);
     cluster.wait_serving(others[0]);
     let mut client = cluster.client(last);
-    expect(&mut client, "peek 1", "FOUND 1 4\r\nkept");
+    client.expect("peek 1", "FOUND 1 4\r\nkept");
     cluster.restart(others[1]);
     cluster.wait_in_step();
-    expect(&mut cluster.client(others[1]), "peek 1", "FOUND 1 4\r\nkept");
+    cluster.client(others[1]).expect("peek 1", "FOUND 1 4\r\nkept");
 }
 
 #[test]
@@ -42,7 +42,7 @@ fn a_member_without_a_majority_may_be_told_to_keep_its_clients() {
     let mut cluster = Cluster::start_with(options).expect("no cables are asked for");
     let last = cluster.leader();
     let mut client = cluster.client(last);
-    expect(&mut client, "list-tube-used", "USING default");
+    client.expect("list-tube-used", "USING default");
     let others: Vec<usize> = (0..3).filter(|&member| member != last).collect();
     others.iter().for_each(|&member| cluster.kill(member));
     client.send(b"put 0 0 100 4\r\nlate\r\n").expect("the connection is open");

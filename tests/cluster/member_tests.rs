@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use super::scene::{Keepers, expect, lead, next, under_load};
+use super::scene::{Keepers, lead, next, under_load};
 use crate::support::{Cluster, Load, PATIENCE, alone, cluster_command, cluster_of};
 
 #[test]
@@ -124,9 +124,9 @@ fn a_removed_members_clients_are_gone_before_their_jobs_come_back() {
     let put = holder.put("0 0 1000", b"x").expect("the member serves");
     let id = put.strip_prefix("INSERTED ").unwrap_or_else(|| panic!("{put}"));
     let reserved = format!("RESERVED {id} 1\r\nx");
-    expect(&mut holder, "reserve", &reserved);
+    holder.expect("reserve", &reserved);
     let mut resting = cluster.client(removed);
-    expect(&mut resting, "list-tube-used", "USING default");
+    resting.expect("list-tube-used", "USING default");
     let mut collector = cluster.client(leader);
     collector.send(b"reserve\r\n").expect("the member serves");
     std::thread::scope(|scope| {
@@ -143,7 +143,7 @@ fn a_removed_members_clients_are_gone_before_their_jobs_come_back() {
     let ended = cluster.wait_for_end(removed, PATIENCE);
     assert!(ended.is_some(), "it goes on without a cluster\n{}", cluster.log(removed));
     assert_eq!(cluster.change(leader, &request), Ok(()), "it can be said again");
-    expect(&mut collector, &format!("delete {id}"), "DELETED");
+    collector.expect(&format!("delete {id}"), "DELETED");
 }
 
 #[test]
@@ -233,5 +233,5 @@ fn the_only_voter_is_told_why_it_cannot_go() {
     cluster.add(0, newcomer).unwrap_or_else(|why| panic!("add: {why}"));
     let removed = cluster.change(0, &json!({"do": "remove", "member": 1}));
     removed.unwrap_or_else(|why| panic!("remove: {why}\n{}", cluster.logs()));
-    expect(&mut cluster.client(newcomer), "list-tube-used", "USING default");
+    cluster.client(newcomer).expect("list-tube-used", "USING default");
 }

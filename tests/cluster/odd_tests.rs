@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use super::forgery::change_priority;
-use super::scene::{expect, lead, under_load};
+use super::scene::{lead, under_load};
 use crate::support::{Cluster, Load, PATIENCE, alone, cluster_of};
 
 /// The priorities of two jobs. With these, all members but the odd one choose the first job.
@@ -26,7 +26,7 @@ fn with_odd_ones(members: u8, odd: &[usize]) -> Cluster {
     // The leader must not change while the entries are changed.
     lead(&mut cluster, right);
     let mut client = cluster.client(right);
-    expect(&mut client, "use odd", "USING odd");
+    client.expect("use odd", "USING odd");
     for priority in [FIRST, SECOND] {
         let put = client.put(&format!("{priority} 0 1000"), b"x").expect("the member serves");
         assert!(put.starts_with("INSERTED "), "{put}");
@@ -44,11 +44,11 @@ fn with_odd_ones(members: u8, odd: &[usize]) -> Cluster {
 /// Reserves a job at a member with the right state, which makes the difference visible.
 fn reserve(cluster: &Cluster, member: usize) {
     let mut client = cluster.client(member);
-    expect(&mut client, "watch odd", "WATCHING 2");
-    expect(&mut client, "reserve", "RESERVED 1 1\r\nx");
-    expect(&mut client, "delete 1", "DELETED");
-    expect(&mut client, "reserve", "RESERVED 2 1\r\nx");
-    expect(&mut client, "delete 2", "DELETED");
+    client.expect("watch odd", "WATCHING 2");
+    client.expect("reserve", "RESERVED 1 1\r\nx");
+    client.expect("delete 1", "DELETED");
+    client.expect("reserve", "RESERVED 2 1\r\nx");
+    client.expect("delete 2", "DELETED");
 }
 
 /// Checks that the odd member ends with the status of an expelled one, and that clients of the others do not

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use super::scene::{expect, lead, next, under_load};
+use super::scene::{lead, next, under_load};
 use crate::support::{Client, Cluster, Load, alone, cluster_of, now};
 
 const PAIRS: usize = 6;
@@ -66,8 +66,8 @@ impl Pair {
         let [mut one, mut other] =
             [number, number + 1 + number % 2].map(|place| cluster.client(place % 3));
         for client in [&mut one, &mut other] {
-            expect(client, &format!("use {tube}"), &format!("USING {tube}"));
-            expect(client, &format!("watch {tube}"), "WATCHING 2");
+            client.expect(&format!("use {tube}"), &format!("USING {tube}"));
+            client.expect(&format!("watch {tube}"), "WATCHING 2");
         }
         Self { tube, one, other }
     }
@@ -117,8 +117,8 @@ fn a_client_of_another_member_sees_at_once_what_was_acknowledged() {
         let Pair { one, other, .. } = pair;
         let reply = one.put("7 0 1000", b"body").expect("it serves");
         let id = inserted(&reply);
-        expect(other, &format!("peek {id}"), &format!("FOUND {id} 4\r\nbody"));
-        expect(other, &format!("delete {id}"), "DELETED");
-        expect(one, &format!("peek {id}"), "NOT_FOUND");
+        other.expect(&format!("peek {id}"), &format!("FOUND {id} 4\r\nbody"));
+        other.expect(&format!("delete {id}"), "DELETED");
+        one.expect(&format!("peek {id}"), "NOT_FOUND");
     });
 }

@@ -7,7 +7,7 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use super::scene::{expect, lead};
+use super::scene::lead;
 use crate::support::{
     Cluster, ClusterOptions, Load, LoopDisk, PATIENCE, Traffic, Verdict, Work, alone, cluster_of,
     cluster_options, left_out,
@@ -93,7 +93,7 @@ fn lose_power(cluster: &mut Cluster, disk: &LoopDisk, attempt: usize) -> Result<
     let mut load = Load::on(cluster.addresses_without(STRUCK));
     load.work = Work::PassOn { depth: DEPTH };
     let mut client = cluster.client(0);
-    expect(&mut client, "use marked", "USING marked");
+    client.expect("use marked", "USING marked");
     let traffic = Traffic::start(&load);
     traffic.wait_for_writes(300, PATIENCE).unwrap_or_else(|why| panic!("{why}"));
     cluster.hang(STRUCK)?;
@@ -123,7 +123,7 @@ fn lose_power(cluster: &mut Cluster, disk: &LoopDisk, attempt: usize) -> Result<
     flows.unwrap_or_else(|why| panic!("attempt {attempt}: {why}\n{}", cluster.logs()));
     cluster.wait_in_step();
     let found = format!("FOUND {id} {}\r\n{marker}", marker.len());
-    expect(&mut cluster.client(STRUCK), &format!("peek {id}"), &found);
+    cluster.client(STRUCK).expect(&format!("peek {id}"), &found);
     let history = traffic.finish(cluster.address(STRUCK));
     let history = history.unwrap_or_else(|why| panic!("attempt {attempt}: {why}"));
     let verdict = Verdict::of(&history);

@@ -66,13 +66,13 @@ impl Keeper {
     fn at(cluster: &Cluster, member: usize) -> Self {
         let name = format!("kept-{member}");
         let mut holding = cluster.client(member);
-        expect(&mut holding, &format!("use held-{name}"), &format!("USING held-{name}"));
+        holding.expect(&format!("use held-{name}"), &format!("USING held-{name}"));
         let put = holding.put("5 0 1000", b"held").expect("the member serves");
         let held = put.strip_prefix("INSERTED ").and_then(|id| id.parse().ok());
         let held = held.unwrap_or_else(|| panic!("a put is answered {put}"));
-        expect(&mut holding, &format!("reserve-job {held}"), &format!("RESERVED {held} 4\r\nheld"));
+        holding.expect(&format!("reserve-job {held}"), &format!("RESERVED {held} 4\r\nheld"));
         let mut parked = cluster.client(member);
-        expect(&mut parked, &format!("watch {name}"), "WATCHING 2");
+        parked.expect(&format!("watch {name}"), "WATCHING 2");
         // Two commands follow the one that waits. They must be answered after it, in order.
         let commands = format!("reserve\r\nuse {name}\r\nlist-tube-used\r\n");
         parked.send(commands.as_bytes()).expect("the member serves");
@@ -86,7 +86,7 @@ impl Keeper {
             "{name}: a parked reserve was answered or closed: {:?}",
             String::from_utf8_lossy(self.parked.unread())
         );
-        expect(putter, &format!("use {name}"), &format!("USING {name}"));
+        putter.expect(&format!("use {name}"), &format!("USING {name}"));
         let put = putter.put("0 0 1000", b"late").expect("the member serves");
         let id = put.strip_prefix("INSERTED ").unwrap_or_else(|| panic!("put: {put}"));
         let replies =
@@ -97,17 +97,11 @@ impl Keeper {
             assert_eq!(came, wanted, "{name}, {silence}");
         }
         let held = self.held;
-        expect(&mut self.holding, &format!("touch {held}"), "TOUCHED");
-        expect(putter, &format!("delete {held}"), "NOT_FOUND");
-        expect(&mut self.holding, &format!("delete {held}"), "DELETED");
-        expect(&mut self.parked, &format!("delete {id}"), "DELETED");
+        self.holding.expect(&format!("touch {held}"), "TOUCHED");
+        putter.expect(&format!("delete {held}"), "NOT_FOUND");
+        self.holding.expect(&format!("delete {held}"), "DELETED");
+        self.parked.expect(&format!("delete {id}"), "DELETED");
     }
-}
-
-/// Sends a command, and compares the whole reply.
-pub(super) fn expect(client: &mut Client, command: &str, reply: &str) {
-    let came = client.ask(command);
-    assert_eq!(came.as_deref().ok(), Some(reply), "{command}: {came:?}");
 }
 
 /// The next reply, without its last line end.

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use super::scene::expect;
 use crate::support::{Client, Load, PATIENCE, Traffic, Verdict, Work, alone, cluster_of};
 
 /// Puts a job that must exist at the end, and returns its id.
@@ -111,5 +110,5 @@ fn all_killed_at_once_under_load_lose_nothing() {
         verdict.troubles = 0;
         assert!(verdict.is_clean(), "{verdict:#?}");
     }
-    expect(&mut cluster.client(1), "reserve-with-timeout 0", "TIMED_OUT");
+    cluster.client(1).expect("reserve-with-timeout 0", "TIMED_OUT");
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use beanpole_chaos::testbed::{SyncFault, slow_fsync};
 
-use super::habits::{expect, laravel_round, put, web_request};
+use super::habits::{laravel_round, put, web_request};
 use crate::support::{
     Client, Cluster, ClusterOptions, PATIENCE, Server, ServerOptions, Target, Transport,
     agent_before, alone, cluster_options, now,
@@ -40,7 +40,7 @@ fn measure_habits<T>(
     mut measure: impl FnMut(&mut dyn FnMut()) -> T,
 ) -> [T; 4] {
     let [mut producer, mut worker] = [(); 2].map(|()| Client::to(address).expect("it listens"));
-    expect(&mut producer, "use other", "USING ");
+    producer.expect_prefix("use other", "USING ");
     // The first reserve of a connection is logged, because it makes the connection a worker.
     assert!(!laravel_round(&mut worker));
     let mut repeat = |habit: &mut dyn FnMut()| measure(&mut || (0..ROUNDS).for_each(|_| habit()));
@@ -97,8 +97,8 @@ fn idle_workers_and_a_monitor_of_other_tubes_cause_few_entries() {
     let counted = entries(&mut cluster, &mut || {
         for tube in 0..1500 {
             let change = ["watch high", "ignore high"][tube % 2];
-            expect(&mut workers[0], change, "WATCHING ");
-            expect(&mut monitor, &format!("stats-tube other{tube}"), "NOT_FOUND");
+            workers[0].expect_prefix(change, "WATCHING ");
+            monitor.expect_prefix(&format!("stats-tube other{tube}"), "NOT_FOUND");
         }
     });
     eprintln!("1,500 stats-tube beside a worker: {counted} entries");

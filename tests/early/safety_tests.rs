@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::habits::{expect, put};
+use super::habits::put;
 use crate::support::{
     Client, Cluster, PATIENCE, agent_before, alone, cluster_of, now, run_to_end, tube_command,
 };
@@ -29,11 +29,11 @@ fn other_members_and_operators_see_an_early_reply_at_once() {
     let cluster = cluster_of(3);
     for (writer, reader) in [(0, 1), (1, 2), (2, 0)] {
         let (mut worker, mut monitor) = (cluster.client(writer), cluster.client(reader));
-        expect(&mut worker, "watch a", "WATCHING 2");
-        observe(|| expect(&mut monitor, "stats-tube a", ""), "current-watching: 1\n", true);
-        expect(&mut worker, "ignore a", "WATCHING 1");
-        observe(|| expect(&mut monitor, "list-tubes", "OK "), "- a\n", false);
-        expect(&mut worker, &format!("use used{writer}"), "USING ");
+        worker.expect_prefix("watch a", "WATCHING 2");
+        observe(|| monitor.expect_prefix("stats-tube a", ""), "current-watching: 1\n", true);
+        worker.expect_prefix("ignore a", "WATCHING 1");
+        observe(|| monitor.expect_prefix("list-tubes", "OK "), "- a\n", false);
+        worker.expect_prefix(&format!("use used{writer}"), "USING ");
         let list = || {
             run_to_end(&mut tube_command(&cluster.data(reader), &["list"])).expect("it ends").stdout
         };
@@ -45,14 +45,14 @@ fn other_members_and_operators_see_an_early_reply_at_once() {
 fn a_tube_that_passes_between_members_keeps_its_pause_only_while_somebody_has_it() {
     let cluster = cluster_of(3);
     let [mut monitor, mut first, mut second] = [0, 1, 2].map(|member| cluster.client(member));
-    expect(&mut first, "watch a", "WATCHING 2");
-    expect(&mut monitor, "pause-tube a 600", "PAUSED");
-    expect(&mut second, "watch a", "WATCHING 2");
-    expect(&mut first, "ignore a", "WATCHING 1");
-    assert!(expect(&mut monitor, "stats-tube a", "OK ").contains("\npause: 600\n"));
-    expect(&mut second, "ignore a", "WATCHING 1");
-    expect(&mut first, "watch a", "WATCHING 2");
-    observe(|| expect(&mut monitor, "stats-tube a", ""), "\npause: 0\n", true);
+    first.expect_prefix("watch a", "WATCHING 2");
+    monitor.expect_prefix("pause-tube a 600", "PAUSED");
+    second.expect_prefix("watch a", "WATCHING 2");
+    first.expect_prefix("ignore a", "WATCHING 1");
+    assert!(monitor.expect_prefix("stats-tube a", "OK ").contains("\npause: 600\n"));
+    second.expect_prefix("ignore a", "WATCHING 1");
+    first.expect_prefix("watch a", "WATCHING 2");
+    observe(|| monitor.expect_prefix("stats-tube a", ""), "\npause: 0\n", true);
 }
 
 #[test]
@@ -64,21 +64,21 @@ fn a_pause_survives_a_failover_while_its_tube_passes_between_members() {
     let mut clients = Vec::new();
     for (tube, from, to) in [("a", one, other), ("b", other, one)] {
         let (mut first, mut second) = (cluster.client(from), cluster.client(to));
-        expect(&mut first, &format!("watch {tube}"), "WATCHING 2");
-        expect(&mut second, &format!("pause-tube {tube} 600"), "PAUSED");
+        first.expect_prefix(&format!("watch {tube}"), "WATCHING 2");
+        second.expect_prefix(&format!("pause-tube {tube} 600"), "PAUSED");
         clients.push((tube, first, second));
     }
     for (tube, _, second) in &mut clients {
-        expect(second, &format!("watch {tube}"), "WATCHING 2");
+        second.expect_prefix(&format!("watch {tube}"), "WATCHING 2");
     }
     for (tube, first, _) in &mut clients {
-        expect(first, &format!("ignore {tube}"), "WATCHING 1");
+        first.expect_prefix(&format!("ignore {tube}"), "WATCHING 1");
     }
     cluster.kill(leader);
     // Each put is committed behind the early ops of its member.
     clients.iter_mut().for_each(|(_, first, _)| drop(put(first)));
     for (tube, _, second) in &mut clients {
-        let stats = expect(second, &format!("stats-tube {tube}"), "OK ");
+        let stats = second.expect_prefix(&format!("stats-tube {tube}"), "OK ");
         assert!(stats.contains("\npause: 600\n"), "{stats}");
     }
 }
@@ -106,16 +106,16 @@ fn lose_early_ops(fail: impl FnOnce(&mut Cluster, usize)) {
     clients.extend((0..6).map(|_| agent.client()));
     clients.push(cluster.client(follower));
     for (at, client) in clients.iter_mut().enumerate() {
-        expect(client, &format!("use own{at}"), "USING ");
-        expect(client, &format!("watch own{at}"), "WATCHING 2");
-        expect(client, "ignore default", "WATCHING 1");
+        client.expect_prefix(&format!("use own{at}"), "USING ");
+        client.expect_prefix(&format!("watch own{at}"), "WATCHING 2");
+        client.expect_prefix("ignore default", "WATCHING 1");
     }
     fail(&mut cluster, leader);
-    observe(|| expect(&mut clients[12], "stats-tube own12", ""), "OK ", true);
+    observe(|| clients[12].expect_prefix("stats-tube own12", ""), "OK ", true);
     for (at, client) in clients.iter_mut().enumerate() {
         let id = put(client);
-        expect(client, "reserve-with-timeout 0", &format!("RESERVED {id} "));
-        let stats = expect(client, &format!("stats-tube own{at}"), "OK ");
+        client.expect_prefix("reserve-with-timeout 0", &format!("RESERVED {id} "));
+        let stats = client.expect_prefix(&format!("stats-tube own{at}"), "OK ");
         assert!(stats.contains("\ntotal-jobs: 1\n"), "{stats}");
     }
 }

@@ -150,7 +150,7 @@ fn with_hung_disk() -> Option<Fault> {
     let alerts = &["BeanpoleCommandsWait", "BeanpoleMemberBehind"];
     of(cluster, "the disk of a follower hangs", alerts, move |cluster, step| match step {
         Step::Begin => cluster.hang(hung).expect("it was tried"),
-        Step::GoOn => expect(&mut client, "kick 1", "KICKED"),
+        Step::GoOn => drop(client.expect_prefix("kick 1", "KICKED")),
         Step::Heal => cluster.heal(),
     })
 }
@@ -177,7 +177,7 @@ fn without_memory() -> Option<Fault> {
     let mut client = server.connect();
     // A worker is at work all the time.
     put(&mut client, "600");
-    expect(&mut client, "reserve", "RESERVED");
+    client.expect_prefix("reserve", "RESERVED");
     let mut put = move || client.put("0 0 600", &[0; LARGE]).expect("it answers");
     while put().starts_with("INSERTED") {}
     let act = move |step| match step {
@@ -256,8 +256,8 @@ fn with_other_workers() -> Option<Fault> {
         Step::Begin => {
             put(&mut worker, "60");
             finish(&mut worker);
-            expect(&mut worker, "watch other", "WATCHING");
-            expect(&mut worker, "ignore default", "WATCHING");
+            worker.expect_prefix("watch other", "WATCHING");
+            worker.expect_prefix("ignore default", "WATCHING");
             worker.send(b"reserve\r\n").expect("it reads");
             put(&mut cluster.client(0), "60");
         }
@@ -274,7 +274,7 @@ fn with_hanging_workers() -> Option<Fault> {
         Step::Begin => put(&mut cluster.client(0), "1"),
         Step::GoOn => {
             let mut worker = cluster.client(0);
-            expect(&mut worker, "reserve", "RESERVED");
+            worker.expect_prefix("reserve", "RESERVED");
             workers.push(worker);
         }
         Step::Heal => finish(&mut cluster.client(0)),
@@ -288,11 +288,11 @@ fn with_buried_jobs() -> Option<Fault> {
         Step::Begin => {
             put(&mut worker, "60");
             let job = reserve(&mut worker);
-            expect(&mut worker, &format!("bury {job} 0"), "BURIED");
+            worker.expect_prefix(&format!("bury {job} 0"), "BURIED");
         }
         Step::GoOn => {}
         Step::Heal => {
-            expect(&mut worker, "kick 1", "KICKED 1");
+            worker.expect_prefix("kick 1", "KICKED 1");
             finish(&mut worker);
         }
     })
@@ -306,7 +306,9 @@ fn with_many_tubes() -> Option<Fault> {
     let alerts = &["BeanpoleLimitNear"];
     of(cluster, "a client leaves tubes behind", alerts, move |_, step| match (step, &mut client) {
         (Step::Begin, Some(client)) => {
-            (0..9).for_each(|tube| expect(client, &format!("watch {tube}"), "WATCHING"));
+            for tube in 0..9 {
+                client.expect_prefix(&format!("watch {tube}"), "WATCHING");
+            }
         }
         (Step::Heal, _) => client = None,
         _ => {}
@@ -314,11 +316,6 @@ fn with_many_tubes() -> Option<Fault> {
 }
 
 // ---- Clients
-
-fn expect(client: &mut Client, command: &str, reply: &str) {
-    let found = client.ask(command).expect("the server answers");
-    assert!(found.starts_with(reply), "{command}: {found}");
-}
 
 fn put(client: &mut Client, ttr: &str) {
     let reply = client.put(&format!("0 0 {ttr}"), b"x").expect("the server answers");
@@ -334,5 +331,5 @@ fn reserve(client: &mut Client) -> String {
 /// Does one job.
 fn finish(client: &mut Client) {
     let job = reserve(client);
-    expect(client, &format!("delete {job}"), "DELETED");
+    client.expect_prefix(&format!("delete {job}"), "DELETED");
 }

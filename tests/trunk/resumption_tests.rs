@@ -25,12 +25,8 @@ const UNDER_WAY: u64 = 32;
 /// The smallest number of ops between checkpoints.
 const OPS_MAX: &str = "1000";
 
-fn expect(client: &mut Client, command: &str, reply: &str) {
-    assert_eq!(client.ask(command).expect("a reply"), reply, "to {command}");
-}
-
 fn put_once(client: &mut Client, key: &str, body: &str) -> String {
-    expect(client, &format!("key {key}"), "KEYED");
+    client.expect(&format!("key {key}"), "KEYED");
     client.put("0 0 600", body.as_bytes()).expect("a reply")
 }
 
@@ -51,7 +47,7 @@ impl Before {
     /// plain connection.
     fn begin(trunk: &mut Trunk, client: &mut Client) -> Self {
         let keyed = put_once(client, "order/1", "first");
-        expect(client, &keyed.replace("INSERTED", "delete"), "DELETED");
+        client.expect(&keyed.replace("INSERTED", "delete"), "DELETED");
         for session in [KEEPER, PRODUCER, DELETER, TAKER] {
             trunk.open(session, session);
         }
@@ -110,7 +106,7 @@ impl Before {
         assert_eq!(put_once(client, "order/1", "first"), self.keyed);
         assert_eq!(put_once(client, "order/1", "second"), "KEY_IN_USE");
         assert_eq!(put_once(client, "order/1", "first"), self.keyed);
-        expect(client, &self.keyed.replace("INSERTED", "peek"), "NOT_FOUND");
+        client.expect(&self.keyed.replace("INSERTED", "peek"), "NOT_FOUND");
         self.check_keeper(keeper, trunk, client);
         Self::check_producer(producer, trunk, client);
         self.check_deleter(deleter, trunk);
@@ -120,7 +116,7 @@ impl Before {
     fn check_keeper(&self, kept: &Kept, trunk: &mut Trunk, client: &mut Client) {
         let Self { held, waits, .. } = self;
         assert_eq!((kept.last, kept.waiting, kept.told.as_slice()), (*waits, *waits, &[][..]));
-        expect(client, "use kept", "USING kept");
+        client.expect("use kept", "USING kept");
         let next = client.put("0 0 600", b"next").expect("a reply").replace("INSERTED ", "");
         let reply = format!("re {KEEPER} {waits} RESERVED {next} 4|next|");
         assert_eq!(trunk.frame(), reply);
@@ -152,7 +148,7 @@ impl Before {
         }
         eprintln!("{} of {UNDER_WAY} puts under way were carried out", kept.told.len());
         assert_eq!(figure(client, "stats-tube produced", "total-jobs"), UNDER_WAY);
-        expect(client, "watch produced", "WATCHING 2");
+        client.expect("watch produced", "WATCHING 2");
         for body in 2..2 + UNDER_WAY {
             let reply = client.ask("reserve-with-timeout 0").expect("a reply");
             assert!(reply.ends_with(&format!("\r\n{body}")), "{reply} in the place of {body}");
@@ -345,8 +341,8 @@ fn a_lease_that_ended_at_a_new_leader_leaves_the_job_to_another() {
     trunk.expect((1, 1), &format!("touch {job}"), "NOT_FOUND");
     trunk.expect((1, 2), &format!("delete {job}"), "NOT_FOUND");
     trunk.expect((1, 3), &format!("release {job} 0 0"), "NOT_FOUND");
-    expect(&mut next, &format!("touch {job}"), "TOUCHED");
-    expect(&mut next, &format!("delete {job}"), "DELETED");
+    next.expect(&format!("touch {job}"), "TOUCHED");
+    next.expect(&format!("delete {job}"), "DELETED");
 }
 
 #[test]
@@ -369,12 +365,12 @@ fn commands_at_a_frozen_member_have_no_effect_after_its_session_has_moved() {
     assert_eq!(there.frame(), "resumed 1 2 0 0");
     there.expect((1, 5), &format!("release {job} 0 0"), "RELEASED");
     let mut next = cluster.client(leader);
-    expect(&mut next, "reserve-with-timeout 1", &format!("RESERVED {job} 3\r\njob"));
+    next.expect("reserve-with-timeout 1", &format!("RESERVED {job} 3\r\njob"));
     cluster.thaw(frozen);
     assert_eq!(trunk.frame(), "moved 1");
     assert_eq!(figure(&mut next, "stats", "total-jobs"), 1);
-    expect(&mut next, &format!("touch {job}"), "TOUCHED");
-    expect(&mut next, &format!("delete {job}"), "DELETED");
+    next.expect(&format!("touch {job}"), "TOUCHED");
+    next.expect(&format!("delete {job}"), "DELETED");
 }
 
 #[test]
@@ -398,5 +394,5 @@ fn the_end_of_a_session_is_confirmed_only_when_others_know_it() {
     cluster.kill(leader);
     let mut next = cluster.client(followers[0]);
     // The job must come before any lease could expire.
-    expect(&mut next, "reserve-with-timeout 2", &format!("RESERVED {job} 3\r\njob"));
+    next.expect("reserve-with-timeout 2", &format!("RESERVED {job} 3\r\njob"));
 }

@@ -10,18 +10,13 @@ use beanpole_protocol::admin::{
 use flate2::read::GzDecoder;
 
 use super::{ask, change, of, put_all, reason};
-use crate::support::{Client, Server, ServerOptions, Target, alone, cluster_of};
+use crate::support::{Server, ServerOptions, Target, alone, cluster_of};
 
 fn server(data: &Path) -> Server {
     Server::start(
         Target::Beanpole,
         ServerOptions { data: Some(data.to_owned()), ..Default::default() },
     )
-}
-
-fn expect(client: &mut Client, command: &str, start: &str) {
-    let reply = client.ask(command).expect("the server replies");
-    assert!(reply.starts_with(start), "{command}: {reply}");
 }
 
 /// Clears buried jobs while a client kicks them: each job is either kicked or deleted.
@@ -79,8 +74,8 @@ fn a_job_that_is_buried_during_a_command_is_not_changed_again_by_the_next_leader
     };
     let commands =
         [JobChange::CopyTo("copies".into()), JobChange::Kick].map(|it| (step(&it, None), it));
-    expect(&mut client, "reserve-job 1", "RESERVED");
-    expect(&mut client, "bury 1 0", "BURIED");
+    client.expect_prefix("reserve-job 1", "RESERVED");
+    client.expect_prefix("bury 1 0", "BURIED");
     cluster.kill(leader);
     cluster.leader();
     for (mut last, change) in commands {
@@ -100,14 +95,14 @@ fn a_tube_that_is_paused_while_its_workers_are_away_stays_paused_until_it_is_res
     let pause =
         |seconds| ask(data.path(), &Request::Pause(PauseRequest { tubes: "mail".into(), seconds }));
     pause(u32::MAX);
-    expect(&mut server.connect(), "watch mail", "WATCHING");
+    server.connect().expect_prefix("watch mail", "WATCHING");
     server.restart();
     let mut client = server.connect();
     put_all(&mut client, "mail", 1, 0, "x");
-    expect(&mut client, "watch mail", "WATCHING");
-    expect(&mut client, "reserve-with-timeout 0", "TIMED_OUT");
+    client.expect_prefix("watch mail", "WATCHING");
+    client.expect_prefix("reserve-with-timeout 0", "TIMED_OUT");
     pause(0);
-    expect(&mut client, "reserve-with-timeout 0", "RESERVED");
+    client.expect_prefix("reserve-with-timeout 0", "RESERVED");
 }
 
 fn set(data: &Path, pattern: &str, rules: &[(&str, &str)]) -> Reply {
@@ -136,5 +131,5 @@ fn new_rules_are_in_force_in_all_tubes_when_set_returns() {
     client.send(puts.as_bytes()).expect("the server reads");
     (0..2 * TUBES).for_each(|_| drop(client.reply_line().expect("the server replies")));
     set(data.path(), "*", &[("max_jobs", "1")]);
-    expect(&mut client, "put 0 0 9 1\r\nx", "OUT_OF_MEMORY");
+    client.expect_prefix("put 0 0 9 1\r\nx", "OUT_OF_MEMORY");
 }

@@ -169,6 +169,30 @@ impl Client {
         self.reply_line()
     }
 
+    /// Sends `command`.
+    ///
+    /// # Panics
+    ///
+    /// Unless the whole reply is `reply`.
+    #[track_caller]
+    pub fn expect(&mut self, command: &str, reply: &str) {
+        let found = self.ask(command);
+        assert_eq!(found.as_deref().ok(), Some(reply), "{command}: {found:?}");
+    }
+
+    /// Sends `command`, and returns the reply.
+    ///
+    /// # Panics
+    ///
+    /// Unless the reply begins with `prefix`.
+    #[track_caller]
+    pub fn expect_prefix(&mut self, command: &str, prefix: &str) -> String {
+        match self.ask(command) {
+            Ok(reply) if reply.starts_with(prefix) => reply,
+            found => panic!("{command}: expected {prefix:?}, got {found:?}"),
+        }
+    }
+
     /// Waits for a reply that must come, and returns it without its line end.
     ///
     /// # Errors
