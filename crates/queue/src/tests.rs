@@ -24,7 +24,6 @@
 //! [`script::action`].
 
 mod bulk;
-mod chance;
 mod checkpoints;
 mod cold;
 mod commands;

@@ -1,10 +1,11 @@
-//! What the unit tests of several crates share: a disk that can lose its power, golden files, a
-//! clock.
+//! What the unit tests of several crates share: a disk that can lose its power, golden files, seeded
+//! random numbers, a clock.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 pub mod golden;
+pub mod random;
 pub mod sim;
 #[cfg(test)]
 mod tests;

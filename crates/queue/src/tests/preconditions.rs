@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use beanpole_protocol::admin::JobSelection;
 use beanpole_protocol::admin::JobState::{self, Buried, Delayed, Ready};
 
-use super::chance::Random;
 use super::play;
 use super::script::{Player, operator_action};
 use crate::*;
+use beanpole_testing::random::Random;
 
 pub(super) fn begin(
     player: &Player,

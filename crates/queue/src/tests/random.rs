@@ -7,17 +7,17 @@
 //!
 //! `BEANPOLE_SEED` repeats a run, `BEANPOLE_OPS` says how many ops are applied at least.
 
-use beanpole_protocol::TubePattern;
 use beanpole_protocol::admin::JobState::{Buried, Delayed, Ready};
+use beanpole_protocol::{TubeName, TubePattern};
 use bytes::Bytes;
 
-use super::chance::Random;
 use super::cold::ColdModel;
 use super::ledger::Ledger;
 use super::rules_model::RULES;
-use super::script::rules_of;
+use super::script::{name, rules_of};
 use crate::state::Continuation;
 use crate::*;
+use beanpole_testing::random::Random;
 
 /// Few moves per entry: many continuations from few jobs.
 const QUOTA: u32 = 6;
@@ -205,7 +205,7 @@ impl World {
         for _ in 0..self.random.below(9) {
             jobs.push(job(&mut self.random, queue, SessionId::default()));
         }
-        let to = self.random.tube();
+        let to = tube(&mut self.random);
         let action = match self.random.below(12) {
             0 => OperatorAction::Delete { jobs },
             1 | 2 => OperatorAction::Kick { jobs },
@@ -221,11 +221,11 @@ impl World {
                 replaces: jobs.first().copied(),
             },
             _ => {
-                let tubes = vec![to, self.random.tube()];
+                let tubes = vec![to, tube(&mut self.random)];
                 OperatorAction::Pause { tubes, seconds: self.random.pick(&[0, 0, 1, 2]) }
             }
         };
-        let number = self.random.next();
+        let number = self.random.bits();
         if queue.level() < Level(3) || self.random.one_in(2) {
             return Part::Operator { number, action };
         }
@@ -389,9 +389,9 @@ fn action(random: &mut Random, job: JobId, filling: bool) -> Action {
             let key = random.one_in(3).then(|| Box::new(key(random)));
             Action::Put { priority, delay, ttr: random.small(5), body, key }
         }
-        16..19 => Action::Use { tube: random.tube() },
-        19..22 => Action::Watch { tube: random.tube() },
-        22..24 => Action::Ignore { tube: random.tube() },
+        16..19 => Action::Use { tube: tube(random) },
+        19..22 => Action::Watch { tube: tube(random) },
+        22..24 => Action::Ignore { tube: tube(random) },
         24..28 => Action::Reserve { wait: Wait::Forever, half_closed: random.one_in(4) },
         28..32 => {
             Action::Reserve { wait: Wait::Seconds(random.small(4)), half_closed: random.one_in(8) }
@@ -403,7 +403,7 @@ fn action(random: &mut Random, job: JobId, filling: bool) -> Action {
         51..53 => Action::Touch { job },
         53..56 => Action::Kick { bound: random.pick(&[0, 1, 3, 30, u32::MAX]) },
         56..58 => Action::KickJob { job },
-        58..60 => Action::PauseTube { tube: random.tube(), delay: random.pick(&[0, 0, 1, 2]) },
+        58..60 => Action::PauseTube { tube: tube(random), delay: random.pick(&[0, 0, 1, 2]) },
         60..62 => Action::StopWaiting,
         62 => Action::Leave,
         _ => Action::Close,
@@ -411,6 +411,10 @@ fn action(random: &mut Random, job: JobId, filling: bool) -> Action {
 }
 
 /// One of few, of one of two bodies.
+fn tube(random: &mut Random) -> TubeName {
+    name(random.pick(&["default", "a", "b", "c", "d"]))
+}
+
 fn key(random: &mut Random) -> PutKey {
     let (mut key, mut body) = ([0; 32], [0; 16]);
     key[0] = random.pick(&[1, 2, 3, 4, 5, 6, 7, 8]);

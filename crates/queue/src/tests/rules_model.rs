@@ -8,10 +8,10 @@ use std::fmt::Write as _;
 
 use beanpole_protocol::TubeRules;
 
-use super::chance::Random;
 use super::random::from_environment;
 use super::script::{Player, rules_of};
 use crate::JobId;
+use beanpole_testing::random::Random;
 
 /// Runs with a new queue, and commands in each.
 const RUNS: u64 = 20;

@@ -25,6 +25,7 @@ use beanpole_storage::wal::SyncPolicy;
 use beanpole_system::clock::Clock;
 use beanpole_system::disk::Disk;
 use beanpole_system::memory::{BUDGET_FLOOR_BYTES, Memory};
+use beanpole_testing::random::Random;
 use beanpole_testing::sim::SimDisk;
 
 mod applying;
@@ -279,17 +280,4 @@ fn checkpoints(disk: &SimDisk) -> Vec<PathBuf> {
     let found: BTreeMap<u64, PathBuf> =
         names.iter().filter_map(|name| Some((index(name)?, dir.join(name)))).collect();
     found.into_values().collect()
-}
-
-/// SplitMix64.
-struct Random(u64);
-
-impl Random {
-    fn below(&mut self, limit: u64) -> u64 {
-        self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
-        let mut bits = self.0;
-        bits = (bits ^ (bits >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-        bits = (bits ^ (bits >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
-        (bits ^ (bits >> 31)) % limit
-    }
 }

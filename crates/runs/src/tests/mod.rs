@@ -9,6 +9,7 @@ use bytes::Bytes;
 use super::*;
 use beanpole_storage::background::{Background, BackgroundOptions};
 use beanpole_storage::error::StorageError;
+use beanpole_testing::random::Random;
 use beanpole_testing::sim::SimDisk;
 use beanpole_testing::test_now;
 
@@ -68,23 +69,6 @@ fn facts_of(id: u64) -> Bytes {
 /// A record whose facts and body follow from its id.
 fn record(place: Place) -> Record {
     Record { place, facts: facts_of(place.id), body: RecordBody::Given(body_of(place.id)) }
-}
-
-/// SplitMix64.
-struct Random(u64);
-
-impl Random {
-    fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
-        let mut bits = self.0;
-        bits = (bits ^ (bits >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-        bits = (bits ^ (bits >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
-        bits ^ (bits >> 31)
-    }
-
-    fn below(&mut self, limit: usize) -> usize {
-        (self.next() % limit.max(1) as u64) as usize
-    }
 }
 
 /// A set with its background writer, and a channel that gets a message after each change.

@@ -58,7 +58,7 @@ fn a_set_is_its_model_whatever_happens() {
 
 impl Play {
     fn step(&mut self) {
-        match self.random.below(21) {
+        match self.random.index(21) {
             20 => self.seal_bodies(),
             0..3 => self.seal(),
             3..9 => self.take_first(),
@@ -68,7 +68,7 @@ impl Play {
             15 => drop(self.bench.set.finish_compaction().unwrap()),
             16 => self.checkpoint(),
             17 => self.bench.publish(),
-            18 if self.random.below(3) == 0 => self.crash(),
+            18 if self.random.index(3) == 0 => self.crash(),
             _ => {
                 let listed = self.listed();
                 self.bench.set.release(&listed);
@@ -78,11 +78,11 @@ impl Play {
 
     fn seal(&mut self) {
         let mut records = Vec::new();
-        for _ in 0..=self.random.below(120) {
-            let (id, body) = match self.random.below(4) {
+        for _ in 0..=self.random.index(120) {
+            let (id, body) = match self.random.index(4) {
                 // Seals a taken record again, with its old body.
                 0 if !self.model.held.is_empty() => {
-                    let position = self.random.below(self.model.held.len());
+                    let position = self.random.index(self.model.held.len());
                     let (id, at, body) = self.model.held.swap_remove(position);
                     (id, (RecordBody::At(at), body))
                 }
@@ -92,20 +92,20 @@ impl Play {
                     (self.model.next_id, (RecordBody::Given(body.clone()), body))
                 }
             };
-            let order = self.random.next() % 50;
-            let place = place(self.random.next() % TUBES, order, id);
+            let order = self.random.bits() % 50;
+            let place = place(self.random.bits() % TUBES, order, id);
             self.model.untaken.insert(place, body.1);
             records.push(Record { place, facts: facts_of(id), body: body.0 });
         }
         self.bench.set.seal(records);
-        if self.random.below(2) == 0 {
+        if self.random.index(2) == 0 {
             self.bench.settle();
         }
     }
 
     fn seal_bodies(&mut self) {
         let mut given = Vec::new();
-        for _ in 0..=self.random.below(30) {
+        for _ in 0..=self.random.index(30) {
             self.model.next_id += 1;
             let body = self.body();
             if !body.is_empty() {
@@ -126,14 +126,14 @@ impl Play {
     }
 
     fn body(&mut self) -> Bytes {
-        let longest = [0, 30, 300, 5000][self.random.below(4)];
-        let length = self.random.below(longest + 1);
-        Bytes::from(vec![self.random.next() as u8; length])
+        let longest = [0, 30, 300, 5000][self.random.index(4)];
+        let length = self.random.index(longest + 1);
+        Bytes::from(vec![self.random.bits() as u8; length])
     }
 
     fn take_first(&mut self) {
-        let group = Group { tube: self.random.next() % TUBES, kind: 0 };
-        for _ in 0..self.random.below(30) {
+        let group = Group { tube: self.random.bits() % TUBES, kind: 0 };
+        for _ in 0..self.random.index(30) {
             let first = self.bench.set.first(group).unwrap();
             assert_eq!(first, self.model.after(group, None, 1).first().copied());
             let Some(place) = first else { return };
@@ -142,8 +142,8 @@ impl Play {
     }
 
     fn take_any(&mut self) {
-        for _ in 0..self.random.below(10) {
-            let position = self.random.below(self.model.untaken.len());
+        for _ in 0..self.random.index(10) {
+            let position = self.random.index(self.model.untaken.len());
             let place = self.model.untaken.keys().nth(position).copied();
             place.into_iter().for_each(|place| self.take(place));
         }
@@ -152,7 +152,7 @@ impl Play {
     fn take(&mut self, place: Place) {
         let found = self.bench.set.find(place.id).unwrap().expect("it is untaken");
         assert_eq!((found.place, &found.facts), (place, &facts_of(place.id)));
-        if self.random.below(10) == 0 {
+        if self.random.index(10) == 0 {
             // A found record can still be taken after a compaction has moved it.
             self.bench.publish();
         }
@@ -163,8 +163,8 @@ impl Play {
     }
 
     fn let_go(&mut self) {
-        for _ in 0..self.random.below(40).min(self.model.held.len()) {
-            let position = self.random.below(self.model.held.len());
+        for _ in 0..self.random.index(40).min(self.model.held.len()) {
+            let position = self.random.index(self.model.held.len());
             let (_, at, body) = self.model.held.swap_remove(position);
             assert_eq!(self.bench.set.body(&at).unwrap(), body);
             self.bench.set.let_go(&at);
@@ -175,11 +175,11 @@ impl Play {
         self.bench.publish();
         self.bench.settle();
         let runs = self.bench.set.runs.len();
-        let positions: Vec<_> = (0..runs).filter(|_| self.random.below(2) == 0).collect();
+        let positions: Vec<_> = (0..runs).filter(|_| self.random.index(2) == 0).collect();
         let files: Vec<_> = self.bench.set.needed.keys().copied().collect();
-        let rewrites: Vec<_> = files.into_iter().filter(|_| self.random.below(3) == 0).collect();
+        let rewrites: Vec<_> = files.into_iter().filter(|_| self.random.index(3) == 0).collect();
         let plan = self.bench.set.plan_compaction();
-        if let Some(plan) = plan.filter(|_| self.random.below(2) == 0) {
+        if let Some(plan) = plan.filter(|_| self.random.index(2) == 0) {
             assert!(self.bench.set.compact(plan));
         } else if !positions.is_empty() {
             self.bench.compact(&positions, &rewrites);
@@ -217,9 +217,9 @@ impl Play {
     /// Simulates a power failure, and a start from the newest checkpoint or the one before it.
     fn crash(&mut self) {
         let Some(last) = self.checkpoints.len().checked_sub(1) else { return };
-        let chosen = last - self.random.below(last + 1);
+        let chosen = last - self.random.index(last + 1);
         self.checkpoints.truncate(chosen + 1);
-        self.disk = self.disk.crash(Crash::Random { seed: self.random.next() });
+        self.disk = self.disk.crash(Crash::Random { seed: self.random.bits() });
         let Checkpoint { states, model } = self.checkpoints[chosen].clone();
         self.bench = open(&self.disk, states, &self.listed()).unwrap();
         for uid in self.bench.set.needed.keys() {
@@ -249,7 +249,7 @@ impl Play {
                 assert_eq!(set.find(found.place.id).unwrap().as_ref(), Some(found), "{at}");
             }
             if !all.is_empty() {
-                let after = Some(all[self.random.below(all.len())]);
+                let after = Some(all[self.random.index(all.len())]);
                 let found = set.after(group, after, 7).unwrap();
                 let expected = self.model.after(group, after, 7);
                 assert!(found.iter().map(|found| found.place).eq(expected), "{at}");

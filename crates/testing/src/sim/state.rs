@@ -1,5 +1,6 @@
 //! What is in a simulated disk, durable and pending, and what of it survives a power failure.
 
+use crate::random::{Random, mix};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
@@ -238,18 +239,18 @@ impl FileState {
     }
 
     fn survive_at_random(&mut self, pending: &[(u64, FileChange)], random: &mut Random) {
-        if random.below(10) < 7 {
-            let whole = random.below(pending.len() + 1);
+        if random.index(10) < 7 {
+            let whole = random.index(pending.len() + 1);
             for (_, change) in &pending[..whole] {
                 change.apply(&mut self.durable);
             }
             if let Some((_, torn)) = pending.get(whole) {
-                let sectors = random.below(torn.sectors() + 1);
+                let sectors = random.index(torn.sectors() + 1);
                 torn.apply_where(&mut self.durable, |sector| sector < sectors);
             }
         } else {
             for (_, change) in pending {
-                change.apply_where(&mut self.durable, |_| random.below(2) == 0);
+                change.apply_where(&mut self.durable, |_| random.index(2) == 0);
             }
         }
     }
@@ -320,7 +321,7 @@ impl DirState {
         let kept = match crash {
             Crash::LoseAll => 0,
             Crash::Random { seed } => {
-                Random(seed ^ mix(u64::MAX - position as u64)).below(pending.len() + 1)
+                Random(seed ^ mix(u64::MAX - position as u64)).index(pending.len() + 1)
             }
             Crash::KeepAll | Crash::Missing { .. } | Crash::Torn { .. } => pending.len(),
         };
@@ -345,22 +346,6 @@ impl DirChange {
             }
         }
     }
-}
-
-/// SplitMix64.
-struct Random(u64);
-
-impl Random {
-    fn below(&mut self, limit: usize) -> usize {
-        self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
-        (mix(self.0) % limit.max(1) as u64) as usize
-    }
-}
-
-fn mix(mut bits: u64) -> u64 {
-    bits = (bits ^ (bits >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-    bits = (bits ^ (bits >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
-    bits ^ (bits >> 31)
 }
 
 fn put(target: &mut Vec<u8>, at: usize, bytes: &[u8]) {

@@ -1,8 +1,9 @@
 //! Tests of damaged logs: damage is refused, unless it looks like an incomplete write.
 
-use super::stepper::{Change, Outcome, Random, Stepper, check, recover_all, script};
+use super::stepper::{Change, Outcome, Stepper, check, recover_all, script};
 use super::*;
 use crate::error::{Fault, StorageError};
+use beanpole_testing::random::Random;
 use beanpole_testing::sim::SECTOR_BYTES;
 
 /// A log that was closed properly, so that it has proof that all records were synced.

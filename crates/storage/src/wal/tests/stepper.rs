@@ -14,6 +14,7 @@ use super::super::writer::{Room, Writer};
 use super::*;
 use crate::background::BackgroundHandle;
 use crate::error::StorageError;
+use beanpole_testing::random::Random;
 
 /// A change of the log by one record.
 #[derive(Clone, Debug)]
@@ -37,19 +38,6 @@ pub(super) struct Model {
 pub(super) struct Outcome {
     pub(super) recovered: Recovered,
     pub(super) entries: BTreeMap<u64, (u64, usize)>,
-}
-
-/// SplitMix64.
-pub(super) struct Random(pub(super) u64);
-
-impl Random {
-    pub(super) fn below(&mut self, limit: u64) -> u64 {
-        self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
-        let mut bits = self.0;
-        bits = (bits ^ (bits >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-        bits = (bits ^ (bits >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
-        (bits ^ (bits >> 31)) % limit
-    }
 }
 
 impl Model {
