@@ -1,6 +1,9 @@
-//! The Rust paths that 0.2.0 exports beside `beanpole::client`. Removing one breaks the build of the tests.
+//! The Rust paths that 0.2.0 exports beside `beanpole::client`, and the struct literals of 0.3.0. Removing one breaks the
+//! build of the tests. `.ci/exports` checks all other items.
 
 #![expect(unused_imports, reason = "the test is that each path resolves")]
+
+use std::sync::Arc;
 
 use beanpole::access::token::{NewToken as _, TokenArguments as _, TokenCommand as _, run as _};
 use beanpole::access::{
@@ -43,3 +46,48 @@ use beanpole::metrics::{
 use beanpole::mover::{MoveError as _, run as _};
 use beanpole::server::{BindError as _, RunError as _, run as _};
 use beanpole::top::{TopError as _, run as _};
+
+/// Programs construct these with literals, so a new field would break them.
+#[test]
+fn a_server_starts_from_the_struct_literals_of_0_3_0() {
+    let extras = beanpole_config::Extras {
+        stats_format: Some(beanpole_config::StatsFormat::Unquoted),
+        tls_ca_key: None,
+        tls_certificate_life: None,
+        issuing: None,
+    };
+    let options = beanpole_server::Options {
+        data_dir: None,
+        must_exist: false,
+        sync: beanpole_raft::SyncPolicy::Always,
+        listen: beanpole_server::Address::Tcp { host: "127.0.0.1".to_owned(), port: 0 },
+        tls: None,
+        names: None,
+        enrolment: None,
+        job_size_max: 65_535,
+        segment_size_max: 1 << 20,
+        segment_size_typed: 1 << 20,
+        memory: 1 << 30,
+        hot_bytes_max: None,
+        disk_free_min: 8 << 20,
+        checkpoints: beanpole_raft::CheckpointLimits { log_bytes_min: 1, replay_ops_max: 1 },
+        quotes_names: extras.stats_format.is_none(),
+        posts_metrics: false,
+        other_files: 0,
+        cluster: None,
+    };
+    let runtime = beanpole_system::task::runtime().expect("a runtime can be made");
+    runtime.block_on(async {
+        let ports = beanpole_server::Ports::bind(&options, None).await.expect("a port is free");
+        let machine = beanpole_server::Machine {
+            disk: Arc::new(beanpole_system::disk::RealDisk),
+            clock: Arc::new(beanpole_system::clock::SystemClock::new(None)),
+        };
+        let mut server = beanpole_server::Server::start(options, machine, ports);
+        tokio::select! {
+            () = server.ready() => {}
+            error = server.failed() => panic!("{error}"),
+        }
+        server.stop().await.expect("it stops");
+    });
+}
