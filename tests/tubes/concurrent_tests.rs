@@ -9,6 +9,8 @@ use beanpole_protocol::admin::{
 };
 use flate2::read::GzDecoder;
 
+use beanpole_queue::Level;
+
 use super::{ask, change, of, put_all, reason};
 use crate::support::{Server, ServerOptions, Target, alone, cluster_of};
 
@@ -44,7 +46,10 @@ fn clear_while_kicking(data: &Path, level: u32) {
 
 #[test]
 fn clear_of_buried_jobs_spares_those_that_are_kicked_meanwhile() {
-    clear_while_kicking(tempfile::tempdir().expect("a temporary directory").path(), 3);
+    clear_while_kicking(
+        tempfile::tempdir().expect("a temporary directory").path(),
+        Level::NEWEST.0,
+    );
 }
 
 #[test]
