@@ -10,7 +10,7 @@ use toml::{Table, Value};
 
 use super::error::SetupError;
 use super::files::{Directory, find_text, replace};
-use super::toml_editor::TomlEditor;
+use super::toml_editor::Edit;
 use beanpole_protocol::format_seconds;
 use beanpole_tls::certificate_host;
 
@@ -130,17 +130,15 @@ pub(crate) fn write(
     address: &MemberAddress,
     certificate_seconds: u32,
 ) -> Result<(), SetupError> {
-    let text = find_text(config)?;
-    let mut editor = TomlEditor::parse(text.as_deref().unwrap_or_default(), &DROPPED)
-        .map_err(|error| invalid(config, &error))?;
+    let (text, table) = (find_text(config)?, read(config)?);
     let old = config.metadata().ok();
     let like_old = |draft: &Path| {
         let Some(old) = &old else { return Ok(()) };
         chown(draft, Some(old.uid()), Some(old.gid()))?;
         Ok(rustix::fs::chmod(draft, Mode::from_raw_mode(old.mode()))?)
     };
-    if let Some(text) = text.filter(|_| !editor.contains("tls_ca_key")) {
-        replace(&config.with_added_extension("before-cluster"), &text, like_old)?;
+    if let Some(text) = text.as_ref().filter(|_| !table.contains_key("tls_ca_key")) {
+        replace(&config.with_added_extension("before-cluster"), text, like_old)?;
     }
     let file = |name| credentials.path(name).to_string_lossy().as_ref().into();
     let listened = address.listened();
@@ -157,16 +155,16 @@ pub(crate) fn write(
         ("tls_only", true.into()),
         ("tokens", file(TOKENS)),
     ];
-    if !editor.contains("metrics") {
+    if !table.contains_key("metrics") {
         settings.push(("metrics", address.with_port("127.0.0.1", METRICS_PORT_OFFSET).into()));
     }
-    editor.set(settings, HEADING);
     let cluster = vec![
         ("listen", address.with_port(&listened, MEMBER_PORT_OFFSET).into()),
         ("address", address.member().into()),
         ("client_address", address.with_port(&address.host, TLS_PORT_OFFSET).into()),
         ("secret_file", file(SECRET)),
     ];
-    editor.set_in("cluster", cluster);
-    replace(config, &editor.into_text(), like_old)
+    let edit = Edit { disabled: &DROPPED, settings, heading: HEADING, table: ("cluster", cluster) };
+    let edited = edit.apply(&text.unwrap_or_default()).map_err(|error| invalid(config, &error))?;
+    replace(config, &edited, like_old)
 }
