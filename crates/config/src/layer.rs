@@ -254,7 +254,8 @@ mod tests {
     fn every_setting_has_a_key_of_its_kind_and_every_key_is_a_setting() {
         let mut all = Layer::defaults(true);
         for &(key, kind, _) in KEYS.iter().filter(|(_, _, default)| default.text().is_none()) {
-            let sample = if kind == Kind::Size { "1" } else { "x" };
+            let is_number = matches!(kind, Kind::Size | Kind::Number { .. } | Kind::Millis);
+            let sample = if is_number { "1" } else { "x" };
             all.set(key, read_value(kind, sample).expect("it is one"), Source::Default);
         }
         // `settings` and `added` panic if a value has the wrong type, or no field.

@@ -281,7 +281,7 @@ pub enum LogFormat {
     Json,
 }
 
-fn count(text: &str) -> Result<u64, NumberError> {
+pub(super) fn count(text: &str) -> Result<u64, NumberError> {
     read_number(text, NUMBER_MAX)
 }
 
