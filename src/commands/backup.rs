@@ -1,6 +1,7 @@
 //! `beanpole backup`.
 
 use std::io::{IsTerminal, stdout};
+use std::num::NonZeroUsize;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
@@ -21,7 +22,7 @@ use beanpole_tools::backup;
                   5 bad usage; 69 no member answers."
 )]
 pub(super) struct Arguments {
-    /// A new directory for the backup, or - for a tar archive on standard output
+    /// A new directory or .tar file for the backup, or - for a tar archive on standard output
     #[arg(long, value_name = "DIR", required = true, value_parser = path_parser())]
     to: Option<PathBuf>,
 
@@ -37,6 +38,11 @@ pub(super) struct Arguments {
     /// If there is no quorum, back up this member's local state
     #[arg(long)]
     stale: bool,
+
+    /// Then remove older backups of this cluster beside it, so that N remain. If DIR exists, the backup goes into it,
+    /// named by the time
+    #[arg(long, value_name = "N")]
+    keep: Option<NonZeroUsize>,
 
     #[command(subcommand)]
     command: Option<Command>,
@@ -73,6 +79,9 @@ impl Arguments {
                 "--json cannot be combined with --to -, because both write to standard output",
             ));
         }
+        if is_archive && self.keep.is_some() {
+            return Err(usage("--keep cannot be combined with --to -: name a directory"));
+        }
         if is_archive && out.is_terminal() {
             let error = "cannot write an archive to a terminal, which would corrupt it: redirect standard \
                      output, and run docker, kubectl or ssh without -t";
@@ -80,6 +89,9 @@ impl Arguments {
         }
         let local = LocalArguments { config: self.config, data_dir: self.data_dir };
         let member = self.remote.target(&local)?.member();
-        report(backup::back_up(&member, &to, self.stale, &mut out), self.json)
+        report(
+            backup::back_up_and_prune(&member, (&to, self.keep), self.stale, &mut out),
+            self.json,
+        )
     }
 }

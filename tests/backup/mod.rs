@@ -6,6 +6,7 @@ mod gap_tests;
 mod inconsistency_tests;
 mod load;
 mod recover_tests;
+mod retention_tests;
 mod salvage_tests;
 
 use std::path::Path;

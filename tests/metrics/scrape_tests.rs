@@ -115,8 +115,8 @@ fn totals_go_on_when_another_member_leads() {
 }
 
 #[test]
-fn the_time_of_the_last_backup_is_known() {
-    let (server, data) = server();
+fn the_time_of_the_last_backup_is_known_also_after_a_restart() {
+    let (mut server, data) = server();
     let time = "beanpole_last_backup_time_seconds";
     let started =
         get(metrics_port(&server), "/metrics").value("beanpole_process_start_time_seconds");
@@ -126,6 +126,12 @@ fn the_time_of_the_last_backup_is_known() {
     command.arg("--to").arg(data.path().with_extension("backup"));
     assert_eq!(run_to_end(&mut command).expect("it ends").code, Some(0));
     get_until(metrics_port(&server), "/metrics", |metrics| metrics.value(time) > started);
+    server.restart();
+    let log = server.log();
+    let port = port(&log[log.rfind("metrics are at").expect("it is logged")..]).expect("a port");
+    get_until(port, "/metrics", |metrics| {
+        metrics.body.contains(time) && metrics.value(time) > started
+    });
 }
 
 #[test]

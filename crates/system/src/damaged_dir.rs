@@ -18,6 +18,7 @@ pub struct DamagedDir {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
     changes: Option<PathBuf>,
+    zeroes_bad_sectors: bool,
 }
 
 struct DamagedFile(Arc<dyn DiskFile>);
@@ -25,7 +26,17 @@ struct DamagedFile(Arc<dyn DiskFile>);
 impl DamagedDir {
     /// Reads `dir`, and has its changes in `changes` on `disk`. Without that, each change is an error.
     pub fn new(disk: Arc<dyn Disk>, dir: &Path, changes: Option<&Path>) -> Self {
-        Self { disk, dir: dir.to_owned(), changes: changes.map(Path::to_owned) }
+        Self {
+            disk,
+            dir: dir.to_owned(),
+            changes: changes.map(Path::to_owned),
+            zeroes_bad_sectors: true,
+        }
+    }
+
+    /// Reads `dir` without write permission, and reports bad sectors as errors.
+    pub fn read_only(disk: Arc<dyn Disk>, dir: &Path) -> Self {
+        Self { zeroes_bad_sectors: false, ..Self::new(disk, dir, None) }
     }
 
     fn changed(&self, path: &Path) -> io::Result<PathBuf> {
@@ -39,7 +50,8 @@ impl Disk for DamagedDir {
     fn open(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
         match self.changed(path).and_then(|changed| self.disk.open(&changed)) {
             Ok(changed) => Ok(changed),
-            Err(_) => Ok(Arc::new(DamagedFile(open_to_read(path)?))),
+            Err(_) if self.zeroes_bad_sectors => Ok(Arc::new(DamagedFile(open_to_read(path)?))),
+            Err(_) => open_to_read(path),
         }
     }
 

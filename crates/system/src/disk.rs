@@ -263,6 +263,14 @@ pub fn open_stream(path: &Path) -> io::Result<impl Read + use<>> {
     File::open(path)
 }
 
+/// Opens a regular file for reading, with seeks.
+///
+/// # Errors
+/// `NotFound`, or an error of the system.
+pub fn open_seekable(path: &Path) -> io::Result<impl Read + io::Seek + use<>> {
+    File::open(path)
+}
+
 /// Shares the lock of an existing file, which is not changed: [`Disk::lock`] fails as long as this is held.
 ///
 /// # Errors

@@ -24,7 +24,7 @@ pub(crate) struct LocalCounters {
     pub unopened: AtomicU64,
     /// Closed connections that never had a session.
     pub never_opened: AtomicU64,
-    /// When the last backup was complete, milliseconds since 1970; 0: none was made since the start.
+    /// When the last backup was complete, milliseconds since 1970; 0: none was made here.
     pub backed_up_at_ms: AtomicU64,
     /// Refused commands and connections.
     pub refusals: RefusalCounters,

@@ -11,6 +11,7 @@ mod failed;
 mod files;
 mod findings;
 mod jobs;
+mod last_backup;
 mod remote;
 mod rule_checks;
 mod rules;
@@ -23,6 +24,7 @@ use std::sync::atomic::Ordering;
 use futures_util::future::BoxFuture;
 
 use self::files::Checkpoints;
+use self::last_backup::LastBackup;
 use super::context::ServerContext;
 use crate::settings::Settings;
 use beanpole_protocol::admin::{Administrator, Findings, RefusedPuts, Reply, Request};
@@ -71,6 +73,8 @@ impl Operator {
             client_address.strip_prefix("unix:").and_then(|it| std::path::absolute(it).ok());
         let client_address =
             socket.map_or_else(|| client_address.to_owned(), |it| format!("unix:{}", it.display()));
+        let last_backup = LastBackup { disk: Arc::clone(&disk), dir: settings.data_dir.clone() };
+        server.local().backed_up_at_ms.store(last_backup.read().unwrap_or(0), Ordering::Relaxed);
         let operator = Arc::new(Self {
             server,
             member,
@@ -79,6 +83,7 @@ impl Operator {
             settings: findings::common_settings(settings),
             client_address,
             checkpoints: Checkpoints::new(disk, settings.data_dir.clone()),
+            last_backup,
             changing_access: tokio::sync::Mutex::default(),
             changing_rules: tokio::sync::Mutex::default(),
         });
@@ -105,7 +110,8 @@ impl Operator {
             Request::ClientAddress => Reply::ClientAddress { address: self.client_address.clone() },
             Request::Refusals => self.refusals(),
             Request::BackedUp { at_ms } => {
-                self.server.local().backed_up_at_ms.fetch_max(at_ms, Ordering::Relaxed);
+                self.server.local().backed_up_at_ms.store(at_ms, Ordering::Relaxed);
+                self.last_backup.save(at_ms).await;
                 Reply::Done { text: "noted".to_owned() }
             }
             Request::Waits => self.longest_waits().await,

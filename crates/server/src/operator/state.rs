@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::files::Checkpoints;
+use super::last_backup::LastBackup;
 use crate::context::ServerContext;
 use crate::options::Enrolment;
 use beanpole_protocol::admin::PAGE_MAX;
@@ -31,6 +32,7 @@ pub(crate) struct Operator {
     /// Where clients connect without TLS.
     pub(super) client_address: String,
     pub(super) checkpoints: Checkpoints,
+    pub(super) last_backup: LastBackup,
     /// Held while tokens or invitations change.
     pub(super) changing_access: tokio::sync::Mutex<()>,
     /// Held while the rules of tubes change.

@@ -1,16 +1,17 @@
 //! Runs `beanpole backup`, `restore`, `recover` and `cluster recover`.
 
 use std::io::Write;
+use std::num::NonZeroUsize;
 use std::path::Path;
 
 use serde_json::{Value, json};
 
 use super::error::BackupError;
-use super::make::make;
 use super::note::BackupNote;
 use super::reading::check;
 use super::restore::{self, Restored};
-use super::salvage;
+use super::saving::{Saved, save};
+use super::{retention, salvage};
 use beanpole_admin::AtMember;
 use beanpole_admin::table::utc;
 
@@ -22,7 +23,7 @@ pub struct Outcome {
     pub json: Value,
 }
 
-/// Backs up a member to the directory `to`, or for `-` as an archive to `out`. `is_stale` allows a backup without a quorum.
+/// Backs up a member to the directory or `.tar` file `to`, or for `-` as an archive to `out`. `is_stale` allows a backup without a quorum.
 ///
 /// # Errors
 ///
@@ -33,11 +34,42 @@ pub fn back_up(
     is_stale: bool,
     out: &mut dyn Write,
 ) -> Result<Outcome, BackupError> {
-    let note = make(member, to, is_stale, out)?;
-    let to =
-        if to == Path::new(super::STANDARD_STREAM) { Path::new("standard output") } else { to };
-    let text = format!("Backup written to {}.\n{}", to.display(), described(&note));
-    Ok(Outcome { text, json: note_json(&note) })
+    back_up_and_prune(member, (to, None), is_stale, out)
+}
+
+/// Like [`back_up`]. With `keep`, it then removes older backups of the same cluster, so that this many remain.
+///
+/// # Errors
+///
+/// [`BackupError`]. Nothing is removed unless the new backup is valid.
+pub fn back_up_and_prune(
+    member: &AtMember,
+    (to, keep): (&Path, Option<NonZeroUsize>),
+    is_stale: bool,
+    out: &mut dyn Write,
+) -> Result<Outcome, BackupError> {
+    let to = &if keep.is_some() { retention::destination(to) } else { to.to_owned() };
+    let Saved { note, bytes, jobs } = save(member, to, is_stale, out)?;
+    let removed = keep.map(|keep| retention::prune(to, &note, keep)).transpose()?;
+    let removed: Vec<_> = removed.iter().flatten().map(|it| it.display().to_string()).collect();
+    let mut text = match jobs {
+        Some(jobs) => {
+            format!(
+                "Backup written to {}, and verified. Jobs: {jobs}, bytes: {bytes}.",
+                to.display()
+            )
+        }
+        None => format!(
+            "Backup written to standard output. Bytes: {bytes}. `beanpole backup check` verifies \
+             it and counts its jobs."
+        ),
+    };
+    text += &format!("\n{}", described(&note));
+    text.extend(removed.iter().map(|path| format!("\nRemoved {path}.")));
+    let mut json = note_json(&note);
+    (json["path"], json["removed"]) = (to.display().to_string().into(), removed.into());
+    (json["jobs"], json["bytes"]) = (jobs.into(), bytes.into());
+    Ok(Outcome { text, json })
 }
 
 /// Checks a backup.

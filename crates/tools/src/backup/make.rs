@@ -6,15 +6,15 @@ use std::sync::Arc;
 
 use super::copy::Target;
 use super::download::{Asker, Download, unexpected};
-use super::error::{BackupError, failed};
+use super::error::BackupError;
 use super::note::{self, BackupNote};
 use super::salvage::DEPOSED_MAX_MS;
-use beanpole_admin::{AtMember, Route};
+use beanpole_admin::Route;
 use beanpole_datadir::{CheckpointFiles, OpenFile};
 use beanpole_protocol::admin::{CheckpointRequest, NewestCheckpoint, Reply, Request};
 use beanpole_system::clock::{Clock, SystemClock};
+use beanpole_system::damaged_dir::DamagedDir;
 use beanpole_system::disk::{Disk, RealDisk};
-use beanpole_system::task;
 
 /// How often a member is asked for the same checkpoint. It answers after 10 s at the latest.
 const ASKED_MAX: u32 = 1000;
@@ -36,18 +36,15 @@ enum Files<'a> {
 ///
 /// [`BackupError`]. An unfinished directory is removed.
 pub(super) fn make(
-    member: &AtMember,
+    asker: &Asker<'_>,
     to: &Path,
     is_stale_enough: bool,
     out: &mut dyn Write,
 ) -> Result<BackupNote, BackupError> {
     let disk: Arc<dyn Disk> = Arc::new(RealDisk);
-    let runtime = task::runtime();
-    let asker = Asker { member, runtime: runtime.map_err(failed("start a runtime for", to))? };
-    let wall_ms = || SystemClock::new(None).wall_nanos() / 1_000_000;
     let began_at_ms = wall_ms();
     let mut target = Target::new(&disk, to, out, began_at_ms)?;
-    let (checkpoint, files) = open_checkpoint(&disk, &asker, is_stale_enough)?;
+    let (checkpoint, files) = open_checkpoint(&disk, asker, is_stale_enough)?;
     let now_at_ms = wall_ms();
     let complete_to_ms = match checkpoint.is_confirmed {
         true => began_at_ms,
@@ -62,9 +59,12 @@ pub(super) fn make(
         Files::Remote(download) => download.copy_to(&mut target)?,
     }
     target.finish(&note)?;
-    // For metrics. The backup is good without it, and an older release does not know the request.
-    drop(asker.ask(&Request::BackedUp { at_ms: wall_ms() }));
     Ok(note)
+}
+
+/// Milliseconds since 1970.
+pub(super) fn wall_ms() -> u64 {
+    SystemClock::new(None).wall_nanos() / 1_000_000
 }
 
 /// Has the member make a checkpoint, and opens its files.
@@ -94,7 +94,9 @@ fn open_checkpoint<'a>(
             continue;
         };
         let cluster = note::cluster(&checkpoint.cluster)?;
-        let files = CheckpointFiles { disk: Arc::clone(disk), dir: dir.to_owned(), cluster, index };
+        // A container that makes backups often mounts the directory read-only.
+        let disk = Arc::new(DamagedDir::read_only(Arc::clone(disk), dir));
+        let files = CheckpointFiles { disk, dir: dir.to_owned(), cluster, index };
         match files.open() {
             Ok(files) => return Ok((checkpoint, Files::Local(files))),
             Err(error) if error.is_missing() && attempts < ATTEMPTS_MAX => attempts += 1,

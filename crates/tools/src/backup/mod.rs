@@ -2,6 +2,7 @@
 //!
 //! For a backup, the member makes a checkpoint that has everything clients were told before (`make`), and this
 //! process copies its files (`copy`, `archive`), from another host with `download`.
+//! `saving` verifies the result, and `retention` removes older backups.
 //! `note` is the file that says what a backup has; it is written last, so that
 //! a backup without it is unfinished. `reading` checks a backup, and `restore` makes a new data directory from it.
 //! `salvage` makes one from a damaged directory, or from that of a member whose cluster is lost. `report` says what that loses.
@@ -17,8 +18,12 @@ mod note;
 mod reading;
 mod report;
 mod restore;
+mod retention;
 mod salvage;
+mod saving;
 
 pub use archive::STANDARD_STREAM;
-pub use command::{Outcome, back_up, recover_damaged, recover_member, restore, verify};
+pub use command::{
+    Outcome, back_up, back_up_and_prune, recover_damaged, recover_member, restore, verify,
+};
 pub use error::BackupError;

@@ -12,7 +12,7 @@ use beanpole_system::disk::read_small_file;
 const VERSION: u32 = 1;
 
 /// The longest note that is read, bytes.
-const BYTES_MAX: u64 = 64 << 10;
+pub(super) const BYTES_MAX: u64 = 64 << 10;
 
 /// What a backup has.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

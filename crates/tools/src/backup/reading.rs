@@ -24,7 +24,14 @@ pub(super) struct Source {
 ///
 /// [`BackupError`].
 pub(super) fn check(from: &Path) -> Result<(BackupNote, Backup), BackupError> {
-    let source = open(from, &std::env::temp_dir())?;
+    let scratch = std::env::temp_dir();
+    let source = open(from, &scratch).map_err(|error| match error {
+        BackupError::Io { action: "create" | "write", source, .. } => {
+            let action = "unpack the archive; set TMPDIR to a writable directory with enough space, instead of";
+            BackupError::Io { action, path: scratch.clone(), source }
+        }
+        other => other,
+    })?;
     Ok((source.note, source.reader.check()?))
 }
 

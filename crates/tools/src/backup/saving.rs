@@ -1,0 +1,121 @@
+//! Saves a backup as a directory, a tar file or a stream, and verifies it if it can be read back.
+
+use std::io::{self, BufWriter, Write};
+use std::path::Path;
+use std::sync::Arc;
+
+use super::archive::{PARTS, STANDARD_STREAM};
+use super::download::Asker;
+use super::error::{BackupError, NOTE, failed};
+use super::make::{make, wall_ms};
+use super::note::BackupNote;
+use super::reading::open;
+use beanpole_admin::AtMember;
+use beanpole_protocol::admin::Request;
+use beanpole_storage::background::PIECE_BYTES_MAX;
+use beanpole_system::disk::{Disk, RealDisk};
+use beanpole_system::draft::DraftFile;
+use beanpole_system::task;
+
+/// A complete backup.
+pub(super) struct Saved {
+    pub(super) note: BackupNote,
+    pub(super) bytes: u64,
+    /// `None` for a stream, which cannot be read back.
+    pub(super) jobs: Option<u64>,
+}
+
+/// Backs up a member to `to`: `-` for an archive that is written to `out`, a new `.tar` file, or a new directory.
+pub(super) fn save(
+    member: &AtMember,
+    to: &Path,
+    is_stale: bool,
+    out: &mut dyn Write,
+) -> Result<Saved, BackupError> {
+    let runtime = task::runtime().map_err(failed("start a runtime for", to))?;
+    let asker = Asker { member, runtime };
+    let saved = if to == Path::new(STANDARD_STREAM) {
+        stream(&asker, is_stale, out)?
+    } else if is_tar_name(to) && !to.is_dir() {
+        tar_file(&asker, to, is_stale)?
+    } else {
+        let note = make(&asker, to, is_stale, out)?;
+        Saved { note, bytes: directory_bytes(to), jobs: Some(verified_jobs(to)?) }
+    };
+    // For metrics. The backup is good without it, and an older release does not know the request.
+    drop(asker.ask(&Request::BackedUp { at_ms: wall_ms() }));
+    Ok(saved)
+}
+
+pub(super) fn is_tar_name(path: &Path) -> bool {
+    path.extension().is_some_and(|it| it.eq_ignore_ascii_case("tar"))
+}
+
+/// The directory that has `path`.
+pub(super) fn parent(path: &Path) -> &Path {
+    path.parent().filter(|it| !it.as_os_str().is_empty()).unwrap_or(Path::new("."))
+}
+
+fn stream(asker: &Asker<'_>, is_stale: bool, out: &mut dyn Write) -> Result<Saved, BackupError> {
+    let mut counted = Counted { out, bytes: 0 };
+    let note = make(asker, Path::new(STANDARD_STREAM), is_stale, &mut counted)?;
+    Ok(Saved { note, bytes: counted.bytes, jobs: None })
+}
+
+/// The file gets its name only once it is verified.
+fn tar_file(asker: &Asker<'_>, to: &Path, is_stale: bool) -> Result<Saved, BackupError> {
+    if to.exists() {
+        return Err(failed("create", to)(io::ErrorKind::AlreadyExists.into()));
+    }
+    let (disk, dir): (Arc<dyn Disk>, _) = (Arc::new(RealDisk), parent(to));
+    disk.create_dir(dir).map_err(failed("create", dir))?;
+    let draft = DraftFile::create(&disk, to.with_added_extension("new"));
+    let mut draft = draft.map_err(failed("create", to))?;
+    let mut out = BufWriter::with_capacity(PIECE_BYTES_MAX, Appended(&mut draft));
+    let saved = stream(asker, is_stale, &mut out)?;
+    drop(out);
+    let jobs = Some(verified_jobs(draft.path())?);
+    draft.publish(&dir.join(to.file_name().unwrap_or_default())).map_err(failed("write", to))?;
+    Ok(Saved { jobs, ..saved })
+}
+
+/// An archive is unpacked beside itself, because the temporary directory is often small or in memory.
+fn verified_jobs(backup: &Path) -> Result<u64, BackupError> {
+    Ok(open(backup, parent(backup))?.reader.check()?.jobs())
+}
+
+fn directory_bytes(dir: &Path) -> u64 {
+    let parts = PARTS.iter().map(|part| dir.join(part));
+    let files = parts.flat_map(|part| {
+        RealDisk.list(&part).unwrap_or_default().into_iter().map(move |name| part.join(name))
+    });
+    files.chain([dir.join(NOTE)]).filter_map(|it| it.metadata().ok()).map(|it| it.len()).sum()
+}
+
+struct Counted<'a> {
+    out: &'a mut dyn Write,
+    bytes: u64,
+}
+
+impl Write for Counted<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.out.write(bytes).inspect(|written| self.bytes += *written as u64)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.out.flush()
+    }
+}
+
+struct Appended<'a>(&'a mut DraftFile);
+
+impl Write for Appended<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.append(bytes).map(|()| bytes.len())
+    }
+
+    /// Each piece is already durable.
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}

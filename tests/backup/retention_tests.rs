@@ -1,0 +1,96 @@
+//! Where a backup is saved, what the command says of it, and `--keep`.
+
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::path::Path;
+use std::process::Command;
+
+use super::{run, run_well};
+use crate::import::scene::server;
+use crate::support::{Target, left_out, run_to_end};
+
+fn names(dir: &Path) -> Vec<String> {
+    let entries = fs::read_dir(dir).expect("it exists");
+    let mut names: Vec<_> =
+        entries.map(|it| it.expect("an entry").file_name().display().to_string()).collect();
+    names.sort();
+    names
+}
+
+#[test]
+fn keep_removes_only_older_backups_of_the_same_cluster() {
+    let scratch = tempfile::tempdir().unwrap();
+    let [data, other, all] = ["data", "other", "backups"].map(|name| scratch.path().join(name));
+    let mut servers = [&data, &other].map(|dir| server(Target::Beanpole, dir, &[]));
+    run_well(&["backup"], &[("-b", &other), ("--to", &all.join("a-other"))]);
+    for name in ["z", "y.tar", "x", "w"] {
+        servers[0].connect().put("0 0 60", b"job").unwrap();
+        run_well(&["backup"], &[("-b", &data), ("--to", &all.join(name))]);
+    }
+    fs::write(all.join("notes.tar"), "not a backup").unwrap();
+    fs::write(all.join("x/README"), "an operator's note").unwrap();
+    symlink("z", all.join("first")).unwrap();
+
+    let said = run_well(&["backup", "--keep", "2"], &[("-b", &data), ("--to", &all.join("v"))]);
+    assert!(said.contains("Jobs: 4,") && said.contains("y.tar"), "{said}");
+    assert_eq!(names(&all), ["a-other", "first", "notes.tar", "v", "w", "x"]);
+    assert_eq!(names(&all.join("x")), ["README"]);
+
+    servers[0].kill();
+    let failed = run(&["backup", "--keep", "1"], &[("-b", &data), ("--to", &all.join("u"))]);
+    assert_eq!(failed.code, Some(69));
+    run_well(&["backup"], &[("check", &all.join("w"))]);
+}
+
+#[test]
+fn keep_names_the_backups_in_an_existing_directory() {
+    let scratch = tempfile::tempdir().unwrap();
+    let [data, all] = ["data", "backups"].map(|name| scratch.path().join(name));
+    let _server = server(Target::Beanpole, &data, &[]);
+    fs::create_dir(&all).unwrap();
+    for expected in [1, 2, 2] {
+        run_well(&["backup", "--keep", "2"], &[("-b", &data), ("--to", &all)]);
+        assert_eq!(names(&all).len(), expected);
+    }
+    let refused = run(&["backup", "--keep", "2", "--to", "-"], &[("-b", &data)]);
+    assert_eq!((refused.code, refused.stdout.as_str()), (Some(5), ""));
+}
+
+#[test]
+fn a_name_that_ends_in_tar_gets_an_archive() {
+    let scratch = tempfile::tempdir().unwrap();
+    let [data, archive] = ["data", "jobs.tar"].map(|name| scratch.path().join(name));
+    let mut server = server(Target::Beanpole, &data, &[]);
+    server.connect().put("0 0 60", b"job").unwrap();
+    let made = run(&["backup", "--json"], &[("-b", &data), ("--to", &archive)]);
+    let json: serde_json::Value = serde_json::from_str(&made.stdout).unwrap();
+    assert!(archive.is_file());
+    assert_eq!(json["bytes"], fs::metadata(&archive).unwrap().len());
+    assert_eq!(json["jobs"], 1);
+    assert_eq!(names(scratch.path()), ["data", "jobs.tar"]);
+    assert_eq!(run(&["backup"], &[("-b", &data), ("--to", &archive)]).code, Some(1));
+
+    let mut check = Command::new(Target::Beanpole.program().unwrap());
+    check.args(["backup", "check"]).arg(&archive).env("TMPDIR", &archive);
+    let refused = run_to_end(&mut check).unwrap();
+    assert!(refused.code == Some(1) && refused.stderr.contains("TMPDIR"), "{refused:?}");
+}
+
+#[test]
+fn a_backup_reads_through_a_read_only_mount() {
+    let scratch = tempfile::tempdir().unwrap();
+    let [data, backup] = ["data", "backup"].map(|name| scratch.path().join(name));
+    let mut server = server(Target::Beanpole, &data, &[]);
+    server.connect().put("0 0 60", b"job").unwrap();
+    let script =
+        r#"mount -n --bind -o ro "$1" "$1" || exit 77; exec "$0" backup -b "$1" --to "$2""#;
+    let mut command = Command::new("unshare");
+    command.args(["--mount", "--propagation", "private", "sh", "-c", script]);
+    match command.args([&Target::Beanpole.program().unwrap(), &data, &backup]).output() {
+        Ok(ended) if ended.status.code() != Some(77) && !ended.stderr.starts_with(b"unshare") => {
+            assert!(ended.status.success(), "{ended:?}");
+        }
+        _ => return left_out("the file system going down, or read-only: nothing can be mounted"),
+    }
+    assert!(run_well(&["backup"], &[("check", &backup)]).contains("Jobs: 1,"));
+}
