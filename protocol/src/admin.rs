@@ -342,6 +342,9 @@ pub struct ClusterStatus {
     pub term: u64,
     /// One of the `PHASE_*` words.
     pub phase: String,
+    /// What an operator should do while the process waits.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub advice: Option<String>,
     /// Jobs in all states, where they can be told.
     pub jobs: Option<u64>,
     /// How far this member has come itself; `None` while the process waits.

@@ -7,6 +7,7 @@
 //! - `BEANPOLE_CHANGES`: how many changes of leader (20; 500 by hand).
 //! - Partitions need root, `ip` and network namespaces. A disk that hangs needs strace.
 
+mod advice_tests;
 mod away_tests;
 mod backup_tests;
 mod change_tests;

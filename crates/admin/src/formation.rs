@@ -11,6 +11,10 @@ use beanpole_protocol::admin::{ClusterStatus, Reply, Request};
 const ASKED_MAX: u32 = 1200;
 const PAUSE: Duration = Duration::from_millis(50);
 
+/// Members probe each other twice per second. Waiting this long before a cluster is created gives the peers of an
+/// emptied member the time to show that they exist.
+pub const PEER_CONTACT_MAX: Duration = Duration::from_millis(1200);
+
 /// How long a member may take to tell its status.
 const STATUS_LIMIT: Duration = Duration::from_secs(1);
 

@@ -24,7 +24,7 @@ pub mod text;
 pub use answering::{answer_all, write_reply};
 pub use ask::{AskError, ask_within};
 pub use client::{AtMember, Client, Refused, RequestError, Route, Transport};
-pub use formation::{ask_to_the_end, status_when};
+pub use formation::{PEER_CONTACT_MAX, ask_to_the_end, status_when};
 pub use job_class::job_class;
 pub use remote::{CA_REQUEST, Remote, fetch_ca};
 pub use socket::AdminSocket;

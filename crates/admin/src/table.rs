@@ -55,6 +55,10 @@ fn raw_text(reply: &Reply) -> String {
 }
 
 fn status_text(status: &ClusterStatus) -> String {
+    if let Some(advice) = &status.advice {
+        return format!("{}: {advice}", status.phase);
+    }
+    // A member before 0.4.0 gives no advice.
     if status.phase == PHASE_WAITING {
         return "waiting: run `beanpole cluster init` here to create a cluster, or, to join one, run \
              `beanpole cluster add ADDRESS` on one of its members with this node's address"
@@ -256,6 +260,7 @@ mod tests {
             version: Some("0.1.0".to_owned()),
         };
         let status = ClusterStatus {
+            advice: None,
             cluster: "0f".repeat(16),
             this_member: 2,
             leader: Some(1),

@@ -52,8 +52,8 @@ pub(super) enum Rejection {
     WrongCluster { member: u64, theirs: u128 },
     #[error("member {member} expected member {asked} at this address")]
     WrongMember { member: u64, asked: u64 },
-    #[error("member {member} expected a member here, but this node has not joined a cluster")]
-    NotAMemberYet { member: u64 },
+    #[error("member {member} expected member {asked} here, but this node has not joined a cluster")]
+    NotAMemberYet { member: u64, asked: u64 },
     #[error("member {member} requested the unknown connection type {purpose}: upgrade this member")]
     UnknownPurpose { member: u64, purpose: u8 },
     #[error("the peer disconnected during the handshake")]
@@ -178,7 +178,7 @@ impl Acceptor {
         let admitted = Admitted { cluster, member, purpose, process };
         match self.member {
             None if purpose == Purpose::Join && target == NO_MEMBER => Ok(admitted),
-            None => Err(Rejection::NotAMemberYet { member }),
+            None => Err(Rejection::NotAMemberYet { member, asked: target }),
             Some((ours, _)) if ours != cluster => {
                 Err(Rejection::WrongCluster { member, theirs: cluster })
             }

@@ -49,6 +49,7 @@ mod call;
 mod dial;
 mod encryption;
 mod error;
+mod expected;
 mod failures;
 mod frame;
 mod handshake;
@@ -63,6 +64,7 @@ mod tests;
 pub use call::{Caller, serve};
 pub use dial::dial;
 pub use error::{DialError, LinkError, RejectReason};
+pub use expected::ExpectedMember;
 pub use frame::{FRAME_BYTES_MAX, Frame, FrameDecoder, write_frame};
 pub use handshake::PROTOCOL_VERSION;
 #[doc(hidden)]

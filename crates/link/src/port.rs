@@ -12,6 +12,7 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::timeout;
 
 use super::error::is_end;
+use super::expected::ExpectedMember;
 use super::handshake::{Acceptor, Admitted, Rejection, admit};
 use super::identity::{LocalIdentity, Peer, Secret};
 use super::refusals::Refusals;
@@ -54,6 +55,7 @@ pub struct MemberPort {
     refusals: Refusals,
     encryption: Encryption,
     guests: Option<Arc<dyn Guests>>,
+    expected: ExpectedMember,
 }
 
 impl MemberPort {
@@ -77,6 +79,7 @@ impl MemberPort {
             refusals: Refusals::default(),
             encryption: Encryption::default(),
             guests: None,
+            expected: ExpectedMember::default(),
         })
     }
 
@@ -95,6 +98,11 @@ impl MemberPort {
     /// Whether links are encrypted.
     pub fn encryption(&self) -> &Encryption {
         &self.encryption
+    }
+
+    /// Tells whether other members look for one of them here, during [`Self::next_join`].
+    pub fn expected(&self) -> ExpectedMember {
+        self.expected.clone()
     }
 
     /// The address, with the port that the system chose.
@@ -156,7 +164,12 @@ impl MemberPort {
             match done {
                 Ok(Ok(Some(accepted))) => return accepted,
                 Ok(Ok(None)) => {}
-                Ok(Err((address, rejection))) => self.refusals.tell(address, &rejection),
+                Ok(Err((address, rejection))) => {
+                    if let Rejection::NotAMemberYet { asked, .. } = rejection {
+                        self.expected.note(asked);
+                    }
+                    self.refusals.tell(address, &rejection);
+                }
                 // The task was aborted, which is logged above, or has panicked, which logs itself.
                 Err(_) => {}
             }

@@ -4,7 +4,7 @@ use clap::Args;
 
 use super::exchange::Exchange;
 use crate::commands::answer::CommandError;
-use beanpole_admin::{AskError, Route, status_when};
+use beanpole_admin::{AskError, PEER_CONTACT_MAX, Route, status_when};
 use beanpole_config::read_dialled;
 use beanpole_protocol::admin::{PHASE_SERVING, Request};
 
@@ -19,7 +19,10 @@ pub(crate) struct Arguments {
 impl Arguments {
     pub(super) async fn run(&self, exchange: &mut Exchange<'_>) -> Result<bool, CommandError> {
         let init = match self.addresses.is_empty() {
-            true => Request::Init,
+            true => {
+                tokio::time::sleep(PEER_CONTACT_MAX).await;
+                Request::Init
+            }
             false => Request::InitWith { addresses: self.addresses.clone() },
         };
         if !exchange.ask_and_show(init).await? {

@@ -91,12 +91,34 @@ impl Command {
         is_json: bool,
         out: &mut dyn Write,
     ) -> Result<bool, CommandError> {
-        let answer = match block_on(self.answer(&Member::new(member))) {
+        let member = Member::new(member);
+        let answered = async {
+            let answer = self.answer(&member).await?;
+            if self.is_local_read() {
+                member.warn_if_stale().await;
+            }
+            Ok(answer)
+        };
+        let answer = match block_on(answered) {
             Ok(answer) => answer,
             Err(RequestError::Refused(reason)) => Answer::Reply(Reply::refused(reason)),
             Err(RequestError::Unanswered(error)) => return Err(error.into()),
         };
         answer.show(is_json, out)
+    }
+
+    /// Whether a member answers it from its own state, even without a quorum.
+    fn is_local_read(&self) -> bool {
+        matches!(
+            self,
+            Self::List(_)
+                | Self::Jobs(_)
+                | Self::Job(_)
+                | Self::Search(_)
+                | Self::Workers
+                | Self::Show(_)
+                | Self::Failed(_)
+        )
     }
 
     async fn answer(&self, member: &Member) -> Result<Answer, RequestError> {

@@ -128,6 +128,7 @@ impl Fake {
                 self.changes.lock().push(change);
                 Reply::Rules { rules: vec![rules("m*")] }
             }
+            Request::Status => Reply::Status(Default::default()),
             other => {
                 self.changes.lock().push(other);
                 Reply::Inserted { id: 12 }

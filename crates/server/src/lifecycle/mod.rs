@@ -138,7 +138,8 @@ impl Lifecycle {
         disk.create_dir(dir).map_err(ServerError::cannot("create the data directory"))?;
         self.write_port_file(&ports.plain);
         let port = ports.members.as_ref().expect("a member has a port for the others");
-        Ok(waiting::member(cluster, port, self.admin_socket()?, &self.control).await)
+        let is_created = self.settings.enrolment.is_some();
+        Ok(waiting::member(cluster, is_created, port, self.admin_socket()?, &self.control).await)
     }
 
     async fn serve_clients(

@@ -9,7 +9,7 @@ use tokio::sync::Notify;
 use super::control::{Control, Stage};
 use crate::options::ClusterConfig;
 use beanpole_admin::AdminSocket;
-use beanpole_link::{DialError, LocalIdentity, MemberPort, Purpose, dial};
+use beanpole_link::{DialError, ExpectedMember, LocalIdentity, MemberPort, Purpose, dial};
 use beanpole_protocol::admin::{Administrator, ClusterStatus, PHASE_WAITING, Reply, Request};
 use beanpole_raft::first_member;
 use beanpole_storage::Owner;
@@ -18,25 +18,23 @@ use beanpole_storage::Owner;
 const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Waits until an operator creates a cluster here, or another member adds this process. Returns `None` if the server is
-/// told to stop.
+/// told to stop. `is_created`: `cluster create` or `join` has set it up.
 pub(super) async fn member(
     cluster: &ClusterConfig,
+    is_created: bool,
     port: &MemberPort,
     admin: Option<AdminSocket>,
     control: &Control,
 ) -> Option<Owner> {
     let address = cluster.address.clone().unwrap_or_else(|| port.local_addr().to_string());
-    tracing::info!(
-        target: "beanpole",
-        "waiting: this node has not joined a cluster. To create one, run `beanpole cluster init` \
-         here. To join one, run `beanpole cluster add {address}` on a member. If this was a member \
-         and lost its disk, run `beanpole cluster replace ID {address}` on another member"
-    );
     let init = Arc::new(Notify::new());
     let first = first_member();
     let (secret, encryption) = (cluster.secret.clone(), port.encryption().clone());
     let us = LocalIdentity { cluster: first.cluster, member: first.member, secret, encryption };
-    let administrator = Arc::new(Waiting { init: Arc::clone(&init), us, address });
+    let expected = port.expected();
+    let administrator =
+        Arc::new(Waiting { init: Arc::clone(&init), us, address, expected, is_created });
+    tracing::info!(target: "beanpole", "waiting: {}", administrator.advice());
     control.answer_with(Some(Arc::clone(&administrator) as _));
     control.stage.send_replace(Stage::Joining);
     let begun = async {
@@ -60,9 +58,34 @@ struct Waiting {
     /// The identity that this process would have as the first member of a new cluster.
     us: LocalIdentity,
     address: String,
+    expected: ExpectedMember,
+    is_created: bool,
 }
 
 impl Waiting {
+    /// The next step for an operator.
+    fn advice(&self) -> String {
+        let address = &self.address;
+        match self.expected.id() {
+            Some(member) => format!(
+                "a running cluster expects its member {member} at this address, but the data \
+                 directory is empty. Put its data back, or run `beanpole cluster replace {member} \
+                 {address}` on another member"
+            ),
+            None if self.is_created => {
+                "this node has not joined a cluster yet. If `beanpole cluster create` or `beanpole \
+                 join` was interrupted, repeat it"
+                    .to_owned()
+            }
+            None => format!(
+                "this node has not joined a cluster. To create one, run `beanpole cluster init` \
+                 here. To join one, run `beanpole cluster add {address}` on a member. If this was a \
+                 member and lost its disk, run `beanpole cluster replace ID {address}` on another \
+                 member"
+            ),
+        }
+    }
+
     /// Creates a cluster, unless one of its future members may already belong to one. This process could be a member of
     /// that cluster which has lost its disk, and its clients would then put jobs into a second queue.
     async fn init(&self, addresses: Vec<String>) -> Reply {
@@ -82,6 +105,9 @@ impl Waiting {
                 self.address
             ));
         }
+        if self.expected.id().is_some() {
+            return Reply::refused(format!("no cluster was created: {}", self.advice()));
+        }
         self.init.notify_one();
         Reply::Done { text: "created a new cluster".to_owned() }
     }
@@ -94,11 +120,10 @@ impl Administrator for Waiting {
             Request::InitWith { addresses } => return Box::pin(self.init(addresses)),
             Request::Status => Reply::Status(ClusterStatus {
                 phase: PHASE_WAITING.to_owned(),
+                advice: Some(self.advice()),
                 ..ClusterStatus::default()
             }),
-            _ => {
-                Reply::refused("this node is not a member yet: run `init` to create a cluster here")
-            }
+            _ => Reply::refused(format!("this node is not a member yet: {}", self.advice())),
         };
         Box::pin(async move { reply })
     }

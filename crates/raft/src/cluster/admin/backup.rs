@@ -13,6 +13,11 @@ use beanpole_protocol::admin::{CheckpointRequest, NewestCheckpoint, Reply};
 /// How long one request waits for the checkpoint. For a large one, the caller repeats the request.
 const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// The commit index is not stored, so a member applies nothing beyond its checkpoint until it hears from a leader.
+const UNREPLAYED: &str = "it has had no quorum since it started, so it has not replayed its log, and a backup \
+                          would lack the newest jobs. Start another member; or stop this one, and save all \
+                          that it has with `beanpole cluster recover --to DIR`";
+
 impl Cluster {
     /// Triggers a checkpoint that includes every change acknowledged before the request, and waits
     /// for it.
@@ -47,6 +52,7 @@ impl Cluster {
     async fn needed_index(self: &Arc<Self>, is_stale: bool) -> Result<(u64, bool), Refusal> {
         match timeout(LEADER_TIMEOUT, confirmed(&self.read_index())).await {
             Ok(index) => Ok((index, true)),
+            Err(_) if !self.replica.is_open() => Err(Refusal::Request(UNREPLAYED.to_owned())),
             Err(_) if is_stale => Ok((self.replica.applied_index(), false)),
             Err(_) => Err(Refusal::Unconfirmed),
         }

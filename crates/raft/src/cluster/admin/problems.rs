@@ -26,7 +26,11 @@ const SLOW_SYNC: Duration = Duration::from_millis(100);
 const SYNCS_MIN: u64 = 100;
 
 const UNREACHABLE_FIX: &str = "start that member, or check its log, the firewall and the certificates. If it is \
-                               lost, replace it with `beanpole join --replace` or `beanpole cluster replace`";
+                               lost, run `beanpole cluster invite`, and `beanpole join --replace ID` on a new host \
+                               (manual setup: `beanpole cluster replace`)";
+const NO_QUORUM_FIX: &str = "start that member with its own data, or check its log, the firewall and the \
+                             certificates. Without a quorum, no member can be invited. If a majority is lost for \
+                             good, stop this member and run `beanpole cluster recover`";
 const DNS_FIX: &str = "restore the DNS record, or add the name to /etc/hosts";
 const SETTINGS_FIX: &str = "use one value on all members, and restart them one at a time";
 const FULL_FIX: &str = "free disk space, enlarge the volume, or delete jobs";
@@ -53,13 +57,23 @@ impl Cluster {
             };
             grouped(failures).map(problem).collect::<Vec<_>>()
         };
+        let unreachable_fix =
+            if self.reaches_quorum(&all[&self.member()]) { UNREACHABLE_FIX } else { NO_QUORUM_FIX };
         [
-            links("unreachable", "reach", UNREACHABLE_FIX, |it| &it.unreachable),
+            links("unreachable", "reach", unreachable_fix, |it| &it.unreachable),
             links("dns", "resolve", DNS_FIX, |it| &it.unresolved),
             all.values().flat_map(|it| it.problems.clone()).collect(),
             differing_settings(&all),
         ]
         .concat()
+    }
+
+    /// Whether this member reaches a majority of the voters, by its `own` findings.
+    fn reaches_quorum(&self, own: &Findings) -> bool {
+        let is_lost =
+            |id: &u64| own.unreachable.iter().chain(&own.unresolved).any(|it| it.0 == *id);
+        let voters: Vec<u64> = self.with_metrics(|it| it.membership_config.voter_ids().collect());
+        voters.iter().filter(|id| !is_lost(id)).count() > voters.len() / 2
     }
 
     /// Fetches the findings of `member`. `None` if its version is too old, or if it is unreachable,

@@ -128,6 +128,7 @@ impl Cluster {
             leader,
             term,
             phase: self.phase().to_owned(),
+            advice: None,
             jobs: Some(jobs),
             applied: applied.map(|index| AppliedStatus { index, digest: format!("{digest:016x}") }),
             level: Some(self.level().0),
