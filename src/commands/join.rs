@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::connection::block_on;
 use super::exit::{Step, print, say_now, setup_failed};
-use super::new_member::{MemberArguments, Prepared, must_start, start};
+use super::new_member::{MemberArguments, Prepared, configure, must_start, start};
 use super::values::TOKEN_HELP;
 use beanpole_config::path_parser;
 use beanpole_planted::Bug;
@@ -49,6 +49,12 @@ impl Arguments {
         let (layout, address) = self.member.place(self.config, self.data_dir)?;
         let must_start = must_start(&layout)?;
         block_on(beanpole_setup::prepare_joining(&layout, &address, &token))?;
+        let settings = block_on(beanpole_setup::settings_to_take(&layout, &token))?;
+        configure(
+            &layout,
+            &self.member.flags.agreeing_with(&settings, &layout.config),
+            must_start,
+        )?;
         start(layout, must_start, move |layout| {
             let id =
                 block_on(beanpole_setup::join(layout, (&address, &token), self.replace, say_now))?;

@@ -5,9 +5,9 @@ use std::path::PathBuf;
 use clap::Args;
 
 use super::connection::block_on;
-use super::exit::{Step, end, setup_failed, setup_status};
+use super::exit::{Step, end, keep_files_private, say_now, setup_failed, setup_status};
 use super::server;
-use beanpole_config::PORT_DEFAULT;
+use beanpole_config::{MemberFlags, PORT_DEFAULT, check_new_member};
 use beanpole_planted::Bug;
 use beanpole_setup::{Layout, MemberAddress, SetupError, is_running_as_member};
 use beanpole_system::stderr;
@@ -25,12 +25,15 @@ pub(super) struct MemberArguments {
     /// Run the server in this process, even if the systemd unit is installed
     #[arg(long)]
     foreground: bool,
+
+    #[command(flatten)]
+    pub(super) flags: MemberFlags,
 }
 
 /// A member whose files are written.
 pub(super) struct Prepared {
-    /// The configuration of a server that this process has to run; `None` if another process does.
-    foreground: Option<PathBuf>,
+    /// The files of a server that this process has to run; `None` if another process does.
+    foreground: Option<Layout>,
     /// Waits for the server, and makes it a voter.
     settle: Box<dyn FnOnce() -> Result<(), SetupError> + Send>,
 }
@@ -43,7 +46,15 @@ impl MemberArguments {
         data_dir: Option<PathBuf>,
     ) -> Result<(Layout, MemberAddress), SetupError> {
         let address = MemberAddress::new(&self.address, self.port)?;
-        Ok((Layout::choose(config, data_dir, self.foreground)?, address))
+        let layout = Layout::choose(config, data_dir, self.foreground)?;
+        self.check(&layout)?;
+        Ok((layout, address))
+    }
+
+    /// Refuses settings with which the server would not start. Returns the configured lifetime of certificates, seconds.
+    pub(super) fn check(&self, layout: &Layout) -> Result<u32, SetupError> {
+        check_new_member(&layout.config, &self.flags)
+            .map_err(|error| SetupError::Invalid(error.to_string()))
     }
 }
 
@@ -51,7 +62,9 @@ impl Prepared {
     /// Completes the set-up of the member, beside its server if that runs in this process.
     pub(super) fn run(self, bug: Option<Bug>) -> Step {
         let Self { foreground, settle } = self;
-        let Some(config) = foreground else { return settle().map_err(setup_failed) };
+        let Some(Layout { config, data_dir, .. }) = foreground else {
+            return settle().map_err(setup_failed);
+        };
         std::thread::spawn(|| {
             if let Err(error) = settle() {
                 end(setup_status(&error), &error);
@@ -60,7 +73,10 @@ impl Prepared {
                 std::process::exit(setup_status(&error).into());
             }
         });
-        server::run(vec!["--config".into(), config.into()], bug)
+        // As the unit does. On a volume, the data directory itself may be open to others.
+        keep_files_private();
+        // BEANPOLE_DATA_DIR would override the file.
+        server::run(vec!["--config".into(), config.into(), "-b".into(), data_dir.into()], bug)
     }
 }
 
@@ -75,6 +91,19 @@ pub(super) fn must_start(layout: &Layout) -> Result<bool, SetupError> {
     }
 }
 
+/// Adds settings to the configuration file, which a running server does not read again.
+pub(super) fn configure(
+    layout: &Layout,
+    flags: &MemberFlags,
+    must_start: bool,
+) -> Result<(), SetupError> {
+    layout.configure(flags.values())?;
+    if !must_start && !flags.values().is_empty() {
+        say_now("The server is already running: changed settings apply from its next start.");
+    }
+    Ok(())
+}
+
 /// Starts the systemd unit, if the member has one.
 pub(super) fn start(
     layout: Layout,
@@ -87,6 +116,6 @@ pub(super) fn start(
         true => layout.hand_over()?,
         false => {}
     }
-    let foreground = (must_start && !layout.is_service).then(|| layout.config.clone());
+    let foreground = (must_start && !layout.is_service).then(|| layout.clone());
     Ok(Prepared { foreground, settle: Box::new(move || settle(&layout)) })
 }

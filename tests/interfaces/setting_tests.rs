@@ -19,7 +19,7 @@ const TLS: &[&str] = &["--tls-certificate SCRATCH/tls/a.pem --tls-key SCRATCH/tl
 const CONSOLE: &[&str] =
     &["--metrics 127.0.0.1:11380 --console --console-password SCRATCH/password"];
 
-const SETTINGS: [Setting; 40] = [
+const SETTINGS: [Setting; 41] = [
     (
         "data_dir",
         "\"SCRATCH/data\"",
@@ -40,6 +40,7 @@ const SETTINGS: [Setting; 40] = [
     ("tls_only", "true", TLS),
     ("tls_ca_key", "\"SCRATCH/tls/authority.key\"", &[]),
     ("tls_certificate_life", "\"30d\"", &["--tls-certificate-life 30d"]),
+    ("tls_names", "\"public.example\"", &[]),
     ("tokens", "\"SCRATCH/tokens\"", &["--tokens SCRATCH/tokens"]),
     ("user", "\"worker\"", &["-u worker", "--user worker"]),
     ("job_size_max", "1000", &["-z 1000", "-Vz1000", "--job-size-max 1000"]),

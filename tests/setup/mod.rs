@@ -4,4 +4,5 @@ mod interruption_tests;
 mod life_tests;
 mod permission_tests;
 mod scene;
+mod settings_tests;
 mod token_tests;

@@ -31,6 +31,10 @@ pub struct AddedSettings {
     #[arg(long, value_name = "DURATION", help_heading = "Security")]
     pub tls_certificate_life: Option<String>,
 
+    /// More DNS names or IP addresses for the certificate that a member issues itself, such as a public address
+    #[arg(long, value_name = "HOST,..", help_heading = "Security")]
+    pub tls_names: Option<String>,
+
     /// Not a setting: it follows from `tls_ca_key` and `tls_certificate_life`, once they are checked.
     #[arg(skip)]
     #[serde(skip)]

@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use super::error::ConfigError;
@@ -26,6 +27,8 @@ pub struct Issuing {
     certificate: PathBuf,
     key: String,
     hosts: Vec<String>,
+    /// The certificate file may be older than the setting `tls_names`.
+    may_lack_hosts: AtomicBool,
 }
 
 impl Issuing {
@@ -53,7 +56,15 @@ impl Issuing {
             certificate: settings.tls_certificate.clone().ok_or(needs("tls_certificate"))?,
             key: read(settings.tls_key.as_ref().ok_or(needs("tls_key"))?)?,
             hosts,
+            may_lack_hosts: AtomicBool::new(false),
         })
+    }
+
+    /// Also puts `hosts` into the certificate, from the next call of [`Self::renew`].
+    pub(super) fn also_for(mut self, hosts: Vec<String>) -> Self {
+        self.may_lack_hosts = AtomicBool::new(!hosts.is_empty());
+        self.hosts.extend(hosts);
+        self
     }
 
     /// Replaces the certificate file if half of its lifetime is over, or peers would reject it. The key stays, so one
@@ -61,7 +72,8 @@ impl Issuing {
     pub fn renew(&self, tls: &Tls) -> Result<(), String> {
         let issuer = &self.enrolment.issuer;
         let half = issuer.life().as_secs().cast_signed() / 2;
-        if tls.is_valid() && tls.seconds_left().is_some_and(|left| left > half) {
+        let is_complete = !self.may_lack_hosts.swap(false, Ordering::Relaxed);
+        if is_complete && tls.is_valid() && tls.seconds_left().is_some_and(|left| left > half) {
             return Ok(());
         }
         let failed =
@@ -70,6 +82,19 @@ impl Issuing {
             issuer.member_certificate(&self.hosts, &self.key).map_err(|it| failed(&it))?;
         beanpole_setup::replace_private(&self.certificate, &certificate).map_err(|it| failed(&it))
     }
+}
+
+/// Reads the setting `tls_names`.
+pub(super) fn extra_hosts(names: Option<&str>) -> Result<Vec<String>, ConfigError> {
+    let host = |name: &str| {
+        let why = "expected DNS names or IP addresses, separated by commas";
+        certificate_host(name).ok_or_else(|| ConfigError::Address {
+            key: "tls_names",
+            address: name.to_owned(),
+            why,
+        })
+    };
+    names.unwrap_or_default().split([',', ' ']).filter(|it| !it.is_empty()).map(host).collect()
 }
 
 /// Reads the lifetime of certificates.

@@ -114,6 +114,18 @@ impl Layer {
         self.values.insert(key, (value, source));
     }
 
+    /// The value of a key.
+    pub(super) fn get(&self, key: &str) -> Option<&Value> {
+        self.values.get(key).map(|(value, _)| value)
+    }
+
+    /// The top-level values whose keys are `is_wanted`, as the settings of a single server.
+    pub(super) fn only(&self, is_wanted: impl Fn(&str) -> bool) -> Self {
+        let mut values = self.values.clone();
+        values.retain(|key, _| !is_of_cluster(key) && is_wanted(key));
+        Self { values, is_cluster: false }
+    }
+
     /// Replaces a value, but not its source, by the one in force.
     pub(super) fn correct(&mut self, key: &str, value: impl Into<Value>) {
         if let Some((said, _)) = self.values.get_mut(key) {

@@ -3,7 +3,7 @@
 //!
 //! `settings` lists every key with its kind and default, and a new setting goes into `added`. `layer` merges the
 //! sources, `file` reads the configuration file, and `cluster` checks the table `[cluster]`. `value`, `number`, `path`
-//! and `word` read and write single values.
+//! and `word` read and write single values. `member_flags` has the flags for a new member's file.
 
 mod added;
 mod cluster;
@@ -12,6 +12,7 @@ mod error;
 mod file;
 mod issuing;
 mod layer;
+mod member_flags;
 mod number;
 mod path;
 mod settings;
@@ -34,6 +35,7 @@ pub use compat::Extras;
 pub use error::ConfigError;
 pub use issuing::{Issuing, certificate_seconds};
 use layer::Layer;
+pub use member_flags::MemberFlags;
 pub use number::NumberError;
 pub use path::{PathError, path_parser, read_path};
 pub use settings::{ClusterSettings, LogFormat, Settings};
@@ -162,7 +164,10 @@ impl Loaded {
         let mut added = in_force.added();
         if let Some(key) = &added.tls_ca_key {
             let life = added.tls_certificate_life.as_deref().expect(HAS_DEFAULT);
-            added.issuing = Some(Arc::new(Issuing::check(&settings, key, life)?));
+            let names = issuing::extra_hosts(added.tls_names.as_deref())?;
+            added.issuing = Some(Arc::new(Issuing::check(&settings, key, life)?.also_for(names)));
+        } else if added.tls_names.is_some() {
+            return Err(ConfigError::Needs { key: "tls_names", other: "tls_ca_key" });
         }
         Ok((Self { config, warnings, description: in_force.describe() }, added))
     }
@@ -230,6 +235,26 @@ impl Config {
             cluster,
         })
     }
+}
+
+/// Checks the settings that a new member would get from `flags` and its configuration `file`, which need not exist.
+/// Returns the lifetime of certificates in seconds, by the file or by default.
+///
+/// # Errors
+///
+/// As [`Loaded::read`].
+pub fn check_new_member(file: &Path, flags: &MemberFlags) -> Result<u32, ConfigError> {
+    let of_file = file.exists().then(|| file::read(file)).transpose()?.unwrap_or_default();
+    let in_force = flags.over(&of_file).over(Layer::defaults(false));
+    let mut settings = in_force.settings();
+    // The command sets both.
+    settings.data_dir = Some(PathBuf::new());
+    settings.metrics.get_or_insert_with(|| "0".to_owned());
+    Config::check(&settings, &Machine::read()).map_err(|error| in_force.locate(error))?;
+    issuing::extra_hosts(in_force.added().tls_names.as_deref())?;
+    let life = of_file.over(Layer::defaults(false)).added().tls_certificate_life;
+    certificate_seconds(&life.expect(HAS_DEFAULT))
+        .map_err(|why| beanpole_tls::FileError { path: file.to_owned(), why }.into())
 }
 
 /// The names of all variables of the environment that are settings.

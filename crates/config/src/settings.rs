@@ -62,6 +62,7 @@ pub(super) const KEYS: &[(&str, Kind, Preset)] = &[
     ("tls_only", Kind::Switch, Typed("false")),
     ("tls_ca_key", Kind::Path, Unset),
     ("tls_certificate_life", Kind::Text, Typed("90d")),
+    ("tls_names", Kind::Text, Unset),
     ("tokens", Kind::Path, Unset),
     ("user", Kind::Text, Unset),
     ("job_size_max", Kind::Size, Shared(|| limits::JOB_SIZE_MAX_DEFAULT.into())),

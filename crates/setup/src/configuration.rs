@@ -1,12 +1,15 @@
 //! Writes the configuration file of a member. Comments and unrelated settings are kept.
 
+use std::collections::BTreeMap;
 use std::error::Error;
 use std::net::{IpAddr, ToSocketAddrs};
 use std::os::unix::fs::{MetadataExt, chown};
 use std::path::{Path, PathBuf};
 
 use rustix::fs::Mode;
+use rustix::net::{AddressFamily, SocketType};
 use toml::{Table, Value};
+use toml_edit::TomlError;
 
 use super::error::SetupError;
 use super::files::{Directory, find_text, replace};
@@ -30,8 +33,8 @@ pub const MEMBER_PORT_OFFSET: u16 = 90;
 const TLS_PORT_OFFSET: u16 = 1;
 const METRICS_PORT_OFFSET: u16 = 80;
 
-/// Settings of a single server that a member cannot have.
-const DROPPED: [&str; 3] = ["port", "sync_every", "never_sync"];
+/// Settings of a single server that a member cannot have, and the older name of `tls_ca`.
+const DROPPED: [&str; 4] = ["port", "sync_every", "never_sync", "tls_authority"];
 
 const HEADING: &str = "Written by `beanpole cluster create` or `beanpole join`. You may edit it.";
 
@@ -78,17 +81,29 @@ impl MemberAddress {
         if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
     }
 
-    /// All interfaces, because the address may belong to a NAT gateway, and the host's own name often resolves to a
-    /// loopback address locally.
+    /// All interfaces, because the address may belong to a NAT gateway. A name gets both IP versions: what it resolves to
+    /// here, often a loopback address, says nothing about other hosts.
     fn listened(&self) -> String {
-        if self.host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback()) {
-            return self.host.clone();
+        match self.host.parse::<IpAddr>() {
+            Ok(ip) if ip.is_loopback() => &self.host,
+            Ok(IpAddr::V4(_)) => "0.0.0.0",
+            Ok(IpAddr::V6(_)) => "::",
+            Err(_) if has_dual_stack() || resolves_to_ipv6_only(&self.host) => "::",
+            Err(_) => "0.0.0.0",
         }
-        let addresses: Vec<_> =
-            (self.host.as_str(), 0).to_socket_addrs().into_iter().flatten().collect();
-        let is_ipv6 = !addresses.is_empty() && addresses.iter().all(|it| it.is_ipv6());
-        if is_ipv6 { "::" } else { "0.0.0.0" }.to_owned()
+        .to_owned()
     }
+}
+
+/// Whether a socket on `::` also accepts IPv4.
+fn has_dual_stack() -> bool {
+    let socket = rustix::net::socket(AddressFamily::INET6, SocketType::STREAM, None);
+    socket.and_then(rustix::net::sockopt::ipv6_v6only) == Ok(false)
+}
+
+fn resolves_to_ipv6_only(host: &str) -> bool {
+    let addresses: Vec<_> = (host, 0).to_socket_addrs().into_iter().flatten().collect();
+    !addresses.is_empty() && addresses.iter().all(|it| it.is_ipv6())
 }
 
 fn read(path: &Path) -> Result<Table, SetupError> {
@@ -131,14 +146,8 @@ pub(crate) fn write(
     certificate_seconds: u32,
 ) -> Result<(), SetupError> {
     let (text, table) = (find_text(config)?, read(config)?);
-    let old = config.metadata().ok();
-    let like_old = |draft: &Path| {
-        let Some(old) = &old else { return Ok(()) };
-        chown(draft, Some(old.uid()), Some(old.gid()))?;
-        Ok(rustix::fs::chmod(draft, Mode::from_raw_mode(old.mode()))?)
-    };
     if let Some(text) = text.as_ref().filter(|_| !table.contains_key("tls_ca_key")) {
-        replace(&config.with_added_extension("before-cluster"), text, like_old)?;
+        replace_like(config, &config.with_added_extension("before-cluster"), text)?;
     }
     let file = |name| credentials.path(name).to_string_lossy().as_ref().into();
     let listened = address.listened();
@@ -164,7 +173,43 @@ pub(crate) fn write(
         ("client_address", address.with_port(&address.host, TLS_PORT_OFFSET).into()),
         ("secret_file", file(SECRET)),
     ];
+    edit(config, settings, cluster)
+}
+
+/// Adds settings to the file. A key of the table `[cluster]` begins with `cluster.`.
+pub(crate) fn add(config: &Path, values: &BTreeMap<&str, Value>) -> Result<(), SetupError> {
+    let (mut settings, mut cluster) = (Vec::new(), Vec::new());
+    for (key, value) in values {
+        let value = value.to_string().parse().map_err(|it: TomlError| invalid(config, &it))?;
+        match key.strip_prefix("cluster.") {
+            Some(key) => cluster.push((key, value)),
+            None => settings.push((*key, value)),
+        }
+    }
+    edit(config, settings, cluster)
+}
+
+type Settings<'a> = Vec<(&'a str, toml_edit::Value)>;
+
+fn edit<'a>(
+    config: &Path,
+    settings: Settings<'a>,
+    cluster: Settings<'a>,
+) -> Result<(), SetupError> {
     let edit = Edit { disabled: &DROPPED, settings, heading: HEADING, table: ("cluster", cluster) };
-    let edited = edit.apply(&text.unwrap_or_default()).map_err(|error| invalid(config, &error))?;
-    replace(config, &edited, like_old)
+    let text = find_text(config)?.unwrap_or_default();
+    let edited = edit.apply(&text).map_err(|error| invalid(config, &error))?;
+    // Configuration management tools often install the file as a link.
+    let target = config.canonicalize().unwrap_or_else(|_| config.to_owned());
+    replace_like(config, &target, &edited)
+}
+
+/// Writes `path` with the owner and mode of `model`, if that exists.
+fn replace_like(model: &Path, path: &Path, text: &str) -> Result<(), SetupError> {
+    let old = model.metadata().ok();
+    replace(path, text, |draft| {
+        let Some(old) = &old else { return Ok(()) };
+        chown(draft, Some(old.uid()), Some(old.gid()))?;
+        Ok(rustix::fs::chmod(draft, Mode::from_raw_mode(old.mode()))?)
+    })
 }

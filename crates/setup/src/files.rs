@@ -62,7 +62,11 @@ pub(crate) fn find_text(path: &Path) -> Result<Option<String>, SetupError> {
 
 pub(crate) fn create_private_dir(dir: &Path) -> Result<(), SetupError> {
     RealDisk.create_dir(dir).map_err(cannot("create", dir))?;
-    rustix::fs::chmod(dir, Mode::RWXU).map_err(|error| cannot("protect", dir)(error.into()))
+    match rustix::fs::chmod(dir, Mode::RWXU) {
+        // The root of a container's volume often belongs to another user. Each secret is a private file anyway.
+        Ok(()) | Err(rustix::io::Errno::PERM) => Ok(()),
+        Err(error) => Err(cannot("protect", dir)(error.into())),
+    }
 }
 
 /// Replaces a file atomically and durably. Only its owner can read it.

@@ -1,5 +1,6 @@
 //! Where the files of a host are, and who runs its process: the systemd unit of the package, or the command itself.
 
+use std::collections::BTreeMap;
 use std::os::unix::fs::lchown;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -96,6 +97,7 @@ pub struct Layout {
 
 impl Layout {
     /// The layout for these options. Without any, that of the package if its service is available.
+    /// Otherwise `BEANPOLE_DATA_DIR` overrides the file, as it does for the server.
     ///
     /// # Errors
     ///
@@ -115,6 +117,9 @@ impl Layout {
             || if is_service { Some(Service::MEMBER.dir()) } else { state_dir("member") };
         let missing =
             || SetupError::Invalid("there is no home directory: pass --data-dir DIR".to_owned());
+        let variable =
+            std::env::var_os("BEANPOLE_DATA_DIR").filter(|it| !is_service && !it.is_empty());
+        let data_dir = data_dir.or(variable.map(PathBuf::from));
         let data_dir = data_dir.or(configured).or_else(fallback).ok_or_else(missing)?;
         let absolute = |path: PathBuf| std::path::absolute(&path).map_err(cannot("find", &path));
         let config = absolute(config.unwrap_or_else(|| data_dir.join(CONFIG)))?;
@@ -129,6 +134,15 @@ impl Layout {
     /// Whether `create` or `join` has set up the member with this data directory.
     pub fn has_credentials(data_dir: &Path) -> bool {
         data_dir.join(CREDENTIALS).exists()
+    }
+
+    /// Adds settings to the configuration file. A key of the table `[cluster]` begins with `cluster.`.
+    ///
+    /// # Errors
+    ///
+    /// The file is invalid, or cannot be written.
+    pub fn configure(&self, settings: &BTreeMap<&str, toml::Value>) -> Result<(), SetupError> {
+        super::configuration::add(&self.config, settings)
     }
 
     /// Starts or restarts the service.

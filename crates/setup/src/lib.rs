@@ -21,5 +21,5 @@ pub use files::replace_private;
 pub use layout::{Layout, Service, state_dir};
 pub use member::{prepare_first, prepare_joining};
 pub use profile::Profile;
-pub use settle::{found, is_running_as_member, join};
+pub use settle::{found, is_running_as_member, join, settings_to_take};
 pub use token::{JoinToken, NewInvitation, Role, Secret};

@@ -67,7 +67,7 @@ pub async fn prepare_joining(
     }
     let cluster = Pinned::find(token).await?;
     let (reply, _) = cluster.redeem(&dir, None).await?;
-    let AccessReply::Member { ca_key, secret, certificate_seconds } = reply else {
+    let AccessReply::Member { ca_key, secret, certificate_seconds, .. } = reply else {
         return Err(SetupError::of_reply(Reply::Access(reply)));
     };
     create_private_dir(&layout.data_dir)?;

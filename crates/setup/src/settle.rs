@@ -1,5 +1,6 @@
 //! Makes a member whose server has just been started a voter of its cluster.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tokio::time::sleep;
@@ -9,7 +10,7 @@ use super::error::SetupError;
 use super::layout::Layout;
 use super::redeem::Pinned;
 use super::token::{JoinToken, NewInvitation};
-use beanpole_admin::{AskError, ask_to_the_end, ask_within, status_when};
+use beanpole_admin::{AskError, PEER_CONTACT_MAX, ask_to_the_end, ask_within, status_when};
 use beanpole_protocol::admin::{
     AccessReply, AccessRequest, ClusterStatus, PHASE_REPLAYING, PHASE_SERVING, PHASE_WAITING,
     REPEATED_MAX, Reply, Request,
@@ -45,11 +46,38 @@ pub async fn is_running_as_member(layout: &Layout) -> Option<bool> {
 pub async fn found(layout: &Layout, invitation: &NewInvitation) -> Result<JoinToken, SetupError> {
     let dir = &layout.data_dir;
     if status(layout, |it| it.phase != PHASE_REPLAYING).await?.phase == PHASE_WAITING {
-        ask_to_the_end(dir, &Request::Init, |_| {}).await?;
+        sleep(PEER_CONTACT_MAX).await;
+        if let Reply::Refused { reason, .. } = ask_to_the_end(dir, &Request::Init, |_| {}).await?
+            && status(layout, |_| true).await?.phase == PHASE_WAITING
+        {
+            return Err(SetupError::Refused(reason));
+        }
     }
     status(layout, |it| it.phase == PHASE_SERVING).await?;
     patiently(async || invitation.token(ask_to_the_end(dir, &invitation.request(), |_| {}).await?))
         .await
+}
+
+/// The settings on which a joining member must agree with the others. There are none once it has joined, or from a
+/// member before 0.4.0.
+///
+/// # Errors
+///
+/// The cluster refuses the token.
+pub async fn settings_to_take(
+    layout: &Layout,
+    token: &JoinToken,
+) -> Result<BTreeMap<String, String>, SetupError> {
+    if layout.has_data() {
+        return Ok(BTreeMap::new());
+    }
+    patiently(async || {
+        match Pinned::find(token).await?.redeem(&layout.credentials(), None).await? {
+            (AccessReply::Member { settings, .. }, _) => Ok(settings),
+            (reply, _) => Err(SetupError::of_reply(Reply::Access(reply))),
+        }
+    })
+    .await
 }
 
 /// Has the cluster add this member, in place of `replaced` if that is given. Returns its id. `progress` gets reports

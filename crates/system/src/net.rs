@@ -118,7 +118,10 @@ impl Socket {
     /// The address of the other side; `None` for a Unix socket, and after a reset.
     pub fn peer_address(&self) -> Option<SocketAddr> {
         match self {
-            Self::Tcp(socket) => socket.peer_addr().ok(),
+            // A dual-stack socket has IPv4 peers as mapped IPv6 addresses.
+            Self::Tcp(socket) => {
+                socket.peer_addr().ok().map(|it| SocketAddr::new(it.ip().to_canonical(), it.port()))
+            }
             Self::Unix(_) => None,
             Self::Simulated(connection) => Some(connection.peer_address()),
         }

@@ -1,5 +1,6 @@
 //! Requests about tokens, invitations and certificates. No request carries a secret, only its hash.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -93,6 +94,9 @@ pub enum AccessReply {
         secret: SecretText,
         /// The lifetime of certificates, seconds.
         certificate_seconds: u64,
+        /// The settings on which members must agree, by their keys.
+        #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+        settings: BTreeMap<String, String>,
     },
     /// What a client needs.
     Client {

@@ -5,7 +5,7 @@ use clap::Args;
 use super::invite::announce;
 use crate::commands::connection::{ConnectionArguments, block_on};
 use crate::commands::exit::{Step, say_now, setup_failed};
-use crate::commands::new_member::{MemberArguments, Prepared, must_start, start};
+use crate::commands::new_member::{MemberArguments, Prepared, configure, must_start, start};
 use beanpole_config::certificate_seconds;
 use beanpole_planted::Bug;
 use beanpole_setup::{NewInvitation, Role, SetupError};
@@ -20,9 +20,9 @@ pub(crate) struct Arguments {
     #[command(flatten)]
     member: MemberArguments,
 
-    /// The lifetime of certificates, which renew themselves after half of it
-    #[arg(long, value_name = "TIME", default_value = "90d", value_parser = certificate_seconds)]
-    certificate_life: u32,
+    /// The lifetime of certificates, which renew themselves after half of it (default 90d)
+    #[arg(long, alias = "tls-certificate-life", value_name = "TIME", value_parser = certificate_seconds)]
+    certificate_life: Option<u32>,
 }
 
 impl Arguments {
@@ -34,7 +34,9 @@ impl Arguments {
         let ConnectionArguments { local, json, .. } = connection;
         let (layout, address) = self.member.place(local.config, local.data_dir)?;
         let must_start = must_start(&layout)?;
-        beanpole_setup::prepare_first(&layout, &address, self.certificate_life)?;
+        let life = self.certificate_life.unwrap_or(self.member.check(&layout)?);
+        beanpole_setup::prepare_first(&layout, &address, life)?;
+        configure(&layout, &self.member.flags, must_start)?;
         start(layout, must_start, move |layout| {
             let invitation = NewInvitation::new(Role::Member, None, FIRST_SECONDS, FIRST_USES);
             let token = block_on(beanpole_setup::found(layout, &invitation))?;

@@ -149,6 +149,7 @@ impl Operator {
                 ca_key: SecretText(enrolment.issuer.key().to_owned()),
                 secret: enrolment.secret.clone(),
                 certificate_seconds: enrolment.issuer.life().as_secs(),
+                settings: self.settings.clone(),
             },
         }))
     }

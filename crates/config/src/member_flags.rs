@@ -1,0 +1,214 @@
+//! The server's flags as the commands that set up a member take them: they go into its configuration file.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use clap::error::ErrorKind;
+use clap::parser::ValueSource;
+use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
+use toml::Value;
+
+use super::added::AddedSettings;
+use super::layer::{Layer, Source};
+use super::settings::{KEYS, Settings};
+use super::value::{Kind, read_value};
+
+/// The command has options of its own with these names.
+const SHADOWED: [&str; 6] = [
+    "data_dir",
+    "port_typed",
+    "tls_certificate",
+    "tls_key",
+    "tls_authority",
+    "tls_certificate_life",
+];
+
+const GENERATED: &str =
+    "the command sets up listeners, TLS and tokens itself; edit the configuration file afterwards";
+const SYNCED: &str = "a cluster fsyncs every write";
+const LATER: &str = "add it to the configuration file once the member is running";
+
+/// The settings that cannot be given, each with the reason.
+const REFUSED: [(&str, &str); 11] = [
+    ("listen", GENERATED),
+    ("tls_revoked", GENERATED),
+    ("tls_listen", GENERATED),
+    ("tls_verify_clients", GENERATED),
+    ("tls_only", GENERATED),
+    ("tls_ca_key", GENERATED),
+    ("tokens", GENERATED),
+    ("sync_every", SYNCED),
+    ("never_sync", SYNCED),
+    ("must_exist", LATER),
+    ("user", "run the command as that user"),
+];
+
+/// Settings for the configuration file of a new member.
+#[derive(Clone, Debug, Default)]
+pub struct MemberFlags(BTreeMap<&'static str, Value>);
+
+impl MemberFlags {
+    /// Adds the `settings` on which the members of a cluster must agree. Flags take precedence. A default is added only
+    /// to override the configuration `file`, so that it can still change with a release.
+    #[must_use]
+    pub fn agreeing_with(mut self, settings: &BTreeMap<String, String>, file: &Path) -> Self {
+        let in_file = super::file::read(file).unwrap_or_default();
+        for &(key, kind, default) in KEYS.iter().filter(|(key, ..)| refusal(key).is_none()) {
+            let Some(Ok(value)) = settings.get(key).map(|it| read_value(kind, it)) else {
+                continue;
+            };
+            let default = default.text().and_then(|it| read_value(kind, &it).ok());
+            if in_file.get(key).or(default.as_ref()) != Some(&value) {
+                self.0.entry(key).or_insert(value);
+            }
+        }
+        self
+    }
+
+    /// The keys and values. A key of the table `[cluster]` begins with `cluster.`.
+    pub fn values(&self) -> &BTreeMap<&'static str, Value> {
+        &self.0
+    }
+
+    /// These values over those of `file` that the command keeps.
+    pub(super) fn over(&self, file: &Layer) -> Layer {
+        let mut layer = file.only(is_accepted);
+        for &(key, kind, _) in KEYS {
+            let value = match self.0.get(key) {
+                Some(Value::String(typed)) => read_value(kind, typed).ok(),
+                other => other.cloned(),
+            };
+            if let Some(value) = value {
+                layer.set(key, value, Source::Flag);
+            }
+        }
+        layer
+    }
+}
+
+fn refusal(key: &str) -> Option<&'static str> {
+    REFUSED.iter().find(|(refused, _)| *refused == key).map(|(_, why)| *why)
+}
+
+fn is_accepted(key: &str) -> bool {
+    server_flags().iter().any(|flag| flag.get_id() == key) && refusal(key).is_none()
+}
+
+/// Taken from the server's command line, so that a new setting needs no second declaration.
+fn server_flags() -> Vec<Arg> {
+    let server = AddedSettings::augment_args(Settings::augment_args(Command::new("server")));
+    server.get_arguments().filter(|it| !SHADOWED.contains(&it.get_id().as_str())).cloned().collect()
+}
+
+/// The value as a person would write it in the file, where `64K` keeps its unit.
+fn typed_value(matches: &ArgMatches, key: &str, kind: Kind) -> Result<Value, String> {
+    if kind == Kind::Switch {
+        return Ok(Value::Boolean(true));
+    }
+    let raw = matches.get_raw(key).and_then(Iterator::last).unwrap_or_default();
+    let typed = raw.to_str().ok_or("it is not UTF-8")?;
+    Ok(match (kind, read_value(kind, typed)?) {
+        (Kind::Path, _) => {
+            let path = std::path::absolute(typed).map_err(|error| error.to_string())?;
+            Value::String(path.to_string_lossy().into_owned())
+        }
+        (_, Value::Integer(_)) if typed.parse::<i64>().is_err() => Value::String(typed.to_owned()),
+        (_, value) => value,
+    })
+}
+
+impl FromArgMatches for MemberFlags {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        let mut values = BTreeMap::new();
+        for flag in server_flags() {
+            let id = flag.get_id().as_str();
+            if matches.value_source(id) != Some(ValueSource::CommandLine) {
+                continue;
+            }
+            let refused = |why: &str| {
+                let text = format!("cannot use --{} here: {why}\n", flag.get_long().unwrap_or(id));
+                clap::Error::raw(ErrorKind::ArgumentConflict, text)
+            };
+            if let Some(why) = refusal(id) {
+                return Err(refused(why));
+            }
+            let &(key, kind, _) = KEYS.iter().find(|it| it.0 == id).expect("a flag has a key");
+            values.insert(key, typed_value(matches, key, kind).map_err(|why| refused(&why))?);
+        }
+        Ok(Self(values))
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        self.0.extend(Self::from_arg_matches(matches)?.0);
+        Ok(())
+    }
+}
+
+impl Args for MemberFlags {
+    fn augment_args(command: Command) -> Command {
+        command.args(server_flags().into_iter().zip(200..).map(|(flag, place)| {
+            let is_refused = refusal(flag.get_id().as_str()).is_some();
+            let flag = flag.hide(is_refused).display_order(place);
+            flag.help_heading("Server settings, saved in the configuration file")
+        }))
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        Self::augment_args(command)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(line: &str) -> Result<MemberFlags, clap::Error> {
+        let command = MemberFlags::augment_args(Command::new("create").no_binary_name(true));
+        MemberFlags::from_arg_matches(&command.try_get_matches_from(line.split_whitespace())?)
+    }
+
+    fn shown(flags: &MemberFlags) -> Vec<String> {
+        flags.values().iter().map(|(key, value)| format!("{key} = {value}")).collect()
+    }
+
+    #[test]
+    fn every_flag_of_the_server_is_a_key_or_is_refused() {
+        for flag in server_flags() {
+            let id = flag.get_id().as_str();
+            assert!(refusal(id).is_some() || KEYS.iter().any(|it| it.0 == id), "{id}");
+        }
+    }
+
+    #[test]
+    fn values_are_saved_as_they_were_typed() {
+        let flags = read("-z 256K -VV --console --checkpoint-ops-max 50000 --log-format JSON");
+        let expected = [
+            "checkpoint_ops_max = 50000",
+            "console = true",
+            "job_size_max = \"256K\"",
+            "log_format = \"json\"",
+            "verbose = 2",
+        ];
+        assert_eq!(shown(&flags.unwrap()), expected);
+        assert!(read("-F").unwrap_err().to_string().contains(SYNCED));
+    }
+
+    #[test]
+    fn a_cluster_overrides_the_file_but_not_the_flags_and_pins_no_default() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("config.toml");
+        std::fs::write(&file, "stats_format = \"1.12\"\n").unwrap();
+        let cluster = [
+            ("job_size_max", "1000"),
+            ("stats_format", "1.13"),
+            ("tokens", "set"),
+            ("cluster.heartbeat_ms", "60"),
+            ("cluster.lease_ms", "5000"),
+        ];
+        let cluster = cluster.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
+        let flags = read("-z 2000").unwrap().agreeing_with(&cluster, &file);
+        let expected =
+            ["cluster.lease_ms = 5000", "job_size_max = 2000", "stats_format = \"1.13\""];
+        assert_eq!(shown(&flags), expected);
+    }
+}
