@@ -32,3 +32,4 @@ mod support;
 mod tls;
 mod trunk;
 mod tubes;
+mod watching;

@@ -4,6 +4,7 @@
 mod access;
 mod failed;
 mod files;
+mod metrics;
 mod problems;
 #[cfg(test)]
 mod tests;
@@ -23,6 +24,7 @@ pub use self::failed::{
     FailedGroup, FailedSelection, FailedSummary, FailureReason, FailureStatus, TRASH_PREFIX,
 };
 pub use self::files::{FILE_PIECE_BYTES_MAX, FilePiece, FilesReply, FilesRequest};
+pub use self::metrics::{METRICS_BYTES_MAX, MetricsReply, MetricsRequest, MetricsSummary};
 pub use self::problems::{Findings, Problem};
 pub use self::tubes::{
     BodyMatch, HeldJob, JOB_BODY_PIECE_BYTES_MAX, JOB_START_BYTES_MAX, JobBody, JobChange,
@@ -136,6 +138,8 @@ pub enum Request {
     ClientAddress,
     /// Read the files of a checkpoint.
     Files(FilesRequest),
+    /// Read the metrics of this member.
+    Metrics(MetricsRequest),
 }
 
 /// Which checkpoint is wanted.
@@ -261,6 +265,8 @@ pub enum Reply {
     },
     /// The answer to [`Request::Files`].
     Files(FilesReply),
+    /// The answer to [`Request::Metrics`]. It may have up to [`METRICS_BYTES_MAX`].
+    Metrics(MetricsReply),
     /// It is not done.
     Refused {
         /// Why, for people.

@@ -316,7 +316,7 @@ fn has_default_profile() -> bool {
     profile_dir(DEFAULT_PROFILE.as_ref()).is_ok_and(|dir| Profile::exists(&dir))
 }
 
-fn open_profile(name: OsString) -> Result<Profile, ConnectionError> {
+pub(super) fn open_profile(name: OsString) -> Result<Profile, ConnectionError> {
     let dir = profile_dir(name.as_ref())?;
     if !Profile::exists(&dir) {
         return Err(usage(&format!(
@@ -350,7 +350,7 @@ pub(super) fn read_server(text: &str) -> Result<String, &'static str> {
     })
 }
 
-fn variable(name: &str) -> Option<OsString> {
+pub(super) fn variable(name: &str) -> Option<OsString> {
     std::env::var_os(format!("BEANPOLE_{name}")).filter(|value| !value.is_empty())
 }
 

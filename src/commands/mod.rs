@@ -11,13 +11,16 @@ pub(crate) mod answer;
 mod backup;
 pub(crate) mod cluster;
 mod connection;
+mod console;
 pub(crate) mod demo;
 pub(crate) mod error;
 pub(crate) mod exit;
+mod following;
 pub(crate) mod health;
 mod import;
 mod join;
 mod login;
+mod monitor;
 mod mover;
 mod new_member;
 mod order;
@@ -52,6 +55,8 @@ enum Command {
     Tube(tube::Arguments),
     Token(token::Arguments),
     Top(top::Arguments),
+    Console(console::Arguments),
+    Monitor(monitor::Arguments),
     Backup(backup::Arguments),
     Restore(restore::Arguments),
     Recover(recover::Arguments),
@@ -115,6 +120,8 @@ impl Command {
             Self::Tube(it) => it.run(),
             Self::Token(it) => it.run(),
             Self::Top(it) => it.run(),
+            Self::Console(it) => it.run(),
+            Self::Monitor(it) => it.run(),
             Self::Backup(it) => it.run(),
             Self::Restore(it) => it.run(),
             Self::Recover(it) => it.run(),

@@ -33,6 +33,8 @@ const SHORT_USAGE: &str = "Usage: beanpole [OPTIONS], or beanpole COMMAND [OPTIO
 const OTHER_COMMANDS: &str = "Other commands, described by `beanpole help COMMAND`:
   beanpole demo      Start three members on this machine, to try failures
   beanpole top       Monitor a server: problems, rates and tubes
+  beanpole console   Serve the web console on this machine, through your profile
+  beanpole monitor   Serve the metrics of all members to Prometheus
   beanpole agent     Run a local proxy that keeps client sessions alive during failover
   beanpole cluster   Create, inspect and change a cluster
   beanpole join      Make this host a member of a cluster

@@ -3,11 +3,15 @@
 //! A new connection is always accepted. At the limit, it replaces the oldest one that is not being served.
 
 use std::collections::VecDeque;
+use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
 
 use beanpole_system::task;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::{JoinHandle, yield_now};
+use tokio::time::{sleep, timeout};
 
 /// The most requests that are served at a time, not counting health checks. Others wait.
 pub const REQUESTS_MAX: usize = 16;
@@ -15,10 +19,13 @@ pub const REQUESTS_MAX: usize = 16;
 /// The most open connections.
 pub(crate) const CONNECTIONS_MAX: usize = 4 * REQUESTS_MAX;
 
+/// The pause after a connection could not be accepted.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
 type Permit = OnceLock<OwnedSemaphorePermit>;
 
 /// The tasks of the open connections, oldest first.
-pub(super) struct Connections<T> {
+struct Connections<T> {
     tasks: VecDeque<(JoinHandle<T>, Weak<Permit>)>,
     requests: Arc<Semaphore>,
 }
@@ -29,13 +36,40 @@ pub(super) struct Slot {
     permit: Arc<Permit>,
 }
 
+/// Calls `serve` for each connection, in a task of its own. `limit` is the time until its first byte, and then for
+/// the rest. Never completes.
+pub(super) async fn accept_all<S, F>(listener: &TcpListener, limit: Duration, serve: S)
+where
+    S: FnOnce(TcpStream, SocketAddr, Slot) -> F + Clone + Send + 'static,
+    F: Future<Output = ()> + Send + 'static,
+{
+    let mut connections = Connections::new();
+    loop {
+        match listener.accept().await {
+            Ok((stream, peer)) => {
+                let serve = serve.clone();
+                let connection = |slot| async move {
+                    // Browsers connect before they have a request, whose reply must not be cut short for that.
+                    drop(timeout(limit, stream.peek(&mut [0])).await?);
+                    timeout(limit, serve(stream, peer, slot)).await
+                };
+                connections.spawn(connection).await;
+            }
+            Err(error) => {
+                tracing::debug!(%error, "cannot accept on the metrics port for now");
+                sleep(ACCEPT_PAUSE).await;
+            }
+        }
+    }
+}
+
 impl<T: Send + 'static> Connections<T> {
-    pub(super) fn new() -> Self {
+    fn new() -> Self {
         Self { tasks: VecDeque::new(), requests: Arc::new(Semaphore::new(REQUESTS_MAX)) }
     }
 
     /// Runs a connection in its own task, and makes room for the next one.
-    pub(super) async fn spawn<F>(&mut self, connection: impl FnOnce(Slot) -> F)
+    async fn spawn<F>(&mut self, connection: impl FnOnce(Slot) -> F)
     where
         F: Future<Output = T> + Send + 'static,
     {

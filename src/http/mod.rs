@@ -2,12 +2,22 @@
 //!
 //! It has a thread of its own and never waits for the rest of the process, so that it answers while the disk
 //! hangs or the server is busy. `port` answers requests, and `connections` bounds them.
+//!
+//! `loopback` is the port of two commands on other hosts: `beanpole console` serves `own_console` there, and
+//! `beanpole monitor` serves `scrapes`.
 
 mod connections;
+mod loopback;
+mod own_console;
 mod port;
+mod scrapes;
 #[cfg(test)]
 mod tests;
 
 pub(crate) use connections::CONNECTIONS_MAX;
 pub use connections::REQUESTS_MAX;
+pub(crate) use loopback::LoopbackPort;
+pub(crate) use own_console::OwnConsole;
 pub use port::MetricsPort;
+pub(crate) use port::include_file_metrics;
+pub(crate) use scrapes::Scrapes;

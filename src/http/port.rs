@@ -14,9 +14,8 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
-use tokio::time::{sleep, timeout};
 
-use super::connections::{Connections, Slot};
+use super::connections::{Slot, accept_all};
 use crate::reload;
 use beanpole_config::TlsConfig;
 use beanpole_console::{self as console, Console};
@@ -26,13 +25,10 @@ use beanpole_system::throttle::Throttle;
 use beanpole_tls::{Clients, FIRST_BYTE, Stream};
 
 /// The largest request, bytes.
-const REQUEST_BYTES_MAX: usize = 8 << 10;
+pub(super) const REQUEST_BYTES_MAX: usize = 8 << 10;
 
 /// The time for a request, from its first byte to the end of the reply, and the time until that byte.
 const REQUEST_LIMIT: Duration = Duration::from_secs(5);
-
-/// The pause after a connection could not be accepted.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// Health checks. They reveal only the phase, and a kubelet has no client certificate, so they are
 /// exempt from `tls_only` and `tls_verify_clients`.
@@ -93,6 +89,7 @@ impl MetricsPort {
             tokio::net::TcpListener::from_std(self.listener)?
         };
         let scheme = if tls.is_some() { "https" } else { "http" };
+        include_file_metrics(&board, tls.clone());
         let has_console = console.is_some();
         let shown = Arc::new(Shown { board, tls, console, denials: Throttle::default() });
         let work = move || task::block_on(&runtime, accept(&listener, &shown));
@@ -109,24 +106,11 @@ async fn accept(listener: &tokio::net::TcpListener, shown: &Arc<Shown>) {
     if let Some(console) = &shown.console {
         drop(task::spawn(Arc::clone(console).watch()));
     }
-    let mut connections = Connections::new();
-    loop {
-        match listener.accept().await {
-            Ok((stream, peer)) => {
-                let shown = Arc::clone(shown);
-                let connection = |slot| async move {
-                    // Browsers connect before they have a request, whose reply must not be cut short for that.
-                    drop(timeout(REQUEST_LIMIT, stream.peek(&mut [0])).await?);
-                    timeout(REQUEST_LIMIT, serve(stream.into(), peer, &shown, &slot)).await
-                };
-                connections.spawn(connection).await;
-            }
-            Err(error) => {
-                tracing::debug!(%error, "cannot accept on the metrics port for now");
-                sleep(ACCEPT_PAUSE).await;
-            }
-        }
-    }
+    let shown = Arc::clone(shown);
+    let connection = move |stream: tokio::net::TcpStream, peer, slot| async move {
+        serve(stream.into(), peer, &shown, &slot).await;
+    };
+    accept_all(listener, REQUEST_LIMIT, connection).await;
 }
 
 /// Answers one request. hyper itself refuses those that are too long or no HTTP.
@@ -154,7 +138,7 @@ async fn serve(mut stream: Stream, peer: SocketAddr, shown: &Shown, slot: &Slot)
             Some(console) if !is_probe && !METRICS_PATHS.contains(&request.uri().path()) => {
                 console::answer(console, request, peer.ip(), is_encrypted).await
             }
-            _ => answer(&request, board, tls.as_ref()).await,
+            _ => answer(&request, board).await,
         })
     });
     let served = http1::Builder::new()
@@ -190,20 +174,12 @@ fn denial(stream: &Stream, config: &TlsConfig) -> Option<&'static str> {
         .then_some("HTTPS is required (tls_only or tls_verify_clients)")
 }
 
-async fn answer(
-    request: &Request<Incoming>,
-    board: &Board,
-    tls: Option<&TlsConfig>,
-) -> Response<Full<Bytes>> {
-    if !matches!(*request.method(), Method::GET | Method::HEAD) {
-        let mut reply = plain(StatusCode::METHOD_NOT_ALLOWED, "only GET and HEAD are allowed");
-        reply.headers_mut().insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
-        return reply;
+async fn answer(request: &Request<Incoming>, board: &Board) -> Response<Full<Bytes>> {
+    if let Some(refusal) = refuse_method(request.method()) {
+        return refusal;
     }
     match request.uri().path() {
-        "/metrics" => {
-            metrics(request, board.families().into_iter().chain(file_metrics(tls)).collect())
-        }
+        "/metrics" => metrics(request, board.families()),
         "/metrics/tubes" if board.has_tubes() => tubes(request, board).await,
         "/livez" => plain(StatusCode::OK, &board.health().text),
         "/readyz" => {
@@ -221,8 +197,12 @@ async fn answer(
     }
 }
 
-/// The metrics of certificates and tokens. They are not on the board, because they are also needed while
+/// Adds the metrics of certificates and tokens. The server does not post them, because they are also needed while
 /// a member cannot join its cluster.
+pub(crate) fn include_file_metrics(board: &Board, tls: Option<TlsConfig>) {
+    board.include(move || file_metrics(tls.as_ref()));
+}
+
 fn file_metrics(config: Option<&TlsConfig>) -> Vec<Family> {
     let mut families = Vec::new();
     if let Some(TlsConfig { tls, .. }) = config
@@ -247,12 +227,19 @@ async fn tubes(request: &Request<Incoming>, board: &Board) -> Response<Full<Byte
         Ok(selection) => selection,
         Err(why) => return plain(StatusCode::BAD_REQUEST, &why),
     };
-    let Some((copy, age)) = board.tubes().await else {
-        return plain(StatusCode::SERVICE_UNAVAILABLE, &board.health().text);
-    };
-    let age = Family::gauge("tube_figures_age_seconds", "Age of the per-tube metrics.", age);
-    let shown = selection.choose(&copy).await;
-    metrics(request, [age].into_iter().chain(shown.families()).collect())
+    match board.tube_families(&selection).await {
+        Some(families) => metrics(request, families),
+        None => plain(StatusCode::SERVICE_UNAVAILABLE, &board.health().text),
+    }
+}
+
+/// The answer to a request that is not for reading.
+pub(super) fn refuse_method(method: &Method) -> Option<Response<Full<Bytes>>> {
+    (!matches!(*method, Method::GET | Method::HEAD)).then(|| {
+        let mut reply = plain(StatusCode::METHOD_NOT_ALLOWED, "only GET and HEAD are allowed");
+        reply.headers_mut().insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
+        reply
+    })
 }
 
 fn metrics(request: &Request<Incoming>, families: Vec<Family>) -> Response<Full<Bytes>> {
@@ -269,11 +256,15 @@ fn format(accept: Option<&HeaderValue>) -> Format {
     }
 }
 
-fn plain(status: StatusCode, line: &str) -> Response<Full<Bytes>> {
+pub(super) fn plain(status: StatusCode, line: &str) -> Response<Full<Bytes>> {
     reply(status, "text/plain; charset=utf-8", format!("{line}\n"))
 }
 
-fn reply(status: StatusCode, content_type: &'static str, body: String) -> Response<Full<Bytes>> {
+pub(super) fn reply(
+    status: StatusCode,
+    content_type: &'static str,
+    body: String,
+) -> Response<Full<Bytes>> {
     let mut reply = Response::new(Full::new(Bytes::from(body)));
     *reply.status_mut() = status;
     reply.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));

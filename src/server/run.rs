@@ -7,7 +7,7 @@ use nix::unistd::{Gid, Uid, User};
 use socket2::Socket;
 
 use super::process::{RunError, ServerSignals};
-use crate::http::{CONNECTIONS_MAX, MetricsPort};
+use crate::http::{CONNECTIONS_MAX, MetricsPort, include_file_metrics};
 use beanpole_config::{AddedSettings, Config, StatsFormat};
 use beanpole_console::Console;
 use beanpole_server::{BindError, Machine, Server, ServerBuilder};
@@ -61,6 +61,8 @@ async fn serve(config: Config, added: &AddedSettings) -> Result<(), RunError> {
         let console = config.console.then(|| console(&config, &server, clock));
         port.start(server.board(), config.tls, console)
             .map_err(RunError::cannot("serve metrics"))?;
+    } else {
+        include_file_metrics(&server.board(), config.tls);
     }
     Ok(signals.control(server).await?)
 }
@@ -80,7 +82,10 @@ fn builder(config: &Config, added: &AddedSettings) -> ServerBuilder {
         .checkpoint_log_min(config.checkpoint_log_min)
         .checkpoint_ops_max(config.checkpoint_ops_max)
         .quotes_names(added.stats_format.unwrap_or_default() == StatsFormat::Quoted)
-        .posts_metrics(config.metrics.is_some())
+        // Monitors and remote consoles read them on the member port.
+        .posts_metrics(
+            config.metrics.is_some() || config.cluster.is_some() && config.names.is_some(),
+        )
         .other_files(if config.metrics.is_some() { METRICS_FILES } else { 0 })
         .cluster(config.cluster.clone());
     match &config.data_dir {

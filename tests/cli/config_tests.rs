@@ -63,7 +63,7 @@ fn the_packaged_configuration_shows_every_setting_with_its_default() {
 
 #[test]
 fn systemd_accepts_the_packaged_units() {
-    for unit in ["beanpole.service", "beanpole-agent.service"] {
+    for unit in ["beanpole.service", "beanpole-agent.service", "beanpole-monitor.service"] {
         expect_understood(unit);
     }
 }
@@ -111,7 +111,7 @@ fn a_server_takes_its_settings_from_the_file() {
 
 #[test]
 fn packaged_units_start_their_service_again_however_often_it_ends() {
-    for unit in ["beanpole.service", "beanpole-agent.service"] {
+    for unit in ["beanpole.service", "beanpole-agent.service", "beanpole-monitor.service"] {
         let text = fs::read_to_string(packaged(unit)).expect("it is there");
         // systemd ignores the first of these in the wrong section.
         let (general, service) = text.split_once("[Service]").expect("it is of a service");

@@ -47,9 +47,14 @@ pub(crate) struct Visitor {
 impl Visitor {
     /// Somebody who has logged in.
     pub(crate) fn new(port: u16) -> Self {
-        let mut visitor = Self { port, cookie: String::new(), token: String::new() };
+        let visitor = Self { port, cookie: String::new(), token: String::new() };
         let form = format!("name=ann&password={}", PASSWORD.replace(' ', "+"));
-        let answer = visitor.post("/login", &form);
+        Self::after(port, &visitor.post("/login", &form))
+    }
+
+    /// Somebody who has got this answer to a login.
+    pub(crate) fn after(port: u16, answer: &Answer) -> Self {
+        let mut visitor = Self { port, cookie: String::new(), token: String::new() };
         assert_eq!(answer.status, 303, "{answer:?}");
         let cookie = answer.head.lines().find_map(|line| line.strip_prefix("set-cookie: "));
         let cookie = cookie.expect("a session begins with a cookie");

@@ -18,6 +18,7 @@ use std::net::{Ipv4Addr, TcpStream};
 use std::thread;
 use std::time::Duration;
 
+pub(crate) use self::prometheus::Prometheus;
 use crate::support::{Cluster, PATIENCE, now, wait_for_log};
 
 /// An answer of the port.

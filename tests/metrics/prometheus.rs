@@ -15,7 +15,7 @@ use crate::support::{PATIENCE, Process};
 pub(super) const TUBES: &str = "-tubes";
 
 /// A running Prometheus. Killed when dropped.
-pub(super) struct Prometheus {
+pub(crate) struct Prometheus {
     port: u16,
     _process: Process,
     _home: TempDir,
@@ -45,8 +45,6 @@ impl Prometheus {
     pub(super) fn watching(
         jobs: impl IntoIterator<Item = (String, Vec<SocketAddr>)>,
     ) -> Option<Self> {
-        Command::new("prometheus").arg("--version").output().ok()?;
-        let home = tempfile::tempdir().expect("a temporary directory can be made");
         // As in docs/METRICS.md.
         let jobs = jobs.into_iter().map(|(name, targets)| {
             let targets = json!([{"targets": targets}]);
@@ -58,14 +56,18 @@ impl Prometheus {
                 "static_configs": targets,
             })
         });
-        let rules = concat!(env!("CARGO_MANIFEST_DIR"), "/packaging/prometheus/beanpole.rules.yml");
-        let config = json!({
-            "rule_files": [rules],
-            "scrape_configs": jobs.collect::<Vec<_>>(),
-        });
-        let [config_file, log] = ["config", "log"].map(|name| home.path().join(name));
         // JSON is YAML.
-        fs::write(&config_file, config.to_string()).expect("the directory is writable");
+        Self::with(&format!("scrape_configs: {}\n", Value::from_iter(jobs)))
+    }
+
+    /// Like [`Self::watching`], with this `scrape_configs` block.
+    pub(crate) fn with(scrape_configs: &str) -> Option<Self> {
+        Command::new("prometheus").arg("--version").output().ok()?;
+        let home = tempfile::tempdir().expect("a temporary directory can be made");
+        let rules = concat!(env!("CARGO_MANIFEST_DIR"), "/packaging/prometheus/beanpole.rules.yml");
+        let config = format!("rule_files: {}\n{scrape_configs}", json!([rules]));
+        let [config_file, log] = ["config", "log"].map(|name| home.path().join(name));
+        fs::write(&config_file, config).expect("the directory is writable");
         let mut command = Command::new("prometheus");
         command.arg(format!("--config.file={}", config_file.display()));
         command.arg(format!("--storage.tsdb.path={}", home.path().join("data").display()));
@@ -85,7 +87,7 @@ impl Prometheus {
     }
 
     /// The result of an expression: the labels and the value of each series.
-    pub(super) fn query(&self, expression: &str) -> Vec<Value> {
+    pub(crate) fn query(&self, expression: &str) -> Vec<Value> {
         let encode = |byte: u8| format!("%{byte:02x}");
         let expression: String = expression.bytes().map(encode).collect();
         let found = self.ask(&format!("/api/v1/query?query={expression}"));

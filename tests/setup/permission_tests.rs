@@ -88,6 +88,8 @@ async fn each_remote_request_needs_its_permission() {
         (token("look look=*"), certified, members),
         (token("manage manage=*"), certified, members),
         (token("all put=* work=* look=* manage=*"), certified, members),
+        (token("monitor metrics"), certified, May::Only(&["members", "server"])),
+        (token("uncertified metrics"), bare, members),
         (agent.credentials.clone(), certified, May::Only(&["members", "renew"])),
         (invitation(""), bare, May::Only(&["redeem"])),
         (invitation("--agent other --allow put=*"), bare, May::Only(&["redeem"])),

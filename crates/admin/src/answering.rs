@@ -64,6 +64,7 @@ fn is_logged(request: &Request) -> bool {
         | Request::ClientAddress
         | Request::Files(FilesRequest::Read { .. } | FilesRequest::Close { .. })
         | Request::Waits
+        | Request::Metrics(_)
         | Request::Refusals
         | Request::Tubes(_)
         | Request::Jobs(_)

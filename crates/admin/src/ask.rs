@@ -10,7 +10,9 @@ use tokio::net::UnixStream;
 
 use super::socket::too_long;
 use beanpole_json::{decode_reply, encode_request};
-use beanpole_protocol::admin::{MESSAGE_BYTES_MAX, REQUEST_LIMIT, Reply, Request, SOCKET_NAME};
+use beanpole_protocol::admin::{
+    MESSAGE_BYTES_MAX, METRICS_BYTES_MAX, REQUEST_LIMIT, Reply, Request, SOCKET_NAME,
+};
 
 /// After [`REQUEST_LIMIT`], a member has this much more time to answer that the request took too long.
 const GRACE: Duration = Duration::from_secs(5);
@@ -72,7 +74,11 @@ pub enum AskError {
 /// How long a member may take for its answer.
 pub(super) fn limit_of(request: &Request) -> Duration {
     match request {
-        Request::Status | Request::Check | Request::Problems | Request::ClientAddress => LOOK_LIMIT,
+        Request::Status
+        | Request::Check
+        | Request::Problems
+        | Request::ClientAddress
+        | Request::Metrics(_) => LOOK_LIMIT,
         _ => REQUEST_LIMIT + GRACE,
     }
 }
@@ -109,13 +115,17 @@ pub(super) async fn exchange(
     let mut line = encode_request(request)?;
     line.push(b'\n');
     stream.write_all(&line).await?;
-    read_line(stream).await
+    let is_long = matches!(request, Request::Metrics(_));
+    read_line(stream, if is_long { METRICS_BYTES_MAX } else { MESSAGE_BYTES_MAX }).await
 }
 
 /// Reads one line. The other side sends nothing more before the next request.
-pub(super) async fn read_line(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
+pub(super) async fn read_line(
+    stream: &mut (impl AsyncRead + Unpin),
+    bytes_max: u64,
+) -> io::Result<Vec<u8>> {
     let mut line = Vec::new();
-    BufReader::new(stream.take(MESSAGE_BYTES_MAX)).read_until(b'\n', &mut line).await?;
+    BufReader::new(stream.take(bytes_max)).read_until(b'\n', &mut line).await?;
     if line.last() != Some(&b'\n') {
         return Err(io::ErrorKind::UnexpectedEof.into());
     }

@@ -10,8 +10,9 @@ use super::remote::Remote;
 use beanpole_protocol::admin::{
     AccessReply, AccessRequest, ClusterStatus, FailedSelection, FailedSummary, JobChangeRequest,
     JobDetails, JobRequest, JobsChanged, JobsPage, JobsRequest, MemberAddresses, MemberUsage,
-    PatternRules, PauseRequest, Problem, PutRequest, REPEATED_MAX, RecentRefusals, RefusedPuts,
-    Reply, Request, RulesChange, ScheduleStatus, TubeStatus, TubesPage, TubesRequest, WorkersPage,
+    MetricsReply, MetricsRequest, MetricsSummary, PatternRules, PauseRequest, Problem, PutRequest,
+    REPEATED_MAX, RecentRefusals, RefusedPuts, Reply, Request, RulesChange, ScheduleStatus,
+    TubeStatus, TubesPage, TubesRequest, WorkersPage,
 };
 
 /// The member has refused a request, for this reason.
@@ -162,6 +163,12 @@ impl<T: Transport> Client<T> {
         /// The addresses of all members.
         members() -> Vec<MemberAddresses>:
             Request::Access(AccessRequest::Members), Reply::Access(AccessReply::Members { members, .. }) => members;
+        /// A page of the member's metrics, in the text format of Prometheus.
+        metrics(request: MetricsRequest) -> String:
+            Request::Metrics(request), Reply::Metrics(MetricsReply::Page { text }) => text;
+        /// The member's health and main metrics.
+        summary() -> MetricsSummary:
+            Request::Metrics(MetricsRequest::Summary), Reply::Metrics(MetricsReply::Summary(summary)) => summary;
         /// One step of a bulk command.
         change(step: JobChangeRequest) -> JobsChanged:
             Request::ChangeJobs(step), Reply::JobsChanged(changed) => changed;

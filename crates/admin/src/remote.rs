@@ -4,6 +4,7 @@
 //! connection works like one to the admin socket.
 
 use std::io;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,7 +15,7 @@ use tokio::time::timeout;
 use super::ask::{AskError, exchange, limit_of, read_line};
 use beanpole_json::decode_reply;
 use beanpole_protocol::Credentials;
-use beanpole_protocol::admin::{Reply, Request};
+use beanpole_protocol::admin::{MESSAGE_BYTES_MAX, Reply, Request};
 use beanpole_system::endpoint::{Endpoint, Unreached};
 use beanpole_system::net::Socket;
 use beanpole_tls::{Stream, Tls};
@@ -28,6 +29,9 @@ const CA_BYTES_MAX: u64 = 64 << 10;
 /// How long it may take to connect and authenticate, and the head start of each address of a name.
 const CONNECT_LIMIT: Duration = Duration::from_secs(4);
 const STAGGER: Duration = Duration::from_millis(250);
+
+/// How every release begins its refusal of a request that it does not know.
+const UNKNOWN_REQUEST: &str = "invalid request: unknown variant";
 
 /// A cluster, reached through the first of its members that answers.
 #[derive(Debug)]
@@ -43,6 +47,17 @@ impl Remote {
     /// `addresses` are member addresses, HOST:PORT. Nothing is connected yet.
     pub fn new(addresses: Vec<String>, tls: Arc<Tls>, credentials: Credentials) -> Self {
         Self { addresses, tls, credentials, open: Mutex::default() }
+    }
+
+    /// The member addresses.
+    pub fn addresses(&self) -> &[String] {
+        &self.addresses
+    }
+
+    /// One of the members, on a connection of its own. `None` if no member has this address.
+    pub fn only(&self, address: &str) -> Option<Self> {
+        let address = self.addresses.iter().find(|it| *it == address)?;
+        Some(Self::new(vec![address.clone()], Arc::clone(&self.tls), self.credentials.clone()))
     }
 
     /// Sends a request. A wrong token is a refusal. Without a `limit`, it waits as long as the member may take.
@@ -64,14 +79,23 @@ impl Remote {
                 (_, _, refusal) => return Ok(refusal),
             },
         };
-        let (path, limit) = (address.clone().into(), limit.unwrap_or_else(|| limit_of(request)));
+        let (path, limit) = (PathBuf::from(&address), limit.unwrap_or_else(|| limit_of(request)));
         let line = match timeout(limit, exchange(&mut stream, request)).await {
             Ok(Ok(line)) => line,
             Ok(Err(source)) => return Err(AskError::Broken { path, source }),
             Err(_) => return Err(AskError::TimedOut { path, limit }),
         };
         *open = Some((address, stream));
-        decode_reply(&line).map_err(|source| AskError::NotUnderstood { path, source })
+        match decode_reply(&line) {
+            Ok(Reply::Refused { reason, .. }) if reason.starts_with(UNKNOWN_REQUEST) => {
+                Ok(Reply::refused(format!(
+                    "the member at {} runs an older version that does not support this: upgrade it to {}",
+                    path.display(),
+                    env!("CARGO_PKG_VERSION")
+                )))
+            }
+            reply => reply.map_err(|source| AskError::NotUnderstood { path, source }),
+        }
     }
 
     /// A connection with the reply to its token. A member that lags may not know a token yet, so one that accepts it
@@ -95,9 +119,12 @@ impl Remote {
     async fn authenticate(&self, mut stream: Stream, address: &str) -> io::Result<(Stream, Reply)> {
         self.tls.dial(&mut stream, address).await?;
         stream.write_all(&self.credentials.line()).await?;
-        let reply = decode_reply(&read_line(&mut stream).await?).map_err(|_| {
-            io::Error::other("this is not the member port of a server with remote administration")
-        })?;
+        let reply =
+            decode_reply(&read_line(&mut stream, MESSAGE_BYTES_MAX).await?).map_err(|_| {
+                io::Error::other(
+                    "this is not the member port of a server with remote administration",
+                )
+            })?;
         Ok((stream, reply))
     }
 }

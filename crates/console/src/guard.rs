@@ -46,7 +46,7 @@ pub(super) fn is_forwarded_https(headers: &HeaderMap) -> bool {
 }
 
 /// Whether somebody on this machine asks for this machine.
-pub(super) fn is_local(peer: IpAddr, headers: &HeaderMap) -> bool {
+pub fn is_local(peer: IpAddr, headers: &HeaderMap) -> bool {
     let names_here = host(headers).is_some_and(|host| {
         LOCAL_HOSTS.iter().any(|local| host.host().eq_ignore_ascii_case(local))
     });

@@ -55,6 +55,29 @@ pub(super) struct History {
     points: [VecDeque<Point>; SPANS.len()],
 }
 
+/// Continues the counters when another process takes over, whose own began at another time.
+#[derive(Debug, Default)]
+pub(super) struct Continued {
+    /// The process that has counted last, with its own figures.
+    last: Option<(u64, Figures)>,
+    totals: Figures,
+}
+
+impl Continued {
+    /// The figures of `process`, with the increases of all processes as counters.
+    pub(super) fn next(&mut self, process: u64, now: Figures) -> Figures {
+        let last = self.last.replace((process, now)).filter(|(last, _)| *last == process);
+        let before = last.map_or(now, |(_, figures)| figures);
+        self.totals = Figures {
+            puts: self.totals.puts + now.puts.saturating_sub(before.puts),
+            deletes: self.totals.deletes + now.deletes.saturating_sub(before.deletes),
+            refused: self.totals.refused + now.refused.saturating_sub(before.refused),
+            ..now
+        };
+        self.totals
+    }
+}
+
 impl Span {
     pub(super) fn name(self) -> &'static str {
         match self {
@@ -155,6 +178,16 @@ mod tests {
         }
         let peak = |span| history.samples(span, now).iter().any(|sample| sample.ready > 8.0);
         assert!(peak(Span::Day) && peak(Span::Week) && !peak(Span::Hour));
+    }
+
+    #[test]
+    fn counters_do_not_jump_when_another_member_reports_them() {
+        let mut continued = Continued::default();
+        let totals =
+            [(1, 10), (1, 13), (2, 9000), (2, 9001), (3, 0), (3, 2)].map(|(process, puts)| {
+                continued.next(process, Figures { puts, ..Figures::default() }).puts
+            });
+        assert_eq!(totals, [0, 3, 3, 4, 4, 6]);
     }
 
     #[test]

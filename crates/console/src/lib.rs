@@ -5,15 +5,20 @@
 //! `pages`, and `guard` and `sessions` say who may look and act. `change` makes changes of many jobs, `journal`
 //! remembers who made them, and `history` and `tube_histories` have the figures for the plots.
 //!
+//! `beanpole console` serves the same pages on an operator's machine. There `cluster` sends the requests to a remote
+//! member, `source` has that member's metrics, and `link` replaces the password.
+//!
 //! Names and bodies are from strangers. Only templates write HTML, and they escape all that is put into them.
 
 mod body;
 mod change;
+mod cluster;
 mod cookies;
 mod fields;
 mod guard;
 mod history;
 mod journal;
+mod link;
 mod member;
 mod pages;
 mod password;
@@ -21,11 +26,13 @@ mod plot;
 mod reply;
 mod sessions;
 mod site;
+mod source;
 mod state;
 mod trash;
 mod tube_histories;
 mod words;
 
+pub use guard::is_local;
 pub use password::{Password, PasswordError};
 pub use site::answer;
 pub use state::{Console, PAGES_MAX};

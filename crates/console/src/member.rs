@@ -1,4 +1,4 @@
-//! Asks the server, which runs in another thread and may be busy, stopped or without a majority.
+//! Asks the server, which runs in another thread or on another host, and may be busy, stopped or without a majority.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,7 +8,8 @@ use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-use beanpole_admin::{Refused, Transport};
+use super::cluster::Cluster;
+use beanpole_admin::{Refused, RequestError, Transport};
 use beanpole_protocol::admin::{Administrator, REQUEST_LIMIT, Reply, Request};
 
 /// How long a page waits for an answer.
@@ -27,6 +28,9 @@ pub(super) enum Trouble {
     Late,
     #[error("The server is busy with earlier requests.")]
     Busy,
+    /// A remote member does not answer.
+    #[error("The cluster is unreachable: {0}.")]
+    Unreachable(String),
     /// The reason is the server's.
     #[error("{0}")]
     Refused(String),
@@ -35,6 +39,31 @@ pub(super) enum Trouble {
 impl From<Refused> for Trouble {
     fn from(Refused(reason): Refused) -> Self {
         Self::Refused(reason)
+    }
+}
+
+/// Who answers the console's requests.
+pub(super) enum Member {
+    Local(InProcess),
+    Remote(Arc<Cluster>),
+}
+
+impl Transport for Member {
+    type Error = Trouble;
+
+    async fn send(&self, request: Request) -> Result<Reply, Trouble> {
+        // No page waits for a step of a bulk command, so it may take as long as the server allows.
+        let limit =
+            if matches!(request, Request::ChangeJobs(_)) { REQUEST_LIMIT } else { ANSWER_LIMIT };
+        let cluster = match self {
+            Self::Local(server) => return server.send(request, limit).await,
+            Self::Remote(cluster) => cluster,
+        };
+        let answer = timeout(limit, cluster.ask(&request)).await.map_err(|_| Trouble::Late)?;
+        answer.map_err(|error| match error {
+            RequestError::Unanswered(error) => Trouble::Unreachable(error.to_string()),
+            RequestError::Refused(reason) => Trouble::Refused(reason),
+        })
     }
 }
 
@@ -54,16 +83,9 @@ impl InProcess {
     pub(super) fn connect(&self, administrator: Arc<dyn Administrator>) {
         *self.administrator.lock() = Some((Handle::current(), administrator));
     }
-}
-
-impl Transport for InProcess {
-    type Error = Trouble;
 
     /// Asks in the runtime of the server, so that this thread only waits.
-    async fn send(&self, request: Request) -> Result<Reply, Trouble> {
-        // No page waits for a step of a bulk command, so it may take as long as the server allows.
-        let limit =
-            if matches!(request, Request::ChangeJobs(_)) { REQUEST_LIMIT } else { ANSWER_LIMIT };
+    async fn send(&self, request: Request, limit: Duration) -> Result<Reply, Trouble> {
         let connected = self.administrator.lock().clone();
         let (handle, administrator) = connected.ok_or(Trouble::Absent)?;
         let place = Arc::clone(&self.places).try_acquire_owned().map_err(|_| Trouble::Busy)?;

@@ -43,7 +43,8 @@ pub(super) enum Denied {
 /// search takes.
 #[derive(Debug)]
 pub(super) struct Sessions {
-    password: Password,
+    /// `None` if only a link logs in.
+    password: Option<Password>,
     open: Mutex<BTreeMap<[u8; 32], Session>>,
     /// The second of the last attempt, and how many there were in it.
     attempts: Mutex<(u64, u32)>,
@@ -57,7 +58,7 @@ impl Session {
 }
 
 impl Sessions {
-    pub(super) fn new(password: Password) -> Self {
+    pub(super) fn new(password: Option<Password>) -> Self {
         Self { password, open: Mutex::default(), attempts: Mutex::default() }
     }
 
@@ -72,9 +73,14 @@ impl Sessions {
         if !self.may_try(now.as_secs()) {
             return Err(Denied::TooMany);
         }
-        if !self.password.is(typed) {
+        if !self.password.as_ref().is_some_and(|password| password.is(typed)) {
             return Err(Denied::Wrong);
         }
+        Ok(self.admit(name, proxy_origin, now))
+    }
+
+    /// Begins a session for somebody who has authenticated. Returns what its cookie says.
+    pub(super) fn admit(&self, name: &str, proxy_origin: Option<&str>, now: Duration) -> String {
         let cookie = random_text();
         let session = Session {
             name: name.to_owned(),
@@ -89,7 +95,7 @@ impl Sessions {
             oldest.and_then(|oldest| open.remove(&oldest));
         }
         open.insert(key(&cookie), session);
-        Ok(cookie)
+        cookie
     }
 
     fn may_try(&self, second: u64) -> bool {
@@ -129,7 +135,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let path = dir.path().join("password");
         std::fs::write(&path, "right").expect("it can be written");
-        Sessions::new(Password::read(&path).expect("a good file"))
+        Sessions::new(Some(Password::read(&path).expect("a good file")))
     }
 
     #[test]

@@ -14,6 +14,7 @@ use tokio::time::timeout;
 use super::cookies::Cookies;
 use super::fields::Fields;
 use super::guard::{Source, form_source, is_local, is_proxied};
+use super::link::Link;
 use super::member::Trouble;
 use super::pages::failure::Failure;
 use super::pages::{
@@ -21,7 +22,7 @@ use super::pages::{
     tube, tubes,
 };
 use super::reply::{Answer, refusal, see_other};
-use super::sessions::{Session, Sessions};
+use super::sessions::{SESSION_LIMIT, Session, Sessions};
 use super::state::{Console, Visit};
 use super::words;
 
@@ -34,6 +35,9 @@ const PAGE_LIMIT: Duration = Duration::from_secs(4);
 
 const CROSS_ORIGIN: &str =
     "cross-origin request denied: submit the form from the address where you logged in";
+
+const LINK_NEEDED: &str =
+    "not logged in: open the last link that `beanpole console` has printed; each works only once";
 
 /// Answers a request for a page. `is_encrypted` is true if it came by TLS.
 pub fn answer(
@@ -82,6 +86,9 @@ async fn respond(
         let session = session(console, sessions, &cookies);
         let visit = Visit::new(console, &head, session, from);
         let is_open = files::find(head.uri.path()).is_some();
+        if let Some(link) = &console.link {
+            return show_to_operator(&visit, link, sessions, &cookies).await;
+        }
         return match head.uri.path() {
             "/login" => login::ask(visit.fields.raw("to"), &cookies),
             _ if visit.session.is_some() || is_open => show(&visit).await,
@@ -89,6 +96,24 @@ async fn respond(
         };
     }
     take_form(console, sessions, (&head, body), from, &cookies).await
+}
+
+/// Shows a page of an operator's own console, or logs them in.
+async fn show_to_operator(
+    visit: &Visit,
+    link: &Link,
+    sessions: &Sessions,
+    cookies: &Cookies<'_>,
+) -> Answer {
+    match (visit.path(), &visit.session) {
+        ("/login", _) if link.redeem(visit.fields.raw("secret")) => {
+            let key = sessions.admit(&link.name, None, visit.console.now());
+            cookies.session.set(see_other("/"), &key, SESSION_LIMIT)
+        }
+        (_, None) => refusal(LINK_NEEDED),
+        ("/login", Some(_)) => see_other("/"),
+        (_, Some(_)) => show(visit).await,
+    }
 }
 
 /// Answers a form, if a page of the console has sent it.
@@ -106,6 +131,9 @@ async fn take_form(
     };
     let path = head.uri.path();
     if path == "/login" {
+        if console.link.is_some() {
+            return refusal(LINK_NEEDED);
+        }
         return match read(body, FORM_BYTES_MAX).await {
             Some(fields) => {
                 login::begin(console, sessions, &fields, from, cookies, proxy_origin).await
@@ -147,7 +175,6 @@ async fn show(visit: &Visit) -> Answer {
     if let Some(file) = files::find(path) {
         return file;
     }
-    let may_act = visit.session.is_some();
     let page = async {
         match path {
             "/" => overview::show(visit).await,
@@ -160,9 +187,7 @@ async fn show(visit: &Visit) -> Answer {
             "/workers" => cluster::workers(visit).await,
             "/members" => cluster::members(visit).await,
             "/log" => log::show(visit),
-            "/act" | "/pause" | "/put" | "/change" if !may_act => Err(Failure::Forbidden(
-                "Without a password (--console-password) the console is read-only.".to_owned(),
-            )),
+            "/act" | "/pause" | "/put" | "/change" if !visit.may_act() => Err(read_only(visit)),
             "/act" => act::ask(visit).await,
             "/change" => act::show(visit),
             "/pause" => pause::ask(visit).await,
@@ -177,6 +202,7 @@ async fn show(visit: &Visit) -> Answer {
 async fn change(visit: &Visit, path: &str) -> Answer {
     let page = async {
         match path {
+            _ if !visit.may_act() => Err(read_only(visit)),
             "/act" => act::begin(visit).await,
             "/retry" => failed::retry(visit).await,
             "/run" => schedules::run_now(visit).await,
@@ -188,6 +214,15 @@ async fn change(visit: &Visit, path: &str) -> Answer {
         }
     };
     in_time(visit, page).await
+}
+
+fn read_only(visit: &Visit) -> Failure {
+    Failure::Forbidden(match &visit.console.link {
+        Some(Link { name, .. }) => {
+            format!("The operator {name} is read-only, and cannot make changes.")
+        }
+        None => "Without a password (--console-password) the console is read-only.".to_owned(),
+    })
 }
 
 async fn in_time(visit: &Visit, page: impl Future<Output = Result<Answer, Failure>>) -> Answer {

@@ -7,18 +7,21 @@ use std::time::Duration;
 use hyper::http::request::Parts;
 use hyper::http::uri::PathAndQuery;
 use parking_lot::Mutex;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, watch};
 use tokio::time::{MissedTickBehavior, interval};
 
+use super::cluster::Cluster;
 use super::fields::Fields;
-use super::history::{Figures, History};
+use super::history::{Continued, Figures, History};
 use super::journal::{Action, Journal, Progress};
-use super::member::InProcess;
+use super::link::Link;
+use super::member::{InProcess, Member};
 use super::password::Password;
 use super::sessions::{Session, Sessions};
+use super::source::Source;
 use super::trash::is_trash;
 use super::tube_histories::TubeHistories;
-use beanpole_admin::Client;
+use beanpole_admin::{Client, Remote, RequestError};
 use beanpole_metrics::Board;
 use beanpole_protocol::admin::{Administrator, TubeSort, TubesRequest};
 use beanpole_system::clock::Clock;
@@ -38,13 +41,15 @@ const LOOKS_PER_WAIT: u64 = 10;
 /// The time between two samples of the tubes that have plots.
 const TUBE_LOOK_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The console of a server.
+/// The console of a server, or of an operator.
 pub struct Console {
-    pub(super) board: Arc<Board>,
+    pub(super) board: Source,
     pub(super) clock: Arc<dyn Clock>,
-    pub(super) member: Client<InProcess>,
+    pub(super) member: Client<Member>,
     /// `None`: there is no password, so everybody on this machine may look, and nobody may do more.
     pub(super) sessions: Option<Sessions>,
+    /// How an operator logs in to their own console; `None` for a server's.
+    pub(super) link: Option<Link>,
     pub(super) journal: Journal,
     pub(super) history: Mutex<History>,
     pub(super) tube_histories: Mutex<TubeHistories>,
@@ -66,11 +71,37 @@ pub(super) struct Visit {
 impl Console {
     /// The console of a server that is not there yet. Without a password it is read-only.
     pub fn new(board: Arc<Board>, clock: Arc<dyn Clock>, password: Option<Password>) -> Self {
+        let sessions = password.map(|password| Sessions::new(Some(password)));
+        Self { sessions, ..Self::of(Source::Local(board), Member::Local(InProcess::new()), clock) }
+    }
+
+    /// The console of the operator with this token name, for the members that `members` has at any time. Only a link
+    /// from [`Self::offer_links`] logs in. The caller must keep other users of the machine out.
+    ///
+    /// # Errors
+    ///
+    /// No member answers, or the members refuse the operator.
+    pub async fn of_operator(
+        name: &str,
+        members: watch::Receiver<Arc<Remote>>,
+        clock: Arc<dyn Clock>,
+    ) -> Result<Self, RequestError> {
+        let cluster = Arc::new(Cluster::new(members));
+        cluster.look().await?;
+        Ok(Self {
+            sessions: Some(Sessions::new(None)),
+            link: Some(Link::new(name)),
+            ..Self::of(Source::Remote(Arc::clone(&cluster)), Member::Remote(cluster), clock)
+        })
+    }
+
+    fn of(board: Source, member: Member, clock: Arc<dyn Clock>) -> Self {
         Self {
             board,
             clock,
-            member: Client(InProcess::new()),
-            sessions: password.map(Sessions::new),
+            member: Client(member),
+            sessions: None,
+            link: None,
             journal: Journal::default(),
             history: Mutex::default(),
             tube_histories: Mutex::default(),
@@ -81,7 +112,17 @@ impl Console {
 
     /// Sets who answers from now on. To be called in the runtime in which he can.
     pub fn connect(&self, administrator: Arc<dyn Administrator>) {
-        self.member.0.connect(administrator);
+        if let Member::Local(server) = &self.member.0 {
+            server.connect(administrator);
+        }
+    }
+
+    /// Calls `show` with the path and query of a link that logs in once, and again each time it was used. Completes
+    /// only if this is the console of a server.
+    pub async fn offer_links(&self, show: impl Fn(&str)) {
+        if let Some(link) = &self.link {
+            link.offer(show).await;
+        }
     }
 
     /// Collects the figures for the plots. Never completes.
@@ -114,10 +155,19 @@ impl Console {
     async fn watch_server(&self) {
         let mut looks = interval(LOOK_INTERVAL);
         looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut wait = 0;
+        let (mut wait, mut continued) = (0, Continued::default());
         for look in 0_u64.. {
             looks.tick().await;
+            let Some(process) = self.board.refresh().await else { continue };
             let Some(jobs) = self.board.number("jobs", "ready") else { continue };
+            let number = |name, label| self.board.number(name, label).unwrap_or(0);
+            let figures = Figures {
+                puts: number("jobs_created", ""),
+                deletes: number("commands", "delete"),
+                refused: self.board.sum("puts_refused"),
+                ready: jobs,
+                wait: 0,
+            };
             if look.is_multiple_of(LOOKS_PER_WAIT) {
                 let waits = self.member.waits().await.unwrap_or_default().into_iter();
                 wait = waits
@@ -126,15 +176,9 @@ impl Console {
                     .max()
                     .unwrap_or(0);
             }
-            let number = |name, label| self.board.number(name, label).unwrap_or(0);
-            let figures = Figures {
-                puts: number("jobs_created", ""),
-                deletes: number("commands", "delete"),
-                refused: self.board.sum("puts_refused"),
-                ready: jobs,
-                wait,
-            };
-            self.history.lock().add(self.now(), figures);
+            self.history
+                .lock()
+                .add(self.now(), continued.next(process, Figures { wait, ..figures }));
         }
     }
 
@@ -155,6 +199,11 @@ impl Visit {
         let fields = Fields::read(head.uri.query().unwrap_or_default().as_bytes());
         let address = head.uri.path_and_query().map_or("/", PathAndQuery::as_str).to_owned();
         Self { console: Arc::clone(console), session, from, fields, address }
+    }
+
+    /// Whether the visitor may change something. For an operator, the member checks each change too.
+    pub(super) fn may_act(&self) -> bool {
+        self.session.is_some() && !self.console.board.is_read_only()
     }
 
     pub(super) fn path(&self) -> &str {

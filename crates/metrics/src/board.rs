@@ -1,6 +1,7 @@
 //! What the server tells the metrics port: its phase, and a copy of its figures.
 
-use std::sync::Arc;
+use std::fmt;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use nix::sys::resource::{UsageWho, getrusage};
@@ -11,7 +12,10 @@ use tokio::time::timeout;
 
 use super::family::Family;
 use super::tube_copy::TubeCopy;
-use beanpole_protocol::admin::{PHASE_NO_MAJORITY, PHASE_REPLAYING, PHASE_SERVING, PHASE_WAITING};
+use super::tubes::Selection;
+use beanpole_protocol::admin::{
+    MetricsSummary, PHASE_NO_MAJORITY, PHASE_REPLAYING, PHASE_SERVING, PHASE_WAITING,
+};
 use beanpole_system::clock::Clock;
 use beanpole_system::memory::resident_bytes;
 
@@ -33,6 +37,9 @@ const TUBES_WAIT: Duration = Duration::from_secs(3);
 /// The copy of the figures of all tubes is kept for so long after the last request.
 const TUBES_KEPT: Duration = Duration::from_mins(5);
 
+/// A summary omits metrics with more values than this, such as those with one for each client.
+const SUMMARY_VALUES_MAX: usize = 64;
+
 /// The server posts here, and the metrics port reads. Neither waits for the other: the lock is held only to
 /// swap or clone a pointer.
 #[derive(Debug)]
@@ -45,6 +52,16 @@ pub struct Board {
     has_tubes: bool,
     tubes: watch::Sender<Option<Arc<TubeCopy>>>,
     tubes_wanted: Notify,
+    included: OnceLock<Included>,
+}
+
+/// Gives metrics that the process knows, and the server does not.
+struct Included(Box<dyn Fn() -> Vec<Family> + Send + Sync>);
+
+impl fmt::Debug for Included {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Included")
+    }
 }
 
 #[derive(Debug)]
@@ -82,6 +99,7 @@ impl Board {
             has_tubes: true,
             tubes: watch::Sender::new(None),
             tubes_wanted: Notify::new(),
+            included: OnceLock::new(),
         }
     }
 
@@ -93,6 +111,11 @@ impl Board {
     /// Whether there can be figures of tubes.
     pub fn has_tubes(&self) -> bool {
         self.has_tubes
+    }
+
+    /// Adds what `source` gives at that moment to [`Self::families`]. Only the first call has an effect.
+    pub fn include(&self, source: impl Fn() -> Vec<Family> + Send + Sync + 'static) {
+        self.included.get_or_init(|| Included(Box::new(source)));
     }
 
     /// Sets the phase while there are no figures.
@@ -141,6 +164,14 @@ impl Board {
         Some((copy, age))
     }
 
+    /// The metrics of some tubes, from [`Self::tubes`].
+    pub async fn tube_families(&self, selection: &Selection) -> Option<Vec<Family>> {
+        let (copy, age) = self.tubes().await?;
+        let age = Family::gauge("tube_figures_age_seconds", "Age of the per-tube metrics.", age);
+        let shown = selection.choose(&copy).await;
+        Some([age].into_iter().chain(shown.families()).collect())
+    }
+
     fn replace(&self, posted: Posted) {
         let before = std::mem::replace(&mut *self.posted.lock(), Arc::new(posted));
         // Dropped here and not under the lock.
@@ -187,7 +218,24 @@ impl Board {
             ));
             families.extend(figures.families.iter().cloned());
         }
+        families.extend(self.included.get().into_iter().flat_map(|source| source.0()));
         families
+    }
+
+    /// What [`Self::health`] and [`Self::number`] give, for a console on another host.
+    pub fn summary(&self) -> MetricsSummary {
+        let (health, posted) = (self.health(), Arc::clone(&self.posted.lock()));
+        let families = posted.figures.iter().flat_map(|figures| &figures.families);
+        let numbers = families.map(Family::summary);
+        MetricsSummary {
+            is_ready: health.is_ready,
+            health: health.text,
+            started_nanos: self.started.as_nanos().try_into().unwrap_or(u64::MAX),
+            numbers: numbers
+                .filter(|(_, it)| (1..=SUMMARY_VALUES_MAX).contains(&it.len()))
+                .collect(),
+            is_read_only: false,
+        }
     }
 
     /// A figure of the server by its label, or without one, as it was posted last.

@@ -1,5 +1,6 @@
 //! A metric and its values, and the two text formats for them.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
@@ -120,6 +121,13 @@ impl Family {
     /// The sum of all whole numbers, if the metric has this name.
     pub(super) fn sum(&self, name: &str) -> u64 {
         self.numbers(name).map(|(_, number)| number).sum()
+    }
+
+    /// The name, and the whole numbers by the value of their first label.
+    pub(super) fn summary(&self) -> (String, BTreeMap<String, u64>) {
+        let label = |labels: &Labels| labels.first().map(|(_, it)| it.clone()).unwrap_or_default();
+        let numbers = self.numbers(self.name).map(|(labels, number)| (label(labels), number));
+        (self.name.to_owned(), numbers.collect())
     }
 
     fn numbers(&self, name: &str) -> impl Iterator<Item = (&Labels, u64)> {

@@ -26,6 +26,8 @@ impl Service {
     pub const MEMBER: Self = Self("beanpole");
     /// The agent.
     pub const AGENT: Self = Self("beanpole-agent");
+    /// The monitor.
+    pub const MONITOR: Self = Self("beanpole-monitor");
 
     /// Whether it is installed, systemd is running, and this process may control it.
     pub fn is_available(self) -> bool {

@@ -33,15 +33,35 @@ pub enum Role {
     Admin,
 }
 
-impl Role {
+/// All roles of join tokens. The exported [`Role`] is exhaustive, so it cannot gain one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Purpose {
+    Role(Role),
+    Monitor,
+}
+
+impl Purpose {
+    const ALL: [Self; 4] =
+        [Self::Role(Role::Member), Self::Role(Role::Agent), Self::Role(Role::Admin), Self::Monitor];
+
     fn word(self) -> &'static str {
         match self {
-            Self::Member => "member",
-            Self::Agent => "agent",
-            Self::Admin => "admin",
+            Self::Role(Role::Member) => "member",
+            Self::Role(Role::Agent) => "agent",
+            Self::Role(Role::Admin) => "admin",
+            Self::Monitor => "monitor",
         }
     }
 
+    fn command(self) -> &'static str {
+        match self {
+            Self::Role(role) => role.command(),
+            Self::Monitor => "beanpole monitor --join",
+        }
+    }
+}
+
+impl Role {
     /// The command that takes a token of this role.
     pub fn command(self) -> &'static str {
         match self {
@@ -84,7 +104,7 @@ impl fmt::Debug for Secret {
 /// An invitation that the cluster has not stored yet.
 #[derive(Debug)]
 pub struct NewInvitation {
-    role: Role,
+    role: Purpose,
     id: String,
     secret: Secret,
     invitation: Invitation,
@@ -97,11 +117,17 @@ impl NewInvitation {
         let (client, allow) = client.unzip();
         let (name, hash, allow) = (name_of(&id), secret.hash(), allow.unwrap_or_default());
         Self {
-            role,
+            role: Purpose::Role(role),
             id,
             secret,
             invitation: Invitation { name, hash, client, allow, seconds, uses },
         }
+    }
+
+    /// Turns an invitation for clients into one for `beanpole monitor`.
+    #[must_use]
+    pub fn for_monitor(self) -> Self {
+        Self { role: Purpose::Monitor, ..self }
     }
 
     /// The request that stores it. It can be repeated.
@@ -135,7 +161,7 @@ fn name_of(id: &str) -> String {
 /// Everything that a host needs to find a cluster, to verify it, and to prove that it is invited.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JoinToken {
-    role: Role,
+    role: Purpose,
     /// The hash of the CA certificate.
     pub(crate) ca: String,
     id: String,
@@ -150,6 +176,19 @@ impl JoinToken {
     ///
     /// It is no such token. The message never repeats the argument, which may be a damaged secret.
     pub fn read(argument: &str, role: Role) -> Result<Self, SetupError> {
+        Self::read_for(argument, Purpose::Role(role))
+    }
+
+    /// Like [`Self::read`], for `beanpole monitor`.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::read`].
+    pub fn read_for_monitor(argument: &str) -> Result<Self, SetupError> {
+        Self::read_for(argument, Purpose::Monitor)
+    }
+
+    fn read_for(argument: &str, role: Purpose) -> Result<Self, SetupError> {
         let text = match argument {
             "-" => {
                 let mut bytes = Vec::new();
@@ -177,8 +216,7 @@ impl JoinToken {
     fn parse(word: &str) -> Option<Self> {
         let (front, addresses) = word.strip_prefix(PREFIX)?.split_once('@')?;
         let [role, ca, id, secret] = front.split('-').collect::<Vec<_>>().try_into().ok()?;
-        let role =
-            [Role::Member, Role::Agent, Role::Admin].into_iter().find(|it| it.word() == role)?;
+        let role = Purpose::ALL.into_iter().find(|it| it.word() == role)?;
         let is_hex = |(text, digits): (&str, usize)| {
             text.len() == digits && text.bytes().all(|byte| byte.is_ascii_hexdigit())
         };
@@ -201,6 +239,11 @@ impl JoinToken {
     /// The name of its invitation, by which it can be revoked.
     pub fn name(&self) -> String {
         name_of(&self.id)
+    }
+
+    /// The command that takes it.
+    pub fn command(&self) -> &'static str {
+        self.role.command()
     }
 
     /// The token as text, with its secret.

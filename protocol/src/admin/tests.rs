@@ -13,6 +13,7 @@ use super::*;
 use beanpole_testing::golden::one_of_each;
 
 #[test]
+#[expect(clippy::too_many_lines, reason = "a table with an entry for each variant")]
 fn requests_are_those_that_releases_send() {
     let address = || "10.0.0.3:11400".to_owned();
     let requests = one_of_each!(Request {
@@ -82,11 +83,13 @@ fn requests_are_those_that_releases_send() {
         "findings": Request::Findings => Request::Findings,
         "client address": Request::ClientAddress => Request::ClientAddress,
         "files": Request::Files(_) => Request::Files(FilesRequest::Read { handle: 7, file: 1, offset: 9 }),
+        "metrics": Request::Metrics(_) => Request::Metrics(MetricsRequest::Server),
     });
     check(include_str!("golden/requests.txt"), requests);
 }
 
 #[test]
+#[expect(clippy::too_many_lines, reason = "a table with an entry for each variant")]
 fn replies_are_those_that_releases_send() {
     let replies = one_of_each!(Reply {
         "done": Reply::Done { .. } => Reply::Done { text: "member 2 leads".into() },
@@ -156,6 +159,7 @@ fn replies_are_those_that_releases_send() {
             let piece = FilePiece { path: "runs/a".into(), bytes: 9, data: JobBody(b"abc".into()) };
             Reply::Files(FilesReply::Piece(piece))
         },
+        "metrics": Reply::Metrics(_) => Reply::Metrics(MetricsReply::Page { text: "a 1".into() }),
     });
     check(include_str!("golden/replies.txt"), replies);
 }

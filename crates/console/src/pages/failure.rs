@@ -44,8 +44,12 @@ impl From<Trouble> for Failure {
 
 impl Failure {
     pub(crate) fn answer(self, visit: &Visit) -> Answer {
-        let is_answer_missing =
-            matches!(self, Self::Trouble(Trouble::Absent | Trouble::Late | Trouble::Busy));
+        let is_answer_missing = matches!(
+            self,
+            Self::Trouble(
+                Trouble::Absent | Trouble::Late | Trouble::Busy | Trouble::Unreachable(_)
+            )
+        );
         let (status, title, text) = self.into_parts();
         page(status, &Page { frame: Frame::new(visit, title, ""), text, is_answer_missing })
     }

@@ -20,6 +20,7 @@ pub(super) struct Frame {
     pub(super) tab: &'static str,
     /// Who is logged in.
     pub(super) name: Option<String>,
+    may_act: bool,
     /// Is in each form that changes something.
     pub(super) token: String,
     pub(super) is_ready: bool,
@@ -39,6 +40,7 @@ impl Frame {
             title: title.into(),
             tab,
             name: session.map(|session| session.name.clone()),
+            may_act: visit.may_act(),
             token: session.map(|session| session.token.clone()).unwrap_or_default(),
             is_ready: health.is_ready,
             phase: health.text,
@@ -62,6 +64,6 @@ impl Frame {
 
     /// Whether the visitor may change something.
     pub(super) fn may_act(&self) -> bool {
-        self.name.is_some()
+        self.may_act
     }
 }

@@ -218,6 +218,10 @@ impl Access {
         self.rights.read().is_admin()
     }
 
+    pub(crate) fn reads_metrics(&self) -> bool {
+        self.rights.read().reads_metrics()
+    }
+
     /// Whether any of `rights` is there for some tube.
     pub fn has(&self, rights: &[Right]) -> bool {
         self.rights.read().have(rights)

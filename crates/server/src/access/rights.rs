@@ -24,9 +24,12 @@ const WORDS: [(&str, Right); 4] =
 /// The permission for remote administration. It is no [`Right`], because it has no tubes.
 pub(crate) const ADMIN: &str = "admin";
 
-/// Rights, each for the tubes of one pattern, and whether `admin` is among them.
+/// The permission to read metrics on the member port, which a monitor has.
+const METRICS: &str = "metrics";
+
+/// Rights, each for the tubes of one pattern, and whether `admin` and `metrics` are among them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Rights(Vec<(Right, TubePattern)>, bool);
+pub struct Rights(Vec<(Right, TubePattern)>, bool, bool);
 
 /// A text is no right.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -48,8 +51,12 @@ impl Rights {
     ///
     /// [`RightsError`].
     pub fn read<'a>(words: impl IntoIterator<Item = &'a str>) -> Result<Self, RightsError> {
-        let (mut rights, mut is_admin) = (Vec::new(), false);
+        let (mut rights, mut is_admin, mut reads_metrics) = (Vec::new(), false, false);
         for word in words {
+            if word.eq_ignore_ascii_case(METRICS) {
+                reads_metrics = true;
+                continue;
+            }
             if word.eq_ignore_ascii_case(ADMIN) {
                 is_admin = true;
                 continue;
@@ -62,11 +69,15 @@ impl Rights {
                 rights.push((right, TubePattern::new(text)?));
             }
         }
-        Ok(Self(rights, is_admin))
+        Ok(Self(rights, is_admin, reads_metrics))
     }
 
     pub(crate) fn is_admin(&self) -> bool {
         self.1
+    }
+
+    pub(crate) fn reads_metrics(&self) -> bool {
+        self.2
     }
 
     /// Whether these permit everything that `others` do.
@@ -123,6 +134,9 @@ impl fmt::Display for Rights {
         }
         if self.is_admin() {
             write!(f, " {ADMIN}")?;
+        }
+        if self.reads_metrics() {
+            write!(f, " {METRICS}")?;
         }
         Ok(())
     }

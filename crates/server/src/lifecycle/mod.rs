@@ -95,8 +95,14 @@ impl Lifecycle {
             () = self.control.stopped(|| server.drain()) => return Ok(()),
         };
         let (member, disk) = (node.administration(), Arc::clone(&self.machine.disk));
-        let operator =
-            Operator::new(Arc::clone(&server), member, &self.settings, disk, plain.name());
+        let operator = Operator::new(
+            Arc::clone(&server),
+            member,
+            &self.settings,
+            disk,
+            plain.name(),
+            Arc::clone(&self.board),
+        );
         remote.inspect(|remote| remote.answer_with(&operator));
         self.control.answer_with(Some(Arc::clone(&operator) as _));
         if let Some(admin) = admin {

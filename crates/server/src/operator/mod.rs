@@ -12,6 +12,7 @@ mod files;
 mod findings;
 mod jobs;
 mod last_backup;
+mod metrics;
 mod remote;
 mod rule_checks;
 mod rules;
@@ -27,6 +28,7 @@ use self::files::Checkpoints;
 use self::last_backup::LastBackup;
 use super::context::ServerContext;
 use crate::settings::Settings;
+use beanpole_metrics::Board;
 use beanpole_protocol::admin::{Administrator, Findings, RefusedPuts, Reply, Request};
 use beanpole_raft::{Administration, Delegate, Refusal, Scope};
 use beanpole_system::disk::Disk;
@@ -67,6 +69,7 @@ impl Operator {
         settings: &Settings,
         disk: Arc<dyn Disk>,
         client_address: &str,
+        board: Arc<Board>,
     ) -> Arc<Self> {
         // Commands run in other working directories.
         let socket =
@@ -78,6 +81,7 @@ impl Operator {
         let operator = Arc::new(Self {
             server,
             member,
+            board,
             enrolment: settings.enrolment.clone(),
             tls: settings.tls.as_ref().map(|config| Arc::clone(&config.tls)),
             settings: findings::common_settings(settings),
@@ -108,6 +112,7 @@ impl Operator {
             Request::Access(request) => self.access(request).await?,
             Request::Files(request) => self.checkpoints.answer(request).await,
             Request::ClientAddress => Reply::ClientAddress { address: self.client_address.clone() },
+            Request::Metrics(request) => self.metrics(request).await.map_err(Refusal::Request)?,
             Request::Refusals => self.refusals(),
             Request::BackedUp { at_ms } => {
                 self.server.local().backed_up_at_ms.store(at_ms, Ordering::Relaxed);

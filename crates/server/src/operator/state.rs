@@ -9,6 +9,7 @@ use super::files::Checkpoints;
 use super::last_backup::LastBackup;
 use crate::context::ServerContext;
 use crate::options::Enrolment;
+use beanpole_metrics::Board;
 use beanpole_protocol::admin::PAGE_MAX;
 use beanpole_raft::Administration;
 use beanpole_tls::Tls;
@@ -25,6 +26,7 @@ pub(super) fn page_length(limit: Option<NonZeroUsize>) -> usize {
 pub(crate) struct Operator {
     pub(crate) server: Arc<ServerContext>,
     pub(super) member: Administration,
+    pub(super) board: Arc<Board>,
     pub(crate) enrolment: Option<Arc<Enrolment>>,
     pub(super) tls: Option<Arc<Tls>>,
     /// The settings that should be the same on all members.

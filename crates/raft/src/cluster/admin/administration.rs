@@ -56,6 +56,7 @@ impl Cluster {
             | Request::Schedules
             | Request::Access(_)
             | Request::Files(_)
+            | Request::Metrics(_)
             | Request::ClientAddress
             | Request::BackedUp { .. } => {
                 return Reply::refused("this request is not a cluster operation");

@@ -152,7 +152,8 @@ impl Caller {
         if let Some(access) = names.of_token(&self.credentials) {
             let is_invited = entry.is_some_and(|it| it.kind == CredentialKind::Invited);
             let (is_admin, is_certified) = (access.is_admin(), self.is_certified);
-            return Some(Standing::Token { is_admin, is_invited, is_certified });
+            let reads_metrics = access.reads_metrics();
+            return Some(Standing::Token { is_admin, reads_metrics, is_invited, is_certified });
         }
         entry.filter(|it| !is_stale(it, operator.wall_seconds()))?;
         Some(match self.has_claimed_membership.load(Ordering::Relaxed) {

@@ -7,6 +7,8 @@ use beanpole_protocol::admin::{AccessRequest, Request};
 pub(super) enum Standing {
     Token {
         is_admin: bool,
+        /// It has the permission `metrics`.
+        reads_metrics: bool,
         /// An invitation has created the token.
         is_invited: bool,
         /// The caller has a client certificate, or the member requires none.
@@ -31,6 +33,9 @@ pub(super) fn check(standing: Standing, request: &Request) -> Result<(), &'stati
         (Standing::Invitation | Standing::JoiningMember, _) => Err("a join token can only be used to join"),
         (_, Some(AccessRequest::Redeem { .. })) => Err("this is not a join token"),
         (_, Some(AccessRequest::Renew { .. })) => Err("only a token from an invitation can renew a certificate"),
+        (Standing::Token { reads_metrics: true, is_certified, .. }, _) if matches!(request, Request::Metrics(_)) => {
+            is_certified.then_some(()).ok_or("this member requires a client certificate")
+        }
         (Standing::Token { is_admin: false, .. }, _) => Err("this token lacks the permission admin"),
         (Standing::Token { is_certified: false, .. }, _) => {
             Err("this member requires a client certificate (--tls-certificate)")

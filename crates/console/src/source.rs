@@ -1,0 +1,56 @@
+//! Where the console gets health and metrics: from the server of this process, or from a remote member.
+
+use std::sync::Arc;
+
+use super::cluster::Cluster;
+use beanpole_metrics::{Board, Health};
+
+pub(super) enum Source {
+    Local(Arc<Board>),
+    Remote(Arc<Cluster>),
+}
+
+impl Source {
+    pub(super) fn health(&self) -> Health {
+        match self {
+            Self::Local(board) => board.health(),
+            Self::Remote(cluster) => {
+                let summary = cluster.summary();
+                Health { is_ready: summary.is_ready, text: summary.health.clone() }
+            }
+        }
+    }
+
+    /// As [`Board::number`].
+    pub(super) fn number(&self, name: &str, label: &str) -> Option<u64> {
+        match self {
+            Self::Local(board) => board.number(name, label),
+            Self::Remote(cluster) => cluster.summary().numbers.get(name)?.get(label).copied(),
+        }
+    }
+
+    /// As [`Board::sum`].
+    pub(super) fn sum(&self, name: &str) -> u64 {
+        match self {
+            Self::Local(board) => board.sum(name),
+            Self::Remote(cluster) => {
+                cluster.summary().numbers.get(name).map_or(0, |values| values.values().sum())
+            }
+        }
+    }
+
+    /// Whether the cluster refuses this operator's changes.
+    pub(super) fn is_read_only(&self) -> bool {
+        matches!(self, Self::Remote(cluster) if cluster.summary().is_read_only)
+    }
+
+    /// Brings the numbers up to date. Returns what identifies the process that counts them; `None` if none answers.
+    pub(super) async fn refresh(&self) -> Option<u64> {
+        match self {
+            Self::Local(_) => Some(0),
+            Self::Remote(cluster) => {
+                cluster.look().await.ok().map(|()| cluster.summary().started_nanos)
+            }
+        }
+    }
+}

@@ -1,0 +1,32 @@
+//! Serves this member's metrics to monitors and remote consoles, from the board that the HTTP port reads too.
+
+use super::state::Operator;
+use beanpole_metrics::{Format, Selection};
+use beanpole_protocol::admin::{MetricsReply, MetricsRequest, Reply};
+use beanpole_system::task;
+
+/// The longest query, bytes: what fits into a request to the HTTP port.
+const QUERY_BYTES_MAX: usize = 8 << 10;
+
+impl Operator {
+    /// The error is for people.
+    pub(super) async fn metrics(&self, request: MetricsRequest) -> Result<Reply, String> {
+        let families = match request {
+            MetricsRequest::Summary => {
+                return Ok(Reply::Metrics(MetricsReply::Summary(self.board.summary())));
+            }
+            MetricsRequest::Server => self.board.families(),
+            MetricsRequest::Tubes { query } if query.len() > QUERY_BYTES_MAX => {
+                return Err(format!("the query exceeds {QUERY_BYTES_MAX} bytes"));
+            }
+            MetricsRequest::Tubes { query } => {
+                let families = self.board.tube_families(&Selection::of(&query)?).await;
+                families.ok_or_else(|| self.board.health().text)?
+            }
+        };
+        // A page can have 11,000 lines, and this thread serves the clients.
+        let text = task::blocking(move || Format::Prometheus.text(families)).await;
+        let text = text.map_err(|_| "the server has stopped")?;
+        Ok(Reply::Metrics(MetricsReply::Page { text }))
+    }
+}

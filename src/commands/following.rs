@@ -1,0 +1,81 @@
+//! What `console` and `monitor` share: they serve a loopback port through a profile, which they keep up to date.
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::signal::unix::SignalKind;
+use tokio::sync::watch;
+use tokio::time::sleep;
+
+use super::exit::{EXIT_ADDRESS, Step, end, failed};
+use crate::http::LoopbackPort;
+use crate::signals::Signals;
+use beanpole_admin::Remote;
+use beanpole_setup::{Profile, SetupError};
+
+/// The pause between two refreshes.
+const INTERVAL: Duration = Duration::from_secs(5);
+
+/// Publishes the members and the credentials of a profile.
+pub(super) struct Follower {
+    dir: PathBuf,
+    cluster: watch::Sender<Arc<Remote>>,
+}
+
+impl Follower {
+    /// `profile` is the one in `dir`.
+    pub(super) fn new(dir: PathBuf, profile: &Profile) -> Self {
+        Self { dir, cluster: watch::Sender::new(cluster_of(profile)) }
+    }
+
+    pub(super) fn cluster(&self) -> watch::Receiver<Arc<Remote>> {
+        self.cluster.subscribe()
+    }
+
+    /// The profile is read again each time, because other commands change it too.
+    pub(super) async fn refresh(&self) -> Result<(), SetupError> {
+        let mut profile = Profile::open(self.dir.clone())?;
+        let refreshed = profile.refresh().await;
+        let old = self.cluster.send_replace(cluster_of(&profile));
+        let members = profile.member_addresses();
+        if old.addresses() != members {
+            tracing::info!(target: "beanpole", members = members.join(","), "the members have changed");
+        }
+        refreshed
+    }
+
+    /// Never completes.
+    pub(super) async fn follow(&self) {
+        let mut logged = String::new();
+        loop {
+            let error = self.refresh().await.err().map(|it| it.to_string()).unwrap_or_default();
+            if !error.is_empty() && error != logged {
+                tracing::warn!(target: "beanpole", "cannot update the members and the certificate: {error}");
+            }
+            logged = error;
+            sleep(INTERVAL).await;
+        }
+    }
+}
+
+pub(super) async fn listen(address: SocketAddr) -> Step<LoopbackPort> {
+    let bound = LoopbackPort::bind(address).await;
+    bound.map_err(|error| end(EXIT_ADDRESS, format!("cannot listen on {address}: {error}")))
+}
+
+/// Runs `work` until SIGTERM or SIGINT.
+pub(super) async fn until_signal(work: impl Future<Output = Step>) -> Step {
+    let mut signals = Signals::new(&[SignalKind::terminate(), SignalKind::interrupt()])
+        .map_err(|error| failed(format!("cannot install signal handlers: {error}")))?;
+    tokio::select! {
+        () = signals.next() => Ok(()),
+        ended = work => ended,
+    }
+}
+
+fn cluster_of(profile: &Profile) -> Arc<Remote> {
+    let (tls, credentials) = (Arc::clone(&profile.tls), profile.credentials.clone());
+    Arc::new(Remote::new(profile.member_addresses(), tls, credentials))
+}

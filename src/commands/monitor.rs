@@ -1,0 +1,128 @@
+//! `beanpole monitor`.
+
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+
+use super::connection::block_on;
+use super::exit::{Step, failed, print, say_now, setup_failed, usage};
+use super::following::{Follower, listen, until_signal};
+use super::values::TOKEN_HELP;
+use crate::http::{LoopbackPort, Scrapes};
+use crate::logging;
+use beanpole_config::{LogFormat, path_parser};
+use beanpole_setup::{JoinToken, Profile, Service, SetupError, replace_private, state_dir};
+use beanpole_system::disk::read_small_file;
+
+const PORT_DEFAULT: u16 = 11385;
+
+/// The file beside the profile with the address that Prometheus was given, and its largest size in bytes.
+const LISTEN_FILE: &str = "listen";
+const LISTEN_BYTES_MAX: u64 = 128;
+
+const ADVICE: &str = "Add this to the configuration of Prometheus on this host:";
+
+/// Serve the metrics of all members to a Prometheus on this host, and print its scrape configuration
+#[derive(Debug, Args)]
+pub(super) struct Arguments {
+    #[arg(long, value_name = "TOKEN", help = TOKEN_HELP)]
+    join: Option<String>,
+
+    /// Where --join saves the credentials and the members, for later starts without it (default: that of the package,
+    /// or ~/.local/state/beanpole/monitor)
+    #[arg(long, value_name = "DIR", value_parser = path_parser())]
+    state_dir: Option<PathBuf>,
+
+    /// The loopback address for Prometheus, which is saved for later starts (default: 127.0.0.1:11385)
+    #[arg(long, value_name = "ADDRESS:PORT", value_parser = LoopbackPort::read_address)]
+    listen: Option<SocketAddr>,
+
+    /// The name of the scrape job in the printed configuration; use one for each cluster
+    #[arg(long, value_name = "NAME", default_value = "beanpole", value_parser = read_job)]
+    job: String,
+
+    /// Run the monitor in this process, even if the systemd unit is installed
+    #[arg(long)]
+    foreground: bool,
+}
+
+impl Arguments {
+    pub(super) fn run(self) -> Step {
+        // systemd sets the variable for the unit's own process.
+        let named = self.state_dir.clone();
+        let named = named.or_else(|| std::env::var_os("STATE_DIRECTORY").map(PathBuf::from));
+        let is_service = named.is_none() && !self.foreground && Service::MONITOR.is_available();
+        let dir = match is_service {
+            true => Some(Service::MONITOR.dir()),
+            false => named.or_else(|| state_dir("monitor")),
+        };
+        let dir = dir.ok_or_else(|| usage("there is no home directory: pass --state-dir DIR"))?;
+        let address = self.listen.map_or_else(|| saved_address(&dir), Ok)?;
+        if is_service && address.port() == 0 {
+            return Err(usage("the systemd unit needs a fixed port: change --listen"));
+        }
+        let profile = self.profile(dir.clone()).map_err(setup_failed)?;
+        if !is_service {
+            logging::start(0, LogFormat::Text);
+            return block_on(until_signal(self.serve(address, &dir, &profile)));
+        }
+        save_address(&dir, address)?;
+        Service::MONITOR.start(&dir).map_err(setup_failed)?;
+        say_now(&format!("The monitor is running as the systemd unit beanpole-monitor. {ADVICE}"));
+        print(&Scrapes::configuration(&self.job, address));
+        Ok(())
+    }
+
+    fn profile(&self, dir: PathBuf) -> Result<Profile, SetupError> {
+        match &self.join {
+            Some(token) => block_on(Profile::join(dir, &JoinToken::read_for_monitor(token)?)),
+            None if Profile::exists(&dir) => Profile::open(dir),
+            None => Err(SetupError::Invalid(
+                "no cluster specified: pass --join TOKEN from `beanpole cluster invite --monitor NAME`"
+                    .to_owned(),
+            )),
+        }
+    }
+
+    async fn serve(&self, address: SocketAddr, dir: &Path, profile: &Profile) -> Step {
+        let port = listen(address).await?;
+        if self.listen.is_some() {
+            save_address(dir, port.address)?;
+        }
+        let follower = Follower::new(dir.to_owned(), profile);
+        say_now(ADVICE);
+        print(&Scrapes::configuration(&self.job, port.address));
+        let members = profile.member_addresses().join(",");
+        tracing::info!(target: "beanpole", members, "ready, listening on {}", port.address);
+        let scrapes = Scrapes::new(port.address, follower.cluster());
+        tokio::join!(port.serve(scrapes), follower.follow());
+        Ok(())
+    }
+}
+
+fn saved_address(dir: &Path) -> Step<SocketAddr> {
+    let path = dir.join(LISTEN_FILE);
+    let read = match read_small_file(&path, LISTEN_BYTES_MAX) {
+        Ok(file) => LoopbackPort::read_address(String::from_utf8_lossy(&file.bytes).trim())
+            .map_err(io::Error::other),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            Ok((Ipv4Addr::LOCALHOST, PORT_DEFAULT).into())
+        }
+        Err(error) => Err(error),
+    };
+    read.map_err(|error| failed(format!("cannot read {}: {error}", path.display())))
+}
+
+fn save_address(dir: &Path, address: SocketAddr) -> Step {
+    replace_private(&dir.join(LISTEN_FILE), &format!("{address}\n")).map_err(setup_failed)
+}
+
+fn read_job(text: &str) -> Result<String, &'static str> {
+    let is_valid = |it: char| it.is_ascii_alphanumeric() || "-_.".contains(it);
+    match !text.is_empty() && text.chars().all(is_valid) {
+        true => Ok(text.to_owned()),
+        false => Err("expected letters, digits and -_."),
+    }
+}
