@@ -35,7 +35,8 @@ const LISTEN_DEFAULT: &str = "127.0.0.1:11300";
 const LEASE_SECONDS_DEFAULT: u64 = 10;
 
 /// The flags of an agent's manual set-up.
-const MANUAL: [&str; 3] = ["members", "tls_authority", "token_file"];
+const MANUAL: [&str; 6] =
+    ["members", "tls_authority", "tls_certificate", "tls_key", "tls_revoked", "token_file"];
 
 /// Run a local proxy that keeps client sessions alive during failover
 #[derive(Debug, Default, Args)]

@@ -127,15 +127,26 @@ impl ConnectionArguments {
 }
 
 impl RemoteArguments {
-    /// Like [`Self::find_target`], but it is a usage error if there is none.
+    /// Like [`Self::required_target`], for a command that has no other use for these flags.
     pub(super) fn target(&self, local: &LocalArguments) -> Step<Target> {
+        let target = self.required_target(local)?;
+        if matches!(target, Target::Local { .. }) {
+            self.warn_if_given("the member on this host is used; pass --server to use another");
+        } else if self.profile.is_some() || or_variable(&self.token_file, "TOKEN_FILE").is_none() {
+            warn_of_ignored(self.tls_flags(), "the profile has its own CA and certificate");
+        }
+        Ok(target)
+    }
+
+    /// Like [`Self::find_target`], but it is a usage error if there is none.
+    fn required_target(&self, local: &LocalArguments) -> Step<Target> {
         let found = self.find_target(local).map_err(exit::usage)?;
         found.ok_or_else(|| exit::usage(CommandError::NoDirectory))
     }
 
     /// The client ports of [`Self::target`].
     pub(super) fn cluster_ports(&self, local: &LocalArguments) -> Step<ClientPorts> {
-        self.target(local)?.client_ports().map_err(|error| match error {
+        self.required_target(local)?.client_ports().map_err(|error| match error {
             RequestError::Refused(why) => failed(format!(
                 "cannot find the cluster's client address: {why}. Pass the address instead"
             )),
@@ -169,6 +180,24 @@ impl RemoteArguments {
             None if !is_local && has_default_profile() => self.remote().map(Some),
             None => Ok(None),
         }
+    }
+
+    /// Warns that these flags have no effect, for the reason `why`. Earlier releases accepted them, so it is no error.
+    pub(super) fn warn_if_given(&self, why: &str) {
+        let flags = [
+            ("--server", !self.server.is_empty()),
+            ("--profile", self.profile.is_some()),
+            ("--token-file", self.token_file.is_some()),
+        ];
+        warn_of_ignored(flags.into_iter().chain(self.tls_flags()), why);
+    }
+
+    fn tls_flags(&self) -> [(&'static str, bool); 3] {
+        [
+            ("--tls-ca", self.tls_ca.is_some()),
+            ("--tls-certificate", self.certificate.tls_certificate.is_some()),
+            ("--tls-key", self.certificate.tls_key.is_some()),
+        ]
     }
 
     /// Whether the flags name a remote cluster.
@@ -310,6 +339,12 @@ pub(super) fn profile_dir(profile: &Path) -> Result<PathBuf, ConnectionError> {
     let dir = state_dir("profiles")
         .ok_or_else(|| usage("there is no home directory: pass --profile ./DIR"))?;
     Ok(dir.join(profile))
+}
+
+fn warn_of_ignored(flags: impl IntoIterator<Item = (&'static str, bool)>, why: &str) {
+    for (flag, _) in flags.into_iter().filter(|(_, is_given)| *is_given) {
+        exit::say_now(&format!("warning: {flag} is ignored: {why}"));
+    }
 }
 
 fn has_default_profile() -> bool {

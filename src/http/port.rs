@@ -20,6 +20,7 @@ use crate::reload;
 use beanpole_config::TlsConfig;
 use beanpole_console::{self as console, Console};
 use beanpole_metrics::{Board, Family, Format, Selection};
+use beanpole_server::access::{Access, CertificateRefusal, Names};
 use beanpole_system::task;
 use beanpole_system::throttle::Throttle;
 use beanpole_tls::{Clients, FIRST_BYTE, Stream};
@@ -42,6 +43,7 @@ struct Shown {
     board: Arc<Board>,
     tls: Option<TlsConfig>,
     console: Option<Arc<Console>>,
+    names: Option<Arc<Names>>,
     denials: Throttle,
 }
 
@@ -50,6 +52,7 @@ struct Shown {
 pub struct MetricsPort {
     listener: TcpListener,
     address: SocketAddr,
+    names: Option<Arc<Names>>,
 }
 
 impl MetricsPort {
@@ -62,7 +65,12 @@ impl MetricsPort {
         let listener = TcpListener::bind(address)?;
         listener.set_nonblocking(true)?;
         let address = listener.local_addr()?;
-        Ok(Self { listener, address })
+        Ok(Self { listener, address, names: None })
+    }
+
+    /// Accepts the certificate of an invited client only while its token is among `names`.
+    pub(crate) fn with_tokens(self, names: Option<Arc<Names>>) -> Self {
+        Self { names, ..self }
     }
 
     /// The address that is bound, with the real port.
@@ -91,7 +99,8 @@ impl MetricsPort {
         let scheme = if tls.is_some() { "https" } else { "http" };
         include_file_metrics(&board, tls.clone());
         let has_console = console.is_some();
-        let shown = Arc::new(Shown { board, tls, console, denials: Throttle::default() });
+        let (names, denials) = (self.names, Throttle::default());
+        let shown = Arc::new(Shown { board, tls, console, names, denials });
         let work = move || task::block_on(&runtime, accept(&listener, &shown));
         thread::Builder::new().name("metrics".to_owned()).spawn(work)?;
         tracing::info!(target: "beanpole", "metrics are at {scheme}://{address}/metrics");
@@ -115,22 +124,25 @@ async fn accept(listener: &tokio::net::TcpListener, shown: &Arc<Shown>) {
 
 /// Answers one request. hyper itself refuses those that are too long or no HTTP.
 async fn serve(mut stream: Stream, peer: SocketAddr, shown: &Shown, slot: &Slot) {
-    let Shown { board, tls, console, denials } = shown;
+    let Shown { board, tls, console, names, denials } = shown;
     if let Some(config) = tls
         && let Err(error) = encrypt_if_asked(&mut stream, config).await
     {
         return config.tls.tell("TLS handshake failed on the HTTP port", peer, &error);
     }
     let denial = tls.as_ref().and_then(|config| denial(&stream, config));
+    let certified = names.as_ref().map_or(Ok(None), |names| names.of_certificate(&stream));
     let is_encrypted = stream.is_encrypted();
     let answering = service_fn(async |request: Request<Incoming>| {
         let is_probe = PROBE_PATHS.contains(&request.uri().path());
         if !is_probe {
-            if let Some(why) = denial {
+            let denial = denial.map(|why| (StatusCode::FORBIDDEN, why.to_owned()));
+            let denial = denial.or_else(|| token_denial(&certified, request.uri().path()));
+            if let Some((status, why)) = denial {
                 if let Some(suppressed) = denials.due() {
                     tracing::warn!(address = %peer, suppressed, "HTTP request denied: {why}");
                 }
-                return Ok(plain(StatusCode::FORBIDDEN, why));
+                return Ok(plain(status, &why));
             }
             slot.acquire().await;
         }
@@ -172,6 +184,23 @@ fn denial(stream: &Stream, config: &TlsConfig) -> Option<&'static str> {
     // Local traffic, such as that of a reverse proxy, does not cross the network.
     (config.insists() && !stream.is_from_here())
         .then_some("HTTPS is required (tls_only or tls_verify_clients)")
+}
+
+/// Why the token behind a client certificate may not get `path`, if that is so.
+fn token_denial(
+    certified: &Result<Option<Arc<Access>>, CertificateRefusal>,
+    path: &str,
+) -> Option<(StatusCode, String)> {
+    match certified {
+        Err(why @ CertificateRefusal::Unknown) => {
+            Some((StatusCode::SERVICE_UNAVAILABLE, why.to_string()))
+        }
+        Err(why) => Some((StatusCode::FORBIDDEN, why.to_string())),
+        Ok(Some(access)) if access.has_hidden_tubes() && path != "/metrics" => {
+            Some((StatusCode::FORBIDDEN, "this operator may not see all tubes".to_owned()))
+        }
+        Ok(_) => None,
+    }
 }
 
 async fn answer(request: &Request<Incoming>, board: &Board) -> Response<Full<Bytes>> {

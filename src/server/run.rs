@@ -59,7 +59,8 @@ async fn serve(config: Config, added: &AddedSettings) -> Result<(), RunError> {
     let server = bound.spawn();
     if let Some(port) = metrics {
         let console = config.console.then(|| console(&config, &server, clock));
-        port.start(server.board(), config.tls, console)
+        port.with_tokens(config.names)
+            .start(server.board(), config.tls, console)
             .map_err(RunError::cannot("serve metrics"))?;
     } else {
         include_file_metrics(&server.board(), config.tls);

@@ -1,8 +1,11 @@
 //! Secure clusters made by `cluster create`, `join` and `agent --join`.
 
+mod fleet_tests;
 mod interruption_tests;
 mod life_tests;
 mod permission_tests;
+mod read_only_tests;
+mod revocation_tests;
 mod scene;
 mod settings_tests;
 mod token_tests;

@@ -18,6 +18,13 @@ use crate::support::{Client, Machine, PATIENCE, free_port, now, wait_for_log};
 /// It has a line for each variant of `Request`, or its own test does not compile.
 const GOLDEN: &str = include_str!("../../protocol/src/admin/golden/requests.txt");
 
+/// The requests of a read-only operator.
+#[rustfmt::skip]
+const READING: &[&str] = &[
+    "members", "renew", "status", "check", "memory", "history", "waits", "refusals", "limits", "tubes", "jobs", "job",
+    "workers", "rules", "failed", "schedules", "usage", "problems", "findings", "client-address", "server",
+];
+
 /// What a caller may send.
 #[derive(Clone, Copy, Debug)]
 enum May {
@@ -39,6 +46,10 @@ fn requests() -> Vec<Value> {
         json!({"what": "redeem", "invitation": "join-0", "claim": "", "signing_request": ""}),
         json!({"what": "renew", "signing_request": ""}),
         json!({"what": "members"}),
+        json!({"what": "retire", "name": "new", "all": true}),
+        json!({"what": "note-use", "used": [], "unused": []}),
+        json!({"what": "invite-fleet", "idle_seconds": 9, "invitation":
+            {"name": "join-1", "hash": hash, "client": "web", "allow": [], "seconds": 9, "uses": 1}}),
     ];
     let access = access.map(|mut request| {
         request["do"] = "access".into();
@@ -71,6 +82,7 @@ async fn each_remote_request_needs_its_permission() {
         (Profile::open(machine.path("beanpole/profiles/default")).unwrap(), machine)
     };
     let ((admin, _home), (agent, _other)) = (profile("--admin ops"), profile(AGENT));
+    let (viewer, _third) = profile("--admin viewer --read-only");
     let token = |line: &str| {
         credentials(&member.output(&format!("token new {}", line.replace(' ', " --allow "))))
     };
@@ -96,6 +108,8 @@ async fn each_remote_request_needs_its_permission() {
         (invitation("--admin boss"), certified, May::Only(&["redeem"])),
         (root.clone(), bare, members),
         (admin.credentials.clone(), bare, May::Only(&["members", "renew"])),
+        (viewer.credentials.clone(), bare, May::Only(&["members", "renew"])),
+        (viewer.credentials.clone(), &viewer.tls, May::Only(READING)),
         (root, certified, May::AllBut(&["redeem", "renew"])),
         (admin.credentials.clone(), &admin.tls, May::AllBut(&["redeem"])),
     ];
@@ -105,6 +119,9 @@ async fn each_remote_request_needs_its_permission() {
         let remote = Remote::new(vec![address.clone()], Arc::clone(tls), credentials);
         for request in &requests {
             let name = request.get("what").unwrap_or(&request["do"]).as_str().unwrap();
+            let is_change =
+                name == "limits" && request.as_object().unwrap().values().any(Value::is_u64);
+            let name = if is_change { "change-limits" } else { name };
             let parsed: Request = serde_json::from_value(request.clone()).unwrap();
             let reply = remote.ask(&parsed, Some(PATIENCE)).await.unwrap();
             let is_denied = matches!(&reply, Reply::Refused { reason, .. }

@@ -32,6 +32,13 @@ pub(super) fn first_member(options: &str) -> (Machine, Process) {
     (machine, server)
 }
 
+/// The machine of an operator whom `inviter` has invited with these options.
+pub(super) fn logged_in(inviter: &Machine, options: &str) -> Machine {
+    let machine = Machine::new();
+    machine.output(&format!("login {}", inviter.invite(options)));
+    machine
+}
+
 /// The join token that `cluster create` has printed.
 pub(super) fn printed_token(machine: &Machine) -> String {
     let log = machine.log();

@@ -5,6 +5,7 @@ mod file_tests;
 mod port_tests;
 mod probe_tests;
 mod renewal_tests;
+mod resumption_tests;
 mod token_file_tests;
 
 use std::io::Write;

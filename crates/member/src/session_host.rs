@@ -1,6 +1,8 @@
 //! The interface through which the log answers clients. The server implements it.
 
-use beanpole_queue::{ConnectionNumber, LogicalTime, Outcome, Queue};
+use std::sync::Arc;
+
+use beanpole_queue::{ConnectionNumber, CredentialBook, LogicalTime, Outcome, Queue};
 
 /// The number of a read request of one connection. With it, a late confirmation does not answer a
 /// read that was requested after it.
@@ -22,8 +24,11 @@ pub trait SessionHost: Send + Sync {
     fn sequenced(&self, _connection: ConnectionNumber) {}
     /// The leader has confirmed that `queue` is up to date: answer the reads of this request.
     fn answer_reads(&self, queue: &Queue, now: LogicalTime, asked: (ConnectionNumber, ReadId));
-    /// An entry was applied, which may have changed the tokens.
+    /// An entry was applied.
     fn applied(&self, _queue: &Queue) {}
+    /// These are the tokens after all entries in this member's log, also those that are not committed. After a
+    /// start, it is first called when they are known.
+    fn credentials_logged(&self, _book: &Arc<CredentialBook>) {}
     /// No more outcomes for now: send the replies.
     fn send_replies(&self);
     /// The lease is valid again after it was suspect: send the replies that were held back.

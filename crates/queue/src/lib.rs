@@ -44,6 +44,7 @@ pub use log::{
 };
 pub use ops::credentials::{
     CREDENTIALS_MAX, Credential, CredentialBook, CredentialKind, CredentialsChange,
+    InvitationRecord, TokenRecord,
 };
 pub use ops::peer::Peer;
 pub use ops::precondition::{CommandStart, Precondition};

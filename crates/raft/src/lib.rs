@@ -14,6 +14,7 @@ mod cluster;
 mod encoding;
 mod failures;
 mod log_store;
+mod logged_credentials;
 mod node;
 mod operated;
 mod planted;

@@ -21,6 +21,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 
 use super::encoding::{self, EntryPayload};
+use super::logged_credentials::LoggedCredentials;
 use super::types::{Entry, LogId, Payload, TypeConfig, Vote};
 use beanpole_datadir::{LogFound, codec};
 use beanpole_member::clock::LogicalClock;
@@ -72,6 +73,7 @@ struct Shared {
     cut_due: Notify,
     /// Other members get entries from this one, or soon will: each is synced before anybody is told.
     syncs_all: AtomicBool,
+    credentials: LoggedCredentials,
 }
 
 #[derive(Default)]
@@ -117,6 +119,7 @@ impl LogStore {
                 appended_bytes: AtomicU64::new(0),
                 cut_due: Notify::new(),
                 syncs_all: AtomicBool::new(false),
+                credentials: LoggedCredentials::default(),
             }),
         }
     }
@@ -165,6 +168,19 @@ impl LogStore {
     /// Notes that entries up to `index` are applied, and can be dropped from memory.
     pub(super) fn applied(&self, index: u64) {
         self.shared.applied.store(index, Ordering::Relaxed);
+    }
+
+    /// The tokens as of the last entry.
+    pub(super) fn credentials(&self) -> &LoggedCredentials {
+        &self.shared.credentials
+    }
+
+    /// Gives [`Self::credentials`] the next of its unread entries. Returns false if there were none.
+    pub(super) fn read_credentials(&self) -> io::Result<bool> {
+        let (start, end) = self.bounds(&self.credentials().unread());
+        let entries = if start < end { self.read(start, end)? } else { Vec::new() };
+        entries.iter().for_each(|entry| self.credentials().read(entry));
+        Ok(!entries.is_empty())
     }
 
     /// The memory of the recent entries, bytes.
@@ -360,6 +376,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
                 let is_lasting = shared.syncs_all.load(Ordering::Relaxed) || is_lasting(&entry);
                 records.push((id, Arc::new(EntryPayload { entry: entry.clone(), is_lasting })));
             }
+            shared.credentials.appended(&entry);
             state.push(entry, bytes);
         }
         let last = state.last.map_or(0, |last| last.index);
@@ -407,6 +424,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         state.last = last_log_id.or(state.purged);
         state.synced = state.synced.min(index.unwrap_or(0));
         state.truncations += 1;
+        self.shared.credentials.truncated(index.map_or(0, |index| index + 1));
         if let Some(wal) = &self.shared.wal {
             wal.truncate_after(last);
         }

@@ -91,6 +91,9 @@ impl Replica {
             let state = state.lock();
             let applied_index = state.applied.map_or(0, |id| id.index);
             outbox.set_level(state.queue.level());
+            let (unread, host) = (applied_index + 1..log.last_index() + 1, Arc::clone(&host));
+            let listener = Box::new(move |book: &_| host.credentials_logged(book));
+            log.credentials().start(state.queue.credentials(), unread, listener);
             (deadline_of(&state.queue), state.queue.now().0, applied_index)
         };
         Self {
@@ -351,6 +354,7 @@ impl Replica {
         self.remember_digest(entry.log_id.index, state.queue.running_digest());
         self.applied_index.store(entry.log_id.index, Ordering::Release);
         self.log.applied(entry.log_id.index);
+        self.log.credentials().applied(entry.log_id.index, state.queue.credentials());
         replied_bytes
     }
 
@@ -382,6 +386,7 @@ impl Replica {
         self.entry_at.store(state.queue.now().0, Ordering::Release);
         self.applied_index.store(applied.index, Ordering::Release);
         self.log.applied(applied.index);
+        self.log.credentials().installed(applied.index, state.queue.credentials());
         self.digests.lock().clear();
         if was_open || self.is_open_in(&state.queue) {
             tracing::warn!(

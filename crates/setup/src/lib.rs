@@ -1,6 +1,6 @@
 //! Sets up the hosts of a secure cluster from a join token. The result is ordinary files and settings.
 //!
-//! `token` is the join token, and `redeem` uses it. `member` prepares a member in its `layout`, with a
+//! `token` is the join token, and `redeem` uses it, with `retries`. `member` prepares a member in its `layout`, with a
 //! `configuration`, and `settle` makes it a voter once it runs. `profile` has the credentials of an agent or an
 //! operator. `files` writes each file atomically, and every step can be repeated after an interruption.
 
@@ -11,6 +11,7 @@ mod layout;
 mod member;
 mod profile;
 mod redeem;
+mod retries;
 mod settle;
 mod token;
 mod toml_editor;

@@ -4,11 +4,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::error::SetupError;
 use super::files::Directory;
 use super::redeem::Pinned;
+use super::retries::Retries;
 use super::token::JoinToken;
 use beanpole_admin::Remote;
 use beanpole_client::{Client, Credentials};
@@ -68,7 +69,8 @@ impl Profile {
         Ok(Self { dir, tls, credentials, members })
     }
 
-    /// Creates a profile with a join token. If `dir` has one from the same token, no member is asked.
+    /// Creates a profile with a join token. If `dir` has one from the same token, that is used, also while
+    /// no member answers.
     ///
     /// # Errors
     ///
@@ -76,8 +78,25 @@ impl Profile {
     pub async fn join(dir: PathBuf, token: &JoinToken) -> Result<Self, SetupError> {
         let dir = Directory(dir);
         if dir.find(JOINED)? == Some(token.name()) {
-            return Self::open(dir.0);
+            return Ok(Self::open(dir.0)?.revived(token).await);
         }
+        Self::enrol(dir, token).await
+    }
+
+    /// The token of a fleet's host expires while the host is stopped. It then gets a new one, unless it was revoked.
+    async fn revived(mut self, token: &JoinToken) -> Self {
+        if !token.is_for_service() {
+            return self;
+        }
+        match timeout(ASK_LIMIT, self.refresh()).await {
+            Ok(Err(SetupError::Refused(_))) => {
+                Self::enrol(Directory(self.dir.0.clone()), token).await.unwrap_or(self)
+            }
+            _ => self,
+        }
+    }
+
+    async fn enrol(dir: Directory, token: &JoinToken) -> Result<Self, SetupError> {
         let cluster = Pinned::find(token).await?;
         let key = dir.find(KEY)?.unwrap_or_else(new_key);
         let (reply, secret) = cluster.redeem(&dir, Some(signing_request(&key)?)).await?;
@@ -94,8 +113,14 @@ impl Profile {
         ] {
             dir.write(file, text)?;
         }
-        let mut profile = Self::open(dir.0)?;
-        profile.refresh().await?;
+        // Its connection holds one of the member's few slots.
+        drop(cluster);
+        let (mut profile, mut retries) = (Self::open(dir.0)?, Retries::of(token));
+        while let Err(error) = profile.refresh().await {
+            if !matches!(error, SetupError::Unanswered(_)) || !retries.wait(&error).await {
+                return Err(error);
+            }
+        }
         profile.dir.write(JOINED, &token.name())?;
         Ok(profile)
     }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::error::SetupError;
 use super::files::Directory;
+use super::retries::Retries;
 use super::token::{JoinToken, Secret};
 use beanpole_admin::{AskError, Remote, fetch_ca};
 use beanpole_protocol::admin::{AccessReply, AccessRequest, Reply, Request};
@@ -19,6 +20,16 @@ pub(crate) struct Pinned<'a> {
 
 impl<'a> Pinned<'a> {
     pub(crate) async fn find(token: &'a JoinToken) -> Result<Self, SetupError> {
+        let mut retries = Retries::of(token);
+        loop {
+            match Self::find_once(token).await {
+                Err(SetupError::Unanswered(why)) if retries.wait(&why).await => {}
+                found => return found,
+            }
+        }
+    }
+
+    async fn find_once(token: &'a JoinToken) -> Result<Self, SetupError> {
         let (mut errors, mut stranger) = (Vec::new(), None);
         for (place, address) in token.addresses.iter().enumerate() {
             match fetch_ca(address).await {
@@ -63,12 +74,21 @@ impl<'a> Pinned<'a> {
         let secret = Secret(dir.keep(&file, || Ok(Secret::random(32).0))?);
         let (invitation, claim) = (self.token.name(), secret.hash());
         let request = Request::Access(AccessRequest::Redeem { invitation, claim, signing_request });
-        let reply = match self.remote.ask(&request, None).await? {
-            Reply::Access(reply) => return Ok((reply, secret)),
-            reply => reply,
+        let mut retries = Retries::of(self.token);
+        let reply = loop {
+            match self.remote.ask(&request, None).await {
+                Ok(Reply::Access(reply)) => return Ok((reply, secret)),
+                Ok(Reply::Refused { reason, is_under_way: true })
+                    if retries.wait(&reason).await => {}
+                Err(why) if retries.wait(&why).await => {}
+                reply => break reply?,
+            }
         };
         // If it is under way, as after a failover, the use may have been spent.
-        if !is_repeated && matches!(reply, Reply::Refused { is_under_way: false, .. }) {
+        if !is_repeated
+            && !retries.has_waited()
+            && matches!(reply, Reply::Refused { is_under_way: false, .. })
+        {
             drop(remove_if_there(&RealDisk, &dir.path(&file)));
             created.into_iter().for_each(|dir| _ = rustix::fs::rmdir(dir));
         }

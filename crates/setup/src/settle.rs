@@ -38,7 +38,7 @@ pub async fn is_running_as_member(layout: &Layout) -> Option<bool> {
     ))
 }
 
-/// Creates the cluster unless it exists, and stores an invitation.
+/// Creates the cluster unless it exists, and stores an invitation. A repeated call renews that while it is open.
 ///
 /// # Errors
 ///
@@ -54,6 +54,7 @@ pub async fn found(layout: &Layout, invitation: &NewInvitation) -> Result<JoinTo
         }
     }
     status(layout, |it| it.phase == PHASE_SERVING).await?;
+    let invitation = invitation.renewable();
     patiently(async || invitation.token(ask_to_the_end(dir, &invitation.request(), |_| {}).await?))
         .await
 }

@@ -15,6 +15,9 @@ use beanpole_system::text::{decode, hex};
 
 const PREFIX: &str = "beanpole-";
 
+/// Begins the name of an invitation.
+const NAME_PREFIX: &str = "join-";
+
 /// The most that is read from standard input, bytes.
 const INPUT_BYTES_MAX: u64 = 16 << 10;
 
@@ -102,12 +105,14 @@ impl fmt::Debug for Secret {
 }
 
 /// An invitation that the cluster has not stored yet.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct NewInvitation {
     role: Purpose,
     id: String,
     secret: Secret,
     invitation: Invitation,
+    /// For a fleet, after how many seconds without a use the token of a host expires.
+    idle_seconds: Option<u32>,
 }
 
 impl NewInvitation {
@@ -116,12 +121,24 @@ impl NewInvitation {
         let (id, secret) = (Secret::random(DIGITS[1] / 2).0, Secret::random(DIGITS[2] / 2));
         let (client, allow) = client.unzip();
         let (name, hash, allow) = (name_of(&id), secret.hash(), allow.unwrap_or_default());
-        Self {
-            role: Purpose::Role(role),
-            id,
-            secret,
-            invitation: Invitation { name, hash, client, allow, seconds, uses },
-        }
+        let (issuer, is_renewable) = (None, false);
+        let invitation =
+            Invitation { name, hash, client, allow, seconds, uses, issuer, is_renewable };
+        Self { role: Purpose::Role(role), id, secret, invitation, idle_seconds: None }
+    }
+
+    /// Makes it the invitation of a fleet, or the renewal of that. Any number of hosts can use it, and the token of
+    /// each expires when it has not been used for `idle_seconds`.
+    #[must_use]
+    pub fn for_fleet(self, idle_seconds: u32) -> Self {
+        Self { idle_seconds: Some(idle_seconds), ..self }
+    }
+
+    /// The same, except that it renews an open invitation that was made in this way, instead of adding one.
+    pub(crate) fn renewable(&self) -> Self {
+        let mut renewable = self.clone();
+        renewable.invitation.is_renewable = true;
+        renewable
     }
 
     /// Turns an invitation for clients into one for `beanpole monitor`.
@@ -132,7 +149,11 @@ impl NewInvitation {
 
     /// The request that stores it. It can be repeated.
     pub fn request(&self) -> Request {
-        Request::Access(AccessRequest::Invite(self.invitation.clone()))
+        let invitation = self.invitation.clone();
+        Request::Access(match self.idle_seconds {
+            Some(idle_seconds) => AccessRequest::InviteFleet { invitation, idle_seconds },
+            None => AccessRequest::Invite(invitation),
+        })
     }
 
     /// The join token, from the reply to [`Self::request`].
@@ -141,21 +162,21 @@ impl NewInvitation {
     ///
     /// The reply is a refusal.
     pub fn token(&self, reply: Reply) -> Result<JoinToken, SetupError> {
-        let Reply::Access(AccessReply::Invited { ca, addresses }) = reply else {
-            return Err(SetupError::of_reply(reply));
+        let (id, secret, ca, addresses) = match reply {
+            Reply::Access(AccessReply::Invited { ca, addresses }) => {
+                (self.id.clone(), self.secret.clone(), ca, addresses)
+            }
+            Reply::Access(AccessReply::Renewable { name, secret, ca, addresses }) => {
+                (name.trim_start_matches(NAME_PREFIX).to_owned(), Secret(secret.0), ca, addresses)
+            }
+            reply => return Err(SetupError::of_reply(reply)),
         };
-        Ok(JoinToken {
-            role: self.role,
-            ca,
-            id: self.id.clone(),
-            secret: self.secret.clone(),
-            addresses,
-        })
+        Ok(JoinToken { role: self.role, ca, id, secret, addresses })
     }
 }
 
 fn name_of(id: &str) -> String {
-    format!("join-{id}")
+    format!("{NAME_PREFIX}{id}")
 }
 
 /// Everything that a host needs to find a cluster, to verify it, and to prove that it is invited.
@@ -239,6 +260,11 @@ impl JoinToken {
     /// The name of its invitation, by which it can be revoked.
     pub fn name(&self) -> String {
         name_of(&self.id)
+    }
+
+    /// Whether it is for an agent or a monitor, which join unattended.
+    pub(crate) fn is_for_service(&self) -> bool {
+        matches!(self.role, Purpose::Role(Role::Agent) | Purpose::Monitor)
     }
 
     /// The command that takes it.

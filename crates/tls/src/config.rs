@@ -2,13 +2,16 @@
 
 use std::sync::Arc;
 
-use rustls::client::{VerifierBuilderError, WebPkiServerVerifier};
+use rustls::client::{Resumption, VerifierBuilderError, WebPkiServerVerifier};
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
+use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::version::TLS13;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
+use x509_parser::prelude::{FromDer, X509Certificate};
 
+use super::failure::seconds;
 use super::files::{FileError, Own, Trust};
 
 /// A configuration for each kind of connection; `None` if a file that it needs is not set.
@@ -48,6 +51,25 @@ impl Configs {
 }
 
 impl Verifiers {
+    /// Checks the client certificates from a session ticket. Each resumption issues a new ticket, so a client that
+    /// keeps reconnecting could otherwise outlive its certificate. Only time can have invalidated them, because new
+    /// CAs and CRLs invalidate all tickets.
+    pub(super) fn verify_resumed(
+        &self,
+        chain: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<(), rustls::Error> {
+        let is_current = |der: &CertificateDer<'_>| {
+            let parsed = X509Certificate::from_der(der);
+            parsed.is_ok_and(|(_, it)| it.validity().not_after.timestamp() >= seconds(now))
+        };
+        match chain.split_first().filter(|_| !chain.iter().all(is_current)) {
+            // The expired one may be an intermediate that is not needed.
+            Some((leaf, others)) => self.clients.verify_client_cert(leaf, others, now).map(drop),
+            None => Ok(()),
+        }
+    }
+
     fn new(provider: &Arc<CryptoProvider>, trust: &Trust) -> Result<Self, FileError> {
         let mut roots = RootCertStore::empty();
         for authority in &trust.authorities {
@@ -101,12 +123,14 @@ fn client(
         .with_protocol_versions(&[&TLS13])
         .expect("aws-lc has TLS 1.3")
         .with_webpki_verifier(Arc::clone(servers));
-    let config = match own {
+    let mut config = match own {
         None => builder.with_no_client_auth(),
         Some(own) => builder
             .with_client_auth_cert(own.der_chain(), own.key.clone_key())
             .map_err(|error| unusable(own, &error))?,
     };
+    // A resumed handshake would not verify the server's certificate, and our connections are long-lived.
+    config.resumption = Resumption::disabled();
     Ok(Arc::new(config))
 }
 

@@ -173,7 +173,7 @@ impl Tls {
                 Clients::Certified => configs.accept_certified.clone(),
             }
         };
-        accept(stream, config).await
+        self.accept_with(stream, config).await
     }
 
     /// Like [`Self::accept`], but a client certificate is optional. The caller must check
@@ -184,7 +184,7 @@ impl Tls {
     /// As [`Self::accept`], also for a certificate that is not trusted.
     pub async fn accept_optional(&self, stream: &mut Stream) -> io::Result<()> {
         let config = self.current.read().configs.accept_optional.clone();
-        accept(stream, config).await
+        self.accept_with(stream, config).await
     }
 
     /// Encrypts a connection that was made to `address`, a host and a port. The certificate of the other side
@@ -201,6 +201,21 @@ impl Tls {
         stream.encrypt(connection.into()).await
     }
 
+    async fn accept_with(
+        &self,
+        stream: &mut Stream,
+        config: Option<Arc<ServerConfig>>,
+    ) -> io::Result<()> {
+        let config =
+            config.ok_or_else(|| io::Error::other("no certificate or CA is configured"))?;
+        let connection = ServerConnection::new(config).map_err(Failure)?;
+        stream.encrypt(connection.into()).await?;
+        if let Some(verifiers) = &self.loaded().configs.verifiers {
+            verifiers.verify_resumed(&stream.resumed_chain(), now(&self.clock)).map_err(Failure)?;
+        }
+        Ok(())
+    }
+
     fn loaded(&self) -> Arc<Loaded> {
         Arc::clone(&self.current.read())
     }
@@ -210,12 +225,6 @@ impl fmt::Debug for Tls {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Tls").field("files", &self.files).finish_non_exhaustive()
     }
-}
-
-async fn accept(stream: &mut Stream, config: Option<Arc<ServerConfig>>) -> io::Result<()> {
-    let config = config.ok_or_else(|| io::Error::other("no certificate or CA is configured"))?;
-    let connection = ServerConnection::new(config).map_err(Failure)?;
-    stream.encrypt(connection.into()).await
 }
 
 fn now(clock: &SystemClock) -> UnixTime {

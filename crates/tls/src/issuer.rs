@@ -7,12 +7,13 @@ use std::time::Duration;
 use beanpole_system::clock::{Clock, SystemClock};
 use beanpole_system::text::hex;
 use rcgen::{
-    CertificateParams, CertificateSigningRequestParams, ExtendedKeyUsagePurpose, KeyPair,
+    CertificateParams, CertificateSigningRequestParams, DnType, ExtendedKeyUsagePurpose, KeyPair,
     PKCS_ECDSA_P256_SHA256,
 };
 use sha2::{Digest, Sha256};
 
 use super::authority::{DAY, ca_params, leaf_params};
+use super::holder::mark_of;
 
 /// The lifetime of a new CA. Nothing renews it.
 const CA_DAYS: u32 = 30 * 365;
@@ -92,10 +93,27 @@ impl Issuer {
     ///
     /// The request is invalid.
     pub fn client_certificate(&self, name: &str, request: &str) -> Result<String, IssueError> {
+        self.token_certificate(name, None, request)
+    }
+
+    /// Like [`Self::client_certificate`], but members accept it only while the token `name` has this hash.
+    ///
+    /// # Errors
+    ///
+    /// The request is invalid.
+    pub fn token_certificate(
+        &self,
+        name: &str,
+        hash: Option<&[u8; 32]>,
+        request: &str,
+    ) -> Result<String, IssueError> {
         let invalid = failed("invalid certificate signing request");
         let request = CertificateSigningRequestParams::from_pem(request).map_err(&invalid)?;
         let mut params = leaf_params(name, &[], self.life, now()).map_err(&invalid)?;
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
+        if let Some(hash) = hash {
+            params.distinguished_name.push(DnType::OrganizationalUnitName, mark_of(hash));
+        }
         Ok(params.signed_by(&request.public_key, &self.signer).map_err(invalid)?.pem())
     }
 }

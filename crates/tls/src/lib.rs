@@ -3,7 +3,7 @@
 //! [`Tls`] holds this process's certificate and its trusted CAs, from [`Files`] that can be replaced at run
 //! time. `validation` checks that certificate for the process's [`Role`], and `loaded` decides whether new
 //! files are adopted. [`Stream`] is a plaintext or encrypted connection; all ports and dialers use it.
-//! [`Authority`] issues certificates offline, and [`Issuer`] online.
+//! [`Authority`] issues certificates offline, and [`Issuer`] online. A [`Holder`] is the token behind a certificate.
 //! A [`Failure`] explains a failed handshake.
 
 mod authority;
@@ -11,6 +11,7 @@ mod config;
 mod crl;
 mod failure;
 mod files;
+mod holder;
 mod identity;
 mod issuer;
 mod loaded;
@@ -24,6 +25,7 @@ mod validation;
 pub use authority::{Authority, certificate_host};
 pub use failure::Failure;
 pub use files::{FileError, Files};
+pub use holder::Holder;
 pub use identity::{Clients, Encryption, Tls};
 pub use issuer::{IssueError, Issuer, fingerprint, new_key, signing_request};
 pub use stream::Stream;

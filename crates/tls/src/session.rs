@@ -3,7 +3,8 @@
 use std::io::{self, BufRead, Read, Write};
 
 use bytes::BufMut;
-use rustls::Connection;
+use rustls::pki_types::CertificateDer;
+use rustls::{Connection, HandshakeKind};
 
 use super::failure::Failure;
 
@@ -31,7 +32,16 @@ impl Session {
     }
 
     pub(super) fn has_peer_certificate(&self) -> bool {
-        self.connection.peer_certificates().is_some_and(|chain| !chain.is_empty())
+        !self.peer_chain().is_empty()
+    }
+
+    /// The certificates of the peer, leaf first.
+    pub(super) fn peer_chain(&self) -> &[CertificateDer<'static>] {
+        self.connection.peer_certificates().unwrap_or_default()
+    }
+
+    pub(super) fn is_resumed(&self) -> bool {
+        self.connection.handshake_kind() == Some(HandshakeKind::Resumed)
     }
 
     /// Whether a read would return at once, with bytes or the end.

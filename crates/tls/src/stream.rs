@@ -9,9 +9,11 @@ use std::task::{Context, Poll, ready};
 use bytes::{BufMut, BytesMut};
 use parking_lot::Mutex;
 use rustls::Connection;
+use rustls::pki_types::CertificateDer;
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf, Ready};
 use tokio::net::TcpStream;
 
+use super::holder::Holder;
 use super::session::{Session, UNSENT_BYTES_MAX};
 use beanpole_system::net::{self, Socket};
 
@@ -56,6 +58,17 @@ impl Stream {
     /// Whether the peer has authenticated with a trusted certificate.
     pub fn has_peer_certificate(&self) -> bool {
         self.session.as_ref().is_some_and(|session| session.lock().has_peer_certificate())
+    }
+
+    /// The token that the peer's certificate was issued for, if any.
+    pub fn holder(&self) -> Option<Holder> {
+        Holder::of(self.session.as_ref()?.lock().peer_chain().first()?)
+    }
+
+    /// The peer's certificates if they come from a session ticket, and so were not verified in this handshake.
+    pub(super) fn resumed_chain(&self) -> Vec<CertificateDer<'static>> {
+        let session = self.session.as_ref().map(|session| session.lock());
+        session.filter(|it| it.is_resumed()).map(|it| it.peer_chain().to_vec()).unwrap_or_default()
     }
 
     /// Whether it is a Unix socket.

@@ -17,6 +17,9 @@ pub enum AccessRequest {
         hash: String,
         /// Its permissions, as in a tokens file.
         allow: Vec<String>,
+        /// As [`Invitation::issuer`].
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        issuer: Option<String>,
     },
     /// List tokens and invitations, page by page.
     Tokens {
@@ -51,6 +54,27 @@ pub enum AccessRequest {
     },
     /// List the addresses of the members.
     Members,
+    /// Like [`Self::Revoke`], but answered with a [`Revocation`].
+    Retire {
+        /// The name of a token or an invitation, or with `all`, the client name in an invitation.
+        name: String,
+        /// Also revoke all hosts that were invited under that name, and their invitations.
+        all: bool,
+    },
+    /// Store the invitation of a fleet, or renew it. It has no limit of uses.
+    InviteFleet {
+        /// Its `client` names the fleet.
+        invitation: Invitation,
+        /// The token of a host expires when it has not been used for this long.
+        idle_seconds: u32,
+    },
+    /// From a member to the leader: how the tokens of fleets are used.
+    NoteUse {
+        /// These are in use.
+        used: Vec<String>,
+        /// These expire, unless another member has reported a use meanwhile.
+        unused: Vec<String>,
+    },
 }
 
 /// An invitation to join the cluster.
@@ -68,6 +92,13 @@ pub struct Invitation {
     pub seconds: u32,
     /// How many hosts may use it.
     pub uses: u32,
+    /// The caller's token, which the member fills in. `None` at the admin socket.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub issuer: Option<String>,
+    /// Renew an open invitation that was requested in the same way, instead of adding one. The cluster may then
+    /// choose the name and the secret, and answer with [`AccessReply::Renewable`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_renewable: bool,
 }
 
 /// The answer to an [`AccessRequest`].
@@ -112,6 +143,39 @@ pub enum AccessReply {
         /// The lifetime of the certificates that this member issues, seconds.
         certificate_seconds: Option<u64>,
     },
+    /// Like [`Self::Invited`], for an invitation that can be renewed.
+    Renewable {
+        /// Its name.
+        name: String,
+        /// Its secret, which stays the same when it is renewed.
+        secret: SecretText,
+        /// As in [`Self::Invited`].
+        ca: String,
+        /// As in [`Self::Invited`].
+        addresses: Vec<String>,
+    },
+    /// The answer to [`AccessRequest::Retire`].
+    Revoked(Revocation),
+}
+
+/// What a revocation has ended, and what it has not. Each list has names.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(default)]
+pub struct Revocation {
+    /// The tokens that were revoked.
+    pub revoked: Vec<String>,
+    /// The invitations that were cancelled.
+    pub cancelled: Vec<String>,
+    /// Tokens that stay valid, although they came from a revoked operator or the same invitation.
+    pub remaining: Vec<String>,
+    /// Invitations that stay open, although a revoked client may know them.
+    pub open: Vec<String>,
+    /// How many members have joined with the cancelled invitations. They stay.
+    pub members_joined: u64,
+    /// How many names were left out of the lists, so that they fit into a message.
+    pub left_out: u64,
+    /// The ids of the members that are not known to have the revocation yet.
+    pub members_behind: Vec<u64>,
 }
 
 /// Where a member is reached.
@@ -128,14 +192,17 @@ pub struct MemberAddresses {
 pub struct TokenStatus {
     /// Its name.
     pub name: String,
-    /// `token`, `member invitation`, or `invitation for NAME`.
+    /// `token`, `member invitation`, `invitation for NAME` or `invitation for the fleet NAME`.
     pub kind: String,
     /// Its permissions, or those of the tokens that it creates.
     pub allow: String,
-    /// How long an invitation stays valid, seconds.
+    /// How long an invitation stays valid, or the token of a fleet's host if it is not used, seconds.
     pub seconds_left: Option<u64>,
     /// How many more hosts may use an invitation.
     pub uses_left: Option<u32>,
+    /// Those who created or renewed it, or its invitation. Empty if that was not recorded.
+    #[serde(default)]
+    pub issuers: Vec<String>,
 }
 
 /// A text that debug output does not show.

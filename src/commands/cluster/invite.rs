@@ -1,10 +1,11 @@
 //! `beanpole cluster invite`.
 
 use clap::Args;
+use clap::builder::ArgPredicate;
 use serde_json::json;
 
 use crate::commands::connection::{ConnectionArguments, Target, block_on};
-use crate::commands::exit::{Step, print, say_now, setup_failed};
+use crate::commands::exit::{Step, print, say_now, setup_failed, usage};
 use crate::commands::values::{read_name, read_right};
 use beanpole_config::shell_word;
 use beanpole_protocol::admin::Reply;
@@ -13,6 +14,12 @@ use beanpole_setup::{JoinToken, NewInvitation, Role, SetupError};
 
 const ADMIN_PERMISSIONS: [&str; 5] = ["admin", "put=*", "work=*", "look=*", "manage=*"];
 
+/// The permission of a read-only operator.
+const INSPECT: &str = "inspect";
+
+/// After how many seconds without a use the token of a fleet's host expires, unless `--idle` is given.
+const IDLE_SECONDS_DEFAULT: u32 = 24 * 3600;
+
 /// Print the command that makes another host a member, an agent, an operator or a monitor
 #[derive(Debug, Args)]
 pub(crate) struct Arguments {
@@ -20,8 +27,9 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "NAME", value_parser = read_name, requires = "allow", conflicts_with = "admin")]
     agent: Option<String>,
 
-    /// A permission of the agent (put, work, look or manage) and its tube patterns
-    #[arg(long, value_name = "PERMISSION=TUBE,..", value_parser = read_right, requires = "agent", num_args = 1..)]
+    /// A permission of the agent (put, work, look or manage) and its tube patterns. With --admin, `look` makes the
+    /// operator read-only, and limits what they see
+    #[arg(long, value_name = "PERMISSION=TUBE,..", value_parser = read_right, num_args = 1..)]
     allow: Vec<String>,
 
     /// Invite an operator with all permissions, who uses the token with `beanpole login`
@@ -32,8 +40,21 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "NAME", value_parser = read_name, conflicts_with_all = ["agent", "admin", "allow"])]
     monitor: Option<String>,
 
-    /// How long the join token is valid, at most 30d
-    #[arg(long, value_name = "TIME", default_value = "1h", value_parser = parse_seconds)]
+    /// With --admin: the operator can see tubes, jobs and the cluster's status, but change nothing
+    #[arg(long)]
+    read_only: bool,
+
+    /// With --agent: any number of hosts may join, as NAME-1 and so on. Repeating the command renews the same join token
+    #[arg(long, conflicts_with = "uses")]
+    fleet: bool,
+
+    /// With --fleet: a host's token expires when it has not been used for this long (default: 1d)
+    #[arg(long, value_name = "TIME", value_parser = parse_seconds)]
+    idle: Option<u32>,
+
+    /// How long the join token is valid, at most 30d, which is the default for a fleet
+    #[arg(long, value_name = "TIME", default_value = "1h", value_parser = parse_seconds,
+          default_value_if("fleet", ArgPredicate::Equals("true".into()), "30d"))]
     expires: u32,
 
     /// How many hosts may use it, at most 100
@@ -43,6 +64,7 @@ pub(crate) struct Arguments {
 
 impl Arguments {
     pub(super) fn run(self, connection: &ConnectionArguments) -> Step {
+        self.check().map_err(usage)?;
         if let Some(name) = self.monitor {
             let (target, terms) = (connection.target()?, (self.expires, self.uses));
             return invite_monitor(name, terms, &target, connection.json).map_err(setup_failed);
@@ -51,23 +73,54 @@ impl Arguments {
     }
 
     fn invite(self, target: &Target, is_json: bool) -> Result<(), SetupError> {
-        let Self { agent, allow, admin, expires, uses, .. } = self;
-        if allow.iter().any(|permission| permission.eq_ignore_ascii_case("admin")) {
-            return Err(SetupError::Invalid(
-                "an agent cannot have the permission admin: use --admin NAME".to_owned(),
-            ));
-        }
+        let Self { agent, mut allow, admin, read_only, fleet, idle, expires, uses, .. } = self;
         let (role, client) = match (agent, admin) {
             (Some(name), _) => (Role::Agent, Some((name, allow))),
+            (None, Some(name)) if read_only || !allow.is_empty() => {
+                if allow.is_empty() {
+                    allow.push("look=*".to_owned());
+                }
+                allow.push(INSPECT.to_owned());
+                (Role::Admin, Some((name, allow)))
+            }
             (None, Some(name)) => {
                 (Role::Admin, Some((name, ADMIN_PERMISSIONS.map(str::to_owned).to_vec())))
             }
             (None, None) => (Role::Member, None),
         };
-        let invitation = NewInvitation::new(role, client, expires, uses);
+        let mut invitation = NewInvitation::new(role, client, expires, uses);
+        if fleet {
+            invitation = invitation.for_fleet(idle.unwrap_or(IDLE_SECONDS_DEFAULT));
+        }
         let token = invitation.token(block_on(target.member().ask(&invitation.request()))?)?;
-        announce(&token, role, (expires, uses), is_json);
+        announce_for(&token, role, (expires, (!fleet).then_some(uses)), is_json);
         Ok(())
+    }
+
+    /// Refuses each option that would have no effect. clap drops a `requires` if the required flag has a conflict.
+    fn check(&self) -> Result<(), &'static str> {
+        let (is_agent, is_admin) = (self.agent.is_some(), self.admin.is_some());
+        let is_look = |it: &String| it.to_ascii_lowercase().starts_with("look=");
+        let is_for_operators =
+            |it: &String| ["admin", INSPECT].iter().any(|word| it.eq_ignore_ascii_case(word));
+        let faults = [
+            (
+                is_agent && self.allow.iter().any(is_for_operators),
+                "an agent cannot have the permission admin or inspect: use --admin NAME",
+            ),
+            (
+                is_admin && !self.allow.iter().all(is_look),
+                "an operator has all permissions, or is read-only: with --admin, --allow takes only look=TUBE,..",
+            ),
+            (
+                !is_agent && !is_admin && !self.allow.is_empty(),
+                "--allow needs --agent NAME or --admin NAME",
+            ),
+            (self.read_only && !is_admin, "--read-only needs --admin NAME"),
+            (self.fleet && !is_agent, "--fleet needs --agent NAME"),
+            (self.idle.is_some() && !self.fleet, "--idle needs --fleet"),
+        ];
+        faults.into_iter().find(|(is_so, _)| *is_so).map_or(Ok(()), |(_, why)| Err(why))
     }
 }
 
@@ -92,6 +145,11 @@ fn invite_monitor(
 
 /// Prints the command for the invited hosts. Only that goes to stdout, so that it can be saved as a token file.
 pub(super) fn announce(token: &JoinToken, role: Role, (seconds, uses): (u32, u32), is_json: bool) {
+    announce_for(token, role, (seconds, Some(uses)), is_json);
+}
+
+/// The same, with `None` for the unlimited uses of a fleet.
+fn announce_for(token: &JoinToken, role: Role, (seconds, uses): (u32, Option<u32>), is_json: bool) {
     let address = if role == Role::Member { " --address HOST" } else { "" };
     let command = format!("{} {}{address}", token.command(), shell_word(token.reveal().as_ref()));
     if is_json {
@@ -99,8 +157,11 @@ pub(super) fn announce(token: &JoinToken, role: Role, (seconds, uses): (u32, u32
         let json = json!({"name": name, "token": token, "command": command, "seconds": seconds, "uses": uses});
         return print(&format!("{json}\n"));
     }
-    let hosts =
-        if uses == 1 { "the new host".to_owned() } else { format!("up to {uses} new hosts") };
+    let hosts = match uses {
+        Some(1) => "the new host".to_owned(),
+        Some(uses) => format!("up to {uses} new hosts"),
+        None => "each new host of the fleet".to_owned(),
+    };
     let own = if role == Role::Member { ", with its own name or IP address as HOST" } else { "" };
     say_now(&format!(
         "Run this on {hosts} within {}{own}. Keep the token secret.",

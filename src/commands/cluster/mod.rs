@@ -64,6 +64,9 @@ pub(crate) enum Command {
 impl Arguments {
     pub(super) fn run(self, bug: Option<Bug>) -> Step {
         let Self { connection, command } = self;
+        if matches!(command, Command::Recover(_) | Command::Certificates(_) | Command::Create(_)) {
+            connection.remote.warn_if_given("this command works only on this host");
+        }
         match command {
             Command::Recover(it) => it.run(connection),
             Command::Certificates(it) => it.run(connection.json),

@@ -43,12 +43,16 @@ fn table(tokens: &[TokenStatus]) -> String {
             None => "never".to_owned(),
             Some(0) => "expired".to_owned(),
             Some(seconds) => {
-                format!("in {}", format_seconds(seconds.try_into().unwrap_or(u32::MAX)))
+                let unless = if token.kind == "token" { " if unused" } else { "" };
+                format!("in {}{unless}", format_seconds(seconds.try_into().unwrap_or(u32::MAX)))
             }
         };
         let uses = token.uses_left.map_or("-".to_owned(), |uses| uses.to_string());
-        [token.name.clone(), token.kind.clone(), expires, uses, token.allow.clone()]
+        let issuers =
+            if token.issuers.is_empty() { "-".to_owned() } else { token.issuers.join(", ") };
+        [token.name.clone(), token.kind.clone(), expires, uses, issuers, token.allow.clone()]
     };
-    let head = ["NAME", "KIND", "EXPIRES", "USES LEFT", "PERMISSIONS"].map(str::to_owned);
+    let head =
+        ["NAME", "KIND", "EXPIRES", "USES LEFT", "ISSUED BY", "PERMISSIONS"].map(str::to_owned);
     aligned(&[head].into_iter().chain(tokens.iter().map(row)).collect::<Vec<_>>())
 }

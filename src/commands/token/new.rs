@@ -23,7 +23,7 @@ pub(crate) struct Arguments {
     #[arg(value_name = "NAME", value_parser = read_name)]
     pub name: String,
 
-    /// A permission (put, work, look or manage) and its tube patterns, in which `*` is a wildcard; or admin
+    /// A permission (put, work, look or manage) and its tube patterns, in which `*` is a wildcard; or admin or inspect
     #[arg(long, value_name = "PERMISSION=TUBE,..", required = true, value_parser = read_right)]
     pub allow: Vec<String>,
 
@@ -60,6 +60,7 @@ impl Arguments {
     /// cluster and the one that is found without options has a manual set-up.
     fn target(&self, connection: &ConnectionArguments) -> Step<Option<Target>> {
         if self.tokens.is_some() || self.offline {
+            connection.remote.warn_if_given("with --tokens or --offline, no cluster is asked");
             return Ok(None);
         }
         let ConnectionArguments { local, remote, .. } = connection;
@@ -83,6 +84,7 @@ impl Arguments {
             name: name.clone(),
             hash: secret.hash(),
             allow: allow.clone(),
+            issuer: None,
         };
         if let Reply::Refused { reason, .. } = member.ask(&Request::Access(request)).await? {
             return Ok(Err(reason));

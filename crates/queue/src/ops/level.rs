@@ -14,7 +14,7 @@
 //! | 1 | |
 //! | 2 | jobs of an ended session go back in order of reservation, before that in order of deadlines; tubes have rules, and operators change jobs |
 //! | 3 | bulk commands carry a precondition (`OperatorIf`); an operator's pause keeps its tube, and clients cannot shorten it; a job on a `failed_to` cycle is buried; jobs record when they became ready, so `expire` ignores a delay that ended early; new rules reach many tubes in slices; `touch` does not change the order of reservation; ops of restricted clients carry their permitted tubes; early ops; tokens and invitations; workers identify themselves; jobs that a rule buries or moves have a failure record, and can be retried; the rules `backoff` and `schedule_zone`; schedules record their last run |
-//! | 4 | no new rules yet |
+//! | 4 | tokens and invitations record their issuers; fleets; read-only operators |
 
 use serde::{Deserialize, Serialize};
 
@@ -46,6 +46,9 @@ impl Level {
 
     /// The replicated state holds tokens and invitations.
     pub const CREDENTIALS: Self = Self(3);
+
+    /// Tokens and invitations record their issuers, and there are fleets and read-only operators.
+    pub const CREDENTIAL_ISSUERS: Self = Self(4);
 
     /// A job that fails in the trash or on a `failed_to` cycle is buried instead of moved.
     pub(crate) const FAILED_TO_GUARDS: Self = Self(3);

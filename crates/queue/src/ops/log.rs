@@ -209,7 +209,8 @@ impl Part {
             }
             Self::Operator { action: OperatorAction::Retry { .. }, .. } => Level(3),
             Self::Rules { .. } | Self::Scheduled { .. } | Self::Operator { .. } => Level(2),
-            Self::OperatorIf { .. } | Self::Credentials(_) => Level(3),
+            Self::OperatorIf { .. } => Level(3),
+            Self::Credentials(change) => change.level(),
             _ => Level::FIRST,
         }
     }

@@ -25,6 +25,8 @@ const SEARCHED_BYTES_MAX: u64 = 256 << 10;
 #[derive(Debug)]
 pub struct JobWalk {
     pattern: TubePattern,
+    /// The only tubes that the caller may see. `None` means all.
+    permitted: Option<Vec<TubePattern>>,
     /// The selected states. Empty means all.
     states: Vec<Selected>,
     /// The selected ids. Empty means all.
@@ -97,6 +99,7 @@ impl JobWalk {
         let all = if selection.tubes.is_empty() { "*" } else { &selection.tubes };
         let mut walk = Self {
             pattern: TubePattern::new(all)?,
+            permitted: None,
             states: selection.states.clone(),
             ids: selection.ids.iter().copied().map(JobId).collect(),
             older_than: Duration::from_secs(selection.older_than.unwrap_or(0)),
@@ -118,6 +121,16 @@ impl JobWalk {
         Ok(walk)
     }
 
+    /// Hides all tubes that match none of `patterns`, also from [`Self::looked_at`] and the cursor.
+    pub fn restrict(&mut self, patterns: &[TubePattern], queue: &Queue) {
+        self.permitted = Some(patterns.to_vec());
+        if let Position::Tube { name, .. } = &self.at
+            && !self.may_see(name)
+        {
+            self.at = self.tube_behind(queue, Some(name));
+        }
+    }
+
     /// Examines the next jobs, and passes those that match to `take`. Returns false when the walk
     /// is complete, or `take` has stopped it.
     pub fn step(
@@ -130,12 +143,14 @@ impl JobWalk {
         let jobs = self.next_jobs(queue);
         let are_last = jobs.len() < LISTED_JOBS_MAX;
         for (place @ (_, id), job) in jobs {
-            if self.selects(queue, now, id, &job, &mut searched_bytes)
+            let is_visible = self.may_see(queue.tube_of(&job));
+            if is_visible
+                && self.selects(queue, now, id, &job, &mut searched_bytes)
                 && take(id, &job) == Take::Full
             {
                 return false;
             }
-            self.looked_at += 1;
+            self.looked_at += u64::from(is_visible);
             self.at.advance(place);
             if searched_bytes >= SEARCHED_BYTES_MAX {
                 return true;
@@ -234,7 +249,8 @@ impl JobWalk {
     /// The start of the next tube. After the last tube, it is the start of the reserved jobs if any
     /// can match.
     fn tube_behind(&self, queue: &Queue, behind: Option<&TubeName>) -> Position {
-        if let Some((name, _)) = queue.tubes_named(&self.pattern, behind).next() {
+        let mut tubes = queue.tubes_named(&self.pattern, behind);
+        if let Some((name, _)) = tubes.find(|(name, _)| self.may_see(name)) {
             let (name, behind) = (name.clone(), Place::default());
             return Position::Tube { name, order: Order::Ready, behind };
         }
@@ -247,6 +263,10 @@ impl JobWalk {
             true => reserved_by(SessionId::default()),
             false => Position::Over,
         }
+    }
+
+    fn may_see(&self, tube: &TubeName) -> bool {
+        self.permitted.as_ref().is_none_or(|all| all.iter().any(|it| it.matches(tube.as_str())))
     }
 
     fn wants(&self, state: Selected) -> bool {

@@ -306,6 +306,24 @@ fn failures() -> Vec<(&'static str, Record)> {
     ]
 }
 
+fn issued_credentials() -> Record {
+    let issuers = vec!["bob".to_owned()];
+    let (mut token, mut invitation) = (TokenRecord::default(), InvitationRecord::default());
+    (token.issuers, token.group) = (issuers.clone(), Some("web".to_owned()));
+    (token.idle_seconds, token.used_at) = (Some(60), 77);
+    (invitation.issuers, invitation.client) = (issuers, Some("web".to_owned()));
+    (invitation.expires_at, invitation.uses) = (1_800_000_000, 2);
+    (invitation.claims, invitation.is_renewable) = (vec![[9; 32]], true);
+    invitation.idle_seconds = Some(60);
+    let credential = |kind| Credential { hash: [7; 32], allow: "put=mail.*".to_owned(), kind };
+    let kinds = [
+        ("a", CredentialKind::IssuedToken(token)),
+        ("b", CredentialKind::IssuedInvitation(invitation)),
+    ];
+    let entries = kinds.map(|(name, kind)| (name.to_owned(), credential(kind))).into();
+    Record::Credentials(CredentialBook { version: 5, entries }.into())
+}
+
 fn credentials() -> Record {
     let credential = |kind| Credential { hash: [7; 32], allow: "put=mail.*".to_owned(), kind };
     let (client, claims) = (Some("app".to_owned()), vec![[9; 32]]);
@@ -326,6 +344,7 @@ fn records_are_those_that_releases_wrote() {
     records.push(("rollout", rollout()));
     records.extend(failures());
     records.push(("credentials", credentials()));
+    records.push(("credentials with issuers", issued_credentials()));
     golden::check(
         RECORDS,
         &records,

@@ -11,9 +11,9 @@ use beanpole_datadir::codec;
 use beanpole_member::clock::Anchor;
 use beanpole_queue::{
     Action, Batch, CommandStart, ConnectionNumber, Credential, CredentialKind, CredentialsChange,
-    EarlyAction, Incarnation, JobCommand, JobId, Level, LimitsChange, LogicalTime, MemberId,
-    Numbered, Op, OpNumber, OperatorAction, Part, Peer, Precondition, PutKey, TokenHash, Turn,
-    Wait,
+    EarlyAction, Incarnation, InvitationRecord, JobCommand, JobId, Level, LimitsChange,
+    LogicalTime, MemberId, Numbered, Op, OpNumber, OperatorAction, Part, Peer, Precondition,
+    PutKey, TokenHash, TokenRecord, Turn, Wait,
 };
 use beanpole_storage::wal::EntryId;
 use beanpole_testing::golden;
@@ -204,6 +204,24 @@ fn conditional_delete() -> Payload {
     batch(vec![Part::OperatorIf { number: 1 << 40, action, precondition }])
 }
 
+fn issued_credentials() -> Payload {
+    let issuers = vec!["bob".to_owned()];
+    let (mut token, mut invitation) = (TokenRecord::default(), InvitationRecord::default());
+    (token.issuers, token.group) = (issuers.clone(), Some("web".to_owned()));
+    (token.idle_seconds, token.used_at) = (Some(60), 77);
+    (invitation.issuers, invitation.client) = (issuers, Some("web".to_owned()));
+    (invitation.expires_at, invitation.uses) = (1_800_000_000, 2);
+    (invitation.claims, invitation.is_renewable) = (vec![[9; 32]], true);
+    invitation.idle_seconds = Some(60);
+    let credential = |kind| Credential { hash: [7; 32], allow: "put=mail.*".to_owned(), kind };
+    let kinds = [
+        ("a", CredentialKind::IssuedToken(token)),
+        ("b", CredentialKind::IssuedInvitation(invitation)),
+    ];
+    let entries = kinds.map(|(name, kind)| (name.to_owned(), Some(credential(kind)))).to_vec();
+    batch(vec![Part::Credentials(CredentialsChange { version: 5, entries })])
+}
+
 fn credentials() -> Payload {
     let credential = |kind| Credential { hash: [7; 32], allow: "put=mail.*".to_owned(), kind };
     let (client, claims) = (Some("app".to_owned()), vec![[9; 32]]);
@@ -227,6 +245,7 @@ fn entries_are_those_that_releases_wrote() {
     entries.extend(operator_actions());
     entries.push(("operator deletes with a precondition", conditional_delete()));
     entries.push(("credentials", credentials()));
+    entries.push(("credentials with issuers", issued_credentials()));
     let entries: Vec<_> =
         entries.into_iter().map(|(name, payload)| (name, entry(payload))).collect();
     golden::check(

@@ -7,5 +7,5 @@ mod names;
 mod rights;
 
 pub(crate) use names::{ANONYMOUS, hash, hash_of};
-pub use names::{Access, Names, NamesError, shown_hash};
+pub use names::{Access, CertificateRefusal, Names, NamesError, shown_hash};
 pub use rights::{Right, Rights, RightsError};

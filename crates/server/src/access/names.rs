@@ -4,19 +4,20 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::RwLock;
 use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 use tokio::sync::watch;
 
-use super::rights::{ADMIN, Right, Rights};
+use super::rights::{PLAIN_WORDS, Right, Rights};
 use beanpole_protocol::{Credentials, TubeName, TubePattern};
-use beanpole_queue::{Credential, CredentialBook, CredentialKind};
+use beanpole_queue::{Credential, CredentialBook, Level};
 use beanpole_system::disk::read_small_file;
 use beanpole_system::text::{decode, hex};
 use beanpole_system::throttle::Throttle;
+use beanpole_tls::{Holder, Stream};
 
 /// The largest file, bytes.
 const FILE_BYTES_MAX: u64 = 1 << 20;
@@ -47,9 +48,24 @@ pub struct NamesError {
 pub struct Names {
     path: PathBuf,
     entries: RwLock<BTreeMap<String, Entry>>,
-    /// The tokens of the replicated state, and its version.
+    /// The tokens in `book`.
     replicated: RwLock<BTreeMap<String, Entry>>,
-    version: AtomicU64,
+    /// The tokens and invitations as of the end of the member's log; `None` until it has been read.
+    book: watch::Sender<Option<Arc<CredentialBook>>>,
+    /// The member issues client certificates for tokens.
+    is_issuing: AtomicBool,
+}
+
+/// Why a client certificate from a trusted CA is not accepted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum CertificateRefusal {
+    /// The token that it was issued for no longer exists.
+    #[error("the token of this client certificate was revoked or has expired")]
+    Revoked,
+    /// It may have been revoked.
+    #[error("this member has not read its tokens yet: try again in a moment")]
+    Unknown,
 }
 
 #[derive(Clone, Debug)]
@@ -76,6 +92,8 @@ pub struct Access {
     rights: RwLock<Rights>,
     /// Changes when a right is lost.
     losses: watch::Sender<()>,
+    /// Somebody has authenticated since the last [`Names::take_use`].
+    was_used: AtomicBool,
     refused: AtomicU64,
     log: Throttle,
 }
@@ -92,12 +110,12 @@ impl Names {
             let access = Access::new(&name, rights);
             (name, Entry { proof, access })
         });
-        let (replicated, version) = Default::default();
         Ok(Self {
             path: path.to_owned(),
             entries: RwLock::new(entries.collect()),
-            replicated,
-            version,
+            replicated: RwLock::default(),
+            book: watch::Sender::new(None),
+            is_issuing: AtomicBool::new(false),
         })
     }
 
@@ -112,20 +130,32 @@ impl Names {
         Ok(update(&mut self.entries.write(), read))
     }
 
-    /// Adopts the tokens of the replicated state, if they have changed.
-    pub(crate) fn follow(&self, book: &CredentialBook) {
-        if self.version.swap(book.version, Ordering::Relaxed) == book.version {
-            return;
-        }
-        let tokens = book
-            .entries
-            .iter()
-            .filter(|(_, it)| !matches!(it.kind, CredentialKind::Invitation { .. }));
+    /// Forgets the tokens of the cluster until [`Self::follow`] is called: a server starts.
+    pub(crate) fn restart(&self, is_issuing: bool) {
+        self.is_issuing.store(is_issuing, Ordering::Relaxed);
+        self.book.send_replace(None);
+        update(&mut self.replicated.write(), BTreeMap::new());
+    }
+
+    /// The tokens and invitations in force; `None` while they are unknown.
+    pub(crate) fn book(&self) -> Option<Arc<CredentialBook>> {
+        self.book.borrow().clone()
+    }
+
+    /// Completes when [`Self::book`] is known.
+    pub(crate) async fn known(&self) {
+        drop(self.book.subscribe().wait_for(Option::is_some).await);
+    }
+
+    /// Adopts the tokens in the member's log.
+    pub(crate) fn follow(&self, book: &Arc<CredentialBook>) {
+        let tokens = book.entries.iter().filter(|(_, it)| !it.is_invitation());
         let entry = |(name, token): (&String, &Credential)| {
             let rights = Rights::read(token.allow.split_whitespace()).unwrap_or_default();
             (name.clone(), (Proof::Token(token.hash), rights))
         };
         update(&mut self.replicated.write(), tokens.map(entry).collect());
+        self.book.send_replace(Some(Arc::clone(book)));
     }
 
     /// Whether the file has this name.
@@ -148,7 +178,50 @@ impl Names {
             let entries = entries.read();
             let found = entries.get(credentials.name());
             let Some(Entry { proof: Proof::Token(right), access }) = found else { return None };
-            bool::from(hash.ct_eq(right)).then(|| Arc::clone(access))
+            bool::from(hash.ct_eq(right)).then(|| {
+                access.was_used.store(true, Ordering::Relaxed);
+                Arc::clone(access)
+            })
+        })
+    }
+
+    /// The token that the peer's certificate was issued for; `None` if it has no such certificate. Every port must
+    /// ask this, because the certificate is valid only as long as that token.
+    ///
+    /// # Errors
+    ///
+    /// [`CertificateRefusal`].
+    pub fn of_certificate(
+        &self,
+        stream: &Stream,
+    ) -> Result<Option<Arc<Access>>, CertificateRefusal> {
+        stream.holder().map_or(Ok(None), |holder| self.of_holder(&holder))
+    }
+
+    /// Like [`Self::of_certificate`].
+    pub(crate) fn of_holder(
+        &self,
+        holder: &Holder,
+    ) -> Result<Option<Arc<Access>>, CertificateRefusal> {
+        if !holder.is_marked() && !self.is_issuing.load(Ordering::Relaxed) {
+            return Ok(None);
+        }
+        let book = self.book().ok_or(CertificateRefusal::Unknown)?;
+        // Without a mark it is from 0.3.0, and so older than any token of a later level.
+        let is_its_token = |token: &&Credential| {
+            holder.has_token(&token.hash).unwrap_or(token.level() == Level::CREDENTIALS)
+        };
+        let token = book.entries.get(holder.name()).filter(is_its_token);
+        let replicated = self.replicated.read();
+        let entry = token.and(replicated.get(holder.name())).ok_or(CertificateRefusal::Revoked)?;
+        entry.access.was_used.store(true, Ordering::Relaxed);
+        Ok(Some(Arc::clone(&entry.access)))
+    }
+
+    /// Whether a token of the cluster has an open connection here, or has authenticated since the last call.
+    pub(crate) fn take_use(&self, name: &str) -> bool {
+        self.replicated.read().get(name).is_some_and(|Entry { access, .. }| {
+            access.was_used.swap(false, Ordering::Relaxed) || access.losses.receiver_count() > 0
         })
     }
 
@@ -169,6 +242,7 @@ impl Access {
             name: name.to_owned(),
             rights: RwLock::new(rights),
             losses: watch::Sender::new(()),
+            was_used: AtomicBool::new(false),
             refused: AtomicU64::new(0),
             log: Throttle::default(),
         })
@@ -222,6 +296,17 @@ impl Access {
         self.rights.read().reads_metrics()
     }
 
+    /// The tubes that it may see as a read-only operator; `None` if it is none, or has `admin`.
+    pub(crate) fn inspected(&self) -> Option<Vec<TubePattern>> {
+        let rights = self.rights.read();
+        rights.inspected().filter(|_| !rights.is_admin())
+    }
+
+    /// True for a read-only operator who may not see all tubes.
+    pub fn has_hidden_tubes(&self) -> bool {
+        self.inspected().is_some() && !self.allows_everywhere(&[Right::Look])
+    }
+
     /// Whether any of `rights` is there for some tube.
     pub fn has(&self, rights: &[Right]) -> bool {
         self.rights.read().have(rights)
@@ -246,6 +331,10 @@ fn update(
         let is_same = read.get(name).is_some_and(|(proof, _)| *proof == entry.proof);
         let rights = if is_same { read.remove(name).map(|(_, rights)| rights) } else { None };
         has_changed |= entry.access.change(rights.unwrap_or_default());
+        if !is_same {
+            // Even if it had no tubes: its certificate may have opened connections for other tokens.
+            entry.access.losses.send_replace(());
+        }
         is_same
     });
     for (name, (proof, rights)) in read {
@@ -299,7 +388,7 @@ fn entry(line: &str) -> Result<(String, (Proof, Rights)), String> {
     Credentials::new(format!("{name} x").as_bytes())
         .map_err(|_| format!("invalid name `{name}`: expected letters, digits and -+/;.$_()"))?;
     let mut words = rest.split_whitespace().peekable();
-    let proof = match words.next_if(|word| !word.contains('=') && *word != ADMIN) {
+    let proof = match words.next_if(|word| !word.contains('=') && !PLAIN_WORDS.contains(word)) {
         None if name == ANONYMOUS => Proof::Nothing,
         Some(_) if name == ANONYMOUS => return Err(format!("{ANONYMOUS} cannot have a token")),
         Some(UNIX) => Proof::Socket,
@@ -314,8 +403,8 @@ fn entry(line: &str) -> Result<(String, (Proof, Rights)), String> {
         }
     };
     let rights = Rights::read(words).map_err(|error| error.to_string())?;
-    if rights.is_admin() && !matches!(proof, Proof::Token(_)) {
-        return Err(format!("the permission {ADMIN} needs a token"));
+    if let Some(word) = rights.plain_word().filter(|_| !matches!(proof, Proof::Token(_))) {
+        return Err(format!("the permission {word} needs a token"));
     }
     Ok((name.to_owned(), (proof, rights)))
 }

@@ -1,5 +1,6 @@
 //! What somebody may do, and with which tubes.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use beanpole_protocol::{InvalidTubePattern, TubeName, TubePattern};
@@ -22,21 +23,27 @@ const WORDS: [(&str, Right); 4] =
     [("put", Right::Put), ("work", Right::Work), ("look", Right::Look), ("manage", Right::Manage)];
 
 /// The permission for remote administration. It is no [`Right`], because it has no tubes.
-pub(crate) const ADMIN: &str = "admin";
+const ADMIN: &str = "admin";
+
+/// The permission for remote administration that only reads, and only the tubes of `look`.
+const INSPECT: &str = "inspect";
 
 /// The permission to read metrics on the member port, which a monitor has.
 const METRICS: &str = "metrics";
 
-/// Rights, each for the tubes of one pattern, and whether `admin` and `metrics` are among them.
+/// The permissions without tubes.
+pub(super) const PLAIN_WORDS: [&str; 3] = [ADMIN, INSPECT, METRICS];
+
+/// Rights, each for the tubes of one pattern, and permissions without tubes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Rights(Vec<(Right, TubePattern)>, bool, bool);
+pub struct Rights(Vec<(Right, TubePattern)>, BTreeSet<&'static str>);
 
 /// A text is no right.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RightsError {
     /// It has another form.
     #[error(
-        "invalid permission `{0}`: expected put=TUBE,.. or the same with work, look or manage, or admin"
+        "invalid permission `{0}`: expected put=TUBE,.. or the same with work, look or manage, or admin, inspect or metrics"
     )]
     Form(String),
     /// No tube can match.
@@ -51,14 +58,10 @@ impl Rights {
     ///
     /// [`RightsError`].
     pub fn read<'a>(words: impl IntoIterator<Item = &'a str>) -> Result<Self, RightsError> {
-        let (mut rights, mut is_admin, mut reads_metrics) = (Vec::new(), false, false);
+        let (mut rights, mut plain) = (Vec::new(), BTreeSet::new());
         for word in words {
-            if word.eq_ignore_ascii_case(METRICS) {
-                reads_metrics = true;
-                continue;
-            }
-            if word.eq_ignore_ascii_case(ADMIN) {
-                is_admin = true;
+            if let Some(known) = PLAIN_WORDS.into_iter().find(|it| it.eq_ignore_ascii_case(word)) {
+                plain.insert(known);
                 continue;
             }
             let (name, patterns) =
@@ -69,15 +72,25 @@ impl Rights {
                 rights.push((right, TubePattern::new(text)?));
             }
         }
-        Ok(Self(rights, is_admin, reads_metrics))
+        Ok(Self(rights, plain))
     }
 
     pub(crate) fn is_admin(&self) -> bool {
-        self.1
+        self.1.contains(ADMIN)
+    }
+
+    /// The tubes that a read-only operator may see; `None` without the permission `inspect`.
+    pub(crate) fn inspected(&self) -> Option<Vec<TubePattern>> {
+        self.1.contains(INSPECT).then(|| self.patterns(&[Right::Look]).cloned().collect())
+    }
+
+    /// One of its permissions without tubes. They all need a token.
+    pub(super) fn plain_word(&self) -> Option<&'static str> {
+        self.1.first().copied()
     }
 
     pub(crate) fn reads_metrics(&self) -> bool {
-        self.2
+        self.1.contains(METRICS)
     }
 
     /// Whether these permit everything that `others` do.
@@ -132,12 +145,6 @@ impl fmt::Display for Rights {
                 write!(f, " {word}={}", patterns.join(","))?;
             }
         }
-        if self.is_admin() {
-            write!(f, " {ADMIN}")?;
-        }
-        if self.reads_metrics() {
-            write!(f, " {METRICS}")?;
-        }
-        Ok(())
+        self.1.iter().try_for_each(|word| write!(f, " {word}"))
     }
 }

@@ -10,7 +10,7 @@ use bytes::BytesMut;
 use super::authorizer::Authorizer;
 use super::trunk::Trunk;
 use super::{Connection, End, Served};
-use crate::context::{Client as _, ServerContext};
+use crate::context::{Admitted, Client as _, ServerContext};
 use crate::options::TlsConfig;
 use beanpole_metrics::{Cause, RefusalCounters};
 use beanpole_tls::{Failure, Stream};
@@ -30,10 +30,10 @@ pub(crate) async fn serve(server: Arc<ServerContext>, mut stream: Stream, tls: O
     {
         return;
     }
-    let (access, input) = match &server.authenticator {
+    let (admitted, input) = match &server.authenticator {
         None => (None, BytesMut::new()),
         Some(authenticator) => match authenticator.greet(&stream, refusals).await {
-            Some((access, input)) => (Some(access), input),
+            Some((admitted, input)) => (Some(admitted), input),
             None => return,
         },
     };
@@ -48,19 +48,19 @@ pub(crate) async fn serve(server: Arc<ServerContext>, mut stream: Stream, tls: O
         return;
     }
     let number = clients.next_number();
-    let losses = access.as_ref().map(|access| access.losses());
-    let authorizer = access.map(Authorizer::new);
+    let lost = admitted.as_ref().map(Admitted::lost);
+    let authorizer = admitted.map(|it| Authorizer::new(it.access));
     let connection = Arc::new(Connection::new(number, stream, Arc::clone(&server), authorizer));
     clients.add(number, Arc::clone(&connection) as _);
     server.local().accepted.fetch_add(1, Ordering::Relaxed);
     server.local().unopened.fetch_add(1, Ordering::Relaxed);
     tracing::debug!(connection = number.0, "connected");
     let mut serving = pin!(serve_to_the_end(&server, &connection, input));
-    let end = match losses {
+    let end = match lost {
         None => serving.await,
-        Some(mut losses) => tokio::select! {
+        Some(lost) => tokio::select! {
             end = &mut serving => end,
-            _ = losses.changed() => {
+            () = lost => {
                 connection.cut();
                 serving.await
             }

@@ -23,6 +23,27 @@ const DENIAL_PAUSE: Duration = Duration::from_millis(500);
 /// The most clients that wait for that reply at a time. Further ones are closed without a reply.
 const DENIALS_MAX: usize = 16;
 
+/// An authenticated client.
+pub(crate) struct Admitted {
+    pub(crate) access: Arc<Access>,
+    /// The token of its certificate, which can be another one.
+    pub(crate) certified: Option<Arc<Access>>,
+}
+
+impl Admitted {
+    /// Completes when either token loses a permission after this call.
+    pub(crate) fn lost(&self) -> impl Future<Output = ()> + use<> {
+        let mut own = self.access.losses();
+        let mut other = self.certified.as_ref().unwrap_or(&self.access).losses();
+        async move {
+            tokio::select! {
+                _ = own.changed() => {}
+                _ = other.changed() => {}
+            }
+        }
+    }
+}
+
 /// Checks the tokens of new connections.
 #[derive(Debug)]
 pub(crate) struct Authenticator {
@@ -42,40 +63,42 @@ impl Authenticator {
     }
 
     /// Waits for a client's first bytes. Returns its permissions, and the input that belongs to its commands. Returns
-    /// `None` if its token is refused or the connection fails.
+    /// `None` if its token or certificate is refused or the connection fails.
     pub(crate) async fn greet(
         &self,
         stream: &Stream,
         refusals: &RefusalCounters,
-    ) -> Option<(Arc<Access>, BytesMut)> {
+    ) -> Option<(Admitted, BytesMut)> {
         let mut input = BytesMut::new();
-        let line = match first_line(stream, &mut input).await {
-            Ok(Some(line)) => line,
-            Ok(None) => return Some((self.names.of_stranger(stream.is_local_socket()), input)),
-            Err(_) => return None,
+        let line = first_line(stream, &mut input).await.ok()?;
+        let certified = self.names.of_certificate(stream);
+        let access = match &line {
+            None => Some(self.names.of_stranger(stream.is_local_socket())),
+            Some(_) if !stream.is_private() => None,
+            Some(line) => Credentials::new(line).ok().and_then(|it| self.names.of_token(&it)),
         };
-        let credentials = Credentials::new(&line);
-        if let Some(access) =
-            credentials.ok().filter(|_| stream.is_private()).and_then(|it| self.names.of_token(&it))
-        {
-            // The send buffer of a new connection is empty, so this cannot block.
-            let _ = stream.try_write(AUTHORIZED);
-            return Some((access, input));
+        match (access, certified) {
+            (Some(access), Ok(certified)) => {
+                if line.is_some() {
+                    // The send buffer of a new connection is empty, so this cannot block.
+                    let _ = stream.try_write(AUTHORIZED);
+                }
+                return Some((Admitted { access, certified }, input));
+            }
+            (Some(_), Err(refusal)) => self.tell(stream, &refusal.to_string()),
+            (None, _) if stream.is_private() => self.tell(stream, "invalid token"),
+            (None, _) => self
+                .tell(stream, "the token was sent without TLS and may be compromised: rotate it"),
         }
         refusals.count(Cause::Authentication, None);
-        self.tell(stream);
         let _permit = self.denials.try_acquire().ok()?;
         sleep(DENIAL_PAUSE).await;
         let _ = stream.try_write(DENIED);
         None
     }
 
-    fn tell(&self, stream: &Stream) {
+    fn tell(&self, stream: &Stream, why: &str) {
         let Some(untold) = self.log.due() else { return };
-        let why = match stream.is_private() {
-            true => "invalid token",
-            false => "the token was sent without TLS and may be compromised: rotate it",
-        };
         tracing::warn!(address = stream.peer(), untold, "client authentication failed: {why}");
     }
 }

@@ -16,7 +16,7 @@ mod slots;
 mod wake;
 
 pub(crate) use admission::{PutVerdict, PutWait, SLOWDOWN, WAIT_MAX};
-pub(crate) use authenticator::{Authenticator, first_line};
+pub(crate) use authenticator::{Admitted, Authenticator, first_line};
 pub(crate) use clients::{CHANNEL_BYTES, CONNECTION_BYTES, Client, TRUNK_OUTPUT_BYTES_MAX};
 pub(crate) use counters::LocalCounters;
 pub(crate) use facts::MemberFacts;

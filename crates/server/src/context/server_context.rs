@@ -19,7 +19,7 @@ use beanpole_datadir::SharedState;
 use beanpole_metrics::Cause;
 use beanpole_planted::{self as planted, Bug};
 use beanpole_queue::{
-    Action, ConnectionNumber, Counters, LogicalTime, Op, Outcome, Queue, SessionId,
+    Action, ConnectionNumber, Counters, CredentialBook, LogicalTime, Op, Outcome, Queue, SessionId,
 };
 use beanpole_raft::{
     Lease, LeaseState, Opened, Outbox, OwnIncarnation, ReadId, ReadRequests, Scope, SessionHost,
@@ -312,10 +312,8 @@ impl SessionHost for ServerContext {
         }
     }
 
-    fn applied(&self, queue: &Queue) {
-        self.authenticator
-            .iter()
-            .for_each(|authenticator| authenticator.names.follow(queue.credentials()));
+    fn credentials_logged(&self, book: &Arc<CredentialBook>) {
+        self.authenticator.iter().for_each(|authenticator| authenticator.names.follow(book));
     }
 
     fn send_replies(&self) {

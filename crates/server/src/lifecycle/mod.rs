@@ -63,6 +63,7 @@ impl Lifecycle {
         control: Arc<Control>,
         board: Arc<Board>,
     ) -> Self {
+        settings.names.iter().for_each(|names| names.restart(settings.enrolment.is_some()));
         Self { settings, machine, control, board, tasks: JoinSet::new() }
     }
 
@@ -103,7 +104,11 @@ impl Lifecycle {
             plain.name(),
             Arc::clone(&self.board),
         );
-        remote.inspect(|remote| remote.answer_with(&operator));
+        if let Some(remote) = remote {
+            remote.answer_with(&operator);
+            task::spawn_in(&mut self.tasks, node.administration().read_logged_credentials());
+            task::spawn_in(&mut self.tasks, Arc::clone(&operator).watch_fleets());
+        }
         self.control.answer_with(Some(Arc::clone(&operator) as _));
         if let Some(admin) = admin {
             task::spawn_in(&mut self.tasks, admin.run(Arc::clone(&operator) as _));

@@ -3,19 +3,29 @@
 
 use std::ops::Bound;
 use std::sync::Arc;
+use std::time::Duration;
 
-use super::credentials::{decide, revoked_with};
+use hmac::{Hmac, Mac};
+use sha2::Sha256;
+
+use super::credentials::{Facts, decide, idle_of, uses_left};
 use super::state::Operator;
+use crate::access::{Names, hash, hash_of};
 use crate::options::Enrolment;
 use beanpole_protocol::admin::{
-    AccessReply, AccessRequest, MemberAddresses, Reply, Request, SecretText, TokenStatus,
+    AccessReply, AccessRequest, Invitation, MemberAddresses, Reply, Request, SecretText,
+    TokenStatus,
 };
-use beanpole_queue::{Credential, CredentialBook, CredentialKind, Level, Part};
+use beanpole_queue::{Credential, CredentialBook, CredentialsChange, Level, Part};
 use beanpole_raft::{Refusal, Scope};
+use beanpole_system::text::hex;
 use beanpole_tls::fingerprint;
 
 /// The most tokens in a reply, so that it fits into a message with the longest permissions.
-const PAGE_TOKENS: usize = 64;
+const PAGE_TOKENS: usize = 48;
+
+/// The length of the secret in a join token, bytes.
+const SECRET_BYTES: usize = 16;
 
 impl Operator {
     /// The tokens and invitations that this member has applied.
@@ -23,10 +33,18 @@ impl Operator {
         self.member.read(|queue, _| Arc::clone(queue.credentials()))
     }
 
-    /// The same after it has applied all acknowledged changes, if there is a quorum.
+    /// Those as of the end of its log, which has all acknowledged changes if there is a quorum.
     pub(crate) async fn current_credentials(&self) -> Arc<CredentialBook> {
         self.member.observe(Scope::NOTHING).await;
-        self.credentials()
+        self.names().and_then(Names::book).unwrap_or_else(|| self.credentials())
+    }
+
+    pub(super) fn names(&self) -> Option<&Names> {
+        self.server.authenticator.as_ref().map(|it| &*it.names)
+    }
+
+    pub(super) fn logical_seconds(&self) -> u64 {
+        Duration::from_nanos(self.member.now().0).as_secs()
     }
 
     /// Seconds since 1970.
@@ -42,7 +60,8 @@ impl Operator {
             },
             AccessRequest::Tokens { after } => self.tokens(after.as_deref()).await,
             AccessRequest::Renew { name, signing_request } => {
-                self.certify(name, signing_request)?
+                let book = self.names().and_then(Names::book).unwrap_or_default();
+                self.certify(name, book.entries.get(name).map(|it| it.hash), signing_request)?
             }
             AccessRequest::NewToken { name, .. } => {
                 self.require_free_name(name)?;
@@ -52,19 +71,24 @@ impl Operator {
                     .await?
                     .map_or_else(|it| it, |_| Reply::Done { text }));
             }
-            AccessRequest::Revoke { name } => return self.revoke(name, &request).await,
-            AccessRequest::Invite(invitation) => {
-                let ca = fingerprint(self.enrolment()?.issuer.certificate());
-                self.require_free_name(invitation.client.as_ref().unwrap_or(&invitation.name))?;
-                self.member.prepare_to_invite().await;
-                if let Err(refused) = self.at_leader(&request).await? {
-                    return Ok(refused);
-                }
-                let members = self.member_addresses().await.into_iter();
-                AccessReply::Invited { ca, addresses: members.map(|it| it.address).collect() }
+            AccessRequest::Revoke { name } => {
+                return Ok(match self.revoke(name, false).await? {
+                    Reply::Access(_) => Reply::Done { text: format!("revoked {name}") },
+                    refused => refused,
+                });
             }
-            AccessRequest::Redeem { invitation, signing_request, .. } => {
-                return self.redeem(invitation, signing_request.as_deref(), &request).await;
+            AccessRequest::Retire { name, all } => return self.revoke(name, *all).await,
+            AccessRequest::Invite(invitation) => return self.invite(invitation, &request).await,
+            AccessRequest::InviteFleet { invitation, .. } => {
+                self.member.require_members(Level::CREDENTIAL_ISSUERS).await?;
+                return self.invite(invitation, &request).await;
+            }
+            AccessRequest::Redeem { invitation, claim, signing_request } => {
+                let signing_request = signing_request.as_deref();
+                return self.redeem((invitation, claim), signing_request, &request).await;
+            }
+            AccessRequest::NoteUse { .. } => {
+                return Ok(Reply::refused("only members send this request"));
             }
         };
         Ok(Reply::Access(reply))
@@ -76,22 +100,51 @@ impl Operator {
         self.member.require_applied().await?;
         // If an earlier change that timed out comes first, this one has no effect, and is derived again.
         for _ in 0..3 {
-            let decided = decide(&self.credentials(), request, self.wall_seconds());
-            let (change, name) = decided.map_err(Refusal::Request)?;
+            let book = self.credentials();
+            let (change, name) = self.decide(&book, request)?;
             if change.entries.is_empty() {
                 return Ok(Reply::Done { text: name });
             }
-            let version = change.version;
-            let is_applied = || self.credentials().version != version;
+            let expected = book.after(&change);
+            let is_applied = || self.credentials().version != book.version;
             self.member
                 .propose_until(Part::Credentials(change), "changing the tokens", is_applied)
                 .await?;
+            if expected.as_ref() == Some(&*self.credentials()) {
+                return Ok(Reply::Done { text: name });
+            }
         }
         Err(Refusal::Busy)
     }
 
+    fn decide(
+        &self,
+        book: &CredentialBook,
+        request: &AccessRequest,
+    ) -> Result<(CredentialsChange, String), Refusal> {
+        let facts = Facts {
+            now: self.wall_seconds(),
+            logical_seconds: self.logical_seconds(),
+            level: self.member.level(),
+            is_in_file: &|name| self.names().is_some_and(|it| it.is_in_file(name)),
+            derived_hash: &|name| self.derived_secret(name).ok().map(|it| hash(&it.0)),
+        };
+        decide(book, request, &facts).map_err(Refusal::Request)
+    }
+
+    /// The secret of the renewable invitation `name`. It is derived, because the log holds no secrets.
+    fn derived_secret(&self, name: &str) -> Result<SecretText, Refusal> {
+        let mac = Hmac::<Sha256>::new_from_slice(self.enrolment()?.secret.0.trim().as_bytes());
+        let mac = mac.expect("HMAC takes keys of any length");
+        let mac = mac.chain_update("beanpole invitation ").chain_update(name);
+        Ok(SecretText(hex(&mac.finalize().into_bytes()[..SECRET_BYTES])))
+    }
+
     /// The name of the entry that the leader has changed, or its refusal.
-    async fn at_leader(&self, request: &AccessRequest) -> Result<Result<String, Reply>, Refusal> {
+    pub(super) async fn at_leader(
+        &self,
+        request: &AccessRequest,
+    ) -> Result<Result<String, Reply>, Refusal> {
         self.member.require_members(Level::CREDENTIALS).await?;
         match self.member.ask_leader(&Request::Access(request.clone()), true).await? {
             Reply::Done { text } => {
@@ -103,48 +156,65 @@ impl Operator {
         }
     }
 
-    async fn revoke(&self, name: &str, request: &AccessRequest) -> Result<Reply, Refusal> {
-        let book = self.current_credentials().await;
-        if revoked_with(&book, name).next().is_none() {
-            let is_in_file =
-                self.server.authenticator.as_ref().is_some_and(|it| it.names.is_in_file(name));
-            return Ok(Reply::refused(match is_in_file {
-                true => format!("{name} is in the tokens file: remove its line on every member"),
-                false => format!("there is no token {name:?}: see `beanpole token list`"),
-            }));
+    async fn invite(
+        &self,
+        invitation: &Invitation,
+        request: &AccessRequest,
+    ) -> Result<Reply, Refusal> {
+        let ca = fingerprint(self.enrolment()?.issuer.certificate());
+        self.require_free_name(invitation.client.as_ref().unwrap_or(&invitation.name))?;
+        self.member.prepare_to_invite().await;
+        let name = match self.at_leader(request).await? {
+            Ok(name) => name,
+            Err(refused) => return Ok(refused),
+        };
+        let addresses = self.member_addresses().await.into_iter().map(|it| it.address).collect();
+        if !invitation.is_renewable && matches!(request, AccessRequest::Invite(_)) {
+            return Ok(Reply::Access(AccessReply::Invited { ca, addresses }));
         }
-        let text = format!("revoked {name}");
-        Ok(self.at_leader(request).await?.map_or_else(|it| it, |_| Reply::Done { text }))
+        let secret = self.derived_secret(&name)?;
+        Ok(Reply::Access(match self.current_credentials().await.entries.get(&name) {
+            Some(it) if it.hash == hash(&secret.0) => {
+                AccessReply::Renewable { name, secret, ca, addresses }
+            }
+            // The level is too low for a renewable one.
+            Some(it) if Some(it.hash) == hash_of(&invitation.hash) => {
+                AccessReply::Invited { ca, addresses }
+            }
+            _ => return Err(Refusal::Busy),
+        }))
     }
 
     async fn redeem(
         &self,
-        invitation: &str,
+        (invitation, claim): (&str, &str),
         signing_request: Option<&str>,
         request: &AccessRequest,
     ) -> Result<Reply, Refusal> {
         let enrolment = self.enrolment()?;
-        let kind = self.credentials().entries.get(invitation).map(|it| it.kind.clone());
-        let is_for_member = matches!(kind, Some(CredentialKind::Invitation { client: None, .. }));
+        let book = self.current_credentials().await;
+        let record = book.entries.get(invitation).and_then(Credential::invitation);
+        let is_for_member = record.is_some_and(|it| it.client.is_none());
         // No use is spent on a request that cannot be answered.
         match (is_for_member, signing_request) {
             (true, None) => {}
-            (false, Some(signing_request)) => drop(self.certify(invitation, signing_request)?),
+            (false, Some(signing_request)) => {
+                drop(self.certify(invitation, None, signing_request)?)
+            }
             (true, Some(_)) => {
                 return Ok(Reply::refused("this join token is for a member: use `beanpole join`"));
             }
             (false, None) => return Ok(Reply::refused("this join token is not for a member")),
         }
         self.member.require_members(Level::CREDENTIALS).await?;
-        let book = self.current_credentials().await;
-        decide(&book, request, self.wall_seconds()).map_err(Refusal::Request)?;
+        self.decide(&book, request)?;
         let name = match self.at_leader(request).await {
             Ok(Ok(name)) => name,
             Ok(Err(refused)) => return Ok(under_way(refused)),
             Err(refusal) => return Ok(under_way(refusal.into())),
         };
         Ok(Reply::Access(match signing_request {
-            Some(signing_request) => self.certify(&name, signing_request)?,
+            Some(signing_request) => self.certify(&name, hash_of(claim), signing_request)?,
             None => AccessReply::Member {
                 ca_key: SecretText(enrolment.issuer.key().to_owned()),
                 secret: enrolment.secret.clone(),
@@ -154,8 +224,14 @@ impl Operator {
         }))
     }
 
-    fn certify(&self, name: &str, signing_request: &str) -> Result<AccessReply, Refusal> {
-        let certificate = self.enrolment()?.issuer.client_certificate(name, signing_request);
+    /// Issues a certificate for the token with this name and hash.
+    fn certify(
+        &self,
+        name: &str,
+        hash: Option<[u8; 32]>,
+        request: &str,
+    ) -> Result<AccessReply, Refusal> {
+        let certificate = self.enrolment()?.issuer.token_certificate(name, hash.as_ref(), request);
         let certificate = certificate.map_err(|error| Refusal::Request(error.to_string()))?;
         Ok(AccessReply::Client { name: name.to_owned(), certificate })
     }
@@ -188,10 +264,14 @@ impl Operator {
     }
 
     async fn tokens(&self, after: Option<&str>) -> AccessReply {
-        let (book, now) = (self.current_credentials().await, self.wall_seconds());
+        let book = self.current_credentials().await;
+        let now = (self.wall_seconds(), self.logical_seconds());
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
-        let page = book.entries.range::<str, _>((from, Bound::Unbounded)).take(PAGE_TOKENS);
-        AccessReply::Tokens { tokens: page.map(|(name, entry)| status(name, entry, now)).collect() }
+        let all = book.entries.range::<str, _>((from, Bound::Unbounded));
+        // A spent invitation is only kept so that its hosts can repeat their commands.
+        let listed =
+            all.map(|(name, it)| status(name, it, now)).filter(|it| it.uses_left != Some(0));
+        AccessReply::Tokens { tokens: listed.take(PAGE_TOKENS).collect() }
     }
 }
 
@@ -203,16 +283,21 @@ fn under_way(reply: Reply) -> Reply {
     }
 }
 
-fn status(name: &str, entry: &Credential, now: u64) -> TokenStatus {
-    let (kind, seconds_left, uses_left) = match &entry.kind {
-        CredentialKind::Token | CredentialKind::Invited => ("token".to_owned(), None, None),
-        CredentialKind::Invitation { client, expires_at, uses, claims } => (
-            client
-                .as_ref()
-                .map_or("member invitation".to_owned(), |it| format!("invitation for {it}")),
-            Some(expires_at.saturating_sub(now)),
-            Some(uses.saturating_sub(claims.len() as u32)),
-        ),
+fn status(name: &str, entry: &Credential, (wall, logical): (u64, u64)) -> TokenStatus {
+    let (kind, seconds_left, uses_left) = match entry.invitation() {
+        None => {
+            let left = idle_of(entry, logical).map(|(idle, limit)| limit.saturating_sub(idle));
+            ("token".to_owned(), left, None)
+        }
+        Some(it) => {
+            let kind = match (&it.client, it.idle_seconds) {
+                (None, _) => "member invitation".to_owned(),
+                (Some(client), None) => format!("invitation for {client}"),
+                (Some(client), Some(_)) => format!("invitation for the fleet {client}"),
+            };
+            (kind, Some(it.expires_at.saturating_sub(wall)), uses_left(&it))
+        }
     };
-    TokenStatus { name: name.to_owned(), kind, allow: entry.allow.clone(), seconds_left, uses_left }
+    let (allow, issuers) = (entry.allow.clone(), entry.issuers().to_vec());
+    TokenStatus { name: name.to_owned(), kind, allow, seconds_left, uses_left, issuers }
 }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::jobs::WALK_LIMIT;
 use super::state::Operator;
+use super::visible::Visible;
 use beanpole_protocol::admin::{
     JobChange, JobChangeRequest, JobSelection, JobState, JobsChanged, PauseRequest, PutRequest,
     Reply, Request,
@@ -151,7 +152,10 @@ impl Operator {
             TubePattern::new(tubes).map_err(|error| Refusal::Request(error.to_string()))?;
         let (mut names, mut changed) = (Vec::new(), 0);
         self.member.require_applied().await?;
-        self.each_tube_named(&pattern, None, usize::MAX, |tube| names.push(tube.name)).await;
+        self.each_tube_named((&pattern, &Visible::All), None, usize::MAX, |tube| {
+            names.push(tube.name)
+        })
+        .await;
         if names.is_empty() && self.member.level() >= Level::OPERATOR_PAUSES {
             names.extend(pattern.name());
         }

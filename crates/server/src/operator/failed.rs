@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use tokio::time::sleep;
 
 use super::state::{Operator, SLICE_PAUSE};
+use super::visible::Visible;
 use beanpole_protocol::admin::{FailedSelection, FailedSummary, FailureReason, PAGE_MAX, Reply};
 use beanpole_protocol::{TubeName, TubePattern};
 use beanpole_queue::{FailedFilter, Queue};
@@ -16,7 +17,11 @@ const SLICE: usize = 2048;
 
 impl Operator {
     /// The largest groups of failed jobs, and the totals.
-    pub(super) async fn failed(&self, selection: &FailedSelection) -> Result<Reply, Refusal> {
+    pub(super) async fn failed(
+        &self,
+        selection: &FailedSelection,
+        visible: &Visible,
+    ) -> Result<Reply, Refusal> {
         let filter =
             FailedFilter::new(selection).map_err(|error| Refusal::Request(error.to_string()))?;
         let all = TubePattern::new("*").expect("it is a pattern");
@@ -24,7 +29,8 @@ impl Operator {
         let mut behind: Option<TubeName> = None;
         let mut slice = |queue: &Queue, _| {
             let tubes: Vec<_> = queue.tubes_named(&all, behind.as_ref()).take(SLICE).collect();
-            for group in tubes.iter().flat_map(|(_, id)| queue.failed_groups(*id, &filter)) {
+            let shown = tubes.iter().filter(|(name, _)| visible.has(name.as_str()));
+            for group in shown.flat_map(|(_, id)| queue.failed_groups(*id, &filter)) {
                 summary.jobs += group.jobs;
                 summary.unknown +=
                     if group.reason == FailureReason::Unknown { group.jobs } else { 0 };

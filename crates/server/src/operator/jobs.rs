@@ -7,6 +7,7 @@ use memchr::memmem;
 use tokio::time::sleep;
 
 use super::state::{Operator, SLICE_PAUSE, page_length};
+use super::visible::Visible;
 use beanpole_admin::job_class;
 use beanpole_protocol::admin::{
     BodyMatch, JOB_BODY_PIECE_BYTES_MAX, JOB_START_BYTES_MAX, JobBody, JobDetails, JobRequest,
@@ -39,12 +40,16 @@ const JOBS_BYTES_MAX: usize = MESSAGE_BYTES_MAX as usize - 1024;
 
 impl Operator {
     /// Tells which jobs there are.
-    pub(super) async fn jobs(&self, request: &JobsRequest) -> Result<Reply, Refusal> {
+    pub(super) async fn jobs(
+        &self,
+        request: &JobsRequest,
+        visible: &Visible,
+    ) -> Result<Reply, Refusal> {
         let JobsRequest { selection, sort, after, limit } = request;
         let length = page_length(*limit);
         let (ids, looked_at, next) = match sort {
             JobSort::Queue => {
-                let mut walk = self.begin_walk(selection, after.as_deref())?;
+                let mut walk = self.begin_visible_walk(selection, after.as_deref(), visible)?;
                 let mut ids = Vec::new();
                 let take = |_: &Queue, id, _: &Job| {
                     if ids.len() == length {
@@ -56,9 +61,11 @@ impl Operator {
                 self.walk_on(&mut walk, WALK_LIMIT, take).await;
                 (ids, walk.looked_at(), walk.next())
             }
-            sort => self.sorted_page(selection, *sort, after.as_deref(), length).await?,
+            sort => self.sorted_page((selection, visible), *sort, after.as_deref(), length).await?,
         };
         let mut jobs = self.statuses(&ids, selection.contains.as_deref()).await;
+        // A job can move between the walk and the reading of its body.
+        jobs.retain(|job| visible.has(&job.tube));
         fit_into_message(&mut jobs);
         Ok(Reply::Jobs(JobsPage { jobs, looked_at, next }))
     }
@@ -71,6 +78,19 @@ impl Operator {
     ) -> Result<JobWalk, Refusal> {
         let walk = self.member.read(|queue, _| JobWalk::new(selection, after, queue));
         walk.map_err(|error| Refusal::Request(error.to_string()))
+    }
+
+    fn begin_visible_walk(
+        &self,
+        selection: &JobSelection,
+        after: Option<&str>,
+        visible: &Visible,
+    ) -> Result<JobWalk, Refusal> {
+        let mut walk = self.begin_walk(selection, after)?;
+        if let Visible::Only(patterns) = visible {
+            self.member.read(|queue, _| walk.restrict(patterns, queue));
+        }
+        Ok(walk)
     }
 
     /// Walks on until the walk is over, `take` stops it, or its time is over.
@@ -98,13 +118,13 @@ impl Operator {
     /// The first jobs behind a place in another order than that of the queue: it looks at all that match.
     async fn sorted_page(
         &self,
-        selection: &JobSelection,
+        (selection, visible): (&JobSelection, &Visible),
         sort: JobSort,
         after: Option<&str>,
         length: usize,
     ) -> Result<(Vec<JobId>, u64, Option<String>), Refusal> {
         let after = after.map(place_of).transpose()?;
-        let mut walk = self.begin_walk(selection, None)?;
+        let mut walk = self.begin_visible_walk(selection, None, visible)?;
         let mut first: BTreeSet<Place> = BTreeSet::new();
         let take = |_: &Queue, id, job: &Job| {
             let place = job.place_by(id, sort);
@@ -143,7 +163,7 @@ impl Operator {
     }
 
     /// Tells everything of one job.
-    pub(super) fn job(&self, request: JobRequest) -> Reply {
+    pub(super) fn job(&self, request: JobRequest, visible: &Visible) -> Reply {
         let details = self.member.read(|queue, now| {
             let id = JobId(request.id);
             let job = queue.find_job(id)?;
@@ -157,7 +177,7 @@ impl Operator {
                 body: JobBody(body[offset..end].to_vec()),
             })
         });
-        match details {
+        match details.filter(|it| visible.has(&it.job.tube)) {
             Some(details) => Reply::Job(Box::new(details)),
             None => Reply::refused(format!("there is no job {}", request.id)),
         }

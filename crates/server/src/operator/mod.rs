@@ -2,7 +2,8 @@
 //!
 //! Listings (`tubes`, `jobs`, `failed`) come from this member's own state. Changes (`changes`, `rules`) are sent to the
 //! leader, and arrive there through [`Delegate`]. `rule_checks` validates new rules, `files` serves remote backups, and
-//! `findings` looks for problems. `remote` authenticates callers on the member port.
+//! `findings` looks for problems. `remote` authenticates callers on the member port, who may see only `visible` tubes.
+//! `access`, `revoking` and `fleets` change tokens as `credentials` decides.
 
 mod access;
 mod changes;
@@ -10,14 +11,17 @@ mod credentials;
 mod failed;
 mod files;
 mod findings;
+mod fleets;
 mod jobs;
 mod last_backup;
 mod metrics;
 mod remote;
+mod revoking;
 mod rule_checks;
 mod rules;
 mod state;
 mod tubes;
+mod visible;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -26,6 +30,7 @@ use futures_util::future::BoxFuture;
 
 use self::files::Checkpoints;
 use self::last_backup::LastBackup;
+use self::visible::Visible;
 use super::context::ServerContext;
 use crate::settings::Settings;
 use beanpole_metrics::Board;
@@ -38,7 +43,9 @@ pub(crate) use state::Operator;
 
 impl Administrator for Operator {
     fn execute(&self, request: Request) -> BoxFuture<'_, Reply> {
-        Box::pin(async move { self.answer(request).await.unwrap_or_else(Reply::from) })
+        Box::pin(
+            async move { self.answer(request, &Visible::All).await.unwrap_or_else(Reply::from) },
+        )
     }
 }
 
@@ -95,7 +102,8 @@ impl Operator {
         operator
     }
 
-    async fn answer(&self, request: Request) -> Result<Reply, Refusal> {
+    /// The caller must have authorized the request.
+    async fn answer(&self, request: Request, visible: &Visible) -> Result<Reply, Refusal> {
         match request {
             Request::Tubes(_) | Request::Workers | Request::Pause(_) => {
                 self.member.observe(Scope::ALL).await
@@ -113,20 +121,20 @@ impl Operator {
             Request::Files(request) => self.checkpoints.answer(request).await,
             Request::ClientAddress => Reply::ClientAddress { address: self.client_address.clone() },
             Request::Metrics(request) => self.metrics(request).await.map_err(Refusal::Request)?,
-            Request::Refusals => self.refusals(),
+            Request::Refusals => self.refusals(visible),
             Request::BackedUp { at_ms } => {
                 self.server.local().backed_up_at_ms.store(at_ms, Ordering::Relaxed);
                 self.last_backup.save(at_ms).await;
                 Reply::Done { text: "noted".to_owned() }
             }
-            Request::Waits => self.longest_waits().await,
-            Request::Tubes(request) => self.tubes(&request).await?,
-            Request::Jobs(request) => self.jobs(&request).await?,
-            Request::Job(request) => self.job(request),
-            Request::Workers => self.workers().await,
-            Request::Rules => self.rules(),
-            Request::Failed(selection) => self.failed(&selection).await?,
-            Request::Schedules => self.schedules().await,
+            Request::Waits => self.longest_waits(visible).await,
+            Request::Tubes(request) => self.tubes(&request, visible).await?,
+            Request::Jobs(request) => self.jobs(&request, visible).await?,
+            Request::Job(request) => self.job(request, visible),
+            Request::Workers => self.workers(visible).await,
+            Request::Rules => self.rules(visible),
+            Request::Failed(selection) => self.failed(&selection, visible).await?,
+            Request::Schedules => self.schedules(visible).await,
             Request::Put(put) if put.body.0.len() as u64 > u64::from(job_size_max) => {
                 Reply::refused(format!(
                     "the body exceeds the maximum job size of {job_size_max} bytes (-z)"
@@ -140,7 +148,7 @@ impl Operator {
         })
     }
 
-    fn refusals(&self) -> Reply {
+    fn refusals(&self, visible: &Visible) -> Reply {
         let now = self.server.facts.uptime();
         let spells = self.server.admission().spells();
         let puts = spells.map(|(reason, spell)| RefusedPuts {
@@ -148,6 +156,8 @@ impl Operator {
             count: spell.count,
             seconds: now.saturating_sub(spell.began).as_secs(),
         });
-        Reply::Refusals { puts: puts.collect(), recent: self.server.local().refusals.recent() }
+        let mut recent = self.server.local().refusals.recent();
+        recent.iter_mut().for_each(|it| drop(it.tube.take_if(|tube| !visible.has(tube))));
+        Reply::Refusals { puts: puts.collect(), recent }
     }
 }

@@ -7,6 +7,7 @@ use tokio::time::sleep;
 
 use super::rule_checks::{changed, rules_of, told};
 use super::state::{Operator, SLICE_PAUSE};
+use super::visible::Visible;
 use beanpole_member::schedule::{Schedule, minute_of};
 use beanpole_protocol::admin::{Reply, RulesChange};
 use beanpole_queue::{Part, Queue};
@@ -17,19 +18,21 @@ const ROLLOUT_TIMEOUT: Duration = Duration::from_secs(25);
 
 impl Operator {
     /// The rules in the applied state.
-    pub(super) fn rules(&self) -> Reply {
-        self.member.read(|queue, _| told(queue.rules()))
+    pub(super) fn rules(&self, visible: &Visible) -> Reply {
+        self.member.read(|queue, _| {
+            told(queue.rules().filter(|(pattern, _)| visible.has_rules_of(pattern)))
+        })
     }
 
     /// The schedules in the applied state, with their runs.
-    pub(super) async fn schedules(&self) -> Reply {
+    pub(super) async fn schedules(&self, visible: &Visible) -> Reply {
         let scheduled = |queue: &Queue, _| {
             let rules = queue.rules().filter(|(_, rules)| rules.schedule().is_some());
             rules.filter_map(|(pattern, rules)| Some((pattern.name()?, rules.clone()))).collect()
         };
         let scheduled: BTreeMap<_, _> = self.member.read(scheduled);
         let mut schedules = Vec::new();
-        for (tube, rules) in scheduled {
+        for (tube, rules) in scheduled.into_iter().filter(|(tube, _)| visible.has(tube.as_str())) {
             let wall = self.member.wall();
             schedules
                 .extend(self.member.read(|queue, _| Schedule::status(queue, &tube, &rules, wall)));
@@ -54,7 +57,7 @@ impl Operator {
             change.values.iter().map(|(key, value)| format!("{key}={value:?}")).collect();
         tracing::info!(target: "beanpole", %pattern, "rules changed: {}", values.join(" "));
         self.rolled_out().await?;
-        Ok(self.rules())
+        Ok(self.rules(&Visible::All))
     }
 
     /// Waits until all tubes have the latest rules.

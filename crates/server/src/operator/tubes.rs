@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BinaryHeap};
 use tokio::time::sleep;
 
 use super::state::{Operator, SLICE_PAUSE, page_length};
+use super::visible::Visible;
 use beanpole_protocol::admin::{
     HeldJob, MESSAGE_BYTES_MAX, PAGE_MAX, Reply, TubeSort, TubeStatus, TubesPage, TubesRequest,
     WAITS_MAX, WorkerStatus, WorkersPage,
@@ -31,7 +32,11 @@ type Rank = (Reverse<u64>, TubeName);
 
 impl Operator {
     /// Tells how tubes are.
-    pub(super) async fn tubes(&self, request: &TubesRequest) -> Result<Reply, Refusal> {
+    pub(super) async fn tubes(
+        &self,
+        request: &TubesRequest,
+        visible: &Visible,
+    ) -> Result<Reply, Refusal> {
         let pattern = pattern_of(&request.pattern)?;
         let length = page_length(request.limit);
         let after = request.after.as_deref().map(rank_of).transpose()?;
@@ -43,7 +48,7 @@ impl Operator {
         let mut matching = 0;
         // One more than a page tells whether there is another.
         let mut page: BTreeMap<Rank, TubeStats> = BTreeMap::new();
-        self.each_tube_named(&pattern, behind, most, |tube| {
+        self.each_tube_named((&pattern, visible), behind, most, |tube| {
             matching += u64::from(after.is_none());
             let rank = (Reverse(value_of(&tube, request.sort)), tube.name.clone());
             let end = page.last_key_value().filter(|_| page.len() > length);
@@ -67,14 +72,16 @@ impl Operator {
     /// slices.
     pub(super) async fn each_tube_named(
         &self,
-        pattern: &TubePattern,
+        (pattern, visible): (&TubePattern, &Visible),
         mut behind: Option<TubeName>,
         mut most: usize,
         mut each: impl FnMut(TubeStats) + Send,
     ) {
         let mut slice = |queue: &Queue, now| {
             let tubes: Vec<_> = queue.tubes_named(pattern, behind.as_ref()).take(SLICE).collect();
-            let matching = tubes.iter().filter(|(name, _)| pattern.matches(name.as_str()));
+            let matching = tubes
+                .iter()
+                .filter(|(name, _)| pattern.matches(name.as_str()) && visible.has(name.as_str()));
             for (_, id) in matching.take(most) {
                 each(queue.stats_of_tube(*id, now));
                 most -= 1;
@@ -102,10 +109,10 @@ impl Operator {
     }
 
     /// The tubes whose next ready job has waited longest.
-    pub(super) async fn longest_waits(&self) -> Reply {
+    pub(super) async fn longest_waits(&self, visible: &Visible) -> Reply {
         let mut longest = BinaryHeap::new();
         self.each_tube(|tubes| {
-            for (_, tube) in tubes {
+            for (_, tube) in tubes.iter().filter(|(_, it)| visible.has(it.name.as_str())) {
                 let Some(wait) = tube.head_wait else { continue };
                 longest.push((Reverse(wait.as_secs()), tube.name.to_string()));
                 if longest.len() > WAITS_MAX {
@@ -119,12 +126,15 @@ impl Operator {
     }
 
     /// Tells which connections reserve jobs: those that have held one for the longest time.
-    pub(super) async fn workers(&self) -> Reply {
+    pub(super) async fn workers(&self, visible: &Visible) -> Reply {
         let (mut longest, mut count, mut last) = (BTreeMap::new(), 0, None);
         loop {
-            let sessions: Vec<_> = self
-                .member
-                .read(|queue, now| queue.workers_behind(last, now).take(SLICE).collect());
+            let sessions: Vec<_> = self.member.read(|queue, now| {
+                let is_shown =
+                    |id| *visible == Visible::All || visible_worker(queue, id, visible).is_some();
+                let sessions = queue.workers_behind(last, now).take(SLICE);
+                sessions.map(|(id, held)| (id, held.filter(|_| is_shown(id)))).collect()
+            });
             last = sessions.last().map(|(id, _)| *id);
             for (id, held) in sessions.iter().filter_map(|(id, held)| Some((*id, (*held)?))) {
                 count += 1;
@@ -139,17 +149,18 @@ impl Operator {
             sleep(SLICE_PAUSE).await;
         }
         let ids: Vec<SessionId> = longest.into_keys().map(|(_, id)| id).collect();
-        let workers = self.statuses_of(&ids).await;
+        let workers = self.statuses_of(&ids, visible).await;
         let left_out = count - workers.len() as u64;
         Reply::Workers(WorkersPage { workers, left_out })
     }
 
     /// The first of these workers, as many as fit into a message.
-    async fn statuses_of(&self, ids: &[SessionId]) -> Vec<WorkerStatus> {
+    async fn statuses_of(&self, ids: &[SessionId], visible: &Visible) -> Vec<WorkerStatus> {
         let (mut workers, mut bytes) = (Vec::new(), 0);
         for ids in ids.chunks(WORKERS_SLICE) {
             let found: Vec<_> = self.member.read(|queue, now| {
-                let found = ids.iter().filter_map(|id| Some((*id, queue.worker(*id)?)));
+                let found =
+                    ids.iter().filter_map(|id| Some((*id, visible_worker(queue, *id, visible)?)));
                 found.map(|(id, worker)| self.worker_status(id, worker, now)).collect()
             });
             for worker in found {
@@ -194,6 +205,18 @@ impl Operator {
         let from = peer.map_or(String::new(), |peer| format!(" from {peer}"));
         format!("member {}, connection {}{from}", member.0, number.0)
     }
+}
+
+/// A worker without its hidden tubes and jobs; `None` if it is gone, or nothing else is left.
+fn visible_worker(queue: &Queue, id: SessionId, visible: &Visible) -> Option<Worker> {
+    let mut worker = queue.worker(id)?;
+    if *visible == Visible::All {
+        return Some(worker);
+    }
+    worker.tubes.retain(|tube| visible.has(tube.as_str()));
+    worker.held.retain(|(_, tube, _)| visible.has(tube.as_str()));
+    worker.held_count = worker.held.len() as u64;
+    (worker.tubes.len() + worker.held.len() > 0).then_some(worker)
 }
 
 /// The pattern of a request; an empty one matches all tubes.

@@ -20,6 +20,9 @@ use beanpole_queue::{
 };
 use beanpole_system::task;
 
+/// The pause between two reads of the log, in which the member does its other work.
+const READ_PAUSE: Duration = Duration::from_millis(1);
+
 /// A handle to a running member, for operators' requests.
 #[derive(Clone)]
 pub struct Administration {
@@ -49,6 +52,20 @@ impl Administration {
         self.cluster
             .replica
             .with_state(|state| read(&state.queue, self.now().max(state.queue.now())))
+    }
+
+    /// Reads the entries that were in the log at the start, so that the server learns of their tokens even if no
+    /// quorum lets it apply them: see [`credentials_logged`](crate::SessionHost::credentials_logged).
+    pub async fn read_logged_credentials(self) {
+        loop {
+            match self.cluster.log.read_credentials() {
+                Ok(true) => tokio::time::sleep(READ_PAUSE).await,
+                Ok(false) => return,
+                Err(error) => {
+                    return tracing::warn!(%error, "cannot read the log: tokens are refused until it is applied");
+                }
+            }
+        }
     }
 
     /// The current logical time.

@@ -8,17 +8,20 @@ mod permission;
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
 
 use bytes::BytesMut;
 use futures_util::future::BoxFuture;
 use subtle::ConstantTimeEq;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::Semaphore;
+use tokio::time::{sleep, timeout};
 
-use self::permission::Standing;
+use self::permission::{Power, Standing};
 use super::credentials::is_stale;
 use super::state::Operator;
-use crate::access::{Names, hash};
+use super::visible::Visible;
+use crate::access::{CertificateRefusal, Names, hash};
 use crate::context::first_line;
 use crate::options::TlsConfig;
 use crate::settings::Settings;
@@ -26,15 +29,20 @@ use beanpole_admin::{CA_REQUEST, answer_all, write_reply};
 use beanpole_link::Guests;
 use beanpole_metrics::Cause;
 use beanpole_protocol::Credentials;
-use beanpole_protocol::admin::{AccessReply, AccessRequest, Administrator, Reply, Request};
-use beanpole_queue::CredentialKind;
+use beanpole_protocol::admin::{AccessReply, Administrator, MetricsReply, Reply, Request};
 use beanpole_system::task;
 use beanpole_system::throttle::Throttle;
-use beanpole_tls::{Clients, FIRST_BYTE, Stream};
+use beanpole_tls::{Clients, FIRST_BYTE, Holder, Stream};
 
-/// The most authenticated connections. Administrators and all others each have this many, so that agents cannot lock
-/// out an operator.
+/// The most authenticated connections. Administrators, joining hosts and all others each have this many, so that they
+/// cannot lock each other out.
 const CONNECTIONS_MAX: usize = 16;
+
+/// How long a caller waits for a member that is reading its tokens. It is below the time limit of a handshake.
+const START_WAIT: Duration = Duration::from_secs(1);
+
+/// How often an open connection is checked for a revocation, which frees its slot.
+const RECHECK: Duration = Duration::from_secs(1);
 
 const INVALID: &str = "authentication failed: the token is wrong, revoked or expired";
 
@@ -44,6 +52,7 @@ pub(crate) struct Remote {
     /// Unset while the member starts.
     operator: OnceLock<Weak<Operator>>,
     administrators: Arc<Semaphore>,
+    joiners: Arc<Semaphore>,
     others: Arc<Semaphore>,
     log: Throttle,
 }
@@ -53,7 +62,11 @@ struct Caller {
     remote: Arc<Remote>,
     credentials: Credentials,
     is_certified: bool,
+    /// The token that its certificate was issued for.
+    holder: Option<Holder>,
     has_claimed_membership: AtomicBool,
+    /// Held while a request is carried out.
+    answering: tokio::sync::Mutex<()>,
 }
 
 impl Remote {
@@ -65,6 +78,7 @@ impl Remote {
             names: settings.names.clone()?,
             operator: OnceLock::new(),
             administrators: slots(),
+            joiners: slots(),
             others: slots(),
             log: Throttle::default(),
         }))
@@ -94,16 +108,25 @@ impl Remote {
         let caller = Caller {
             credentials: Credentials::new(&line).ok()?,
             is_certified: self.tls.clients == Clients::All || stream.has_peer_certificate(),
+            holder: stream.holder(),
             has_claimed_membership: AtomicBool::new(false),
+            answering: tokio::sync::Mutex::default(),
             remote: Arc::clone(&self),
         };
-        if caller.standing(&operator).is_none() {
+        let is_known = timeout(START_WAIT, self.names.known()).await.is_ok();
+        if is_known && caller.standing(&operator).is_none() {
             // The token may have just been created at another member, so catch up with the leader.
             operator.current_credentials().await;
         }
         let slots = match caller.standing(&operator) {
-            Some(Standing::Token { is_admin: true, .. }) => &self.administrators,
-            Some(_) => &self.others,
+            Some(Standing::Token { power: Power::Admin, .. }) => &self.administrators,
+            Some(Standing::Token { .. }) => &self.others,
+            Some(Standing::Invitation | Standing::JoiningMember) => &self.joiners,
+            None if !is_known => {
+                let reason = CertificateRefusal::Unknown.to_string();
+                let reply = Reply::Refused { reason, is_under_way: true };
+                return write_reply(&mut stream, &reply).await.ok();
+            }
             None => {
                 operator.server.local().refusals.count(Cause::Authentication, None);
                 if let Some(suppressed) = self.log.due() {
@@ -120,7 +143,11 @@ impl Remote {
         write_reply(&mut stream, &Reply::Done { text: "authenticated".to_owned() }).await.ok()?;
         task::spawn(async move {
             let name = format!("{} at {address}", caller.credentials.name());
-            drop((answer_all(stream, &caller, &name).await, slot));
+            tokio::select! {
+                _ = answer_all(stream, &caller, &name) => {}
+                () = caller.revoked() => {}
+            }
+            drop(slot);
         });
         Some(())
     }
@@ -145,33 +172,49 @@ impl fmt::Debug for Remote {
 impl Caller {
     /// Evaluated for each request, so that a revocation also affects open connections.
     fn standing(&self, operator: &Operator) -> Option<Standing> {
-        let (book, names) = (operator.credentials(), &self.remote.names);
-        names.follow(&book);
+        let names = &self.remote.names;
+        let book = names.book().unwrap_or_default();
         let entry = book.entries.get(self.credentials.name());
         let entry = entry.filter(|it| it.hash.ct_eq(&hash(self.credentials.token())).into());
         if let Some(access) = names.of_token(&self.credentials) {
-            let is_invited = entry.is_some_and(|it| it.kind == CredentialKind::Invited);
-            let (is_admin, is_certified) = (access.is_admin(), self.is_certified);
+            let power = match access.inspected() {
+                Some(patterns) => Power::Read(Visible::of(patterns)),
+                None if access.is_admin() => Power::Admin,
+                None => Power::Nothing,
+            };
+            let is_invited = entry.is_some_and(|it| it.is_invited());
+            let is_certified =
+                self.is_certified && self.holder.iter().all(|it| names.of_holder(it).is_ok());
             let reads_metrics = access.reads_metrics();
-            return Some(Standing::Token { is_admin, reads_metrics, is_invited, is_certified });
+            return Some(Standing::Token { power, reads_metrics, is_invited, is_certified });
         }
-        entry.filter(|it| !is_stale(it, operator.wall_seconds()))?;
+        entry.filter(|it| it.is_invitation() && !is_stale(it, operator.wall_seconds()))?;
         Some(match self.has_claimed_membership.load(Ordering::Relaxed) {
             true => Standing::JoiningMember,
             false => Standing::Invitation,
         })
     }
 
+    /// Completes when the caller's token is no longer valid. A request under way is answered first, because an
+    /// operator may revoke their own token.
+    async fn revoked(&self) {
+        while self.remote.operator().is_some_and(|it| self.standing(&it).is_some()) {
+            sleep(RECHECK).await;
+        }
+        drop(self.answering.lock().await);
+    }
+
     async fn answer(&self, mut request: Request) -> Result<Reply, &'static str> {
         let operator = self.remote.operator().ok_or("the server has stopped")?;
-        permission::check(self.standing(&operator).ok_or(INVALID)?, &request)?;
-        if let Request::Access(
-            AccessRequest::Redeem { invitation: name, .. } | AccessRequest::Renew { name, .. },
-        ) = &mut request
-        {
-            self.credentials.name().clone_into(name);
+        let standing = self.standing(&operator).ok_or(INVALID)?;
+        let is_admin = matches!(standing, Standing::Token { power: Power::Admin, .. });
+        let visible = permission::check(standing, &request)?;
+        permission::sign(&mut request, self.credentials.name());
+        let _answering = self.answering.lock().await;
+        let mut reply = operator.answer(request, &visible).await.unwrap_or_else(Reply::from);
+        if let Reply::Metrics(MetricsReply::Summary(summary)) = &mut reply {
+            summary.is_read_only = !is_admin;
         }
-        let reply = operator.execute(request).await;
         if matches!(reply, Reply::Access(AccessReply::Member { .. })) {
             self.has_claimed_membership.store(true, Ordering::Relaxed);
         }

@@ -1,17 +1,18 @@
 //! Which requests a remote caller may send.
 
-use beanpole_protocol::admin::{AccessRequest, Request};
+use crate::operator::visible::Visible;
+use beanpole_protocol::admin::{AccessRequest, MetricsRequest, Request};
 
 /// How a caller has authenticated.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Standing {
     Token {
-        is_admin: bool,
+        power: Power,
         /// It has the permission `metrics`.
         reads_metrics: bool,
         /// An invitation has created the token.
         is_invited: bool,
-        /// The caller has a client certificate, or the member requires none.
+        /// The caller has a client certificate that is not revoked, or the member requires none.
         is_certified: bool,
     },
     /// With the secret of an invitation.
@@ -20,26 +21,138 @@ pub(super) enum Standing {
     JoiningMember,
 }
 
-/// Checks whether the caller may send a request. The error is the reason to show to the user.
-pub(super) fn check(standing: Standing, request: &Request) -> Result<(), &'static str> {
-    let access = if let Request::Access(access) = request { Some(access) } else { None };
-    match (standing, access) {
-        (Standing::Invitation | Standing::JoiningMember, Some(AccessRequest::Redeem { .. }))
-        | (Standing::JoiningMember | Standing::Token { .. }, Some(AccessRequest::Members))
-        // This needs no certificate, because the old one may have expired.
-        | (Standing::Token { is_invited: true, .. }, Some(AccessRequest::Renew { .. })) => Ok(()),
-        // It already has the CA key and the cluster secret, so these requests grant nothing more.
-        (Standing::JoiningMember, _) if matches!(request, Request::Add { .. } | Request::Replace { .. } | Request::Remove { .. }) => Ok(()),
-        (Standing::Invitation | Standing::JoiningMember, _) => Err("a join token can only be used to join"),
-        (_, Some(AccessRequest::Redeem { .. })) => Err("this is not a join token"),
-        (_, Some(AccessRequest::Renew { .. })) => Err("only a token from an invitation can renew a certificate"),
-        (Standing::Token { reads_metrics: true, is_certified, .. }, _) if matches!(request, Request::Metrics(_)) => {
-            is_certified.then_some(()).ok_or("this member requires a client certificate")
+/// What a token may do as an operator.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Power {
+    Nothing,
+    /// The permission `inspect`.
+    Read(Visible),
+    /// The permission `admin`.
+    Admin,
+}
+
+/// What a request needs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Need {
+    Invitation,
+    /// Any token, without a certificate: the old one may have expired.
+    Token,
+    /// Like `Token`, but one that an invitation has created.
+    InvitedToken,
+    /// The request changes nothing, reveals no secret, and its answer has only visible tubes.
+    Read,
+    /// Like `Read`, but the permission `metrics` is enough.
+    Metrics,
+    /// Like `Metrics`, but the answer has all tubes.
+    TubeMetrics,
+    /// Like `Admin`, but also for a joining member. That has the CA key and the cluster secret, so it gains nothing.
+    Membership,
+    Admin,
+}
+
+impl Need {
+    /// This has no wildcard, so that each new request needs a decision.
+    fn of(request: &Request) -> Self {
+        match request {
+            Request::Access(request) => Self::of_access(request),
+            Request::Status
+            | Request::Check
+            | Request::Memory
+            | Request::History
+            | Request::Waits
+            | Request::Refusals
+            | Request::Tubes(_)
+            | Request::Jobs(_)
+            | Request::Job(_)
+            | Request::Workers
+            | Request::Rules
+            | Request::Failed(_)
+            | Request::Schedules
+            | Request::Usage
+            | Request::Problems
+            | Request::Findings
+            | Request::ClientAddress => Self::Read,
+            Request::Metrics(MetricsRequest::Summary | MetricsRequest::Server) => Self::Metrics,
+            Request::Metrics(MetricsRequest::Tubes { .. }) => Self::TubeMetrics,
+            Request::Limits(change) if change.is_empty() => Self::Read,
+            Request::Add { .. } | Request::Replace { .. } | Request::Remove { .. } => {
+                Self::Membership
+            }
+            Request::Init
+            | Request::InitWith { .. }
+            | Request::Transfer { .. }
+            | Request::Checkpoint(_)
+            | Request::Files(_)
+            | Request::BackedUp { .. }
+            | Request::Limits(_)
+            | Request::ChangeJobs(_)
+            | Request::Put(_)
+            | Request::Pause(_)
+            | Request::ChangeRules(_) => Self::Admin,
         }
-        (Standing::Token { is_admin: false, .. }, _) => Err("this token lacks the permission admin"),
-        (Standing::Token { is_certified: false, .. }, _) => {
-            Err("this member requires a client certificate (--tls-certificate)")
+    }
+
+    fn of_access(request: &AccessRequest) -> Self {
+        match request {
+            AccessRequest::Redeem { .. } => Self::Invitation,
+            AccessRequest::Members => Self::Token,
+            AccessRequest::Renew { .. } => Self::InvitedToken,
+            AccessRequest::NewToken { .. }
+            | AccessRequest::Tokens { .. }
+            | AccessRequest::Revoke { .. }
+            | AccessRequest::Retire { .. }
+            | AccessRequest::Invite(_)
+            | AccessRequest::InviteFleet { .. }
+            | AccessRequest::NoteUse { .. } => Self::Admin,
         }
-        (Standing::Token { .. }, _) => Ok(()),
+    }
+}
+
+/// Checks whether the caller may send a request, and returns the tubes that the answer may show. The error is the
+/// reason to show to the user.
+pub(super) fn check(standing: Standing, request: &Request) -> Result<Visible, &'static str> {
+    let (need, no_tubes) = (Need::of(request), Visible::Only(Vec::new()));
+    let Standing::Token { power, reads_metrics, is_invited, is_certified } = standing else {
+        let is_member = standing == Standing::JoiningMember;
+        return match need {
+            Need::Invitation => Ok(no_tubes),
+            Need::Token | Need::Membership if is_member => Ok(no_tubes),
+            _ => Err("a join token can only be used to join"),
+        };
+    };
+    let visible = match (need, power) {
+        (Need::Invitation, _) => return Err("this is not a join token"),
+        (Need::InvitedToken, _) if !is_invited => {
+            return Err("only a token from an invitation can renew a certificate");
+        }
+        (Need::Token | Need::InvitedToken, _) => return Ok(no_tubes),
+        (Need::Metrics | Need::TubeMetrics, _) if reads_metrics => Visible::All,
+        (_, Power::Nothing) => return Err("this token lacks the permission admin"),
+        (Need::TubeMetrics, Power::Read(Visible::Only(_))) => {
+            return Err("this operator may not see all tubes");
+        }
+        (Need::Read | Need::Metrics | Need::TubeMetrics, Power::Read(visible)) => visible,
+        (Need::Membership | Need::Admin, Power::Read(_)) => {
+            return Err("this operator is read-only");
+        }
+        (_, Power::Admin) => Visible::All,
+    };
+    is_certified
+        .then_some(visible)
+        .ok_or("this member requires a client certificate (--tls-certificate) that is not revoked")
+}
+
+/// Writes the caller's name into the requests that act in it, whatever the caller has sent.
+pub(super) fn sign(request: &mut Request, caller: &str) {
+    let Request::Access(request) = request else { return };
+    match request {
+        AccessRequest::Redeem { invitation: name, .. } | AccessRequest::Renew { name, .. } => {
+            caller.clone_into(name);
+        }
+        AccessRequest::NewToken { issuer, .. } => *issuer = Some(caller.to_owned()),
+        AccessRequest::Invite(invitation) | AccessRequest::InviteFleet { invitation, .. } => {
+            invitation.issuer = Some(caller.to_owned());
+        }
+        _ => {}
     }
 }

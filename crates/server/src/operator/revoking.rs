@@ -1,0 +1,66 @@
+//! Carries out a revocation, and finds out which members do not have it yet.
+
+use std::time::Duration;
+
+use super::credentials::{nothing_to_revoke, revocation};
+use super::state::Operator;
+use beanpole_protocol::admin::{AccessReply, AccessRequest, Contact, Reply, Request};
+use beanpole_queue::Level;
+use beanpole_raft::Refusal;
+
+/// How often the leader is asked whether the reachable members have a revocation, and the pause in between.
+const LOOKS_MAX: u32 = 40;
+const LOOK_PAUSE: Duration = Duration::from_millis(50);
+
+impl Operator {
+    /// Answers with a report, or a refusal.
+    pub(super) async fn revoke(&self, name: &str, all: bool) -> Result<Reply, Refusal> {
+        let book = self.current_credentials().await;
+        let Some(mut report) = revocation(&book, (name, all), self.wall_seconds()) else {
+            return Ok(Reply::refused(match self.names().is_some_and(|it| it.is_in_file(name)) {
+                true => format!("{name} is in the tokens file: remove its line on every member"),
+                false => nothing_to_revoke(&book, name),
+            }));
+        };
+        // A leader of 0.3.0 knows only the plain request.
+        let request = match all {
+            true => {
+                self.member.require_members(Level::CREDENTIAL_ISSUERS).await?;
+                AccessRequest::Retire { name: name.to_owned(), all }
+            }
+            false => AccessRequest::Revoke { name: name.to_owned() },
+        };
+        if let Err(refused) = self.at_leader(&request).await? {
+            return Ok(refused);
+        }
+        // An older leader ends less than this version would.
+        let after = self.current_credentials().await;
+        if after.version > book.version {
+            let kept = report.cancelled.extract_if(.., |it| after.entries.contains_key(it));
+            report.open.extend(kept);
+        }
+        report.members_behind = self.members_behind().await;
+        Ok(Reply::Access(AccessReply::Revoked(report)))
+    }
+
+    /// The members whose logs lack something that the leader has now. It waits a moment for those that are reachable.
+    async fn members_behind(&self) -> Vec<u64> {
+        let (mut needed, mut behind) = (None, Vec::new());
+        for _ in 0..LOOKS_MAX {
+            let Reply::Status(status) = self.member.administer(Request::Status).await else {
+                break;
+            };
+            // A quorum has the revocation, so the most advanced member does.
+            needed = needed.or(status.members.iter().filter_map(|it| it.matched).max());
+            behind = status.members;
+            behind.retain(|it| {
+                status.leader != Some(it.id) && (needed.is_none() || it.matched < needed)
+            });
+            if behind.iter().all(|it| matches!(it.contact, Contact::Silent | Contact::Dead)) {
+                break;
+            }
+            tokio::time::sleep(LOOK_PAUSE).await;
+        }
+        behind.iter().map(|it| it.id).collect()
+    }
+}

@@ -1,0 +1,104 @@
+//! Hosts that come and go.
+
+use std::time::Duration;
+
+use beanpole_setup::{JoinToken, Profile, Role};
+use serde_json::json;
+
+use super::scene::{AGENT_READY, first_member};
+use crate::support::{Machine, PATIENCE, Process, wait_for_log, wait_until};
+
+const FLEET: &str = "--agent web --allow put=* --fleet";
+
+fn names(member: &Machine) -> Vec<String> {
+    let list = member.json("token list");
+    let names = list["tokens"].as_array().unwrap().iter().map(|it| it["name"].as_str().unwrap());
+    names.map(str::to_owned).collect()
+}
+
+fn hosts(member: &Machine) -> Vec<String> {
+    names(member).into_iter().filter(|name| name.starts_with("web")).collect()
+}
+
+fn agent_line(host: &Machine, token: &str) -> String {
+    format!("agent --join {token} --foreground --listen 127.0.0.1:{}", host.port + 1)
+}
+
+fn agent(host: &Machine, token: &str) -> Process {
+    host.start(&agent_line(host, token), AGENT_READY)
+}
+
+#[test]
+fn a_fleet_is_renewed_and_one_host_or_all_are_revoked() {
+    let ((member, _server), machines) = (first_member(""), [(); 3].map(|()| Machine::new()));
+    let token = member.invite(FLEET);
+    let mut agents = machines.each_ref().map(|host| agent(host, &token));
+    assert_eq!(member.invite(FLEET), token, "a launch template keeps working");
+    assert!(member.run("token revoke web").stdout.contains("--all"));
+
+    let report = member.output("token revoke web-2");
+    assert!(report.contains("still open: join-"), "{report}");
+    agents[1].kill();
+    let _again = agent(&machines[1], &token);
+    assert_eq!(hosts(&member), ["web-1", "web-3"], "a restart does not undo it");
+
+    let report = member.json("token revoke web --all");
+    assert_eq!(report["revoked"], json!(["web-1", "web-3"]));
+    let late = Machine::new();
+    assert!(late.run(&agent_line(&late, &token)).stderr.contains("revoked"));
+    assert_ne!(member.invite(FLEET), token);
+}
+
+#[test]
+fn the_token_of_a_stopped_host_expires_and_the_host_joins_again() {
+    let ((member, _server), machines) = (first_member(""), [(); 2].map(|()| Machine::new()));
+    let token = member.invite(&format!("{FLEET} --idle 2s"));
+    let mut agents = machines.each_ref().map(|host| agent(host, &token));
+    agents[1].kill();
+    wait_until("a token has expired", PATIENCE, || {
+        std::thread::sleep(Duration::from_millis(200));
+        hosts(&member).len() < 2
+    });
+    assert_eq!(hosts(&member), ["web-1"]);
+    let _again = agent(&machines[1], &token);
+    assert_eq!(hosts(&member), ["web-1", "web-3"]);
+}
+
+#[test]
+fn more_hosts_can_be_invited_under_a_name_and_spent_invitations_are_not_listed() {
+    let (member, _server) = first_member("");
+    let before = names(&member);
+    for _ in 0..2 {
+        let token = member.invite("--admin web --uses 2");
+        (0..2).for_each(|_| drop(Machine::new().output(&format!("login {token}"))));
+    }
+    assert_eq!(names(&member), [before, hosts(&member)].concat());
+    assert_eq!(hosts(&member), ["web", "web-2", "web-3", "web-4"]);
+}
+
+#[tokio::test]
+async fn more_agents_join_at_once_than_a_member_serves_at_a_time() {
+    let ((member, _server), home) = (first_member(""), Machine::new());
+    let token = member.invite("--agent web --allow put=* --uses 48");
+    let token = JoinToken::read(&token, Role::Agent).unwrap();
+    let mut joins = tokio::task::JoinSet::new();
+    let local = tokio::task::LocalSet::new();
+    for host in 0..48 {
+        let (dir, token) = (home.path(&host.to_string()), token.clone());
+        joins.spawn_local_on(async move { Profile::join(dir, &token).await.map(drop) }, &local);
+    }
+    local.run_until(joins.join_all()).await.into_iter().for_each(Result::unwrap);
+    assert_eq!(hosts(&member).len(), 48);
+}
+
+#[test]
+fn an_agent_keeps_trying_to_join_while_the_cluster_is_down() {
+    let ((member, mut server), host) = (first_member(""), Machine::new());
+    let token = member.invite("--agent web --allow put=*");
+    server.kill();
+    let mut agent = host.spawn(&mut host.command(&agent_line(&host, &token)));
+    assert_eq!(agent.wait_for_end(Duration::from_secs(1)), None, "{}", host.log());
+    let config = member.data().join("config.toml");
+    let _server = member.spawn(&mut member.command(&format!("--config {}", config.display())));
+    wait_for_log(|| host.log(), AGENT_READY);
+}

@@ -1,0 +1,93 @@
+//! A revocation holds on every port, on open connections, and on a member that restarts alone.
+
+use beanpole_setup::Profile;
+use beanpole_tls::Stream;
+use serde_json::json;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::time::timeout;
+
+use super::scene::{JOINED, first_member, logged_in, printed_token};
+use crate::support::{Machine, PATIENCE, wait_until};
+
+pub(super) fn profile(machine: &Machine) -> Profile {
+    Profile::open(machine.path("beanpole/profiles/default")).unwrap()
+}
+
+/// Connects with the certificate of `profile`, and sends `text`.
+async fn send(profile: &Profile, port: u16, text: &str) -> Stream {
+    let mut stream =
+        Stream::from(tokio::net::TcpStream::connect(("127.0.0.1", port)).await.unwrap());
+    profile.tls.dial(&mut stream, &format!("127.0.0.1:{port}")).await.unwrap();
+    stream.write_all(text.as_bytes()).await.unwrap();
+    stream
+}
+
+/// The next bytes; none if the connection is closed.
+async fn received(stream: &mut Stream) -> String {
+    let mut bytes = [0; 256];
+    let count = timeout(PATIENCE, stream.read(&mut bytes)).await.expect("it answers or closes");
+    String::from_utf8_lossy(&bytes[..count.unwrap_or(0)]).into_owned()
+}
+
+pub(super) async fn http_status(profile: &Profile, member: &Machine, path: &str) -> String {
+    let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n");
+    let reply = received(&mut send(profile, member.port + 80, &request).await).await;
+    reply.split(' ').nth(1).unwrap_or_default().to_owned()
+}
+
+#[tokio::test]
+async fn a_member_that_restarts_alone_enforces_the_revocations_in_its_log() {
+    let ((first, mut server), second) = (first_member(""), Machine::new());
+    let mut other =
+        second.start(&second.on_loopback(&format!("join {}", printed_token(&first))), JOINED);
+    let bob = logged_in(&first, "--admin bob");
+    first.output("tube put mail confidential");
+    // Bob is in this checkpoint, and his revocation only in the log.
+    first.output("backup --to copy");
+    first.output("token revoke bob");
+    let alice = logged_in(&first, "--admin alice");
+    server.kill();
+    other.kill();
+
+    let config = first.data().join("config.toml");
+    let _server = first.spawn(&mut first.command(&format!("--config {}", config.display())));
+    let is_answered = || {
+        let ended = bob.run("tube job 1");
+        assert!(!ended.stdout.contains("confidential"), "{ended:?}");
+        ended.stdout.contains("revoked")
+    };
+    wait_until("bob is refused", PATIENCE, is_answered);
+    assert!(alice.output("tube job 1").contains("confidential"));
+    assert_eq!(http_status(&profile(&bob), &first, "/metrics").await, "403");
+    assert_eq!(http_status(&profile(&alice), &first, "/metrics").await, "200");
+}
+
+#[test]
+fn a_revocation_cancels_the_operators_invitations_and_lists_the_redeemed_ones() {
+    let (member, _server) = first_member("");
+    let bob = logged_in(&member, "--admin bob");
+    let (open, carol) = (bob.json("cluster invite"), logged_in(&bob, "--admin carol"));
+    let tokens = member.json("token list");
+
+    let report = member.json("token revoke bob");
+    let late = Machine::new();
+    let ended = late
+        .run(&format!("login {}", open["token"].as_str().unwrap().replace("-member-", "-admin-")));
+    assert!(ended.stderr.contains("revoked"), "{ended:?}");
+    let listed = tokens["tokens"].as_array().unwrap().iter().find(|it| it["name"] == open["name"]);
+    assert_eq!(listed.unwrap()["issuers"], json!(["bob"]));
+    assert_eq!(report["cancelled"], json!([open["name"]]));
+    assert_eq!((&report["remaining"], &report["members_behind"]), (&json!(["carol"]), &json!([])));
+    carol.output("cluster status");
+}
+
+#[test]
+fn a_revocation_names_the_members_that_do_not_have_it() {
+    let ((first, _server), others) = (first_member(""), [Machine::new(), Machine::new()]);
+    let join = format!("join {}", printed_token(&first));
+    let mut servers = others.each_ref().map(|it| it.start(&it.on_loopback(&join), JOINED));
+    first.output("token new shop --allow put=orders");
+    servers[1].kill();
+    let report = others[0].output("token revoke shop");
+    assert!(report.starts_with("revoked shop\nnot yet on: member 3 ("), "{report}");
+}
