@@ -5,7 +5,7 @@
 #![no_main]
 
 use beanpole_protocol::trunk::{
-    ClientFrame, ClientFrameDecoder, FrameError, MemberFrame, MemberFrameDecoder,
+    ClientFrame, ClientFrameDecoder, FrameError, MemberFrame, MemberFrameDecoder, UnreceivedReport,
 };
 use bytes::BytesMut;
 use libfuzzer_sys::fuzz_target;
@@ -17,6 +17,7 @@ fuzz_target!(|data: &[u8]| {
     let cut = usize::from(cut).min(input.len());
     check(input, cut, client_decoder, ClientFrame::encode);
     check(input, cut, member_decoder, MemberFrame::encode);
+    let _report = UnreceivedReport::parse(&[b"unreceived ", input, b"\r\n"].concat());
 });
 
 type Next<F> = Box<dyn FnMut(&mut BytesMut) -> Result<Option<F>, FrameError>>;

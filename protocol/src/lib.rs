@@ -40,6 +40,6 @@ pub use request::{Refusal, Request};
 pub use tube_name::{InvalidTubeName, TUBE_NAME_LENGTH_MAX, TubeName};
 pub use tube_pattern::{InvalidTubePattern, TubePattern};
 pub use tube_rules::{
-    RuleError, SCHEDULED_PRIORITY, SCHEDULED_TTR_DEFAULT, TubeRule, TubeRules, canonical_rule,
-    known_key,
+    MOVER_TUBE, RuleError, SCHEDULED_PRIORITY, SCHEDULED_TTR_DEFAULT, TubeRule, TubeRules,
+    canonical_rule, known_key,
 };

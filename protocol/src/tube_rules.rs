@@ -9,6 +9,9 @@ use serde::{Deserialize, Serialize};
 use crate::duration::{DurationError, format_seconds, parse_seconds};
 use crate::tube_name::{InvalidTubeName, TubeName};
 
+/// A connection that watches this tube moves jobs between servers. Its reservations are neither attempts nor failures.
+pub const MOVER_TUBE: &str = "beanpole-move";
+
 /// The priority of jobs that a schedule puts: the first that is not urgent.
 pub const SCHEDULED_PRIORITY: u32 = 1024;
 

@@ -94,6 +94,23 @@ fn sessions_keep_their_tubes_when_the_leader_freezes_with_their_early_ops() {
     lose_early_ops(|cluster, leader| cluster.signal(leader, rustix::process::Signal::STOP));
 }
 
+#[test]
+#[ignore = "long: .ci/run long"]
+fn a_session_that_opens_just_before_a_long_outage_puts_its_job_once() {
+    let mut cluster = cluster_of(1);
+    let agent = agent_before(&cluster);
+    let mut client = agent.client();
+    client.expect_prefix("use late", "USING ");
+    cluster.freeze(0);
+    client.send(b"put 0 0 60 1\r\nx\r\n").expect("it reads");
+    // After half of the lease, the agent cannot rule out that the session has expired.
+    assert!(client.is_silent_for(Duration::from_millis(5_100)));
+    cluster.kill(0);
+    cluster.restart(0);
+    assert_eq!(client.reply_line().expect("a reply"), "INSERTED 1");
+    assert!(client.expect_prefix("stats-tube late", "OK ").contains("\ntotal-jobs: 1\n"));
+}
+
 fn lose_early_ops(fail: impl FnOnce(&mut Cluster, usize)) {
     let _alone = alone();
     let mut cluster = cluster_of(3);

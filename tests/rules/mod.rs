@@ -1,6 +1,7 @@
 //! Rules of tubes on real members. What each rule does is tested in `crates/queue`.
 
 mod schedule_tests;
+mod unreceived_tests;
 
 use std::time::Duration;
 

@@ -2,7 +2,7 @@
 //!
 //! *Always*: the agent closes and refuses no connection, and answers no command with INTERNAL_ERROR. Without
 //! a majority, sessions survive, because their leases run in the time of the cluster. The agent gives up only
-//! after a minute without any member. The one exception is [`in_doubt`], without a majority.
+//! after a minute without any member.
 //!
 //! *With a majority*: every command is answered within [`PAUSE_MAX`]. Not checked near faults that hurt half
 //! of the members, as in Q14. Faults that hurt all members one after the other count as one member at a time,
@@ -16,7 +16,7 @@
 //!
 //! Not checked: clients that are connected to members.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashSet, VecDeque};
 use std::time::Duration;
 
 use super::Finding;
@@ -34,12 +34,6 @@ const PAUSE_AIM: Duration = Duration::from_millis(1_500);
 /// A member may need this long to serve again after its fault was healed.
 const RECOVERY: Duration = Duration::from_secs(5);
 
-/// A session's opening may stay uncommitted for a second. The rest is time for the agent to notice a fault.
-const OPENING_MAX: Duration = Duration::from_secs(3);
-
-/// Half of the default lease. Until then, the agent can safely repeat a lost opening.
-const REOPEN_WITHIN: Duration = Duration::from_secs(5);
-
 /// Faults of several members that hurt only one at a time.
 const ONE_BY_ONE: [&str; 2] = ["terminate", "reset"];
 
@@ -49,8 +43,7 @@ const CALM: &str = "no fault";
 pub(super) fn check(history: &History) -> Finding {
     let mut finding = Finding::default();
     let Some(agent) = history.head.agent() else { return finding };
-    let mut tally =
-        Tally { given_up: given_up(history), in_doubt: in_doubt(history), ..Tally::default() };
+    let mut tally = Tally { given_up: given_up(history), ..Tally::default() };
     let mut faults: VecDeque<&Fault> = history.faults.iter().collect();
     for (place, record) in history.records.iter().enumerate() {
         // Records are in order of time: a fault without an effect on this one has none on later ones.
@@ -69,7 +62,6 @@ pub(super) fn check(history: &History) -> Finding {
     finding.measure("commands without an answer", tally.unanswered);
     finding.measure("of these while a majority lived", tally.unanswered_in_time);
     finding.measure("connections that the agent closed", tally.closed);
-    finding.measure("of these new sessions in doubt", tally.closed_in_doubt);
     finding.measure("pauses above 1.5 s while a majority lived", tally.above_aim);
     for (name, pause) in &tally.pauses {
         finding.measure(&format!("longest pause, {name}"), format!("{pause:.2?}"));
@@ -83,14 +75,12 @@ struct Tally {
     unanswered: u64,
     unanswered_in_time: u64,
     closed: u64,
-    closed_in_doubt: u64,
     above_aim: u64,
     /// The longest pauses with a majority, by the names of the faults in effect.
     pauses: BTreeMap<String, Duration>,
     without_majority: Duration,
     /// Connections that their clients closed because no reply came.
     given_up: HashSet<Connection>,
-    in_doubt: HashSet<Connection>,
 }
 
 /// The faults that may affect a command.
@@ -111,11 +101,7 @@ fn judge(
         (Command::Broken, _) if tally.given_up.contains(&index::connection(record)) => {}
         (Command::Broken, _) => {
             tally.closed += 1;
-            if !around.has_majority() && tally.in_doubt.contains(&index::connection(record)) {
-                tally.closed_in_doubt += 1;
-            } else {
-                finding.break_with("the agent closed a connection".to_owned(), vec![place]);
-            }
+            finding.break_with("the agent closed a connection".to_owned(), vec![place]);
         }
         (Command::Connect, Outcome::Unknown { .. } | Outcome::NoEffect { .. }) => {
             finding.break_with("the agent took no connection".to_owned(), vec![place]);
@@ -150,46 +136,6 @@ fn given_up(history: &History) -> HashSet<Connection> {
         matches!(record.outcome, Outcome::Unknown { .. }) && pause_of(record) >= PAUSE_MAX
     };
     history.records.iter().filter(is_such).map(index::connection).collect()
-}
-
-/// New connections whose first durable change stayed unanswered for long. If the cluster then lacks the session,
-/// its opening was lost, or it applied the change and timed out. The agent cannot tell which, and must not repeat
-/// the change.
-fn in_doubt(history: &History) -> HashSet<Connection> {
-    let mut uncommitted = HashMap::new();
-    let mut in_doubt = HashSet::new();
-    for record in &history.records {
-        let connection = index::connection(record);
-        match (&record.command, &record.outcome) {
-            (Command::Connect, _) => drop(uncommitted.insert(connection, record.invoked)),
-            (
-                _,
-                Outcome::Replied(Reply::Inserted { .. } | Reply::Reserved { .. } | Reply::Deleted),
-            ) => drop(uncommitted.remove(&connection)),
-            (command, Outcome::Unknown { .. }) if is_durable_change(command) => {
-                if let Some(&opened) = uncommitted.get(&connection)
-                    && record.invoked.since(opened) <= OPENING_MAX
-                    && record.returned.since(opened) >= REOPEN_WITHIN
-                {
-                    in_doubt.insert(connection);
-                }
-            }
-            _ => {}
-        }
-    }
-    in_doubt
-}
-
-/// The changes that outlast a session and need no reserved job.
-fn is_durable_change(command: &Command) -> bool {
-    matches!(
-        command,
-        Command::Put { .. }
-            | Command::Delete { .. }
-            | Command::Kick { .. }
-            | Command::KickJob { .. }
-            | Command::PauseTube { .. }
-    )
 }
 
 /// How long a client had to wait, without the timeout that it had asked for.
@@ -275,25 +221,12 @@ mod tests {
     }
 
     #[test]
-    fn only_a_new_session_in_doubt_may_be_closed_after_a_long_outage() {
-        let closed = |members: &[u32], (opened, ended), has_put_before, command| {
-            let mut story = story("kill", members);
-            story.told(1, opened, Command::Connect, Reply::Done);
-            if has_put_before {
-                story.put(1, opened + 5, 7);
-            }
-            story.ask(1, (10_020, ended), command, Outcome::Unknown { why: "closed".to_owned() });
-            broken_off(&mut story, 1, (10_019, ended));
-            let finding = check(&story.history());
-            (finding.broken, measure(&finding, "of these new sessions in doubt") == "1")
-        };
-        let all = &[0, 1, 2];
-        assert_eq!(closed(all, (9_990, 17_400), false, put(1)), (0, true));
-        assert_eq!(closed(&[0], (9_990, 17_400), false, put(1)), (1, false), "with a majority");
-        assert_eq!(closed(all, (5_000, 17_400), false, put(1)), (1, false), "an old session");
-        assert_eq!(closed(all, (9_990, 14_000), false, put(1)), (1, false), "a short outage");
-        assert_eq!(closed(all, (9_990, 17_400), true, put(1)), (1, false), "it was committed");
-        assert_eq!(closed(all, (9_990, 17_400), false, reserve()), (1, false), "no durable change");
+    fn a_session_that_opens_just_before_a_long_outage_may_not_be_closed() {
+        let mut story = story("kill", &[0, 1, 2]);
+        story.told(1, 9_990, Command::Connect, Reply::Done);
+        story.ask(1, (10_020, 17_400), put(1), Outcome::Unknown { why: "closed".to_owned() });
+        broken_off(&mut story, 1, (10_019, 17_400));
+        assert_eq!(judged(&mut story).1, 1);
     }
 
     #[test]

@@ -10,13 +10,13 @@ use beanpole_protocol::{Command, CommandDecoder, Request};
 use bytes::{Bytes, BytesMut};
 use tokio::io::Interest;
 use tokio::sync::watch;
-use tokio::task::coop::consume_budget;
 use tokio::time::timeout;
 
 use super::ends::Ends;
+use super::library::Library;
 use beanpole_client::{Client, ClientError, Pending, Session};
 use beanpole_metrics::RefusalCounters;
-use beanpole_system::net::{READ_BYTES_MAX, Socket, append_read};
+use beanpole_system::net::{READ_BYTES_MAX, Socket};
 
 /// The most unanswered commands of one connection.
 const PENDING_MAX: usize = 64;
@@ -56,16 +56,15 @@ pub(super) async fn serve(
     mut stops: watch::Receiver<bool>,
     refusals: &RefusalCounters,
 ) -> End {
-    let mut input = BytesMut::new();
     let first = tokio::select! {
-        first = read(socket, &mut input) => first,
+        first = Library::greet(socket) => first,
         _ = stops.wait_for(|stops| *stops) => return End::Stopped,
     };
-    match first {
-        Ok(true) => {}
-        Ok(false) => return End::Left,
+    let library = match first {
+        Ok(Some(library)) => library,
+        Ok(None) => return End::Left,
         Err(error) => return error.into(),
-    }
+    };
     // A connection without a command needs no session.
     let session = tokio::select! {
         session = client.session() => session,
@@ -82,13 +81,11 @@ pub(super) async fn serve(
     };
     let decoder = CommandDecoder::new(size_max);
     let pending = VecDeque::new();
-    let input =
-        Input { bytes: input, reader: socket, is_over: false, is_ending: false, has_ended: false };
-    let mut connection =
-        Connection { session, ends, decoder, input, writer: socket, stops, pending, refusals };
+    let mut connection = Connection { session, ends, decoder, library, stops, pending, refusals };
     let end = match connection.serve().await {
         Ok(end) | Err(end) => end,
     };
+    connection.report_unreceived(&end);
     match end {
         End::Stopped => connection.ends.end(connection.session.hand_back()).await,
         _ => connection.ends.end(connection.session.close()).await,
@@ -102,8 +99,7 @@ struct Connection<'a> {
     /// The sessions of this agent that are being closed.
     ends: Arc<Ends>,
     decoder: CommandDecoder,
-    input: Input<'a>,
-    writer: &'a Socket,
+    library: Library<'a>,
     /// Whether the agent stops.
     stops: watch::Receiver<bool>,
     /// Unanswered commands, in order.
@@ -115,19 +111,6 @@ struct Unanswered {
     reply: Pending,
     /// The reply is a list of tubes, which may take long.
     brings_list: bool,
-}
-
-/// The input of a connection.
-struct Input<'a> {
-    /// Input that is not decoded yet.
-    bytes: BytesMut,
-    reader: &'a Socket,
-    /// The library has sent `quit`: further input is thrown away.
-    is_over: bool,
-    /// The library will send no more, and the session was told. Some input may not be read yet.
-    is_ending: bool,
-    /// All input is read.
-    has_ended: bool,
 }
 
 /// How much of the input was accepted.
@@ -150,11 +133,11 @@ impl Connection<'_> {
             }
             match self.accept_commands().await? {
                 Accepted::Quit => {
-                    self.input.is_over = true;
+                    self.library.is_over = true;
                     self.answer_rest().await?;
                     return Ok(End::Left);
                 }
-                Accepted::All if self.input.has_ended => {
+                Accepted::All if self.library.has_ended => {
                     self.answer_rest().await?;
                     return Ok(End::Left);
                 }
@@ -166,7 +149,7 @@ impl Connection<'_> {
                     let reply = reply?;
                     self.write(reply).await?;
                 }
-                more = self.input.more(&self.session) => more?,
+                more = self.library.more(&self.session) => more?,
                 changed = self.stops.changed() => {
                     if changed.is_err() {
                         return Ok(End::Stopped);
@@ -176,10 +159,22 @@ impl Connection<'_> {
         }
     }
 
+    /// Tells the session, which is about to be closed, which jobs have not reached the library.
+    fn report_unreceived(&mut self, end: &End) {
+        while let Ok(Some(_)) = self.take_ready() {}
+        let receipts = &mut self.library.receipts;
+        match end {
+            End::Left => {}
+            End::Socket(error) => receipts.closed(Some(error.kind())),
+            End::Stopped | End::Session(_) => receipts.closed(None),
+        }
+        self.session.set_unreceived(receipts.unreceived(&self.ends.resets), receipts.may_be_read());
+    }
+
     /// Accepts the commands that have arrived, as far as there is room.
     async fn accept_commands(&mut self) -> Result<Accepted, End> {
         while self.pending.len() < PENDING_MAX {
-            let Some(request) = self.decoder.next_request(&mut self.input.bytes) else {
+            let Some(request) = self.decoder.next_request(&mut self.library.bytes) else {
                 return Ok(Accepted::All);
             };
             if matches!(request, Request::Command(Command::Quit)) {
@@ -196,7 +191,7 @@ impl Connection<'_> {
 
     /// Passes a command to the session. While the session has no room for it, sends replies to the library.
     async fn ask(&mut self, request: Request) -> Result<Unanswered, End> {
-        let Self { session, ends, input, pending, writer, .. } = self;
+        let Self { session, ends, library, pending, .. } = self;
         let brings_list =
             matches!(request, Request::Command(Command::ListTubes | Command::ListTubesWatched));
         let is_read = matches!(&request, Request::Command(command) if command.is_read());
@@ -210,14 +205,15 @@ impl Connection<'_> {
             tokio::select! {
                 biased;
                 reply = &mut asked => return Ok(Unanswered { reply: reply?, brings_list }),
-                reply = next_reply(pending) => writer.write_all(&reply?).await?,
-                more = input.more(session) => more?,
+                reply = next_reply(pending) => library.answer(&reply?).await?,
+                more = library.more(session) => more?,
             }
         }
     }
 
     /// Sends a reply, and those after it that have arrived.
     async fn write(&mut self, first: Bytes) -> Result<(), End> {
+        self.library.note(&first);
         let mut replies = first;
         if let Some(second) = self.take_ready()? {
             let mut more = BytesMut::from(&replies[..]);
@@ -229,16 +225,16 @@ impl Connection<'_> {
             }
             replies = more.freeze();
         }
-        Ok(self.writer.write_all(&replies).await?)
+        Ok(self.library.write(&replies).await?)
     }
 
-    /// The next reply, if it has arrived.
+    /// Takes and notes the next reply, if it has arrived.
     fn take_ready(&mut self) -> Result<Option<Bytes>, End> {
         let Some(Unanswered { reply, brings_list }) = self.pending.pop_front() else {
             return Ok(None);
         };
         match reply.take() {
-            Ok(reply) => Ok(Some(reply?)),
+            Ok(reply) => Ok(Some(reply.inspect(|reply| self.library.note(reply))?)),
             Err(reply) => {
                 self.pending.push_front(Unanswered { reply, brings_list });
                 Ok(None)
@@ -251,10 +247,10 @@ impl Connection<'_> {
     async fn answer_rest(&mut self) -> Result<(), End> {
         while let Some(first) = self.pending.front() {
             let begun = if first.brings_list { LIST_BEGINS } else { &[] };
-            self.writer.write_all(begun).await?;
+            self.library.socket.write_all(begun).await?;
             let reply = self.next_reply_or_end().await?;
             let rest = reply.strip_prefix(begun).ok_or(io::ErrorKind::InvalidData);
-            self.writer.write_all(rest.map_err(io::Error::from)?).await?;
+            self.library.answer(rest.map_err(io::Error::from)?).await?;
         }
         Ok(())
     }
@@ -264,7 +260,7 @@ impl Connection<'_> {
             tokio::select! {
                 biased;
                 reply = next_reply(&mut self.pending) => return Ok(reply?),
-                more = self.input.more(&self.session) => more?,
+                more = self.library.more(&self.session) => more?,
             }
         }
     }
@@ -273,7 +269,7 @@ impl Connection<'_> {
     async fn answer_rest_but_waits(&mut self) -> Result<(), End> {
         loop {
             while let Some(reply) = self.take_ready()? {
-                self.writer.write_all(&reply).await?;
+                self.library.write(&reply).await?;
             }
             if self.pending.is_empty() || self.session.waits() {
                 return Ok(());
@@ -281,44 +277,9 @@ impl Connection<'_> {
             // While a session moves to another member, `waits` is false even if its command waits again soon.
             // So this checks again after a moment.
             if let Ok(reply) = timeout(CHECK_INTERVAL, next_reply(&mut self.pending)).await {
-                self.writer.write_all(&reply?).await?;
+                self.library.answer(&reply?).await?;
             }
         }
-    }
-}
-
-impl Input<'_> {
-    /// Reads more input, and tells the session when the library will send no more: otherwise the `reserve` of a
-    /// library that is gone would wait for ever. If the buffer is full, waits only for the end of the input.
-    /// Cancel-safe.
-    async fn more(&mut self, session: &Session) -> io::Result<()> {
-        if self.is_over {
-            self.bytes.clear();
-        }
-        if self.has_ended || self.bytes.len() >= READ_BYTES_MAX {
-            self.leaves().await?;
-        } else if read(self.reader, &mut self.bytes).await? {
-            return Ok(());
-        } else {
-            self.has_ended = true;
-        }
-        self.is_ending = true;
-        session.end_input();
-        Ok(())
-    }
-
-    /// Completes when the library will send no more, unless that is known already.
-    ///
-    /// # Errors
-    ///
-    /// The library is gone.
-    async fn leaves(&self) -> io::Result<()> {
-        // With `PRIORITY`, tokio also reports the end of the input.
-        let interest = match self.is_ending {
-            true => Interest::ERROR,
-            false => Interest::PRIORITY | Interest::ERROR,
-        };
-        self.reader.ready(interest).await.map(drop)
     }
 }
 
@@ -328,21 +289,4 @@ async fn next_reply(pending: &mut VecDeque<Unanswered>) -> Result<Bytes, ClientE
     let reply = (&mut first.reply).await;
     pending.pop_front();
     reply
-}
-
-/// Reads some input. Returns false at its end. Cancel-safe.
-async fn read(socket: &Socket, input: &mut BytesMut) -> io::Result<bool> {
-    // A library that sends without a pause must not starve the others.
-    consume_budget().await;
-    loop {
-        socket.ready(Interest::READABLE).await?;
-        // An empty buffer is freed, because most connections are idle most of the time.
-        if input.is_empty() {
-            *input = BytesMut::new();
-        }
-        match append_read(input, READ_BYTES_MAX, |scratch| socket.try_read(scratch)) {
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-            read => return Ok(read? > 0),
-        }
-    }
 }

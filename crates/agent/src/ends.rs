@@ -13,6 +13,8 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
+use beanpole_system::receipts::Resets;
+
 /// The longest wait for a confirmation: a member that hangs sends none.
 const LIMIT: Duration = Duration::from_secs(1);
 
@@ -21,6 +23,8 @@ const LIMIT: Duration = Duration::from_secs(1);
 pub(super) struct Ends {
     inner: Mutex<Inner>,
     confirmed: Notify,
+    /// The jobs after whose replies connections were reset.
+    pub(super) resets: Resets,
 }
 
 #[derive(Debug, Default)]

@@ -101,6 +101,16 @@ impl Session {
         self.shared.waits()
     }
 
+    /// Names reserved jobs that a proxy could not pass on, because its client had gone. When the
+    /// session is then closed, they count neither as attempts nor as failures. The same holds
+    /// without this call for jobs whose replies have not arrived.
+    ///
+    /// `may_be_read` means that the client has half-closed its connection, and may have read the
+    /// jobs without being able to finish them.
+    pub fn set_unreceived(&self, jobs: Vec<u64>, may_be_read: bool) {
+        self.shared.set_unreceived(jobs, may_be_read);
+    }
+
     /// Closes the session like a client that disconnects, which releases its reserved jobs. Waits
     /// until a member has confirmed that, or the session has ended for another reason.
     pub async fn close(self) {

@@ -25,6 +25,10 @@ const UNIT_BYTES: usize = 1 << 10;
 /// How often in a row a session may be refused or moved away before it ends.
 const REFUSALS_MAX: u32 = 50;
 
+/// For how long after `recent_until` the cluster knows whether a session has expired, nanoseconds. It vouches for the
+/// last five minutes, which leaves a margin for half of the longest lease and for clock rates.
+const INQUIRY_NANOS_MAX: u64 = 3 * 60 * 1_000_000_000;
+
 /// Whether a connection carries a session from now on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum AttachOutcome {
@@ -86,6 +90,11 @@ impl SharedSession {
             state.core.end_input();
             self.go_on(&mut state);
         }
+    }
+
+    /// Notes jobs that the user could not pass on to its worker.
+    pub(super) fn set_unreceived(&self, jobs: Vec<u64>, may_be_read: bool) {
+        self.state.lock().core.set_unreceived(jobs, may_be_read);
     }
 
     /// Closes the session at its member. The receiver completes when the member has confirmed it.
@@ -194,6 +203,12 @@ impl SharedSession {
             && state.core.reopen(boot_nanos() < until)
         {
             return self.find_another(&mut state, members);
+        }
+        if state.core.is_inquiring()
+            && state.recent_until.is_none_or(|until| boot_nanos() >= until + INQUIRY_NANOS_MAX)
+        {
+            trunk.push(&ClientFrame::Close { channel });
+            return self.end_with(&mut state, End::Lapsed);
         }
         match state.core.receive(frame) {
             Ok(Event::None) => self.send(&mut state),

@@ -32,7 +32,8 @@ pub fn may_defer_sync(batch: &Batch, queue: &Queue, oldest: Option<LogicalTime>)
 fn may_use_rules(batch: &Batch, queue: &Queue, oldest: Option<LogicalTime>) -> bool {
     // An entry in flight may move an already expired job to the head of its tube.
     let may_expire = || oldest.is_some() && queue.has_rule(|rules| rules.expire().is_some());
-    let leaves = |part: &Part| matches!(part, Part::Ops { ops, .. } if ops.iter().any(|op| op.action == Action::Leave));
+    let is_leave = |op: &Op| matches!(op.action, Action::Leave | Action::End { .. });
+    let leaves = |part: &Part| matches!(part, Part::Ops { ops, .. } if ops.iter().any(is_leave));
     let may_fail = || {
         queue.has_rule(|rules| rules.max_failures().is_some() || rules.backoff().is_some())
             && batch.parts.iter().any(leaves)
@@ -60,6 +61,7 @@ fn ends_with_session(op: &Op) -> bool {
         | Action::Identify(_)
         | Action::StopWaiting
         | Action::Close
+        | Action::End { .. }
         | Action::Leave => op.numbered.is_none(),
         Action::Put { .. }
         | Action::ReserveJob { .. }

@@ -39,7 +39,10 @@ impl End {
 
 /// True if no client gets a reply to `op`.
 pub fn is_end(op: &Op) -> bool {
-    matches!(op.action, Action::Close | Action::Leave | Action::Detach | Action::StopWaiting)
+    matches!(
+        op.action,
+        Action::Close | Action::Leave | Action::End { .. } | Action::Detach | Action::StopWaiting
+    )
 }
 
 #[cfg(test)]

@@ -122,6 +122,8 @@ bugs! {
         "a deposed leader selects the jobs of a bulk command";
     OutageCounts, "outage-counts", "Q17",
         "a TTR that ends during an outage counts as a failure";
+    UnreceivedCounts, "unreceived-counts", "Q17",
+        "a job that was reserved for a worker who had gone counts as attempted and failed";
     NoPreVote, "no-pre-vote", "Q14",
         "a member that hears no leader raises the term at once";
     DeadAtOnce, "dead-at-once", "Q3",

@@ -48,6 +48,7 @@ pub use ops::credentials::{
 };
 pub use ops::peer::Peer;
 pub use ops::precondition::{CommandStart, Precondition};
+pub use ops::unreceived::{UNRECEIVED_MAX, Unreceived};
 pub use read::commands::{Counters, JobStateName, JobStats, TubeStats};
 pub use read::failed::FailedFilter;
 pub use read::listing::Worker;

@@ -53,6 +53,7 @@ mod silence;
 mod tables;
 mod timers;
 mod tubes;
+mod unreceived;
 mod walk;
 
 use script::Player;

@@ -3,7 +3,7 @@
 //! Clippy refuses `Instant::now` and `SystemTime::now` everywhere else.
 
 use std::fmt::Debug;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use beanpole_planted::{self as planted, Bug};
 use rustix::time::{ClockId, clock_gettime};
@@ -58,6 +58,11 @@ impl Clock for SystemClock {
     fn boot_id(&self) -> u128 {
         self.boot_id
     }
+}
+
+/// The time since the machine booted, for measuring intervals.
+pub fn since_boot() -> Duration {
+    Duration::from_nanos(SystemClock::new(None).boot_nanos())
 }
 
 fn read(id: ClockId) -> u64 {

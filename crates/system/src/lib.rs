@@ -18,6 +18,7 @@ pub mod net;
 pub mod open_files;
 pub mod process;
 pub mod random;
+pub mod receipts;
 pub mod simulated;
 pub mod stderr;
 pub mod task;

@@ -5,10 +5,12 @@ use std::cell::RefCell;
 use std::future::poll_fn;
 use std::io::{self, IoSlice, Read, Write};
 use std::net::{Shutdown, SocketAddr};
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use bytes::BufMut;
+use rustix::io::Errno;
+use rustix::net::{RecvFlags, recv};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{Interest, Ready};
 use tokio::net::{TcpStream, UnixStream};
@@ -144,6 +146,21 @@ impl Socket {
                 connection.try_peek()
             }
         }
+    }
+
+    /// True if the next read would find the end of the input, or an error. This asks the kernel, which may know it
+    /// before the runtime does.
+    pub fn has_input_ended(&self) -> bool {
+        let flags = RecvFlags::PEEK | RecvFlags::DONTWAIT;
+        let peeked = match self {
+            Self::Tcp(socket) => recv(socket, &mut [0_u8; 1], flags),
+            Self::Unix(socket) => recv(socket, &mut [0_u8; 1], flags),
+            Self::Simulated(connection) => {
+                let mut context = Context::from_waker(Waker::noop());
+                return connection.poll_ready(&mut context, Interest::PRIORITY).is_ready();
+            }
+        };
+        !matches!(peeked, Ok((_, 1..)) | Err(Errno::AGAIN | Errno::INTR))
     }
 
     /// Reads without waiting. `Ok(0)` is the end of the input.

@@ -103,6 +103,11 @@ impl Stream {
         self.socket.first_byte().await
     }
 
+    /// See [`Socket::has_input_ended`].
+    pub fn has_input_ended(&self) -> bool {
+        self.socket.has_input_ended()
+    }
+
     /// Goes on with TLS, once both sides have agreed on it.
     pub(super) async fn encrypt(&mut self, connection: Connection) -> io::Result<()> {
         let mut session = Session::new(connection);

@@ -24,6 +24,10 @@ pub const LEASE_MILLIS_MAX: u32 = 60_000;
 /// The greatest number of a command. A million commands a second reach it after 146,000 years.
 pub const COMMAND_NUMBER_MAX: u64 = 1 << 62;
 
+/// As `<answered>` of a `resume`, it asks the member to open the session if its early opening was certainly lost.
+/// The reply is then `opened`.
+pub const ANSWERED_OPEN_IF_LOST: u64 = COMMAND_NUMBER_MAX + 1;
+
 /// The most kept replies in a [`MemberFrame::Resumed`].
 pub const KEPT_REPLIES_MAX: u64 = 64;
 

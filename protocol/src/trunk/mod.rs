@@ -13,12 +13,15 @@ mod encode;
 mod error;
 mod frame;
 mod token;
+mod unreceived;
 
 pub use decoder::{ClientFrameDecoder, MemberFrameDecoder, RefusedDo};
 pub use encode::encode_reply_head;
 pub use error::FrameError;
 pub use frame::{
-    COMMAND_NUMBER_MAX, ChannelNumber, ClientFrame, EARLY_REPLIES_MAX, KEPT_REPLIES_MAX,
-    LEASE_MILLIS_MAX, LEASE_MILLIS_MIN, MemberFrame, TRUNK_VERSION, TRUNK_VERSION_EARLY,
+    ANSWERED_OPEN_IF_LOST, COMMAND_NUMBER_MAX, ChannelNumber, ClientFrame, EARLY_REPLIES_MAX,
+    KEPT_REPLIES_MAX, LEASE_MILLIS_MAX, LEASE_MILLIS_MIN, MemberFrame, TRUNK_VERSION,
+    TRUNK_VERSION_EARLY,
 };
 pub use token::Token;
+pub use unreceived::{UNRECEIVED_JOBS_MAX, UnreceivedReport};

@@ -174,6 +174,11 @@ impl Entry {
         is_sent && self.ask.kind == Kind::Reserve && self.fetch.is_none()
     }
 
+    /// Whether it may have reserved a job, without a reply that says so.
+    pub(super) fn may_have_reserved(&self) -> bool {
+        self.ask.kind == Kind::Reserve && self.unanswered_number().is_some()
+    }
+
     /// Whether it waits for a job, as it did before the move.
     pub(super) fn is_waiting(&self) -> bool {
         matches!(self.progress, Progress::Waiting(_))

@@ -10,6 +10,7 @@
 //! long as the session does not lapse. It rests on the numbers: a member tells the greatest that
 //! was carried out, and what came of those that are not known to be answered.
 
+mod closing;
 mod entry;
 mod journal;
 mod resumption;
@@ -18,7 +19,9 @@ mod tests;
 
 use std::collections::VecDeque;
 
-use beanpole_protocol::trunk::{ChannelNumber, ClientFrame, MemberFrame, Token};
+use beanpole_protocol::trunk::{
+    ANSWERED_OPEN_IF_LOST, ChannelNumber, ClientFrame, MemberFrame, Token,
+};
 use beanpole_protocol::{PutKey, TubeName};
 use bytes::Bytes;
 
@@ -57,6 +60,21 @@ pub(super) struct SessionCore {
     is_put_off: bool,
     input: Input,
     is_closing: bool,
+    unreceived: Option<Box<Unreceived>>,
+    /// The session has lapsed, and members are asked to open it if its opening was lost.
+    is_inquiring: bool,
+}
+
+/// What a closing session reports to each member that it reaches.
+#[derive(Debug, Default)]
+struct Unreceived {
+    /// Jobs whose replies were taken, but not passed on.
+    jobs: Vec<u64>,
+    may_be_read: bool,
+    /// The replies up to this command had arrived when the session was closed.
+    answered: Option<u64>,
+    /// How many frames of the report the current member has got.
+    frames_sent: usize,
 }
 
 /// Whether a connection carries the session.
@@ -157,6 +175,8 @@ impl SessionCore {
             is_put_off: false,
             input: Input::Open,
             is_closing: false,
+            unreceived: None,
+            is_inquiring: false,
         }
     }
 
@@ -184,6 +204,7 @@ impl SessionCore {
 
     /// The session is to end; what is under way is not to be answered any more.
     pub(super) fn close(&mut self) {
+        self.prepare_report();
         self.is_closing = true;
         self.entries.clear();
         if self.stage == Stage::Detached {
@@ -198,7 +219,8 @@ impl SessionCore {
         self.job_size_max = job_size_max;
         let (token, lease_millis) = (self.token, self.lease_millis);
         if self.is_begun {
-            ClientFrame::Resume { channel, token, lease_millis, answered: self.answered() }
+            let answered = if self.is_inquiring { ANSWERED_OPEN_IF_LOST } else { self.answered() };
+            ClientFrame::Resume { channel, token, lease_millis, answered }
         } else {
             ClientFrame::Open { channel, token, lease_millis }
         }
@@ -213,6 +235,9 @@ impl SessionCore {
         let is_done = self.is_closing && !self.is_begun;
         self.stage = if is_done { Stage::Over } else { Stage::Detached };
         self.is_put_off = false;
+        if let Some(unreceived) = &mut self.unreceived {
+            unreceived.frames_sent = 0;
+        }
         if self.input == Input::Told {
             self.input = Input::Ended;
         }
@@ -253,14 +278,13 @@ impl SessionCore {
                 self.stage = Stage::Attached(channel);
                 Ok(Event::Attached)
             }
+            (MemberFrame::Opened { .. }, Stage::Asking(channel)) if self.is_inquiring => {
+                self.resume(channel, 0, None, &[])
+            }
             (MemberFrame::Resumed { last, waiting, kept, .. }, Stage::Asking(channel))
                 if self.is_begun =>
             {
-                self.settle(last, waiting, &kept)?;
-                self.journal.confirm_open();
-                self.replay_after(last);
-                self.stage = Stage::Attached(channel);
-                Ok(self.finish_replay().unwrap_or(Event::Attached))
+                self.resume(channel, last, waiting, &kept)
             }
             (MemberFrame::Lapsed { .. }, Stage::Asking(_)) if self.is_begun => {
                 self.stage = Stage::Over;
@@ -288,6 +312,9 @@ impl SessionCore {
     pub(super) fn next_frame(&mut self) -> Option<ClientFrame> {
         let Stage::Attached(channel) = self.stage else { return None };
         if self.is_closing {
+            if let Some(report) = self.next_report(channel) {
+                return Some(report);
+            }
             // It says that the client ends the session, and no relay: the jobs that it holds have failed then.
             if let Some(stop) = self.next_stop(channel) {
                 return Some(stop);
@@ -342,6 +369,9 @@ impl SessionCore {
 
     /// All commands up to this number are known to be answered.
     fn answered(&self) -> u64 {
+        if let Some(answered) = self.unreceived.as_ref().and_then(|it| it.answered) {
+            return answered;
+        }
         let under_way = self.entries.iter().take(UNDER_WAY_MAX);
         let unanswered = under_way.filter_map(Entry::unanswered_number).min();
         unanswered.unwrap_or(self.next_number) - 1

@@ -1,5 +1,6 @@
 //! What a member says of a session's commands after a move.
 
+use beanpole_protocol::trunk::ChannelNumber;
 use beanpole_protocol::{Reply, TubeName};
 use bytes::Bytes;
 
@@ -7,11 +8,27 @@ use super::entry::{Entry, Progress};
 use super::{Breach, Event, SessionCore, Stage};
 
 impl SessionCore {
+    /// Continues on `channel`, at a member that has the session.
+    pub(super) fn resume(
+        &mut self,
+        channel: ChannelNumber,
+        last: u64,
+        waiting: Option<u64>,
+        kept: &[(u64, Bytes)],
+    ) -> Result<Event, Breach> {
+        self.settle(last, waiting, kept)?;
+        self.is_inquiring = false;
+        self.journal.confirm_open();
+        self.replay_after(last);
+        self.stage = Stage::Attached(channel);
+        Ok(self.finish_replay().unwrap_or(Event::Attached))
+    }
+
     /// Takes in which commands were carried out, `last` the latest, and what they came to.
     ///
     /// What was not carried out is sent again, under numbers that are new: the former connection can do
     /// nothing for the session any more, so that none of it comes a second time.
-    pub(super) fn settle(
+    fn settle(
         &mut self,
         last: u64,
         waiting: Option<u64>,
@@ -55,12 +72,18 @@ impl SessionCore {
     /// the session is over.
     ///
     /// Unless the opening `is_recent`, the session may also have existed until its lease ran out. Then no command
-    /// may be repeated that it could have carried out.
+    /// may be repeated that it could have carried out, so the next `resume` leaves the decision to the cluster, which
+    /// records expired sessions.
     pub(crate) fn reopen(&mut self, is_recent: bool) -> bool {
         let is_resuming = self.is_begun && matches!(self.stage, Stage::Asking(_));
         let is_safe = is_recent || !self.entries.iter().any(Entry::is_in_doubt);
-        if !is_resuming || self.is_closing || self.journal.is_open_committed() || !is_safe {
+        if !is_resuming || self.is_closing || self.journal.is_open_committed() || self.is_inquiring
+        {
             return false;
+        }
+        if !is_safe {
+            self.is_inquiring = true;
+            return true;
         }
         let unanswered = self.entries.iter_mut().filter(|it| it.unanswered_number().is_some());
         unanswered.for_each(Entry::ask_anew);
@@ -69,8 +92,13 @@ impl SessionCore {
         true
     }
 
+    /// Whether the cluster is being asked to open the session if its opening was lost.
+    pub(crate) fn is_inquiring(&self) -> bool {
+        self.is_inquiring
+    }
+
     /// Queues the answered changes of tubes after command `last`, ahead of all other commands.
-    pub(super) fn replay_after(&mut self, last: u64) {
+    fn replay_after(&mut self, last: u64) {
         if !self.is_closing {
             self.journal
                 .take_lost(last)

@@ -284,7 +284,11 @@ impl State {
         session.kept = session.kept.split_off(&(answered + 1));
         let mut bytes = BytesMut::from(&payload[..]);
         let request = CommandDecoder::new(SIZE_MAX).next_request(&mut bytes);
-        let Some(Request::Command(command)) = request else { panic!("{request:?}") };
+        let Some(Request::Command(command)) = request else {
+            // As a member before 0.4.0.
+            assert!(payload.starts_with(b"unreceived "), "{request:?}");
+            return send(session, number, &Reply::UnknownCommand);
+        };
         if session.waiting.is_some_and(|waiting| number < waiting) {
             return self.apply(token, number, command);
         }

@@ -128,7 +128,11 @@ impl Queue {
             return Reply::OutOfMemory.into();
         }
         self.mark_worker(id);
-        self.reserve_for(job, id)
+        let outcome = self.reserve_for(job, id);
+        if self.is_mover(id) {
+            self.forget_attempt(job);
+        }
+        outcome
     }
 
     /// `delete`: any session may delete an unreserved job, but only the holder a reserved one.

@@ -40,16 +40,17 @@ impl Queue {
         observer: &mut impl Observer,
     ) -> u32 {
         self.clock = self.clock.max(batch.now);
-        if batch.parts.iter().any(|part| matches!(part, Part::Returned))
-            && !planted::is(Bug::OutageCounts)
-        {
-            self.returned = self.clock;
-        }
         // Without a share of its own, a bulk command would change one job per entry while a backlog expires.
         let has_bulk = batch.parts.iter().any(|part| matches!(part, Part::OperatorIf { .. }));
         let bulk_share = if has_bulk { quota / 2 } else { 0 };
         let quota = quota - bulk_share;
         let mut work = Work { moves_left: quota, outcomes: Vec::new() };
+        if batch.parts.iter().any(|part| matches!(part, Part::Returned))
+            && !planted::is(Bug::OutageCounts)
+        {
+            self.returned = self.clock;
+            self.doubt_waiters(&mut work);
+        }
         // Timers may use the first half of the quota and continuations the rest, so that neither
         // starves.
         self.fire_due(quota / 2, &mut work);
@@ -202,6 +203,9 @@ impl Queue {
             if self.level < Level::OPERATOR_PAUSES && level >= Level::OPERATOR_PAUSES {
                 self.adopt_operator_pauses();
             }
+            if self.level < Level::EXPIRED_SESSIONS && level >= Level::EXPIRED_SESSIONS {
+                self.begin_recording_expiries();
+            }
             self.level = level;
             self.running_digest.add_level(level);
         }
@@ -211,14 +215,11 @@ impl Queue {
         let id = self.session_of(connection);
         match op.action {
             Action::StopWaiting => return self.stop_waiting(id, work),
-            Action::Close | Action::Leave => {
-                let is_left = matches!(op.action, Action::Leave);
-                let ended_by = if is_left { EndedBy::Client } else { EndedBy::Server };
-                self.close(id, ended_by, work);
-                if id != connection {
-                    work.outcomes.insert(0, (connection, Outcome::Closed));
-                }
-                return;
+            Action::Close => return self.end_connection(connection, false, work),
+            Action::Leave => return self.end_connection(connection, true, work),
+            Action::End { is_by_client, ref unreceived } => {
+                self.withdraw(id, unreceived, work);
+                return self.end_connection(connection, is_by_client, work);
             }
             Action::Identify(ref peer) => return self.identify(id, peer),
             Action::Detach => return self.detach(connection),
@@ -251,6 +252,15 @@ impl Queue {
         }
         // The op's own reply precedes those of waiters that got a job through it.
         work.outcomes.insert(0, (id, outcome));
+    }
+
+    /// Closes the session of a connection. Only the client of a leased one awaits an outcome.
+    fn end_connection(&mut self, connection: SessionId, is_by_client: bool, work: &mut Work) {
+        let id = self.session_of(connection);
+        self.close(id, if is_by_client { EndedBy::Client } else { EndedBy::Server }, work);
+        if id != connection {
+            work.outcomes.insert(0, (connection, Outcome::Closed));
+        }
     }
 
     /// Decides whether an op can run now. A connection's first op opens its session, if the session
@@ -303,6 +313,7 @@ impl Queue {
             Action::StopWaiting
             | Action::Close
             | Action::Leave
+            | Action::End { .. }
             | Action::Attach { .. }
             | Action::Early(_)
             | Action::Identify(_)

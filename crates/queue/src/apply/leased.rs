@@ -13,19 +13,23 @@
 //! timing of a lookup reveals nothing about other tokens.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::time::Duration;
 
 use beanpole_planted::{self as planted, Bug};
 use beanpole_protocol::Reply;
+use beanpole_protocol::trunk::ANSWERED_OPEN_IF_LOST;
 
 use super::tube_rules::EndedBy;
 use crate::ids::{ConnectionNumber, Incarnation, JobId, LogicalTime, MemberId, SessionId};
+use crate::level::Level;
 use crate::log::{Numbered, TokenHash, Turn};
 use crate::state::outcome::{Attachment, KeptOutcome, Outcome};
 use crate::state::validation::NUMBER_MAX;
 use crate::state::work::Work;
 use crate::state::{
-    BlockedBy, Continuation, JobState, Lease, PersistedSession, Queue, SessionState, Timer,
+    BlockedBy, Continuation, ExpiredSessions, JobState, Lease, PersistedSession, Queue,
+    SessionState, Timer,
 };
 
 /// The arguments of an `Attach` op.
@@ -82,6 +86,7 @@ impl Queue {
             return Reply::NotFound.into();
         }
         self.detach(connection);
+        let attach = &self.resolve_reopening(attach);
         let Some(id) = self.leases.by_token.get(&attach.token).copied() else {
             return self.open_leased(connection, attach);
         };
@@ -95,10 +100,28 @@ impl Queue {
             lease.forget(attach.answered);
             (turn, lease.last, lease.waiting)
         });
+        self.forget_lost_attempts(id);
         let kept = self.resolve_kept(id);
         self.join(id, connection);
         self.serve_attached(id, connection, work);
         Outcome::Attached(Box::new(Attachment { is_resumed: true, turn, last, waiting, kept }))
+    }
+
+    /// Turns a request to open a session if its early opening was lost into an ordinary `open` or `resume`.
+    fn resolve_reopening(&self, attach: &Attach) -> Attach {
+        if attach.answered != ANSWERED_OPEN_IF_LOST || self.level < Level::EXPIRED_SESSIONS {
+            return *attach;
+        }
+        let opens = !self.expired_sessions.may_contain(&attach.token, self.clock);
+        Attach { answered: 0, opens, ..*attach }
+    }
+
+    /// Starts the record of expired sessions. It is complete only if there never was a leased session.
+    pub(super) fn begin_recording_expiries(&mut self) {
+        self.expired_sessions = Arc::new(match self.next.session {
+            1 => ExpiredSessions::default(),
+            _ => ExpiredSessions::beginning_at(self.clock),
+        });
     }
 
     fn open_leased(&mut self, connection: SessionId, attach: &Attach) -> Outcome {
@@ -203,6 +226,10 @@ impl Queue {
             self.session(id).persisted.lease.as_ref().expect("a leased session has a lease");
         let until = self.returned.after(Duration::from_millis(u64::from(lease.millis)));
         if at >= until {
+            if lease.last > 0 && self.level >= Level::EXPIRED_SESSIONS {
+                let token = lease.token;
+                Arc::make_mut(&mut self.expired_sessions).add(&token, self.clock);
+            }
             return self.close(id, EndedBy::Server, work);
         }
         self.stop_lease(id);

@@ -24,4 +24,5 @@ pub(crate) mod scope;
 mod session;
 mod tube;
 mod tube_rules;
+mod unreceived;
 mod waiting;

@@ -135,6 +135,7 @@ impl Queue {
         if self.sessions.get(&id).is_none_or(|session| session.persisted.closing) {
             return;
         }
+        let ended_by = if self.is_mover(id) { EndedBy::Server } else { ended_by };
         self.begin_end(id);
         if !self.release_reserved(id, ended_by, work) {
             self.add_continuation(match ended_by {

@@ -5,7 +5,7 @@
 //!
 //! A job *fails* when its TTR expires or its worker disconnects, and its `timeouts` counts the
 //! failures. A disconnect that a server causes is not a failure. Neither is a `release`, which
-//! workers use to postpone a job.
+//! workers use to postpone a job, nor a reservation that reached no worker (see `unreceived`).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -98,6 +98,7 @@ impl Queue {
         let persisted = &self.session(by).persisted;
         deadline > self.returned
             && !persisted.closing
+            && !self.is_mover(by)
             && persisted.connection_of(by).is_some_and(is_heard)
     }
 
@@ -276,6 +277,6 @@ fn counts_failures(rules: &TubeRules) -> bool {
 }
 
 /// True if a worker's disconnect counts as a failure of its jobs.
-fn counts_disconnects(rules: &TubeRules) -> bool {
+pub(super) fn counts_disconnects(rules: &TubeRules) -> bool {
     rules.max_failures().is_some() || rules.backoff().is_some()
 }

@@ -38,6 +38,7 @@ impl Queue {
             header.lengths.jobs -= self.job_counts.reserved;
         }
         let head = [Record::Header(header)].into_iter().chain(self.level_record());
+        let head = head.chain(self.expiry_record());
         let failed =
             self.failure_counts.0.iter().map(|(group, jobs)| Record::Failed(group.clone(), *jobs));
         let head = head.chain(self.rule_records()).chain(failed).collect();
@@ -138,6 +139,7 @@ impl Queue {
         let jobs = jobs.into_iter().map(|(id, job)| Record::Job(id, job));
         std::iter::once(header)
             .chain(self.level_record())
+            .chain(self.expiry_record())
             .chain(self.rule_records())
             .chain(members)
             .chain(tubes)
@@ -151,6 +153,11 @@ impl Queue {
     /// The record of the level. Level 1 has none, to match the checkpoints of older versions.
     fn level_record(&self) -> Option<Record> {
         (self.level > Level::FIRST).then_some(Record::Level(self.level))
+    }
+
+    fn expiry_record(&self) -> Option<Record> {
+        let is_recorded = self.level >= Level::EXPIRED_SESSIONS;
+        is_recorded.then(|| Record::ExpiredSessions(self.expired_sessions.clone()))
     }
 
     fn rule_records(&self) -> impl Iterator<Item = Record> {

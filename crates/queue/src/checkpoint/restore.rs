@@ -17,7 +17,7 @@ use crate::state::validation::{
     Item, NUMBER_MAX, RestoreError, check_job, contradiction, is_plausible, require,
 };
 use crate::state::{
-    BlockedBy, ColdJobs, Continuation, Deadlines, FailureCounts, Header, JobState,
+    BlockedBy, ColdJobs, Continuation, Deadlines, ExpiredSessions, FailureCounts, Header, JobState,
     KEPT_OUTCOMES_MAX, Kept, Lease, Leases, Member, MemberState, Order, PersistedMember,
     PersistedTube, Queue, Record, Responsiveness, Session, SessionState, Timer, Tube, Waiter,
 };
@@ -59,6 +59,7 @@ impl Queue {
         queue.totals = header.totals;
         queue.running_digest = header.running_digest;
         queue.limits = header.limits;
+        queue.expired_sessions = ExpiredSessions::beginning_at(header.clock).into();
         queue.cold = cold;
         let mut loading = Loading::new(limit);
         let mut counted = FailureCounts::default();
@@ -117,6 +118,11 @@ impl Queue {
                 (Item::Level, std::mem::replace(&mut self.level, level) == Level::FIRST)
             }
             Record::Peer(id, peer) => (Item::Session(id), self.peers.insert(id, peer)),
+            Record::ExpiredSessions(expired) => {
+                self.expired_sessions = expired;
+                let is_valid = self.expired_sessions.is_within_limit();
+                return require(is_valid, Item::Header, "remembers too many sessions");
+            }
             Record::Failed(group, jobs) => {
                 let item = Item::Tube(group.tube);
                 require(

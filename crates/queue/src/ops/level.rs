@@ -14,7 +14,7 @@
 //! | 1 | |
 //! | 2 | jobs of an ended session go back in order of reservation, before that in order of deadlines; tubes have rules, and operators change jobs |
 //! | 3 | bulk commands carry a precondition (`OperatorIf`); an operator's pause keeps its tube, and clients cannot shorten it; a job on a `failed_to` cycle is buried; jobs record when they became ready, so `expire` ignores a delay that ended early; new rules reach many tubes in slices; `touch` does not change the order of reservation; ops of restricted clients carry their permitted tubes; early ops; tokens and invitations; workers identify themselves; jobs that a rule buries or moves have a failure record, and can be retried; the rules `backoff` and `schedule_zone`; schedules record their last run |
-//! | 4 | tokens and invitations record their issuers; fleets; read-only operators |
+//! | 4 | tokens and invitations record their issuers; fleets; read-only operators; reservations that reach no worker are withdrawn, and those of a mover do not count; waiters are skipped after an outage; expired sessions are recorded |
 
 use serde::{Deserialize, Serialize};
 
@@ -67,6 +67,12 @@ impl Level {
 
     /// A schedule records its last run.
     pub(crate) const LAST_SCHEDULED_RUN: Self = Self(3);
+
+    /// A reservation that reached no worker is neither an attempt nor a failure.
+    pub(crate) const UNRECEIVED_JOBS: Self = Self(4);
+
+    /// Expired sessions are recorded, so that a session whose early opening was lost can be opened again.
+    pub(crate) const EXPIRED_SESSIONS: Self = Self(4);
 
     /// Whether a queue that is rebuilt from a backup or a damaged directory starts at this level. Jobs can expire
     /// before it would raise its level, and would get no failure record.

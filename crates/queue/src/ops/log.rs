@@ -13,6 +13,7 @@ use super::ids::{ConnectionNumber, Incarnation, JobId, LogicalTime, MemberId, Op
 use super::level::Level;
 use super::peer::Peer;
 use super::precondition::Precondition;
+use super::unreceived::Unreceived;
 
 /// How often a session has been blocked, as the server of its connection knows it.
 ///
@@ -285,6 +286,7 @@ impl Action {
             Self::Leave => Level(2),
             Self::Early(_) | Self::CancelledOpen | Self::Identify(_) => Level(3),
             Self::Scoped { .. } | Self::ReserveIgnoringDefault { .. } => Level(3),
+            Self::End { .. } => Level::UNRECEIVED_JOBS,
         }
     }
 
@@ -312,6 +314,7 @@ impl Action {
             | Self::Detach
             | Self::Identify(_)
             | Self::Leave
+            | Self::End { .. }
             | Self::ReserveIgnoringDefault { .. } => None,
         }
     }
@@ -486,6 +489,11 @@ pub enum Action {
     CancelledOpen,
     /// Says who the worker of an existing session is. Has no outcome, and applies in any turn.
     Identify(Peer),
+    /// Withdraws the reservations that no worker received. Then as `Leave` if `is_by_client`, and else as `Close`.
+    End {
+        is_by_client: bool,
+        unreceived: Box<Unreceived>,
+    },
 }
 
 /// A command that can change a job which the session has not reserved.

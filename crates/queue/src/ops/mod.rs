@@ -8,3 +8,4 @@ pub(crate) mod level;
 pub(crate) mod log;
 pub(crate) mod peer;
 pub(crate) mod precondition;
+pub(crate) mod unreceived;

@@ -55,6 +55,7 @@ impl Backup {
             | Record::Rollout(_)
             | Record::Peer(..)
             | Record::Failed(..)
+            | Record::ExpiredSessions(_)
             | Record::Level(_) => {}
         }
     }

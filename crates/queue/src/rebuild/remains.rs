@@ -331,7 +331,7 @@ impl Remains {
             Action::Early(early) => return self.act(id, &early.into(), now),
             Action::Attach { token, .. } => _ = self.attached.insert(id, *token),
             Action::Detach => _ = self.attached.remove(&id),
-            Action::Close | Action::Leave => _ = self.used.remove(&client),
+            Action::Close | Action::Leave | Action::End { .. } => _ = self.used.remove(&client),
             _ => {}
         }
         None

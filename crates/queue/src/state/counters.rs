@@ -116,6 +116,7 @@ impl Totals {
             | Action::StopWaiting
             | Action::Close
             | Action::Leave
+            | Action::End { .. }
             | Action::Attach { .. }
             | Action::Early(_)
             | Action::CancelledOpen

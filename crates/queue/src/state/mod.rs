@@ -9,6 +9,7 @@ mod continuation;
 mod counters;
 mod deadline;
 pub(crate) mod digest;
+mod expired_sessions;
 mod failure;
 mod job;
 mod key;
@@ -41,6 +42,7 @@ pub use self::cold::{ColdInMemory, ColdJobs, Order, Place, Shelf};
 pub(crate) use self::continuation::{Continuation, ContinuationId, Kick, KickFrom};
 pub(crate) use self::counters::{JobCounts, NextNumbers, PIECE_BYTES, TableCounts, Totals};
 pub(crate) use self::deadline::{Deadlines, Timer};
+pub(crate) use self::expired_sessions::ExpiredSessions;
 pub(crate) use self::failure::FailureCounts;
 pub use self::failure::{Failure, FailureCause, FailureEvent, Fate};
 #[cfg(test)]
@@ -76,6 +78,7 @@ pub struct Queue {
     pub(crate) sessions: Table<SessionId, Session>,
     /// The workers that have identified themselves, by session.
     pub(crate) peers: Table<SessionId, Arc<Peer>>,
+    pub(crate) expired_sessions: Arc<ExpiredSessions>,
     /// Hot jobs only.
     pub(crate) jobs: Table<JobId, Job>,
     pub(crate) cold: Box<dyn ColdJobs>,
@@ -163,6 +166,7 @@ impl Queue {
             tubes: Table::new(),
             sessions: Table::new(),
             peers: Table::new(),
+            expired_sessions: Arc::default(),
             jobs: Table::new(),
             cold: Box::new(ColdInMemory::default()),
             continuations: Table::new(),

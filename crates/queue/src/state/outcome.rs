@@ -81,7 +81,7 @@ pub enum KeptOutcome {
     Reserved {
         job: JobId,
     },
-    /// The op reserved a job that the session does not hold any more. Never in a checkpoint.
+    /// The op reserved a job that the session does not hold any more.
     Gone,
     TimedOut,
     DeadlineSoon,

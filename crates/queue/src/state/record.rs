@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::cold::ColdShelves;
 use super::continuation::{Continuation, ContinuationId};
 use super::counters::{NextNumbers, Totals};
+use super::expired_sessions::ExpiredSessions;
 use super::failure::FailureGroup;
 use super::job::Job;
 use super::key::{KeyHash, PersistedKey};
@@ -54,6 +55,8 @@ pub enum Record {
     LastRun(TubeName, u64),
     /// Tokens and invitations, if there ever were any.
     Credentials(Arc<CredentialBook>),
+    /// The leased sessions that have expired. A rebuilt queue lacks this record, because it has dropped sessions.
+    ExpiredSessions(Arc<ExpiredSessions>),
 }
 
 /// The continuation in a record.

@@ -345,6 +345,9 @@ fn records_are_those_that_releases_wrote() {
     records.extend(failures());
     records.push(("credentials", credentials()));
     records.push(("credentials with issuers", issued_credentials()));
+    let mut expired = ExpiredSessions::beginning_at(LogicalTime(900));
+    expired.add(&TokenHash([7; 32]), LogicalTime(1_000));
+    records.push(("expired sessions", Record::ExpiredSessions(expired.into())));
     golden::check(
         RECORDS,
         &records,

@@ -514,7 +514,7 @@ impl Observer for Ledger {
         assert_eq!(op.connection, session.connection);
         match op.action {
             Action::StopWaiting => {}
-            Action::Close | Action::Leave => {
+            Action::Close | Action::Leave | Action::End { .. } => {
                 self.close(self.who(session));
                 if self.attached.contains_key(&session) {
                     self.asked = Some((session, op));
@@ -546,7 +546,7 @@ impl Observer for Ledger {
                 assert_eq!(asker, session, "{outcome:?} comes before the answer");
                 match op.action {
                     Action::Attach { .. } => self.attach(session, &op, &outcome),
-                    Action::Close | Action::Leave => {
+                    Action::Close | Action::Leave | Action::End { .. } => {
                         assert_eq!(outcome, Outcome::Closed);
                         self.attached.remove(&session);
                     }

@@ -286,7 +286,7 @@ impl World {
             // Waits pile up, so that there is much to do when it is heard again.
             action = Action::Reserve { wait: Wait::Forever, half_closed: false };
         }
-        if matches!(action, Action::Close | Action::Leave) {
+        if matches!(action, Action::Close | Action::Leave | Action::End { .. }) {
             connections.retain(|open| *open != connection.0);
         }
         let turn = queue.sessions.get(&session).map_or(Turn(0), |session| session.persisted.turn);
@@ -308,7 +308,7 @@ impl World {
             0..2 => Action::Detach,
             _ => action(&mut self.random, job, self.filling),
         };
-        if matches!(action, Action::Close | Action::Leave | Action::Detach) {
+        if matches!(action, Action::Close | Action::Leave | Action::End { .. } | Action::Detach) {
             self.clients[place].at = None;
         }
         let client = &mut self.clients[place];
@@ -405,6 +405,7 @@ fn action(random: &mut Random, job: JobId, filling: bool) -> Action {
         56..58 => Action::KickJob { job },
         58..60 => Action::PauseTube { tube: tube(random), delay: random.pick(&[0, 0, 1, 2]) },
         60..62 => Action::StopWaiting,
+        62 if random.one_in(2) => super::script::action(&format!("end {} after=2", job.0)),
         62 => Action::Leave,
         _ => Action::Close,
     }

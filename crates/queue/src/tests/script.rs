@@ -298,7 +298,7 @@ impl Player {
 /// The action of a command as words. Besides beanstalkd's words there are `put-once KEY`,
 /// `reserve-half-closed`, `identify NAME ADDRESS`,
 /// `stop-waiting` (the client shuts down its sending side), `close` and
-/// `leave` (the client ends the connection), and
+/// `leave` (the client ends the connection), [`end`], and
 /// of leased sessions `open TOKEN LEASE`, `resume TOKEN LEASE ANSWERED`, the lease in milliseconds,
 /// and `detach`. The body of a `put` is its last word.
 pub(super) fn action(command: &str) -> Action {
@@ -323,6 +323,7 @@ pub(super) fn action(command: &str) -> Action {
         ["stop-waiting"] => Action::StopWaiting,
         ["close"] => Action::Close,
         ["leave"] => Action::Leave,
+        ["end", words @ ..] => end(words),
         ["open", token, lease] => attach(token, number(lease), 0, true),
         ["resume", token, lease, answered] => attach(token, number(lease), number(answered), false),
         ["identify", name, address] => {
@@ -331,6 +332,21 @@ pub(super) fn action(command: &str) -> Action {
         ["detach"] => Action::Detach,
         _ => of_line(command).unwrap_or_else(|| panic!("not a command: {command}")),
     }
+}
+
+/// The client ends the connection. Its unreceived jobs are ids, `from=RESERVATION` and `after=COMMAND`. With
+/// `half-closed`, it may read them.
+fn end(words: &[&str]) -> Action {
+    let mut unreceived = Box::<Unreceived>::default();
+    for word in words {
+        match word.split_once('=') {
+            Some(("from", first)) => unreceived.from_reservation = Some(number(first)),
+            Some(("after", last)) => unreceived.after_command = Some(number(last)),
+            _ if *word == "half-closed" => unreceived.may_be_read = true,
+            _ => unreceived.jobs.push(JobId(number(word))),
+        }
+    }
+    Action::End { is_by_client: true, unreceived }
 }
 
 /// The action of a command as a client sends it.

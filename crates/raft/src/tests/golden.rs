@@ -13,7 +13,7 @@ use beanpole_queue::{
     Action, Batch, CommandStart, ConnectionNumber, Credential, CredentialKind, CredentialsChange,
     EarlyAction, Incarnation, InvitationRecord, JobCommand, JobId, Level, LimitsChange,
     LogicalTime, MemberId, Numbered, Op, OpNumber, OperatorAction, Part, Peer, Precondition,
-    PutKey, TokenHash, TokenRecord, Turn, Wait,
+    PutKey, TokenHash, TokenRecord, Turn, Unreceived, Wait,
 };
 use beanpole_storage::wal::EntryId;
 use beanpole_testing::golden;
@@ -128,6 +128,9 @@ fn actions() -> Vec<(&'static str, Payload)> {
         numbered,
         action: Action::Touch { job },
     };
+    let mut unreceived = Box::<Unreceived>::default();
+    (unreceived.jobs, unreceived.may_be_read) = (vec![job], true);
+    (unreceived.from_reservation, unreceived.after_command) = (Some(300), Some(15));
     vec![
         ("put", does(put(None))),
         ("put with a key", does(put(Some(Box::new(key))))),
@@ -162,6 +165,7 @@ fn actions() -> Vec<(&'static str, Payload)> {
         ("scoped reserve-job", scoped(JobCommand::Reserve)),
         ("scoped kick-job", scoped(JobCommand::Kick)),
         ("reserve, ignoring default", does(ignoring)),
+        ("end", does(Action::End { is_by_client: true, unreceived })),
         ("several ops, one of a leased session", ops(vec![touch.clone(), touch])),
     ]
 }

@@ -9,7 +9,7 @@ use sha2::{Digest, Sha256};
 use super::authorizer::{Authorizer, Decision, Need};
 use super::pipeline::{Identity, Pipeline};
 use crate::context::{PutVerdict, ServerContext};
-use beanpole_queue::{Action, Peer, PutKey};
+use beanpole_queue::{Action, Peer, PutKey, Unreceived};
 
 /// The result of dispatching a request.
 pub(super) enum Dispatched {
@@ -73,10 +73,22 @@ pub(super) fn refuse_put(server: &ServerContext, pipeline: &mut Pipeline, reply:
 }
 
 /// The action that ends a session. `by_client` is false if the server ends it.
-pub(super) fn end_of(server: &ServerContext, pipeline: &Pipeline, by_client: bool) -> Action {
+pub(super) fn end_of(
+    server: &ServerContext,
+    pipeline: &Pipeline,
+    by_client: bool,
+    unreceived: Unreceived,
+) -> Action {
     let early =
         server.if_early(|queue| pipeline.early_end(queue, server.session(pipeline.connection())));
-    early.unwrap_or_else(|| if by_client { server.end_by_client() } else { Action::Close })
+    let Unreceived { jobs, from_reservation, after_command, .. } = &unreceived;
+    let withdraws = !jobs.is_empty() || from_reservation.is_some() || after_command.is_some();
+    let withdrawal = withdraws
+        .then(|| Action::End { is_by_client: by_client, unreceived: Box::new(unreceived) })
+        .filter(|action| server.admits(action));
+    early
+        .or(withdrawal)
+        .unwrap_or_else(|| if by_client { server.end_by_client() } else { Action::Close })
 }
 
 /// The hashes by which the queue recognizes a repeated put. With tokens, idempotency keys are scoped by client name, so

@@ -7,6 +7,7 @@
 mod authorizer;
 mod buffer;
 mod dispatch;
+mod ending;
 mod pipeline;
 pub(crate) mod serving;
 mod trunk;
@@ -32,6 +33,7 @@ use crate::context::{
 use beanpole_queue::{ConnectionNumber, Outcome, Queue};
 use beanpole_raft::{ReadId, Scope};
 use beanpole_system::net::READ_BYTES_MAX;
+use beanpole_system::receipts::Receipts;
 use beanpole_tls::Stream;
 
 /// Replaces [`READ_BYTES_MAX`] while memory is short. A longer incomplete body is dropped then.
@@ -49,6 +51,8 @@ struct Connection {
     wake: Arc<Wake>,
     /// Set when the client can get no more replies, with the reason.
     broken: OnceLock<End>,
+    /// The first error of the socket.
+    error: OnceLock<io::ErrorKind>,
 }
 
 /// Why [`Connection::serve`] has returned.
@@ -80,6 +84,7 @@ enum End {
 struct ConnectionState {
     /// The commands that are not answered yet.
     pub pipeline: Pipeline,
+    receipts: Receipts,
     /// The queue has a session for this connection.
     pub opened: bool,
     /// Its last op was refused, because the session limit is reached.
@@ -144,6 +149,7 @@ impl Connection {
         server.clients.count(&mut counted_bytes, CONNECTION_BYTES);
         let state = ConnectionState {
             pipeline: Pipeline::new(number).with_authorizer(authorizer),
+            receipts: Receipts::default(),
             opened: false,
             turned_down: false,
             is_trunk: false,
@@ -161,6 +167,7 @@ impl Connection {
             state: Mutex::new(state),
             wake: Arc::default(),
             broken: OnceLock::new(),
+            error: OnceLock::new(),
         }
     }
 
@@ -196,26 +203,6 @@ impl Connection {
         self.server.clients.count(&mut state.counted_bytes, bytes);
     }
 
-    /// Ends the session of a client that is gone.
-    fn leave(&self) {
-        let Self { server, wake, .. } = self;
-        if wake.awaits_list() {
-            server.lists.forget(wake);
-        }
-        let by_server = server.is_stopping() || self.end() == Some(End::Cut);
-        let mut state = self.state.lock();
-        let end = dispatch::end_of(server, &state.pipeline, !by_server);
-        server.end_session(state.pipeline.end(end));
-        if !state.opened && !state.is_trunk {
-            server.local().unopened.fetch_sub(1, Ordering::Relaxed);
-        }
-        if (!state.pipeline.is_numbered() || state.turned_down) && !state.is_trunk {
-            server.local().never_opened.fetch_add(1, Ordering::Relaxed);
-        }
-        state.pipeline.forget_refused(server.local());
-        server.clients.count(&mut state.counted_bytes, 0);
-    }
-
     fn is_full(&self, state: &ConnectionState) -> bool {
         state.parked.is_some() || state.pipeline.is_full(self.server.clients.is_short())
     }
@@ -223,7 +210,11 @@ impl Connection {
     /// Writes as much of the replies as the socket accepts.
     fn send(&self, state: &mut ConnectionState) {
         if !state.pipeline.output().is_empty() {
+            state.receipts.before_write(|| self.stream.has_input_ended());
             let count = self.write_some(state.pipeline.output());
+            if count > 0 {
+                state.receipts.written();
+            }
             state.pipeline.sent(count);
             if let Some((name, read_at)) = state.timed.take() {
                 self.server.local().time(name, self.server.uptime().saturating_sub(read_at));
@@ -233,6 +224,7 @@ impl Connection {
 
     fn fail(&self, error: &io::Error) -> End {
         tracing::debug!(connection = self.number.0, %error, "broken");
+        self.error.get_or_init(|| error.kind());
         *self.broken.get_or_init(|| End::Broken)
     }
 
@@ -306,7 +298,7 @@ impl Connection {
                 if input != Input::Open && !may_have_more && !server.is_stopping() {
                     // End the session before sending the replies, so that a client that reads them and reconnects finds
                     // its reserved jobs ready again.
-                    let end = dispatch::end_of(server, &state.pipeline, true);
+                    let end = self.end_action(state, true);
                     server.end_session(state.pipeline.end_early(end));
                 }
                 if self.wake.awaits_list() {
@@ -363,6 +355,7 @@ impl Connection {
                 None => (decoder.next_request(buffer), None),
             };
             let Some(request) = request else { break };
+            state.receipts.heard();
             let waited = wait.map_or(Duration::ZERO, |it| server.uptime().saturating_sub(it.since));
             if let Request::Command(command) = &request
                 && state.pipeline.is_idle()
@@ -418,13 +411,6 @@ impl Connection {
             assert!(next.is_none(), "the body was incomplete");
         }
         give_up_empty(buffer, INPUT_BYTES_KEPT_MAX);
-    }
-
-    fn end_wait(&self) {
-        let stop = self.state.lock().pipeline.half_close();
-        if let Some(op) = stop {
-            self.server.submit(op);
-        }
     }
 
     /// Whether the connection can be closed. An idle pipeline has accepted every complete command, so the buffer then
@@ -526,6 +512,10 @@ impl Client for Connection {
 
     fn outcome(&self, _: ConnectionNumber, outcome: Outcome) -> bool {
         let mut state = self.state.lock();
+        if let Outcome::Reserved { job, .. } = &outcome {
+            let has_waited = state.pipeline.is_waiting();
+            state.receipts.add(job.0, has_waited);
+        }
         if self.is_broken() {
             return false;
         }

@@ -11,6 +11,7 @@ use super::reads::ReadContext;
 use beanpole_queue::{ConnectionNumber, Outcome, Queue};
 use beanpole_raft::ReadId;
 use beanpole_system::memory::Memory;
+use beanpole_system::receipts::Resets;
 
 /// The memory of an idle connection, bytes.
 pub(crate) const CONNECTION_BYTES: u64 = 2048;
@@ -69,6 +70,8 @@ pub(crate) struct Clients {
     /// The lack of memory for more connections has been logged.
     is_crowd_logged: AtomicBool,
     emptied: Notify,
+    /// The jobs after whose replies connections were reset.
+    pub(crate) resets: Resets,
 }
 
 impl Clients {
@@ -84,6 +87,7 @@ impl Clients {
             bodies: AtomicU64::new(0),
             is_crowd_logged: AtomicBool::new(false),
             emptied: Notify::new(),
+            resets: Resets::default(),
         }
     }
 

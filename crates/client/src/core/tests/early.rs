@@ -1,6 +1,6 @@
 //! A failover loses commands that were answered early.
 
-use beanpole_protocol::trunk::EARLY_REPLIES_MAX;
+use beanpole_protocol::trunk::{ANSWERED_OPEN_IF_LOST, EARLY_REPLIES_MAX};
 
 use super::*;
 
@@ -58,15 +58,32 @@ fn a_session_whose_tubes_cannot_be_restored_sends_no_put() {
 }
 
 #[test]
-fn a_lost_opening_is_repeated_only_if_no_put_can_have_been_applied() {
+fn a_recent_opening_that_was_lost_is_repeated() {
     let mut core = with_put_under_way();
     resume(&mut core);
-    assert!(!core.reopen(false), "the lease may have run out after the put");
     assert!(core.reopen(true));
     core.detach();
     assert!(matches!(core.attach(CHANNEL, SIZE_MAX), ClientFrame::Open { .. }));
     assert_eq!(core.receive(MemberFrame::Opened { channel: CHANNEL }), Ok(Event::Attached));
     assert_eq!(sent(&mut core), ["5 4 use a"]);
+}
+
+#[test]
+fn only_the_cluster_repeats_an_opening_after_which_a_put_may_have_been_applied() {
+    let inquiring = || {
+        let mut core = with_put_under_way();
+        resume(&mut core);
+        assert!(core.reopen(false));
+        core.detach();
+        let frame = core.attach(CHANNEL, SIZE_MAX);
+        assert!(matches!(frame, ClientFrame::Resume { answered: ANSWERED_OPEN_IF_LOST, .. }));
+        core
+    };
+    assert!(!inquiring().reopen(false), "the lease may have run out after the put");
+    let mut core = inquiring();
+    assert_eq!(core.receive(MemberFrame::Opened { channel: CHANNEL }), Ok(Event::Attached));
+    assert_eq!(sent(&mut core), ["5 4 use a"]);
+    assert!(!core.is_inquiring());
 }
 
 #[test]

@@ -319,7 +319,7 @@ fn a_session_is_closed_wherever_it_is() {
     core.push(ask(Command::Reserve));
     sent(&mut core);
     core.close();
-    assert_eq!(sent(&mut core), ["close"]);
+    assert_eq!(sent(&mut core), ["2 0 unreceived 0", "close"]);
     reply(&mut core, 1, "TIMED_OUT");
     assert_eq!(core.receive(closed.clone()), Ok(Event::Closed));
     assert!(core.is_over());
@@ -351,6 +351,24 @@ fn a_session_is_closed_wherever_it_is() {
     core.close();
     core.detach();
     assert!(core.is_over(), "nothing was done in it");
+}
+
+#[test]
+fn a_closing_session_reports_its_unreceived_jobs_to_each_member() {
+    let mut core = attached();
+    core.push(ask(Command::Reserve));
+    sent(&mut core);
+    core.set_unreceived((1..=9).collect(), true);
+    core.close();
+    assert_eq!(
+        sent(&mut core),
+        ["2 0 unreceived 1 1 2 3 4 5 6 7 8", "3 0 unreceived 1 9", "close"]
+    );
+    move_to(&mut core, 0, 1, None, &[(1, "RESERVED 10")]);
+    assert_eq!(
+        sent(&mut core),
+        ["4 0 unreceived 1 1 2 3 4 5 6 7 8", "5 0 unreceived 1 9", "close"]
+    );
 }
 
 #[test]

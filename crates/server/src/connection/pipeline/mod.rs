@@ -227,6 +227,11 @@ impl Pipeline {
         self.counts.reads + self.counts.blockers > 1
     }
 
+    /// Whether a pending command may reserve a job.
+    pub(super) fn awaits_job(&self) -> bool {
+        self.counts.bodies > self.counts.reads
+    }
+
     /// How many replies with bodies are expected soon. Commands behind a blocked one do not count, because it may block
     /// forever.
     pub(super) fn bodies_awaited(&self) -> usize {

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use beanpole_protocol::trunk::ChannelNumber;
+use beanpole_protocol::trunk::{ChannelNumber, UnreceivedReport};
 use beanpole_protocol::{Command, CommandDecoder, PutKey, Reply, Request};
 use bytes::{Bytes, BytesMut};
 
@@ -11,7 +11,9 @@ use super::sequence::{PutOff, Sequence};
 use crate::connection::dispatch::{self, Dispatched};
 use crate::connection::pipeline::Pipeline;
 use crate::context::{SLOWDOWN, ServerContext};
-use beanpole_queue::{ConnectionNumber, Numbered, TokenHash};
+use beanpole_queue::{
+    Action, ConnectionNumber, JobId, Numbered, Op, Outcome, TokenHash, UNRECEIVED_MAX, Unreceived,
+};
 
 /// The most commands that a client may send before its session is attached.
 const EARLY_MAX: usize = 32;
@@ -84,6 +86,8 @@ pub(super) struct Early {
 pub(super) struct Attached {
     pub(super) pipeline: Pipeline,
     pub(super) sequence: Sequence,
+    /// The reservations to withdraw when the session is closed.
+    unreceived: Option<Box<Unreceived>>,
 }
 
 impl Channel {
@@ -159,6 +163,45 @@ impl Early {
 }
 
 impl Attached {
+    /// A channel whose session's last command had the number `last`.
+    pub(super) fn new(pipeline: Pipeline, last: u64) -> Self {
+        Self { pipeline, sequence: Sequence::after(last), unreceived: None }
+    }
+
+    /// Handles the outcome of an op. Returns the ops that follow from it.
+    pub(super) fn outcome(&mut self, server: &ServerContext, outcome: Outcome) -> Vec<Op> {
+        // Agents before 0.4.0 send no reports, but their `stop` shows that the worker cannot finish this job.
+        if let Outcome::Reserved { job, .. } = &outcome
+            && self.pipeline.is_half_closed()
+        {
+            self.add_unreceived(&[job.0]);
+        }
+        self.pipeline.outcome(outcome, server.local())
+    }
+
+    /// Accepts a report of a client that has the replies to its commands up to `answered`.
+    pub(super) fn report(&mut self, report: &UnreceivedReport, answered: u64) {
+        let unreceived = self.add_unreceived(&report.jobs);
+        (unreceived.after_command, unreceived.may_be_read) = (Some(answered), report.may_be_read);
+    }
+
+    fn add_unreceived(&mut self, jobs: &[u64]) -> &mut Unreceived {
+        let unreceived = self.unreceived.get_or_insert_default();
+        unreceived.may_be_read |= unreceived.after_command.is_none();
+        unreceived.jobs.extend(jobs.iter().copied().map(JobId));
+        unreceived.jobs.truncate(UNRECEIVED_MAX);
+        unreceived
+    }
+
+    /// The action that ends the session.
+    pub(super) fn end(&mut self, server: &ServerContext) -> Action {
+        self.pipeline.forget_refused(server.local());
+        // A `close` without a preceding `stop` comes from a relay, and not from the session's client.
+        let by_client = self.pipeline.is_half_closed();
+        let unreceived = self.unreceived.take().map(|it| *it).unwrap_or_default();
+        dispatch::end_of(server, &self.pipeline, by_client, unreceived)
+    }
+
     /// Records that the client will send no more commands. A blocked `reserve` is answered without a job.
     pub(super) fn stop(&mut self, server: &ServerContext) {
         if let Some(op) = self.pipeline.half_close() {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use beanpole_protocol::trunk::{
-    ChannelNumber, ClientFrame, FrameError, MemberFrame, RefusedDo, Token,
+    ChannelNumber, ClientFrame, FrameError, MemberFrame, RefusedDo, Token, UnreceivedReport,
 };
 use beanpole_protocol::{Command, Reply, Request};
 use bytes::{Buf, BytesMut};
@@ -248,10 +248,7 @@ impl TrunkState {
         match &mut found.stage {
             Stage::Attaching(early) => early.closes = true,
             Stage::Attached(attached) => {
-                attached.pipeline.forget_refused(server.local());
-                // A `close` without a preceding `stop` comes from a relay, and not from the session's client.
-                let by_client = attached.pipeline.is_half_closed();
-                let end = dispatch::end_of(&server, &attached.pipeline, by_client);
+                let end = attached.end(&server);
                 found.stage = Stage::Closing { is_early: end.is_early() };
                 let number = found.number;
                 self.await_bodies(number, 0);
@@ -271,7 +268,10 @@ impl TrunkState {
             Stage::Attaching(early) if early.is_full() => return Err(Breach::Early(channel.0)),
             Stage::Attaching(early) if is_short => early.commands = None,
             Stage::Attaching(early) => early.keep(raw),
-            Stage::Attached(_) => return self.command(number, raw),
+            Stage::Attached(attached) => match UnreceivedReport::parse(&raw.payload) {
+                Some(report) => attached.report(&report, raw.numbered.answered),
+                None => return self.command(number, raw),
+            },
             Stage::Closing { .. } => return Ok(()),
         }
         self.channel_changed(number);
@@ -365,7 +365,7 @@ impl TrunkState {
             // The client expects no replies for a session that it has closed.
             (Stage::Closing { .. }, _) => return Ok(()),
             (Stage::Attached(attached), outcome) => {
-                let ops = attached.pipeline.outcome(outcome, self.server.local());
+                let ops = attached.outcome(&self.server, outcome);
                 ops.into_iter().for_each(|op| self.server.submit(op));
                 self.channel_changed(number);
                 return Ok(());
@@ -412,7 +412,7 @@ impl TrunkState {
         if is_early {
             pipeline.opened_early();
         }
-        let attached = Box::new(Attached { pipeline, sequence: Sequence::after(last) });
+        let attached = Box::new(Attached::new(pipeline, last));
         let before = std::mem::replace(&mut found.stage, Stage::Attached(attached));
         let Stage::Attaching(Early { opens, commands, has_stopped, closes, .. }) = before else {
             unreachable!("a channel is attached once")

@@ -1,0 +1,136 @@
+//! The socket of a client library: its input, and which jobs have reached it.
+
+use std::io;
+use std::time::Duration;
+
+use bytes::BytesMut;
+use tokio::io::Interest;
+use tokio::task::coop::consume_budget;
+
+use beanpole_client::Session;
+use beanpole_system::clock::since_boot;
+use beanpole_system::net::{READ_BYTES_MAX, Socket, append_read};
+use beanpole_system::receipts::Receipts;
+
+/// A `reserve` that is unanswered for this long counts as blocked.
+const WAIT_MIN: Duration = Duration::from_millis(50);
+
+/// The library's end of a connection.
+pub(super) struct Library<'a> {
+    /// Input that is not decoded yet.
+    pub(super) bytes: BytesMut,
+    pub(super) socket: &'a Socket,
+    /// The library has sent `quit`: further input is thrown away.
+    pub(super) is_over: bool,
+    /// The library will send no more, and the session was told. Some input may not be read yet.
+    is_ending: bool,
+    /// All input is read.
+    pub(super) has_ended: bool,
+    /// When input last arrived.
+    heard_at: Duration,
+    pub(super) receipts: Receipts,
+}
+
+impl<'a> Library<'a> {
+    /// Waits for the first input. Returns `None` if the library leaves without any. Cancel-safe.
+    pub(super) async fn greet(socket: &'a Socket) -> io::Result<Option<Self>> {
+        let mut bytes = BytesMut::new();
+        Ok(read(socket, &mut bytes).await?.then(|| Self {
+            bytes,
+            socket,
+            is_over: false,
+            is_ending: false,
+            has_ended: false,
+            heard_at: since_boot(),
+            receipts: Receipts::default(),
+        }))
+    }
+
+    /// Notes a reply of the session that is yet to be written.
+    pub(super) fn note(&mut self, reply: &[u8]) {
+        if let Some(job) = reserved_job(reply) {
+            self.receipts.add(job, self.is_waiting());
+        }
+    }
+
+    /// Writes the replies that were noted.
+    pub(super) async fn write(&mut self, replies: &[u8]) -> io::Result<()> {
+        self.receipts.before_write(|| self.socket.has_input_ended());
+        let count = match self.socket.try_write(replies) {
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => 0,
+            written => written?,
+        };
+        self.receipts.written();
+        self.socket.write_all(&replies[count..]).await
+    }
+
+    /// Notes and writes one reply.
+    pub(super) async fn answer(&mut self, reply: &[u8]) -> io::Result<()> {
+        self.note(reply);
+        self.write(reply).await
+    }
+
+    /// Whether an unanswered `reserve` would be blocked by now. Members do not report that.
+    fn is_waiting(&self) -> bool {
+        since_boot() >= self.heard_at + WAIT_MIN
+    }
+
+    /// Reads more input, and tells the session when the library will send no more: otherwise the `reserve` of a
+    /// library that is gone would wait for ever. If the buffer is full, waits only for the end of the input.
+    /// Cancel-safe.
+    pub(super) async fn more(&mut self, session: &Session) -> io::Result<()> {
+        if self.is_over {
+            self.bytes.clear();
+        }
+        if self.has_ended || self.bytes.len() >= READ_BYTES_MAX {
+            self.leaves().await?;
+        } else if read(self.socket, &mut self.bytes).await? {
+            self.heard_at = since_boot();
+            self.receipts.heard();
+            return Ok(());
+        } else {
+            self.has_ended = true;
+        }
+        self.is_ending = true;
+        self.receipts.input_ended(self.is_waiting());
+        session.end_input();
+        Ok(())
+    }
+
+    /// Completes when the library will send no more, unless that is known already.
+    ///
+    /// # Errors
+    ///
+    /// The library is gone.
+    async fn leaves(&self) -> io::Result<()> {
+        // With `PRIORITY`, tokio also reports the end of the input.
+        let interest = match self.is_ending {
+            true => Interest::ERROR,
+            false => Interest::PRIORITY | Interest::ERROR,
+        };
+        self.socket.ready(interest).await.map(drop)
+    }
+}
+
+/// The id in a `RESERVED` reply.
+fn reserved_job(reply: &[u8]) -> Option<u64> {
+    let id = reply.strip_prefix(b"RESERVED ")?.split(|byte| *byte == b' ').next()?;
+    std::str::from_utf8(id).ok()?.parse().ok()
+}
+
+/// Reads some input. Returns false at its end. Cancel-safe.
+async fn read(socket: &Socket, input: &mut BytesMut) -> io::Result<bool> {
+    // A library that sends without a pause must not starve the others.
+    consume_budget().await;
+    loop {
+        socket.ready(Interest::READABLE).await?;
+        // An empty buffer is freed, because most connections are idle most of the time.
+        if input.is_empty() {
+            *input = BytesMut::new();
+        }
+        match append_read(input, READ_BYTES_MAX, |scratch| socket.try_read(scratch)) {
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+            read => return Ok(read? > 0),
+        }
+    }
+}

@@ -1,0 +1,54 @@
+//! Ends the session of a plain connection, and reports the jobs that its client has not received.
+
+use std::sync::atomic::Ordering;
+
+use super::{Connection, ConnectionState, End, dispatch};
+use beanpole_queue::{Action, JobId, Unreceived};
+
+impl Connection {
+    /// Records that the client will send no more, which ends its wait.
+    pub(super) fn end_wait(&self) {
+        let mut state = self.state.lock();
+        let is_waiting = state.pipeline.is_waiting();
+        state.receipts.input_ended(is_waiting);
+        if let Some(op) = state.pipeline.half_close() {
+            self.server.submit(op);
+        }
+    }
+
+    /// Ends the session of a client that is gone.
+    pub(super) fn leave(&self) {
+        let Self { server, wake, .. } = self;
+        if wake.awaits_list() {
+            server.lists.forget(wake);
+        }
+        let by_server = server.is_stopping() || self.end() == Some(End::Cut);
+        let mut state = self.state.lock();
+        if by_server || self.is_broken() {
+            state.receipts.closed(self.error.get().copied());
+        }
+        let end = self.end_action(&state, !by_server);
+        server.end_session(state.pipeline.end(end));
+        if !state.opened && !state.is_trunk {
+            server.local().unopened.fetch_sub(1, Ordering::Relaxed);
+        }
+        if (!state.pipeline.is_numbered() || state.turned_down) && !state.is_trunk {
+            server.local().never_opened.fetch_add(1, Ordering::Relaxed);
+        }
+        state.pipeline.forget_refused(server.local());
+        server.clients.count(&mut state.counted_bytes, 0);
+    }
+
+    /// The action that ends the session now. Jobs that it reserves until that is applied are unreceived too.
+    pub(super) fn end_action(&self, state: &ConnectionState, by_client: bool) -> Action {
+        let server = &self.server;
+        let mut unreceived = Unreceived::default();
+        let jobs = state.receipts.unreceived(&server.clients.resets);
+        unreceived.jobs = jobs.into_iter().map(JobId).collect();
+        unreceived.may_be_read = state.receipts.may_be_read();
+        if state.pipeline.awaits_job() {
+            unreceived.from_reservation = server.try_read_local(|it| Some(it.next_reservation()));
+        }
+        dispatch::end_of(server, &state.pipeline, by_client, unreceived)
+    }
+}
