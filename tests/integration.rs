@@ -12,6 +12,7 @@ mod cluster;
 mod conformance;
 mod console;
 mod demo;
+mod disaster;
 mod durability;
 mod early;
 mod fence;

@@ -23,7 +23,7 @@ pub use self::access::{
 pub use self::failed::{
     FailedGroup, FailedSelection, FailedSummary, FailureReason, FailureStatus, TRASH_PREFIX,
 };
-pub use self::files::{FILE_PIECE_BYTES_MAX, FilePiece, FilesReply, FilesRequest};
+pub use self::files::{FILE_PIECE_BYTES_MAX, FilePiece, FilesReply, FilesRequest, SealedKeys};
 pub use self::metrics::{METRICS_BYTES_MAX, MetricsReply, MetricsRequest, MetricsSummary};
 pub use self::problems::{Findings, Problem};
 pub use self::tubes::{
@@ -333,6 +333,9 @@ pub struct NewestCheckpoint {
     pub now_nanos: u64,
     /// The same when the last entry was made that the member has applied.
     pub applied_nanos: u64,
+    /// The cluster's keys, if `beanpole cluster create` has made it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keys: Option<SealedKeys>,
 }
 
 /// How a cluster is, as one member sees it.

@@ -146,6 +146,8 @@ enum Start {
     Here(Option<Profile>),
     /// The systemd unit, which has been started.
     Service,
+    /// An agent that is already running, and follows the changed profile.
+    Running,
 }
 
 impl Arguments {
@@ -154,9 +156,16 @@ impl Arguments {
             end_with_parent(parent).map_err(failed)?;
         }
         self.check_listen_address().map_err(usage)?;
-        let Start::Here(profile) = self.prepare().map_err(setup_failed)? else {
-            print("The agent is running as the systemd unit beanpole-agent.\n");
-            return Ok(());
+        let profile = match self.prepare().map_err(setup_failed)? {
+            Start::Here(profile) => profile,
+            Start::Service => {
+                print("The agent is running as the systemd unit beanpole-agent.\n");
+                return Ok(());
+            }
+            Start::Running => {
+                print("The running agent takes the new credentials within seconds.\n");
+                return Ok(());
+            }
         };
         logging::start(u8::from(self.verbose), LogFormat::Text);
         self.serve(std::env::var_os("BEANPOLE_METRICS"), profile).map_err(|error| match error {
@@ -214,9 +223,12 @@ impl Arguments {
         let dir = dir.ok_or_else(|| {
             SetupError::Invalid("there is no home directory: pass --state-dir DIR".to_owned())
         })?;
-        let profile = block_on(Profile::join(dir.clone(), &JoinToken::read(token, Role::Agent)?))?;
+        let token = JoinToken::read(token, Role::Agent)?;
+        let is_new = !Profile::has_used(&dir, &token);
+        let profile = block_on(Profile::join(dir.clone(), &token))?;
         match is_service {
             true => Service::AGENT.start(&dir).map(|()| Start::Service),
+            false if is_new && profile.is_followed() => Ok(Start::Running),
             false => Ok(Start::Here(Some(profile))),
         }
     }
@@ -263,9 +275,10 @@ impl Arguments {
             security = security.credentials(token);
         }
         let mut members = self.members.clone();
+        let _follower = profile.as_ref().and_then(Profile::announce_follower);
         if let Some(profile) = &profile {
-            (members, security) =
-                (profile.client_addresses(), security.credentials(profile.credentials.clone()));
+            profile.find_generation().await;
+            (members, security) = (profile.client_addresses(), profile.security());
         }
         let client = Client::connect_with(members.clone(), options, security)?;
         // The profile's certificate is for a client only, so metrics are served without TLS.

@@ -222,7 +222,7 @@ impl RemoteArguments {
                 (tls, token_file.as_deref().map(read_token).transpose()?)
             }
             None if !self.has_files() && (profile.is_some() || has_default_profile()) => {
-                let profile = open_profile(profile.unwrap_or_else(|| DEFAULT_PROFILE.into()))?;
+                let profile = fresh_profile(profile, &[])?;
                 (profile.tls, Some(profile.credentials))
             }
             None => return Err(usage("TLS needs --tls-ca, or a profile from `beanpole login`")),
@@ -253,10 +253,8 @@ impl RemoteArguments {
         let token_file = or_variable(&self.token_file, "TOKEN_FILE");
         let profile = self.named_profile()?;
         if profile.is_some() || token_file.is_none() && has_default_profile() {
-            let mut profile = open_profile(profile.unwrap_or_else(|| DEFAULT_PROFILE.into()))?;
+            let profile = fresh_profile(profile, &addresses)?;
             if addresses.is_empty() {
-                // If this fails, so does the command, with the same reason.
-                drop(block_on(profile.refresh()));
                 addresses = profile.member_addresses();
             }
             return Ok(Target::Remote {
@@ -349,6 +347,15 @@ fn warn_of_ignored(flags: impl IntoIterator<Item = (&'static str, bool)>, why: &
 
 fn has_default_profile() -> bool {
     profile_dir(DEFAULT_PROFILE.as_ref()).is_ok_and(|dir| Profile::exists(&dir))
+}
+
+/// The named or default profile, after a refresh that also tries the member addresses `also_at`. However a command
+/// names the server, the certificate must not expire, nor a replaced cluster be reached.
+fn fresh_profile(name: Option<OsString>, also_at: &[String]) -> Result<Profile, ConnectionError> {
+    let mut profile = open_profile(name.unwrap_or_else(|| DEFAULT_PROFILE.into()))?;
+    // If this fails, so does the command, with the same reason.
+    drop(block_on(profile.refresh_also_at(also_at)));
+    Ok(profile)
 }
 
 pub(super) fn open_profile(name: OsString) -> Result<Profile, ConnectionError> {

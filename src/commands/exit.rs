@@ -67,13 +67,17 @@ pub(super) fn setup_status(error: &SetupError) -> u8 {
     }
 }
 
-/// Prints the outcome of a backup, a restore or a recovery.
-pub(super) fn report(done: Result<Outcome, BackupError>, is_json: bool) -> Step {
-    let Outcome { text, json } = done.map_err(|error| match error {
+pub(super) fn backup_failed(error: BackupError) -> ExitCode {
+    match error {
         BackupError::Config(_) | BackupError::NoDirectory => usage(error),
         BackupError::Ask(_) => end(EXIT_NOBODY, error),
         _ => failed(Chain(&error)),
-    })?;
+    }
+}
+
+/// Prints the outcome of a backup, a restore or a recovery.
+pub(super) fn report(done: Result<Outcome, BackupError>, is_json: bool) -> Step {
+    let Outcome { text, json } = done.map_err(backup_failed)?;
     match is_json {
         true => print(&format!("{json}\n")),
         false => say(&text),

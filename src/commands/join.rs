@@ -11,7 +11,7 @@ use super::new_member::{MemberArguments, Prepared, configure, must_start, start}
 use super::values::TOKEN_HELP;
 use beanpole_config::path_parser;
 use beanpole_planted::Bug;
-use beanpole_setup::{JoinToken, Role, SetupError};
+use beanpole_setup::{JoinToken, Role, SetupError, retire_obsolete};
 
 /// Make this host a member of a cluster, and start its server
 #[derive(Debug, Args)]
@@ -47,6 +47,9 @@ impl Arguments {
     fn prepare(self) -> Result<Prepared, SetupError> {
         let token = JoinToken::read(&self.token, Role::Member)?;
         let (layout, address) = self.member.place(self.config, self.data_dir)?;
+        if let Some(previous) = block_on(retire_obsolete(&layout, &token, self.replace))? {
+            say_now(&format!("The previous data of this host is in {}.", previous.display()));
+        }
         let must_start = must_start(&layout)?;
         block_on(beanpole_setup::prepare_joining(&layout, &address, &token))?;
         let settings = block_on(beanpole_setup::settings_to_take(&layout, &token))?;

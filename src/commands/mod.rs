@@ -7,6 +7,7 @@
 //! of `Arguments` are its help. A command with many subcommands has a directory of such files.
 
 pub(crate) mod agent;
+mod announcement;
 pub(crate) mod answer;
 mod backup;
 pub(crate) mod cluster;
@@ -25,9 +26,11 @@ mod mover;
 mod new_member;
 mod order;
 pub(crate) mod pages;
+mod point;
 mod recover;
 mod restore;
 pub(crate) mod server;
+mod successor;
 #[cfg(test)]
 mod tests;
 pub(crate) mod token;
@@ -50,6 +53,7 @@ use beanpole_system::stderr;
 enum Command {
     Join(join::Arguments),
     Login(login::Arguments),
+    Point(point::Arguments),
     Agent(agent::Arguments),
     Cluster(cluster::Arguments),
     Tube(tube::Arguments),
@@ -115,6 +119,7 @@ impl Command {
         match self {
             Self::Join(it) => it.run(bug),
             Self::Login(it) => it.run(),
+            Self::Point(it) => it.run(),
             Self::Agent(it) => it.run(),
             Self::Cluster(it) => it.run(bug),
             Self::Tube(it) => it.run(),
@@ -123,7 +128,7 @@ impl Command {
             Self::Console(it) => it.run(),
             Self::Monitor(it) => it.run(),
             Self::Backup(it) => it.run(),
-            Self::Restore(it) => it.run(),
+            Self::Restore(it) => it.run(bug),
             Self::Recover(it) => it.run(),
             Self::Import(it) => it.run(),
             Self::Move(it) => it.run(),

@@ -63,8 +63,16 @@ impl Arguments {
         if is_service && address.port() == 0 {
             return Err(usage("the systemd unit needs a fixed port: change --listen"));
         }
-        let profile = self.profile(dir.clone()).map_err(setup_failed)?;
+        let token = self.join.as_deref().map(JoinToken::read_for_monitor).transpose();
+        let token = token.map_err(setup_failed)?;
+        let is_new = token.as_ref().is_some_and(|it| !Profile::has_used(&dir, it));
+        let profile = Self::profile(dir.clone(), token.as_ref()).map_err(setup_failed)?;
+        if !is_service && is_new && profile.is_followed() {
+            say_now("The running monitor takes the new credentials within seconds.");
+            return Ok(());
+        }
         if !is_service {
+            let _follower = profile.announce_follower();
             logging::start(0, LogFormat::Text);
             return block_on(until_signal(self.serve(address, &dir, &profile)));
         }
@@ -75,9 +83,9 @@ impl Arguments {
         Ok(())
     }
 
-    fn profile(&self, dir: PathBuf) -> Result<Profile, SetupError> {
-        match &self.join {
-            Some(token) => block_on(Profile::join(dir, &JoinToken::read_for_monitor(token)?)),
+    fn profile(dir: PathBuf, token: Option<&JoinToken>) -> Result<Profile, SetupError> {
+        match token {
+            Some(token) => block_on(Profile::join(dir, token)),
             None if Profile::exists(&dir) => Profile::open(dir),
             None => Err(SetupError::Invalid(
                 "no cluster specified: pass --join TOKEN from `beanpole cluster invite --monitor NAME`"

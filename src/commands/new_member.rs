@@ -3,14 +3,23 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use serde_json::Value;
 
+use super::announcement::announce;
 use super::connection::block_on;
 use super::exit::{Step, end, keep_files_private, say_now, setup_failed, setup_status};
 use super::server;
 use beanpole_config::{MemberFlags, PORT_DEFAULT, check_new_member};
 use beanpole_planted::Bug;
-use beanpole_setup::{Layout, MemberAddress, SetupError, is_running_as_member};
+use beanpole_setup::{
+    Layout, MemberAddress, NewInvitation, Role, SetupError, is_running_as_member,
+};
 use beanpole_system::stderr;
+use beanpole_tls::KeyFiles;
+
+/// The first invitation of a cluster is for the other two members of three, within an hour.
+const FIRST_USES: u32 = 2;
+const FIRST_SECONDS: u32 = 3600;
 
 #[derive(Debug, Args)]
 pub(super) struct MemberArguments {
@@ -118,4 +127,26 @@ pub(super) fn start(
     }
     let foreground = (must_start && !layout.is_service).then(|| layout.clone());
     Ok(Prepared { foreground, settle: Box::new(move || settle(&layout)) })
+}
+
+/// Waits for the first member of a cluster, and prints the recovery key and the command for the other members. With
+/// `json`, they are added to that object.
+pub(super) fn invite_members(layout: &Layout, mut json: Option<Value>) -> Result<(), SetupError> {
+    let invitation = NewInvitation::new(Role::Member, None, FIRST_SECONDS, FIRST_USES);
+    let token = block_on(beanpole_setup::found(layout, &invitation))?;
+    say_now(&format!(
+        "The cluster is running, with the configuration {}.",
+        layout.config.display()
+    ));
+    if let Some(key) = KeyFiles::read(&layout.data_dir)?.map(|it| it.recovery_key().reveal()) {
+        match &mut json {
+            Some(json) => json["recovery_key"] = key.into(),
+            None => say_now(&format!(
+                "Store this recovery key apart from the cluster and its backups. A restore needs it to keep the \
+                 access of agents and operators:\n{key}"
+            )),
+        }
+    }
+    announce(&token, Role::Member, (FIRST_SECONDS, Some(FIRST_USES)), json);
+    Ok(())
 }

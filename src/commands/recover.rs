@@ -4,8 +4,10 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use super::exit::{Step, keep_files_private, report, say};
+use super::exit::{Step, keep_files_private, say, setup_failed};
+use super::successor::report_copy;
 use beanpole_config::path_parser;
+use beanpole_setup::Layout;
 use beanpole_tools::backup;
 
 /// Salvage jobs from a corrupt data directory
@@ -37,6 +39,8 @@ pub(super) struct Arguments {
 impl Arguments {
     pub(super) fn run(self) -> Step {
         keep_files_private();
-        report(backup::recover_damaged(&self.from, &self.to, self.until, &say), self.json)
+        let old = Layout::of_member(None, Some(self.from.clone()), true).map_err(setup_failed)?;
+        let made = backup::recover_damaged(&self.from, &self.to, self.until, &say);
+        report_copy(made, &old, &self.to, self.json)
     }
 }

@@ -1,36 +1,234 @@
 //! `beanpole restore`.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-use clap::Args;
+use clap::{ArgGroup, Args};
+use serde_json::json;
 
-use super::exit::{Step, keep_files_private, report};
-use beanpole_config::path_parser;
-use beanpole_tools::backup;
+use super::exit::{Step, backup_failed, failed, keep_files_private, report, setup_failed, usage};
+use super::new_member::configure;
+use super::successor::{Successor, with_start};
+use beanpole_config::{MemberFlags, PORT_DEFAULT, check_new_member, path_parser, shell_word};
+use beanpole_planted::Bug;
+use beanpole_setup::{
+    Keys, Layout, MemberAddress, Replacement, Restore, prepare_first, prepare_restored,
+    read_recovery_key,
+};
+use beanpole_tls::{KeyFiles, RecoveryKey};
+use beanpole_tools::backup::{self, Outcome, Restoration};
 
-/// Restore a backup into a new data directory
+/// Restore a backup as a new cluster, or into a data directory
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Use the directory for a new server, or for the first member of a new cluster. \
-                  Jobs deleted since the backup reappear."
+    group = ArgGroup::new("place").args(["address", "config", "data_dir"]).required(true).multiple(true),
+    group = ArgGroup::new("in_place").args(["address", "config"]).multiple(true),
+    after_help = "With --address, this host becomes the first member of a new cluster, and the command prints how \
+                  to join the others. With only --config, the backup replaces the data of that server. Both keep the \
+                  previous data in a subdirectory. With only --data-dir, the directory must be new, and nothing is \
+                  started.\nJobs deleted and tokens revoked since the backup reappear."
 )]
 pub(super) struct Arguments {
     /// The backup: a directory, a tar file, or - for standard input
     #[arg(long, value_name = "DIR", value_parser = path_parser())]
     from: PathBuf,
 
-    /// The new data directory
+    /// The DNS name or IP address by which other hosts reach this one
+    #[arg(long, value_name = "HOST")]
+    address: Option<String>,
+
+    /// The recovery key, a file with it, or - for standard input. With it, agents and operators keep their access
+    #[arg(long, value_name = "KEY", requires = "address")]
+    recovery_key: Option<String>,
+
+    /// Only test the backup and the key: the member gets a new CA, so that no agent or operator connects to it
+    #[arg(long, requires = "address", conflicts_with = "again")]
+    trial: bool,
+
+    /// Restore even if this member already comes from the same backup, instead of only starting it
+    #[arg(long, requires = "address")]
+    again: bool,
+
+    /// The data directory (default with --address: that of the package, or ~/.local/state/beanpole/member)
     #[arg(long, short = 'b', value_name = "DIR", value_parser = path_parser())]
-    data_dir: PathBuf,
+    data_dir: Option<PathBuf>,
+
+    /// The configuration file (default with --address: that of the package, or config.toml in the data directory)
+    #[arg(long, value_name = "FILE", value_parser = path_parser())]
+    config: Option<PathBuf>,
+
+    /// The base port, as for `cluster create` (default 11300)
+    #[arg(long, value_name = "PORT", requires = "address")]
+    port: Option<u16>,
+
+    /// Run the server in this process, even if the systemd unit is installed
+    #[arg(long, requires = "in_place")]
+    foreground: bool,
 
     /// Print the result as one line of JSON
     #[arg(long)]
     json: bool,
+
+    #[command(flatten)]
+    flags: MemberFlags,
 }
 
 impl Arguments {
-    pub(super) fn run(self) -> Step {
+    pub(super) fn run(self, bug: Option<Bug>) -> Step {
         keep_files_private();
-        report(backup::restore(&self.from, &self.data_dir), self.json)
+        if self.address.is_none() && !self.flags.values().is_empty() {
+            return Err(usage("server settings need --address"));
+        }
+        if let (None, None, Some(dir)) = (&self.address, &self.config, &self.data_dir) {
+            return self.only_write(dir);
+        }
+        let layout = Layout::of_member(self.config.clone(), self.data_dir.clone(), self.foreground);
+        let layout = layout.map_err(setup_failed)?;
+        let successor = match &self.address {
+            Some(host) => self.create_member(layout, host)?,
+            None => self.replace_data(layout)?,
+        };
+        successor.start(self.foreground, self.json, bug)
+    }
+
+    fn only_write(&self, dir: &Path) -> Step {
+        let restoration = Restoration::begin(&self.from, dir).map_err(backup_failed)?;
+        let has_keys = restoration.keys().is_some();
+        let mut outcome = restoration.finish().map_err(backup_failed)?.outcome(dir, true);
+        let dir = shell_word(dir);
+        let command = match has_keys {
+            false => format!("beanpole --data-dir {dir}"),
+            true => format!("beanpole cluster create --address HOST --data-dir {dir}"),
+        };
+        outcome.text += "\nIt has no CA or cluster secret. For a cluster from `cluster create`, restore with --address \
+                         and --recovery-key instead, so that agents and operators keep their access.";
+        report(Ok(with_start(outcome, &command)), self.json)
+    }
+
+    /// For a single server, or a cluster that was set up by hand.
+    fn replace_data(&self, layout: Layout) -> Step<Successor> {
+        if !layout.config.exists() {
+            return Err(usage(format!(
+                "{} does not exist: pass --address to create it",
+                layout.config.display()
+            )));
+        }
+        if self.data_dir.is_some() {
+            return Err(usage("without --address, pass either --config or --data-dir"));
+        }
+        if layout.is_created() {
+            return Err(usage(
+                "this host was set up by `cluster create` or `join`: pass --address HOST",
+            ));
+        }
+        let replacement = Replacement::begin(&layout).map_err(setup_failed)?;
+        let restored =
+            Restoration::begin(&self.from, &replacement.draft()).and_then(Restoration::finish);
+        let outcome = restored.map_err(backup_failed)?.outcome(&layout.data_dir, true);
+        Ok(Successor { outcome, previous: replacement.commit().map_err(setup_failed)?, layout })
+    }
+
+    fn create_member(&self, layout: Layout, host: &str) -> Step<Successor> {
+        let address =
+            MemberAddress::new(host, self.port.unwrap_or(PORT_DEFAULT)).map_err(setup_failed)?;
+        let key = self.key()?;
+        let configured_life = check_new_member(&layout.config, &self.flags).map_err(usage)?;
+        layout.check_for_restore(self.trial).map_err(setup_failed)?;
+        let replacement = Replacement::begin(&layout).map_err(setup_failed)?;
+        let restoration =
+            Restoration::begin(&self.from, &replacement.draft()).map_err(backup_failed)?;
+        let (cluster, sealed) = (restoration.cluster().to_owned(), restoration.keys().cloned());
+        let restore = Restore::new(&layout, &cluster, restoration.entry());
+        let keys = self.keys(&restore, &restoration, key.as_ref())?;
+        let life = sealed.as_ref().and_then(|it| u32::try_from(it.certificate_seconds).ok());
+        let life = life.unwrap_or(configured_life);
+        let settings = sealed.map(|it| it.settings).unwrap_or_default();
+        let flags = self.flags.clone().agreeing_with(&settings, &layout.config);
+        check_new_member(&layout.config, &flags).map_err(usage)?;
+        // A supervisor that repeats the command must not undo what has happened since.
+        if !self.again && restore.earlier().is_some_and(|has_keys| has_keys || key.is_none()) {
+            drop(restoration);
+            prepare_first(&layout, &address, life).map_err(setup_failed)?;
+            configure(&layout, &flags, true).map_err(setup_failed)?;
+            let text = "This member already comes from that backup, and starts with the data that it has now. To go \
+                        back to the backup, pass --again.";
+            let outcome = Outcome { text: text.to_owned(), json: json!({}) };
+            return Ok(Successor { layout, outcome, previous: None });
+        }
+        let keeps_hosts = matches!(keys, Keys::Unsealed(_) | Keys::Local);
+        let mut outcome =
+            restoration.finish().map_err(backup_failed)?.outcome(&layout.data_dir, keeps_hosts);
+        outcome.text += &format!("\n{}", self.described(&keys));
+        restore.write_credentials(&keys, &replacement.draft()).map_err(setup_failed)?;
+        let previous = replacement.commit().map_err(setup_failed)?;
+        prepare_restored(&layout, &address, life).map_err(setup_failed)?;
+        configure(&layout, &flags, true).map_err(setup_failed)?;
+        Ok(Successor { layout, outcome, previous })
+    }
+
+    fn key(&self) -> Step<Option<RecoveryKey>> {
+        let input = backup::STANDARD_STREAM;
+        if self.recovery_key.as_deref() == Some(input) && self.from == Path::new(input) {
+            return Err(usage(
+                "the backup and the recovery key cannot both come from standard input",
+            ));
+        }
+        self.recovery_key.as_deref().map(read_recovery_key).transpose().map_err(setup_failed)
+    }
+
+    /// Decides which keys the member gets. A key that was given must fit, even in a trial.
+    fn keys(
+        &self,
+        restore: &Restore<'_>,
+        backup: &Restoration,
+        key: Option<&RecoveryKey>,
+    ) -> Step<Keys> {
+        let unsealed = match (key, backup.keys()) {
+            (None, _) => None,
+            (Some(_), None) => {
+                return Err(failed(
+                    "this backup contains no keys, because it was made by a release before 0.4.0 or of a server that \
+                     was set up by hand: repeat the command without --recovery-key",
+                ));
+            }
+            (Some(key), Some(sealed)) if key.id() != sealed.key_id => {
+                return Err(failed(format!(
+                    "wrong recovery key: this backup needs the one that begins with beanpole-recovery-{}, not with \
+                     beanpole-recovery-{}. Each `cluster rotate` replaces the key",
+                    sealed.key_id,
+                    key.id()
+                )));
+            }
+            (Some(key), Some(sealed)) => {
+                let files = KeyFiles::unseal(&sealed.sealed, backup.cluster(), key);
+                Some(files.ok_or_else(|| {
+                    failed("the keys in this backup are damaged: use another backup")
+                })?)
+            }
+        };
+        Ok(match unsealed {
+            _ if self.trial => Keys::Trial,
+            Some(files) => Keys::Unsealed(files),
+            None if restore.has_local_keys(backup.keys().map(|it| it.key_id.as_str())) => {
+                Keys::Local
+            }
+            None => Keys::New,
+        })
+    }
+
+    fn described(&self, keys: &Keys) -> &'static str {
+        match keys {
+            Keys::Unsealed(_) | Keys::Local => {
+                "The cluster keeps its CA and its tokens file. Agents, operators and monitors continue once a member \
+                 runs at an address that they know. Otherwise, run `beanpole point HOST` on each."
+            }
+            Keys::Trial if self.recovery_key.is_some() => {
+                "The recovery key fits. This trial has a new CA, so no agent or operator connects to it."
+            }
+            Keys::Trial => "This trial has a new CA, so no agent or operator connects to it.",
+            _ => {
+                "Without the recovery key, the cluster has a new CA. Invite each agent, operator and monitor again \
+                 with `beanpole cluster invite`, under its old name."
+            }
+        }
     }
 }

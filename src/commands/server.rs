@@ -39,9 +39,10 @@ const OTHER_COMMANDS: &str = "Other commands, described by `beanpole help COMMAN
   beanpole cluster   Create, inspect and change a cluster
   beanpole join      Make this host a member of a cluster
   beanpole login     Save credentials to manage a cluster from this host
+  beanpole point     Point the agent or the credentials on this host at new members
   beanpole tube      Inspect and edit tubes and jobs, and set rules
   beanpole backup    Back up a running server or member
-  beanpole restore   Restore a backup into a new data directory
+  beanpole restore   Restore a backup as a new cluster, or into a data directory
   beanpole recover   Salvage jobs from a corrupt data directory
   beanpole import    Import the jobs of beanstalkd
   beanpole move      Move jobs from one server to another without downtime

@@ -74,6 +74,54 @@ fn an_open_invitation_admits_a_new_member_with_the_stored_ca() {
     }
 }
 
+#[test]
+fn an_upgraded_cluster_has_a_recovery_key_and_survives_its_loss() {
+    let _turn = take_turn(TURN_ADDRESS);
+    for left in left("created") {
+        let (members, heir) = (Members::start(&left), Machine::new());
+        let (app, operator) = (machine(&left, "agent"), machine(&left, "operator"));
+        let _agent = app.start("agent --listen 127.0.0.1:0", "ready, listening");
+        let port = ready_port(&app.log()).expect("the log names the port");
+        let key = operator.output("cluster recovery-key --profile default");
+        for member in &members.machines {
+            assert_eq!(member.output("cluster recovery-key -b beanpole/member"), key);
+        }
+        let status = || operator.json("cluster status --profile default");
+        let before = status();
+        operator.output("backup --to backup --profile default");
+        drop(members);
+
+        let address = before["members"][1]["address"].as_str().expect("an address");
+        let (host, member_port) = address.split_once(':').expect("it has a port");
+        let line = format!(
+            "restore --from {} --recovery-key {} --address {host} --port {} --foreground",
+            operator.path("backup").display(),
+            key.trim(),
+            member_port.parse::<u16>().expect("a port") - 90
+        );
+        let _server = heir.spawn(&mut server(&heir, &line));
+        wait_for_log(|| heir.log(), "beanpole join ");
+        let mut client = Client::tcp(port).expect("the agent listens");
+        client.expect("watch app", "WATCHING 2");
+        let reserved = client.ask("reserve-with-timeout 0").expect("the agent answers");
+        assert!(reserved.ends_with("put through the agent"), "{reserved}");
+        assert_ne!(status()["cluster"], before["cluster"]);
+    }
+}
+
+#[test]
+fn a_backup_without_keys_becomes_a_cluster_whose_hosts_can_be_invited_again() {
+    for left in left("created-backup") {
+        let heir = Machine::new();
+        let line = format!("restore --from {}", left.home.path().join("backup").display());
+        let _server = heir.spawn(&mut server(&heir, &heir.on_loopback(&line)));
+        wait_for_log(|| heir.log(), "beanpole join ");
+        assert!(heir.log().contains("end with the old CA:\n  app "), "{}", heir.log());
+        assert!(heir.json("cluster status -b beanpole/member")["jobs"].as_u64() > Some(0));
+        heir.invite("--agent app --allow put=app -b beanpole/member");
+    }
+}
+
 impl Members {
     /// Starts each member with its own configuration file, and waits until the level has risen.
     fn start(left: &Left) -> Self {

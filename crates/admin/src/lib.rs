@@ -18,6 +18,7 @@ pub mod inheritance;
 mod job_class;
 mod remote;
 mod socket;
+mod survey;
 pub mod table;
 pub mod text;
 
@@ -28,3 +29,4 @@ pub use formation::{PEER_CONTACT_MAX, ask_to_the_end, status_when};
 pub use job_class::job_class;
 pub use remote::{CA_REQUEST, Remote, fetch_ca};
 pub use socket::AdminSocket;
+pub use survey::survey;

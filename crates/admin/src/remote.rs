@@ -70,6 +70,7 @@ impl Remote {
         // The member closes a connection that has been idle, for example during a confirmation prompt.
         let is_open = |(_, stream): &(String, Stream)| {
             stream.try_read(&mut [0]).is_err_and(|it| it.kind() == io::ErrorKind::WouldBlock)
+                && stream.peer_generation() >= self.tls.generations().highest()
         };
         tokio::task::yield_now().await;
         let (address, mut stream) = match open.take().filter(is_open) {
@@ -144,7 +145,7 @@ pub async fn fetch_ca(address: &str) -> io::Result<String> {
     dial(address, fetch).await
 }
 
-async fn dial<T, F: Future<Output = io::Result<T>>>(
+pub(super) async fn dial<T, F: Future<Output = io::Result<T>>>(
     address: &str,
     greet: impl Fn(Stream) -> F,
 ) -> io::Result<T> {

@@ -108,6 +108,12 @@ impl Client {
         Ok(())
     }
 
+    /// Replaces the TLS and authentication settings, and reconnects to all members with them.
+    /// Sessions move as in a failover.
+    pub fn set_security(&self, security: Security) {
+        self.0.members.security.send_replace(security);
+    }
+
     /// The number of failed connection attempts so far, across all members.
     #[must_use]
     pub fn dial_failures(&self) -> u64 {

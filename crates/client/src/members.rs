@@ -94,7 +94,7 @@ impl Members {
         Arc::new(Self {
             addresses: watch::Sender::new(addresses),
             options,
-            security,
+            security: watch::Sender::new(security),
             roster: Mutex::default(),
             job_size_max: AtomicU32::new(0),
             losses: AtomicU64::new(0),
@@ -174,7 +174,9 @@ impl Members {
         // So that one line is logged for each reason, and not one for each attempt.
         let mut said = String::new();
         while self.addresses.borrow()[member] == address {
-            let dialled = dial(&endpoint, self.options.dial_timeout, &self.security).await;
+            let mut changes = self.security.subscribe();
+            let security = changes.borrow_and_update().clone();
+            let dialled = dial(&endpoint, self.options.dial_timeout, &security).await;
             self.dial_failures.fetch_add(u64::from(dialled.is_err()), Ordering::Relaxed);
             match &dialled {
                 // A member that is rejecting many clients closes the surplus without a reply.
@@ -194,7 +196,7 @@ impl Members {
                         dialled.answers_early,
                     );
                     self.add(&trunk);
-                    let end = trunk.serve(self, dialled.rest).await;
+                    let end = trunk.serve_while_trusted(self, dialled.rest, changes).await;
                     let sessions = trunk.sessions();
                     tracing::warn!(%address, sessions, "disconnected from a member, failing over its sessions: {end}");
                     self.remove(&trunk);

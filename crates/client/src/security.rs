@@ -42,6 +42,20 @@ impl Security {
         Ok(stream)
     }
 
+    /// Completes once another member has shown a higher generation than the one at `stream`.
+    #[cfg(feature = "tls")]
+    pub(super) async fn superseded(&self, stream: &Stream) {
+        match &self.tls {
+            Some(tls) => tls.generations().superseded(stream.peer_generation()).await,
+            None => std::future::pending().await,
+        }
+    }
+
+    #[cfg(not(feature = "tls"))]
+    pub(super) async fn superseded(&self, _stream: &Stream) {
+        std::future::pending().await
+    }
+
     #[cfg(not(feature = "tls"))]
     pub(super) async fn secure(&self, stream: Stream, _address: &str) -> io::Result<Stream> {
         Ok(stream)

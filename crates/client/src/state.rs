@@ -25,7 +25,8 @@ pub(super) struct Members {
     /// By place. A place whose member has left is empty, and is used again.
     pub(super) addresses: watch::Sender<Vec<String>>,
     pub(super) options: Options,
-    pub(super) security: Security,
+    /// A change ends all connections.
+    pub(super) security: watch::Sender<Security>,
     pub(super) roster: Mutex<Roster>,
     /// The largest body that the member accepts which was connected last, bytes; 0 before the first.
     pub(super) job_size_max: AtomicU32,

@@ -17,10 +17,11 @@ use beanpole_protocol::{LINE_BYTES_MAX, REPLY_BODY_BYTES_MAX};
 use bytes::{Buf, BytesMut};
 use parking_lot::Mutex;
 use tokio::io::Interest;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use tokio::time::sleep;
 
 pub(super) use self::dial::{DialError, dial};
+use super::security::Security;
 use super::state::{Members, SharedSession, Trunk};
 use crate::Stream;
 
@@ -56,6 +57,10 @@ pub(super) enum TrunkEnd {
     Frame(#[from] FrameError),
     #[error("the member does not answer")]
     Silent,
+    #[error("its cluster has been restored or recovered elsewhere")]
+    Superseded,
+    #[error("the credentials have changed")]
+    NewCredentials,
 }
 
 impl Trunk {
@@ -186,12 +191,24 @@ impl Trunk {
         }
     }
 
-    /// Carries sessions until the connection ends.
-    pub(super) async fn serve(
+    /// Like [`Self::serve`], but also ends when the `security` with which it was dialled no longer allows it.
+    pub(super) async fn serve_while_trusted(
         self: &Arc<Self>,
         members: &Arc<Members>,
         rest: BytesMut,
+        mut security: watch::Receiver<Security>,
     ) -> TrunkEnd {
+        let dialled_with = security.borrow().clone();
+        tokio::select! {
+            biased;
+            () = dialled_with.superseded(&self.stream) => TrunkEnd::Superseded,
+            _ = security.changed() => TrunkEnd::NewCredentials,
+            end = self.serve(members, rest) => end,
+        }
+    }
+
+    /// Carries sessions until the connection ends.
+    async fn serve(self: &Arc<Self>, members: &Arc<Members>, rest: BytesMut) -> TrunkEnd {
         tokio::select! {
             end = self.read(members, rest) => end,
             end = self.write() => end,

@@ -1,5 +1,6 @@
 //! Checks the table `[cluster]`: addresses, the secret, times.
 
+use std::io::ErrorKind;
 use std::path::Path;
 use std::time::Duration;
 
@@ -12,6 +13,11 @@ use beanpole_server::ClusterConfig;
 use beanpole_server::address::{port_of, read_dialled};
 use beanpole_server::limits::{self, TIME_MS, TooShort};
 use beanpole_system::disk::read_small_file;
+use beanpole_tls::KeyFiles;
+
+const EMPTIED: &str = "the data directory has no credentials. If it is mounted and the cluster is running, get a token \
+                       with `beanpole cluster invite`, and run `beanpole join TOKEN --address HOST --replace ID` here. \
+                       If the cluster is lost, run `beanpole restore --from BACKUP --address HOST --recovery-key KEY`";
 
 /// The largest file with a secret, bytes.
 const SECRET_FILE_BYTES_MAX: u64 = 4096;
@@ -122,8 +128,13 @@ fn refused_address(key: &'static str, address: &str, why: &'static str) -> Confi
 /// Reads the secret. Also returns whether an editor may change its bytes.
 fn read_secret(path: &Path) -> Result<(Secret, bool), ConfigError> {
     let refused = |why: String| ConfigError::Secret { path: path.to_owned(), why };
-    let file = read_small_file(path, SECRET_FILE_BYTES_MAX)
-        .map_err(|error| refused(format!("it cannot be read: {error}")))?;
+    let is_emptied =
+        path.parent().is_some_and(|it| it.ends_with(KeyFiles::DIRECTORY) && !it.exists());
+    let file =
+        read_small_file(path, SECRET_FILE_BYTES_MAX).map_err(|error| match error.kind() {
+            ErrorKind::NotFound if is_emptied => refused(EMPTIED.to_owned()),
+            _ => refused(format!("it cannot be read: {error}")),
+        })?;
     let forbidden = if file.owner == 0 { OF_OTHERS_THAN_GROUP } else { OF_OTHERS };
     if file.mode & forbidden != 0 {
         let mode = file.mode;

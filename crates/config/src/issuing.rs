@@ -11,7 +11,7 @@ use beanpole_protocol::admin::SecretText;
 use beanpole_protocol::parse_seconds;
 use beanpole_server::Enrolment;
 use beanpole_system::disk::read_small_file;
-use beanpole_tls::{FileError, Issuer, Tls, certificate_host};
+use beanpole_tls::{FileError, Issuer, KeyFiles, Tls, certificate_host};
 
 /// The largest key, certificate or secret, bytes.
 const FILE_BYTES_MAX: u64 = 64 << 10;
@@ -46,6 +46,7 @@ impl Issuing {
         );
         let issuer =
             Issuer::new(ca, read(ca_key)?, life).map_err(|error| invalid(ca_key, error))?;
+        let issuer = issuer.of_generation(KeyFiles::generation_in(&ca_key.with_file_name(""))?);
         let secret =
             SecretText(read(cluster.secret_file.as_ref().ok_or(needs("cluster.secret_file"))?)?);
         let addresses = [address].into_iter().chain(&cluster.client_address);
@@ -72,7 +73,8 @@ impl Issuing {
     pub fn renew(&self, tls: &Tls) -> Result<(), String> {
         let issuer = &self.enrolment.issuer;
         let half = issuer.life().as_secs().cast_signed() / 2;
-        let is_complete = !self.may_lack_hosts.swap(false, Ordering::Relaxed);
+        let is_complete = !self.may_lack_hosts.swap(false, Ordering::Relaxed)
+            && tls.own_generation() == issuer.generation();
         if is_complete && tls.is_valid() && tls.seconds_left().is_some_and(|left| left > half) {
             return Ok(());
         }

@@ -69,8 +69,9 @@ impl Rollbacks {
 pub fn explanation(member: u64) -> String {
     format!(
         "member {member} must not vote: its data directory was rolled back and lacks log entries that \
-         it had acknowledged. Empty the directory, start it, and run `beanpole cluster replace \
-         {member} ADDRESS` on another member"
+         it had acknowledged. Get a token with `beanpole cluster invite`, and run `beanpole join TOKEN \
+         --address HOST --replace {member}` on its host. With a manual set-up, empty the directory, start \
+         it, and run `beanpole cluster replace {member} ADDRESS` on another member"
     )
 }
 

@@ -30,7 +30,7 @@ pub const CLIENT_SOCKET: &str = "client.sock";
 
 /// The member port, from the base port.
 pub const MEMBER_PORT_OFFSET: u16 = 90;
-const TLS_PORT_OFFSET: u16 = 1;
+pub(crate) const TLS_PORT_OFFSET: u16 = 1;
 const METRICS_PORT_OFFSET: u16 = 80;
 
 /// Settings of a single server that a member cannot have, and the older name of `tls_ca`.
@@ -121,6 +121,21 @@ pub(crate) fn data_dir(config: &Path) -> Result<Option<PathBuf>, SetupError> {
 /// The member address that an earlier set-up has written.
 pub(crate) fn address(config: &Path) -> Result<Option<String>, SetupError> {
     Ok(read(config)?.get("cluster").and_then(|it| it.get("address")?.as_str()).map(str::to_owned))
+}
+
+/// Whether `cluster create` or `join` has written the file.
+pub(crate) fn is_created(config: &Path) -> bool {
+    read(config).is_ok_and(|it| it.contains_key("tls_ca_key"))
+}
+
+/// The options of `cluster create` that keep the address in the file.
+pub(crate) fn address_options(config: &Path) -> Result<String, SetupError> {
+    let options = |address: String| {
+        let port =
+            address.rsplit_once(':')?.1.parse::<u16>().ok()?.checked_sub(MEMBER_PORT_OFFSET)?;
+        Some(format!("--address {} --port {port}", certificate_host(&address)?))
+    };
+    Ok(address(config)?.and_then(options).unwrap_or_else(|| "--address HOST".to_owned()))
 }
 
 /// Refuses a file with a manual set-up, whose certificates and tokens would stop working.

@@ -1,9 +1,11 @@
 //! A private directory of small text files, each of which is replaced atomically.
 
 use std::io;
+use std::os::fd::OwnedFd;
+use std::os::unix::fs::{MetadataExt, lchown};
 use std::path::{Path, PathBuf};
 
-use rustix::fs::Mode;
+use rustix::fs::{FlockOperation, Mode, OFlags};
 
 use super::error::{SetupError, cannot};
 use beanpole_system::disk::{
@@ -33,7 +35,11 @@ impl Directory {
 
     pub(crate) fn write(&self, name: &str, text: &str) -> Result<(), SetupError> {
         create_private_dir(&self.0)?;
-        replace_private(&self.path(name), text)
+        // Root may change the files of a service, which must still be able to read them.
+        replace(&self.path(name), text, |draft| match rustix::process::geteuid().is_root() {
+            true => self.0.metadata().and_then(|it| lchown(draft, Some(it.uid()), Some(it.gid()))),
+            false => Ok(()),
+        })
     }
 
     /// The contents of a file, which `make` gives if it does not exist yet.
@@ -67,6 +73,13 @@ pub(crate) fn create_private_dir(dir: &Path) -> Result<(), SetupError> {
         Ok(()) | Err(rustix::io::Errno::PERM) => Ok(()),
         Err(error) => Err(cannot("protect", dir)(error.into())),
     }
+}
+
+/// Locks a directory until the result is dropped.
+pub(crate) fn lock_dir(dir: &Path, how: FlockOperation) -> io::Result<OwnedFd> {
+    let opened = rustix::fs::open(dir, OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?;
+    rustix::fs::flock(&opened, how)?;
+    Ok(opened)
 }
 
 /// Replaces a file atomically and durably. Only its owner can read it.

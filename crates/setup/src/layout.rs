@@ -7,15 +7,17 @@ use std::process::Command;
 
 use nix::unistd::{Uid, User};
 
+use super::configuration;
 use super::error::{SetupError, cannot};
-use super::files::Directory;
+use super::files::{Directory, find_text, replace_private};
 use beanpole_system::disk::{Disk, RealDisk};
+use beanpole_tls::KeyFiles;
 
 const PACKAGED_CONFIG: &str = "/etc/beanpole/config.toml";
 const CONFIG: &str = "config.toml";
 
 /// The directory of a member's keys, in its data directory: the service may write nowhere else.
-const CREDENTIALS: &str = "credentials";
+const CREDENTIALS: &str = KeyFiles::DIRECTORY;
 
 /// A systemd unit of the Debian package. Its user and its directory in `/var/lib` have the same name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,15 +63,21 @@ impl Service {
         Ok(())
     }
 
-    pub(crate) fn hand_over(self, dir: &Path) -> Result<(), SetupError> {
+    /// The ids of its user and group.
+    pub(crate) fn user(self) -> Result<(u32, u32), SetupError> {
         let missing =
             || SetupError::Refused(format!("there is no user {}: reinstall the package", self.0));
         let user = User::from_name(self.0).ok().flatten().ok_or_else(missing)?;
+        Ok((user.uid.as_raw(), user.gid.as_raw()))
+    }
+
+    pub(crate) fn hand_over(self, dir: &Path) -> Result<(), SetupError> {
+        let (user, group) = self.user()?;
         // systemd may have replaced the directory with a link.
         let dir = dir.canonicalize().map_err(cannot("find", dir))?;
         let names = RealDisk.list(&dir).map_err(cannot("list", &dir))?;
         names.iter().map(|name| dir.join(name)).chain([dir.clone()]).try_for_each(|path| {
-            let owned = lchown(&path, Some(user.uid.as_raw()), Some(user.gid.as_raw()));
+            let owned = lchown(&path, Some(user), Some(group));
             owned.map_err(cannot("change the owner of", &path))
         })
     }
@@ -113,8 +121,7 @@ impl Layout {
             config.as_deref().map_or(data_dir.is_none(), |it| it == Path::new(PACKAGED_CONFIG));
         let is_service = is_packaged && !is_foreground && Service::MEMBER.is_available();
         let config = config.or_else(|| is_service.then(|| PACKAGED_CONFIG.into()));
-        let configured =
-            config.as_deref().map(super::configuration::data_dir).transpose()?.flatten();
+        let configured = config.as_deref().map(configuration::data_dir).transpose()?.flatten();
         let fallback =
             || if is_service { Some(Service::MEMBER.dir()) } else { state_dir("member") };
         let missing =
@@ -126,6 +133,71 @@ impl Layout {
         let absolute = |path: PathBuf| std::path::absolute(&path).map_err(cannot("find", &path));
         let config = absolute(config.unwrap_or_else(|| data_dir.join(CONFIG)))?;
         Ok(Self { config, data_dir: absolute(data_dir)?, is_service })
+    }
+
+    /// Like [`Self::choose`], but a data directory that a default configuration file names stands for that file.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::choose`].
+    pub fn of_member(
+        config: Option<PathBuf>,
+        data_dir: Option<PathBuf>,
+        is_foreground: bool,
+    ) -> Result<Self, SetupError> {
+        let is_named = config.is_some();
+        let layout = Self::choose(config, data_dir, is_foreground)?;
+        let names_it = |config: &PathBuf| {
+            configuration::data_dir(config).is_ok_and(|it| it.as_ref() == Some(&layout.data_dir))
+        };
+        match Self::default_configs().find(names_it) {
+            Some(config) if !is_named && !layout.config.exists() => {
+                Self::choose(Some(config), Some(layout.data_dir), is_foreground)
+            }
+            _ => Ok(layout),
+        }
+    }
+
+    /// Whether `cluster create` or `join` has written its configuration file.
+    pub fn is_created(&self) -> bool {
+        configuration::is_created(&self.config)
+    }
+
+    /// Refuses to restore a member over a manual set-up, and a trial over any member or queue.
+    ///
+    /// # Errors
+    ///
+    /// The reason.
+    pub fn check_for_restore(&self, is_trial: bool) -> Result<(), SetupError> {
+        if is_trial && (self.has_data() || self.is_created()) {
+            return Err(SetupError::Refused(format!(
+                "a trial must not replace the server in {}: pass only a new --data-dir, and a --port that is free",
+                self.data_dir.display()
+            )));
+        }
+        configuration::check(&self.config).map_err(|error| match error {
+            SetupError::Refused(_) => SetupError::Refused(format!(
+                "{} has a manual set-up: restore with --config and without --address",
+                self.config.display()
+            )),
+            other => other,
+        })
+    }
+
+    /// Copies the configuration file into the data directory `to` of a successor. Returns the options with which
+    /// `cluster create` keeps its address.
+    ///
+    /// # Errors
+    ///
+    /// A file cannot be read or written.
+    pub fn copy_config(&self, to: &Path) -> Result<String, SetupError> {
+        if let Some(text) = find_text(&self.config)? {
+            replace_private(
+                &std::path::absolute(to).map_err(cannot("find", to))?.join(CONFIG),
+                &text,
+            )?;
+        }
+        configuration::address_options(&self.config)
     }
 
     /// The configuration files that a member on this host has by default.
@@ -144,7 +216,7 @@ impl Layout {
     ///
     /// The file is invalid, or cannot be written.
     pub fn configure(&self, settings: &BTreeMap<&str, toml::Value>) -> Result<(), SetupError> {
-        super::configuration::add(&self.config, settings)
+        configuration::add(&self.config, settings)
     }
 
     /// Starts or restarts the service.

@@ -3,14 +3,19 @@
 //! `token` is the join token, and `redeem` uses it, with `retries`. `member` prepares a member in its `layout`, with a
 //! `configuration`, and `settle` makes it a voter once it runs. `profile` has the credentials of an agent or an
 //! operator. `files` writes each file atomically, and every step can be repeated after an interruption.
+//!
+//! After a disaster, a `replacement` exchanges the contents of a data directory, and `inheritance` gives them the keys.
 
 mod configuration;
 mod error;
 mod files;
+mod inheritance;
 mod layout;
 mod member;
+mod member_list;
 mod profile;
 mod redeem;
+mod replacement;
 mod retries;
 mod settle;
 mod token;
@@ -19,8 +24,10 @@ mod toml_editor;
 pub use configuration::{CLIENT_SOCKET, MEMBER_PORT_OFFSET, MemberAddress};
 pub use error::SetupError;
 pub use files::replace_private;
+pub use inheritance::{Keys, Restore, inherit_credentials, read_recovery_key, retire_obsolete};
 pub use layout::{Layout, Service, state_dir};
-pub use member::{prepare_first, prepare_joining};
+pub use member::{prepare_first, prepare_joining, prepare_restored};
 pub use profile::Profile;
-pub use settle::{found, is_running_as_member, join, settings_to_take};
+pub use replacement::Replacement;
+pub use settle::{found, is_running_as_member, join, settings_to_take, wait_until_serving};
 pub use token::{JoinToken, NewInvitation, Role, Secret};

@@ -9,12 +9,15 @@ use super::layout::Layout;
 use super::redeem::Pinned;
 use super::token::{JoinToken, Secret};
 use beanpole_protocol::admin::{AccessReply, Reply};
-use beanpole_tls::{Issuer, fingerprint, new_key};
+use beanpole_tls::{Issuer, KeyFiles, fingerprint, new_key};
 
 /// This file has the name of the command that has set the member up.
-const ORIGIN: &str = "origin";
-const CREATE: &str = "create";
+pub(crate) const ORIGIN: &str = "origin";
+pub(crate) const CREATE: &str = "create";
 const JOIN: &str = "join";
+
+/// This file exists while the queue may have the tokens of hosts that were invited under another CA.
+pub(crate) const NEW_CA: &str = "new-ca";
 
 const TOKENS_FILE: &str = "\
 # Tokens from `beanpole token new` are stored in the cluster, not here.
@@ -33,13 +36,30 @@ pub fn prepare_first(
     address: &MemberAddress,
     certificate_seconds: u32,
 ) -> Result<(), SetupError> {
-    let dir = layout.credentials();
     check(layout, address)?;
-    if dir.find(ORIGIN)?.is_some_and(|origin| origin != CREATE) {
+    if layout.credentials().find(ORIGIN)?.is_some_and(|origin| origin != CREATE) {
         return Err(occupied(layout, "has joined a cluster"));
     }
+    prepare_restored(layout, address, certificate_seconds)
+}
+
+/// Like [`prepare_first`], for a data directory that has just been replaced. Its address may differ from the
+/// configured one, because no other member knows that.
+///
+/// # Errors
+///
+/// A file cannot be written.
+pub fn prepare_restored(
+    layout: &Layout,
+    address: &MemberAddress,
+    certificate_seconds: u32,
+) -> Result<(), SetupError> {
+    let dir = layout.credentials();
     create_private_dir(&layout.data_dir)?;
     dir.write(ORIGIN, CREATE)?;
+    if layout.has_data() && dir.find(CA_KEY)?.is_none() {
+        dir.write(NEW_CA, "")?;
+    }
     let key = dir.keep(CA_KEY, || Ok(new_key()))?;
     dir.keep(CA, || Ok(Issuer::self_signed(&key)?))?;
     dir.keep(SECRET, || Ok(Secret::random(32).0))?;
@@ -76,6 +96,7 @@ pub async fn prepare_joining(
     {
         dir.write(name, text)?;
     }
+    dir.write(KeyFiles::GENERATION, &format!("{}\n", cluster.generation()))?;
     finish(layout, address, u32::try_from(certificate_seconds).unwrap_or(u32::MAX))
 }
 
@@ -102,6 +123,7 @@ fn finish(
     let dir = layout.credentials();
     let life = Duration::from_secs(certificate_seconds.into());
     let issuer = Issuer::new(dir.read(CA)?, dir.read(CA_KEY)?, life)?;
+    let issuer = issuer.of_generation(KeyFiles::generation_in(&dir.0)?);
     let key = dir.keep(KEY, || Ok(new_key()))?;
     dir.write(CERTIFICATE, &issuer.member_certificate(std::slice::from_ref(&address.host), &key)?)?;
     dir.keep(TOKENS, || Ok(TOKENS_FILE.to_owned()))?;

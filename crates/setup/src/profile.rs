@@ -1,27 +1,31 @@
-//! The saved credentials of an agent or an operator: the CA, a certificate, a token and the members' addresses.
+//! The saved credentials of an agent or an operator: the CA, a certificate, a token, the members' addresses, and the
+//! highest generation of the cluster that it has seen.
 
+use std::io::ErrorKind;
+use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use rustix::fs::FlockOperation;
 use tokio::time::{sleep, timeout};
 
 use super::error::SetupError;
-use super::files::Directory;
+use super::files::{Directory, lock_dir};
+use super::member_list::MemberList;
 use super::redeem::Pinned;
 use super::retries::Retries;
 use super::token::JoinToken;
-use beanpole_admin::Remote;
-use beanpole_client::{Client, Credentials};
+use beanpole_admin::{Remote, survey};
+use beanpole_client::{Client, Credentials, Security};
 use beanpole_protocol::admin::{AccessReply, AccessRequest, MemberAddresses, Reply, Request};
 use beanpole_system::random;
-use beanpole_tls::{Files, Tls, new_key, signing_request};
+use beanpole_tls::{Files, Generations, KeyFiles, Tls, new_key, signing_request};
 
 const CA: &str = "ca.pem";
 const CERTIFICATE: &str = "client.pem";
 const KEY: &str = "client.key";
 const TOKEN: &str = "token";
-/// A line for each member: its member address, and its client address if that is known.
 const MEMBERS: &str = "members";
 /// The name of the invitation. It is written last, so a profile with it is complete.
 const JOINED: &str = "joined";
@@ -31,6 +35,9 @@ const ROUND: Duration = Duration::from_secs(1);
 const CALM_ROUNDS: u32 = 10;
 const ASK_LIMIT: Duration = Duration::from_secs(3);
 
+/// How long an agent's start waits for the members to show their generations.
+const START_LIMIT: Duration = Duration::from_secs(1);
+
 /// A complete profile.
 #[derive(Debug)]
 pub struct Profile {
@@ -39,7 +46,7 @@ pub struct Profile {
     pub tls: Arc<Tls>,
     /// The token.
     pub credentials: Credentials,
-    members: Vec<MemberAddresses>,
+    members: MemberList,
 }
 
 impl Profile {
@@ -56,17 +63,30 @@ impl Profile {
     pub fn open(dir: PathBuf) -> Result<Self, SetupError> {
         let dir = Directory(dir);
         let own = Some((dir.path(CERTIFICATE), dir.path(KEY)));
-        let tls = Arc::new(Tls::open(Files { own, authority: Some(dir.path(CA)), revoked: None })?);
-        let credentials =
-            Credentials::new(dir.read(TOKEN)?.trim().as_bytes()).map_err(|error| {
-                SetupError::Invalid(format!("{}: {error}", dir.path(TOKEN).display()))
-            })?;
-        let member = |line: &str| {
-            let mut words = line.split_whitespace().map(str::to_owned);
-            Some(MemberAddresses { address: words.next()?, client_address: words.next() })
-        };
-        let members = dir.read(MEMBERS)?.lines().filter_map(member).collect();
-        Ok(Self { dir, tls, credentials, members })
+        let tls = Tls::open(Files { own, authority: Some(dir.path(CA)), revoked: None })?;
+        let saving = dir.clone();
+        let generations = Generations::new(KeyFiles::generation_in(&dir.0)?, move |generation| {
+            save_generation(&saving, generation);
+        });
+        let tls = Arc::new(tls.remembering(Arc::new(generations)));
+        let members = MemberList::parse(&dir.read(MEMBERS)?);
+        Ok(Self { credentials: read_token(&dir)?, dir, tls, members })
+    }
+
+    /// Whether the profile in `dir` comes from this join token.
+    pub fn has_used(dir: &Path, token: &JoinToken) -> bool {
+        Directory(dir.to_owned()).find(JOINED).is_ok_and(|it| it == Some(token.name()))
+    }
+
+    /// Makes [`Self::is_followed`] true for other processes, until the result is dropped.
+    pub fn announce_follower(&self) -> Option<OwnedFd> {
+        lock_dir(&self.dir.0, FlockOperation::LockShared).ok()
+    }
+
+    /// Whether a running process has announced that it follows changes of this profile.
+    pub fn is_followed(&self) -> bool {
+        let locked = lock_dir(&self.dir.0, FlockOperation::NonBlockingLockExclusive);
+        locked.is_err_and(|error| error.kind() == ErrorKind::WouldBlock)
     }
 
     /// Creates a profile with a join token. If `dir` has one from the same token, that is used, also while
@@ -76,11 +96,10 @@ impl Profile {
     ///
     /// The token is refused, and nothing has changed; or a file cannot be written.
     pub async fn join(dir: PathBuf, token: &JoinToken) -> Result<Self, SetupError> {
-        let dir = Directory(dir);
-        if dir.find(JOINED)? == Some(token.name()) {
-            return Ok(Self::open(dir.0)?.revived(token).await);
+        if Self::has_used(&dir, token) {
+            return Ok(Self::open(dir)?.revived(token).await);
         }
-        Self::enrol(dir, token).await
+        Self::enrol(Directory(dir), token).await
     }
 
     /// The token of a fleet's host expires while the host is stopped. It then gets a new one, unless it was revoked.
@@ -88,7 +107,7 @@ impl Profile {
         if !token.is_for_service() {
             return self;
         }
-        match timeout(ASK_LIMIT, self.refresh()).await {
+        match timeout(ASK_LIMIT, self.update(self.shuffled_addresses())).await {
             Ok(Err(SetupError::Refused(_))) => {
                 Self::enrol(Directory(self.dir.0.clone()), token).await.unwrap_or(self)
             }
@@ -108,15 +127,17 @@ impl Profile {
             (KEY, &key),
             (CA, &cluster.ca),
             (CERTIFICATE, &certificate),
-            (TOKEN, &line),
             (MEMBERS, &members),
+            (KeyFiles::GENERATION, &format!("{}\n", cluster.generation())),
+            // Last, because a running agent then reads the others again.
+            (TOKEN, &line),
         ] {
             dir.write(file, text)?;
         }
         // Its connection holds one of the member's few slots.
         drop(cluster);
         let (mut profile, mut retries) = (Self::open(dir.0)?, Retries::of(token));
-        while let Err(error) = profile.refresh().await {
+        while let Err(error) = profile.update(profile.shuffled_addresses()).await {
             if !matches!(error, SetupError::Unanswered(_)) || !retries.wait(&error).await {
                 return Err(error);
             }
@@ -127,27 +148,95 @@ impl Profile {
 
     /// The member addresses.
     pub fn member_addresses(&self) -> Vec<String> {
-        self.members.iter().map(|it| it.address.clone()).collect()
+        self.members.member_addresses()
     }
 
     /// The addresses of the members' TLS ports for clients.
     pub fn client_addresses(&self) -> Vec<String> {
-        self.members.iter().filter_map(|it| it.client_address.clone()).collect()
+        self.members.client_addresses()
     }
 
-    /// Saves the current members, and renews the certificate if half of its lifetime is over.
+    /// The TLS and authentication settings for a client.
+    pub fn security(&self) -> Security {
+        Security::default().tls(Arc::clone(&self.tls)).credentials(self.credentials.clone())
+    }
+
+    /// Finds the newest generation of the cluster, saves its members, and renews the certificate if half of its
+    /// lifetime is over or it is not usable. First takes over what other processes have changed in the files.
     ///
     /// # Errors
     ///
     /// No member answers, the token is revoked, or a file cannot be written.
     pub async fn refresh(&mut self) -> Result<(), SetupError> {
+        self.refresh_also_at(&[]).await
+    }
+
+    /// Like [`Self::refresh`], and also tries these member addresses.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::refresh`].
+    pub async fn refresh_also_at(&mut self, addresses: &[String]) -> Result<(), SetupError> {
+        self.reread()?;
+        let mut all = self.member_addresses();
+        all.retain(|it| !addresses.contains(it));
+        all.extend_from_slice(addresses);
+        self.point_at(&all).await
+    }
+
+    /// Like [`Self::refresh`], but only with these member addresses.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::refresh`]. The members of another cluster or an older generation count as not answering.
+    pub async fn point_at(&mut self, addresses: &[String]) -> Result<(), SetupError> {
+        let newest = survey(addresses, &self.anonymous()?).await?;
+        self.update(newest).await
+    }
+
+    /// Learns the newest generation. Otherwise an agent's first sessions would go to whichever member answers first.
+    pub async fn find_generation(&self) {
+        if let Ok(tls) = self.anonymous() {
+            drop(timeout(START_LIMIT, survey(&self.member_addresses(), &tls)).await);
+        }
+    }
+
+    /// Without the certificate, which may have expired.
+    fn anonymous(&self) -> Result<Arc<Tls>, SetupError> {
+        let tls = Tls::trusting(CA, &self.dir.read(CA)?)?;
+        Ok(Arc::new(tls.remembering(Arc::clone(self.tls.generations()))))
+    }
+
+    /// So that agents spread over the members, and none keeps asking one that is cut off.
+    fn shuffled_addresses(&self) -> Vec<String> {
         let mut addresses = self.member_addresses();
-        // So that agents spread over the members, and none keeps asking one that is cut off.
         let first = random::number() as usize % addresses.len().max(1);
         addresses.rotate_left(first);
-        // Without the certificate, which may have expired.
-        let tls = Tls::trusting(CA, &self.dir.read(CA)?)?;
-        let remote = Remote::new(addresses, Arc::new(tls), self.credentials.clone());
+        addresses
+    }
+
+    /// Takes over what `point`, or a new invitation, has saved meanwhile.
+    fn reread(&mut self) -> Result<(), SetupError> {
+        let (token, generation) = (read_token(&self.dir)?, KeyFiles::generation_in(&self.dir.0)?);
+        let is_invited_again = token != self.credentials;
+        if is_invited_again {
+            self.tls.reload()?;
+            self.credentials = token;
+        }
+        // A new invitation may be to another cluster.
+        if is_invited_again || generation > self.tls.generations().highest() {
+            self.tls.generations().set(generation);
+        }
+        let members = MemberList::parse(&self.dir.read(MEMBERS)?);
+        if !members.is_empty() {
+            self.members = members;
+        }
+        Ok(())
+    }
+
+    /// Asks the first of `addresses` that answers for the members, and for a certificate if one is due.
+    async fn update(&mut self, addresses: Vec<String>) -> Result<(), SetupError> {
+        let remote = Remote::new(addresses, self.anonymous()?, self.credentials.clone());
         let ask = async |request| remote.ask(&Request::Access(request), Some(ASK_LIMIT)).await;
         let (members, life) = match ask(AccessRequest::Members).await? {
             Reply::Access(AccessReply::Members { members, certificate_seconds }) => {
@@ -157,7 +246,9 @@ impl Profile {
         };
         self.remember(members)?;
         let left = self.tls.seconds_left().unwrap_or_default();
-        if life.is_none_or(|life| left > life.cast_signed() / 2) {
+        // A certificate from a member whose clock was ahead is not valid yet.
+        let is_usable = self.tls.verify_chain().is_ok();
+        if life.is_none_or(|life| is_usable && left > life.cast_signed() / 2) {
             return Ok(());
         }
         let signing_request = signing_request(&self.dir.read(KEY)?)?;
@@ -172,29 +263,39 @@ impl Profile {
         Ok(())
     }
 
-    fn remember(&mut self, mut members: Vec<MemberAddresses>) -> Result<(), SetupError> {
-        // A new leader knows the client address of a member only once it has heard it.
-        for member in members.iter_mut().filter(|it| it.client_address.is_none()) {
-            let known = self.members.iter().find(|it| it.address == member.address);
-            member.client_address = known.and_then(|it| it.client_address.clone());
-        }
-        if members.is_empty() || members == self.members {
-            return Ok(());
-        }
-        let line = |it: &MemberAddresses| {
-            format!("{} {}\n", it.address, it.client_address.as_deref().unwrap_or_default())
-        };
-        let text: String = members.iter().map(line).collect();
+    fn remember(&mut self, reported: Vec<MemberAddresses>) -> Result<(), SetupError> {
+        let Some(members) = self.members.successor(reported) else { return Ok(()) };
+        let text = members.text();
         self.members = members;
-        self.dir.write(MEMBERS, &text)
+        // Compared with the file, which may be damaged.
+        if self.dir.find(MEMBERS)?.as_ref() != Some(&text) {
+            self.dir.write(MEMBERS, &text)?;
+        }
+        Ok(())
+    }
+
+    /// An agent's connections go to all members, so unlike [`Self::refresh`] it needs no survey.
+    async fn refresh_agent(&mut self, client: &Client) -> Result<(), SetupError> {
+        let credentials = self.credentials.clone();
+        let reread = self.reread();
+        if self.credentials != credentials {
+            tracing::info!(target: "beanpole", "using the token from a new invitation");
+            client.set_security(self.security());
+        }
+        reread?;
+        self.update(self.shuffled_addresses()).await
     }
 
     /// Keeps the profile and the members of an agent's `client` up to date. Never completes.
     pub async fn follow(mut self, client: Client) {
         let mut logged = String::new();
         loop {
-            let refreshed =
-                self.refresh().await.err().map(|error| error.to_string()).unwrap_or_default();
+            let refreshed = self
+                .refresh_agent(&client)
+                .await
+                .err()
+                .map(|error| error.to_string())
+                .unwrap_or_default();
             if !refreshed.is_empty() && refreshed != logged {
                 tracing::warn!(target: "beanpole", "cannot update the members and the certificate: {refreshed}");
             }
@@ -212,6 +313,26 @@ impl Profile {
                     break;
                 }
             }
+        }
+    }
+}
+
+fn read_token(dir: &Directory) -> Result<Credentials, SetupError> {
+    Credentials::new(dir.read(TOKEN)?.trim().as_bytes())
+        .map_err(|error| SetupError::Invalid(format!("{}: {error}", dir.path(TOKEN).display())))
+}
+
+fn save_generation(dir: &Directory, generation: u64) {
+    // Another process may have seen a higher one.
+    if KeyFiles::generation_in(&dir.0).is_ok_and(|saved| saved >= generation) {
+        return;
+    }
+    match dir.write(KeyFiles::GENERATION, &format!("{generation}\n")) {
+        Ok(()) => {
+            tracing::info!(target: "beanpole", generation, "the cluster has been restored or recovered")
+        }
+        Err(error) => {
+            tracing::warn!(target: "beanpole", "cannot save the cluster's new generation: {error}")
         }
     }
 }

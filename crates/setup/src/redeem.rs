@@ -15,6 +15,7 @@ use beanpole_tls::{Tls, fingerprint};
 pub(crate) struct Pinned<'a> {
     token: &'a JoinToken,
     pub(crate) ca: String,
+    pub(crate) tls: Arc<Tls>,
     pub(crate) remote: Remote,
 }
 
@@ -29,7 +30,7 @@ impl<'a> Pinned<'a> {
         }
     }
 
-    async fn find_once(token: &'a JoinToken) -> Result<Self, SetupError> {
+    pub(crate) async fn find_once(token: &'a JoinToken) -> Result<Self, SetupError> {
         let (mut errors, mut stranger) = (Vec::new(), None);
         for (place, address) in token.addresses.iter().enumerate() {
             match fetch_ca(address).await {
@@ -40,6 +41,7 @@ impl<'a> Pinned<'a> {
                     return Ok(Self {
                         token,
                         ca,
+                        tls: Arc::clone(&tls),
                         remote: Remote::new(addresses, tls, token.credentials()),
                     });
                 }
@@ -59,6 +61,11 @@ impl<'a> Pinned<'a> {
         errors.dedup();
         let source = std::io::Error::other(errors.join("; "));
         Err(AskError::Nobody { path: token.addresses.join(", ").into(), source }.into())
+    }
+
+    /// The generation of the members that have answered so far.
+    pub(crate) fn generation(&self) -> u64 {
+        self.tls.generations().highest()
     }
 
     /// Uses the token, and returns the answer with the secret of this host's claim. The claim is saved in `dir`

@@ -6,8 +6,9 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use super::configuration::MemberAddress;
-use super::error::SetupError;
+use super::error::{SetupError, cannot};
 use super::layout::Layout;
+use super::member::NEW_CA;
 use super::redeem::Pinned;
 use super::token::{JoinToken, NewInvitation};
 use beanpole_admin::{AskError, PEER_CONTACT_MAX, ask_to_the_end, ask_within, status_when};
@@ -15,6 +16,7 @@ use beanpole_protocol::admin::{
     AccessReply, AccessRequest, ClusterStatus, PHASE_REPLAYING, PHASE_SERVING, PHASE_WAITING,
     REPEATED_MAX, Reply, Request,
 };
+use beanpole_system::disk::{RealDisk, remove_if_there};
 
 /// How often a step is tried that the cluster refuses or does not answer, and the pause in between. That outlasts a
 /// failover, and another member that joins at the same time.
@@ -53,7 +55,8 @@ pub async fn found(layout: &Layout, invitation: &NewInvitation) -> Result<JoinTo
             return Err(SetupError::Refused(reason));
         }
     }
-    status(layout, |it| it.phase == PHASE_SERVING).await?;
+    wait_until_serving(layout).await?;
+    revoke_hosts_of_old_ca(layout).await?;
     let invitation = invitation.renewable();
     patiently(async || invitation.token(ask_to_the_end(dir, &invitation.request(), |_| {}).await?))
         .await
@@ -100,7 +103,7 @@ pub async fn join(
             (_, Some(member)) if member == own.this_member => {
                 let dir = layout.data_dir.display();
                 return Err(SetupError::Invalid(format!(
-                    "{dir} has the data of member {member} itself: stop its server, move the directory away, and repeat this command"
+                    "{dir} has the data of member {member} itself: stop its server, and repeat this command"
                 )));
             }
             (true, None) => return Ok(None),
@@ -127,6 +130,30 @@ pub async fn join(
     Err(SetupError::Refused(
         "this member is still catching up: see `beanpole cluster status`".to_owned(),
     ))
+}
+
+/// Waits until the server that has just been started serves clients.
+///
+/// # Errors
+///
+/// It does not come up.
+pub async fn wait_until_serving(layout: &Layout) -> Result<(), SetupError> {
+    status(layout, |it| it.phase == PHASE_SERVING).await.map(drop)
+}
+
+/// Frees their names. Their tokens must also end because a token is enough to get a certificate from the new CA.
+async fn revoke_hosts_of_old_ca(layout: &Layout) -> Result<(), SetupError> {
+    let mark = layout.credentials().path(NEW_CA);
+    if !mark.exists() {
+        return Ok(());
+    }
+    let request = Request::Access(AccessRequest::RevokeHosts);
+    patiently(async || match ask_to_the_end(&layout.data_dir, &request, |_| {}).await? {
+        Reply::Done { .. } => Ok(()),
+        reply => Err(SetupError::of_reply(reply)),
+    })
+    .await?;
+    remove_if_there(&RealDisk, &mark).map_err(cannot("remove", &mark))
 }
 
 /// False during a joint configuration.

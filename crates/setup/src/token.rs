@@ -175,6 +175,19 @@ impl NewInvitation {
     }
 }
 
+/// The text of an argument that is a secret itself, names a file with it, or is `-` for standard input.
+pub(crate) fn read_argument(argument: &str, is_literal: bool) -> Option<String> {
+    match argument {
+        "-" => {
+            let mut bytes = Vec::new();
+            let read = std::io::stdin().take(INPUT_BYTES_MAX).read_to_end(&mut bytes);
+            read.ok().and_then(|_| decode(&bytes).ok())
+        }
+        _ if is_literal => Some(argument.to_owned()),
+        path => find_text(Path::new(path)).ok().flatten(),
+    }
+}
+
 fn name_of(id: &str) -> String {
     format!("{NAME_PREFIX}{id}")
 }
@@ -210,15 +223,7 @@ impl JoinToken {
     }
 
     fn read_for(argument: &str, role: Purpose) -> Result<Self, SetupError> {
-        let text = match argument {
-            "-" => {
-                let mut bytes = Vec::new();
-                let read = std::io::stdin().take(INPUT_BYTES_MAX).read_to_end(&mut bytes);
-                read.ok().and_then(|_| decode(&bytes).ok())
-            }
-            _ if argument.contains(PREFIX) && argument.contains('@') => Some(argument.to_owned()),
-            path => find_text(Path::new(path)).ok().flatten(),
-        };
+        let text = read_argument(argument, argument.contains(PREFIX) && argument.contains('@'));
         let invalid = "invalid join token: expected the whole token that `beanpole cluster invite` has printed, \
                        a readable file that contains it, or - for standard input";
         // A file may have the whole printed command.

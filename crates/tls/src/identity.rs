@@ -13,6 +13,7 @@ use rustls::{ClientConnection, ServerConfig, ServerConnection};
 
 use super::failure::{Failure, seconds};
 use super::files::{FileError, Files, Own, Trust};
+use super::generation::{self, Generations};
 use super::loaded::Loaded;
 use super::stream::Stream;
 use super::validation::{Problem, Role, server_name};
@@ -48,6 +49,7 @@ pub struct Tls {
     clock: SystemClock,
     current: RwLock<Arc<Loaded>>,
     failures: Throttle,
+    generations: Arc<Generations>,
 }
 
 impl Tls {
@@ -89,7 +91,29 @@ impl Tls {
         let (clock, own, trust) = (SystemClock::new(None), own.map(Arc::new), trust.map(Arc::new));
         let role = Arc::new(RwLock::new(role));
         let current = RwLock::new(Arc::new(Loaded::new(own, trust, role, now(&clock))?));
-        Ok(Self { files, clock, current, failures: Throttle::default() })
+        Ok(Self {
+            files,
+            clock,
+            current,
+            failures: Throttle::default(),
+            generations: Arc::default(),
+        })
+    }
+
+    /// Shares the highest generation with other configurations, or with later processes.
+    #[must_use]
+    pub fn remembering(self, generations: Arc<Generations>) -> Self {
+        Self { generations, ..self }
+    }
+
+    /// The highest generation of the servers that this client has dialled.
+    pub fn generations(&self) -> &Arc<Generations> {
+        &self.generations
+    }
+
+    /// The generation in our certificate.
+    pub fn own_generation(&self) -> u64 {
+        self.loaded().own.as_ref().map_or(0, |own| generation::of_certificate(&own.chain[0].der))
     }
 
     /// Reloads the files, for new connections. Returns whether they have changed.
@@ -188,7 +212,7 @@ impl Tls {
     }
 
     /// Encrypts a connection that was made to `address`, a host and a port. The certificate of the other side
-    /// must be for the host.
+    /// must be for the host. A client also refuses a generation below the highest that it has seen.
     ///
     /// # Errors
     ///
@@ -198,7 +222,10 @@ impl Tls {
         let config = config.ok_or_else(|| io::Error::other("no CA is configured"))?;
         let name = server_name(address).map_err(io::Error::other)?;
         let connection = ClientConnection::new(config, name).map_err(Failure)?;
-        stream.encrypt(connection.into()).await
+        stream.encrypt(connection.into()).await?;
+        // Members tell each other's clusters apart by their ids.
+        let is_client = *self.loaded().role.read() == Role::Client;
+        if is_client { self.generations.admit(stream.peer_generation()) } else { Ok(()) }
     }
 
     async fn accept_with(

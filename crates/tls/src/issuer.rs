@@ -13,6 +13,7 @@ use rcgen::{
 use sha2::{Digest, Sha256};
 
 use super::authority::{DAY, ca_params, leaf_params};
+use super::generation;
 use super::holder::mark_of;
 
 /// The lifetime of a new CA. Nothing renews it.
@@ -31,6 +32,7 @@ pub struct Issuer {
     certificate: String,
     key: String,
     life: Duration,
+    generation: u64,
     signer: rcgen::Issuer<'static, KeyPair>,
 }
 
@@ -47,7 +49,19 @@ impl Issuer {
             certificate,
             key,
             life,
+            generation: 0,
         })
+    }
+
+    /// Writes this generation into the certificates of members. The default is 0.
+    #[must_use]
+    pub fn of_generation(self, generation: u64) -> Self {
+        Self { generation, ..self }
+    }
+
+    /// The generation of its cluster.
+    pub fn generation(&self) -> u64 {
+        self.generation
     }
 
     /// The certificate of a new CA with this key.
@@ -82,7 +96,9 @@ impl Issuer {
     /// The key or a host is invalid.
     pub fn member_certificate(&self, hosts: &[String], key: &str) -> Result<String, IssueError> {
         let name = hosts.first().map_or("member", String::as_str);
-        let params = leaf_params(name, hosts, self.life, now()).map_err(failed("invalid host"))?;
+        let mut params =
+            leaf_params(name, hosts, self.life, now()).map_err(failed("invalid host"))?;
+        generation::mark(&mut params, self.generation);
         let signed = params.signed_by(&key_pair(key)?, &self.signer);
         Ok(signed.map_err(failed("cannot sign the certificate"))?.pem())
     }

@@ -4,18 +4,21 @@
 //! time. `validation` checks that certificate for the process's [`Role`], and `loaded` decides whether new
 //! files are adopted. [`Stream`] is a plaintext or encrypted connection; all ports and dialers use it.
 //! [`Authority`] issues certificates offline, and [`Issuer`] online. A [`Holder`] is the token behind a certificate.
-//! A [`Failure`] explains a failed handshake.
+//! A [`Failure`] explains a failed handshake. [`Generations`] keeps clients away from a cluster that has been replaced,
+//! and a [`RecoveryKey`] encrypts the [`KeyFiles`] of a member for a backup.
 
 mod authority;
 mod config;
 mod crl;
 mod failure;
 mod files;
+mod generation;
 mod holder;
 mod identity;
 mod issuer;
 mod loaded;
 mod pem;
+mod recovery;
 mod session;
 mod stream;
 #[cfg(test)]
@@ -25,9 +28,11 @@ mod validation;
 pub use authority::{Authority, certificate_host};
 pub use failure::Failure;
 pub use files::{FileError, Files};
+pub use generation::Generations;
 pub use holder::Holder;
 pub use identity::{Clients, Encryption, Tls};
 pub use issuer::{IssueError, Issuer, fingerprint, new_key, signing_request};
+pub use recovery::{KeyFiles, RecoveryKey};
 pub use stream::Stream;
 pub use validation::Role;
 

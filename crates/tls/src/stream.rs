@@ -71,6 +71,11 @@ impl Stream {
         session.filter(|it| it.is_resumed()).map(|it| it.peer_chain().to_vec()).unwrap_or_default()
     }
 
+    /// The generation in the peer's certificate; 0 without one.
+    pub fn peer_generation(&self) -> u64 {
+        self.session.as_ref().map_or(0, |session| session.lock().peer_generation())
+    }
+
     /// Whether it is a Unix socket.
     pub fn is_local_socket(&self) -> bool {
         matches!(self.socket, Socket::Unix(_))

@@ -75,6 +75,10 @@ pub enum AccessRequest {
         /// These expire, unless another member has reported a use meanwhile.
         unused: Vec<String>,
     },
+    /// Show the key that decrypts the cluster's keys in a backup.
+    RecoveryKey,
+    /// Remove all invitations, and the tokens that invitations have created. Their hosts do not know a new CA.
+    RevokeHosts,
 }
 
 /// An invitation to join the cluster.
@@ -142,6 +146,11 @@ pub enum AccessReply {
         members: Vec<MemberAddresses>,
         /// The lifetime of the certificates that this member issues, seconds.
         certificate_seconds: Option<u64>,
+    },
+    /// The recovery key.
+    RecoveryKey {
+        /// As `beanpole restore` reads it.
+        key: SecretText,
     },
     /// Like [`Self::Invited`], for an invitation that can be renewed.
     Renewable {

@@ -1,5 +1,7 @@
 //! Requests for the files of a checkpoint, from which another host makes a backup.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use super::tubes::JobBody;
@@ -60,4 +62,17 @@ pub struct FilePiece {
     pub bytes: u64,
     /// Its contents from the offset on, at most [`FILE_PIECE_BYTES_MAX`].
     pub data: JobBody,
+}
+
+/// What a restored cluster needs besides the queue, to serve the same clients.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
+pub struct SealedKeys {
+    /// The id of the recovery key that decrypts `sealed`.
+    pub key_id: String,
+    /// The CA, the cluster secret and the generation, encrypted, in hexadecimal.
+    pub sealed: String,
+    /// The lifetime of certificates, seconds.
+    pub certificate_seconds: u64,
+    /// The settings on which members must agree, by their keys.
+    pub settings: BTreeMap<String, String>,
 }

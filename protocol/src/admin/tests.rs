@@ -114,6 +114,7 @@ fn replies_are_those_that_releases_send() {
         },
         "checkpoint": Reply::Checkpoint(_) => {
             Reply::Checkpoint(NewestCheckpoint {
+                keys: None,
                 cluster: "00c0ffee00c0ffee00c0ffee00c0ffee".into(),
                 needed: 7,
                 newest: Some(9),

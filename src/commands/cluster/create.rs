@@ -1,18 +1,16 @@
 //! `beanpole cluster create`.
 
 use clap::Args;
+use serde_json::json;
 
-use super::invite::announce;
-use crate::commands::connection::{ConnectionArguments, block_on};
-use crate::commands::exit::{Step, say_now, setup_failed};
-use crate::commands::new_member::{MemberArguments, Prepared, configure, must_start, start};
+use crate::commands::connection::ConnectionArguments;
+use crate::commands::exit::{Step, setup_failed};
+use crate::commands::new_member::{
+    MemberArguments, Prepared, configure, invite_members, must_start, start,
+};
 use beanpole_config::certificate_seconds;
 use beanpole_planted::Bug;
-use beanpole_setup::{NewInvitation, Role, SetupError};
-
-/// The invitation that `create` prints is for the other two members of three, within an hour.
-const FIRST_USES: u32 = 2;
-const FIRST_SECONDS: u32 = 3600;
+use beanpole_setup::SetupError;
 
 /// Create a cluster with TLS and tokens, start its first member, and print the next command
 #[derive(Debug, Args)]
@@ -37,15 +35,6 @@ impl Arguments {
         let life = self.certificate_life.unwrap_or(self.member.check(&layout)?);
         beanpole_setup::prepare_first(&layout, &address, life)?;
         configure(&layout, &self.member.flags, must_start)?;
-        start(layout, must_start, move |layout| {
-            let invitation = NewInvitation::new(Role::Member, None, FIRST_SECONDS, FIRST_USES);
-            let token = block_on(beanpole_setup::found(layout, &invitation))?;
-            say_now(&format!(
-                "The cluster is running, with the configuration {}.",
-                layout.config.display()
-            ));
-            announce(&token, Role::Member, (FIRST_SECONDS, FIRST_USES), json);
-            Ok(())
-        })
+        start(layout, must_start, move |layout| invite_members(layout, json.then(|| json!({}))))
     }
 }

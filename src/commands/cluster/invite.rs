@@ -4,13 +4,13 @@ use clap::Args;
 use clap::builder::ArgPredicate;
 use serde_json::json;
 
+use crate::commands::announcement::announce;
 use crate::commands::connection::{ConnectionArguments, Target, block_on};
-use crate::commands::exit::{Step, print, say_now, setup_failed, usage};
+use crate::commands::exit::{Step, setup_failed, usage};
 use crate::commands::values::{read_name, read_right};
-use beanpole_config::shell_word;
 use beanpole_protocol::admin::Reply;
-use beanpole_protocol::{format_seconds, parse_seconds};
-use beanpole_setup::{JoinToken, NewInvitation, Role, SetupError};
+use beanpole_protocol::parse_seconds;
+use beanpole_setup::{NewInvitation, Role, SetupError};
 
 const ADMIN_PERMISSIONS: [&str; 5] = ["admin", "put=*", "work=*", "look=*", "manage=*"];
 
@@ -93,7 +93,7 @@ impl Arguments {
             invitation = invitation.for_fleet(idle.unwrap_or(IDLE_SECONDS_DEFAULT));
         }
         let token = invitation.token(block_on(target.member().ask(&invitation.request()))?)?;
-        announce_for(&token, role, (expires, (!fleet).then_some(uses)), is_json);
+        announce(&token, role, (expires, (!fleet).then_some(uses)), is_json.then(|| json!({})));
         Ok(())
     }
 
@@ -139,33 +139,11 @@ fn invite_monitor(
         }
         reply => reply,
     };
-    announce(&invitation.token(reply)?, Role::Agent, (seconds, uses), is_json);
+    announce(
+        &invitation.token(reply)?,
+        Role::Agent,
+        (seconds, Some(uses)),
+        is_json.then(|| json!({})),
+    );
     Ok(())
-}
-
-/// Prints the command for the invited hosts. Only that goes to stdout, so that it can be saved as a token file.
-pub(super) fn announce(token: &JoinToken, role: Role, (seconds, uses): (u32, u32), is_json: bool) {
-    announce_for(token, role, (seconds, Some(uses)), is_json);
-}
-
-/// The same, with `None` for the unlimited uses of a fleet.
-fn announce_for(token: &JoinToken, role: Role, (seconds, uses): (u32, Option<u32>), is_json: bool) {
-    let address = if role == Role::Member { " --address HOST" } else { "" };
-    let command = format!("{} {}{address}", token.command(), shell_word(token.reveal().as_ref()));
-    if is_json {
-        let (name, token) = (token.name(), token.reveal());
-        let json = json!({"name": name, "token": token, "command": command, "seconds": seconds, "uses": uses});
-        return print(&format!("{json}\n"));
-    }
-    let hosts = match uses {
-        Some(1) => "the new host".to_owned(),
-        Some(uses) => format!("up to {uses} new hosts"),
-        None => "each new host of the fleet".to_owned(),
-    };
-    let own = if role == Role::Member { ", with its own name or IP address as HOST" } else { "" };
-    say_now(&format!(
-        "Run this on {hosts} within {}{own}. Keep the token secret.",
-        format_seconds(seconds)
-    ));
-    print(&format!("{command}\n"));
 }

@@ -8,6 +8,7 @@ mod invite;
 pub(crate) mod limits;
 pub(crate) mod members;
 mod recover;
+mod recovery_key;
 mod status;
 #[cfg(test)]
 mod tests;
@@ -48,6 +49,8 @@ pub(crate) enum Command {
     Remove(members::Remove),
     Replace(members::Replace),
     Recover(recover::Arguments),
+    /// Print the key that a restore needs to keep the access of agents and operators
+    RecoveryKey,
     Certificates(certificates::Arguments),
     Transfer(members::Transfer),
     /// Exit with 0 if this member can be stopped without losing quorum, otherwise with 1
@@ -68,7 +71,8 @@ impl Arguments {
             connection.remote.warn_if_given("this command works only on this host");
         }
         match command {
-            Command::Recover(it) => it.run(connection),
+            Command::Recover(it) => it.run(connection, bug),
+            Command::RecoveryKey => recovery_key::run(&connection),
             Command::Certificates(it) => it.run(connection.json),
             Command::Create(it) => it.run(connection, bug),
             Command::Invite(it) => it.run(&connection),
@@ -107,7 +111,11 @@ impl Command {
                 Self::Memory => exchange.ask_and_show(Request::Memory).await,
                 Self::History => exchange.ask_and_show(Request::History).await,
                 Self::Limits(it) => it.run(exchange).await,
-                Self::Recover(_) | Self::Certificates(_) | Self::Create(_) | Self::Invite(_) => {
+                Self::Recover(_)
+                | Self::RecoveryKey
+                | Self::Certificates(_)
+                | Self::Create(_)
+                | Self::Invite(_) => {
                     unreachable!("it is no request to a running member")
                 }
             }

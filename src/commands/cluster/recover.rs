@@ -5,38 +5,73 @@ use std::path::PathBuf;
 use clap::Args;
 
 use crate::commands::connection::{ConnectionArguments, LocalArguments};
-use crate::commands::exit::{Step, keep_files_private, report, say, usage};
+use crate::commands::exit::{Step, backup_failed, keep_files_private, say, setup_failed, usage};
+use crate::commands::successor::{Successor, report_copy};
 use beanpole_config::{data_dir_of_server, path_parser};
+use beanpole_planted::Bug;
+use beanpole_setup::{Layout, Replacement, inherit_credentials};
 use beanpole_tools::backup::{self, BackupError};
 
 /// Create a new cluster from a surviving member after permanent loss of quorum
 ///
-/// Stop that member, and pass its data directory with --data-dir or --config. The directory is
-/// modified no more than by a normal start. The new cluster has one member: start it with the new
-/// directory, and add the others with empty ones.
+/// Stop that member first. It becomes the only member of a new cluster, which agents and operators
+/// follow, and the command prints how to join the others. The previous data is kept in a subdirectory.
 #[derive(Debug, Args)]
 pub(crate) struct Arguments {
-    /// The new data directory
+    /// Write a new data directory instead, and start nothing
     #[arg(long, value_name = "DIR", value_parser = path_parser())]
-    to: PathBuf,
+    to: Option<PathBuf>,
 
     /// The confirmation code that a run without this flag prints
     #[arg(long, value_name = "WORD")]
     confirm: Option<String>,
+
+    /// Run the server in this process, even if the systemd unit is installed
+    #[arg(long, conflicts_with = "to")]
+    foreground: bool,
 }
 
 impl Arguments {
-    pub(super) fn run(self, connection: ConnectionArguments) -> Step {
+    pub(super) fn run(self, connection: ConnectionArguments, bug: Option<Bug>) -> Step {
         keep_files_private();
+        if self.to.is_none() && connection.remote.names_remote() {
+            return Err(usage(
+                "run this command on the surviving member, without --server or --profile",
+            ));
+        }
         let LocalArguments { config, data_dir } = connection.local;
-        let from = data_dir_of_server(data_dir, std::env::var_os("BEANPOLE_DATA_DIR"), config);
-        let from = from
-            .map_err(BackupError::from)
-            .map_err(usage)?
-            .ok_or_else(|| usage(BackupError::NoDirectory))?;
-        report(
-            backup::recover_member(&from, &self.to, self.confirm.as_deref(), &say),
-            connection.json,
-        )
+        let variable = std::env::var_os("BEANPOLE_DATA_DIR");
+        let named = data_dir_of_server(data_dir, variable, config.clone()).map_err(usage)?;
+        if self.to.is_some() && named.is_none() {
+            return Err(usage(BackupError::NoDirectory));
+        }
+        let layout = Layout::of_member(config, named, self.foreground).map_err(setup_failed)?;
+        let Some(to) = &self.to else {
+            return self.in_place(layout)?.start(self.foreground, connection.json, bug);
+        };
+        let made = backup::recover_member(&layout.data_dir, to, self.confirm.as_deref(), &say);
+        report_copy(made, &layout, to, connection.json)
+    }
+
+    fn in_place(&self, layout: Layout) -> Step<Successor> {
+        let dir = &layout.data_dir;
+        if !dir.exists() {
+            return Err(usage(format!(
+                "there is no member in {}: pass --config FILE or --data-dir DIR",
+                dir.display()
+            )));
+        }
+        if Layout::has_credentials(dir) && !layout.config.exists() {
+            return Err(usage(format!(
+                "{} does not exist: pass the member's --config FILE",
+                layout.config.display()
+            )));
+        }
+        let replacement = Replacement::begin(&layout).map_err(setup_failed)?;
+        let draft = replacement.draft();
+        let made = backup::recover_in_place(dir, &draft, self.confirm.as_deref(), &say);
+        let outcome = made.map_err(backup_failed)?;
+        inherit_credentials(dir, &draft).map_err(setup_failed)?;
+        Ok(Successor { outcome, previous: replacement.commit().map_err(setup_failed)?, layout })
     }
 }

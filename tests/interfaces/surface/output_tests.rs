@@ -37,7 +37,7 @@ const JSON_COMMANDS: [&str; 20] = [
 const MEMBER: &str = "-b beanpole/member";
 
 /// For a member at which job 1 has failed and job 2 is reserved. In this order, each of them has a result.
-const MEMBER_COMMANDS: [&str; 25] = [
+const MEMBER_COMMANDS: [&str; 26] = [
     "tube failed",
     "tube failed --summary",
     "tube job 1",
@@ -60,6 +60,7 @@ const MEMBER_COMMANDS: [&str; 25] = [
     "top --once",
     "health",
     "backup --to backup",
+    "cluster recovery-key",
     "cluster history",
     "cluster check",
     "cluster init",
@@ -117,6 +118,7 @@ fn describe_created_cluster(surface: &mut Surface) {
     }
     let invitation = first.json(&format!("cluster invite --admin ops {MEMBER}"));
     describe("login", &first.run(&format!("login {} --json", token(&invitation))), surface);
+    describe("point", &first.run(&format!("point 127.0.0.1:{} --json", first.port + 90)), surface);
     describe_second_member(&first, token(&created), surface);
 
     server.kill();

@@ -71,6 +71,14 @@ impl Operator {
                     .await?
                     .map_or_else(|it| it, |_| Reply::Done { text }));
             }
+            AccessRequest::RecoveryKey => self.recovery_key().await?,
+            AccessRequest::RevokeHosts => {
+                let done = Reply::Done { text: "revoked all hosts".to_owned() };
+                if self.current_credentials().await.entries.is_empty() {
+                    return Ok(done);
+                }
+                return Ok(self.at_leader(&request).await?.map_or_else(|it| it, |_| done));
+            }
             AccessRequest::Revoke { name } => {
                 return Ok(match self.revoke(name, false).await? {
                     Reply::Access(_) => Reply::Done { text: format!("revoked {name}") },

@@ -44,6 +44,10 @@ pub(super) fn decide(
             draft.note_use(used, unused);
             String::new()
         }
+        AccessRequest::RevokeHosts => {
+            draft.entries.retain(|_, it| !it.is_invited() && !it.is_invitation());
+            String::new()
+        }
         _ => return Err("this request changes nothing".to_owned()),
     };
     Ok((draft.into_change(), name))

@@ -28,7 +28,7 @@ type Handles = Mutex<BTreeMap<u64, Arc<Open>>>;
 /// The checkpoints that backups are reading.
 pub(super) struct Checkpoints {
     disk: Arc<dyn Disk>,
-    dir: Option<PathBuf>,
+    pub(super) dir: Option<PathBuf>,
     slots: Arc<Semaphore>,
     open: Arc<Handles>,
 }

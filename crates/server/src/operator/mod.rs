@@ -15,6 +15,7 @@ mod fleets;
 mod jobs;
 mod last_backup;
 mod metrics;
+mod recovery;
 mod remote;
 mod revoking;
 mod rule_checks;
@@ -118,6 +119,7 @@ impl Operator {
         let job_size_max = self.server.job_size_max();
         Ok(match request {
             Request::Access(request) => self.access(request).await?,
+            Request::Checkpoint(_) => self.checkpoint_with_keys(request).await,
             Request::Files(request) => self.checkpoints.answer(request).await,
             Request::ClientAddress => Reply::ClientAddress { address: self.client_address.clone() },
             Request::Metrics(request) => self.metrics(request).await.map_err(Refusal::Request)?,

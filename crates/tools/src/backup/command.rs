@@ -9,19 +9,12 @@ use serde_json::{Value, json};
 use super::error::BackupError;
 use super::note::BackupNote;
 use super::reading::check;
-use super::restore::{self, Restored};
+use super::restore::Restoration;
+use super::restored::{Outcome, Restored};
 use super::saving::{Saved, save};
 use super::{retention, salvage};
 use beanpole_admin::AtMember;
 use beanpole_admin::table::utc;
-
-/// The result of a command.
-pub struct Outcome {
-    /// For people.
-    pub text: String,
-    /// For `--json`.
-    pub json: Value,
-}
 
 /// Backs up a member to the directory or `.tar` file `to`, or for `-` as an archive to `out`. `is_stale` allows a backup without a quorum.
 ///
@@ -91,10 +84,7 @@ pub fn verify(from: &Path) -> Result<Outcome, BackupError> {
 ///
 /// [`BackupError`]. The directory is as before.
 pub fn restore(from: &Path, to: &Path) -> Result<Outcome, BackupError> {
-    let Restored { jobs, complete_to_ms } = restore::restore(from, to)?;
-    let (has, at) = (has_jobs(to, jobs), utc(complete_to_ms));
-    let text = format!("{has}, as of {at} UTC. Start a server with it.");
-    Ok(Outcome { text, json: json!({"jobs": jobs, "complete_to_ms": complete_to_ms}) })
+    Ok(Restoration::begin(from, to)?.finish()?.outcome(to, true))
 }
 
 /// Makes a data directory from a damaged one. First tells `say` what is missing. Of the log entries from `until` on,
@@ -109,13 +99,9 @@ pub fn recover_damaged(
     until: Option<u64>,
     say: &dyn Fn(&str),
 ) -> Result<Outcome, BackupError> {
-    let jobs = salvage::recover_damaged(from, to, until, say)?;
-    let (from, has) = (from.display(), has_jobs(to, jobs));
-    let text = format!(
-        "{has}. Start a server with it, and keep {from} until you have verified \
-         the result."
-    );
-    Ok(Outcome { text, json: json!({"jobs": jobs}) })
+    let restored = salvage::recover_damaged(from, to, until, say)?;
+    let rest = format!(". Keep {} until you have verified the result.", from.display());
+    Ok(restored.described(to, &rest, true))
 }
 
 /// Makes a new cluster from a member whose cluster is lost. Tells `say` of damage.
@@ -129,34 +115,56 @@ pub fn recover_member(
     confirm: Option<&str>,
     say: &dyn Fn(&str),
 ) -> Result<Outcome, BackupError> {
-    let Restored { jobs, complete_to_ms } = salvage::recover_member(from, to, confirm, say)?;
-    let (has, at) = (has_jobs(to, jobs), utc(complete_to_ms));
-    let text = format!(
-        "{has}, including all writes acknowledged before {at} UTC; later ones may \
-         be missing. Start the first member of the new cluster with it, and `add` the others with \
-         empty directories."
-    );
-    Ok(Outcome { text, json: json!({"jobs": jobs, "complete_to_ms": complete_to_ms}) })
+    salvage::require_outside(from, to)?;
+    Ok(recovered(&salvage::recover_member(from, to, confirm, say)?, to))
 }
 
-fn has_jobs(dir: &Path, jobs: u64) -> String {
-    format!("{} has {jobs} {}", dir.display(), if jobs == 1 { "job" } else { "jobs" })
+/// Like [`recover_member`], into a subdirectory `draft` that is going to replace the contents of `dir`.
+///
+/// # Errors
+///
+/// As [`recover_member`].
+pub fn recover_in_place(
+    dir: &Path,
+    draft: &Path,
+    confirm: Option<&str>,
+    say: &dyn Fn(&str),
+) -> Result<Outcome, BackupError> {
+    Ok(recovered(&salvage::recover_member(dir, draft, confirm, say)?, dir))
+}
+
+fn recovered(restored: &Restored, dir: &Path) -> Outcome {
+    let at = utc(restored.complete_to_ms);
+    let rest =
+        format!(", including all writes acknowledged before {at} UTC; later ones may be missing.");
+    let mut outcome = restored.described(dir, &rest, true);
+    outcome.json["complete_to_ms"] = restored.complete_to_ms.into();
+    outcome
 }
 
 fn note_json(
-    BackupNote { cluster, entry, complete_to_ms, is_confirmed, .. }: &BackupNote,
+    BackupNote { cluster, entry, complete_to_ms, is_confirmed, keys, .. }: &BackupNote,
 ) -> Value {
-    json!({"cluster": cluster, "entry": entry, "complete_to_ms": complete_to_ms, "is_confirmed": is_confirmed})
+    let key_id = keys.as_ref().map(|it| &it.key_id);
+    json!({"cluster": cluster, "entry": entry, "complete_to_ms": complete_to_ms, "is_confirmed": is_confirmed,
+           "recovery_key_id": key_id})
 }
 
 fn described(note: &BackupNote) -> String {
     let at = utc(note.complete_to_ms);
-    match note.is_confirmed {
+    let keys = note.keys.as_ref().map(|it| {
+        format!(
+            "\nIts keys need the recovery key that begins with beanpole-recovery-{}.",
+            it.key_id
+        )
+    });
+    let writes = match note.is_confirmed {
         true => format!("It contains all writes acknowledged before {at} UTC."),
         false => format!(
             "Not confirmed by a quorum. It contains all writes acknowledged before {at} UTC; \
              later changes may be missing. `beanpole cluster recover` may find more in the log of \
              this member."
         ),
-    }
+    };
+    writes + &keys.unwrap_or_default()
 }

@@ -6,7 +6,7 @@
 //! `note` is the file that says what a backup has; it is written last, so that
 //! a backup without it is unfinished. `reading` checks a backup, and `restore` makes a new data directory from it.
 //! `salvage` makes one from a damaged directory, or from that of a member whose cluster is lost. `report` says what that loses.
-//! `command` has the commands.
+//! `restored` reports what the new directory has, and `command` has the commands.
 
 mod archive;
 mod command;
@@ -18,12 +18,15 @@ mod note;
 mod reading;
 mod report;
 mod restore;
+mod restored;
 mod retention;
 mod salvage;
 mod saving;
 
 pub use archive::STANDARD_STREAM;
 pub use command::{
-    Outcome, back_up, back_up_and_prune, recover_damaged, recover_member, restore, verify,
+    back_up, back_up_and_prune, recover_damaged, recover_in_place, recover_member, restore, verify,
 };
 pub use error::BackupError;
+pub use restore::Restoration;
+pub use restored::{Outcome, Restored};

@@ -5,14 +5,14 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 
 use super::error::{BackupError, NOTE};
-use beanpole_protocol::admin::NewestCheckpoint;
+use beanpole_protocol::admin::{NewestCheckpoint, SealedKeys};
 use beanpole_system::disk::read_small_file;
 
 /// The version of the format. A newer one is refused.
 const VERSION: u32 = 1;
 
 /// The longest note that is read, bytes.
-pub(super) const BYTES_MAX: u64 = 64 << 10;
+pub(super) const BYTES_MAX: u64 = 256 << 10;
 
 /// What a backup has.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -31,6 +31,9 @@ pub(super) struct BackupNote {
     pub(super) now_nanos: u64,
     /// When it was that time by the wall clock, milliseconds since 1970.
     pub(super) now_at_ms: u64,
+    /// The cluster's keys, if `cluster create` has made it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) keys: Option<SealedKeys>,
 }
 
 impl BackupNote {
@@ -43,6 +46,7 @@ impl BackupNote {
             is_confirmed: checkpoint.is_confirmed,
             now_nanos: checkpoint.now_nanos,
             now_at_ms,
+            keys: checkpoint.keys.clone(),
         }
     }
 

@@ -6,7 +6,8 @@ use std::sync::Arc;
 
 use super::error::BackupError;
 use super::report::{report, wall_time_ms};
-use super::restore::{Restored, write_queue};
+use super::restore::write_queue;
+use super::restored::Restored;
 use beanpole_admin::table::utc;
 use beanpole_datadir::{OpenError, Salvage, Salvaged, codec};
 use beanpole_member::clock::Anchor;
@@ -21,14 +22,15 @@ use beanpole_system::memory::{BUDGET_FLOOR_BYTES, Memory};
 pub(super) const DEPOSED_MAX_MS: u64 = 10_000;
 
 /// Makes the data directory `to` from the jobs in a damaged one that can be read. First tells `say` what is damaged,
-/// what is missing, and what may return. Returns the number of jobs.
+/// what is missing, and what may return.
 pub(super) fn recover_damaged(
     from: &Path,
     to: &Path,
     until: Option<u64>,
     say: &dyn Fn(&str),
-) -> Result<u64, BackupError> {
-    let salvage = survey(from, to, until)?;
+) -> Result<Restored, BackupError> {
+    require_outside(from, to)?;
+    let salvage = Salvage::survey(from, batch, until)?;
     if salvage.damage().is_empty() && until.is_none() {
         return Err(BackupError::NotDamaged(from.to_owned()));
     }
@@ -46,11 +48,11 @@ pub(super) fn recover_member(
     typed: Option<&str>,
     say: &dyn Fn(&str),
 ) -> Result<Restored, BackupError> {
-    let salvage = survey(from, to, None)?;
+    let salvage = Salvage::survey(from, batch, None)?;
     // Nobody types it without having read what is printed with it.
     let word = format!("lost-{:08x}", salvage.cluster() >> 96);
     let mut complete_to_ms = 0;
-    let jobs = make(salvage, to, |salvage, salvaged, anchor| {
+    let made = make(salvage, to, |salvage, salvaged, anchor| {
         if !salvage.damage().is_empty() {
             say(&report(salvage, salvaged, anchor));
         }
@@ -61,23 +63,23 @@ pub(super) fn recover_member(
             false => Err(BackupError::NotConfirmed { at: utc(complete_to_ms), word }),
         }
     })?;
-    Ok(Restored { jobs, complete_to_ms })
+    Ok(Restored { complete_to_ms, ..made })
 }
 
-fn survey(from: &Path, to: &Path, until: Option<u64>) -> Result<Salvage, BackupError> {
+pub(super) fn require_outside(from: &Path, to: &Path) -> Result<(), BackupError> {
     let [within, new] = [from, to].map(|path| std::path::absolute(path).unwrap_or(path.to_owned()));
     match new.starts_with(within) {
         true => Err(BackupError::Inside(to.to_owned())),
-        false => Ok(Salvage::survey(from, batch, until)?),
+        false => Ok(()),
     }
 }
 
-/// Reads all jobs, and makes the data directory `to` unless `look` refuses. Returns the number of jobs.
+/// Reads all jobs, and makes the data directory `to` unless `look` refuses.
 fn make(
     salvage: Salvage,
     to: &Path,
     look: impl FnOnce(&Salvage, &Salvaged<'_>, &Anchor) -> Result<(), BackupError>,
-) -> Result<u64, BackupError> {
+) -> Result<Restored, BackupError> {
     let disk: Arc<dyn Disk> = Arc::new(RealDisk);
     let target = Founding::begin(Arc::clone(&disk), to).map_err(OpenError::from)?;
     // No server may start there before the run files are removed.
@@ -98,7 +100,7 @@ fn write(
     salvage: &Salvage,
     target: Founding,
     look: impl FnOnce(&Salvage, &Salvaged<'_>, &Anchor) -> Result<(), BackupError>,
-) -> Result<u64, BackupError> {
+) -> Result<Restored, BackupError> {
     // The smallest budget, so that this works wherever the server did.
     let memory = Arc::new(Memory::new(BUDGET_FLOOR_BYTES, true));
     let salvaged = salvage.read(target.path(), &memory)?;
@@ -113,6 +115,6 @@ fn write(
     };
     let anchor = noted.map_or_else(now, |anchor| Anchor { boot_id: 0, ..anchor });
     look(salvage, &salvaged, &anchor)?;
-    write_queue(target, &anchor, salvaged.records()?, salvaged.jobs())?;
-    Ok(salvaged.jobs())
+    let credentials = write_queue(target, &anchor, salvaged.records()?, salvaged.jobs())?;
+    Ok(Restored { jobs: salvaged.jobs(), complete_to_ms: 0, credentials })
 }

@@ -44,6 +44,7 @@ impl Cluster {
             is_confirmed,
             now_nanos: self.clock.now().0,
             applied_nanos: self.store.state.lock().queue.now().0,
+            keys: None,
         }))
     }
 

@@ -148,6 +148,11 @@ impl Cluster {
         };
         let (client_address, version) =
             info.map(|info| (info.client_address, info.version)).unzip();
+        // The first member of a restored queue has none in the membership at first. Agents save what it reports.
+        let address = match &self.address {
+            Some(own) if address.is_empty() && id == self.member() => own.clone(),
+            _ => address,
+        };
         let matched = self.matched(id);
         MemberStatus {
             id,

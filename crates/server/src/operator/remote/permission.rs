@@ -103,6 +103,8 @@ impl Need {
             | AccessRequest::Retire { .. }
             | AccessRequest::Invite(_)
             | AccessRequest::InviteFleet { .. }
+            | AccessRequest::RecoveryKey
+            | AccessRequest::RevokeHosts
             | AccessRequest::NoteUse { .. } => Self::Admin,
         }
     }

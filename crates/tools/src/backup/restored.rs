@@ -1,0 +1,71 @@
+//! What a restore or a recovery has put into a new data directory, and how that is reported.
+
+use std::path::Path;
+
+use serde_json::{Value, json};
+
+use beanpole_admin::table::utc;
+use beanpole_queue::{Credential, CredentialBook};
+
+/// The result of a command.
+pub struct Outcome {
+    /// For people.
+    pub text: String,
+    /// For `--json`.
+    pub json: Value,
+}
+
+/// What a new data directory has.
+#[derive(Debug)]
+pub struct Restored {
+    pub(super) jobs: u64,
+    /// Everything that clients were told before this moment is in it, milliseconds since 1970.
+    pub(super) complete_to_ms: u64,
+    pub(super) credentials: CredentialBook,
+}
+
+impl Restored {
+    /// Reports a restore into `dir`. Without `keeps_hosts`, the cluster gets a new CA, and revokes all invited hosts.
+    pub fn outcome(&self, dir: &Path, keeps_hosts: bool) -> Outcome {
+        let at = utc(self.complete_to_ms);
+        let mut outcome = self.described(dir, &format!(", as of {at} UTC."), keeps_hosts);
+        outcome.json["complete_to_ms"] = self.complete_to_ms.into();
+        outcome
+    }
+
+    /// `rest` completes the first sentence. The tokens are listed, because later revocations are lost.
+    pub(super) fn described(&self, dir: &Path, rest: &str, keeps_hosts: bool) -> Outcome {
+        let jobs = self.jobs;
+        let noun = if jobs == 1 { "job" } else { "jobs" };
+        let mut text = format!("{} has {jobs} {noun}{rest}", dir.display());
+        let entries = self.credentials.entries.iter().filter(|(_, it)| !is_used_up(it));
+        let (valid, revoked): (Vec<_>, Vec<_>) =
+            entries.partition(|(_, it)| keeps_hosts || !it.is_invited() && !it.is_invitation());
+        let headings = [
+            "These tokens and invitations are valid, even if they were revoked or used up later. End such access \
+             again with `beanpole token revoke NAME`:",
+            "These tokens and invitations end with the old CA:",
+        ];
+        for (heading, entries) in
+            headings.iter().zip([&valid, &revoked]).filter(|it| !it.1.is_empty())
+        {
+            text += &format!("\n{heading}");
+            for (name, credential) in entries {
+                let kind = match credential.invitation().map(|it| it.client) {
+                    Some(None) => " (member invitation)".to_owned(),
+                    Some(Some(client)) => format!(" (invitation for {client})"),
+                    None => String::new(),
+                };
+                text += format!("\n  {name}{kind} {}", credential.allow).trim_end();
+            }
+        }
+        let [valid, revoked] =
+            [valid, revoked].map(|it| Vec::from_iter(it.into_iter().map(|it| it.0)));
+        Outcome { text, json: json!({"jobs": jobs, "credentials": valid, "revoked": revoked}) }
+    }
+}
+
+fn is_used_up(credential: &Credential) -> bool {
+    let counted = credential.invitation().filter(|it| it.idle_seconds.is_none());
+    counted.is_some_and(|it| it.claims.len() >= it.uses as usize)
+}

@@ -1,0 +1,37 @@
+//! Prints a new invitation.
+
+use serde_json::Value;
+
+use super::exit::{print, say_now};
+use beanpole_config::shell_word;
+use beanpole_protocol::format_seconds;
+use beanpole_setup::{JoinToken, Role};
+
+/// Prints the command for the invited hosts. Only that goes to stdout, so that it can be saved as a token file.
+/// With `json`, it is added to that object instead. The `uses` of a fleet are unlimited.
+pub(super) fn announce(
+    token: &JoinToken,
+    role: Role,
+    (seconds, uses): (u32, Option<u32>),
+    json: Option<Value>,
+) {
+    let address = if role == Role::Member { " --address HOST" } else { "" };
+    let command = format!("{} {}{address}", token.command(), shell_word(token.reveal().as_ref()));
+    if let Some(mut json) = json {
+        (json["name"], json["token"]) = (token.name().into(), token.reveal().into());
+        (json["seconds"], json["uses"]) = (seconds.into(), uses.into());
+        json["command"] = command.into();
+        return print(&format!("{json}\n"));
+    }
+    let hosts = match uses {
+        Some(1) => "the new host".to_owned(),
+        Some(uses) => format!("up to {uses} new hosts"),
+        None => "each new host of the fleet".to_owned(),
+    };
+    let own = if role == Role::Member { ", with its own name or IP address as HOST" } else { "" };
+    say_now(&format!(
+        "Run this on {hosts} within {}{own}. Keep the token secret.",
+        format_seconds(seconds)
+    ));
+    print(&format!("{command}\n"));
+}

@@ -1,0 +1,94 @@
+//! What `restore`, `recover` and `cluster recover` share: they start the first member of a new cluster, or say how to.
+
+use std::path::{Path, PathBuf};
+
+use serde_json::json;
+
+use super::connection::block_on;
+use super::exit::{Step, print, report, say_now, setup_failed};
+use super::new_member::{invite_members, start};
+use beanpole_config::shell_word;
+use beanpole_planted::Bug;
+use beanpole_setup::{Layout, inherit_credentials, wait_until_serving};
+use beanpole_tools::backup::{BackupError, Outcome};
+
+/// A data directory whose contents have been replaced.
+pub(super) struct Successor {
+    pub(super) layout: Layout,
+    /// What it contains.
+    pub(super) outcome: Outcome,
+    /// Where the previous contents are.
+    pub(super) previous: Option<PathBuf>,
+}
+
+impl Successor {
+    /// Starts the server. Without `must_run`, one that was set up by hand and has no unit is left to its operator.
+    pub(super) fn start(self, must_run: bool, is_json: bool, bug: Option<Bug>) -> Step {
+        let Self { layout, outcome: Outcome { text, mut json }, previous } = self;
+        say_now(&text);
+        if let Some(previous) = &previous {
+            say_now(&format!(
+                "The previous data is in {}. Never start it again.",
+                previous.display()
+            ));
+        }
+        json["previous"] = json!(previous.map(|it| it.display().to_string()));
+        let is_created = Layout::has_credentials(&layout.data_dir);
+        if !(is_created || layout.is_service || must_run && layout.config.exists()) {
+            let command = server_command(&layout);
+            say_now("Start the server, and in a cluster `add` the others with empty directories:");
+            json["start"] = command.as_str().into();
+            print(&format!("{}\n", if is_json { json.to_string() } else { command }));
+            return Ok(());
+        }
+        let settle = move |layout: &Layout| {
+            if is_created {
+                return invite_members(layout, is_json.then_some(json));
+            }
+            block_on(wait_until_serving(layout))?;
+            say_now(
+                "The server is running. In a cluster, `add` the others with empty directories.",
+            );
+            if is_json {
+                print(&format!("{json}\n"));
+            }
+            Ok(())
+        };
+        start(layout, true, settle).map_err(setup_failed)?.run(bug)
+    }
+}
+
+/// Reports the new directory `to`, which was made from that of `old`, and gives it the credentials.
+pub(super) fn report_copy(
+    made: Result<Outcome, BackupError>,
+    old: &Layout,
+    to: &Path,
+    is_json: bool,
+) -> Step {
+    let Ok(mut outcome) = made else { return report(made, is_json) };
+    let command = match inherit_credentials(&old.data_dir, to).map_err(setup_failed)? {
+        false => format!("beanpole --data-dir {}", shell_word(to)),
+        true => {
+            outcome.text += "\nIt has the old keys and a higher generation: once it runs, agents and operators \
+                             leave all other members for it.";
+            let options = old.copy_config(to).map_err(setup_failed)?;
+            format!("beanpole cluster create {options} --data-dir {}", shell_word(to))
+        }
+    };
+    report(Ok(with_start(outcome, &command)), is_json)
+}
+
+/// Adds the command that starts a server with the new directory.
+pub(super) fn with_start(mut outcome: Outcome, command: &str) -> Outcome {
+    outcome.text +=
+        &format!("\nMove it into the place of the old directory, or start it with:\n{command}");
+    outcome.json["start"] = command.into();
+    outcome
+}
+
+fn server_command(layout: &Layout) -> String {
+    match layout.config.exists() {
+        true => format!("beanpole --config {}", shell_word(&layout.config)),
+        false => format!("beanpole --data-dir {}", shell_word(&layout.data_dir)),
+    }
+}

@@ -1,0 +1,78 @@
+//! Agents and operators keep their files usable.
+
+use std::fs;
+use std::path::Path;
+
+use rcgen::{CertificateParams, Issuer, KeyPair, date_time_ymd};
+
+use super::scene::{App, MEMBER, STARTED, address, back_up, create, log_in, remote_status, start};
+use crate::support::{Machine, PATIENCE, wait_until};
+
+/// Gives a profile a certificate of the member's CA that is valid for that year only.
+fn certify(profile: &Path, member: &Machine, name: &str, year: i32) {
+    let read = |dir: &Path, name: &str| fs::read_to_string(dir.join(name)).expect("it was set up");
+    let key = |dir: &Path, name: &str| KeyPair::from_pem(&read(dir, name)).expect("it is a key");
+    let credentials = member.data().join("credentials");
+    let ca = Issuer::from_ca_cert_pem(&read(&credentials, "ca.pem"), key(&credentials, "ca.key"));
+    let mut params = CertificateParams::default();
+    params.distinguished_name.push(rcgen::DnType::CommonName, name);
+    (params.not_before, params.not_after) =
+        (date_time_ymd(year, 1, 1), date_time_ymd(year + 1, 1, 1));
+    let signed = params.signed_by(&key(profile, "client.key"), &ca.expect("it is a CA"));
+    fs::write(profile.join("client.pem"), signed.expect("it can sign").pem()).expect("it is ours");
+}
+
+#[test]
+fn a_profile_is_renewed_however_the_server_is_named() {
+    let (member, _server) = create();
+    let (operator, address) = (log_in(&member), address(&member));
+    let expire = || certify(&operator.path("beanpole/profiles/default"), &member, "ops", 2001);
+    expire();
+    operator.output(&format!("backup --to backup --server {address}"));
+    expire();
+    operator.output(&format!("top --once tls:127.0.0.1:{}", member.port + 1));
+}
+
+#[test]
+fn a_certificate_that_is_not_valid_yet_is_renewed() {
+    let (member, _server) = create();
+    let (mut app, operator) = (App::join(&member), log_in(&member));
+    certify(&operator.path("beanpole/profiles/default"), &member, "ops", 2200);
+    assert_eq!(remote_status(&operator)["jobs"], 0);
+    app.agent.kill();
+    certify(&app.file(""), &member, "app", 2200);
+    app.restart();
+    app.put();
+}
+
+#[test]
+fn a_restored_member_never_reports_an_empty_address() {
+    let (member, mut server) = create();
+    let restore = back_up(&member);
+    server.kill();
+    fs::rename(member.data(), member.path("old")).unwrap();
+    member.output(&format!("{restore} {MEMBER}"));
+    for name in ["credentials", "config.toml"] {
+        fs::rename(member.path("old").join(name), member.data().join(name)).unwrap();
+    }
+    let _server = start(&member, STARTED);
+    let ask = || member.run(&format!("cluster status {MEMBER} --json")).stdout;
+    wait_until("the member reports its address", PATIENCE, || {
+        let status = ask();
+        assert!(!status.contains(r#""address":"""#), "{status}");
+        status.contains(&address(&member))
+    });
+}
+
+#[test]
+fn an_agent_repairs_a_list_of_members_with_an_empty_address() {
+    let (member, _server) = create();
+    let mut app = App::join(&member);
+    let intact = fs::read_to_string(app.file("members")).unwrap();
+    app.agent.kill();
+    fs::write(app.file("members"), format!(" 127.0.0.1:{}\n", member.port + 1)).unwrap();
+    app.restart();
+    app.put();
+    let is_repaired = || fs::read_to_string(app.file("members")).unwrap() == intact;
+    wait_until("the file is repaired", PATIENCE, is_repaired);
+}

@@ -1,0 +1,179 @@
+//! All members are lost.
+
+use std::fs;
+
+use super::scene::{
+    AGENT_INVITATION, App, FOUNDED, MEMBER, READY, address, back_up, create, heir_of, join, log_in,
+    recovery_key, remote_status, serve, start, status,
+};
+use crate::support::{Machine, PATIENCE, wait_for_log, wait_until};
+
+#[test]
+fn with_the_key_and_one_old_address_agents_and_operators_continue_untouched() {
+    let (lost, mut server) = create();
+    let (mut app, operator, key) = (App::join(&lost), log_in(&lost), recovery_key(&lost));
+    assert!(lost.log().contains(&key), "`create` prints it");
+    app.put();
+    operator.output("backup --to remote --profile default");
+    let old_id = status(&lost)["cluster"].clone();
+    server.kill();
+
+    // The old address goes to a member that joins later.
+    let (first, second) = (Machine::new(), heir_of(&lost));
+    fs::write(first.path("key"), format!("{key}\r\n")).unwrap();
+    let line = format!("restore --from {} --recovery-key key", operator.path("remote").display());
+    let _first = serve(&first, &first.on_loopback(&line), FOUNDED);
+    let _second = join(&second, &first, "");
+
+    app.put();
+    let seen = remote_status(&operator);
+    assert_eq!((&seen["jobs"], &seen["cluster"]), (&2.into(), &status(&first)["cluster"]));
+    assert_ne!(seen["cluster"], old_id);
+    assert_eq!(recovery_key(&second), key);
+    assert_eq!(app.agent.ended(), None);
+    let generation = fs::read_to_string(first.data().join("credentials/generation")).unwrap();
+    assert_eq!(fs::read_to_string(app.file("generation")).unwrap(), generation);
+}
+
+#[test]
+fn one_command_points_a_running_agent_and_an_operator_at_a_new_address() {
+    let (lost, mut server) = create();
+    let (app, operator, key) = (App::join(&lost), log_in(&lost), recovery_key(&lost));
+    let restore = back_up(&lost);
+    server.kill();
+    let (heir, (stranger, _stranger)) = (Machine::new(), create());
+    let _server =
+        serve(&heir, &heir.on_loopback(&format!("{restore} --recovery-key {key}")), FOUNDED);
+
+    let members = fs::read(app.file("members")).unwrap();
+    assert_eq!(app.machine.run(&format!("point {}", address(&stranger))).code, Some(69));
+    assert_eq!(fs::read(app.file("members")).unwrap(), members);
+    for host in [&app.machine, &operator] {
+        host.output(&format!("point {}", address(&heir)));
+    }
+    app.put();
+    assert_eq!(remote_status(&operator)["jobs"], 1);
+}
+
+#[test]
+fn a_backup_reveals_no_key_and_a_wrong_key_changes_nothing() {
+    let ((member, mut server), (other, _other)) = (create(), create());
+    let (restore, key) = (back_up(&member), recovery_key(&member));
+    let note = fs::read_to_string(member.path("backup/backup.json")).unwrap();
+    for name in ["ca.key", "secret"] {
+        let text = fs::read_to_string(member.data().join("credentials").join(name)).unwrap();
+        let line = text.lines().find(|it| !it.starts_with('-')).unwrap();
+        let digits: String = line.bytes().map(|it| format!("{it:02x}")).collect();
+        assert!(!note.contains(line) && !note.contains(&digits), "{name}");
+    }
+    let refusal = |host: &Machine, key: &str| {
+        let ended = host.run(&host.on_loopback(&format!("{restore} --recovery-key {key}")));
+        assert!(matches!(ended.code, Some(1 | 5)) && !ended.stderr.contains(key), "{ended:?}");
+        ended.stderr
+    };
+    assert!(refusal(&member, &key).contains("a server is running"));
+    server.kill();
+
+    let names = || fs::read_dir(member.data()).unwrap().count();
+    let (before, empty) =
+        ((names(), fs::read(member.data().join("identity")).unwrap()), Machine::new());
+    for host in [&member, &empty] {
+        assert!(refusal(host, &recovery_key(&other)).contains("wrong recovery key"));
+        assert!(refusal(host, &key[..key.len() - 1]).contains("invalid recovery key"));
+    }
+    let changed = note.replacen("\"sealed\": \"", "\"sealed\": \"00", 1);
+    fs::write(member.path("backup/backup.json"), changed).unwrap();
+    assert!(refusal(&member, &key).contains("damaged"));
+    assert_eq!((names(), fs::read(member.data().join("identity")).unwrap()), before);
+    assert!(!empty.path("beanpole").exists());
+}
+
+#[test]
+fn without_the_key_each_host_is_invited_again_under_its_old_name() {
+    let (lost, mut server) = create();
+    let (mut app, operator) = (App::join(&lost), log_in(&lost));
+    app.put();
+    let restore = back_up(&lost);
+    server.kill();
+    let heir = heir_of(&lost);
+    heir.output(&format!("{restore} {MEMBER}"));
+    let _server = serve(&heir, &heir.on_loopback("cluster create"), FOUNDED);
+    assert_eq!(operator.run("cluster status --profile default").code, Some(69));
+
+    let token = heir.invite(AGENT_INVITATION);
+    app.machine
+        .output(&format!("agent --join {token} --foreground --listen 127.0.0.1:{}", app.port));
+    operator.output(&format!("login {}", heir.invite(&format!("--admin ops {MEMBER}"))));
+    app.put();
+    assert_eq!(remote_status(&operator)["jobs"], 2);
+    assert_eq!(app.agent.ended(), None);
+}
+
+#[test]
+fn a_restore_lists_the_credentials_that_it_brings_back() {
+    let (member, _server) = create();
+    member.output(&format!("token new shop --allow put=mail {MEMBER}"));
+    let restore = back_up(&member);
+    member.output(&format!("token revoke shop {MEMBER}"));
+    let said = member.run(&format!("{restore} -b first")).stderr;
+    assert!(said.contains("\n  shop put=mail\n") && said.contains("(member invitation)"), "{said}");
+    let listed = &member.json(&format!("{restore} -b second"))["credentials"];
+    assert!(listed.as_array().unwrap().contains(&"shop".into()), "{listed}");
+}
+
+#[test]
+fn a_restore_in_place_keeps_the_old_data_and_repeating_it_loses_nothing() {
+    let (member, mut server) = create();
+    let app = App::join(&member);
+    let restore = member.on_loopback(&back_up(&member));
+    app.put();
+    server.kill();
+    let identity = fs::read(member.data().join("identity")).unwrap();
+
+    // The keys are on this host.
+    for (options, jobs) in [("", 0), ("", 1), (" --again", 0)] {
+        let _server = serve(&member, &format!("{restore}{options}"), FOUNDED);
+        assert_eq!(status(&member)["jobs"], jobs);
+        app.put();
+    }
+    assert_eq!(fs::read(member.data().join("previous-1/identity")).unwrap(), identity);
+    assert!(member.data().join("previous-2/wal").exists());
+    assert!(!member.data().join("previous-3").exists());
+}
+
+#[test]
+fn a_trial_attracts_no_agent_even_at_the_address_of_a_member() {
+    let (member, mut server) = create();
+    let (app, key) = (App::join(&member), recovery_key(&member));
+    app.put();
+    let trial = member.on_loopback(&format!("{} --recovery-key {key} --trial", back_up(&member)));
+    server.kill();
+    assert!(member.run(&trial).stderr.contains("a trial must not replace"));
+
+    let bench = heir_of(&member);
+    let mut tried = serve(&bench, &trial, FOUNDED);
+    assert_eq!(status(&bench)["jobs"], 1);
+    assert_ne!(recovery_key(&bench), key);
+    wait_for_log(|| app.machine.log(), "not signed by a trusted CA");
+    tried.kill();
+
+    let _server = start(&member, READY);
+    app.put();
+    wait_until("the member has both jobs", PATIENCE, || status(&member)["jobs"] == 2);
+}
+
+#[test]
+fn a_single_server_is_restored_in_place() {
+    let host = Machine::new();
+    let config = format!("data_dir = \"data\"\nlisten = \"127.0.0.1\"\nport = {}\n", host.port);
+    fs::write(host.path("config.toml"), config).unwrap();
+    let mut server = serve(&host, "--config config.toml", READY);
+    host.output("tube put mail kept -b data");
+    host.output("backup --to backup -b data");
+    host.output("tube put mail later -b data");
+    server.kill();
+    let line = "restore --from backup --config config.toml --foreground";
+    let _server = serve(&host, line, "The server is running");
+    assert_eq!(host.json("cluster status -b data")["jobs"], 1);
+    assert!(host.path("data/previous-1/identity").exists());
+}
