@@ -157,6 +157,15 @@ fn a_refusal_proves_a_member_dead_only_if_its_name_resolves() {
 }
 
 #[test]
+fn a_crash_is_recognized_although_an_address_of_the_name_has_no_route() {
+    let mut named = Named::start();
+    fs::write(named.outage.path().join("no-ipv6-route"), "").unwrap();
+    named.cluster.kill(2);
+    let is_dead = |it: &mut Cluster| it.status(0).is_ok_and(|it| it.members[2].contact == "dead");
+    named.cluster.wait_for("the verdict", PATIENCE, is_dead);
+}
+
+#[test]
 fn an_agent_reconnects_while_lookups_hang() {
     let _alone = alone();
     let mut named = Named::start();

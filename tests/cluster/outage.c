@@ -2,6 +2,7 @@
  * and acts as a firewall. Files in the directory $OUTAGE control both:
  *
  *   NAME          the IP address of NAME, or "hang"; anything else fails the lookup
+ *   no-ipv6-route every name also has an IPv6 address, to which there is no route
  *   block-PID-IP  the process PID cannot open new connections to IP
  */
 #define _GNU_SOURCE
@@ -13,6 +14,12 @@
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
+
+static int lacks_ipv6_route(void) {
+    char path[4096];
+    snprintf(path, sizeof path, "%s/no-ipv6-route", getenv("OUTAGE"));
+    return access(path, F_OK) == 0;
+}
 
 int getaddrinfo(const char *name, const char *service, const struct addrinfo *hints,
                 struct addrinfo **found) {
@@ -28,12 +35,20 @@ int getaddrinfo(const char *name, const char *service, const struct addrinfo *hi
         if (strcmp(answer, "hang") != 0) break;
         usleep(50000);
     }
-    return inet_pton(AF_INET, answer, &parsed) ? real(answer, service, hints, found) : EAI_AGAIN;
+    int error = inet_pton(AF_INET, answer, &parsed) ? real(answer, service, hints, found) : EAI_AGAIN;
+    if (error || !lacks_ipv6_route()) return error;
+    struct addrinfo *last = *found;
+    while (last->ai_next) last = last->ai_next;
+    return real("::1", service, hints, &last->ai_next);
 }
 
 int connect(int socket, const struct sockaddr *to, socklen_t length) {
     int (*real)(int, const struct sockaddr *, socklen_t) = dlsym(RTLD_NEXT, "connect");
     char path[4096], ip[INET_ADDRSTRLEN];
+    if (to->sa_family == AF_INET6 && lacks_ipv6_route()) {
+        errno = ENETUNREACH;
+        return -1;
+    }
     if (to->sa_family == AF_INET) {
         inet_ntop(AF_INET, &((const struct sockaddr_in *)to)->sin_addr, ip, sizeof ip);
         snprintf(path, sizeof path, "%s/block-%d-%s", getenv("OUTAGE"), getpid(), ip);

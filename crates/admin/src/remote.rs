@@ -16,6 +16,7 @@ use super::ask::{AskError, exchange, limit_of, read_line};
 use beanpole_json::decode_reply;
 use beanpole_protocol::Credentials;
 use beanpole_protocol::admin::{MESSAGE_BYTES_MAX, Reply, Request};
+use beanpole_system::connect_error::vagueness;
 use beanpole_system::endpoint::{Endpoint, Unreached};
 use beanpole_system::net::Socket;
 use beanpole_tls::{Stream, Tls};
@@ -157,9 +158,7 @@ pub(super) async fn dial<T, F: Future<Output = io::Result<T>>>(
                 io::Error::other(format!("cannot resolve the name: {cause}"))
             }
             Unreached::Failed(errors) | Unreached::TimedOut(errors) => {
-                // A refusal says least: a name often has addresses at which no server listens.
-                let is_refusal = |it: &io::Error| it.kind() == io::ErrorKind::ConnectionRefused;
-                let error = errors.into_iter().min_by_key(is_refusal);
+                let error = errors.into_iter().min_by_key(vagueness);
                 error.unwrap_or_else(|| io::ErrorKind::TimedOut.into())
             }
         }

@@ -13,6 +13,7 @@ use super::error::{DialError, RejectReason};
 use super::handshake::introduce;
 use super::identity::{LocalIdentity, Purpose};
 use super::stream::{Link, prepare};
+use beanpole_system::connect_error::is_unroutable;
 use beanpole_system::endpoint::{Endpoint, Unreached};
 use beanpole_system::net::Socket;
 use beanpole_system::process::PerProcess;
@@ -58,18 +59,45 @@ pub async fn dial(
         timeout(limit, endpoint.refreshed()).await.ok();
         stagger = limit / 4;
     }
-    let attempt = |socket| dial_socket(us, target, (address, socket), purpose, limit);
-    let (errors, otherwise) = match endpoint.dial(stagger, limit, attempt).await {
-        Ok(link) => return Ok(link),
-        Err(Unreached::Unresolved(cause)) => return Err(DialError::Unresolved(cause)),
-        Err(Unreached::TimedOut(errors)) => (errors, DialError::TimedOut),
-        Err(Unreached::Failed(errors)) if endpoint.is_current() => (errors, DialError::Refused),
-        Err(Unreached::Failed(errors)) => (errors, DialError::RefusedAtCachedAddress),
+    let attempt = |socket| async move {
+        let dialled = dial_socket(us, target, (address, socket), purpose, limit).await;
+        dialled.map_err(|error| (socket, error))
     };
-    // Any other error outranks a refusal, because the process may be running at that address. An
-    // answer from a process says more than an error of the network.
-    let others = errors.into_iter().filter(|error| !error.is_refusal());
-    Err(others.min_by_key(|error| matches!(error, DialError::Io(_))).unwrap_or(otherwise))
+    let dialled = endpoint.dial(stagger, limit, attempt).await;
+    dialled.map_err(|unreached| verdict(unreached, endpoint.last_good(), endpoint.is_current()))
+}
+
+/// Condenses the errors at all addresses of a member into one. A refusal gets the member declared dead, so any error
+/// outranks it that leaves room for a running process. For the other arguments, see [`Endpoint`].
+fn verdict(
+    unreached: Unreached<(SocketAddr, DialError)>,
+    last_good: Option<(SocketAddr, bool)>,
+    is_current: bool,
+) -> DialError {
+    let (errors, has_timed_out) = match unreached {
+        Unreached::Unresolved(cause) => return DialError::Unresolved(cause),
+        Unreached::Failed(errors) => (errors, false),
+        Unreached::TimedOut(errors) => (errors, true),
+    };
+    let (refusals, others): (Vec<_>, Vec<_>) =
+        errors.into_iter().partition(|(_, error)| error.is_refusal());
+    // The process has left the address at which it was running, so the network to its other addresses is irrelevant.
+    let is_gone = refusals.iter().any(|(socket, _)| last_good == Some((*socket, true)));
+    let is_irrelevant = |(socket, error): &(SocketAddr, DialError)| match error {
+        DialError::Io(_) | DialError::TimedOut if is_gone => true,
+        DialError::Io(error) if is_unroutable(error) => {
+            !refusals.is_empty() && last_good.is_none_or(|(address, _)| address != *socket)
+        }
+        _ => false,
+    };
+    let others = others.into_iter().filter(|it| !is_irrelevant(it)).map(|(_, error)| error);
+    // An answer from a process says more than an error of the network.
+    match others.min_by_key(|error| matches!(error, DialError::Io(_))) {
+        Some(error) => error,
+        None if has_timed_out && !is_gone => DialError::TimedOut,
+        None if is_current => DialError::Refused,
+        None => DialError::RefusedAtCachedAddress,
+    }
 }
 
 /// The cached addresses of `address`.
@@ -145,4 +173,41 @@ async fn connect(socket: SocketAddr, limit: Duration) -> Result<Socket, DialErro
         return Ok(stream);
     }
     Err(DialError::TimedOut)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::ErrorKind::{HostUnreachable, NetworkUnreachable};
+
+    use super::*;
+
+    const REFUSED: &str = "connection refused";
+
+    #[test]
+    fn a_refusal_counts_unless_the_process_may_run_at_another_address() {
+        let [v4, v6] = ["192.0.2.1:1", "[2001:db8::1]:1"].map(|it| it.parse().expect(it));
+        let io = |kind: io::ErrorKind| Some(DialError::Io(kind.into()));
+        // The IPv4 address refuses. `None` is an attempt that is still running.
+        for (at_v6, last_good, expected) in [
+            (io(NetworkUnreachable), None, REFUSED),
+            (io(NetworkUnreachable), Some((v4, true)), REFUSED),
+            (io(NetworkUnreachable), Some((v6, true)), "network unreachable"),
+            (io(HostUnreachable), None, "host unreachable"),
+            (io(HostUnreachable), Some((v4, true)), REFUSED),
+            (None, None, "timed out"),
+            (None, Some((v4, true)), REFUSED),
+            (None, Some((v4, false)), "timed out"),
+            (None, Some((v6, true)), "timed out"),
+            (Some(DialError::Closed), Some((v4, true)), "connection closed during the handshake"),
+        ] {
+            let case = format!("{at_v6:?}, {last_good:?}");
+            let unreached = match at_v6 {
+                Some(error) => Unreached::Failed(vec![(v4, DialError::Refused), (v6, error)]),
+                None => Unreached::TimedOut(vec![(v4, DialError::Refused)]),
+            };
+            assert_eq!(verdict(unreached, last_good, true).to_string(), expected, "{case}");
+        }
+        let unroutable = Unreached::Failed(vec![(v6, DialError::Io(NetworkUnreachable.into()))]);
+        assert!(!verdict(unroutable, None, true).is_refusal());
+    }
 }

@@ -48,7 +48,7 @@ pub enum LinkError {
 /// Why a link could not be made.
 #[derive(Debug, thiserror::Error)]
 pub enum DialError {
-    /// All addresses answered with ECONNREFUSED: the machine runs, but not the process.
+    /// The addresses that count answered with ECONNREFUSED: the machine runs, but not the process.
     #[error("connection refused")]
     Refused,
     /// Like [`Self::Refused`], but DNS has not confirmed the addresses: the process may have moved.

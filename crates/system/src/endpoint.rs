@@ -210,6 +210,12 @@ impl Endpoint {
         state.last_good.filter(|_| self.0.resolver.is_some() && !state.has_dial_failed)
     }
 
+    /// The address at which the peer last completed a handshake, and whether the name still resolves to it.
+    pub fn last_good(&self) -> Option<(SocketAddr, bool)> {
+        let state = self.0.state.borrow();
+        state.last_good.map(|address| (address, state.resolved.contains(&address)))
+    }
+
     /// Makes `address` the fallback. The peer must have completed a handshake there.
     pub fn remember(&self, address: SocketAddr) {
         self.0.state.send_modify(|state| {

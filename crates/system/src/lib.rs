@@ -6,6 +6,7 @@
 pub mod bytes_at;
 pub mod chain;
 pub mod clock;
+pub mod connect_error;
 pub mod damaged_dir;
 pub mod disk;
 pub mod draft;

@@ -13,6 +13,7 @@ use tokio::runtime::Runtime;
 
 use beanpole_client::Security;
 use beanpole_protocol::{AUTHORIZED, Command, Credentials, DENIED, Reply, ReplyDecoder, TubeName};
+use beanpole_system::connect_error::vagueness;
 use beanpole_system::task;
 use beanpole_tls::Tls;
 
@@ -181,7 +182,7 @@ fn dial(address: &str, ports: &ClientPorts, limit: Duration) -> io::Result<Box<d
 }
 
 fn dial_tcp(address: &str, limit: Duration) -> io::Result<TcpStream> {
-    let mut last = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
+    let mut errors = Vec::new();
     for address in address.to_socket_addrs()? {
         match TcpStream::connect_timeout(&address, limit) {
             Ok(stream) => {
@@ -190,10 +191,11 @@ fn dial_tcp(address: &str, limit: Duration) -> io::Result<TcpStream> {
                 stream.set_nodelay(true)?;
                 return Ok(stream);
             }
-            Err(error) => last = error,
+            Err(error) => errors.push(error),
         }
     }
-    Err(last)
+    let error = errors.into_iter().min_by_key(vagueness);
+    Err(error.unwrap_or_else(|| io::Error::new(io::ErrorKind::NotFound, "the name has no address")))
 }
 
 /// Keys and values of a YAML mapping.

@@ -18,6 +18,7 @@ use tokio::time::timeout;
 
 use super::super::security::Security;
 use crate::Stream;
+use beanpole_system::connect_error::vagueness;
 use beanpole_system::endpoint::{Endpoint, Unreached};
 use beanpole_system::net::{ALERT_BYTE, Socket};
 
@@ -96,13 +97,13 @@ pub(crate) async fn dial(
     let dialled = endpoint.dial(STAGGER.min(limit / 4), limit, attempt).await;
     dialled.map_err(|unreached| match unreached {
         Unreached::Unresolved(cause) => DialError::Unresolved(cause),
-        Unreached::TimedOut(_) if is_handshaking.load(Ordering::Relaxed) => DialError::HandshakeTimedOut,
+        Unreached::TimedOut(_) if is_handshaking.load(Ordering::Relaxed) => {
+            DialError::HandshakeTimedOut
+        }
         Unreached::Failed(errors) | Unreached::TimedOut(errors) => {
-            // A refusal says least: a name often has addresses at which no server listens.
-            let is_refusal = |error: &DialError| {
-                matches!(error, DialError::Io(it) if it.kind() == io::ErrorKind::ConnectionRefused)
-            };
-            errors.into_iter().min_by_key(is_refusal).unwrap_or(DialError::TimedOut)
+            let rank =
+                |error: &DialError| if let DialError::Io(it) = error { vagueness(it) } else { 0 };
+            errors.into_iter().min_by_key(rank).unwrap_or(DialError::TimedOut)
         }
     })
 }
