@@ -30,11 +30,8 @@ impl Machine {
         let bytes = text("/proc/meminfo").and_then(|text| kilobytes(&text, "MemTotal:"));
         let groups = text("/proc/self/cgroup").unwrap_or_default();
         let mounts = text("/proc/self/mountinfo").unwrap_or_default();
-        let limits = limit_files(&groups, &mounts).into_iter().filter_map(|file| {
-            let text = text(file)?;
-            // No limit is "max" in version 2, and more than any machine has in version 1.
-            text.trim().parse::<u64>().ok()
-        });
+        let limits =
+            limit_files(&groups, &mounts).into_iter().filter_map(|file| limit_in(&text(file)?));
         let limits = limits.chain(resource_limits());
         let bytes = bytes.unwrap_or(u64::MAX);
         Self { bytes, group_bytes: limits.min().filter(|limit| *limit < bytes) }
@@ -45,7 +42,7 @@ impl Machine {
     pub fn default_budget(&self, has_disk: bool) -> u64 {
         let group = self.group_bytes.unwrap_or(u64::MAX);
         match has_disk {
-            true => (self.bytes / MACHINE_PART).min(group / 100 * LIMIT_PERCENT),
+            true => (self.bytes / MACHINE_PART).min(group.saturating_mul(LIMIT_PERCENT) / 100),
             false => self.bytes.min(group) / 4 * 3,
         }
     }
@@ -68,20 +65,28 @@ fn kilobytes(text: &str, name: &str) -> Option<u64> {
     kilobytes.checked_mul(1024)
 }
 
+/// The limit in one of the [`limit_files`]. No limit is "max" in version 2, and more than any machine
+/// has in version 1.
+fn limit_in(text: &str) -> Option<u64> {
+    let inherited = text.lines().find_map(|line| line.strip_prefix("hierarchical_memory_limit "));
+    inherited.unwrap_or(text).trim().parse().ok()
+}
+
 /// The limits of `ulimit`. An allocation beyond them fails and ends the process.
 fn resource_limits() -> impl Iterator<Item = u64> {
     [Resource::As, Resource::Data].into_iter().filter_map(|resource| getrlimit(resource).current)
 }
 
 /// The files with the limits of the process's control groups, innermost first. `memory.high` counts
-/// too: beyond it the kernel slows a process down until it is useless.
+/// too: beyond it the kernel slows a process down until it is useless. Only `memory.stat` shows the
+/// limit of a parent group that a container cannot see.
 fn limit_files(groups: &str, mounts: &str) -> Vec<PathBuf> {
     let mut files = Vec::new();
     for line in groups.lines() {
         let mut fields = line.splitn(3, ':').skip(1);
         let (Some(controllers), Some(group)) = (fields.next(), fields.next()) else { continue };
         let (kind, names) = match controllers.split(',').any(|name| name == "memory") {
-            true => ("cgroup", &["memory.limit_in_bytes"][..]),
+            true => ("cgroup", &["memory.limit_in_bytes", "memory.stat"][..]),
             false if controllers.is_empty() => ("cgroup2", &["memory.max", "memory.high"][..]),
             false => continue,
         };
@@ -124,7 +129,7 @@ mod tests {
         assert_eq!(machine.default_budget(true), 4 * GIB);
         assert_eq!(machine.default_budget(false), 12 * GIB);
         let group = Machine { group_bytes: Some(GIB), ..machine };
-        assert_eq!(group.default_budget(true), GIB / 100 * 60);
+        assert_eq!(group.default_budget(true), GIB * 60 / 100);
         assert_eq!(group.default_budget(false), GIB / 4 * 3);
         let wide = Machine { group_bytes: Some(10 * GIB), ..machine };
         assert_eq!(wide.default_budget(true), 4 * GIB);
@@ -139,8 +144,11 @@ mod tests {
         let files = limit_files(groups, mounts);
         let expected = [
             "/sys/fs/cgroup/memory/a/b/memory.limit_in_bytes",
+            "/sys/fs/cgroup/memory/a/b/memory.stat",
             "/sys/fs/cgroup/memory/a/memory.limit_in_bytes",
+            "/sys/fs/cgroup/memory/a/memory.stat",
             "/sys/fs/cgroup/memory/memory.limit_in_bytes",
+            "/sys/fs/cgroup/memory/memory.stat",
             "/sys/fs/cgroup/unified/c/memory.max",
             "/sys/fs/cgroup/unified/c/memory.high",
             "/sys/fs/cgroup/unified/memory.max",
@@ -153,7 +161,9 @@ mod tests {
     fn a_container_sees_its_group_as_the_root() {
         let mounts = "31 29 0:27 /docker/7 /sys/fs/cgroup/memory rw - cgroup cgroup rw,memory\n";
         let files = limit_files("3:memory:/docker/7\n", mounts);
-        assert_eq!(files, [PathBuf::from("/sys/fs/cgroup/memory/memory.limit_in_bytes")]);
+        let expected =
+            ["/sys/fs/cgroup/memory/memory.limit_in_bytes", "/sys/fs/cgroup/memory/memory.stat"];
+        assert_eq!(files, expected.map(PathBuf::from));
     }
 
     #[test]
