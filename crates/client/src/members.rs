@@ -290,7 +290,7 @@ impl Members {
         let detached = std::mem::take(&mut self.roster.lock().detached);
         let (mut waiting, mut expired) = (VecDeque::new(), Vec::new());
         for mut detached in detached.into_iter().filter(|it| !it.session.has_ended()) {
-            detached.rounds += 1;
+            detached.rounds = detached.rounds.saturating_add(1);
             match u64::from(detached.rounds) > rounds_max {
                 true => expired.push(detached.session),
                 false => waiting.push_back(detached),

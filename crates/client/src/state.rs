@@ -97,7 +97,7 @@ pub(super) struct Output {
 #[derive(Debug, Default)]
 pub(super) struct Channels {
     pub(super) by_number: BTreeMap<ChannelNumber, Arc<SharedSession>>,
-    /// No number is used twice, so that a late frame does not reach another session.
+    /// A number is reused only after all others, so that a late frame does not reach another session.
     pub(super) last: u32,
     pub(super) is_closed: bool,
 }

@@ -22,7 +22,7 @@ use tokio::time::sleep;
 
 pub(super) use self::dial::{DialError, dial};
 use super::security::Security;
-use super::state::{Members, SharedSession, Trunk};
+use super::state::{Channels, Members, SharedSession, Trunk};
 use crate::Stream;
 
 /// With this much unsent output, bytes, sessions send no more. One frame may exceed it.
@@ -131,8 +131,7 @@ impl Trunk {
         if channels.is_closed {
             return None;
         }
-        channels.last = channels.last.checked_add(1)?;
-        let channel = ChannelNumber(channels.last);
+        let channel = channels.next_number();
         channels.by_number.insert(channel, Arc::clone(session));
         self.sessions.store(channels.by_number.len(), Ordering::Relaxed);
         self.asking.fetch_add(1, Ordering::Relaxed);
@@ -350,5 +349,34 @@ impl Trunk {
             sleep(pause.max(Duration::from_millis(1))).await;
             unanswered += 1;
         }
+    }
+}
+
+impl Channels {
+    /// The next number that is not in use. After the largest comes 1. Sessions take memory, so most are always free.
+    fn next_number(&mut self) -> ChannelNumber {
+        loop {
+            self.last = self.last.checked_add(1).unwrap_or(1);
+            if !self.by_number.contains_key(&ChannelNumber(self.last)) {
+                return ChannelNumber(self.last);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use beanpole_protocol::trunk::Token;
+
+    use super::*;
+
+    #[test]
+    fn channel_numbers_start_over_and_skip_those_in_use() {
+        let mut channels = Channels { last: u32::MAX - 1, ..Channels::default() };
+        for number in [1, 3] {
+            let (session, _) = SharedSession::new(Token::new([0; 16]), 1000);
+            channels.by_number.insert(ChannelNumber(number), session);
+        }
+        assert_eq!([(); 3].map(|()| channels.next_number().0), [u32::MAX, 2, 4]);
     }
 }

@@ -69,7 +69,7 @@ pub struct RunSet {
     /// space.
     pub(super) no_room_for: u64,
     serial: u64,
-    uids: u32,
+    uids: u64,
 }
 
 impl RunSet {
@@ -295,9 +295,11 @@ impl RunSet {
     }
 
     pub(super) fn next_uid(&mut self) -> RunUid {
-        self.uids = self.uids.checked_add(1).expect("a life has fewer than four billion runs");
+        self.uids += 1;
         let member = u128::from(self.options.member & u64::from(u32::MAX));
-        RunUid(member << 96 | u128::from(self.options.life) << 32 | u128::from(self.uids))
+        // After 2^32 runs, the count carries into `life`, which is a random number.
+        let serial = (u128::from(self.options.life) << 32) + u128::from(self.uids);
+        RunUid((member << 96) | (serial % (1 << 96)))
     }
 
     fn take_found(&mut self, found: &Found) {

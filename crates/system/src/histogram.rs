@@ -38,6 +38,7 @@ pub const REPLY_TIMES: &[Duration] = &[
 pub struct Histogram {
     bounds: &'static [Duration],
     counts: [AtomicU64; BOUNDS_MAX + 1],
+    /// The bits of an `f64`. An integer would overflow after 584 years in all, which a large backlog waits in a day.
     sum_nanos: AtomicU64,
 }
 
@@ -67,15 +68,16 @@ impl Histogram {
     pub fn add(&self, time: Duration) {
         let longer = self.bounds.iter().position(|bound| time <= *bound);
         self.counts[longer.unwrap_or(self.bounds.len())].fetch_add(1, Ordering::Relaxed);
-        let nanos = u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
-        self.sum_nanos.fetch_add(nanos, Ordering::Relaxed);
+        let add = |bits| (f64::from_bits(bits) + time.as_nanos() as f64).to_bits();
+        self.sum_nanos.update(Ordering::Relaxed, Ordering::Relaxed, add);
     }
 
     /// The figures at this moment.
     pub fn figures(&self) -> HistogramFigures {
         let ends = self.bounds.iter().copied().map(Some).chain([None]);
         let counts = self.counts.iter().map(|count| count.load(Ordering::Relaxed));
-        let sum = Duration::from_nanos(self.sum_nanos.load(Ordering::Relaxed));
+        let nanos = f64::from_bits(self.sum_nanos.load(Ordering::Relaxed));
+        let sum = Duration::try_from_secs_f64(nanos / 1e9).unwrap_or(Duration::MAX);
         HistogramFigures { buckets: ends.zip(counts).collect(), sum }
     }
 }
@@ -101,5 +103,12 @@ mod tests {
         let ends = [Some(JOB_TIMES[0]), Some(JOB_TIMES[1]), None];
         assert_eq!(figures.buckets, ends.into_iter().zip([2, 2, 1]).collect::<Vec<_>>());
         assert_eq!((figures.count(), figures.sum), (5, Duration::from_micros(22_002)));
+    }
+
+    #[test]
+    fn the_sum_does_not_wrap_when_a_million_jobs_have_waited_for_a_day() {
+        let (histogram, day) = (Histogram::new(JOB_TIMES), Duration::from_hours(24));
+        (0..1_000_000).for_each(|_| histogram.add(day));
+        assert!(histogram.figures().sum.abs_diff(day * 1_000_000) < Duration::from_mins(1));
     }
 }
