@@ -34,6 +34,7 @@ pub mod schedule;
 pub mod session_host;
 pub mod timing;
 pub mod versions;
+mod zones;
 
 pub use incarnation::{OwnIncarnation, Signature};
 pub use lease::{Lease, LeaseState};

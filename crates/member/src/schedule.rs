@@ -1,18 +1,20 @@
 //! When the schedules of tubes put jobs. A *turn* is such a time, in minutes since 1970.
 //!
 //! Only the leader evaluates a schedule, and the log has the resulting turn. So members with different time zone
-//! databases cannot diverge.
+//! databases cannot diverge. The log also has the turn's local time, so that they agree on which runs are done.
 
 use std::time::Duration;
 
 use beanpole_protocol::admin::ScheduleStatus;
 use beanpole_protocol::{TubeName, TubeRules};
-use beanpole_queue::{Part, Queue};
+use beanpole_queue::{Level, Part, Queue};
 use croner::Cron;
 use croner::errors::CronError;
 use croner::parser::{CronParser, FixedTimeRule, Seconds, Year};
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, ZonedDateTime};
+
+use crate::zones::{UTC, Zones};
 
 /// The length of a minute, seconds.
 const MINUTE: u64 = 60;
@@ -22,9 +24,6 @@ const LATE: u64 = 30_000_000;
 
 /// How many runs [`Schedule::status`] predicts.
 const NEXT_RUNS: usize = 3;
-
-/// The zone of a schedule without `schedule_zone`. It needs no database.
-const UTC: &str = "UTC";
 
 /// A text is no schedule.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -65,7 +64,7 @@ impl Schedule {
     ///
     /// [`ScheduleError`].
     pub fn of(rules: &TubeRules) -> Option<Result<Self, ScheduleError>> {
-        Some(Self::read(rules.schedule()?, zone_name(rules)))
+        Self::with_zones(rules, |name| Zones::default().find(name))
     }
 
     /// The runs of the schedule in these rules, if they have one, when the wall clock shows `wall`.
@@ -79,7 +78,7 @@ impl Schedule {
         let status = ScheduleStatus { tube: name, zone, ..ScheduleStatus::default() };
         let Ok(schedule) = Self::of(rules)? else { return Some(status) };
         // After the clock was set back, nothing runs until the last turn has passed again.
-        let after = minute_of(wall).0.max(queue.last_turn(tube).unwrap_or(0));
+        let after = minute_of(wall).0.max(schedule.done_until(queue, tube).unwrap_or(0));
         let turns = std::iter::successors(Some(after), |turn| schedule.next_turn(*turn));
         let turns: Vec<u64> = turns.skip(1).take(NEXT_RUNS).collect();
         Some(ScheduleStatus {
@@ -90,14 +89,16 @@ impl Schedule {
         })
     }
 
-    fn read(text: &str, zone: &str) -> Result<Self, ScheduleError> {
-        let zone = match zone {
-            UTC => TimeZone::UTC,
-            name => TimeZone::get(name)
-                .ok()
-                .filter(|zone| !zone.is_unknown())
-                .ok_or_else(|| ScheduleError::Zone(name.to_owned()))?,
-        };
+    fn with_zones(
+        rules: &TubeRules,
+        find: impl FnOnce(&str) -> Option<TimeZone>,
+    ) -> Option<Result<Self, ScheduleError>> {
+        let (text, name) = (rules.schedule()?, zone_name(rules));
+        let zone = find(name).ok_or_else(|| ScheduleError::Zone(name.to_owned()));
+        Some(zone.and_then(|zone| Self::read(text, zone)))
+    }
+
+    fn read(text: &str, zone: TimeZone) -> Result<Self, ScheduleError> {
         let unreadable = |reason: &str| {
             let reason = reason.trim_end_matches('.').to_owned();
             ScheduleError::Unreadable { text: text.to_owned(), reason }
@@ -126,6 +127,37 @@ impl Schedule {
             Some(_) => Ok(schedule),
             None => Err(ScheduleError::Never(text.to_owned())),
         }
+    }
+
+    /// The latest run at `now`, unless it is done.
+    fn due(&self, queue: &Queue, tube: TubeName, now: u64) -> Option<Part> {
+        let turn = self.last_turn(now)?;
+        // The queue ignores a turn that is not after its last one, which other time zone data may have placed later.
+        let minute = turn.max(queue.last_turn(&tube)? + 1);
+        if turn <= self.done_until(queue, &tube)? || minute > now {
+            return None;
+        }
+        Some(match self.zone != TimeZone::UTC && queue.level() >= Level::LOCAL_SCHEDULE_TIMES {
+            true => Part::ScheduledInZone { tube, minute, local_minute: self.local_minute(turn)? },
+            false => Part::Scheduled { tube, minute },
+        })
+    }
+
+    /// The tube's last turn, moved to where this member's time zone data places its local time.
+    fn done_until(&self, queue: &Queue, tube: &TubeName) -> Option<u64> {
+        let last = queue.last_turn(tube)?;
+        // Such a schedule keeps its rhythm, as at a daylight saving change. Otherwise it would pause for an hour.
+        let runs_every_hour =
+            || (0..24).all(|hour| self.cron.pattern.hour_match(hour).unwrap_or(false));
+        match queue.last_local_turn(tube).filter(|_| !runs_every_hour()) {
+            Some(local) => (last + local).checked_sub(self.local_minute(last)?),
+            None => Some(last),
+        }
+    }
+
+    /// What the zone's clock shows at `minute`, in minutes since 1970.
+    fn local_minute(&self, minute: u64) -> Option<u64> {
+        minute.checked_add_signed(i64::from(self.local(minute)?.offset().seconds() / 60))
     }
 
     /// The last turn that is not after `minute`.
@@ -177,11 +209,19 @@ pub fn minute_of(wall: Duration) -> (u64, Duration) {
 /// What the leader has to propose at `minute` of the wall clock: for each schedule the latest turn, if the queue does
 /// not know it yet. Earlier ones that were missed are left out.
 pub fn turns_due(queue: &Queue, minute: u64) -> Vec<Part> {
-    let due = |tube: TubeName, rules: &TubeRules| {
+    let mut zones = Zones::default();
+    turns_due_with(queue, minute, |name| zones.find(name))
+}
+
+fn turns_due_with(
+    queue: &Queue,
+    minute: u64,
+    mut find_zone: impl FnMut(&str) -> Option<TimeZone>,
+) -> Vec<Part> {
+    let mut due = |tube: TubeName, rules: &TubeRules| {
         let warn = |error: &ScheduleError| tracing::warn!(target: "beanpole", %tube, "cannot run a schedule: {error}");
-        let turn = Schedule::of(rules)?.inspect_err(warn).ok()?.last_turn(minute)?;
-        let is_new = queue.last_turn(&tube).is_some_and(|last| last < turn);
-        is_new.then_some(Part::Scheduled { tube, minute: turn })
+        let schedule = Schedule::with_zones(rules, &mut find_zone)?.inspect_err(warn).ok()?;
+        schedule.due(queue, tube, minute)
     };
     queue.rules().filter_map(|(pattern, rules)| due(pattern.name()?, rules)).collect()
 }
@@ -189,7 +229,7 @@ pub fn turns_due(queue: &Queue, minute: u64) -> Vec<Part> {
 #[cfg(test)]
 mod tests {
     use beanpole_protocol::TubePattern;
-    use beanpole_queue::{Batch, Level, LogicalTime, Nobody};
+    use beanpole_queue::{Batch, LogicalTime, Nobody};
 
     use super::*;
 
@@ -225,7 +265,8 @@ mod tests {
             ("0 0 * * 7", "2026-12-24 12:01", "2026-12-20 00:00"),
             ("0 0 * * sun", "2026-12-24 12:01", "2026-12-20 00:00"),
         ] {
-            let last = Schedule::read(schedule, UTC).expect(schedule).last_turn(minute(now));
+            let last =
+                Schedule::read(schedule, TimeZone::UTC).expect(schedule).last_turn(minute(now));
             assert_eq!(last.map(text).as_deref(), Some(turn), "{schedule} at {now}");
         }
     }
@@ -242,7 +283,7 @@ mod tests {
             ("0 0 30 2 *", "never occurs"),
             ("a b c d e", "expected numbers"),
         ] {
-            let error = Schedule::read(bad, UTC).expect_err(bad).to_string();
+            let error = Schedule::read(bad, TimeZone::UTC).expect_err(bad).to_string();
             assert!(error.contains(words) && error.contains(bad), "{error}");
         }
     }
@@ -364,5 +405,48 @@ mod tests {
         let mut queue = queue("0 * * * *", "2026-12-24 12:30");
         let times = ["2026-12-24 12:59", "2026-12-26 07:15", "2026-12-26 07:16"];
         assert_eq!(turns(&mut queue, &times), ["2026-12-26 07:00"]);
+    }
+
+    /// Leads from `from` to `to` with data that puts the zone `hours` ahead of UTC. Returns the local times of the runs.
+    fn lead(queue: &mut Queue, hours: i8, (from, to): (&str, &str)) -> Vec<String> {
+        let zone = TimeZone::fixed(jiff::tz::offset(hours));
+        let mut runs = Vec::new();
+        for now in (minute(from)..minute(to)).step_by(10) {
+            let due = turns_due_with(queue, now, |_| Some(zone.clone()));
+            for part in &due {
+                let Part::ScheduledInZone { local_minute, .. } = part else { panic!("{part:?}") };
+                runs.push(text(*local_minute)[11..].to_owned());
+            }
+            apply(queue, due);
+        }
+        runs
+    }
+
+    #[test]
+    fn each_run_happens_once_when_the_next_leader_has_other_time_zone_data() {
+        let (start, end) = ("2027-01-01 00:00", "2027-01-01 20:00");
+        for (schedule, expected) in [
+            ("0 9 1 * *", &["09:00"][..]),
+            ("0 9-11 * * *", &["09:00", "10:00", "11:00"]),
+            ("0 */9 * * *", &["09:00", "18:00"]),
+        ] {
+            for (before, after) in [(2, 1), (1, 2)] {
+                for failover in (6..12).map(|hour| format!("2027-01-01 {hour:02}:10")) {
+                    let mut queue = queue_in("Europe/Berlin", schedule, start);
+                    apply(&mut queue, vec![Part::Level { level: Level(4) }]);
+                    let mut runs = lead(&mut queue, before, (start, &failover));
+                    runs.extend(lead(&mut queue, after, (&failover, end)));
+                    assert_eq!(runs, expected, "{schedule}: {before} to {after} at {failover}");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn a_frequent_schedule_does_not_pause_for_other_time_zone_data() {
+        let mut queue = queue_in("Europe/Berlin", "*/10 * * * *", "2027-01-01 00:00");
+        apply(&mut queue, vec![Part::Level { level: Level(4) }]);
+        assert_eq!(lead(&mut queue, 2, ("2027-01-01 00:10", "2027-01-01 00:20")), ["02:10"]);
+        assert_eq!(lead(&mut queue, 1, ("2027-01-01 00:20", "2027-01-01 00:30")), ["01:20"]);
     }
 }

@@ -325,6 +325,7 @@ fn is_kept_when_excluded(part: &BatchPart) -> bool {
         part,
         BatchPart::Ops { .. }
             | BatchPart::Scheduled { .. }
+            | BatchPart::ScheduledInZone { .. }
             | BatchPart::Operator {
                 action: OperatorAction::Put { .. } | OperatorAction::Pause { .. },
                 ..

@@ -118,6 +118,9 @@ impl Queue {
                 }
             }
             Part::Scheduled { tube, minute } => self.put_scheduled(tube, *minute, work),
+            Part::ScheduledInZone { tube, minute, local_minute } => {
+                self.put_scheduled_in_zone(tube, (*minute, *local_minute), work);
+            }
             Part::Operator { number, action } => {
                 let outcome = self.operate(action, work);
                 observer.operated(*number, outcome);

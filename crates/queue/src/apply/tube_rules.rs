@@ -57,6 +57,11 @@ impl Queue {
         self.rule_book.last_runs.get(tube).copied()
     }
 
+    /// [`Self::last_turn`] on the clock of the schedule's time zone, if that is recorded.
+    pub fn last_local_turn(&self, tube: &TubeName) -> Option<u64> {
+        self.rule_book.last_local_turns.get(tube).copied()
+    }
+
     /// True if `has` accepts the rules of any pattern, including those that a rollout is still
     /// replacing.
     pub fn has_rule(&self, has: impl Fn(&TubeRules) -> bool) -> bool {
@@ -246,6 +251,20 @@ impl Queue {
         work.spend(1);
         let job = self.first_ready(tube).expect("the timer is that of a ready job");
         self.give_up(job, FailureCause::JobExpired, work);
+    }
+
+    /// Like [`Self::put_scheduled`], and records the run's local time.
+    pub(super) fn put_scheduled_in_zone(
+        &mut self,
+        name: &TubeName,
+        (minute, local_minute): (u64, u64),
+        work: &mut Work,
+    ) {
+        let before = self.last_turn(name);
+        self.put_scheduled(name, minute, work);
+        if self.last_turn(name) != before {
+            self.rule_book.last_local_turns.insert(name.clone(), local_minute);
+        }
     }
 
     /// Puts the job of a scheduled run, unless that run has been applied before.

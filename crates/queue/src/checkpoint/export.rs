@@ -168,6 +168,9 @@ impl Queue {
             .last_runs
             .iter()
             .map(|(tube, minute)| Record::LastRun(tube.clone(), *minute));
+        let local = self.rule_book.last_local_turns.iter();
+        let runs =
+            runs.chain(local.map(|(tube, minute)| Record::LastLocalTurn(tube.clone(), *minute)));
         let credentials = Some(self.credentials.clone()).filter(|book| book.version > 0);
         let rules = rules.chain(self.rollout.clone().map(Record::Rollout)).chain(runs);
         rules.chain(credentials.map(Record::Credentials))

@@ -132,6 +132,9 @@ impl Queue {
                 )?;
                 (item, self.failure_counts.0.insert(group, jobs).is_none())
             }
+            Record::LastLocalTurn(tube, minute) => {
+                (Item::Rules, self.rule_book.last_local_turns.insert(tube, minute).is_none())
+            }
             Record::LastRun(tube, minute) => {
                 (Item::Rules, self.rule_book.last_runs.insert(tube, minute).is_none())
             }

@@ -138,6 +138,15 @@ pub enum Part {
     },
     /// Tokens or invitations change.
     Credentials(CredentialsChange),
+    /// As `Scheduled`, for a schedule with a time zone.
+    ScheduledInZone {
+        /// The tube.
+        tube: TubeName,
+        /// The time of the run, in minutes since 1970.
+        minute: u64,
+        /// The same on the zone's clock. It identifies the run for a leader with other time zone data.
+        local_minute: u64,
+    },
 }
 
 /// What an operator does with jobs or tubes. Jobs that are reserved or gone by then are left alone.
@@ -212,6 +221,7 @@ impl Part {
             Self::Rules { .. } | Self::Scheduled { .. } | Self::Operator { .. } => Level(2),
             Self::OperatorIf { .. } => Level(3),
             Self::Credentials(change) => change.level(),
+            Self::ScheduledInZone { .. } => Level::LOCAL_SCHEDULE_TIMES,
             _ => Level::FIRST,
         }
     }

@@ -45,7 +45,10 @@ impl Backup {
             }
             Record::Job(_, job) => *self.jobs.entry(job.tube).or_default() += 1,
             Record::Key(..) => self.keys += 1,
-            Record::Rules(..) | Record::LastRun(..) | Record::Credentials(_) => {
+            Record::Rules(..)
+            | Record::LastRun(..)
+            | Record::LastLocalTurn(..)
+            | Record::Credentials(_) => {
                 self.rules.push(record.clone());
             }
             Record::Level(level) if level.is_kept_by_recovery() => self.rules.push(record.clone()),

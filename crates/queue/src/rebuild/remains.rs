@@ -228,7 +228,9 @@ impl Remains {
                 }
                 Part::Level { level } => self.level = self.level.max(*level),
                 Part::Limits { change } => self.header.limits = change.of(self.header.limits),
-                Part::Scheduled { .. } => self.doubts.missing_scheduled += 1,
+                Part::Scheduled { .. } | Part::ScheduledInZone { .. } => {
+                    self.doubts.missing_scheduled += 1
+                }
                 Part::Operator { action, .. } | Part::OperatorIf { action, .. } => {
                     jobs.extend(self.operate(action, batch.now, &originals));
                 }

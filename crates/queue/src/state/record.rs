@@ -57,6 +57,8 @@ pub enum Record {
     Credentials(Arc<CredentialBook>),
     /// The leased sessions that have expired. A rebuilt queue lacks this record, because it has dropped sessions.
     ExpiredSessions(Arc<ExpiredSessions>),
+    /// The last run of a tube's schedule on the clock of its time zone, in minutes since 1970.
+    LastLocalTurn(TubeName, u64),
 }
 
 /// The continuation in a record.

@@ -38,6 +38,8 @@ pub(crate) struct RuleBook {
     pub(crate) dead_letter_tubes: BTreeSet<TubeName>,
     /// When the schedule of a tube has last put a job, in minutes since 1970. Recorded from level 3 on.
     pub(crate) last_runs: BTreeMap<TubeName, u64>,
+    /// The `last_turn` of a tube's schedule on the clock of its time zone. Recorded from level 4 on.
+    pub(crate) last_local_turns: BTreeMap<TubeName, u64>,
 }
 
 impl RuleBook {
@@ -93,6 +95,9 @@ impl RuleBook {
                 && known.rules.schedule_zone() == rules.schedule_zone()
         });
         let last_turn = stays.map_or(minute, |known| known.last_turn);
+        if stays.is_none() {
+            self.last_local_turns.remove(pattern.as_str());
+        }
         let persisted = PersistedPattern { rules: Arc::new(rules.clone()), last_turn };
         self.set(pattern, Some(persisted).filter(|_| !rules.is_empty()))
     }

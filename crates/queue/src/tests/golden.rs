@@ -302,6 +302,7 @@ fn failures() -> Vec<(&'static str, Record)> {
         ("worker", Record::Peer(SESSION, peer("[2001:db8::7]:41830"))),
         ("count of failed jobs", Record::Failed(group, 1_000_000)),
         ("last run", Record::LastRun(mail(), 29_000_000)),
+        ("last run in local time", Record::LastLocalTurn(mail(), 29_000_060)),
         ("backoff and zone", Record::Rules(TubePattern::new("mail").unwrap(), persisted)),
     ]
 }

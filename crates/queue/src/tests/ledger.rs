@@ -156,6 +156,7 @@ impl Ledger {
             | Part::Returned
             | Part::Level { .. }
             | Part::Rules { .. }
+            | Part::ScheduledInZone { .. }
             | Part::Scheduled { .. } => {}
             Part::Operator { number, ref action } | Part::OperatorIf { number, ref action, .. } => {
                 let is_conditional = matches!(part, Part::OperatorIf { .. });

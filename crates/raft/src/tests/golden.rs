@@ -245,6 +245,8 @@ fn entries_are_those_that_releases_wrote() {
         ("membership that changes", Payload::Membership(membership(&[&[1], &[1, 2]], &[1, 2, 3]))),
     ];
     entries.extend(parts());
+    let run = Part::ScheduledInZone { tube: tube(), minute: 29_000_000, local_minute: 29_000_060 };
+    entries.push(("scheduled run in a time zone", batch(vec![run])));
     entries.extend(actions());
     entries.extend(operator_actions());
     entries.push(("operator deletes with a precondition", conditional_delete()));
