@@ -16,12 +16,18 @@ groups:
       # Remembers which scrape jobs are beanpole for as long as they are configured, even if all targets are down.
       - record: job:beanpole_seen:group
         expr: group by (job) (beanpole_build_info or last_over_time(job:beanpole_seen:group[1d]) and on (job) up)
+      # The same without agents, which may be scaled to zero.
+      - record: job:beanpole_members_seen:group
+        expr: >-
+          group by (job) (beanpole_build_info unless on (job, instance) beanpole_dial_failures_total
+          or last_over_time(job:beanpole_members_seen:group[1d]) and on (job) up)
       - record: job_state:beanpole_jobs:max
         expr: max by (job, state) (beanpole_jobs)
-      # Excludes the console's trash, if /metrics/tubes is scraped.
+      # Excludes dead letters and the console's trash. Before 0.4.0: only the trash, if /metrics/tubes is scraped.
       - record: job_state:beanpole_jobs_wanted:max
         expr: >-
-          job_state:beanpole_jobs:max - label_replace(
+          max by (job, state) (beanpole_jobs_backlog)
+          or job_state:beanpole_jobs:max - label_replace(
           sum by (job, state) (max by (job, state, tube) (beanpole_tube_jobs{tube=~"trash[.].*"})),
           "job", "$1", "job", "(.*)-tubes")
           or job_state:beanpole_jobs:max
@@ -39,6 +45,18 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is down"
           action: "Check that the process is running, and read its log. Clients of other members are not affected."
+
+      # A vanished target has no `up` series. After a day the job is forgotten, so that a cluster can be retired, but the
+      # alert continues without its name if no other is left. `for` outlasts the first scrape after a start of Prometheus.
+      - alert: BeanpoleTargetsMissing
+        expr: >-
+          group by (job) (last_over_time(job:beanpole_members_seen:group[1d])) unless on (job) up
+          or absent_over_time(job:beanpole_members_seen:group[1d])
+        for: 70s
+        labels: { severity: critical }
+        annotations:
+          summary: "Prometheus finds no member of {{ or $labels.job \"any beanpole cluster\" }}"
+          action: "Check that the members exist, and that service discovery lists them. No other alert can fire for them."
 
       - alert: BeanpoleNotServing
         expr: beanpole_serving == 0 and idelta(beanpole_serving[3m]) == 0
@@ -168,7 +186,8 @@ groups:
           max by (job) (job_state:beanpole_jobs_wanted:max{state="ready"}) > 0
           and max by (job) (beanpole_jobs{state="reserved"}) == 0
           and max by (job) (beanpole_connections_workers) > 0
-          and max by (job) (beanpole_jobs{state="ready"} - idelta(beanpole_jobs{state="ready"}[3m])) > 0
+          and (max by (job) (beanpole_jobs_backlog{state="ready"} - idelta(beanpole_jobs_backlog{state="ready"}[3m]))
+          or max by (job) (beanpole_jobs{state="ready"} - idelta(beanpole_jobs{state="ready"}[3m]))) > 0
           and max by (job) (rate(beanpole_commands_total{command=~"delete|release|bury"}[20s])
           or irate(beanpole_commands_total{command=~"delete|release|bury"}[3m]) and beanpole_commands_total) == 0
         for: 30s
@@ -187,19 +206,27 @@ groups:
           summary: "timeouts in {{ $labels.job }} exceed 10% of finished jobs"
           action: "Workers hang or crash, or the TTR is too short. Each of these jobs is retried."
 
+      - alert: BeanpoleJobsFailed
+        expr: sum by (job) (max by (job, state) (beanpole_jobs_dead_lettered{state!="reserved"})) > 0
+        for: 30s
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.job }} has {{ $value }} failed jobs in dead-letter tubes"
+          action: "Inspect them with `beanpole tube failed`. Fix the cause, then use `beanpole tube retry`, or delete them."
+
       - alert: BeanpoleBuriedJobs
         expr: job_state:beanpole_jobs_wanted:max{state="buried"} > 0
         for: 30s
         labels: { severity: info }
         annotations:
           summary: "{{ $value }} jobs of {{ $labels.job }} are buried"
-          action: "Inspect them with `beanpole tube jobs`, and retry them with `beanpole tube kick`."
+          action: "Inspect them with `beanpole tube failed`, and retry them with `beanpole tube retry`."
 
       # Needs the scrape job for /metrics/tubes. If workers run periodically, set `for` above their period.
       - alert: BeanpoleTubeUnwatched
         expr: >-
           max by (job, tube) (beanpole_tube_jobs{state="ready", tube!~"trash[.].*"}) > 0
-          unless on (job, tube) (beanpole_tube_watching > 0
+          unless on (job, tube) (beanpole_tube_dead_letter == 1 or beanpole_tube_watching > 0
           or idelta(beanpole_tube_watching[3m]) != 0 and beanpole_tube_watching)
         for: 25s
         labels: { severity: warning }
@@ -209,7 +236,9 @@ groups:
 
       # Needs the scrape job for /metrics/tubes. Adjust the 600 seconds to your latency target.
       - alert: BeanpoleLongWait
-        expr: max by (job, tube) (beanpole_tube_head_wait_seconds{tube!~"trash[.].*"}) > 600
+        expr: >-
+          max by (job, tube) (beanpole_tube_head_wait_seconds{tube!~"trash[.].*"}) > 600
+          unless on (job, tube) beanpole_tube_dead_letter == 1
         for: 30s
         labels: { severity: warning }
         annotations:

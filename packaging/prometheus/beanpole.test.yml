@@ -31,6 +31,7 @@ tests:
       - { series: 'beanpole_tube_watching{job="q-tubes",instance="a",tube="empty"}', values: '0x20' }
     alert_rule_test:
       - { eval_time: 5m, alertname: BeanpoleDown, exp_alerts: [] }
+      - { eval_time: 5m, alertname: BeanpoleTargetsMissing, exp_alerts: [] }
       - { eval_time: 5m, alertname: BeanpoleNotServing, exp_alerts: [] }
       - { eval_time: 5m, alertname: BeanpoleCommandsWait, exp_alerts: [] }
       - { eval_time: 5m, alertname: BeanpoleMemberNotHeard, exp_alerts: [] }
@@ -276,7 +277,78 @@ tests:
           - exp_labels: { severity: info, job: q, state: buried }
             exp_annotations:
               summary: "3 jobs of q are buried"
-              action: "Inspect them with `beanpole tube jobs`, and retry them with `beanpole tube kick`."
+              action: "Inspect them with `beanpole tube failed`, and retry them with `beanpole tube retry`."
+
+  - name: a dead letter raises one alert, with idle workers or without any
+    interval: 15s
+    input_series:
+      - { series: 'up{job="q",instance="a"}', values: '1x20' }
+      - { series: 'beanpole_build_info{job="q",instance="a"}', values: '1x20' }
+      - { series: 'beanpole_jobs{job="q",instance="a",state="ready"}', values: '1x20' }
+      - { series: 'beanpole_jobs{job="q",instance="a",state="reserved"}', values: '0x20' }
+      - { series: 'beanpole_jobs_backlog{job="q",instance="a",state="ready"}', values: '0x20' }
+      - { series: 'beanpole_jobs_dead_lettered{job="q",instance="a",state="ready"}', values: '1x20' }
+      - { series: 'beanpole_connections_workers{job="q",instance="a"}', values: '2x10 0x9' }
+      - { series: 'beanpole_commands_total{job="q",instance="a",command="delete"}', values: '9x20' }
+      - { series: 'beanpole_tube_jobs{job="q-tubes",instance="a",tube="failed",state="ready"}', values: '1x20' }
+      - { series: 'beanpole_tube_watching{job="q-tubes",instance="a",tube="failed"}', values: '0x20' }
+      - { series: 'beanpole_tube_head_wait_seconds{job="q-tubes",instance="a",tube="failed"}', values: '3600x20' }
+      - { series: 'beanpole_tube_dead_letter{job="q-tubes",instance="a",tube="failed"}', values: '1x20' }
+    promql_expr_test:
+      - expr: group by (alertname, alertstate) (max_over_time(ALERTS{alertstate="firing"}[5m]))
+        eval_time: 5m
+        exp_samples: [{ labels: '{alertname="BeanpoleJobsFailed",alertstate="firing"}', value: 1 }]
+
+  - name: a backlog is reported beside dead letters
+    interval: 15s
+    input_series:
+      - { series: 'beanpole_jobs{job="q",instance="a",state="ready"}', values: '7x9' }
+      - { series: 'beanpole_jobs{job="q",instance="a",state="reserved"}', values: '0x9' }
+      - { series: 'beanpole_jobs_backlog{job="q",instance="a",state="ready"}', values: '5x9' }
+      - { series: 'beanpole_connections_workers{job="q",instance="a"}', values: '2x9' }
+      - { series: 'beanpole_commands_total{job="q",instance="a",command="delete"}', values: '9x9' }
+      - { series: 'beanpole_tube_jobs{job="q-tubes",instance="a",tube="mail",state="ready"}', values: '5x9' }
+      - { series: 'beanpole_tube_dead_letter{job="q-tubes",instance="a",tube="mail"}', values: '0x9' }
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing",job!=""})
+        eval_time: 1m
+        exp_samples:
+          - { labels: '{alertname="BeanpoleStandsStill"}', value: 1 }
+          - { labels: '{alertname="BeanpoleTubeUnwatched"}', value: 1 }
+
+  - name: all members vanish from service discovery, as do all agents and one member of another cluster
+    interval: 15s
+    input_series:
+      - { series: 'up{job="q",instance="a"}', values: '1x2 stale' }
+      - { series: 'beanpole_build_info{job="q",instance="a"}', values: '1x2 stale' }
+      - { series: 'up{job="agents",instance="b"}', values: '1x2 stale' }
+      - { series: 'beanpole_build_info{job="agents",instance="b"}', values: '1x2 stale' }
+      - { series: 'beanpole_dial_failures_total{job="agents",instance="b"}', values: '0x2 stale' }
+      - { series: 'up{job="other",instance="c"}', values: '1x2 stale' }
+      - { series: 'beanpole_build_info{job="other",instance="c"}', values: '1x2 stale' }
+      - { series: 'up{job="other",instance="d"}', values: '1x20' }
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: BeanpoleTargetsMissing
+        exp_alerts:
+          - exp_labels: { severity: critical, job: q }
+            exp_annotations:
+              summary: "Prometheus finds no member of q"
+              action: "Check that the members exist, and that service discovery lists them. No other alert can fire for them."
+
+  - name: no member was ever discovered
+    interval: 15s
+    input_series:
+      - { series: 'up{job="node",instance="a"}', values: '1x9' }
+    alert_rule_test:
+      - { eval_time: 1m, alertname: BeanpoleTargetsMissing, exp_alerts: [] }
+      - eval_time: 2m
+        alertname: BeanpoleTargetsMissing
+        exp_alerts:
+          - exp_labels: { severity: critical }
+            exp_annotations:
+              summary: "Prometheus finds no member of any beanpole cluster"
+              action: "Check that the members exist, and that service discovery lists them. No other alert can fire for them."
 
   - name: a tube that nobody watches
     interval: 15s

@@ -88,6 +88,11 @@ pub enum Request {
     History,
     /// Tell in which tubes a ready job has waited longest.
     Waits,
+    /// Report what `stats` and `stats-tube` would, to a caller without a token for the client port.
+    Stats {
+        /// At most [`PAGE_MAX`] tubes.
+        tubes: Vec<String>,
+    },
     /// Tell why puts are refused.
     Refusals,
     /// Make a checkpoint for a backup.
@@ -200,6 +205,13 @@ pub enum Reply {
     Memory(MemoryStatus),
     /// What has happened in the member's data directory.
     History(HistoryStatus),
+    /// The answer to [`Request::Stats`].
+    Stats {
+        /// The YAML of `stats`.
+        server: String,
+        /// The YAML of `stats-tube`, for those tubes that exist.
+        tubes: Vec<String>,
+    },
     /// How long the next ready job of some tubes has waited.
     Waits {
         /// Seconds, by tube: at most [`WAITS_MAX`] of them, those with the longest waits.

@@ -87,7 +87,7 @@ const SCHEDULE_SHORTHANDS: [(&str, &str); 7] = [
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RuleError {
     /// There is no such key.
-    #[error("unknown rule `{0}`: expected {keys}", keys = KEYS.join(", ").replace("failed_to", "dead_letter"))]
+    #[error("unknown rule `{0}`: expected {keys}", keys = KEYS.map(rule_name).join(", "))]
     Key(String),
     /// The value is not a number in range.
     #[error("invalid {key} `{value}`: expected a whole number from {least} to {most}")]
@@ -307,6 +307,11 @@ pub fn known_key(typed: &str) -> Result<&'static str, RuleError> {
     let key = typed.trim().to_ascii_lowercase().replace('-', "_");
     let key = if key == "dead_letter" { "failed_to" } else { &key };
     KEYS.into_iter().find(|known| *known == key).ok_or_else(|| RuleError::Key(typed.to_owned()))
+}
+
+/// The documented name of a rule whose key in JSON is `key`.
+pub fn rule_name(key: &str) -> &str {
+    if key == "failed_to" { "dead_letter" } else { key }
 }
 
 fn count(key: &'static str, typed: &str, least: u64, most: u64) -> Result<u64, RuleError> {

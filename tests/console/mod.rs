@@ -2,6 +2,7 @@
 
 mod browser_tests;
 mod change_tests;
+mod dead_letter_tests;
 mod form;
 mod form_tests;
 mod guard_tests;

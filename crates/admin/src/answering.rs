@@ -65,6 +65,7 @@ fn is_logged(request: &Request) -> bool {
         | Request::Files(FilesRequest::Read { .. } | FilesRequest::Close { .. })
         | Request::Waits
         | Request::Metrics(_)
+        | Request::Stats { .. }
         | Request::Refusals
         | Request::Tubes(_)
         | Request::Jobs(_)

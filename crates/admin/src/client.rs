@@ -149,6 +149,9 @@ impl<T: Transport> Client<T> {
             Request::Refusals, Reply::Refusals { puts, recent } => (puts, recent);
         /// The tubes whose next jobs have waited longest, with these times in seconds.
         waits() -> BTreeMap<String, u64>: Request::Waits, Reply::Waits { tubes } => tubes;
+        /// The YAML of `stats`, and of `stats-tube` for those of the tubes that exist.
+        stats(tubes: Vec<String>) -> (String, Vec<String>):
+            Request::Stats { tubes }, Reply::Stats { server, tubes } => (server, tubes);
         /// The numbers of failed jobs.
         failed(selection: FailedSelection) -> FailedSummary:
             Request::Failed(selection), Reply::Failed(summary) => summary;

@@ -160,6 +160,7 @@ impl Console {
             looks.tick().await;
             let Some(process) = self.board.refresh().await else { continue };
             let Some(jobs) = self.board.number("jobs", "ready") else { continue };
+            let jobs = self.board.number("jobs_backlog", "ready").unwrap_or(jobs);
             let number = |name, label| self.board.number(name, label).unwrap_or(0);
             let figures = Figures {
                 puts: number("jobs_created", ""),

@@ -1,5 +1,6 @@
 //! The copy of the figures of all tubes, made in slices and kept small.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -45,6 +46,8 @@ pub struct TubeCopy {
     /// The length of all slices, which counts in the memory for connections.
     bytes: u64,
     memory: Arc<Memory>,
+    /// At most one for each pattern with rules.
+    dead_letter_tubes: BTreeSet<String>,
     /// Tubes for which there was no room.
     left_out: u64,
     /// When the copy was begun, as time since the boot of the machine.
@@ -76,7 +79,13 @@ impl TubeFigures {
 impl TubeCopy {
     /// An empty copy that is begun at this time since the boot of the machine.
     pub fn new(at: Duration, memory: Arc<Memory>) -> Self {
-        Self { slices: Vec::new(), bytes: 0, memory, left_out: 0, at }
+        let dead_letter_tubes = BTreeSet::new();
+        Self { slices: Vec::new(), bytes: 0, memory, dead_letter_tubes, left_out: 0, at }
+    }
+
+    /// Says which tubes are named by `dead_letter` rules.
+    pub fn set_dead_letter_tubes<'a>(&mut self, names: impl Iterator<Item = &'a str>) {
+        self.dead_letter_tubes = names.map(str::to_owned).collect();
     }
 
     /// Adds the next tubes, or counts them if there is no room.
@@ -93,6 +102,10 @@ impl TubeCopy {
         self.bytes += slice.len() as u64;
         self.memory.connections.add(slice.len() as u64);
         self.slices.push(slice);
+    }
+
+    pub(super) fn dead_letter_tubes(&self) -> &BTreeSet<String> {
+        &self.dead_letter_tubes
     }
 
     pub(super) fn left_out(&self) -> u64 {

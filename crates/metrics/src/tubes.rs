@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 use std::cmp::Reverse;
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use regex::bytes::{Captures, Regex, RegexBuilder};
 use tokio::task::yield_now;
@@ -39,6 +39,8 @@ pub struct Shown<'a> {
     /// The tubes or groups whose next job has waited longest, and then those with most jobs.
     tubes: Vec<Tube<'a>>,
     are_groups: bool,
+    /// The dead-letter tubes, or the groups that have no other tubes.
+    dead_letter: HashSet<Cow<'a, str>>,
     left_out: u64,
 }
 
@@ -76,13 +78,20 @@ impl Selection {
     /// Chooses from a copy. Lets other requests be answered meanwhile.
     pub async fn choose<'a>(&self, copy: &'a TubeCopy) -> Shown<'a> {
         let are_groups = self.group.is_some();
-        let mut shown = Shown { tubes: Vec::new(), are_groups, left_out: copy.left_out() };
+        let dead_tubes = copy.dead_letter_tubes();
+        let dead_letter = dead_tubes.iter().map(|name| self.shown_name(name)).collect();
+        let mut shown =
+            Shown { tubes: Vec::new(), are_groups, dead_letter, left_out: copy.left_out() };
         let mut groups = HashMap::new();
         for slice in copy.slices() {
             for (name, figures) in slice.filter(|(name, _)| self.wants(name)) {
-                match &self.group {
-                    None => shown.tubes.push((name.into(), figures)),
-                    Some(regex) => shown.add_to_group(&mut groups, group_of(regex, name), &figures),
+                let shown_name = self.shown_name(name);
+                if !dead_tubes.contains(name) {
+                    shown.dead_letter.remove(&shown_name);
+                }
+                match are_groups {
+                    false => shown.tubes.push((shown_name, figures)),
+                    true => shown.add_to_group(&mut groups, shown_name, &figures),
                 }
             }
             shown.keep_first();
@@ -91,6 +100,10 @@ impl Selection {
         shown.tubes.extend(groups);
         shown.keep_first();
         shown
+    }
+
+    fn shown_name<'a>(&self, tube: &'a str) -> Cow<'a, str> {
+        self.group.as_ref().map_or(tube.into(), |regex| group_of(regex, tube))
     }
 
     fn wants(&self, name: &str) -> bool {
@@ -135,6 +148,12 @@ impl<'a> Shown<'a> {
             self.gauges("tube_using", "Connections that use the tube.", |it| it.using),
             self.gauges("tube_watching", "Connections that watch the tube.", |it| it.watching),
             self.gauges("tube_waiting", "Connections that wait for a job.", |it| it.waiting),
+            Family::gauges(
+                "tube_dead_letter",
+                "1 if a dead_letter rule names the tube.",
+                "tube",
+                self.tubes.iter().map(|(name, _)| (name.clone(), self.dead_letter.contains(name))),
+            ),
             Family::gauges(
                 "tube_pause_seconds",
                 "Remaining pause time of the tube.",
@@ -274,6 +293,17 @@ mod tests {
         assert_eq!((shown.tubes.len(), shown.left_out), (SHOWN_MAX, 2000));
         let least = shown.tubes.iter().map(|(_, it)| it.head_wait).min();
         assert_eq!(least, Some(Duration::from_secs(2000)));
+    }
+
+    #[tokio::test]
+    async fn a_group_counts_as_dead_letters_only_if_all_its_tubes_do() {
+        let mut copy = copy();
+        copy.set_dead_letter_tubes(["failed-1", "failed-2", "mail-0"].into_iter());
+        copy.add(
+            ["failed-1", "failed-2", "mail-0", "mail-1"].map(|it| (it, tube(1, 0))).into_iter(),
+        );
+        let selection = Selection::of("group=[0-9]").expect("the query is sound");
+        assert_eq!(selection.choose(&copy).await.dead_letter, HashSet::from(["failed-*".into()]));
     }
 
     #[test]

@@ -52,6 +52,7 @@ pub use ops::unreceived::{UNRECEIVED_MAX, Unreceived};
 pub use read::commands::{Counters, JobStateName, JobStats, TubeStats};
 pub use read::failed::FailedFilter;
 pub use read::listing::Worker;
+pub use read::search::BodySearch;
 pub use read::tables::table_bytes_max;
 pub use read::walk::{JobWalk, Take, WalkError};
 pub use rebuild::backup::Backup;

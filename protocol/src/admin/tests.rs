@@ -84,6 +84,7 @@ fn requests_are_those_that_releases_send() {
         "client address": Request::ClientAddress => Request::ClientAddress,
         "files": Request::Files(_) => Request::Files(FilesRequest::Read { handle: 7, file: 1, offset: 9 }),
         "metrics": Request::Metrics(_) => Request::Metrics(MetricsRequest::Server),
+        "stats": Request::Stats { .. } => Request::Stats { tubes: vec!["mail".into()] },
     });
     check(include_str!("golden/requests.txt"), requests);
 }
@@ -161,6 +162,7 @@ fn replies_are_those_that_releases_send() {
             Reply::Files(FilesReply::Piece(piece))
         },
         "metrics": Reply::Metrics(_) => Reply::Metrics(MetricsReply::Page { text: "a 1".into() }),
+        "stats": Reply::Stats { .. } => Reply::Stats { server: "pid: 7".into(), tubes: vec!["name: mail".into()] },
     });
     check(include_str!("golden/replies.txt"), replies);
 }
@@ -281,6 +283,7 @@ fn tubes_page() -> TubesPage {
         pause: 10,
         wait: 11,
         rules: Some("mail.*".into()),
+        is_dead_letter: false,
     };
     TubesPage { tubes: vec![tube], matching: 12, next: Some("0:mail".into()) }
 }
@@ -347,6 +350,7 @@ fn the_longest_replies_fit_into_a_message() {
         pause: u64::MAX,
         wait: u64::MAX,
         rules: Some(name.clone()),
+        is_dead_letter: true,
     };
     let body = JobBody(vec![0; JOB_BODY_PIECE_BYTES_MAX]);
     let (holder, jobs) = (Some(name.clone()), longest(job.clone()));

@@ -86,9 +86,17 @@ pub struct TubeStatus {
     pub wait: u64,
     /// The pattern whose rules are in force, if there are any.
     pub rules: Option<String>,
+    /// A `dead_letter` rule names it, so its jobs have failed and are no backlog.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_dead_letter: bool,
 }
 
 impl TubeStatus {
+    /// True for a pause until `resume`. That is stored as the longest possible one, of 136 years.
+    pub fn is_paused_until_resumed(&self) -> bool {
+        self.pause > u64::from(u32::MAX / 2)
+    }
+
     /// How many jobs it has in these states.
     pub fn jobs(&self, states: &[JobState]) -> u64 {
         let count = |state: &JobState| match state {
@@ -211,6 +219,9 @@ pub struct BodyMatch {
     pub offset: u64,
     /// The occurrence with its context, at most [`JOB_START_BYTES_MAX`].
     pub excerpt: JobBody,
+    /// The text as the excerpt spells it, if JSON has escaped it there.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub escaped: Option<String>,
 }
 
 /// Bytes of a body. JSON has them as base64, and logs their number.

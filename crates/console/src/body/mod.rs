@@ -95,6 +95,7 @@ pub(super) fn excerpt(job: &JobStatus, searched: &str) -> [String; 3] {
     let text = String::from_utf8_lossy(bytes);
     // The last character may have been cut.
     let text = text.trim_end_matches('\u{fffd}');
+    let searched = found.and_then(|it| it.escaped.as_deref()).unwrap_or(searched);
     let parts = match found.and_then(|_| text.split_once(searched)) {
         Some((before, after)) => [before, searched, after],
         None => ["", "", text],

@@ -69,7 +69,8 @@ pub(crate) async fn show(visit: &Visit) -> Result<Answer, Failure> {
     let trashed = |states: &[JobState]| trash.iter().map(|tube| tube.jobs(states)).sum::<u64>();
     let jobs = |state| {
         let all = console.board.number("jobs", words::state(state));
-        words::known(all.map(|all| all.saturating_sub(trashed(&[state]))))
+        let dead = console.board.number("jobs_dead_lettered", words::state(state)).unwrap_or(0);
+        words::known(all.map(|all| all.saturating_sub(trashed(&[state]) + dead)))
     };
     let (puts, recent) = causes.unwrap_or_default();
     let puts = puts
@@ -80,7 +81,7 @@ pub(crate) async fn show(visit: &Visit) -> Result<Answer, Failure> {
     let samples = console.history.lock().samples(span, console.now());
     let refused = console.history.lock().refused();
     let mut tubes = by_wait.as_ref().map(|page| page.tubes.clone()).unwrap_or_default();
-    tubes.retain(|tube| tube.ready > 0 && !is_trash(&tube.name));
+    tubes.retain(|tube| tube.ready > 0 && is_backlog(tube));
     tubes.truncate(SHOWN_MAX);
     let frame = Frame::new(visit, "Overview", "/").live();
     let shown = Page {
@@ -139,7 +140,7 @@ fn troubles(
     let waiting = by_wait.as_ref().map(|page| page.tubes.as_slice()).unwrap_or_default();
     let of = |is_meant: fn(&TubeStatus) -> bool| waiting.iter().filter(move |it| is_meant(it));
     let left: Vec<_> = of(|tube| {
-        !is_trash(&tube.name)
+        is_backlog(tube)
             && tube.wait >= WAIT_NOTICED
             && tube.pause == 0
             && tube.waiting == 0
@@ -151,18 +152,33 @@ fn troubles(
         add(false, text, named(&left));
     }
     let buried = by_buried.as_ref().map(|page| page.tubes.as_slice()).unwrap_or_default();
-    let buried: Vec<_> =
-        buried.iter().filter(|tube| tube.buried > 0 && !is_trash(&tube.name)).collect();
+    let buried: Vec<_> = buried.iter().filter(|tube| tube.buried > 0 && is_backlog(tube)).collect();
     if !buried.is_empty() {
         let jobs: u64 = buried.iter().map(|tube| tube.buried).sum();
         let text = format!("{} buried in {}.", words::many(jobs, "job"), tubes_of(buried.len()));
         add(false, text, named(&buried));
     }
-    let paused: Vec<_> = of(|tube| tube.pause > 0).collect();
+    let dead: Vec<_> =
+        of(|it| it.is_dead_letter && !is_trash(&it.name) && it.jobs(&STATES) > 0).collect();
+    if !dead.is_empty() {
+        let jobs =
+            words::many(dead.iter().map(|tube| tube.jobs(&STATES)).sum::<u64>(), "failed job");
+        add(
+            false,
+            format!("{jobs} in dead-letter tubes."),
+            vec![("Failed".to_owned(), "/failed".to_owned())],
+        );
+    }
+    let paused: Vec<_> = of(|tube| tube.pause > 0 && tube.ready > 0).collect();
     if !paused.is_empty() {
         add(false, format!("{} paused with jobs waiting.", tubes_of(paused.len())), named(&paused));
     }
     troubles
+}
+
+/// Whether the tube's jobs are meant for workers.
+fn is_backlog(tube: &TubeStatus) -> bool {
+    !tube.is_dead_letter && !is_trash(&tube.name)
 }
 
 /// The number of tubes of a page. A full page may have more behind it.

@@ -14,6 +14,7 @@ use crate::words;
 use beanpole_admin::inheritance;
 use beanpole_protocol::admin::{PatternRules, RulesChange, TubesRequest};
 use beanpole_protocol::canonical_rule;
+use beanpole_protocol::rule_name;
 
 /// Key, label and example of each rule.
 const RULES: [(&str, &str, &str); 11] = [
@@ -84,7 +85,7 @@ pub(crate) async fn set(visit: &Visit) -> Result<Answer, Failure> {
         return Ok(page(StatusCode::OK, &Confirmation { frame, change, tubes, fields, back }));
     }
     let values: Vec<_> =
-        change.values.iter().map(|(key, value)| format!("{key}={value:?}")).collect();
+        change.values.iter().map(|(key, value)| format!("{}={value:?}", rule_name(key))).collect();
     let what = format!("set rules for {}: {}", change.pattern, values.join(" "));
     member.change_rules(change).await?;
     visit.note(visit.action(what));

@@ -126,7 +126,13 @@ impl Queue {
         }
     }
 
-    pub(crate) fn is_dead_letter_tube(&self, tube: &TubeName) -> bool {
+    /// The tubes that `dead_letter` rules name, whether they exist or not.
+    pub fn dead_letter_tubes(&self) -> impl Iterator<Item = &TubeName> {
+        self.rule_book.dead_letter_tubes.iter()
+    }
+
+    /// True if a `dead_letter` rule names the tube.
+    pub fn is_dead_letter_tube(&self, tube: &TubeName) -> bool {
         self.rule_book.dead_letter_tubes.contains(tube)
     }
 }

@@ -11,10 +11,10 @@ use std::time::Duration;
 use crate::ops::precondition::{CommandStart, Precondition};
 use beanpole_protocol::admin::{JobSelection, JobSort, JobState as Selected, PAGE_MAX};
 use beanpole_protocol::{InvalidTubePattern, TubeName, TubePattern};
-use memchr::memmem::Finder;
 
 use super::failed::FailedFilter;
 use super::listing::LISTED_JOBS_MAX;
+use super::search::BodySearch;
 use crate::ids::{ConnectionNumber, Incarnation, JobId, LogicalTime, MemberId, SessionId};
 use crate::state::{Job, JobState, Order, Place, Queue, Shelf};
 
@@ -32,7 +32,7 @@ pub struct JobWalk {
     /// The selected ids. Empty means all.
     ids: BTreeSet<JobId>,
     older_than: Duration,
-    contains: Option<Finder<'static>>,
+    contains: Option<BodySearch>,
     failed: Option<FailedFilter>,
     /// The greatest job id when the walk started.
     last: JobId,
@@ -103,7 +103,7 @@ impl JobWalk {
             states: selection.states.clone(),
             ids: selection.ids.iter().copied().map(JobId).collect(),
             older_than: Duration::from_secs(selection.older_than.unwrap_or(0)),
-            contains: selection.contains.as_ref().map(|text| Finder::new(text).into_owned()),
+            contains: selection.contains.as_deref().map(BodySearch::new),
             failed: selection.failed.as_ref().map(FailedFilter::new).transpose()?,
             last: JobId(queue.next.job - 1),
             at: Position::Over,
@@ -287,7 +287,7 @@ impl JobWalk {
             && self.pattern.matches(queue.tube_of(job).as_str())
             && self.failed.as_ref().is_none_or(|failed| failed.selects(queue, job));
         let Some(text) = self.contains.as_ref().filter(|_| is_meant) else { return is_meant };
-        *searched_bytes += job.body.length();
+        *searched_bytes += job.body.length() * text.passes();
         text.find(&queue.body(&job.body)).is_some()
     }
 }

@@ -169,7 +169,8 @@ fn bytes_of_list<'a>(tubes: impl Iterator<Item = &'a TubeName>) -> u64 {
     (HEAD.len() + lines) as u64
 }
 
-fn stats(queue: &Queue, context: &ReadContext<'_>) -> Bytes {
+/// The YAML of `stats`.
+pub(crate) fn stats(queue: &Queue, context: &ReadContext<'_>) -> Bytes {
     let mut yaml = Yaml::new();
     let state = context.local.since_start(queue.counters());
     job_and_command_lines(&mut yaml, &state, context.local);
@@ -243,7 +244,8 @@ fn job_stats(stats: &JobStats, context: &ReadContext<'_>) -> Bytes {
     yaml.finish()
 }
 
-fn tube_stats(stats: &TubeStats, context: &ReadContext<'_>) -> Bytes {
+/// The YAML of `stats-tube`.
+pub(crate) fn tube_stats(stats: &TubeStats, context: &ReadContext<'_>) -> Bytes {
     // A connection gets its session with its first op. Until then, it uses and watches `default`.
     let unopened = match stats.name == TubeName::default_tube() {
         true => context.local.unopened.load(Ordering::Relaxed),

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use super::backlog;
 use crate::context::{Authenticator, COUNTED, ServerContext};
 use beanpole_metrics::{Board, Family};
 use beanpole_protocol::admin::{Contact, LimitStatus, LimitsStatus};
@@ -26,6 +27,7 @@ pub(crate) async fn keep_posted(
     loop {
         let figures = member.figures();
         let mut families = of_server(&server, &figures.counters);
+        families.extend(member.read(backlog::families));
         families.extend(of_member(&server, &figures));
         board.post(figures.status.phase, families);
         // `changed` cannot fail, because this function keeps the lease alive.

@@ -16,6 +16,7 @@ pub(crate) async fn keep_copied(board: Arc<Board>, operator: Arc<Operator>) {
     loop {
         let at = board.tubes_wanted().await;
         let mut copy = TubeCopy::new(at, Arc::clone(&server.memory));
+        copy.set_dead_letter_tubes(operator.dead_letter_tubes().iter().map(TubeName::as_str));
         let add = |tubes: &[(_, TubeStats)]| {
             copy.add(tubes.iter().map(|(_, tube)| (tube.name.as_str(), figures(tube, server))));
         };

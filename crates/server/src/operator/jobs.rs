@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use memchr::memmem;
 use tokio::time::sleep;
 
 use super::state::{Operator, SLICE_PAUSE, page_length};
@@ -13,7 +12,7 @@ use beanpole_protocol::admin::{
     BodyMatch, JOB_BODY_PIECE_BYTES_MAX, JOB_START_BYTES_MAX, JobBody, JobDetails, JobRequest,
     JobSelection, JobSort, JobStatus, JobsPage, JobsRequest, MESSAGE_BYTES_MAX, Reply,
 };
-use beanpole_queue::{Job, JobId, JobStats, JobWalk, LogicalTime, Place, Queue, Take};
+use beanpole_queue::{BodySearch, Job, JobId, JobStats, JobWalk, LogicalTime, Place, Queue, Take};
 use beanpole_raft::Refusal;
 
 /// How long one request looks at jobs. The next one goes on from there.
@@ -153,9 +152,10 @@ impl Operator {
     /// How these jobs are, without those that are gone.
     async fn statuses(&self, ids: &[JobId], searched: Option<&str>) -> Vec<JobStatus> {
         let (mut jobs, mut ids) = (Vec::new(), ids.iter().copied());
+        let searched = searched.map(BodySearch::new);
         while ids.len() > 0 {
             self.member.read(|queue, now| {
-                jobs.extend(next_statuses(queue, &mut ids, searched, now));
+                jobs.extend(next_statuses(queue, &mut ids, searched.as_ref(), now));
             });
             sleep(SLICE_PAUSE).await;
         }
@@ -188,7 +188,7 @@ impl Operator {
 fn next_statuses(
     queue: &Queue,
     ids: &mut impl Iterator<Item = JobId>,
-    searched: Option<&str>,
+    searched: Option<&BodySearch>,
     now: LogicalTime,
 ) -> Vec<JobStatus> {
     let (mut jobs, mut read) = (Vec::new(), 0);
@@ -233,14 +233,15 @@ fn job_status(queue: &Queue, id: JobId, job: &Job, now: LogicalTime) -> (JobStat
     (status, body)
 }
 
-fn first_match(body: &[u8], text: &str) -> Option<BodyMatch> {
-    let found = memmem::find(body, text.as_bytes())?;
+fn first_match(body: &[u8], text: &BodySearch) -> Option<BodyMatch> {
+    let (found, escaped) = text.find(body)?;
     let is_inside_character = |at: &usize| body.get(*at).is_some_and(|byte| byte & 0xC0 == 0x80);
     let start = (found.saturating_sub(MATCH_CONTEXT_BYTES)..found)
         .find(|at| !is_inside_character(at))
         .unwrap_or(found);
     let excerpt = JobBody(body[start..body.len().min(start + JOB_START_BYTES_MAX)].to_vec());
-    Some(BodyMatch { offset: start as u64, excerpt })
+    let escaped = escaped.filter(|it| it.len() <= JOB_START_BYTES_MAX).map(str::to_owned);
+    Some(BodyMatch { offset: start as u64, excerpt, escaped })
 }
 
 /// Drops classes and matches from a page that is too long with them, which takes names near their maximum length.

@@ -21,6 +21,7 @@ mod revoking;
 mod rule_checks;
 mod rules;
 mod state;
+mod stats;
 mod tubes;
 mod visible;
 
@@ -129,6 +130,7 @@ impl Operator {
                 self.last_backup.save(at_ms).await;
                 Reply::Done { text: "noted".to_owned() }
             }
+            Request::Stats { tubes } => self.stats(&tubes, visible)?,
             Request::Waits => self.longest_waits(visible).await,
             Request::Tubes(request) => self.tubes(&request, visible).await?,
             Request::Jobs(request) => self.jobs(&request, visible).await?,

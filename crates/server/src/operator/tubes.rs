@@ -1,7 +1,7 @@
 //! Tells operators about tubes and workers, from this member's own copy.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BinaryHeap};
+use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 
 use tokio::time::sleep;
 
@@ -108,11 +108,18 @@ impl Operator {
         }
     }
 
-    /// The tubes whose next ready job has waited longest.
+    /// The tubes that `dead_letter` rules name.
+    pub(crate) fn dead_letter_tubes(&self) -> BTreeSet<TubeName> {
+        self.member.read(|queue, _| queue.dead_letter_tubes().cloned().collect())
+    }
+
+    /// The tubes whose next ready job has waited longest. Dead letters do not wait for a worker.
     pub(super) async fn longest_waits(&self, visible: &Visible) -> Reply {
+        let dead_letter = self.dead_letter_tubes();
+        let is_shown = |name: &TubeName| visible.has(name.as_str()) && !dead_letter.contains(name);
         let mut longest = BinaryHeap::new();
         self.each_tube(|tubes| {
-            for (_, tube) in tubes.iter().filter(|(_, it)| visible.has(it.name.as_str())) {
+            for (_, tube) in tubes.iter().filter(|(_, tube)| is_shown(&tube.name)) {
                 let Some(wait) = tube.head_wait else { continue };
                 longest.push((Reverse(wait.as_secs()), tube.name.to_string()));
                 if longest.len() > WAITS_MAX {
@@ -249,6 +256,7 @@ fn value_of(tube: &TubeStats, sort: TubeSort) -> u64 {
 fn status_of(queue: &Queue, stats: TubeStats) -> TubeStatus {
     TubeStatus {
         rules: queue.pattern_of(&stats.name).map(ToString::to_string),
+        is_dead_letter: queue.is_dead_letter_tube(&stats.name),
         wait: value_of(&stats, TubeSort::Wait),
         name: stats.name.into(),
         ready: stats.current_jobs_ready,

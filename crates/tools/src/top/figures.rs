@@ -1,14 +1,16 @@
-//! What a server tells over its client port.
+//! The statistics of a server, from its client port or its admin socket.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::time::Duration;
 
 use crate::plain::{ClientPorts, Connection, Fields, tube_names};
+use beanpole_admin::{AtMember, Client, RequestError};
+use beanpole_protocol::admin::{PAGE_MAX, TubesRequest};
 use beanpole_protocol::{Command, Reply};
 
 /// How long a connection or a reply may take.
-const ANSWER_LIMIT: Duration = Duration::from_secs(3);
+pub(super) const ANSWER_LIMIT: Duration = Duration::from_secs(3);
 
 /// The most tubes that are asked for in one look.
 pub(super) const TUBES_MAX: usize = 1000;
@@ -26,6 +28,16 @@ pub(super) struct Figures {
     pub(super) left_out: usize,
     /// One line for each cause of current refusals, if the server reports them.
     pub(super) refused: Vec<String>,
+    /// The tubes that `dead_letter` rules name, if the server reports them.
+    pub(super) dead_letter: BTreeSet<String>,
+}
+
+/// What a member knows about tubes beyond `stats-tube`. These tubes are the last to be left out.
+#[derive(Debug, Default)]
+pub(super) struct Details {
+    /// How long the next ready job has waited, seconds.
+    waits: BTreeMap<String, u64>,
+    dead_letter: BTreeSet<String>,
 }
 
 /// The key of a tube for how long its next ready job has waited, seconds. `stats-tube` does not have it.
@@ -36,38 +48,76 @@ pub(super) struct Asker {
     connection: Connection,
 }
 
+impl Details {
+    /// Leaves out what the member does not report, as an older release does not.
+    pub(super) async fn of(member: &Client<AtMember>) -> Self {
+        let rules = member.rules().await.unwrap_or_default();
+        let dead_letter = rules.into_iter().filter_map(|mut it| it.values.remove("failed_to"));
+        Self { waits: member.waits().await.unwrap_or_default(), dead_letter: dead_letter.collect() }
+    }
+
+    fn has(&self, tube: &str) -> bool {
+        self.waits.contains_key(tube) || self.dead_letter.contains(tube)
+    }
+}
+
+impl Figures {
+    /// Reads the figures through the admin socket, which needs no token. `at` is the present time.
+    pub(super) async fn of_member(
+        member: &Client<AtMember>,
+        at: Duration,
+        details: &Details,
+    ) -> Result<Self, RequestError> {
+        let (server, _) = member.stats(Vec::new()).await?;
+        let listed = member.first_tubes(TubesRequest::default(), TUBES_MAX).await?;
+        let others = listed.tubes.into_iter().map(|tube| tube.name).filter(|it| !details.has(it));
+        let first: BTreeSet<_> =
+            details.waits.keys().chain(&details.dead_letter).cloned().collect();
+        let names: Vec<_> = first.into_iter().chain(others).take(TUBES_MAX).collect();
+        let mut tubes = Vec::new();
+        for names in names.chunks(PAGE_MAX) {
+            tubes.extend(member.stats(names.to_vec()).await?.1);
+        }
+        let left_out =
+            usize::try_from(listed.matching).unwrap_or(usize::MAX).saturating_sub(tubes.len());
+        Ok(Self { left_out, ..Self::read(at, &server, &tubes, details) })
+    }
+
+    /// Parses the YAML of `stats` and `stats-tube`.
+    fn read(at: Duration, server: &str, tubes: &[String], details: &Details) -> Self {
+        let tube = |yaml: &String| {
+            let mut tube = Fields::read(yaml);
+            let name = tube.text("name").to_owned();
+            if let Some(wait) = details.waits.get(&name) {
+                tube.add(HEAD_WAIT, *wait);
+            }
+            (name, tube)
+        };
+        let (server, tubes) = (Fields::read(server), tubes.iter().map(tube).collect());
+        Self { at, server, tubes, dead_letter: details.dead_letter.clone(), ..Self::default() }
+    }
+}
+
 impl Asker {
     pub(super) fn connect(ports: &ClientPorts) -> io::Result<Self> {
         Ok(Self { connection: Connection::open(ports, ANSWER_LIMIT)? })
     }
 
-    /// Asks for everything. `at` is the present time. `waits` has the time for which the next ready job has
-    /// waited, by tube, seconds: these tubes are the last to be left out.
-    pub(super) fn look(
-        &mut self,
-        at: Duration,
-        waits: &BTreeMap<String, u64>,
-    ) -> io::Result<Figures> {
+    /// Asks for everything. `at` is the present time.
+    pub(super) fn look(&mut self, at: Duration, details: &Details) -> io::Result<Figures> {
         let stats = self.yaml(Command::Stats)?.ok_or_else(|| {
             io::Error::other("`stats` was refused: with tokens, it needs the `look` permission")
         })?;
-        let server = Fields::read(&stats);
         let mut names = tube_names(&self.yaml(Command::ListTubes)?.unwrap_or_default());
-        names.sort_by_key(|name| !waits.contains_key(name.as_str()));
+        names.sort_by_key(|name| !details.has(name.as_str()));
         let left_out = names.len().saturating_sub(TUBES_MAX);
         names.truncate(TUBES_MAX);
-        let mut tubes = BTreeMap::new();
+        let mut tubes = Vec::new();
         for name in names {
             // A tube can be gone by this time.
-            if let Some(yaml) = self.yaml(Command::StatsTube(name.clone()))? {
-                let mut tube = Fields::read(&yaml);
-                if let Some(wait) = waits.get(name.as_str()) {
-                    tube.add(HEAD_WAIT, *wait);
-                }
-                tubes.insert(name.to_string(), tube);
-            }
+            tubes.extend(self.yaml(Command::StatsTube(name))?);
         }
-        Ok(Figures { at, server, tubes, left_out, refused: Vec::new() })
+        Ok(Figures { left_out, ..Figures::read(at, &stats, &tubes, details) })
     }
 
     /// The body of the reply; `None` if it has none.

@@ -6,7 +6,6 @@
 mod figures;
 mod screen;
 
-use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::sync::mpsc::{Receiver, SyncSender, TryRecvError, sync_channel};
 use std::thread;
@@ -20,11 +19,11 @@ use crossterm::terminal::{
 };
 use crossterm::{cursor, execute, queue};
 
-use self::figures::{Asker, Figures};
+use self::figures::{ANSWER_LIMIT, Asker, Details, Figures};
 use self::screen::{Choice, Style, View};
 use crate::plain::{ClientPorts, Fields};
 use beanpole_admin::table::shown;
-use beanpole_admin::{AtMember, Client, RequestError};
+use beanpole_admin::{AtMember, Client, RequestError, Route};
 use beanpole_config::ConfigError;
 use beanpole_protocol::admin::{ClusterStatus, RefusedPuts, Reply};
 use beanpole_system::clock::{Clock, SystemClock};
@@ -128,12 +127,28 @@ fn ask(ports: &ClientPorts, member: Option<AtMember>, every: Duration, looks: &S
     let clock = SystemClock::new(None);
     let runtime = task::runtime();
     let runtime = runtime.expect("a runtime without threads can be made");
+    let local = member.as_ref().and_then(|member| match &member.route {
+        Route::Socket(dir) => {
+            Some(AtMember { route: Route::Socket(dir.clone()), limit: Some(ANSWER_LIMIT) })
+        }
+        Route::Remote(_) => None,
+    });
+    // An address that was typed may belong to another server.
+    let is_watched = |it: &Client<AtMember>| {
+        task::block_on(&runtime, it.client_address()).is_ok_and(|address| address == ports.name)
+    };
+    let local = local.map(Client).filter(is_watched);
     let member = member.map(|member| Client(AtMember { limit: Some(ADMIN_LIMIT), ..member }));
     let mut asker = None;
     loop {
-        // An older release does not report waits.
-        let waits = member.as_ref().and_then(|it| task::block_on(&runtime, it.waits()).ok());
-        let mut figures = look(&mut asker, ports, &clock, &waits.unwrap_or_default());
+        let details = member.as_ref().map(|it| task::block_on(&runtime, Details::of(it)));
+        let (at, details) = (Duration::from_nanos(clock.boot_nanos()), details.unwrap_or_default());
+        let of_member = |it| task::block_on(&runtime, Figures::of_member(it, at, &details));
+        let mut figures = match local.as_ref().map(of_member) {
+            // Members before 0.4.0 refuse the request.
+            None | Some(Err(RequestError::Refused(_))) => look(&mut asker, ports, at, &details),
+            Some(figures) => figures.map_err(io::Error::other),
+        };
         let status = member.as_ref().map(|it| task::block_on(&runtime, it.status()));
         if let (Ok(figures), Some(member)) = (&mut figures, &member) {
             figures.refused = task::block_on(&runtime, refused(member));
@@ -149,14 +164,14 @@ fn ask(ports: &ClientPorts, member: Option<AtMember>, every: Duration, looks: &S
 fn look(
     asker: &mut Option<Asker>,
     ports: &ClientPorts,
-    clock: &dyn Clock,
-    waits: &BTreeMap<String, u64>,
+    at: Duration,
+    details: &Details,
 ) -> io::Result<Figures> {
     let mut connected = match asker.take() {
         Some(asker) => asker,
         None => Asker::connect(ports)?,
     };
-    let figures = connected.look(Duration::from_nanos(clock.boot_nanos()), waits)?;
+    let figures = connected.look(at, details)?;
     *asker = Some(connected);
     Ok(figures)
 }
@@ -217,7 +232,10 @@ impl<'a> Top<'a> {
             }
             self.take(look);
         }
-        for (_, line) in self.lines(terminal::size().unwrap_or(SIZE)) {
+        let mut lines = self.lines(terminal::size().unwrap_or(SIZE));
+        // The last line explains the keys.
+        lines.pop();
+        for (_, line) in lines {
             writeln!(out, "{}", line.trim_end())?;
         }
         Ok(())

@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::figures::{Figures, HEAD_WAIT};
 use crate::plain::Fields;
 use beanpole_admin::table::span;
+use beanpole_protocol::admin::TRASH_PREFIX;
 
 /// The columns of the tubes: heading and key.
 const COLUMNS: [(&str, &str); 6] = [
@@ -141,24 +142,7 @@ impl View<'_> {
             troubles.push("puts are refused: the server is draining".to_owned());
         }
         troubles.extend(last.refused.iter().cloned());
-        let ready = server.number("current-jobs-ready");
-        if ready > 0 && server.number("current-workers") == 0 {
-            troubles.push(format!("no worker is connected, and jobs are ready: {ready}"));
-        }
-        let unwatched = last.tubes.iter().filter(|(_, tube)| {
-            tube.number("current-jobs-ready") > 0 && tube.number("current-watching") == 0
-        });
-        let unwatched: Vec<&str> = unwatched.map(|(name, _)| name.as_str()).collect();
-        if let [first, others @ ..] = &unwatched[..] {
-            let others = match others.len() {
-                0 => String::new(),
-                count => format!(" and {count} other tubes"),
-            };
-            troubles.push(format!("nobody watches {first}{others}, where jobs are ready"));
-        }
-        if let buried @ 1.. = server.number("current-jobs-buried") {
-            troubles.push(format!("buried jobs: {buried}"));
-        }
+        troubles.extend(job_troubles(last));
         troubles
     }
 
@@ -198,6 +182,47 @@ impl View<'_> {
             ),
         ]
     }
+}
+
+/// Jobs that nobody works on. Dead letters and the trash are not meant for workers.
+fn job_troubles(figures: &Figures) -> Vec<String> {
+    let is_trash = |name: &str| name.starts_with(TRASH_PREFIX);
+    let (parked, others): (Vec<_>, Vec<_>) = figures
+        .tubes
+        .iter()
+        .partition(|(name, _)| is_trash(name) || figures.dead_letter.contains(*name));
+    let backlog = |key: &str| {
+        figures
+            .server
+            .number(key)
+            .saturating_sub(parked.iter().map(|(_, tube)| tube.number(key)).sum())
+    };
+    let mut troubles = Vec::new();
+    let ready = backlog("current-jobs-ready");
+    if ready > 0 && figures.server.number("current-workers") == 0 {
+        troubles.push(format!("no worker is connected, and jobs are ready: {ready}"));
+    }
+    let unwatched = others.iter().filter(|(_, tube)| {
+        tube.number("current-jobs-ready") > 0 && tube.number("current-watching") == 0
+    });
+    let unwatched: Vec<&str> = unwatched.map(|(name, _)| name.as_str()).collect();
+    if let [first, others @ ..] = &unwatched[..] {
+        let others = match others.len() {
+            0 => String::new(),
+            count => format!(" and {count} other tubes"),
+        };
+        troubles.push(format!("nobody watches {first}{others}, where jobs are ready"));
+    }
+    if let buried @ 1.. = backlog("current-jobs-buried") {
+        troubles.push(format!("buried jobs: {buried}"));
+    }
+    let dead = parked.iter().filter(|(name, _)| !is_trash(name));
+    let states = ["current-jobs-ready", "current-jobs-delayed", "current-jobs-buried"];
+    if let failed @ 1.. = dead.flat_map(|(_, tube)| states.map(|key| tube.number(key))).sum::<u64>()
+    {
+        troubles.push(format!("failed jobs in dead-letter tubes: {failed}"));
+    }
+    troubles
 }
 
 fn headings(choice: &Choice, width: usize) -> String {
@@ -274,7 +299,7 @@ mod tests {
         let unwatched = (format!("mail{}", "x".repeat(190)), tube(99, 0));
         let tubes = tubes.chain([unwatched]).collect();
         let (at, server) = (Duration::from_secs(at), Fields::read(&server));
-        Figures { at, server, tubes, left_out: 5, refused: Vec::new() }
+        Figures { at, server, tubes, left_out: 5, ..Figures::default() }
     }
 
     fn text(lines: &[(Style, String)]) -> Vec<&str> {

@@ -42,6 +42,7 @@ impl Cluster {
             Request::History => return self.history_status().await,
             Request::Checkpoint(request) => self.checkpoint(request).await,
             Request::Waits
+            | Request::Stats { .. }
             | Request::Tubes(_)
             | Request::Jobs(_)
             | Request::Job(_)

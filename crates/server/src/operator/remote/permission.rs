@@ -60,6 +60,7 @@ impl Need {
             | Request::Memory
             | Request::History
             | Request::Waits
+            | Request::Stats { .. }
             | Request::Refusals
             | Request::Tubes(_)
             | Request::Jobs(_)
