@@ -2,7 +2,7 @@
 
 use std::io::{self, Write};
 
-use super::exit::{EXIT_NOBODY, Step, end, failed, succeed_if, usage};
+use super::exit::{EXIT_NOBODY, Step, end, failed, succeed_if, unless_closed, usage};
 use beanpole_admin::AskError;
 use beanpole_config::ConfigError;
 use beanpole_protocol::admin::Reply;
@@ -61,9 +61,5 @@ pub(super) fn print<T: serde::Serialize>(
         true => serde_json::to_string(result).map_err(io::Error::from)?,
         false => text(result),
     };
-    match writeln!(out, "{text}") {
-        // The reader has closed the pipe. The rest of the command is still carried out.
-        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
-        written => Ok(written?),
-    }
+    Ok(unless_closed(writeln!(out, "{text}"))?)
 }

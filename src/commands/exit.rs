@@ -3,8 +3,9 @@
 //! Where beanstalkd has a status for the same error, it is the same.
 
 use std::fmt::Display;
-use std::io::Write;
+use std::io::{self, Write};
 use std::process::ExitCode;
+use std::sync::OnceLock;
 
 use beanpole_admin::RequestError;
 use beanpole_setup::SetupError;
@@ -22,6 +23,9 @@ pub(super) const EXIT_DATA_DIR: u8 = 10;
 pub(super) const EXIT_NOBODY: u8 = 69;
 /// An address cannot be bound.
 pub(super) const EXIT_ADDRESS: u8 = 111;
+
+/// The first error of [`print`].
+static OUTPUT_ERROR: OnceLock<io::Error> = OnceLock::new();
 
 /// The result of a command, or of a part of it. The error is the exit status of a failure that has been printed.
 pub(super) type Step<T = ()> = Result<T, ExitCode>;
@@ -85,9 +89,30 @@ pub(super) fn report(done: Result<Outcome, BackupError>, is_json: bool) -> Step 
     Ok(())
 }
 
-/// Prints to stdout. Ignores errors: the reader may have closed it.
+/// Prints to stdout. After an error the command continues, and [`finish_output`] reports it.
 pub(super) fn print(text: &str) {
-    let _ = std::io::stdout().write_all(text.as_bytes());
+    note_output(io::stdout().write_all(text.as_bytes()));
+}
+
+/// Flushes stdout, and fails if any output was lost.
+pub(super) fn finish_output() -> Step {
+    note_output(io::stdout().flush());
+    OUTPUT_ERROR
+        .get()
+        .map_or(Ok(()), |error| Err(failed(format!("cannot write the output: {error}"))))
+}
+
+/// Accepts that a reader such as `head` has closed the pipe.
+pub(super) fn unless_closed(written: io::Result<()>) -> io::Result<()> {
+    written.or_else(
+        |error| if error.kind() == io::ErrorKind::BrokenPipe { Ok(()) } else { Err(error) },
+    )
+}
+
+fn note_output(written: io::Result<()>) {
+    if let Err(error) = unless_closed(written) {
+        OUTPUT_ERROR.get_or_init(|| error);
+    }
 }
 
 /// Prints a text for people. Not to stdout, which may have an archive.
@@ -97,7 +122,7 @@ pub(super) fn say(text: &str) {
 
 /// Like [`say`], but returns only when the text is written, so that it keeps its place among the lines on stdout.
 pub(super) fn say_now(text: &str) {
-    drop(writeln!(std::io::stderr(), "{text}"));
+    drop(writeln!(io::stderr(), "{text}"));
 }
 
 /// Lets only the user read new files, because they contain the bodies of jobs.

@@ -11,6 +11,7 @@ mod announcement;
 pub(crate) mod answer;
 mod backup;
 pub(crate) mod cluster;
+mod conflicts;
 mod connection;
 mod console;
 pub(crate) mod demo;
@@ -44,7 +45,7 @@ use std::process::ExitCode;
 use clap::{CommandFactory, FromArgMatches, Subcommand};
 
 use self::error::UsageError;
-use self::exit::{Step, print, usage};
+use self::exit::{Step, finish_output, print, usage};
 use beanpole_planted::{self as planted, Bug};
 use beanpole_system::stderr;
 
@@ -74,7 +75,7 @@ enum Command {
 
 /// Runs the command line of this process.
 pub fn main() -> ExitCode {
-    let ended = invoke();
+    let ended = invoke().and_then(|()| finish_output());
     stderr::finish();
     ended.err().unwrap_or(ExitCode::SUCCESS)
 }
@@ -111,7 +112,10 @@ impl Command {
     fn read(words: &[OsString]) -> Option<Result<Self, clap::Error>> {
         words.first()?.to_str().is_some_and(Self::has_subcommand).then(|| {
             let line = ["beanpole".into()].into_iter().chain(words.iter().cloned());
-            Self::from_arg_matches(&Self::tree().try_get_matches_from(line)?)
+            let mut tree = Self::tree();
+            let matches = tree.try_get_matches_from_mut(line)?;
+            conflicts::check(&mut tree, &matches)?;
+            Self::from_arg_matches(&matches)
         })
     }
 

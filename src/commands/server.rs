@@ -121,7 +121,13 @@ impl Arguments {
 
 /// Runs the server with these flags.
 pub(super) fn run(flags: Vec<OsString>, bug: Option<Bug>) -> Step {
+    let is_long_help = flags.iter().any(|flag| flag == "--help");
     match Arguments::read(["beanpole".into()].into_iter().chain(flags)) {
+        // `-h` prints to stderr, as beanstalkd's does.
+        Ok(arguments) if arguments.help && is_long_help => {
+            print(&Arguments::usage());
+            Ok(())
+        }
         Ok(arguments) => serve(&arguments, bug),
         Err(error @ UsageError::OfCommand(_)) => Err(usage(error)),
         Err(error) => {
@@ -202,6 +208,7 @@ fn usage_error(error: &clap::Error) -> UsageError {
         _ => String::new(),
     };
     let flag = text(ContextKind::InvalidArg);
+    let is_size = flag.ends_with("<BYTES>") || flag.starts_with("--sync-every ");
     let flag = flag.split(' ').next().unwrap_or_default();
     let value = text(ContextKind::InvalidValue);
     match error.kind() {
@@ -209,7 +216,7 @@ fn usage_error(error: &clap::Error) -> UsageError {
             UsageError::UnknownFlag(flag.to_owned())
         }
         ErrorKind::UnknownArgument => UsageError::UnknownArgument(flag.to_owned()),
-        ErrorKind::ValueValidation => invalid_value(error, short_form(flag), value),
+        ErrorKind::ValueValidation => invalid_value(error, (short_form(flag), is_size), value),
         ErrorKind::InvalidValue if value.is_empty() => {
             UsageError::MissingValue(short_form(flag).to_owned())
         }
@@ -217,9 +224,13 @@ fn usage_error(error: &clap::Error) -> UsageError {
     }
 }
 
-/// The error for a value that a function of [`beanpole_config`] has refused.
-fn invalid_value(error: &clap::Error, flag: &str, value: String) -> UsageError {
+/// The error for a value that a function of [`beanpole_config`] has refused. A size gets the words of beanstalkd,
+/// which also calls the value of `-f` one.
+fn invalid_value(error: &clap::Error, (flag, is_size): (&str, bool), value: String) -> UsageError {
     let source = std::error::Error::source(error);
+    if let Some(cause) = source.filter(|it| !is_size && !it.is::<PathError>()) {
+        return UsageError::OfCommand(format!("invalid value for {flag}: {value}: {cause}"));
+    }
     if let Some(NumberError::TooLarge { most }) = source.and_then(|it| it.downcast_ref()) {
         return UsageError::TooLarge { value, most: *most };
     }
@@ -281,14 +292,7 @@ mod tests {
 
     #[test]
     fn a_number_that_is_too_large_is_refused_with_the_largest() {
-        for flag in [
-            "--memory",
-            "-s",
-            "-f",
-            "--disk-free-min",
-            "--checkpoint-log-min",
-            "--checkpoint-ops-max",
-        ] {
+        for flag in ["--memory", "-s", "-f", "--disk-free-min", "--checkpoint-log-min"] {
             for number in ["9223372036854775808", "18446744073709551615", "99999999999999999999"] {
                 let error = read(&format!("beanpole {flag} {number}")).expect_err("too large");
                 let words = format!("invalid size: {number}: the maximum is 9223372036854775807");

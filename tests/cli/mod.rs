@@ -4,10 +4,12 @@
 mod cluster_tests;
 mod config_tests;
 mod flag_tests;
+mod host_tests;
 mod line_tests;
 mod log_tests;
 mod manifest_tests;
 mod move_tests;
+mod output_tests;
 mod planted_tests;
 mod process_tests;
 mod socket_tests;

@@ -323,7 +323,9 @@ pub fn metrics_of_server(
     file: Option<&Path>,
 ) -> Result<Option<String>, ConfigError> {
     let of_file = file.map(file::read).transpose()?.unwrap_or_default();
-    let (of_variables, _) = Layer::of_variables(variables)?;
+    // Kubernetes sets others, such as BEANPOLE_PORT, to values that are invalid here.
+    let own = layer::variable("metrics");
+    let (of_variables, _) = Layer::of_variables(variables.filter(|(name, _)| *name == *own))?;
     let flags = Settings { metrics: flag, ..Settings::default() };
     let said = Layer::of_flags(&flags, &AddedSettings::default()).over(of_variables).over(of_file);
     metrics_address(&said.settings()).map_err(|error| said.locate(error))

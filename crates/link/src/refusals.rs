@@ -15,13 +15,13 @@ pub(super) struct Refusals([Throttle; REASONS]);
 impl Refusals {
     /// Logs a line, unless there was one for the same reason within the last second.
     pub(super) fn tell(&self, address: SocketAddr, rejection: &Rejection) {
-        let Some(untold) = self.0[number(rejection)].due() else { return };
+        let Some(suppressed) = self.0[number(rejection)].due() else { return };
         match concerns_operator(rejection) {
             true => {
-                tracing::warn!(%address, untold, "rejected a connection to the member port: {rejection}")
+                tracing::warn!(%address, suppressed, "rejected a connection to the member port: {rejection}")
             }
             false => {
-                tracing::debug!(%address, untold, "rejected a connection to the member port: {rejection}")
+                tracing::debug!(%address, suppressed, "rejected a connection to the member port: {rejection}")
             }
         }
     }

@@ -14,13 +14,13 @@ pub struct Throttle {
     /// When the last line was logged, boot time in nanoseconds; 0 for never.
     logged_at: AtomicU64,
     /// The events since that line.
-    untold: AtomicU64,
+    suppressed: AtomicU64,
 }
 
 impl Default for Throttle {
     fn default() -> Self {
         let clock = SystemClock::new(None);
-        Self { clock, logged_at: AtomicU64::new(0), untold: AtomicU64::new(0) }
+        Self { clock, logged_at: AtomicU64::new(0), suppressed: AtomicU64::new(0) }
     }
 }
 
@@ -33,11 +33,11 @@ impl Throttle {
     fn due_at(&self, now: u64) -> Option<u64> {
         let logged_at = self.logged_at.load(Ordering::Relaxed);
         if logged_at != 0 && now.saturating_sub(logged_at) < INTERVAL_NANOS {
-            self.untold.fetch_add(1, Ordering::Relaxed);
+            self.suppressed.fetch_add(1, Ordering::Relaxed);
             return None;
         }
         self.logged_at.store(now.max(1), Ordering::Relaxed);
-        Some(self.untold.swap(0, Ordering::Relaxed))
+        Some(self.suppressed.swap(0, Ordering::Relaxed))
     }
 }
 

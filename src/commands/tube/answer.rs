@@ -6,6 +6,7 @@ use super::change::Outcome;
 use super::rules::RulesReport;
 use super::table;
 use crate::commands::answer::{CommandError, print, show};
+use crate::commands::exit::unless_closed;
 use beanpole_protocol::admin::{JobBody, Reply};
 
 /// The result of a subcommand.
@@ -25,7 +26,7 @@ impl Answer {
         match self {
             Self::Reply(reply) => show(&reply, is_json, table::text, out),
             Self::Failed(reply) => show(&reply, is_json, failed_text, out),
-            Self::Body(body) => Ok(out.write_all(&body.0).map(|()| true)?),
+            Self::Body(body) => Ok(unless_closed(out.write_all(&body.0)).map(|()| true)?),
             Self::Change(Outcome::Changed { changed, done }) => {
                 let is_complete = changed.next.is_none();
                 let stopped = if is_complete { "" } else { "stopped; " };

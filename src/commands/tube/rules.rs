@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use beanpole_admin::{RequestError, inheritance};
 use beanpole_protocol::admin::{PatternRules, Reply, RulesChange, ScheduleStatus};
-use beanpole_protocol::{TubePattern, canonical_rule};
+use beanpole_protocol::{TubePattern, canonical_rule, rule_name};
 
 use super::member::Member;
 use super::table;
@@ -119,7 +119,7 @@ fn once_each(rules: &[(&'static str, String)]) -> Result<BTreeMap<String, String
     let mut values = BTreeMap::new();
     for (key, value) in rules {
         if values.insert((*key).to_owned(), value.clone()).is_some() {
-            return Err(RequestError::Refused(format!("{key} is given twice")));
+            return Err(RequestError::Refused(format!("{} is given twice", rule_name(key))));
         }
     }
     Ok(values)

@@ -1,10 +1,10 @@
 //! The answers about tubes and jobs as text. What users have written is escaped.
 
-use beanpole_protocol::TubePattern;
 use beanpole_protocol::admin::{
     FailedGroup, FailedSummary, FailureStatus, HeldJob, JobDetails, JobStatus, PatternRules, Reply,
     ScheduleStatus, TubeStatus, WorkerStatus, WorkersPage,
 };
+use beanpole_protocol::{TubePattern, rule_name};
 
 use super::body;
 use beanpole_admin::table::{aligned, shown, span, word};
@@ -61,8 +61,10 @@ pub(super) fn rules(of: &TubePattern, reply: &Reply) -> String {
 
 /// Says which rules of another pattern no longer apply to the tubes of `new`.
 pub(super) fn dropped(new: &TubePattern, rules: &PatternRules) -> String {
-    let values =
-        listed(rules.values.iter().map(|(key, value)| user_text(&format!("{key}={value}"))), "");
+    let values = listed(
+        rules.values.iter().map(|(key, value)| user_text(&format!("{}={value}", rule_name(key)))),
+        "",
+    );
     let is_parent = TubePattern::new(&rules.pattern).is_ok_and(|other| other.covers(new));
     let (tubes, advice) = match is_parent {
         true => (new.to_string(), format!("To copy them: beanpole tube set '{new}' --inherit")),
@@ -156,7 +158,11 @@ fn tube(tube: &TubeStatus) -> [String; 9] {
         tube.buried.to_string(),
         tube.watching.to_string(),
         if tube.ready == 0 { NONE.to_owned() } else { span(tube.wait) },
-        if tube.pause == 0 { NONE.to_owned() } else { span(tube.pause) },
+        match tube.pause {
+            0 => NONE.to_owned(),
+            _ if tube.is_paused_until_resumed() => "until resumed".to_owned(),
+            seconds => span(seconds),
+        },
         tube.rules.as_deref().map_or_else(|| NONE.to_owned(), user_text),
     ]
 }
@@ -248,7 +254,7 @@ fn listed(items: impl Iterator<Item = String>, more: &str) -> String {
 
 fn rules_of(rules: &PatternRules) -> impl Iterator<Item = [String; 3]> {
     let row = |(key, value): (&String, &String)| {
-        [user_text(&rules.pattern), user_text(key), user_text(value)]
+        [user_text(&rules.pattern), user_text(rule_name(key)), user_text(value)]
     };
     rules.values.iter().map(row)
 }

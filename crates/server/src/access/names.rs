@@ -360,7 +360,7 @@ fn read(path: &Path) -> Result<BTreeMap<String, (Proof, Rights)>, NamesError> {
         read_small_file(path, FILE_BYTES_MAX).map_err(|error| failed(0, error.to_string()))?;
     let text = decode(&file.bytes).map_err(|_| failed(0, "not valid UTF-8".to_owned()))?;
     let mut entries = BTreeMap::new();
-    for (at, line) in text.lines().enumerate() {
+    for (at, line) in text.lines().flat_map(|line| line.split('\r')).enumerate() {
         let line = line.split('#').next().unwrap_or_default().trim();
         if line.is_empty() {
             continue;

@@ -98,8 +98,8 @@ impl Authenticator {
     }
 
     fn tell(&self, stream: &Stream, why: &str) {
-        let Some(untold) = self.log.due() else { return };
-        tracing::warn!(address = stream.peer(), untold, "client authentication failed: {why}");
+        let Some(suppressed) = self.log.due() else { return };
+        tracing::warn!(address = stream.peer(), suppressed, "client authentication failed: {why}");
     }
 }
 

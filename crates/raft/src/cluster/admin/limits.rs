@@ -53,10 +53,11 @@ impl Cluster {
         LimitsFit::new(self.limits().0, self.replica.memory())
     }
 
-    /// Logs a warning if the limits do not fit into the memory of this member.
+    /// Logs a warning if an operator has set limits that do not fit into the memory of this member. The
+    /// defaults are the same for every budget, so they are no sign of a mistake.
     pub(crate) fn warn_of_limits(&self) {
         let LimitsFit { bytes_max, room, enough } = self.limits_fit();
-        if bytes_max > room {
+        if bytes_max > room && self.limits().0 != Limits::default() {
             tracing::warn!(
                 target: "beanpole",
                 bytes_max,
