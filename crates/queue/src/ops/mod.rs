@@ -5,6 +5,7 @@ pub(crate) mod credentials;
 mod early;
 pub(crate) mod ids;
 pub(crate) mod level;
+mod limits;
 pub(crate) mod log;
 pub(crate) mod peer;
 pub(crate) mod precondition;
