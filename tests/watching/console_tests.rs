@@ -46,6 +46,26 @@ fn a_link_logs_in_once_and_changes_carry_the_operators_name() {
 }
 
 #[test]
+fn a_read_only_operator_sees_only_their_tubes_and_is_told_why_changes_fail() {
+    let member = Member::first("");
+    member.machine.output("tube put mail hello");
+    member.machine.output("tube put payroll confidential");
+    let console = member.console("bob --allow look=mail");
+    let bob = console.log_in();
+    let job = bob.get("/job?id=1").body;
+    assert!(job.contains("hello") && job.contains("bob (read-only)"), "{job}");
+    assert!(!job.contains("action=\"/act\""), "no action is offered: {job}");
+    for path in ["/", "/tubes", "/failed", "/schedules", "/search", "/workers", "/members"] {
+        let page = bob.get(path);
+        assert!(page.status == 200 && !page.body.contains("payroll"), "{path}: {page:?}");
+    }
+    assert!(!bob.get("/job?id=2").body.contains("confidential"));
+    for refused in [bob.get("/put"), bob.post("/pause", "tubes=mail&seconds=60")] {
+        assert!(refused.status == 403 && refused.body.contains("bob is read-only"), "{refused:?}");
+    }
+}
+
+#[test]
 fn another_user_can_use_neither_the_link_nor_the_cookie() {
     if !geteuid().is_root() {
         return left_out("the console with another user: needs root");

@@ -49,6 +49,19 @@ fn each_member_is_a_target_with_its_own_metrics_even_without_a_quorum() {
 }
 
 #[test]
+fn a_member_that_restarts_without_a_quorum_is_scraped() {
+    let mut first = Member::first("");
+    let mut second = first.invite("");
+    let monitor = first.monitor();
+    first.server.kill();
+    second.server.kill();
+    let line = format!("--config {}", first.machine.data().join("config.toml").display());
+    first.server = first.machine.start(&line, "metrics are at");
+    let path = format!("/metrics?member={}", first.address());
+    get_until(monitor.port, &path, |it| it.body.contains("\nbeanpole_serving 0\n"));
+}
+
+#[test]
 fn tube_metrics_take_their_parameters_and_may_exceed_an_ordinary_message() {
     let member = Member::first("");
     let mut client = Client::unix(&member.machine.data().join("client.sock")).unwrap();
