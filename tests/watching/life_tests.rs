@@ -1,11 +1,12 @@
-//! Prometheus and a console outlast their first members and certificates, untouched.
+//! Prometheus and a console outlast their first members, certificates and CA, and the loss of the cluster.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::scene::Member;
+use super::scene::{Member, Served};
+use crate::console::Visitor;
 use crate::metrics::Prometheus;
-use crate::support::{left_out, now, wait_until};
+use crate::support::{Machine, left_out, now, wait_until};
 
 /// Discovery, a scrape and the `for` of an alert take a minute at most.
 const LIMIT: Duration = Duration::from_secs(120);
@@ -49,4 +50,54 @@ fn prometheus_and_a_console_follow_a_replaced_member_and_renewed_certificates() 
     let all = [(&second, "2"), (&third, "2"), (&fourth, "2")];
     expect(r#"beanpole_jobs{job="beanpole",state="ready"}"#, &all);
     expect(firing, &[]);
+}
+
+/// Waits until both reach `member`, whose first job is the only one.
+fn expect_served(member: &Member, monitor: &Served, operator: &Visitor) {
+    wait_until("the monitor scrapes the member", LIMIT, || {
+        monitor.instances() == [member.address()]
+            && monitor.scrape(member).body.contains("beanpole_jobs{state=\"ready\"} 1\n")
+    });
+    wait_until("the console shows the job", LIMIT, || {
+        operator.get("/job?id=1").body.contains("hello")
+    });
+}
+
+#[test]
+#[ignore = "long: waits for several refreshes of the profiles"]
+fn a_monitor_and_a_console_follow_a_restore_by_themselves_or_when_pointed() {
+    let mut first = Member::first("");
+    let (monitor, console) = (first.monitor(), first.console("ann"));
+    let ann = console.log_in();
+    first.machine.output("tube put mail hello");
+    first.machine.output("backup --to backup");
+    let (backup, key) =
+        (first.machine.path("backup"), first.machine.output("cluster recovery-key"));
+    first.server.kill();
+
+    let mut same_address = Machine::new();
+    same_address.port = first.machine.port;
+    let mut second = Member::restore(same_address, &backup, &key);
+    expect_served(&second, &monitor, &ann);
+
+    let third = Member::restore(Machine::new(), &backup, &key);
+    second.server.kill();
+    for host in [&monitor, &console] {
+        host.machine.output(&format!("point {}", third.address()));
+    }
+    expect_served(&third, &monitor, &ann);
+}
+
+#[test]
+#[ignore = "long: waits for several refreshes of the profiles"]
+fn a_monitor_and_a_console_follow_a_rotation_of_the_ca() {
+    let member = Member::first("");
+    let (monitor, console) = (member.monitor(), member.console("ann"));
+    let ann = console.log_in();
+    member.machine.output("tube put mail hello");
+    let ca = || std::fs::read(monitor.machine.path("beanpole/monitor/ca.pem")).unwrap();
+    let before = ca();
+    member.machine.output("cluster rotate");
+    wait_until("the monitor has the new CA", LIMIT, || ca() != before);
+    expect_served(&member, &monitor, &ann);
 }

@@ -1,6 +1,7 @@
 //! A created cluster, a monitor and an operator's console.
 
 use std::fs::{self, File};
+use std::path::Path;
 use std::process::Stdio;
 
 use serde_json::Value;
@@ -23,17 +24,26 @@ pub(super) struct Served {
 
 impl Member {
     pub(super) fn first(options: &str) -> Self {
-        Self::start(format!("cluster create {options}").trim_end(), "beanpole join ")
+        Self::start(
+            Machine::new(),
+            format!("cluster create {options}").trim_end(),
+            "beanpole join ",
+        )
     }
 
     /// Another member of this one's cluster.
     pub(super) fn invite(&self, options: &str) -> Self {
         let line = format!("join {} {options}", self.machine.invite(""));
-        Self::start(line.trim_end(), "This host is member ")
+        Self::start(Machine::new(), line.trim_end(), "This host is member ")
     }
 
-    fn start(line: &str, words: &str) -> Self {
-        let machine = Machine::new();
+    /// The first member of a restored cluster.
+    pub(super) fn restore(machine: Machine, backup: &Path, key: &str) -> Self {
+        let line = format!("restore --from {} --recovery-key {}", backup.display(), key.trim());
+        Self::start(machine, &line, "beanpole join ")
+    }
+
+    fn start(machine: Machine, line: &str, words: &str) -> Self {
         Self { server: machine.start(&machine.on_loopback(line), words), machine }
     }
 
