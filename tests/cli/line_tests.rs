@@ -169,7 +169,8 @@ fn recover_and_certificates_print_json() {
     let last = json_of(dir, "cluster status -b data")["applied"]["index"].clone();
     drop(server);
     let recovered = json_of(dir, &format!("recover --from data --to new --until {last}"));
-    assert_eq!(recovered, json!({"jobs": 1}));
+    let start = "beanpole --data-dir new";
+    assert_eq!(recovered, json!({"jobs": 1, "credentials": [], "revoked": [], "start": start}));
     assert_eq!(json_of(dir, "cluster certificates --to ca one=127.0.0.1")["reply"], "done");
 }
 

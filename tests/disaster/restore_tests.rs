@@ -56,6 +56,18 @@ fn one_command_points_a_running_agent_and_an_operator_at_a_new_address() {
 }
 
 #[test]
+fn a_new_host_gets_the_settings_of_the_lost_cluster() {
+    let (lost, heir) = (Machine::new(), Machine::new());
+    let create = lost.on_loopback("cluster create -z 256K --certificate-life 2d");
+    let _lost = serve(&lost, &create, FOUNDED);
+    let _heir = serve(&heir, &heir.on_loopback(&back_up(&lost)), FOUNDED);
+    let config = fs::read_to_string(heir.data().join("config.toml")).unwrap();
+    for setting in ["job_size_max = 262144", "tls_certificate_life = \"2d\""] {
+        assert!(config.contains(setting), "{config}");
+    }
+}
+
+#[test]
 fn a_backup_reveals_no_key_and_a_wrong_key_changes_nothing() {
     let ((member, mut server), (other, _other)) = (create(), create());
     let (restore, key) = (back_up(&member), recovery_key(&member));
