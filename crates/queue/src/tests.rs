@@ -46,6 +46,7 @@ mod rollout;
 mod rules;
 mod rules_model;
 mod running_digest;
+mod schedule_cost;
 mod scope;
 mod script;
 mod sessions;

@@ -21,8 +21,7 @@ use crate::ids::{JobId, LogicalTime, SessionId, TubeId};
 use crate::level::Level;
 use crate::state::work::Work;
 use crate::state::{
-    Failure, FailureCause, FailureEvent, Fate, JobState, Order, PersistedPattern, Queue, Timer,
-    tally,
+    Failure, FailureCause, FailureEvent, Fate, JobState, Order, Queue, Timer, tally,
 };
 
 /// The side that ended a session.
@@ -269,13 +268,13 @@ impl Queue {
 
     /// Puts the job of a scheduled run, unless that run has been applied before.
     pub(super) fn put_scheduled(&mut self, name: &TubeName, minute: u64, work: &mut Work) {
-        let Some((pattern, persisted)) = self.rule_book.winner(name).cloned() else { return };
+        let Some((pattern, persisted)) = self.rule_book.winner(name) else { return };
         let is_new = pattern.as_str() == name.as_str() && persisted.last_turn < minute;
         if !is_new || persisted.rules.schedule().is_none() {
             return;
         }
         let rules = Arc::clone(&persisted.rules);
-        self.rule_book.set(&pattern, Some(PersistedPattern { last_turn: minute, ..persisted }));
+        self.rule_book.set_last_turn(name, minute);
         let Some(tube) = self.tube_named(name) else { return };
         if self.tube(tube).has_max_jobs() {
             return self.drop_if_unused(tube);

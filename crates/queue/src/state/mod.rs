@@ -54,8 +54,10 @@ pub(crate) use self::member::{Member, MemberState, PersistedMember, Responsivene
 pub(crate) use self::pause::Pause;
 pub use self::record::Record;
 pub(crate) use self::record::{Header, Kept, Lengths};
+#[cfg(test)]
+pub(crate) use self::rules::PersistedPattern;
 pub use self::rules::RULE_PATTERNS_MAX;
-pub(crate) use self::rules::{PersistedPattern, Rollout, RuleBook};
+pub(crate) use self::rules::{Rollout, RuleBook};
 pub(crate) use self::running_digest::RunningDigest;
 pub use self::session::KEPT_OUTCOMES_MAX;
 pub(crate) use self::session::{BlockedBy, Lease, Leases, PersistedSession, Session, SessionState};

@@ -1,12 +1,13 @@
 //! The rules of tubes, by patterns.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use beanpole_protocol::{TubeName, TubePattern, TubeRules};
 use serde::{Deserialize, Serialize};
 
-/// The most patterns that can have rules: each new tube is compared with them.
+/// The most patterns that can have rules: each new tube is compared with those that have a wildcard.
 pub const RULE_PATTERNS_MAX: usize = 256;
 
 /// What a checkpoint keeps for a pattern.
@@ -49,8 +50,8 @@ impl RuleBook {
         pattern: &TubePattern,
         persisted: Option<PersistedPattern>,
     ) -> bool {
-        let place =
-            self.patterns.binary_search_by(|(it, _)| it.precedence().cmp(&pattern.precedence()));
+        let precedence = pattern.precedence();
+        let place = self.patterns.binary_search_by(|(it, _)| it.precedence().cmp(&precedence));
         match (place, persisted) {
             (Ok(at), Some(persisted)) => self.patterns[at].1 = persisted,
             (Ok(at), None) => drop(self.patterns.remove(at)),
@@ -64,15 +65,39 @@ impl RuleBook {
         true
     }
 
+    /// Records a scheduled run of the pattern that is the name `tube`. Unlike [`Self::set`], it derives nothing anew:
+    /// all schedules can be due in one entry.
+    pub(crate) fn set_last_turn(&mut self, tube: &TubeName, minute: u64) {
+        if let Some(at) = self.place_of_name(tube) {
+            self.patterns[at].1.last_turn = minute;
+        }
+    }
+
+    /// The patterns without a wildcard come first: the longest first, and then in the order of their bytes.
+    fn names(&self) -> &[(TubePattern, PersistedPattern)] {
+        &self.patterns[..self.patterns.partition_point(|(it, _)| !it.as_str().contains('*'))]
+    }
+
+    fn place_of_name(&self, tube: &TubeName) -> Option<usize> {
+        let wanted = (Reverse(tube.as_str().len()), tube.as_str());
+        let order = |name: &str| (Reverse(name.len()), name).cmp(&wanted);
+        self.names().binary_search_by(|(it, _)| order(it.as_str())).ok()
+    }
+
     fn find_cyclic(&self) -> BTreeSet<TubeName> {
         let targets = self.iter().filter_map(|(_, persisted)| persisted.rules.failed_to());
-        let next: BTreeMap<_, _> =
+        let mut unvisited: BTreeMap<_, _> =
             targets.filter_map(|tube| Some((tube, self.dead_letter_tube(tube)?))).collect();
-        let returns = |tube: &&TubeName| {
-            let path = std::iter::successors(next.get(*tube), |at| next.get(**at));
-            path.take(next.len()).any(|at| at == tube)
-        };
-        next.keys().copied().filter(returns).cloned().collect()
+        let mut cyclic = BTreeSet::new();
+        // Each tube has one successor, so a walk over unvisited tubes finds a cycle if it ends on its own path.
+        while let Some((first, mut at)) = unvisited.pop_first() {
+            let mut path = vec![first];
+            while let Some(next) = unvisited.remove(at) {
+                path.push(std::mem::replace(&mut at, next));
+            }
+            cyclic.extend(path.into_iter().skip_while(|tube| *tube != at).cloned());
+        }
+        cyclic
     }
 
     /// The other tube to which the rules can move jobs of `tube`.
@@ -109,7 +134,11 @@ impl RuleBook {
 
     /// The pattern whose rules are in force for a tube.
     pub(crate) fn winner(&self, tube: &TubeName) -> Option<&(TubePattern, PersistedPattern)> {
-        self.patterns.iter().find(|(pattern, _)| pattern.matches(tube.as_str()))
+        if let Some(at) = self.place_of_name(tube) {
+            return Some(&self.patterns[at]);
+        }
+        let wildcards = &self.patterns[self.names().len()..];
+        wildcards.iter().find(|(pattern, _)| pattern.matches(tube.as_str()))
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &(TubePattern, PersistedPattern)> {
