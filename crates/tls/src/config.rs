@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use rustls::client::danger::ServerCertVerifier;
 use rustls::client::{Resumption, VerifierBuilderError, WebPkiServerVerifier};
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::pki_types::{CertificateDer, UnixTime};
@@ -13,6 +14,7 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 
 use super::failure::seconds;
 use super::files::{FileError, Own, Trust};
+use super::revocation::Revocations;
 
 /// A configuration for each kind of connection; `None` if a file that it needs is not set.
 pub(super) struct Configs {
@@ -28,7 +30,7 @@ pub(super) struct Configs {
 
 /// Verify the certificates of peers.
 pub(super) struct Verifiers {
-    pub(super) servers: Arc<WebPkiServerVerifier>,
+    pub(super) servers: Arc<dyn ServerCertVerifier>,
     pub(super) clients: Arc<dyn ClientCertVerifier>,
     optional_clients: Arc<dyn ClientCertVerifier>,
 }
@@ -78,20 +80,16 @@ impl Verifiers {
             })?;
         }
         let roots = Arc::new(roots);
-        let crls = || trust.crls.iter().flat_map(|crls| &crls.newest).map(|crl| crl.der.clone());
-        let crl_path = trust.crls.as_ref().map_or(&trust.path, |crls| &crls.path);
-        let invalid = |error: VerifierBuilderError| FileError::new(crl_path, error);
+        let revocations = Revocations::new(trust.crls.clone(), &roots, provider);
+        let invalid = |error: VerifierBuilderError| FileError::new(&trust.path, error);
         let clients =
-            WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(provider))
-                .with_crls(crls())
-                .allow_unknown_revocation_status();
-        let servers = WebPkiServerVerifier::builder_with_provider(roots, Arc::clone(provider))
-            .with_crls(crls())
-            .allow_unknown_revocation_status();
+            WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(provider));
+        let optional_clients = clients.clone().allow_unauthenticated();
+        let servers = WebPkiServerVerifier::builder_with_provider(roots, Arc::clone(provider));
         Ok(Self {
-            servers: servers.build().map_err(invalid)?,
-            optional_clients: clients.clone().allow_unauthenticated().build().map_err(invalid)?,
-            clients: clients.build().map_err(invalid)?,
+            servers: revocations.enforce(servers.build().map_err(invalid)?),
+            optional_clients: revocations.enforce(optional_clients.build().map_err(invalid)?),
+            clients: revocations.enforce(clients.build().map_err(invalid)?),
         })
     }
 }
@@ -117,12 +115,13 @@ fn server(
 fn client(
     provider: &Arc<CryptoProvider>,
     own: Option<&Own>,
-    servers: &Arc<WebPkiServerVerifier>,
+    servers: &Arc<dyn ServerCertVerifier>,
 ) -> Result<Arc<ClientConfig>, FileError> {
     let builder = ClientConfig::builder_with_provider(Arc::clone(provider))
         .with_protocol_versions(&[&TLS13])
         .expect("aws-lc has TLS 1.3")
-        .with_webpki_verifier(Arc::clone(servers));
+        .dangerous()
+        .with_custom_certificate_verifier(Arc::clone(servers));
     let mut config = match own {
         None => builder.with_no_client_auth(),
         Some(own) => builder

@@ -1,6 +1,7 @@
 //! Reads this process's certificate and key, and the CAs and CRLs that it trusts.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use sha2::{Digest, Sha256};
@@ -42,7 +43,7 @@ pub(super) struct Own {
 pub(super) struct Trust {
     pub(super) path: PathBuf,
     pub(super) authorities: Vec<Certificate>,
-    pub(super) crls: Option<Crls>,
+    pub(super) crls: Option<Arc<Crls>>,
     /// Changes with either file.
     pub(super) digest: [u8; 32],
 }
@@ -85,9 +86,22 @@ impl Files {
         Ok(Some(Trust {
             path: path.clone(),
             authorities: Certificate::all(&file)?,
-            crls: crl_file.as_ref().map(Crls::parse).transpose()?,
+            crls: crl_file.as_ref().map(Crls::parse).transpose()?.map(Arc::new),
             digest: digest(crl_file.iter().chain([&file])),
         }))
+    }
+
+    /// Like [`Self::read_trust`], but returns `known` without parsing the files if they have not changed.
+    pub(super) fn reread_trust(
+        &self,
+        known: Option<&Arc<Trust>>,
+    ) -> Result<Option<Arc<Trust>>, FileError> {
+        let files = self.revoked.iter().chain(&self.authority).map(|path| PemFile::read(path));
+        let now = digest(&files.collect::<Result<Vec<_>, _>>()?);
+        match known.filter(|known| known.digest == now) {
+            Some(known) => Ok(Some(Arc::clone(known))),
+            None => Ok(self.read_trust()?.map(Arc::new)),
+        }
     }
 }
 

@@ -125,7 +125,7 @@ impl Tls {
     /// bad renewal does not delay a revocation.
     pub fn reload(&self) -> Result<bool, FileError> {
         let (current, now) = (self.loaded(), now(&self.clock));
-        let trust = self.files.read_trust()?.map(Arc::new);
+        let trust = self.files.reread_trust(current.trust.as_ref())?;
         let adopt = |own| {
             let Some(next) = current.successor(own, trust.clone(), now)? else { return Ok(false) };
             *self.current.write() = Arc::new(next);

@@ -19,6 +19,7 @@ mod issuer;
 mod loaded;
 mod pem;
 mod recovery;
+mod revocation;
 mod session;
 mod stream;
 #[cfg(test)]

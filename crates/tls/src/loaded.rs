@@ -16,7 +16,7 @@ pub(super) struct Loaded {
     pub(super) configs: Configs,
     /// When the first certificate of the chain expires, seconds since 1970.
     pub(super) expiry: Option<i64>,
-    trust: Option<Arc<Trust>>,
+    pub(super) trust: Option<Arc<Trust>>,
     /// Shared by all versions.
     pub(super) role: Arc<RwLock<Role>>,
 }

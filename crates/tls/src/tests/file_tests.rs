@@ -38,6 +38,20 @@ async fn revoking_keeps_the_entries_of_the_newest_crl() {
 }
 
 #[test]
+fn unchanged_files_are_not_parsed_again() {
+    let scene = Scene::new();
+    let files = scene.sign("stolen", |_| {});
+    let known = files.reread_trust(None).expect("readable files").expect("there is a CA");
+    let is_reused = || {
+        let trust = files.reread_trust(Some(&known)).expect("readable files");
+        trust.is_some_and(|trust| std::sync::Arc::ptr_eq(&trust, &known))
+    };
+    assert!(is_reused());
+    scene.authority.revoke("stolen").expect("it exists");
+    assert!(!is_reused());
+}
+
+#[test]
 fn hosts_are_parsed_as_addresses() {
     for (typed, host) in [
         ("::1", "::1"),
