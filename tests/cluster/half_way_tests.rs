@@ -1,5 +1,6 @@
 //! Interrupted changes of members. They can always be completed, and clients do not have to wait meanwhile.
 
+use std::cell::Cell;
 use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::Arc;
@@ -9,7 +10,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::support::{Cluster, PATIENCE, alone, cluster_command, cluster_of};
+use crate::support::{Cluster, PATIENCE, alone, cluster_command, cluster_of, now, wait_until};
 
 /// The address of a member for others.
 fn member_address(cluster: &Cluster, member: usize) -> SocketAddr {
@@ -90,6 +91,25 @@ fn pass(mut from: TcpStream, mut to: TcpStream, left: &AtomicUsize) {
     }
     // This fails if the other side has ended already.
     drop(to.shutdown(Shutdown::Both));
+}
+
+#[test]
+fn a_newcomer_votes_only_after_it_has_run_for_a_moment() {
+    let mut cluster = cluster_of(1);
+    let newcomer = cluster.newcomer();
+    // The last time at which the newcomer is known not to have been a member. A slow test only lengthens the result.
+    let outside = Cell::new(now());
+    let asked = command(&cluster, 0, &["add", &member_address(&cluster, newcomer).to_string()]);
+    wait_until("the vote", PATIENCE, || {
+        let (at, log) = (now(), cluster.log(0));
+        if !log.contains("a member is joining") {
+            outside.set(at);
+        }
+        log.contains("changing the membership")
+    });
+    let probation = now() - outside.get();
+    assert!(probation >= Duration::from_millis(180), "it voted after {probation:?}");
+    assert!(asked.join().expect("it does not panic").0);
 }
 
 #[test]

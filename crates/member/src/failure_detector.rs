@@ -187,6 +187,15 @@ impl FailureDetector {
         (seen.heard_at, seen.pinged_at) = (tick, Some(tick));
     }
 
+    /// For how many ticks the present incarnation of `member` has been pinging, up to its last ping.
+    pub fn pinged_for(&self, member: u64) -> u64 {
+        let members = self.members.lock();
+        members
+            .get(&member)
+            .and_then(|seen| seen.pinged_at?.checked_sub(seen.began_at))
+            .unwrap_or(0)
+    }
+
     /// True if a member has pinged at `tick` or later.
     pub fn was_heard_since(&self, member: u64, tick: u64) -> bool {
         let members = self.members.lock();

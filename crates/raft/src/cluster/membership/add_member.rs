@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use openraft::{BasicNode, ChangeMembers};
 
+use super::catch_up::becomes;
 use crate::cluster::Cluster;
 use crate::cluster::refusal::Refusal;
 use crate::cluster::rpc::messages::{self, WelcomeMessage, kind};
@@ -70,7 +71,7 @@ impl Cluster {
         Ok(member.0)
     }
 
-    /// Waits until `member` has caught up. Gives up early if it dies or is removed, or if this
+    /// Waits until `member` is fit to vote. Gives up early if it dies or is removed, or if this
     /// member loses leadership.
     pub(super) async fn catch_up(&self, member: u64, address: &str) -> Result<(), Refusal> {
         let is_hopeless = || {
@@ -78,7 +79,7 @@ impl Cluster {
                 self.failure_detector.liveness(member, &self.reachability, self.lease.tick());
             liveness == Liveness::Dead || !self.is_member(member) || !self.leads()
         };
-        match self.comes_in_step(member, CATCH_UP_TIMEOUT, is_hopeless).await {
+        match becomes(|| self.is_fit_to_vote(member), CATCH_UP_TIMEOUT, is_hopeless).await {
             true => Ok(()),
             false => Err(self.lag_of(member, address)),
         }

@@ -11,7 +11,17 @@ use crate::cluster::refusal::until;
 use crate::replica::DIGEST_TOLD_EVERY;
 use beanpole_member::lease::ticks;
 
+/// How long a learner's process must have been up before it votes. Once the second member votes, its crash stops the
+/// cluster, and a process that cannot run on its host usually fails at once.
+const PROBATION: Duration = Duration::from_millis(200);
+
 impl Cluster {
+    /// True if `member` has caught up, and is a voter already or has passed its probation.
+    pub(super) fn is_fit_to_vote(&self, member: u64) -> bool {
+        self.is_in_step(member)
+            && (self.votes(member) || self.failure_detector.pinged_for(member) >= ticks(PROBATION))
+    }
+
     /// True if `member` is reachable, and has stored and applied what this leader had applied a
     /// second ago.
     pub(in crate::cluster) fn is_in_step(&self, member: u64) -> bool {
@@ -29,23 +39,6 @@ impl Cluster {
             && self.was_heard_within(member, self.timing.silent_after)
     }
 
-    /// Waits up to `limit` until `member` has caught up or `is_over` returns true. Returns whether
-    /// it had caught up, because a second check by the caller could find it lagging again.
-    pub(super) async fn comes_in_step(
-        &self,
-        member: u64,
-        limit: Duration,
-        is_over: impl Fn() -> bool,
-    ) -> bool {
-        let was_in_step = AtomicBool::new(false);
-        let is_done = || {
-            was_in_step.store(self.is_in_step(member), Ordering::Relaxed);
-            was_in_step.load(Ordering::Relaxed) || is_over()
-        };
-        until(limit, is_done).await;
-        was_in_step.into_inner()
-    }
-
     /// True if a member has pinged this leader within `duration`.
     pub(super) fn was_heard_within(&self, member: u64, duration: Duration) -> bool {
         let since = self.lease.tick().saturating_sub(ticks(duration));
@@ -59,4 +52,20 @@ impl Cluster {
             false => Some(metrics.replication.as_ref()?.get(&member)?.as_ref()?.index),
         })
     }
+}
+
+/// Waits up to `limit` until `is_ready` or `is_over` returns true. Returns the last result of `is_ready`, because a
+/// second check by the caller could find the member lagging again.
+pub(super) async fn becomes(
+    is_ready: impl Fn() -> bool,
+    limit: Duration,
+    is_over: impl Fn() -> bool,
+) -> bool {
+    let was_ready = AtomicBool::new(false);
+    let is_done = || {
+        was_ready.store(is_ready(), Ordering::Relaxed);
+        was_ready.load(Ordering::Relaxed) || is_over()
+    };
+    until(limit, is_done).await;
+    was_ready.into_inner()
 }

@@ -10,6 +10,7 @@ use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
 use openraft::{BasicNode, ChangeMembers};
 use tokio::sync::MutexGuard;
 
+use super::catch_up::becomes;
 use crate::cluster::Cluster;
 use crate::cluster::refusal::{LEADER_TIMEOUT, POLL, Refusal, until};
 use crate::types::TypeConfig;
@@ -85,7 +86,7 @@ impl Cluster {
         }
         self.catch_up(newcomer, address).await?;
         let _lock = self.lock_changes().await?;
-        match self.is_in_step(newcomer) {
+        match self.is_fit_to_vote(newcomer) {
             true => self.carry_out(&change).await,
             // The learner may have died while this change waited for the lock.
             false => Err(self.lag_of(newcomer, address)),
@@ -109,7 +110,9 @@ impl Cluster {
     /// Executes the next step of an interrupted change, if there is one.
     pub(in crate::cluster) async fn finish_left_over(&self) {
         let Ok(_lock) = self.changing.try_lock() else { return };
-        let Some(step) = self.roster().left_over(|member| self.is_in_step(member)) else { return };
+        let Some(step) = self.roster().left_over(|member| self.is_fit_to_vote(member)) else {
+            return;
+        };
         match self.take_step(step.clone()).await {
             Ok(()) => {
                 reached("interrupted membership change completed");
@@ -226,7 +229,7 @@ impl Cluster {
             }
             Some(to) => {
                 // A new leader may not have had contact with the target yet.
-                match self.comes_in_step(to, LEADER_TIMEOUT, || !self.leads()).await {
+                match becomes(|| self.is_in_step(to), LEADER_TIMEOUT, || !self.leads()).await {
                     _ if !self.leads() => return Err(Refusal::Moved),
                     false => return Err(Refusal::NotInStep(to)),
                     true => to,
