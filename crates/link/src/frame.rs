@@ -82,6 +82,10 @@ pub struct FrameDecoder {
 struct LongBody {
     header: Header,
     bytes: Vec<u8>,
+    /// The checksum of the first `summed` bytes. It keeps up with the body, because one pass over
+    /// the largest body would stall the thread.
+    sum: Hasher,
+    summed: usize,
 }
 
 impl FrameDecoder {
@@ -114,7 +118,7 @@ impl FrameDecoder {
     ///
     /// [`LinkError::Corrupt`] and [`LinkError::TooLarge`].
     pub fn take(&mut self) -> Result<Option<Frame>, LinkError> {
-        let long = match self.long.take() {
+        let mut long = match self.long.take() {
             Some(long) => long,
             None => {
                 let Some(header) = self.header()? else { return Ok(None) };
@@ -124,11 +128,13 @@ impl FrameDecoder {
                 LongBody::begin(header, &mut self.buffer)
             }
         };
+        long.sum.update(&long.bytes[long.summed..]);
+        long.summed = long.bytes.len();
         if long.bytes.len() < long.header.body_len {
             self.long = Some(long);
             return Ok(None);
         }
-        long.header.frame(Bytes::from(long.bytes)).map(Some)
+        long.header.frame(Bytes::from(long.bytes), long.sum.finalize()).map(Some)
     }
 
     /// Whether all received bytes are decoded, so that the stream may end here.
@@ -153,7 +159,8 @@ impl FrameDecoder {
         }
         let mut bytes = self.buffer.split_to(len).freeze();
         bytes.advance(HEADER_BYTES);
-        header.frame(bytes).map(Some)
+        let found = checksum(header.kind, header.id, &bytes);
+        header.frame(bytes, found).map(Some)
     }
 }
 
@@ -162,7 +169,8 @@ impl LongBody {
     fn begin(header: Header, buffer: &mut BytesMut) -> Self {
         buffer.advance(HEADER_BYTES);
         let received = buffer.split_to(header.body_len.min(buffer.len()));
-        let mut long = Self { header, bytes: Vec::new() };
+        let sum = hasher(header.kind, header.id);
+        let mut long = Self { header, bytes: Vec::new(), sum, summed: 0 };
         long.grow();
         long.bytes.extend_from_slice(&received);
         long
@@ -196,9 +204,8 @@ impl Header {
         Ok(Self { body_len: len, kind, id, checksum: rest.get_u32_le() })
     }
 
-    fn frame(self, body: Bytes) -> Result<Frame, LinkError> {
+    fn frame(self, body: Bytes, found: u32) -> Result<Frame, LinkError> {
         let Self { kind, id, checksum: said, .. } = self;
-        let found = checksum(kind, id, &body);
         if found != said {
             return Err(LinkError::Corrupt { said, found });
         }
@@ -207,9 +214,15 @@ impl Header {
 }
 
 fn checksum(kind: u8, id: u64, body: &[u8]) -> u32 {
+    let mut sum = hasher(kind, id);
+    sum.update(body);
+    sum.finalize()
+}
+
+/// The checksum of a frame before its body.
+fn hasher(kind: u8, id: u64) -> Hasher {
     let mut sum = Hasher::new();
     sum.update(&[kind]);
     sum.update(&id.to_le_bytes());
-    sum.update(body);
-    sum.finalize()
+    sum
 }

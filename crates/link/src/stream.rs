@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tokio::io::Interest;
+use tokio::task::yield_now;
 use tokio::time::timeout;
 
 use super::error::LinkError;
@@ -33,6 +34,10 @@ const STALL_MAX: Duration = Duration::from_secs(5);
 
 /// The memory that a writer keeps after a flush, bytes.
 const KEPT_BUFFER_BYTES: usize = 1 << 20;
+
+/// After reading or writing this many bytes, a link lets other tasks run. Waiting for the socket does not suffice: it
+/// is always ready if the other side keeps up.
+const SLICE_BYTES: usize = 1 << 20;
 
 /// An authenticated connection to another member.
 #[derive(Debug)]
@@ -73,6 +78,7 @@ impl Link {
         let reader = LinkReader {
             stream: Arc::clone(&stream),
             decoder: FrameDecoder::new(),
+            slice_bytes: 0,
             is_closed_here: Arc::clone(&is_closed_here),
         };
         let writer = LinkWriter {
@@ -91,6 +97,8 @@ impl Link {
 pub struct LinkReader {
     stream: Arc<Stream>,
     decoder: FrameDecoder,
+    /// The bytes that were read since the last yield.
+    slice_bytes: usize,
     /// Set before our side closes the connection, so that the end is not taken for the other's.
     is_closed_here: Arc<AtomicBool>,
 }
@@ -108,6 +116,10 @@ impl LinkReader {
             if let Some(frame) = self.next_arrived()? {
                 return Ok(Some(frame));
             }
+            if self.slice_bytes >= SLICE_BYTES {
+                self.slice_bytes = 0;
+                yield_now().await;
+            }
             let read = self.stream.read_buf(&mut self.decoder.space()).await;
             match read {
                 _ if self.is_closed_here.load(Ordering::Relaxed) => {
@@ -115,7 +127,7 @@ impl LinkReader {
                 }
                 Ok(0) if self.decoder.is_between_frames() => return Ok(None),
                 Ok(0) => return Err(LinkError::Closed),
-                Ok(_) => {}
+                Ok(count) => self.slice_bytes += count,
                 Err(error) => return Err(error.into()),
             }
         }
@@ -177,6 +189,22 @@ impl LinkWriter {
         write_frame(&mut self.buffer, kind, id, write);
     }
 
+    /// Adds frames that [`write_frame`] has made, for example on another thread. They are not copied if the buffer
+    /// has been flushed.
+    ///
+    /// # Panics
+    ///
+    /// When the buffer already holds more than [`BUFFERED_BYTES_MAX`].
+    pub fn feed_frames(&mut self, frames: Vec<u8>) {
+        match self.buffered() {
+            0 => (self.buffer, self.sent) = (frames, 0),
+            buffered => {
+                assert!(buffered <= BUFFERED_BYTES_MAX, "fed on with {buffered} bytes unsent");
+                self.buffer.extend_from_slice(&frames);
+            }
+        }
+    }
+
     /// The unsent bytes in the buffer. Callers should flush at about a megabyte.
     pub fn buffered(&self) -> usize {
         self.buffer.len() - self.sent
@@ -191,6 +219,7 @@ impl LinkWriter {
     /// [`LinkError::TimedOut`] when nothing could be sent for 5 s, or an error of the connection.
     /// Any error closes the link, for reading too.
     pub async fn flush(&mut self) -> Result<(), LinkError> {
+        let mut slice_end = self.sent + SLICE_BYTES;
         while self.buffered() > 0 || self.stream.has_unsent() {
             if self.is_closed_here.load(Ordering::Relaxed) {
                 return Err(LinkError::ClosedHere);
@@ -199,7 +228,11 @@ impl LinkWriter {
                 self.writable().await?;
                 continue;
             }
-            match self.stream.try_write(&self.buffer[self.sent..]) {
+            if self.sent == slice_end {
+                slice_end += SLICE_BYTES;
+                yield_now().await;
+            }
+            match self.stream.try_write(&self.buffer[self.sent..slice_end.min(self.buffer.len())]) {
                 Ok(count) => self.sent += count,
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => self.writable().await?,
                 Err(error) => return Err(self.fail(error.into())),

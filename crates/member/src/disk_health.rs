@@ -10,6 +10,9 @@ const SLOW_AFTER: Duration = Duration::from_millis(300);
 /// A member that has synced nothing for so long does not keep up, whoever leads.
 const HUNG_AFTER: Duration = Duration::from_millis(600);
 
+/// The slowest rate at which a healthy disk writes a large entry, bytes per second: the largest job may take 4 s.
+const WRITE_RATE_MIN: u64 = 16 << 20;
+
 /// A log that has waited for free space for so long will not get any soon.
 const FULL_AFTER: Duration = Duration::from_secs(1);
 
@@ -38,9 +41,16 @@ pub struct DiskWatch {
     stuck_ticks: u64,
     /// For how many ticks the log has waited for free space.
     full_ticks: u64,
+    /// How many of the `stuck_ticks` the size of the waiting entries explains.
+    allowed_ticks: u64,
 }
 
 impl DiskWatch {
+    /// Gives the disk time to write `bytes` of large entries, before it counts as slow.
+    pub fn allow_for(&mut self, bytes: usize) {
+        self.allowed_ticks = bytes as u64 * ticks(Duration::from_secs(1)) / WRITE_RATE_MIN;
+    }
+
     /// Judges the disk at a tick: `synced` is the last entry on disk, `last` the last one of the
     /// log.
     pub fn tick(&mut self, synced: u64, last: u64, waits_for_room: bool) -> DiskHealth {
@@ -49,7 +59,7 @@ impl DiskWatch {
         self.stuck_ticks = if is_syncing { 0 } else { self.stuck_ticks + 1 };
         self.log_full_disk(waits_for_room);
         self.full_ticks = if waits_for_room { self.full_ticks + 1 } else { 0 };
-        match self.stuck_ticks {
+        match self.stuck_ticks.saturating_sub(self.allowed_ticks) {
             _ if self.full_ticks > ticks(FULL_AFTER) => DiskHealth::Full,
             stuck if stuck >= ticks(HUNG_AFTER) => DiskHealth::Hung,
             stuck if stuck >= ticks(SLOW_AFTER) => DiskHealth::Slow,
@@ -91,6 +101,15 @@ mod tests {
         );
         assert_eq!(watch.tick(8, 9, false), DiskHealth::Well, "it has synced");
         assert_eq!(after(&mut watch, (8, 9, false), DiskHealth::Hung), Some(ticks(HUNG_AFTER)));
+    }
+
+    #[test]
+    fn a_large_entry_may_take_longer_but_not_forever() {
+        let mut watch = DiskWatch::default();
+        watch.tick(7, 7, false);
+        watch.allow_for(32 << 20);
+        let limit = ticks(Duration::from_secs(2)) + ticks(SLOW_AFTER);
+        assert_eq!(after(&mut watch, (7, 8, false), DiskHealth::Slow), Some(limit));
     }
 
     #[test]

@@ -9,6 +9,7 @@
 //! openraft, are in [`beanpole_member`].
 //!
 //! `types` and `runtime` configure openraft. `encoding` has the bytes of entries, which do not depend on it.
+//! `offload` keeps large ones off the main thread.
 
 mod cluster;
 mod encoding;
@@ -16,6 +17,7 @@ mod failures;
 mod log_store;
 mod logged_credentials;
 mod node;
+mod offload;
 mod operated;
 mod planted;
 mod proposer;

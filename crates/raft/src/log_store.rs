@@ -22,6 +22,7 @@ use tokio::sync::{Notify, oneshot};
 
 use super::encoding::{self, EntryPayload};
 use super::logged_credentials::LoggedCredentials;
+use super::offload::{self, LARGE_BYTES};
 use super::types::{Entry, LogId, Payload, TypeConfig, Vote};
 use beanpole_datadir::{LogFound, codec};
 use beanpole_member::clock::LogicalClock;
@@ -87,6 +88,8 @@ struct State {
     /// The number of truncations. A sync that began before the last one does not count for entries
     /// after it.
     truncations: u64,
+    /// The index of the last large entry that this process has appended.
+    last_large: Option<u64>,
 }
 
 struct Recent {
@@ -139,6 +142,19 @@ impl LogStore {
         self.shared.state.lock().synced
     }
 
+    /// The size of the large entries that are not on disk yet.
+    pub(super) fn unsynced_large_bytes(&self) -> usize {
+        let state = self.shared.state.lock();
+        let unsynced =
+            state.recent.iter().rev().take_while(|it| it.entry.log_id.index > state.synced);
+        unsynced.map(|recent| recent.bytes).filter(|bytes| *bytes >= LARGE_BYTES).sum()
+    }
+
+    /// The vote that is on disk.
+    pub(super) fn vote(&self) -> Option<Vote> {
+        self.shared.state.lock().vote
+    }
+
     /// The last entry, on disk or not.
     pub(super) fn last_index(&self) -> u64 {
         self.shared.state.lock().last.map_or(0, |last| last.index)
@@ -188,7 +204,25 @@ impl LogStore {
         self.shared.state.lock().recent_bytes
     }
 
-    fn read(&self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
+    /// The first entries of `start..end`. If a large one may be among them, they are read on another thread.
+    async fn read(&self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
+        let progress = || {
+            let state = self.shared.state.lock();
+            (state.last_large, state.truncations)
+        };
+        let (last_large, truncations) = progress();
+        if last_large.is_some_and(|last| start <= last) && !self.is_recent(start) {
+            let store = self.clone();
+            let read = offload::run(LARGE_BYTES, move || store.read_now(start, end)).await;
+            // The log may have changed under that thread.
+            if read.is_ok() && progress().1 == truncations {
+                return read;
+            }
+        }
+        self.read_now(start, end)
+    }
+
+    fn read_now(&self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
         let recent = self.shared.state.lock().recent_range(start, end);
         if let Some(entries) = recent {
             return Ok(entries);
@@ -237,6 +271,9 @@ impl State {
             assert_eq!(entry.log_id.index, last.index + 1, "the log has no holes");
         }
         self.last = Some(entry.log_id);
+        if bytes >= LARGE_BYTES {
+            self.last_large = Some(entry.log_id.index);
+        }
         self.recent_bytes += bytes;
         self.recent.push_back(Recent { entry, bytes });
     }
@@ -271,7 +308,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
         let (mut at, end) = self.bounds(&range);
         let mut entries = Vec::new();
         while at < end {
-            let more = self.read(at, end)?;
+            let more = self.read(at, end).await?;
             let Some(last) = more.last() else { break };
             at = last.log_id.index + 1;
             entries.extend(more);
@@ -284,7 +321,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
         start: u64,
         end: u64,
     ) -> Result<Vec<Entry>, io::Error> {
-        let mut entries = self.read(start, end)?;
+        let mut entries = self.read(start, end).await?;
         let mut bytes = 0;
         let within = |entry: &Entry| {
             let fits = bytes < READ_BYTES_MAX;
@@ -312,7 +349,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
             if at >= end {
                 return None;
             }
-            match store.read(at, end) {
+            match store.read(at, end).await {
                 Ok(entries) => ready = entries.into_iter(),
                 Err(error) => return Some((Err(error), (store, end, ready))),
             }
@@ -455,7 +492,8 @@ fn is_lasting(entry: &Entry) -> bool {
     !matches!(&entry.payload, Payload::Normal(command) if !command.is_lasting())
 }
 
-fn entry_bytes(entry: &Entry) -> usize {
+/// The memory of an entry with its bodies, bytes.
+pub(super) fn entry_bytes(entry: &Entry) -> usize {
     let Payload::Normal(command) = &entry.payload else { return ENTRY_OVERHEAD_BYTES };
     let parts = &command.batch().parts;
     let ops = parts.iter().flat_map(|part| match part {

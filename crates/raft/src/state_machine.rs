@@ -7,6 +7,7 @@ use futures_util::{Stream, StreamExt};
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine, Snapshot};
 
 use super::encoding;
+use super::log_store::entry_bytes;
 use super::replica::{Replica, refuse};
 use super::types::{LogId, SnapshotData, SnapshotMeta, SnapshotOf, StoredMembership, TypeConfig};
 use beanpole_datadir::codec;
@@ -15,6 +16,9 @@ use beanpole_datadir::{State, WaitBudget};
 
 /// Replies are sent between two entries once their bodies have so many bytes.
 const REPLIED_BYTES_MAX: u64 = 1 << 20;
+
+/// Other tasks run after entries of so many bytes. A member that catches up can have thousands to apply at once.
+const SLICE_BYTES: usize = 1 << 20;
 
 #[derive(Clone)]
 pub(super) struct StateMachine {
@@ -42,9 +46,15 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     where
         S: Stream<Item = Result<EntryResponder<TypeConfig>, io::Error>> + Unpin + Send,
     {
-        let mut replied_bytes = 0;
+        let (mut replied_bytes, mut slice_bytes) = (0, 0);
         while let Some(next) = entries.next().await {
             let (entry, responder) = next?;
+            if slice_bytes >= SLICE_BYTES {
+                slice_bytes = 0;
+                self.replica.applied_all();
+                tokio::task::yield_now().await;
+            }
+            slice_bytes += entry_bytes(&entry);
             self.replica.wait_for_memory(&entry, &mut self.budget).await;
             replied_bytes += self.replica.apply_entry(&entry);
             if let Some(responder) = responder {

@@ -226,6 +226,8 @@ impl Stream {
     ///
     /// The error of the socket, if `interest` includes errors: the other side is gone.
     pub async fn ready(&self, interest: Interest) -> io::Result<Ready> {
+        // tokio does not count readiness against a task's budget, so a peer that keeps sending would keep the thread.
+        tokio::task::coop::consume_budget().await;
         let Some(session) = &self.session else { return self.socket.ready(interest).await };
         let mut had_unsent = false;
         loop {

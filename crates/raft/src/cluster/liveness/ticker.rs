@@ -72,6 +72,7 @@ impl Ticker {
         cluster.lease.advance();
         let tick = cluster.lease.tick();
         let (synced, last) = (cluster.log.synced_index(), cluster.log.last_index());
+        self.disk.allow_for(cluster.log.unsynced_large_bytes());
         let health = self.disk.tick(synced, last, cluster.log.waits_for_room());
         *cluster.disk_health.lock() = health;
         cluster.lease.set_disk_hung(health >= DiskHealth::Hung);

@@ -12,6 +12,8 @@ use tokio::time::Sleep;
 
 use super::messages::{self, kind};
 use super::throttle::Throttle;
+use crate::log_store::entry_bytes;
+use crate::offload;
 use crate::types::{LogId, TypeConfig};
 use beanpole_link::{Frame, LinkError, LinkReader, LinkWriter};
 use beanpole_member::awaited_commits::AwaitedCommits;
@@ -141,7 +143,7 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> AppendStream<'_
                 Event::Answer(Err(error)) => return Some(self.end(failed(&error))),
             };
             if let Some(request) = request
-                && let Err(error) = self.send(&request).await
+                && let Err(error) = self.send(request).await
             {
                 return Some(self.end(failed(&error)));
             }
@@ -209,14 +211,17 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> AppendStream<'_
         })
     }
 
-    async fn send(&mut self, request: &AppendEntriesRequest<TypeConfig>) -> Result<(), LinkError> {
+    async fn send(&mut self, request: AppendEntriesRequest<TypeConfig>) -> Result<(), LinkError> {
         let now = self.clock.cluster_time();
-        self.writer.feed_with(kind::APPEND, 0, |out| messages::append(request, now, out));
+        let first = request.entries.first().map(|entry| entry.log_id.index);
+        let size = request.entries.iter().map(entry_bytes).sum();
+        self.progress.note(&request);
+        let write = move |out: &mut Vec<u8>| messages::append(&request, now, out);
+        offload::feed(&mut self.writer, (kind::APPEND, 0), size, write).await;
         let bytes = self.writer.buffered();
-        self.progress.sent(request, bytes);
+        self.progress.in_flight.sent(bytes);
         self.writer.flush().await?;
-        if request.entries.first().is_some_and(|entry| self.throttle.applies_to(entry.log_id.index))
-        {
+        if first.is_some_and(|index| self.throttle.applies_to(index)) {
             self.throttle.wait_after(bytes).await;
         }
         Ok(())
@@ -249,8 +254,8 @@ impl Progress {
         None
     }
 
-    fn sent(&mut self, request: &AppendEntriesRequest<TypeConfig>, bytes: usize) {
-        self.in_flight.sent(bytes);
+    /// Records what `request`, which is about to be sent, tells the member.
+    fn note(&mut self, request: &AppendEntriesRequest<TypeConfig>) {
         self.term = request.vote.leader_id.term;
         self.last_entry = request.entries.last().map(|entry| entry.log_id).or(self.last_entry);
         self.committed = request.leader_commit.map_or(0, |commit| commit.index);
@@ -290,7 +295,7 @@ mod tests {
         let entry = |index| vec![Entry { log_id: id(index), payload: Payload::Blank }];
         let mut progress = Progress::default();
         assert!(progress.hold(request(4, Vec::new(), 4)).is_some(), "a question");
-        progress.sent(&request(4, entry(5), 4), 100);
+        progress.note(&request(4, entry(5), 4));
         assert!(progress.hold(request(5, Vec::new(), 5)).is_none());
         assert!(progress.hold(request(5, Vec::new(), 6)).is_none());
         assert_eq!(progress.held.as_ref().map(|held| held.leader_commit), Some(Some(id(6))));

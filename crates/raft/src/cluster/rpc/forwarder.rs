@@ -7,6 +7,8 @@ use openraft::async_runtime::WatchReceiver as _;
 
 use super::messages::{self, SequencedMessage, kind};
 use crate::cluster::Cluster;
+use crate::offload;
+use beanpole_datadir::codec;
 use beanpole_link::{self as link, LinkError, LinkReader, LinkWriter, Purpose};
 use beanpole_member::ends::End;
 use beanpole_member::incarnation::Signature;
@@ -69,7 +71,9 @@ async fn forward(cluster: &Cluster, leader: u64, address: &str) -> Result<(), Fo
 async fn send(cluster: &Cluster, writer: &mut LinkWriter, round: u64) -> Result<(), LinkError> {
     loop {
         while let Some(part) = cluster.outbox.take() {
-            writer.feed(kind::PART, round, &messages::bytes(&part));
+            let bytes = offload::body_bytes(&part);
+            let write = move |out: &mut Vec<u8>| codec::append(&part, out);
+            offload::feed(writer, (kind::PART, round), bytes, write).await;
             writer.flush().await?;
         }
         cluster.outbox.woken().await;

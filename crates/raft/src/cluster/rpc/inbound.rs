@@ -15,10 +15,12 @@ use super::messages::{
 };
 use crate::cluster::Cluster;
 use crate::encoding;
+use crate::offload;
 use crate::state_machine::received_snapshot;
-use crate::types::TypeConfig;
+use crate::types::{TypeConfig, Vote};
 use beanpole_datadir::snapshot::{self, Response};
 use beanpole_link::{self as link, Frame, Link, LinkError, LinkReader, LinkWriter, Peer, Purpose};
+use beanpole_member::disk_health::DiskHealth;
 use beanpole_member::early::Scope;
 use beanpole_member::inbox::Offer;
 use beanpole_planted::{self as planted, Bug};
@@ -43,6 +45,9 @@ const REPEATED_ANSWER_DELAY: Duration = Duration::from_millis(5);
 /// How long a read waits for pending disconnects to be applied. Slightly shorter than the timeout
 /// of the requesting member.
 const ENDS_TIMEOUT: Duration = Duration::from_millis(250);
+
+/// How often a heartbeat that waits for the log checks whether a large entry is the cause.
+const LARGE_WRITE_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 type Append = openraft::raft::AppendEntriesRequest<TypeConfig>;
 
@@ -122,7 +127,8 @@ async fn read_appends(
     requests: mpsc::Sender<Append>,
 ) -> Result<(), LinkError> {
     while let Some(frame) = reader.next().await? {
-        let Ok((request, now)) = messages::read_append(&frame.body) else {
+        let read = offload::run(frame.body.len(), move || messages::read_append(&frame.body));
+        let Ok((request, now)) = read.await else {
             tracing::error!("received log entries that this version cannot decode");
             return Ok(());
         };
@@ -201,8 +207,12 @@ async fn heartbeat(cluster: &Cluster, frame: &Frame) -> Result<Vec<u8>, String> 
     let (request, now) = messages::read_append(&frame.body).map_err(text)?;
     cluster.follow(&request, now);
     cluster.mark_for(&request.entries).await.map_err(text)?;
-    let prev = request.prev_log_id;
-    let answer = cluster.raft.append_entries(request).await.map_err(text)?;
+    let (prev, vote, is_empty) = (request.prev_log_id, request.vote, request.entries.is_empty());
+    let answer = tokio::select! {
+        biased;
+        answer = cluster.raft.append_entries(request) => answer.map_err(text)?,
+        () = follows_during_large_write(cluster, vote), if is_empty => AppendEntriesResponse::Success,
+    };
     // A heartbeat's `prev_log_id` is the last entry that this member acknowledged to that leader,
     // so a conflict means that this member was rolled back.
     if matches!(answer, AppendEntriesResponse::Conflict) {
@@ -217,6 +227,26 @@ async fn heartbeat(cluster: &Cluster, frame: &Frame) -> Result<Vec<u8>, String> 
         AppendEntriesResponse::HigherVote(vote) => Err(StreamAppendError::HigherVote(vote)),
     };
     Ok(messages::appended(&answer))
+}
+
+/// Completes if a heartbeat that was just passed to openraft can be acknowledged before the log is synced.
+///
+/// openraft answers only after that, and writing a large entry can take longer than the election timeout. The
+/// acknowledgement of a heartbeat promises no entry, only that this member votes for no other leader for a while. That
+/// holds once openraft has seen the heartbeat, provided that the leader's vote is on disk.
+async fn follows_during_large_write(cluster: &Cluster, vote: Vote) {
+    loop {
+        tokio::time::sleep(LARGE_WRITE_CHECK_INTERVAL).await;
+        let is_well = *cluster.disk_health.lock() == DiskHealth::Well;
+        if !is_well || cluster.log.unsynced_large_bytes() == 0 || cluster.log.vote() != Some(vote) {
+            continue;
+        }
+        // openraft handles requests in order, so this one sees the effect of the heartbeat.
+        let current = cluster.raft.with_raft_state(|state| *state.vote_ref()).await;
+        if current.is_ok_and(|current| current == vote) {
+            return;
+        }
+    }
 }
 
 /// Handles one chunk of a snapshot. All links share one receiver.
@@ -421,14 +451,15 @@ async fn serve_ops(cluster: &Cluster, member: MemberId, link: Link) -> Result<()
             () = changed => continue,
         };
         let Some(frame) = frame else { return Ok(()) };
-        let Ok(part) = messages::read::<Part>(&frame.body) else {
+        let Frame { id, body, .. } = frame;
+        let Ok(part) = offload::run(body.len(), move || messages::read::<Part>(&body)).await else {
             tracing::error!(
                 member = member.0,
                 "received operations that this version cannot decode"
             );
             return Ok(());
         };
-        if is_of(&part, member) && !offer(cluster, member, frame.id, &part).await {
+        if is_of(&part, member) && !offer(cluster, member, id, &part).await {
             return Ok(());
         }
     }
