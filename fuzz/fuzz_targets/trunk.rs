@@ -18,6 +18,9 @@ fuzz_target!(|data: &[u8]| {
     check(input, cut, client_decoder, ClientFrame::encode);
     check(input, cut, member_decoder, MemberFrame::encode);
     let _report = UnreceivedReport::parse(&[b"unreceived ", input, b"\r\n"].concat());
+    // Views are not returned as frames, so only the independence of the packets can be checked.
+    let (left, right) = input.split_at(cut);
+    assert_eq!(decode(&[input], view_decoder()), decode(&[left, right], view_decoder()));
 });
 
 type Next<F> = Box<dyn FnMut(&mut BytesMut) -> Result<Option<F>, FrameError>>;
@@ -29,6 +32,11 @@ fn client_decoder() -> Next<ClientFrame> {
 
 fn member_decoder() -> Next<MemberFrame> {
     let mut decoder = MemberFrameDecoder::new(PAYLOAD_BYTES_MAX);
+    Box::new(move |input| decoder.next_frame(input))
+}
+
+fn view_decoder() -> Next<MemberFrame> {
+    let mut decoder = MemberFrameDecoder::with_views(PAYLOAD_BYTES_MAX);
     Box::new(move |input| decoder.next_frame(input))
 }
 

@@ -186,6 +186,36 @@ fn an_agent_reconnects_while_lookups_hang() {
 }
 
 #[test]
+fn an_agent_follows_members_to_new_addresses_while_their_names_are_stale() {
+    let mut named = Named::start();
+    let port = named.cluster.address(0).port();
+    let members = [1, 2].map(|member| format!("{}:{port}", name(member))).join(",");
+    let (listen, log) = (named.cluster.address_at(3), named.outage.path().join("log"));
+    let mut command = Command::new(cluster_options().program);
+    command.args(["agent", "--listen", &listen.to_string(), "--members", &members]);
+    command.envs(named.environment.clone());
+    let _agent = Process::logging(&mut command, File::create(&log).unwrap()).unwrap();
+    let is_connected = |member| {
+        let log = fs::read_to_string(&log).unwrap();
+        let last = log.lines().rfind(|it| it.contains("connected") && it.contains(&name(member)));
+        last.is_some_and(|line| line.contains("connected to a member"))
+    };
+    for member in [1, 2] {
+        named.cluster.wait_for("both trunks", PATIENCE, |_| is_connected(1) && is_connected(2));
+        named.cluster.kill(member);
+        named.cluster.wait_for("the loss", PATIENCE, |_| !is_connected(member));
+        for end in ['"', ':'] {
+            let [old, new] =
+                [member, member + 3].map(|place| format!("\"{}{end}", named.ip(place)));
+            named.configure(member, &old, &new);
+        }
+        named.cluster.spawn(member);
+        named.cluster.wait_for("the new address", PATIENCE, |_| is_connected(member));
+    }
+    named.cluster.wait_for("a put", PATIENCE, |_| Client::to(listen).is_ok_and(puts));
+}
+
+#[test]
 fn check_fails_if_the_remaining_members_cannot_open_new_links() {
     let mut named = Named::start();
     let rule = named.outage.path().join(format!("block-{}-{}", named.cluster.pid(1), named.ip(2)));

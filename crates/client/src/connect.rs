@@ -114,6 +114,20 @@ impl Client {
         self.0.members.security.send_replace(security);
     }
 
+    /// Whether the list of members may need an update: the cluster has a running member that is not connected, or
+    /// fewer members than the list. If no connected member reports on the others, it is true while any is disconnected.
+    #[must_use]
+    pub fn may_have_stale_members(&self) -> bool {
+        self.0.members.may_be_stale()
+    }
+
+    /// How many agents and other clients share the connected members, including this one; 0 if none of them says. The
+    /// more there are, the less often each should poll the cluster.
+    #[must_use]
+    pub fn fleet_size(&self) -> u32 {
+        self.0.members.crowd()
+    }
+
     /// The number of failed connection attempts so far, across all members.
     #[must_use]
     pub fn dial_failures(&self) -> u64 {

@@ -38,8 +38,8 @@
 
 // `core` is the state machine of one session, without I/O. `trunk` is a connection that multiplexes
 // sessions. `shared` ties a session to its caller and its connection. `members` maintains the
-// connections and balances sessions across them. The crate does not depend on the server: the wire
-// format is in `beanpole_protocol::trunk`.
+// connections and balances sessions across them, guided by the members' `view`. The crate does not
+// depend on the server: the wire format is in `beanpole_protocol::trunk`.
 
 mod connect;
 mod core;
@@ -56,6 +56,7 @@ mod state;
 #[cfg(test)]
 mod tests;
 mod trunk;
+mod view;
 
 pub use beanpole_protocol::{Command, Credentials, PutKey, Request, TubeName};
 #[cfg(feature = "tls")]

@@ -19,7 +19,7 @@ use super::pace::{Backoff, jittered};
 use super::security::Security;
 use super::shared::AttachOutcome;
 use super::state::{Detached, Members, Roster, SharedSession, Trunk};
-use super::trunk::{DialError, dial};
+use super::trunk::{DialError, Dialled, dial};
 use beanpole_system::endpoint::Endpoint;
 use beanpole_system::random;
 use beanpole_system::task;
@@ -39,6 +39,9 @@ const ROUNDS_BEFORE_MOVES: u32 = 3;
 
 /// The most sessions that move in one round to a member that has returned.
 const MOVES_PER_ROUND_MAX: usize = 64;
+
+/// When a member has a new address, its clients spread their dials over this time for each of them.
+const REDIAL_PER_TRUNK: Duration = Duration::from_micros(500);
 
 /// The background tasks of a client. They end when this is dropped.
 #[derive(Debug)]
@@ -93,6 +96,7 @@ impl Members {
     pub(super) fn new(addresses: Vec<String>, options: Options, security: Security) -> Arc<Self> {
         Arc::new(Self {
             addresses: watch::Sender::new(addresses),
+            view: watch::Sender::default(),
             options,
             security: watch::Sender::new(security),
             roster: Mutex::default(),
@@ -173,10 +177,20 @@ impl Members {
         let mut backoff = Backoff::new();
         // So that one line is logged for each reason, and not one for each attempt.
         let mut said = String::new();
+        // The id of the member that was last found here.
+        let mut id = None;
         while self.addresses.borrow()[member] == address {
             let mut changes = self.security.subscribe();
             let security = changes.borrow_and_update().clone();
-            let dialled = dial(&endpoint, self.options.dial_timeout, &security).await;
+            let mut hint = self.hint(id);
+            let dialled = tokio::select! {
+                biased;
+                dialled = dial(&endpoint, hint, self.options.dial_timeout, &security) => dialled,
+                () = self.hint_changed(id, hint) => {
+                    self.wait_for_turn().await;
+                    continue;
+                }
+            };
             self.dial_failures.fetch_add(u64::from(dialled.is_err()), Ordering::Relaxed);
             match &dialled {
                 // A member that is rejecting many clients closes the surplus without a reply.
@@ -185,21 +199,10 @@ impl Members {
             }
             match dialled {
                 Ok(dialled) => {
-                    tracing::info!(%address, member = dialled.member, "connected to a member");
                     said.clear();
-                    backoff = Backoff::new();
-                    self.job_size_max.store(dialled.job_size_max, Ordering::Relaxed);
-                    let trunk = Trunk::new(
-                        member,
-                        dialled.stream,
-                        dialled.job_size_max,
-                        dialled.answers_early,
-                    );
-                    self.add(&trunk);
-                    let end = trunk.serve_while_trusted(self, dialled.rest, changes).await;
-                    let sessions = trunk.sessions();
-                    tracing::warn!(%address, sessions, "disconnected from a member, failing over its sessions: {end}");
-                    self.remove(&trunk);
+                    (backoff, id) = (Backoff::new(), Some(dialled.member));
+                    self.serve(member, address, dialled, changes).await;
+                    hint = self.hint(id);
                     // The cached address is as old as the connection. DNS can answer during the backoff.
                     endpoint.refresh();
                 }
@@ -211,9 +214,39 @@ impl Members {
                     tracing::warn!(%address, %error, "a member is unreachable, retrying");
                 }
             }
-            sleep(backoff.next()).await;
+            tokio::select! {
+                biased;
+                () = sleep(backoff.next()) => {}
+                () = self.hint_changed(id, hint) => {
+                    backoff = Backoff::new();
+                    self.wait_for_turn().await;
+                }
+            }
         }
         self.set_denied(member, false);
+    }
+
+    /// Carries sessions over a new connection until it ends.
+    async fn serve(
+        self: &Arc<Self>,
+        member: usize,
+        address: &str,
+        dialled: Dialled,
+        security: watch::Receiver<Security>,
+    ) {
+        tracing::info!(%address, member = dialled.member, "connected to a member");
+        self.job_size_max.store(dialled.job_size_max, Ordering::Relaxed);
+        let (trunk, rest) = Trunk::new(member, dialled, self);
+        self.add(&trunk);
+        let end = trunk.serve_while_trusted(self, rest, security).await;
+        let sessions = trunk.sessions();
+        tracing::warn!(%address, sessions, "disconnected from a member, failing over its sessions: {end}");
+        self.remove(&trunk);
+    }
+
+    /// All clients get a hint at the same time, and their TLS handshakes together would stall the member.
+    async fn wait_for_turn(&self) {
+        sleep(jittered(REDIAL_PER_TRUNK * self.crowd())).await;
     }
 
     fn set_denied(&self, member: usize, is_denied: bool) {

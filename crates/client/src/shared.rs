@@ -149,6 +149,11 @@ impl SharedSession {
         self.state.lock().core.waits()
     }
 
+    /// Whether the session is attached, and expects no reply except to a `reserve`.
+    pub(super) fn is_quiet(&self) -> bool {
+        self.state.lock().core.is_quiet()
+    }
+
     /// Detaches the session from a connection that has ended. Returns whether it needs another.
     pub(super) fn lose(&self, trunk: &Arc<Trunk>) -> bool {
         let mut state = self.state.lock();

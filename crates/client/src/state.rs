@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize};
 
-use beanpole_protocol::trunk::ChannelNumber;
+use beanpole_protocol::trunk::{ChannelNumber, ClusterView};
 use bytes::{Bytes, BytesMut};
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -24,6 +24,8 @@ use crate::Stream;
 pub(super) struct Members {
     /// By place. A place whose member has left is empty, and is used again.
     pub(super) addresses: watch::Sender<Vec<String>>,
+    /// What the members have last said about each other. It has no members until one of 0.4.0 or later is connected.
+    pub(super) view: watch::Sender<ClusterView>,
     pub(super) options: Options,
     /// A change ends all connections.
     pub(super) security: watch::Sender<Security>,
@@ -61,6 +63,10 @@ pub(super) struct Detached {
 pub(super) struct Trunk {
     /// The member's place in the list of addresses.
     pub(super) member: usize,
+    /// The member's id in its cluster.
+    pub(super) id: u64,
+    /// How many trunks the member has; 0 if it does not say.
+    pub(super) crowd: AtomicU32,
     pub(super) job_size_max: u32,
     /// The member may reply before a commit.
     pub(super) answers_early: bool,

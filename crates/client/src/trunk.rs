@@ -1,29 +1,27 @@
 //! A connection to one member, which carries many sessions.
 //!
 //! Sessions append their frames to the output and write it, as far as the socket takes it. The
-//! connection's own task writes the rest, reads, and pings the member.
+//! connection's own task writes the rest, reads, and pings the member (`keepalive`).
 
 mod dial;
+mod keepalive;
 
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
-use std::time::Duration;
 
 use beanpole_protocol::trunk::{
-    ChannelNumber, ClientFrame, FrameError, MemberFrame, MemberFrameDecoder,
+    ChannelNumber, ClientFrame, ClusterView, FrameError, MemberFrame, MemberFrameDecoder,
 };
 use beanpole_protocol::{LINE_BYTES_MAX, REPLY_BODY_BYTES_MAX};
 use bytes::{Buf, BytesMut};
 use parking_lot::Mutex;
 use tokio::io::Interest;
 use tokio::sync::{Notify, watch};
-use tokio::time::sleep;
 
-pub(super) use self::dial::{DialError, dial};
+pub(super) use self::dial::{DialError, Dialled, Hint, dial};
 use super::security::Security;
 use super::state::{Channels, Members, SharedSession, Trunk};
-use crate::Stream;
 
 /// With this much unsent output, bytes, sessions send no more. One frame may exceed it.
 const OUTPUT_BYTES_MAX: usize = 1 << 20;
@@ -36,15 +34,6 @@ const READ_BYTES: usize = 64 << 10;
 
 /// The longest payload that a member may send, bytes: memory is taken as it arrives.
 const PAYLOAD_BYTES_MAX: usize = REPLY_BODY_BYTES_MAX as usize + 2 * LINE_BYTES_MAX;
-
-/// The least number of pings within [`Options::ping_limit`](super::Options::ping_limit).
-const PINGS_PER_LIMIT: u32 = 4;
-
-/// The longest time between two pings, seconds: after 5 s of silence a member closes the connection.
-const PING_INTERVAL_MAX_SECS: u64 = 2;
-
-/// If no other member answers either, a silent one is given up after so many times the limit.
-const LIMITS_WITHOUT_OTHERS: u32 = 10;
 
 /// Why a connection has ended.
 #[derive(Debug, thiserror::Error)]
@@ -65,13 +54,12 @@ pub(super) enum TrunkEnd {
 
 impl Trunk {
     /// A connection to a member that has said that it carries sessions.
-    pub(super) fn new(
-        member: usize,
-        stream: Stream,
-        job_size_max: u32,
-        answers_early: bool,
-    ) -> Arc<Self> {
-        Arc::new(Self {
+    /// Also returns the input that has arrived already.
+    pub(super) fn new(member: usize, dialled: Dialled, members: &Members) -> (Arc<Self>, BytesMut) {
+        let Dialled { stream, member: id, job_size_max, answers_early, rest, view } = dialled;
+        let trunk = Arc::new(Self {
+            id,
+            crowd: AtomicU32::new(0),
             member,
             job_size_max,
             answers_early,
@@ -86,11 +74,17 @@ impl Trunk {
             is_silent: AtomicBool::new(false),
             is_refusing: AtomicBool::new(false),
             rounds: AtomicU32::new(0),
-        })
+        });
+        trunk.take_view(members, view);
+        (trunk, rest)
     }
 
     pub(super) fn member(&self) -> usize {
         self.member
+    }
+
+    pub(super) fn crowd(&self) -> u32 {
+        self.crowd.load(Ordering::Relaxed)
     }
 
     pub(super) fn job_size_max(&self) -> u32 {
@@ -211,12 +205,12 @@ impl Trunk {
         tokio::select! {
             end = self.read(members, rest) => end,
             end = self.write() => end,
-            end = self.watch(members) => end,
+            () = self.until_silent(members) => TrunkEnd::Silent,
         }
     }
 
     async fn read(self: &Arc<Self>, members: &Arc<Members>, mut input: BytesMut) -> TrunkEnd {
-        let mut decoder = MemberFrameDecoder::new(PAYLOAD_BYTES_MAX);
+        let mut decoder = MemberFrameDecoder::with_views(PAYLOAD_BYTES_MAX);
         loop {
             if let Err(error) = self.take_frames(members, &mut decoder, &mut input) {
                 return error.into();
@@ -240,8 +234,15 @@ impl Trunk {
         while let Some(frame) = decoder.next_frame(input)? {
             self.take(members, frame);
         }
+        self.take_view(members, decoder.take_view());
         self.flush();
         Ok(())
+    }
+
+    fn take_view(&self, members: &Members, view: Option<ClusterView>) {
+        let Some(view) = view else { return };
+        self.crowd.store(view.trunks, Ordering::Relaxed);
+        members.learn(view);
     }
 
     fn take(self: &Arc<Self>, members: &Arc<Members>, frame: MemberFrame) {
@@ -317,38 +318,6 @@ impl Trunk {
     /// member takes no more than its kernel has room for.
     fn note_piece(&self) {
         self.pieces.fetch_add(1, Ordering::Relaxed);
-    }
-
-    /// Pings the member until it does not answer.
-    async fn watch(&self, members: &Members) -> TrunkEnd {
-        let limit = members.options().ping_limit;
-        let rounds = limit.as_secs().div_ceil(PING_INTERVAL_MAX_SECS);
-        let rounds = u32::try_from(rounds).unwrap_or(u32::MAX).max(PINGS_PER_LIMIT);
-        let pause = limit / rounds;
-        let (mut asked, mut answered, mut unanswered, mut seen) = (0, 0, 0, 0);
-        loop {
-            let pieces = self.pieces.load(Ordering::Relaxed);
-            if std::mem::replace(&mut seen, pieces) != pieces {
-                unanswered = 0;
-            }
-            let last = self.last_pong.load(Ordering::Relaxed);
-            if last != answered {
-                (answered, unanswered) = (last, 0);
-                self.is_silent.store(false, Ordering::Relaxed);
-            } else if unanswered >= rounds {
-                self.is_silent.store(true, Ordering::Relaxed);
-                let is_hopeless = unanswered >= rounds.saturating_mul(LIMITS_WITHOUT_OTHERS);
-                if is_hopeless || members.has_answering() {
-                    return TrunkEnd::Silent;
-                }
-            }
-            // Also when the last one was not answered: a busy member drops pings.
-            asked += 1;
-            self.push(&ClientFrame::Ping(asked));
-            self.flush();
-            sleep(pause.max(Duration::from_millis(1))).await;
-            unanswered += 1;
-        }
     }
 }
 

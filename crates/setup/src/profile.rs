@@ -30,9 +30,11 @@ const MEMBERS: &str = "members";
 /// The name of the invitation. It is written last, so a profile with it is complete.
 const JOINED: &str = "joined";
 
-/// An agent asks for the members this often while one is unreachable, and otherwise once in [`CALM_ROUNDS`].
+/// An agent asks for the members this often while they may have changed, and otherwise once in [`CALM_ROUNDS`].
 const ROUND: Duration = Duration::from_secs(1);
 const CALM_ROUNDS: u32 = 10;
+/// A round is longer by [`ROUND`] for each group of this many agents.
+const AGENTS_PER_ROUND: u32 = 128;
 const ASK_LIMIT: Duration = Duration::from_secs(3);
 
 /// How long an agent's start waits for the members to show their generations.
@@ -308,12 +310,19 @@ impl Profile {
                 tracing::info!(target: "beanpole", members = addresses.join(","), "the members have changed");
             }
             for _ in 0..CALM_ROUNDS {
-                sleep(ROUND).await;
-                if !logged.is_empty() || client.sessions().contains(&None) {
+                sleep(self.round(&client)).await;
+                if !logged.is_empty() || client.may_have_stale_members() {
                     break;
                 }
             }
         }
+    }
+
+    /// Each request costs a member a TLS handshake, so a large fleet asks less often, but in time for a renewal.
+    fn round(&self, client: &Client) -> Duration {
+        let left = u64::try_from(self.tls.seconds_left().unwrap_or_default()).unwrap_or_default();
+        let longest = Duration::from_secs(left) / (4 * CALM_ROUNDS);
+        (ROUND * (1 + client.fleet_size() / AGENTS_PER_ROUND)).min(longest).max(ROUND)
     }
 }
 

@@ -10,7 +10,7 @@
 
 use std::future::poll_fn;
 use std::io;
-use std::net::{SocketAddr, ToSocketAddrs};
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -67,6 +67,8 @@ struct State {
     /// The last successful answer.
     resolved: Vec<SocketAddr>,
     last_good: Option<SocketAddr>,
+    /// See [`Endpoint::suggest`].
+    suggested: Option<SocketAddr>,
     has_dial_failed: bool,
     is_resolving: bool,
     lookup_ended_at: Option<Duration>,
@@ -216,6 +218,20 @@ impl Endpoint {
         state.last_good.map(|address| (address, state.resolved.contains(&address)))
     }
 
+    /// Has dials of a name also try `ip`, after all other addresses. Somebody else has reached the peer there.
+    pub fn suggest(&self, ip: IpAddr) {
+        let port = self.0.name.rsplit_once(':').and_then(|(_, port)| port.parse().ok());
+        let port = port.filter(|_| self.0.resolver.is_some());
+        self.0.state.send_modify(|state| state.suggested = port.map(|port| (ip, port).into()));
+    }
+
+    /// True if `address` is known only from [`Self::suggest`], so that an attempt must verify whom it has reached.
+    pub fn is_only_suggested(&self, address: SocketAddr) -> bool {
+        let state = self.0.state.borrow();
+        state.suggested == Some(address)
+            && state.candidates().filter(|it| *it == address).count() == 1
+    }
+
     /// Makes `address` the fallback. The peer must have completed a handshake there.
     pub fn remember(&self, address: SocketAddr) {
         self.0.state.send_modify(|state| {
@@ -246,7 +262,11 @@ impl State {
     /// so that a name can be moved away from a server that is still running.
     fn candidates(&self) -> impl Iterator<Item = SocketAddr> {
         let confirmed = self.last_good.filter(|address| self.resolved.contains(address));
-        confirmed.into_iter().chain(self.resolved.iter().copied()).chain(self.last_good)
+        confirmed
+            .into_iter()
+            .chain(self.resolved.iter().copied())
+            .chain(self.last_good)
+            .chain(self.suggested)
     }
 
     fn lookup_failed(&mut self, name: &str, error: String) {

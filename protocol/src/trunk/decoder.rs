@@ -10,6 +10,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use self::head::{ClientHead, Head, MemberHead};
 use super::error::FrameError;
 use super::frame::{ChannelNumber, ClientFrame, KEPT_REPLIES_MAX, MemberFrame};
+use super::view::{ClusterView, VIEW_BYTES_MAX};
 use crate::body::IncomingBytes;
 use crate::line::{CRLF, LineScanner, Scan};
 
@@ -26,6 +27,9 @@ pub struct ClientFrameDecoder(Reader<ClientHead>);
 pub struct MemberFrameDecoder {
     reader: Reader<MemberHead>,
     resumed: Option<Resumed>,
+    accepts_views: bool,
+    /// The newest view that was not taken yet.
+    view: Option<ClusterView>,
 }
 
 /// A command whose payload was dropped.
@@ -111,7 +115,24 @@ impl MemberFrameDecoder {
     /// As [`ClientFrameDecoder::new`].
     #[must_use]
     pub fn new(payload_bytes_max: usize) -> Self {
-        Self { reader: Reader::new(payload_bytes_max), resumed: None }
+        Self {
+            reader: Reader::new(payload_bytes_max),
+            resumed: None,
+            accepts_views: false,
+            view: None,
+        }
+    }
+
+    /// For a client that has sent [`PING_FOR_VIEWS`](super::PING_FOR_VIEWS). [`Self::next_frame`] keeps the views
+    /// that it passes for [`Self::take_view`].
+    #[must_use]
+    pub fn with_views(payload_bytes_max: usize) -> Self {
+        Self { accepts_views: true, ..Self::new(payload_bytes_max) }
+    }
+
+    /// The newest view since the last call.
+    pub fn take_view(&mut self) -> Option<ClusterView> {
+        self.view.take()
     }
 
     /// Whether a payload has arrived in part.
@@ -164,6 +185,14 @@ impl MemberFrameDecoder {
                 let kept = Vec::new();
                 self.resumed = Some(Resumed { channel, last, waiting, kept, missing: count });
                 Ok(self.finish_resumed())
+            }
+            MemberHead::View { .. } if !self.accepts_views => Err(FrameError::UnknownWord),
+            MemberHead::View { .. } => {
+                let view = Some(&payload[..])
+                    .filter(|it| it.len() <= VIEW_BYTES_MAX)
+                    .and_then(ClusterView::decode);
+                self.view = Some(view.ok_or(FrameError::Malformed { word: "view" })?);
+                Ok(None)
             }
             MemberHead::Was { .. } => Err(FrameError::Malformed { word: "was" }),
         }

@@ -14,6 +14,7 @@ mod error;
 mod frame;
 mod token;
 mod unreceived;
+mod view;
 
 pub use decoder::{ClientFrameDecoder, MemberFrameDecoder, RefusedDo};
 pub use encode::encode_reply_head;
@@ -25,3 +26,4 @@ pub use frame::{
 };
 pub use token::Token;
 pub use unreceived::{UNRECEIVED_JOBS_MAX, UnreceivedReport};
+pub use view::{ClusterView, MemberView, PING_FOR_VIEWS, VIEW_BYTES_MAX};

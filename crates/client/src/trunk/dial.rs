@@ -1,12 +1,13 @@
 //! The way to a member.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use beanpole_protocol::trunk::{
-    ClientFrame, FrameError, MemberFrame, MemberFrameDecoder, TRUNK_VERSION, TRUNK_VERSION_EARLY,
+    ClientFrame, ClusterView, FrameError, MemberFrame, MemberFrameDecoder, PING_FOR_VIEWS,
+    TRUNK_VERSION, TRUNK_VERSION_EARLY, VIEW_BYTES_MAX,
 };
 use beanpole_protocol::{
     AUTHORIZED, Command, Credentials, DENIED, Reply, ReplyDecodeError, ReplyDecoder,
@@ -41,6 +42,16 @@ pub(crate) struct Dialled {
     pub answers_early: bool,
     /// What came behind its answer.
     pub rest: BytesMut,
+    /// `None` from a member before 0.4.0.
+    pub view: Option<ClusterView>,
+}
+
+/// Where another member has reached the one that is dialled. DNS caches may not know that address yet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Hint {
+    pub cluster: u128,
+    pub member: u64,
+    pub ip: IpAddr,
 }
 
 /// Why there is no connection.
@@ -80,11 +91,23 @@ pub(crate) enum DialError {
     /// It speaks something else.
     #[error("not the client port of a beanpole server: {0}")]
     NoServer(#[from] ReplyDecodeError),
+    /// The address of a [`Hint`] does not lead to that member, for example because clients use another network.
+    #[error("the member is not at the address that another one has named")]
+    Misdirected,
+}
+
+impl Hint {
+    /// Without TLS, nothing else tells the member from another server with the same port.
+    fn names(self, dialled: &Dialled) -> bool {
+        dialled.member == self.member
+            && dialled.view.as_ref().is_some_and(|view| view.cluster == self.cluster)
+    }
 }
 
 /// Connects to the member at `endpoint`, within `limit`.
 pub(crate) async fn dial(
     endpoint: &Endpoint,
+    hint: Option<Hint>,
     limit: Duration,
     security: &Security,
 ) -> Result<Dialled, DialError> {
@@ -93,7 +116,18 @@ pub(crate) async fn dial(
         let connect = || async { Ok(Socket::connect_unix(path.as_ref()).await?.into()) };
         return timeout(limit, open(connect, security)).await.unwrap_or(Err(DialError::TimedOut));
     }
-    let attempt = |socket| dial_socket(endpoint.name(), socket, security, &is_handshaking);
+    hint.inspect(|hint| endpoint.suggest(hint.ip));
+    let attempt = |socket| {
+        let is_unverified = endpoint.is_only_suggested(socket);
+        let dialling = dial_socket(endpoint.name(), socket, security, &is_handshaking);
+        async move {
+            match dialling.await {
+                dialled if !is_unverified => dialled,
+                Ok(dialled) if hint.is_some_and(|hint| hint.names(&dialled)) => Ok(dialled),
+                _ => Err(DialError::Misdirected),
+            }
+        }
+    };
     let dialled = endpoint.dial(STAGGER.min(limit / 4), limit, attempt).await;
     dialled.map_err(|unreached| match unreached {
         Unreached::Unresolved(cause) => DialError::Unresolved(cause),
@@ -103,7 +137,8 @@ pub(crate) async fn dial(
         Unreached::Failed(errors) | Unreached::TimedOut(errors) => {
             let rank =
                 |error: &DialError| if let DialError::Io(it) = error { vagueness(it) } else { 0 };
-            errors.into_iter().min_by_key(rank).unwrap_or(DialError::TimedOut)
+            let errors = errors.into_iter().filter(|it| !matches!(it, DialError::Misdirected));
+            errors.min_by_key(rank).unwrap_or(DialError::TimedOut)
         }
     })
 }
@@ -170,9 +205,9 @@ async fn introduce(mut stream: Stream, version: u32) -> Result<Dialled, DialErro
     loop {
         match decoder.next_reply(&mut rest)? {
             Some(Reply::Trunk { member, job_size_max }) => {
-                wait_until_it_keeps_up(&mut stream, &mut rest).await?;
+                let view = wait_until_it_keeps_up(&mut stream, &mut rest).await?;
                 let answers_early = version == TRUNK_VERSION_EARLY;
-                return Ok(Dialled { stream, member, job_size_max, answers_early, rest });
+                return Ok(Dialled { stream, member, job_size_max, answers_early, rest, view });
             }
             Some(reply) => return Err(DialError::NoTrunks { reply }),
             None => {}
@@ -181,17 +216,21 @@ async fn introduce(mut stream: Stream, version: u32) -> Result<Dialled, DialErro
     }
 }
 
-/// A member that takes connections and does not answer this one could do nothing for a session.
-async fn wait_until_it_keeps_up(stream: &mut Stream, rest: &mut BytesMut) -> Result<(), DialError> {
+/// A member that takes connections and does not answer this one could do nothing for a session. Returns its view
+/// of the cluster.
+async fn wait_until_it_keeps_up(
+    stream: &mut Stream,
+    rest: &mut BytesMut,
+) -> Result<Option<ClusterView>, DialError> {
     let mut line = BytesMut::new();
-    ClientFrame::Ping(0).encode(&mut line);
+    ClientFrame::Ping(PING_FOR_VIEWS).encode(&mut line);
     stream.write_all(&line).await?;
-    // There is no session yet, and so no frame with a payload.
-    let mut decoder = MemberFrameDecoder::new(0);
+    // There is no session yet, and so no other frame with a payload.
+    let mut decoder = MemberFrameDecoder::with_views(VIEW_BYTES_MAX);
     while !matches!(decoder.next_frame(rest)?, Some(MemberFrame::Pong(_))) {
         read_more(stream, rest).await?;
     }
-    Ok(())
+    Ok(decoder.take_view())
 }
 
 async fn read_first_reply(stream: &mut Stream, reply: &mut BytesMut) -> Result<(), DialError> {

@@ -13,6 +13,7 @@ pub(crate) mod reads;
 mod refusals;
 mod server_context;
 mod slots;
+mod views;
 mod wake;
 
 pub(crate) use admission::{PutVerdict, PutWait, SLOWDOWN, WAIT_MAX};
@@ -24,4 +25,5 @@ pub(crate) use lists::ListPass;
 pub(crate) use reads::{COUNTED, ReadContext};
 pub(crate) use server_context::ServerContext;
 pub(crate) use slots::Slots;
+pub(crate) use views::Views;
 pub(crate) use wake::Wake;

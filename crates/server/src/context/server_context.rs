@@ -14,6 +14,7 @@ use super::facts::MemberFacts;
 use super::lists::Lists;
 use super::reads::ReadContext;
 use super::slots::Slots;
+use super::views::Views;
 use crate::access::Names;
 use beanpole_datadir::SharedState;
 use beanpole_metrics::Cause;
@@ -53,6 +54,8 @@ pub(crate) struct ServerContext {
     pub(crate) authenticator: Option<Authenticator>,
     /// The registry of connections, which also accounts for their memory.
     pub(crate) clients: Clients,
+    /// What trunks are told about the cluster.
+    pub(crate) views: Views,
     draining: AtomicBool,
     /// Puts are refused after crashes, until there is enough free memory.
     recovering: AtomicBool,
@@ -84,6 +87,7 @@ impl ServerContext {
             reads: opened.reads(),
             state: opened.state(),
             local: LocalCounters::new(),
+            views: Views::default(),
             draining: AtomicBool::new(false),
             recovering: AtomicBool::new(false),
             turns_away: AtomicBool::new(false),
@@ -175,6 +179,11 @@ impl ServerContext {
         }
         match self.admission.admit_put(body_bytes, waited) {
             PutVerdict::Admitted if !self.has_disk_for(body_bytes) => {
+                self.admission.refuse_for_disk(self.uptime(), &self.facts.storage);
+                PutVerdict::Refused(Reply::OutOfMemory)
+            }
+            // Eviction needs disk space too, so waiting would not help.
+            PutVerdict::Waits if !self.facts.storage.has_room() => {
                 self.admission.refuse_for_disk(self.uptime(), &self.facts.storage);
                 PutVerdict::Refused(Reply::OutOfMemory)
             }

@@ -96,6 +96,8 @@ impl Lifecycle {
             () = self.control.stopped(|| server.drain()) => return Ok(()),
         };
         let (member, disk) = (node.administration(), Arc::clone(&self.machine.disk));
+        let (viewer, viewed) = (Arc::clone(&server), member.clone());
+        task::spawn_in(&mut self.tasks, async move { viewer.views.follow(viewed).await });
         let operator = Operator::new(
             Arc::clone(&server),
             member,

@@ -102,3 +102,15 @@ async fn a_name_that_never_resolved_reports_the_error_of_the_resolver() {
     assert_eq!(name.dial(&[1], LONG).await, Err(Unreached::Unresolved("SERVFAIL".into())));
     assert!(name.endpoint.needs_address());
 }
+
+#[tokio::test]
+async fn a_suggestion_is_tried_last_and_is_unverified_until_it_works() {
+    let name = Name::new();
+    let suggested = SocketAddr::from(([127, 0, 0, 1], 1));
+    name.answer(Some(2)).await;
+    name.endpoint.suggest(suggested.ip());
+    assert_eq!(name.dial(&[1, 2], LONG).await, Ok(2));
+    assert!(name.endpoint.is_only_suggested(suggested));
+    assert_eq!(name.dial(&[1], LONG).await, Ok(1));
+    assert!(!name.endpoint.is_only_suggested(suggested));
+}

@@ -31,6 +31,7 @@ pub(super) enum MemberHead {
     Resumed { channel: ChannelNumber, last: u64, waiting: Option<u64>, count: u64 },
     Was { number: u64, bytes: u64 },
     Reply { channel: ChannelNumber, number: u64, bytes: u64 },
+    View { bytes: u64 },
 }
 
 /// Reads the words of a line from the left. A word that is missing or out of its range makes the frame
@@ -75,7 +76,7 @@ impl Head for MemberHead {
     fn parse(line: &[u8]) -> Result<Self, FrameError> {
         let known = [
             "opened", "resumed", "was", "lapsed", "refused", "moved", "closed", "re", "later",
-            "pong",
+            "pong", "view",
         ];
         let mut words = Words::new(line, &known)?;
         let head = match words.word {
@@ -102,6 +103,7 @@ impl Head for MemberHead {
                 millis: words.number_of_32_bits()?,
             }),
             "pong" => Self::Whole(MemberFrame::Pong(words.number()?)),
+            "view" => Self::View { bytes: words.number()? },
             _ => return Err(FrameError::UnknownWord),
         };
         words.end(head)
@@ -110,7 +112,7 @@ impl Head for MemberHead {
     fn payload_bytes(&self) -> u64 {
         match self {
             Self::Whole(_) | Self::Resumed { .. } => 0,
-            Self::Was { bytes, .. } | Self::Reply { bytes, .. } => *bytes,
+            Self::Was { bytes, .. } | Self::Reply { bytes, .. } | Self::View { bytes } => *bytes,
         }
     }
 }

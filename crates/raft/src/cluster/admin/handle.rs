@@ -1,5 +1,6 @@
 //! [`Administration`]: the interface through which the server executes operators' requests.
 
+use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -15,8 +16,9 @@ use crate::reads::confirmed;
 use beanpole_member::early::Scope;
 use beanpole_planted::{self as planted, Bug};
 use beanpole_protocol::admin::{Reply, Request};
+use beanpole_protocol::trunk::{ClusterView, MemberView};
 use beanpole_queue::{
-    Level, LogicalTime, OperatorAction, OperatorOutcome, Part, Precondition, Queue,
+    Level, LogicalTime, MemberId, OperatorAction, OperatorOutcome, Part, Precondition, Queue,
 };
 use beanpole_system::task;
 
@@ -38,6 +40,21 @@ impl Administration {
     /// This member's metrics, from local state only.
     pub fn figures(&self) -> MemberFigures {
         self.cluster.figures()
+    }
+
+    /// What trunks are told about the members, from local state only.
+    pub fn view(&self) -> ClusterView {
+        let cluster = &self.cluster;
+        let member = |id, socket: Option<SocketAddr>| {
+            let status = cluster.replica.with_state(|state| state.queue.member(MemberId(id)));
+            let is_up = status.is_some_and(|status| status.is_heard && !status.is_over);
+            MemberView::new(id, is_up, socket.map(|socket| socket.ip()))
+        };
+        let mut members = vec![member(cluster.member(), None)];
+        for (id, address) in cluster.others() {
+            members.push(member(id, cluster.links.working_socket(&address)));
+        }
+        ClusterView::new(cluster.identity.cluster, members)
     }
 
     /// A read barrier: waits until all acknowledged changes, and the early ops of `scope`, are

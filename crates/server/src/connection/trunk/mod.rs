@@ -4,20 +4,22 @@
 //! connection. No channel blocks another: a command that cannot be accepted yet is dropped, and the client is asked to
 //! retry it (`later`).
 //!
-//! `state` has the channels and the output, `channel` one channel, `sequence` the order of its commands, and `silence`
-//! detects an unresponsive client.
+//! `state` has the channels and the output, `channel` one channel, `sequence` the order of its commands, `silence`
+//! detects an unresponsive client, and `subscription` tells the client about the other members.
 
 mod channel;
 mod sequence;
 mod silence;
 mod state;
+mod subscription;
 
 use std::sync::Arc;
 
-use beanpole_protocol::trunk::ClientFrameDecoder;
+use beanpole_protocol::trunk::{ClientFrameDecoder, ClusterView};
 use bytes::BytesMut;
 use parking_lot::Mutex;
 use tokio::io::Interest;
+use tokio::sync::watch;
 
 use super::buffer::give_up_empty;
 use super::{Connection, End, INPUT_BYTES_KEPT_MAX, SHORT_READ_BYTES_MAX};
@@ -38,6 +40,8 @@ enum Event {
     InputEnded,
     /// A tick of [`Silence`] has passed.
     Tick,
+    /// The members have changed.
+    ViewChanged,
     /// There may be something to do.
     Woken,
 }
@@ -85,7 +89,7 @@ impl Trunk {
         let server = self.server();
         let payload_bytes_max = server.job_size_max() as usize + LINE_BYTES_MAX;
         let mut decoder = ClientFrameDecoder::new(payload_bytes_max);
-        let mut silence = Silence::new();
+        let (mut silence, mut view) = (Silence::new(), server.views.add_trunk());
         loop {
             if let Some(end) = self.transport.end() {
                 return end;
@@ -98,7 +102,7 @@ impl Trunk {
                 return self.log_breach(&breach);
             }
             let may_answer = server.may_answer();
-            let (is_idle, is_full, writes) = {
+            let (is_done, is_full, writes) = {
                 let mut state = self.state.lock();
                 if may_answer {
                     state.send(&self.transport);
@@ -108,21 +112,24 @@ impl Trunk {
                 let is_full = state.output_bytes() >= TRUNK_OUTPUT_BYTES_MAX;
                 // The apply path writes replies itself, and wakes this task only if it has more to do.
                 state.asleep = !may_answer || is_full || server.is_stopping();
-                let is_idle = state.is_idle() && !self.transport.has_unsent();
-                (is_idle, is_full, may_answer && state.output_bytes() > 0)
+                // `is_idle` looks at every channel, which is too much for each read.
+                let is_done =
+                    server.is_stopping() && state.is_idle() && !self.transport.has_unsent();
+                (is_done, is_full, may_answer && state.output_bytes() > 0)
             };
-            if server.is_stopping() && is_idle {
+            if is_done {
                 return End::Stopped;
             }
             if may_have_more && !is_full && !server.is_stopping() {
                 continue;
             }
             let reads = !is_full && !server.is_stopping();
-            match self.wait(buffer, &mut silence, reads, writes).await {
+            match self.wait(buffer, (&mut silence, &mut view), reads, writes).await {
                 Ok(Event::Ready | Event::Woken) => {}
                 Ok(Event::Tick) if self.is_silence_excused() => silence.end(),
                 Ok(Event::Tick) if silence.grow() => return End::Silent,
                 Ok(Event::Tick) => {}
+                Ok(Event::ViewChanged) => self.state.lock().update_view(),
                 Ok(Event::InputEnded) => return End::Left,
                 Err(error) => return self.transport.fail(&error),
             }
@@ -184,13 +191,14 @@ impl Trunk {
     async fn wait(
         &self,
         buffer: &mut BytesMut,
-        silence: &mut Silence,
+        (silence, view): (&mut Silence, &mut watch::Receiver<ClusterView>),
         reads: bool,
         writes: bool,
     ) -> std::io::Result<Event> {
         tokio::select! {
             biased;
             ready = self.ready(reads, writes) => ready?,
+            Ok(()) = view.changed() => return Ok(Event::ViewChanged),
             () = silence.tick() => return Ok(Event::Tick),
             () = self.transport.woken() => return Ok(Event::Woken),
         }

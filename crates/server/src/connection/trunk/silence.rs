@@ -1,8 +1,8 @@
 //! Detects a trunk whose client is frozen or partitioned. Otherwise its sessions would keep their jobs reserved
 //! forever.
 //!
-//! Clients send a ping every 2 s. The member counts its own ticks instead of measuring elapsed time. A pause of the
-//! member itself is thus only one tick, and it reads what has arrived before the next.
+//! Clients send a ping at least every 2 s. The member counts its own ticks instead of measuring elapsed time. A pause
+//! of the member itself is thus only one tick, and it reads what has arrived before the next.
 
 use std::time::Duration;
 
@@ -11,8 +11,11 @@ use tokio::time::{Interval, MissedTickBehavior, interval};
 /// The length of a tick.
 const TICK: Duration = Duration::from_millis(500);
 
+/// The first tick after input. It is longer than the time between pings, so a healthy trunk causes no tick at all.
+const FIRST_TICK: Duration = Duration::from_millis(2500);
+
 /// A client counts as dead after more than this many ticks in a row without input: 5 s.
-const SILENT_TICKS_MAX: u32 = 10;
+const SILENT_TICKS_MAX: u32 = 5;
 
 /// Counts the ticks without input.
 #[derive(Debug)]
@@ -26,7 +29,7 @@ impl Silence {
     pub(super) fn new() -> Self {
         let mut ticks = interval(TICK);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        ticks.reset();
+        ticks.reset_after(FIRST_TICK);
         Self { ticks, silent: 0 }
     }
 
@@ -44,6 +47,7 @@ impl Silence {
     /// Resets the count.
     pub(super) fn end(&mut self) {
         self.silent = 0;
+        self.ticks.reset_after(FIRST_TICK);
     }
 }
 
@@ -64,7 +68,7 @@ mod tests {
     #[tokio::test]
     async fn a_pause_of_the_member_is_one_tick() {
         let mut silence = Silence::new();
-        std::thread::sleep(4 * TICK);
+        std::thread::sleep(FIRST_TICK + 2 * TICK);
         silence.tick().await;
         let next = tokio::time::timeout(TICK / 4, silence.tick()).await;
         assert!(next.is_err(), "ticks that were missed are not made up for");

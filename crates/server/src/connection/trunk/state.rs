@@ -15,6 +15,7 @@ use super::channel::{
     Attached, Channel, Early, ROOM_PAUSE, RawCommand, Stage, asks_for_body, request_of,
 };
 use super::sequence::{PutOff, Sequence};
+use super::subscription::Subscription;
 use crate::connection::Connection;
 use crate::connection::authorizer::Authorizer;
 use crate::connection::buffer::give_up_empty;
@@ -84,6 +85,7 @@ pub(super) struct TrunkState {
     authorizer: Option<Authorizer>,
     /// The client accepts early replies.
     allows_early: bool,
+    subscription: Subscription,
 }
 
 impl TrunkState {
@@ -104,6 +106,7 @@ impl TrunkState {
             has_sent: false,
             counted_bytes: 0,
             input_bytes: 0,
+            subscription: Subscription::default(),
             allows_early: transport.with_state(|state| state.pipeline.may_answer_early()),
             authorizer: transport
                 .with_state(|state| state.pipeline.authorizer().map(Authorizer::for_another)),
@@ -136,6 +139,11 @@ impl TrunkState {
         self.server.clients.count(&mut self.counted_bytes, bytes);
     }
 
+    /// Tells the client that the members have changed.
+    pub(super) fn update_view(&mut self) {
+        self.subscription.update(&self.server.views, &mut self.output);
+    }
+
     /// Accepts one frame.
     pub(super) fn accept(
         &mut self,
@@ -162,6 +170,7 @@ impl TrunkState {
                 Ok(())
             }
             ClientFrame::Ping(number) => {
+                self.subscription.ping(number, &self.server.views, &mut self.output);
                 // A member that cannot commit sends no pong, so that the client fails over.
                 if self.server.keeps_up() {
                     self.push(&MemberFrame::Pong(number));
