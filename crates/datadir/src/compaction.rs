@@ -89,7 +89,7 @@ impl Compaction {
     fn measure<H: Host>(&self, state: &SharedState, host: &H) {
         let resident = self.cold.with(|set| set.resident());
         let Resident { indexes, tombstones, sealed, cache, cursors, compaction } = resident;
-        self.memory.sealed.set(sealed as u64);
+        self.memory.set_sealed(sealed as u64);
         self.memory.runs.set((indexes + tombstones + cache + cursors + compaction) as u64);
         let copies = state.lock().queue.checkpoint_copies();
         self.memory.checkpoints.set((copies * COPY_BYTES) as u64);

@@ -2,10 +2,13 @@
 //!
 //! When job memory is full, only puts are affected. They wait in order of arrival, each blocking its connection, while
 //! jobs are evicted to run files. If that frees no memory for a while, puts are refused at once until some is free.
+//!
+//! Puts at other members are not admitted here, and can take all memory as soon as it is freed. So that they cannot
+//! starve this member's clients, a part of what eviction frees is a [`Credit`] for the puts that wait here.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use beanpole_protocol::Reply;
@@ -17,11 +20,20 @@ use super::wake::Wake;
 use beanpole_raft::StorageGauges;
 use beanpole_system::memory::Memory;
 
-/// If a put has waited this long and no other was admitted meanwhile, all puts are refused.
+/// If a put has waited this long, while no other was admitted and no job is being evicted, all puts are refused.
 pub(crate) const WAIT_MAX: Duration = Duration::from_millis(500);
 
-/// A put is refused after this many periods of [`WAIT_MAX`], even if others were admitted in each: 10 s.
+/// A put is refused after this many periods of [`WAIT_MAX`] in a row in which eviction has freed nothing: 10 s.
 const WAITS_MAX: u32 = 20;
+
+/// A put may use the credit after waiting this long, so a flooding connection gets little of it.
+const CREDIT_AFTER: Duration = Duration::from_millis(100);
+
+/// The part of the evicted bytes that becomes credit: 1/8. All members together must admit less than is evicted.
+const CREDIT_PART: u64 = 8;
+
+/// The most credit, as a part of the job memory: 1/32, which is less than makes the log wait.
+const CREDIT_MAX_PART: u64 = 32;
 
 /// How long a put waits while another member is short of memory.
 pub(crate) const SLOWDOWN: Duration = Duration::from_millis(20);
@@ -43,8 +55,10 @@ pub(crate) struct Admission {
     memory: Arc<Memory>,
     /// Connections whose puts wait, in order of arrival.
     parked: Mutex<VecDeque<Arc<Wake>>>,
-    /// A put has timed out, so all are refused until enough memory is free.
-    refuses: AtomicBool,
+    /// A put has timed out, so all are refused until enough memory is free or eviction resumes. Holds
+    /// [`Memory::evicted`] at that time.
+    refuses_since: Mutex<Option<u64>>,
+    credit: Mutex<Credit>,
     /// How many puts were admitted.
     admitted: AtomicU64,
     /// Puts that were refused because job memory is full.
@@ -55,6 +69,15 @@ pub(crate) struct Admission {
     without_disk: Refusals,
 }
 
+/// How much waiting puts may exceed the job memory.
+#[derive(Debug, Default)]
+struct Credit {
+    /// Negative after a large put, which could otherwise wait forever.
+    bytes: i64,
+    /// [`Memory::evicted`] when `bytes` was last raised.
+    evicted: u64,
+}
+
 /// How long a put has waited.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PutWait {
@@ -62,8 +85,10 @@ pub(crate) struct PutWait {
     pub(crate) since: Duration,
     /// How many puts had been admitted then.
     admitted: u64,
-    /// The number of earlier periods, in each of which other puts were admitted.
-    overtaken: u32,
+    /// [`Memory::evicted`] then.
+    evicted: u64,
+    /// The number of periods in a row before it in which eviction has freed nothing.
+    stalled: u32,
 }
 
 /// Whether a put may go into the log.
@@ -85,7 +110,8 @@ impl Admission {
         Self {
             memory,
             parked: Mutex::default(),
-            refuses: AtomicBool::new(false),
+            refuses_since: Mutex::default(),
+            credit: Mutex::default(),
             admitted: AtomicU64::new(0),
             without_memory: Refusals::default(),
             without_connection_memory: Refusals::default(),
@@ -99,11 +125,11 @@ impl Admission {
             return PutVerdict::TooEarly;
         }
         let room = self.memory.jobs_room();
-        if self.refuses.load(Ordering::Relaxed) && room < self.memory.jobs_limit() / RESUME_PART {
+        if self.still_refuses(room) {
             return PutVerdict::Refused(Reply::OutOfMemory);
         }
-        self.refuses.store(false, Ordering::Relaxed);
-        if room >= JOB_BYTES + body_bytes as u64 {
+        let bytes = JOB_BYTES + body_bytes as u64;
+        if room >= bytes || waited >= CREDIT_AFTER && self.spend_credit(bytes) {
             self.admitted.fetch_add(1, Ordering::Relaxed);
             return PutVerdict::Admitted;
         }
@@ -111,6 +137,31 @@ impl Admission {
             true => PutVerdict::Waits,
             false => PutVerdict::Refused(Reply::OutOfMemory),
         }
+    }
+
+    fn still_refuses(&self, room: u64) -> bool {
+        let mut since = self.refuses_since.lock();
+        since.take_if(|evicted| {
+            room >= self.memory.jobs_limit() / RESUME_PART || *evicted != self.memory.evicted()
+        });
+        since.is_some()
+    }
+
+    /// Takes `bytes` of the credit. Returns false if there is none, or if no eviction is under way to repay it.
+    fn spend_credit(&self, bytes: u64) -> bool {
+        let (mut credit, evicted) = (self.credit.lock(), self.memory.evicted());
+        let earned = (evicted - std::mem::replace(&mut credit.evicted, evicted)) / CREDIT_PART;
+        let most = (self.memory.jobs_limit() / CREDIT_MAX_PART).cast_signed();
+        credit.bytes = credit.bytes.saturating_add_unsigned(earned).min(most);
+        let has_credit = credit.bytes > 0 && self.is_evicting();
+        if has_credit {
+            credit.bytes -= bytes.cast_signed();
+        }
+        has_credit
+    }
+
+    fn is_evicting(&self) -> bool {
+        self.memory.sealed.used() > 0
     }
 
     /// Queues a connection whose put waits, to be woken when memory is freed.
@@ -125,31 +176,34 @@ impl Admission {
 
     /// Starts the wait of a put. Here and below, `now` is the uptime.
     pub(crate) fn begin_wait(&self, now: Duration) -> PutWait {
-        PutWait { since: now, admitted: self.admitted.load(Ordering::Relaxed), overtaken: 0 }
+        let (admitted, evicted) = (self.admitted.load(Ordering::Relaxed), self.memory.evicted());
+        PutWait { since: now, admitted, evicted, stalled: 0 }
     }
 
     /// Starts or continues the wait of a put. Returns `None` if it has waited too long.
     pub(crate) fn wait_on(&self, now: Duration, wait: Option<PutWait>) -> Option<PutWait> {
         let begun = self.begin_wait(now);
-        let mut wait = wait.unwrap_or(begun);
-        if now.saturating_sub(wait.since) >= WAIT_MAX {
-            if wait.admitted == begun.admitted {
-                self.give_up();
-                self.refuse_for_memory(now);
-                return None;
-            }
-            wait = PutWait { overtaken: wait.overtaken + 1, ..begun };
+        let wait = wait.unwrap_or(begun);
+        if now.saturating_sub(wait.since) < WAIT_MAX {
+            return Some(wait);
         }
-        if wait.overtaken >= WAITS_MAX {
-            self.refuse_for_memory(now);
-            return None;
+        if wait.evicted != begun.evicted {
+            return Some(begun);
         }
-        Some(wait)
+        let (stalled, is_overtaken) = (wait.stalled + 1, wait.admitted != begun.admitted);
+        if stalled < WAITS_MAX && (is_overtaken || self.is_evicting()) {
+            return Some(PutWait { stalled, ..begun });
+        }
+        if !is_overtaken {
+            self.give_up();
+        }
+        self.refuse_for_memory(now);
+        None
     }
 
-    /// Refuses all puts until enough memory is free.
+    /// Refuses all puts until enough memory is free, or eviction resumes.
     fn give_up(&self) {
-        self.refuses.store(true, Ordering::Relaxed);
+        *self.refuses_since.lock() = Some(self.memory.evicted());
         self.wake(usize::MAX);
     }
 
@@ -224,10 +278,12 @@ impl Admission {
     pub(crate) async fn run(&self, facts: &MemberFacts) {
         let mut check = tokio::time::interval(CHECK_INTERVAL);
         check.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut evicted = 0;
         loop {
             tokio::select! {
                 () = self.memory.freed() => {
-                    if self.memory.jobs_room() >= JOB_BYTES {
+                    let before = std::mem::replace(&mut evicted, self.memory.evicted());
+                    if self.memory.jobs_room() >= JOB_BYTES || evicted != before {
                         self.wake(WOKEN_MAX);
                     }
                 }
@@ -294,6 +350,50 @@ mod tests {
         );
         memory.hot.set(memory.jobs_limit());
         assert_eq!(admission.admit_put(10, NOT_YET), PutVerdict::Waits);
+    }
+
+    /// The disk has written `bytes`, and puts at another member have taken their place.
+    fn evict(memory: &Memory, bytes: u64) {
+        memory.sealed.add(bytes + 1);
+        memory.set_sealed(1);
+    }
+
+    /// For how many periods a put waits, up to 100, if `each` runs in every one.
+    fn periods_waited(admission: &Admission, each: impl Fn()) -> u32 {
+        let mut wait = admission.wait_on(NOT_YET, None);
+        let is_refused = |period: &u32| {
+            each();
+            wait = admission.wait_on(WAIT_MAX * *period, wait);
+            wait.is_none()
+        };
+        (1..100).find(is_refused).unwrap_or(100)
+    }
+
+    #[test]
+    fn a_put_is_refused_only_if_the_disk_makes_no_progress() {
+        let (memory, admission) = full(true);
+        assert_eq!(periods_waited(&admission, || {}), 1, "nothing can be evicted");
+        assert_eq!(admission.admit_put(1, NOT_YET), PutVerdict::Refused(Reply::OutOfMemory));
+        assert_eq!(periods_waited(&admission, || evict(&memory, 1000)), 100);
+        assert_eq!(admission.admit_put(1, NOT_YET), PutVerdict::Waits);
+        assert_eq!(periods_waited(&admission, || {}), WAITS_MAX, "the disk hangs");
+    }
+
+    #[test]
+    fn waiting_puts_get_a_bounded_part_of_what_is_evicted() {
+        let (memory, admission) = full(true);
+        let admitted = |waited| {
+            (0..).take_while(|_| admission.admit_put(0, waited) == PutVerdict::Admitted).count()
+                as u64
+        };
+        assert_eq!(admitted(CREDIT_AFTER), 0);
+        evict(&memory, 3 * JOB_BYTES * CREDIT_PART);
+        assert_eq!((admitted(NOT_YET), admitted(CREDIT_AFTER)), (0, 3));
+        evict(&memory, 1 << 40);
+        assert_eq!(
+            admitted(CREDIT_AFTER),
+            (memory.jobs_limit() / CREDIT_MAX_PART).div_ceil(JOB_BYTES)
+        );
     }
 
     #[test]

@@ -94,6 +94,8 @@ pub struct Memory {
     pub checkpoints: Share,
     /// The part of the hot share that tables take up, bytes.
     tables: AtomicU64,
+    /// How much has left the `sealed` share since the start, bytes.
+    evicted: AtomicU64,
     /// Whether jobs should take up only half of their memory.
     is_careful: AtomicBool,
     /// Whether another member cannot move jobs to run files as fast as they come.
@@ -178,6 +180,7 @@ impl Memory {
             runs: share("run files", RUNS_PERCENT, 0),
             checkpoints: share("checkpoints", CHECKPOINT_PERCENT, 0),
             tables: AtomicU64::new(0),
+            evicted: AtomicU64::new(0),
             is_careful: AtomicBool::new(false),
             is_pressed: AtomicBool::new(false),
             overrun: AtomicU64::new(0),
@@ -213,6 +216,17 @@ impl Memory {
     pub fn is_overfull(&self) -> bool {
         let jobs = self.hot_jobs() + self.sealed.used();
         jobs > self.beside_tables(self.jobs_limit() / OVERFULL_PART * (OVERFULL_PART + 1))
+    }
+
+    /// Sets the memory of the jobs that are being written to run files, bytes. A decrease counts as evicted.
+    pub fn set_sealed(&self, bytes: u64) {
+        let before = self.sealed.used.swap(bytes, Ordering::Relaxed);
+        self.evicted.fetch_add(before.saturating_sub(bytes), Ordering::Relaxed);
+    }
+
+    /// The memory that eviction has freed since the start, bytes. It grows as long as the disk makes progress.
+    pub fn evicted(&self) -> u64 {
+        self.evicted.load(Ordering::Relaxed)
     }
 
     /// Sets the memory that tables take up, bytes. It is counted in the hot share too.
