@@ -29,6 +29,7 @@ mod rules;
 mod scale;
 mod scarcity;
 mod setup;
+mod stalls;
 mod support;
 mod tls;
 mod trunk;

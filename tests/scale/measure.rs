@@ -6,7 +6,7 @@ use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::thread;
 use std::time::Duration;
 
-use crate::support::{Process, Server, now};
+use crate::support::{Client, Process, Server, now};
 
 /// The longest time that one step may take.
 pub(super) const STEP_LIMIT: Duration = Duration::from_secs(1800);
@@ -38,14 +38,22 @@ pub(super) fn process(pid: u32) -> Cost {
 
 /// What `work` costs the server, and a client that keeps sending requests.
 pub(super) fn server(server: &mut Server, work: impl FnOnce()) -> Cost {
-    let mut client = server.connect();
-    let before = process(server.pid());
+    probed(server.pid(), (server.connect(), b"peek-ready\r\n", SAMPLE_INTERVAL), work)
+}
+
+/// What `work` costs the process `pid`, and a client of it that sends a request after each pause.
+pub(super) fn probed(
+    pid: u32,
+    (mut client, request, pause): (Client, &'static [u8], Duration),
+    work: impl FnOnce(),
+) -> Cost {
+    let before = process(pid);
     let (running, ended) = channel::<()>();
     let probe = thread::spawn(move || {
         let mut longest = Duration::ZERO;
-        while ended.recv_timeout(SAMPLE_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+        while ended.recv_timeout(pause) == Err(RecvTimeoutError::Timeout) {
             let sent = now();
-            client.send(b"peek-ready\r\n").expect("the server reads");
+            client.send(request).expect("the server reads");
             client.reply(STEP_LIMIT).expect("the server answers");
             longest = longest.max(now() - sent);
         }
@@ -54,7 +62,7 @@ pub(super) fn server(server: &mut Server, work: impl FnOnce()) -> Cost {
     work();
     drop(running);
     let longest_wait = Some(probe.join().expect("the probe gets its replies"));
-    let after = process(server.pid());
+    let after = process(pid);
     Cost { cpu: after.cpu - before.cpu, longest_wait, ..after }
 }
 

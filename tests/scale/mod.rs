@@ -7,6 +7,7 @@
 mod failed_tests;
 mod measure;
 mod scenario;
+mod stall_tests;
 
 use std::io::Write;
 use std::time::Duration;

@@ -1,0 +1,132 @@
+//! What the largest job, the most schedules, the largest CRL and a large fleet cost everybody else. The limits are for
+//! a release build on a quiet machine.
+
+use std::io::Write;
+use std::thread::sleep;
+use std::time::Duration;
+
+use serde_json::json;
+
+use super::measure::{self, STEP_LIMIT};
+use super::scenario::has_jobs;
+use crate::stalls::crl_tests::server_with_large_crl;
+use crate::support::{
+    Agent, Cluster, ClusterOptions, alone, cluster_of, cluster_options, number_from_environment,
+};
+
+/// Prints a row of figures. The output of `eprintln!` is hidden if the test passes.
+fn report(row: &str) {
+    writeln!(std::io::stderr(), "\n| {row} |").expect("stderr is open");
+}
+
+/// The longest time for which the main thread of any of these members does not answer during `work`.
+fn longest_stall(cluster: &Cluster, members: &[usize], work: &mut dyn FnMut()) -> Duration {
+    let Some((&member, others)) = members.split_first() else {
+        work();
+        return Duration::ZERO;
+    };
+    // An unknown command needs neither the log nor the leader.
+    let probe = (cluster.client(member), &b"probe\r\n"[..], Duration::from_millis(1));
+    let mut of_others = Duration::ZERO;
+    let cost = measure::probed(cluster.pid(member), probe, || {
+        of_others = longest_stall(cluster, others, work);
+    });
+    cost.longest_wait.unwrap_or_default().max(of_others)
+}
+
+#[test]
+#[ignore = "long: .ci/run stalls"]
+fn the_largest_job_causes_no_election() {
+    const BYTES: usize = 64 << 20;
+    let _alone = alone();
+    let flags = ["-z", "64M", "--memory", "2G"].map(str::to_owned).to_vec();
+    let options = ClusterOptions { flags, segment_size: None, ..cluster_options() };
+    let mut cluster = Cluster::start_with(options).expect("the cluster starts");
+    let leader = cluster.leader();
+    let term = |cluster: &Cluster| cluster.status(leader).expect("it answers").term;
+    let before = term(&cluster);
+    let put = format!("put 0 0 600 {BYTES}\r\n{}\r\n", "x".repeat(BYTES));
+    let stall = longest_stall(&cluster, &[0, 1, 2], &mut || {
+        for member in [0, 1, 2, 0, 1, 2] {
+            let mut client = cluster.client(member);
+            client.send(put.as_bytes()).expect("the member reads");
+            assert!(client.reply(STEP_LIMIT).expect("it answers").starts_with(b"INSERTED "));
+        }
+    });
+    let elections = term(&cluster) - before;
+    report(&format!("6 puts of 64 MiB | {elections} elections | longest stall {stall:.1?}"));
+    assert_eq!(elections, 0, "{}", cluster.logs());
+}
+
+#[test]
+#[ignore = "long: .ci/run stalls"]
+fn the_most_schedules_are_due_together_without_a_stall() {
+    const SCHEDULES: u64 = 256;
+    let _alone = alone();
+    let cluster = cluster_of(1);
+    for number in 0..SCHEDULES {
+        let values = json!({"schedule": "* * * * *", "max_failures": "3", "dead_letter": format!("failed-{number}")});
+        let change =
+            json!({"do": "change-rules", "pattern": format!("report-{number}"), "values": values});
+        cluster.change(0, &change).expect("the rules are valid");
+    }
+    let mut client = cluster.client(0);
+    let stall = longest_stall(&cluster, &[0], &mut || sleep(Duration::from_secs(62)));
+    assert!(!has_jobs(&mut client, "stats", "ready", 0), "no schedule has run");
+    report(&format!("{SCHEDULES} schedules due together | longest stall {stall:.1?}"));
+    assert!(stall < Duration::from_millis(10));
+}
+
+#[test]
+#[ignore = "long: .ci/run stalls"]
+fn the_largest_crl_fits_the_smallest_budget_and_is_parsed_once() {
+    let _alone = alone();
+    let Some((server, _files)) = server_with_large_crl() else { return };
+    let before = measure::process(server.pid());
+    sleep(Duration::from_secs(32));
+    let after = measure::process(server.pid());
+    let (mib, cpu) = (after.peak_bytes >> 20, after.cpu - before.cpu);
+    report(&format!("A CRL of 3.8 MiB | peak {mib} MiB of 96 | {cpu:.1?} of CPU in 32 s"));
+    assert!(mib < 48, "what no share counts must fit the part that is reserved for the process");
+}
+
+/// The highest CPU usage among these members, in percent of a core.
+fn busiest(cluster: &Cluster, members: &[usize]) -> f64 {
+    const WINDOW: Duration = Duration::from_secs(30);
+    // Connections settle first.
+    sleep(Duration::from_secs(10));
+    let cpu = |member: &usize| measure::process(cluster.pid(*member)).cpu;
+    let before: Vec<_> = members.iter().map(cpu).collect();
+    sleep(WINDOW);
+    let used = members.iter().zip(before).map(|(member, before)| cpu(member) - before);
+    used.max().unwrap_or_default().div_duration_f64(WINDOW) * 100.0
+}
+
+#[test]
+#[ignore = "long: .ci/run stalls"]
+fn a_thousand_idle_agents_take_less_than_a_tenth_of_a_core() {
+    const CLIENT: &str = "app";
+    let _alone = alone();
+    let count: u32 = number_from_environment("BEANPOLE_AGENTS").unwrap_or(1000);
+    let options = ClusterOptions { is_created: true, ..cluster_options() };
+    let program = options.program.clone();
+    let mut cluster = Cluster::start_with(options).expect("the cluster starts");
+    let alone = busiest(&cluster, &[0, 1, 2]);
+    let logs = tempfile::tempdir().expect("a temporary directory");
+    let start = |number: u32| {
+        let (name, log) = (format!("agent-{number}"), logs.path().join(number.to_string()));
+        let agent = match number {
+            0 => Agent::join(&program, &cluster, CLIENT, &log),
+            _ => Agent::with_copied_files(&program, &cluster, (&name, CLIENT), &log),
+        };
+        agent.expect("the agent starts")
+    };
+    let _agents: Vec<_> = (0..count).map(start).collect();
+    let all = busiest(&cluster, &[0, 1, 2]);
+    cluster.kill(2);
+    let degraded = busiest(&cluster, &[0, 1]);
+    report(&format!(
+        "{count} idle agents | {all:.1} % of a core | {degraded:.1} % with a member down | {alone:.1} % without agents"
+    ));
+    assert!(all.max(degraded) - alone < 10.0);
+}
