@@ -109,6 +109,7 @@ fn a_breach_of_each_rule_is_noticed() {
         ("src/commands/agent.rs", "use crate::{client, server::run};"),
         ("src/commands/top.rs", "use crate::compat::cli::TopArguments;"),
         ("src/server/run.rs", "fn f(_: crate::cli::Invocation) {}"),
+        ("crates/tools/src/backup/report.rs", "use beanpole_queue::CredentialKind;"),
         ("crates/storage/src/wal/mod.rs", "use std::fs::File;"),
         ("crates/storage/src/wal/mod.rs", "use std::{\n    fs::{self, File},\n    io,\n};"),
         ("src/server/run.rs", "async fn f() { tokio::fs::read(\"x\").await }"),

@@ -42,6 +42,12 @@ pub(super) const RULES: &[Rule] = &[
         ],
     },
     Rule {
+        says: "each level has its own kinds: use `is_invited`, `is_invitation` or `invitation` of `Credential`",
+        within: &["src/", "crates/"],
+        except: &["crates/server/src/operator/credentials/"],
+        names: &["beanpole_queue::CredentialKind"],
+    },
+    Rule {
         says: "only crates/system/src/disk.rs names std::fs",
         within: &["src/", "crates/", "protocol/"],
         except: &["crates/system/src/disk.rs", "crates/testing/"],

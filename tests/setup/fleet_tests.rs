@@ -5,7 +5,7 @@ use std::time::Duration;
 use beanpole_setup::{JoinToken, Profile, Role};
 use serde_json::json;
 
-use super::scene::{AGENT_READY, first_member};
+use super::scene::{AGENT_READY, first_member, printed_token};
 use crate::support::{Machine, PATIENCE, Process, wait_for_log, wait_until};
 
 const FLEET: &str = "--agent web --allow put=* --fleet";
@@ -74,6 +74,15 @@ fn more_hosts_can_be_invited_under_a_name_and_spent_invitations_are_not_listed()
     }
     assert_eq!(names(&member), [before, hosts(&member)].concat());
     assert_eq!(hosts(&member), ["web", "web-2", "web-3", "web-4"]);
+}
+
+#[test]
+fn a_repeated_create_adds_no_invitation() {
+    let (member, _server) = first_member("");
+    let before = names(&member);
+    let printed = member.output(&member.on_loopback("cluster create"));
+    assert_eq!(names(&member), before);
+    assert!(printed.contains(&printed_token(&member)), "{printed}");
 }
 
 #[tokio::test]

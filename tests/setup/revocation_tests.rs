@@ -1,5 +1,9 @@
 //! A revocation holds on every port, on open connections, and on a member that restarts alone.
 
+use std::sync::Arc;
+
+use beanpole_admin::Remote;
+use beanpole_protocol::admin::{Reply, Request};
 use beanpole_setup::Profile;
 use beanpole_tls::Stream;
 use serde_json::json;
@@ -60,6 +64,37 @@ async fn a_member_that_restarts_alone_enforces_the_revocations_in_its_log() {
     assert!(alice.output("tube job 1").contains("confidential"));
     assert_eq!(http_status(&profile(&bob), &first, "/metrics").await, "403");
     assert_eq!(http_status(&profile(&alice), &first, "/metrics").await, "200");
+}
+
+#[tokio::test]
+async fn a_revoked_certificate_opens_no_port_even_when_its_name_is_used_again() {
+    let (member, _server) = first_member("");
+    let (home, root) =
+        (logged_in(&member, "--admin bob"), member.output("token new root --allow admin"));
+    let (bob, shop) = (profile(&home), member.output("token new shop --allow put=orders"));
+    let as_shop = format!("auth {}\r\n", shop.trim());
+    let mut client = send(&bob, member.port + 1, &as_shop).await;
+    assert!(received(&mut client).await.starts_with("AUTHORIZED"));
+    let as_bob = String::from_utf8(bob.credentials.line().to_vec()).unwrap();
+    let mut operator = send(&bob, member.port + 90, &as_bob).await;
+    assert!(received(&mut operator).await.contains("authenticated"));
+    assert_eq!(http_status(&bob, &member, "/metrics").await, "200");
+
+    assert_eq!(home.output("token revoke bob"), "revoked bob\n");
+    let successor = logged_in(&member, "--admin bob");
+    for path in ["/metrics", "/metrics/tubes", "/"] {
+        assert_eq!(http_status(&bob, &member, path).await, "403", "{path}");
+    }
+    assert_eq!(http_status(&bob, &member, "/livez").await, "200");
+    assert_eq!(http_status(&profile(&successor), &member, "/metrics").await, "200");
+    assert_eq!(received(&mut client).await + &received(&mut operator).await, "");
+    let reply = received(&mut send(&bob, member.port + 1, &as_shop).await).await;
+    assert!(!reply.starts_with("AUTHORIZED"), "{reply}");
+    let root = beanpole_protocol::Credentials::new(root.trim().as_bytes()).unwrap();
+    let address = format!("127.0.0.1:{}", member.port + 90);
+    let remote = Remote::new(vec![address], Arc::clone(&bob.tls), root);
+    let reply = remote.ask(&Request::Status, Some(PATIENCE)).await.unwrap();
+    assert!(matches!(&reply, Reply::Refused { reason, .. } if reason.contains("certificate")));
 }
 
 #[test]

@@ -25,6 +25,9 @@ use beanpole_system::task;
 /// The pause between two reads of the log, in which the member does its other work.
 const READ_PAUSE: Duration = Duration::from_millis(1);
 
+/// How long a single server's first invitation waits for the newest level.
+const LEVEL_WAIT: Duration = Duration::from_secs(10);
+
 /// A handle to a running member, for operators' requests.
 #[derive(Clone)]
 pub struct Administration {
@@ -116,11 +119,14 @@ impl Administration {
     pub async fn prepare_to_invite(&self) {
         self.correct_address().await;
         let store = Arc::clone(&self.cluster.store);
-        if self.cluster.others().is_empty()
-            && let Ok(Err(error)) = task::blocking(move || store.raise_level(Level::NEWEST)).await
-        {
-            tracing::warn!(%error, "cannot mark the data directory for the newest level");
+        if !self.cluster.others().is_empty() {
+            return;
         }
+        if let Ok(Err(error)) = task::blocking(move || store.raise_level(Level::NEWEST)).await {
+            return tracing::warn!(%error, "cannot mark the data directory for the newest level");
+        }
+        // The level rises in steps. An invitation that came between two would be stored in an older form.
+        until(LEVEL_WAIT, || self.level() == Level::NEWEST).await;
     }
 
     /// Registers the [`Delegate`] that changes tubes and jobs while this member leads. Only the
