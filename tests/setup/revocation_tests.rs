@@ -1,11 +1,13 @@
 //! A revocation holds on every port, on open connections, and on a member that restarts alone.
 
+use std::fs;
 use std::sync::Arc;
+use std::time::Duration;
 
 use beanpole_admin::Remote;
 use beanpole_protocol::admin::{Reply, Request};
 use beanpole_setup::Profile;
-use beanpole_tls::Stream;
+use beanpole_tls::{Issuer, Stream, signing_request};
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
@@ -95,6 +97,22 @@ async fn a_revoked_certificate_opens_no_port_even_when_its_name_is_used_again() 
     let remote = Remote::new(vec![address], Arc::clone(&bob.tls), root);
     let reply = remote.ask(&Request::Status, Some(PATIENCE)).await.unwrap();
     assert!(matches!(&reply, Reply::Refused { reason, .. } if reason.contains("certificate")));
+}
+
+#[tokio::test]
+async fn a_certificate_of_the_last_release_does_not_pass_for_a_later_token_of_its_name() {
+    let (member, _server) = first_member("");
+    let bob = logged_in(&member, "--admin bob");
+    let [ca, ca_key] = ["ca.pem", "ca.key"]
+        .map(|name| fs::read_to_string(member.data().join("credentials").join(name)).unwrap());
+    let issuer = Issuer::new(ca, ca_key, Duration::from_secs(3600)).unwrap();
+    let dir = bob.path("beanpole/profiles/default");
+    let request = signing_request(&fs::read_to_string(dir.join("client.key")).unwrap()).unwrap();
+    for name in ["bob", "revoked"] {
+        let unmarked = issuer.client_certificate(name, &request).unwrap();
+        fs::write(dir.join("client.pem"), unmarked).unwrap();
+        assert_eq!(http_status(&profile(&bob), &member, "/metrics").await, "403", "{name}");
+    }
 }
 
 #[test]

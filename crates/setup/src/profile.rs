@@ -101,7 +101,7 @@ impl Profile {
         if Self::has_used(&dir, token) {
             return Ok(Self::open(dir)?.revived(token).await);
         }
-        Self::enrol(Directory(dir), token).await
+        Self::enrol(Directory(dir), Pinned::find(token).await?, token).await
     }
 
     /// The token of a fleet's host expires while the host is stopped. It then gets a new one, unless it was revoked.
@@ -110,21 +110,29 @@ impl Profile {
             return self;
         }
         match timeout(ASK_LIMIT, self.update(self.shuffled_addresses())).await {
-            Ok(Err(SetupError::Refused(_))) => {
-                Self::enrol(Directory(self.dir.0.clone()), token).await.unwrap_or(self)
-            }
+            Ok(Err(SetupError::Refused(_))) => self.enrol_again(token).await.unwrap_or(self),
             _ => self,
         }
     }
 
-    async fn enrol(dir: Directory, token: &JoinToken) -> Result<Self, SetupError> {
-        let cluster = Pinned::find(token).await?;
+    /// Asks the profile's members, because those in `token` may be gone, or belong to an older generation.
+    async fn enrol_again(&self, token: &JoinToken) -> Result<Self, SetupError> {
+        let trust = (self.dir.read(CA)?, self.anonymous()?);
+        let cluster = Pinned::at(token, trust, self.shuffled_addresses());
+        Self::enrol(self.dir.clone(), cluster, token).await
+    }
+
+    async fn enrol(
+        dir: Directory,
+        cluster: Pinned<'_>,
+        token: &JoinToken,
+    ) -> Result<Self, SetupError> {
         let key = dir.find(KEY)?.unwrap_or_else(new_key);
         let (reply, secret) = cluster.redeem(&dir, Some(signing_request(&key)?)).await?;
         let AccessReply::Client { name, certificate } = reply else {
             return Err(SetupError::of_reply(Reply::Access(reply)));
         };
-        let (line, members) = (format!("{name} {}\n", secret.text()), token.addresses.join("\n"));
+        let (line, members) = (format!("{name} {}\n", secret.text()), cluster.addresses.join("\n"));
         for (file, text) in [
             (KEY, &key),
             (CA, &cluster.ca),

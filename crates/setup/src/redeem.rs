@@ -16,10 +16,21 @@ pub(crate) struct Pinned<'a> {
     token: &'a JoinToken,
     pub(crate) ca: String,
     pub(crate) tls: Arc<Tls>,
+    pub(crate) addresses: Vec<String>,
     pub(crate) remote: Remote,
 }
 
 impl<'a> Pinned<'a> {
+    /// The cluster at these member addresses, whose CA the caller has verified.
+    pub(crate) fn at(
+        token: &'a JoinToken,
+        (ca, tls): (String, Arc<Tls>),
+        addresses: Vec<String>,
+    ) -> Self {
+        let remote = Remote::new(addresses.clone(), Arc::clone(&tls), token.credentials());
+        Self { token, ca, tls, addresses, remote }
+    }
+
     pub(crate) async fn find(token: &'a JoinToken) -> Result<Self, SetupError> {
         let mut retries = Retries::of(token);
         loop {
@@ -38,12 +49,7 @@ impl<'a> Pinned<'a> {
                     let mut addresses = token.addresses.clone();
                     addresses.rotate_left(place);
                     let tls = Arc::new(Tls::trusting(address, &ca)?);
-                    return Ok(Self {
-                        token,
-                        ca,
-                        tls: Arc::clone(&tls),
-                        remote: Remote::new(addresses, tls, token.credentials()),
-                    });
+                    return Ok(Self::at(token, (ca, tls), addresses));
                 }
                 Ok(ca) if ca.is_empty() => {
                     errors.push("it is not a member, or issues no certificates".to_owned())

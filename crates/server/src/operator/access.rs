@@ -276,9 +276,9 @@ impl Operator {
         let now = (self.wall_seconds(), self.logical_seconds());
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
         let all = book.entries.range::<str, _>((from, Bound::Unbounded));
-        // A spent invitation is only kept so that its hosts can repeat their commands.
-        let listed =
-            all.map(|(name, it)| status(name, it, now)).filter(|it| it.uses_left != Some(0));
+        // A spent invitation is only kept so that its hosts can repeat their commands. Those of 0.3.0 stay listed.
+        let is_listed = |it: &TokenStatus| it.uses_left != Some(0) || it.issuers.is_empty();
+        let listed = all.map(|(name, it)| status(name, it, now)).filter(is_listed);
         AccessReply::Tokens { tokens: listed.take(PAGE_TOKENS).collect() }
     }
 }
