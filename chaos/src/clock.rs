@@ -52,6 +52,12 @@ impl fmt::Display for Moment {
     }
 }
 
+/// The monotonic clock as other processes read it, such as PHP with `hrtime`.
+pub(crate) fn since_boot() -> Duration {
+    let time = rustix::time::clock_gettime(rustix::time::ClockId::Monotonic);
+    Duration::try_from(time).expect("the monotonic clock is not negative")
+}
+
 /// The time, for deadlines that are not in a history.
 #[expect(clippy::disallowed_methods, reason = "the one reader of time in this crate")]
 pub fn now() -> Instant {

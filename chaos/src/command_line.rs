@@ -5,10 +5,12 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
-use clap::{Args, Parser, Subcommand};
+use clap::{Args, Parser, Subcommand, ValueEnum};
 
 use crate::check::{self, Verdict};
 use crate::faults::Kind;
+use crate::lifecycle::{self, Lifecycle, Step};
+use crate::namespaces::leave_host_network;
 use crate::program::{Build, program, released};
 use crate::runs::{self, Live, Mix, Setup, Stock, Via};
 use crate::testbed::{Random, can_have_production, owner};
@@ -44,9 +46,12 @@ enum Ask {
         #[command(flatten)]
         course: Course,
     },
-    /// The recommended setup (DNS names, TLS, tokens, agents, tube rules) with bulk commands and backups.
+    /// The recommended setup (`cluster create`, DNS names, agents, tube rules) with bulk commands and backups.
     /// The leader is stopped during each fault of DNS, certificates, permissions or member identity.
     Production {
+        /// Use a manual setup, with its own CA and token files, and a smaller backlog.
+        #[arg(long)]
+        manual: bool,
         /// Fail if no write succeeds for this long after the leader is stopped. A frozen leader gets the
         /// election timeout of 400 ms in addition.
         #[arg(long, value_name = "MS", default_value_t = 500)]
@@ -54,6 +59,8 @@ enum Ask {
         #[command(flatten)]
         course: Course,
     },
+    /// The whole life of a created cluster, including its loss, with Laravel, Prometheus and an operator.
+    Lifecycle(LifecycleOptions),
     /// Each fault alone, then pairs of the seed's choice: 15 minutes.
     Standard {
         #[command(flatten)]
@@ -141,7 +148,27 @@ struct UpgradeOptions {
     failover_limit: u32,
 }
 
-/// What is common to all runs.
+/// The options of `lifecycle`.
+#[derive(Args, Debug)]
+struct LifecycleOptions {
+    /// Which steps, with commas. The seed chooses their order [default: each once].
+    #[arg(long, value_enum, value_delimiter = ',')]
+    steps: Vec<Step>,
+    /// Leave out Prometheus and `beanpole monitor`.
+    #[arg(long)]
+    no_monitor: bool,
+    /// Where all that is random comes from [default: another one each time].
+    #[arg(long)]
+    seed: Option<u64>,
+    /// The server [default: built from this checkout].
+    #[arg(long)]
+    server: Option<PathBuf>,
+    /// Where the commands, the verdict and the logs go [default: target/chaos/SEED].
+    #[arg(long)]
+    out: Option<PathBuf>,
+}
+
+/// What is common to all runs with faults.
 #[derive(Args, Clone, Debug)]
 struct Course {
     /// For how long faults come and go [default: 120, standard 900, soak 14400, beanstalkd 60,
@@ -198,9 +225,10 @@ pub fn run(asked: &CommandLine) -> Result<Verdict> {
             let live = course.options(GROWN, LIVE_SECONDS, Mix::Alone)?;
             runs::membership(&Live { kinds: Vec::new(), stock: Stock::LARGE, ..live })
         }
-        Ask::Production { failover_limit, course } => {
-            course.production(Duration::from_millis((*failover_limit).into()))
+        Ask::Production { manual, failover_limit, course } => {
+            course.production(*manual, Duration::from_millis((*failover_limit).into()))
         }
+        Ask::Lifecycle(options) => options.run(),
         Ask::Upgrade { upgrade, course } => course.upgrade(upgrade),
         Ask::Speed { course } => {
             let live = course.options(GROWN, SPEED_SECONDS, Mix::Alone)?;
@@ -222,11 +250,37 @@ pub fn run(asked: &CommandLine) -> Result<Verdict> {
     }
 }
 
-/// Why this machine or user cannot have the production setup.
-fn lacks_production() -> Option<String> {
+/// Moves the run into a network of its own, or returns why this machine or user cannot have the production setup.
+fn isolate() -> Option<String> {
     match owner::is_elsewhere() {
-        true => can_have_production().err(),
+        true => leave_host_network().and_then(|()| can_have_production()).err(),
         false => Some("a private resolv.conf needs a mount namespace: run as root".to_owned()),
+    }
+}
+
+fn default_out(seed: u64) -> PathBuf {
+    PathBuf::from(format!("target/chaos/{seed}"))
+}
+
+impl LifecycleOptions {
+    fn run(&self) -> Result<Verdict> {
+        // A build may need the network of the host.
+        let program = program(self.server.as_deref(), Build::default())?;
+        let has_monitor = !self.no_monitor;
+        if let Some(why) = isolate().or_else(|| lifecycle::missing_program(has_monitor)) {
+            return Ok(skipped(&why));
+        }
+        let seed = self.seed.unwrap_or_else(Random::fresh_seed);
+        let steps = if self.steps.is_empty() { Step::value_variants() } else { &self.steps };
+        let options = Lifecycle {
+            steps: steps.to_vec(),
+            has_monitor,
+            seed,
+            program,
+            out: self.out.clone().unwrap_or_else(|| default_out(seed)),
+            command: command_again(seed),
+        };
+        lifecycle::run(&options, &mut stdout().lock())
     }
 }
 
@@ -235,7 +289,7 @@ impl Course {
         runs::live(&self.options(members, seconds, mix)?)
     }
 
-    fn production(&self, failover_limit: Duration) -> Result<Verdict> {
+    fn production(&self, is_manual: bool, failover_limit: Duration) -> Result<Verdict> {
         ensure!(
             self.via != Some(Via::Members),
             "clients of `production` always use agents: remove --via"
@@ -243,15 +297,15 @@ impl Course {
         let mut kinds = self.kinds(GROWN, true)?;
         // The cluster has three members from the start.
         kinds.retain(|kind| *kind != Kind::Grow);
-        if let Some(why) = lacks_production() {
+        let plain = Self { faults: Vec::new(), ..self.clone() }.options(GROWN, 0, Mix::Alone)?;
+        if let Some(why) = isolate() {
             return Ok(skipped(&why));
         }
-        let plain = Self { faults: Vec::new(), ..self.clone() }.options(GROWN, 0, Mix::Alone)?;
         let live = Live {
-            setup: Setup::Production,
+            setup: Setup::Production { is_created: !is_manual },
             via: Via::Agent,
-            has_tls: true,
-            stock: Stock::BEYOND_BUDGET,
+            has_tls: is_manual,
+            stock: if is_manual { Stock::LARGE } else { Stock::BEYOND_BUDGET },
             kinds,
             ..plain
         };
@@ -275,7 +329,7 @@ impl Course {
         live.via = self.via.unwrap_or(Via::Agent);
         live.setup = Setup::Upgrade { current: self.program()?, is_created, is_production };
         if is_production {
-            if let Some(why) = lacks_production() {
+            if let Some(why) = isolate() {
                 return Ok(skipped(&why));
             }
             live.via = Via::Agent;
@@ -295,7 +349,7 @@ impl Course {
 
     fn options_for(&self, program: PathBuf, members: u8, seconds: u64, mix: Mix) -> Result<Live> {
         let seed = self.seed.unwrap_or_else(Random::fresh_seed);
-        let out = self.out.clone().unwrap_or_else(|| PathBuf::from(format!("target/chaos/{seed}")));
+        let out = self.out.clone().unwrap_or_else(|| default_out(seed));
         let kinds = self.kinds(members, false)?;
         Ok(Live {
             members: if kinds.contains(&Kind::Grow) { GROWN } else { members },

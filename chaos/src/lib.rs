@@ -5,7 +5,8 @@
 //! `operations` adds an operator, and a client with narrow permissions.
 //! `invariants` check the history against the promises Q1 to Q21, and `report` shows the result, or
 //! `summary` for a test or a benchmark. `runs`
-//! combine all that, in `namespaces` that the kernel removes with the run. Nothing here uses code of the
+//! combine all that, in `namespaces` that the kernel removes with the run. `lifecycle` is a run of another kind,
+//! with real applications and only the commands of the manual. Nothing here uses code of the
 //! server, so that a mistake there cannot hide itself.
 
 pub mod check;
@@ -14,6 +15,7 @@ pub mod command_line;
 pub mod faults;
 pub mod history;
 pub mod invariants;
+mod lifecycle;
 pub mod namespaces;
 mod operations;
 pub mod program;

@@ -12,7 +12,7 @@ use std::process::{self, Command, ExitCode, Stdio};
 
 use anyhow::{Context, Result};
 
-use crate::testbed::{MemoryGroup, owner};
+use crate::testbed::{MemoryGroup, enter_network, owner, run};
 
 /// The beginning of the name of each such folder.
 const FOLDER_PREFIX: &str = "beanpole-chaos-";
@@ -62,6 +62,16 @@ pub fn run_apart() -> Result<Option<ExitCode>> {
     let code = status.code().and_then(|code| u8::try_from(code).ok());
     let code = code.with_context(|| format!("the run did not come to its end: {status}"))?;
     Ok(Some(ExitCode::from(code)))
+}
+
+/// Moves this thread, and the threads and processes that it starts later, into a new network namespace. Then the host
+/// gets no devices or routes, and runs cannot collide. Only for a process that [`run_apart`] has started, in which
+/// the names of namespaces are private.
+pub(crate) fn leave_host_network() -> Result<(), String> {
+    const NAME: &str = "run";
+    run(Command::new("ip").args(["netns", "add", NAME]))?;
+    enter_network(NAME).map_err(|error| format!("cannot enter a network namespace: {error}"))?;
+    run(Command::new("ip").args(["link", "set", "lo", "up"]))
 }
 
 /// A command that runs a program in its own namespaces.

@@ -8,10 +8,11 @@ use std::process::Command;
 use std::time::Duration;
 use std::{env, thread};
 
+use beanpole_chaos::testbed::manual::snippet;
 use rustix::process::Signal;
 use tempfile::TempDir;
 
-use super::application::{Framework, snippet};
+use super::application::Framework;
 use crate::support::{
     Cluster, ClusterOptions, Process, Target, cluster_options, free_port, now, wait_for_log,
 };

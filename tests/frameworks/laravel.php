@@ -11,7 +11,7 @@ require './workload.php';
 
 class SendMail implements Contracts\Queue\ShouldQueue
 {
-    use Foundation\Bus\Dispatchable;
+    use Foundation\Bus\Dispatchable, Illuminate\Bus\Queueable;
 
     public function __construct(public string $name)
     {

@@ -13,10 +13,10 @@ pub(crate) struct Actor<T> {
 }
 
 /// The script's end of an [`Actor`].
-pub(super) struct Pacer(Receiver<()>);
+pub(crate) struct Pacer(Receiver<()>);
 
 impl<T: Send + 'static> Actor<T> {
-    pub(super) fn start(script: impl FnOnce(&Pacer) -> Result<T> + Send + 'static) -> Self {
+    pub(crate) fn start(script: impl FnOnce(&Pacer) -> Result<T> + Send + 'static) -> Self {
         let (wake, woken) = sync_channel(1);
         Self { wake, thread: thread::spawn(move || script(&Pacer(woken))) }
     }
@@ -36,7 +36,7 @@ impl<T: Send + 'static> Actor<T> {
 
 impl Pacer {
     /// Sleeps unless it is woken. Returns false if the script is to finish.
-    pub(super) fn pause(&self, duration: Duration) -> bool {
+    pub(crate) fn pause(&self, duration: Duration) -> bool {
         self.0.recv_timeout(duration) != Err(RecvTimeoutError::Disconnected)
     }
 }

@@ -92,7 +92,7 @@ impl Cli {
 }
 
 /// Repeats an attempt until it succeeds: a member may be down, or there may be no leader.
-pub(super) fn retry<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
+pub(crate) fn retry<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
     let deadline = now() + LIMIT;
     loop {
         match attempt() {

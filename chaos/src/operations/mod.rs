@@ -17,5 +17,5 @@ pub(crate) use actor::Actor;
 pub(crate) use admin::Admin;
 pub(crate) use backups::TakenBackup;
 pub(crate) use bulk::Operator;
-pub(crate) use cli::Cli;
+pub(crate) use cli::{Cli, retry};
 pub(crate) use tenant::Tenant;

@@ -44,7 +44,7 @@ impl Agents {
         let programs = match (live.via, &live.setup) {
             (Via::Members, _) => vec![],
             (Via::Agent, Setup::Plain) => vec![old],
-            (Via::Agent, Setup::Production) => vec![old, old],
+            (Via::Agent, Setup::Production { .. }) => vec![old, old],
             (Via::Agent, Setup::Upgrade { .. }) => vec![old, old, new],
         };
         let mut agents = Self::default();

@@ -23,7 +23,10 @@ pub enum Setup {
     /// Nothing.
     Plain,
     /// DNS names, tokens, a slow fsync, and an operator.
-    Production,
+    Production {
+        /// Whether `cluster create` and `join` set the cluster up. Otherwise the setup is manual.
+        is_created: bool,
+    },
     /// A second version of members and agents, and an operator.
     Upgrade {
         /// The program that members are upgraded to.
@@ -37,11 +40,14 @@ pub enum Setup {
 
 impl Setup {
     pub(super) fn is_created(&self) -> bool {
-        matches!(self, Self::Upgrade { is_created: true, .. })
+        matches!(
+            self,
+            Self::Production { is_created: true } | Self::Upgrade { is_created: true, .. }
+        )
     }
 
     pub(super) fn is_production(&self) -> bool {
-        matches!(self, Self::Production | Self::Upgrade { is_production: true, .. })
+        matches!(self, Self::Production { .. } | Self::Upgrade { is_production: true, .. })
     }
 
     pub(super) fn has_tokens(&self) -> bool {
@@ -51,7 +57,7 @@ impl Setup {
     /// Whether the cluster surely checks permissions and bulk selections when it applies an op, as it does from
     /// level 3 on. An upgrade with a manual setup may begin below that.
     pub(super) fn checks_when_applied(&self) -> bool {
-        *self == Self::Production || self.is_created()
+        matches!(self, Self::Production { .. }) || self.is_created()
     }
 }
 
@@ -97,7 +103,7 @@ impl Live {
     pub(super) fn newest_program(&self) -> &Path {
         match &self.setup {
             Setup::Upgrade { current, .. } => current,
-            Setup::Plain | Setup::Production => &self.program,
+            Setup::Plain | Setup::Production { .. } => &self.program,
         }
     }
 }

@@ -1,5 +1,6 @@
-//! Runs the setup that the manual recommends: DNS names, mutual TLS, tokens, agents and tube rules, with a
-//! backlog beyond the memory budget, a 2 ms fsync, and an operator at work.
+//! Runs the setup that the manual recommends: a cluster from `cluster create` with DNS names, agents and tube rules,
+//! with a backlog beyond the memory budget, a 2 ms fsync, and an operator at work. The same run with a manual setup
+//! has its own CA and token files.
 //!
 //! Faults of DNS, certificates, permissions and member identity stay hidden while the links are open, so the
 //! leader is stopped during each. Other faults come as in `live`.

@@ -94,9 +94,7 @@ pub fn upgrade(live: &Live, failover_limit: Duration) -> Result<Verdict> {
 /// before the last member follows.
 fn changes(random: &mut Random) -> Vec<Change> {
     let mut order: Vec<usize> = (0..MEMBERS).collect();
-    for place in (1..MEMBERS).rev() {
-        order.swap(place, random.index(place + 1));
-    }
+    random.shuffle(&mut order);
     let returns = random.pick(&order[..MEMBERS - 1]);
     let to = |to| move |member| Change { member, to };
     let last = order.split_off(MEMBERS - 1);

@@ -12,7 +12,9 @@ mod cluster;
 mod command;
 mod glutton;
 mod loop_disk;
+pub mod manual;
 pub mod owner;
+pub mod php;
 mod process;
 mod random;
 mod resolver;
@@ -29,6 +31,7 @@ pub use cluster::{
     Status, SyncFault, Watch, Way, can_have_cables, can_have_clocks, can_have_production,
     can_worsen, clock_of_yesterday, host_name,
 };
+pub(crate) use cluster::{Machine, Site, enter_network};
 pub use command::{join_token, run};
 pub use glutton::Glutton;
 pub use loop_disk::LoopDisk;

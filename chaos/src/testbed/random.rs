@@ -49,6 +49,13 @@ impl Random {
         choices[self.index(choices.len())]
     }
 
+    /// Puts `items` into a random order.
+    pub fn shuffle<T>(&mut self, items: &mut [T]) {
+        for place in (1..items.len()).rev() {
+            items.swap(place, self.index(place + 1));
+        }
+    }
+
     /// An index below `length`, which must not be 0.
     pub fn index(&mut self, length: usize) -> usize {
         let place = self.within(0..length as u64);

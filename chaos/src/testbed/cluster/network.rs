@@ -10,6 +10,7 @@
 //! to all members, and that connection is never disturbed.
 
 use std::fs::File;
+use std::io;
 use std::net::{Ipv4Addr, UdpSocket};
 use std::os::fd::AsFd;
 use std::path::Path;
@@ -273,15 +274,18 @@ impl Network {
     /// There are no cables, or the namespace cannot be entered.
     pub(super) fn bind_in_router(&mut self, port: u16) -> Result<(Ipv4Addr, UdpSocket), String> {
         let cables = self.as_cables()?;
-        let (address, namespace) = (cables.end(2), format!("/run/netns/{}", cables.middle()));
-        // Only this thread enters the namespace. The socket stays there.
-        let bound = thread::spawn(move || {
-            let namespace = File::open(namespace)?;
-            move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Network))?;
-            UdpSocket::bind((address, port))
-        });
-        let socket = bound.join().expect("binding does not panic");
+        let address = cables.end(2);
+        let socket = open_in(&cables.middle(), || UdpSocket::bind((address, port)));
         Ok((address, socket.map_err(|error| format!("cannot bind {address}:{port}: {error}"))?))
+    }
+
+    /// The name of a member's namespace.
+    ///
+    /// # Errors
+    ///
+    /// There are no cables.
+    pub(super) fn namespace(&mut self, member: u8) -> Result<String, String> {
+        Ok(self.as_cables()?.namespace(member))
     }
 
     fn as_cables(&mut self) -> Result<&mut Cables, String> {
@@ -454,6 +458,23 @@ impl Drop for Cables {
             drop(ip(&["netns", "del", &namespace]));
         }
     }
+}
+
+/// Moves this thread into the network namespace with this name.
+pub(crate) fn enter_network(namespace: &str) -> io::Result<()> {
+    let namespace = File::open(Path::new("/run/netns").join(namespace))?;
+    Ok(move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Network))?)
+}
+
+/// Opens a socket in a namespace. Only a new thread enters that, and the socket stays there.
+pub(super) fn open_in<T: Send>(
+    namespace: &str,
+    open: impl FnOnce() -> io::Result<T> + Send,
+) -> io::Result<T> {
+    thread::scope(|scope| {
+        let opened = scope.spawn(|| enter_network(namespace).and_then(|()| open()));
+        opened.join().expect("opening a socket does not panic")
+    })
 }
 
 /// Sets a parameter of IPv4 in a namespace.

@@ -43,17 +43,7 @@ pub fn host_name(member: usize) -> String {
 
 impl Production {
     pub(super) fn set_up(home: &Path, network: &mut Network) -> Result<Self, String> {
-        // Only the first process of a run's namespaces can be sure that its mounts are private.
-        if !owner::is_elsewhere() || process::id() != 1 {
-            return Err("cannot set up DNS: the run has no mount namespace of its own".to_owned());
-        }
-        let (router, socket) = network.bind_in_router(DNS_PORT)?;
-        let resolver = Resolver::start(socket).map_err(|error| format!("resolver: {error}"))?;
-        mount_in_etc(home, "resolv.conf", &format!("nameserver {router}\n"))?;
-        // Otherwise the C library may ask systemd-resolved, which is outside the run.
-        if Path::new("/etc/nsswitch.conf").exists() {
-            mount_in_etc(home, "nsswitch.conf", "hosts: files dns\n")?;
-        }
+        let (router, resolver) = start_dns(home, network)?;
         Ok(Self { router, resolver, slow_fsync: slow_fsync(home, FSYNC)? })
     }
 
@@ -70,6 +60,25 @@ impl Production {
             None => environment.push(("LD_PRELOAD".to_owned(), library.to_string())),
         }
     }
+}
+
+/// Starts a resolver in the router of a network, and makes it that of the run. Returns it with its address.
+pub(super) fn start_dns(
+    home: &Path,
+    network: &mut Network,
+) -> Result<(Ipv4Addr, Resolver), String> {
+    // Only the first process of a run's namespaces can be sure that its mounts are private.
+    if !owner::is_elsewhere() || process::id() != 1 {
+        return Err("cannot set up DNS: the run has no mount namespace of its own".to_owned());
+    }
+    let (router, socket) = network.bind_in_router(DNS_PORT)?;
+    let resolver = Resolver::start(socket).map_err(|error| format!("resolver: {error}"))?;
+    mount_in_etc(home, "resolv.conf", &format!("nameserver {router}\n"))?;
+    // Otherwise the C library may ask systemd-resolved, which is outside the run.
+    if Path::new("/etc/nsswitch.conf").exists() {
+        mount_in_etc(home, "nsswitch.conf", "hosts: files dns\n")?;
+    }
+    Ok((router, resolver))
 }
 
 fn mount_in_etc(home: &Path, name: &str, text: &str) -> Result<(), String> {
