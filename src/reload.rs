@@ -10,7 +10,7 @@ use tokio::signal::unix::SignalKind;
 use tokio::time::timeout;
 
 use crate::signals::Signals;
-use beanpole_config::Issuing;
+use beanpole_config::AddedSettings;
 use beanpole_server::access::Names;
 use beanpole_system::task;
 use beanpole_tls::Tls;
@@ -39,16 +39,18 @@ struct Watched {
 pub(crate) fn start(
     tls: Option<&Arc<Tls>>,
     names: Option<&Arc<Names>>,
-    issuing: Option<Arc<Issuing>>,
+    added: &AddedSettings,
 ) -> io::Result<()> {
     let hangups = Signals::new(&[SignalKind::hangup()])?;
+    let (issuing, keyring) = (added.issuing.clone(), added.keyring.clone());
     let (mut all, is_issuing) = (Vec::new(), issuing.is_some());
     if let Some(tls) = tls.cloned() {
         let logged = Mutex::new(tls.warnings());
         let reload = move || {
+            let resumed = keyring.as_ref().map_or(Ok(()), |it| it.resume());
             let renewed = issuing.as_ref().map_or(Ok(()), |it| it.renew(&tls));
             let reloaded = tls.reload().map_err(|error| error.to_string());
-            let reloaded = renewed.and(reloaded);
+            let reloaded = resumed.and(renewed).and(reloaded);
             // Certificates and CRLs also expire while their files stay the same.
             let warnings = tls.warnings();
             let old = std::mem::replace(&mut *logged.lock(), warnings.clone());
@@ -57,7 +59,7 @@ pub(crate) fn start(
             reloaded
         };
         if is_issuing && let Err(error) = reload() {
-            // The certificate may have expired while the member was down.
+            // The certificate may have expired while the member was down, or a key rotation is unfinished.
             tracing::warn!(target: "beanpole", "{error}");
         }
         all.push(Watched::new("certificates", "certificates", Arc::new(reload)));

@@ -6,6 +6,7 @@ mod failed;
 mod files;
 mod metrics;
 mod problems;
+mod rotation;
 #[cfg(test)]
 mod tests;
 mod tubes;
@@ -26,6 +27,9 @@ pub use self::failed::{
 pub use self::files::{FILE_PIECE_BYTES_MAX, FilePiece, FilesReply, FilesRequest, SealedKeys};
 pub use self::metrics::{METRICS_BYTES_MAX, MetricsReply, MetricsRequest, MetricsSummary};
 pub use self::problems::{Findings, Problem};
+pub use self::rotation::{
+    KeysReport, NewKeys, RotationReply, RotationRequest, RotationStatus, RotationStep,
+};
 pub use self::tubes::{
     BodyMatch, HeldJob, JOB_BODY_PIECE_BYTES_MAX, JOB_START_BYTES_MAX, JobBody, JobChange,
     JobChangeRequest, JobDetails, JobRequest, JobSelection, JobSort, JobState, JobStatus,
@@ -145,6 +149,8 @@ pub enum Request {
     Files(FilesRequest),
     /// Read the metrics of this member.
     Metrics(MetricsRequest),
+    /// Replace the CA and the shared secret.
+    Rotation(RotationRequest),
 }
 
 /// Which checkpoint is wanted.
@@ -279,6 +285,8 @@ pub enum Reply {
     Files(FilesReply),
     /// The answer to [`Request::Metrics`]. It may have up to [`METRICS_BYTES_MAX`].
     Metrics(MetricsReply),
+    /// The answer to [`Request::Rotation`].
+    Rotation(RotationReply),
     /// It is not done.
     Refused {
         /// Why, for people.

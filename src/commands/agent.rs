@@ -263,7 +263,7 @@ impl Arguments {
         let tls = self.tls_files().map(Tls::open).transpose()?.map(Arc::new);
         let tls = profile.as_ref().map(|it| Arc::clone(&it.tls)).or(tls);
         tls.iter().flat_map(|tls| tls.warnings()).for_each(|text| tracing::warn!("{text}"));
-        reload::start(tls.as_ref(), None, None)
+        reload::start(tls.as_ref(), None, &beanpole_config::AddedSettings::default())
             .map_err(|source| AgentError::System { what: "install signal handlers", source })?;
         let mut security = Security::default();
         if let Some(tls) = &tls {

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 use serde_json::json;
 
+use super::cluster::members::keys_warning;
 use super::connection::block_on;
 use super::exit::{Step, print, say_now, setup_failed};
 use super::new_member::{MemberArguments, Prepared, configure, must_start, start};
@@ -61,6 +62,9 @@ impl Arguments {
         start(layout, must_start, move |layout| {
             let id =
                 block_on(beanpole_setup::join(layout, (&address, &token), self.replace, say_now))?;
+            if let Some(removed) = self.replace {
+                say_now(&keys_warning(removed, true));
+            }
             let config = layout.config.display().to_string();
             print(&match self.json {
                 true => format!("{}\n", json!({"config": config, "member": id})),

@@ -82,11 +82,7 @@ pub(super) struct ServerSignals {
 impl ServerSignals {
     /// Also lets SIGHUP read certificates and tokens again.
     pub(super) fn new(config: &Config, added: &AddedSettings) -> io::Result<Self> {
-        reload::start(
-            config.tls.as_ref().map(|config| &config.tls),
-            config.names.as_ref(),
-            added.issuing.clone(),
-        )?;
+        reload::start(config.tls.as_ref().map(|config| &config.tls), config.names.as_ref(), added)?;
         let stop = Signals::new(&[SignalKind::terminate(), SignalKind::interrupt()])?;
         Ok(Self { stop, drain: Signals::new(&[SignalKind::user_defined1()])? })
     }

@@ -75,6 +75,7 @@ fn builder(config: &Config, added: &AddedSettings) -> ServerBuilder {
         .tls(config.tls.clone())
         .tokens(config.names.clone())
         .enrolment(added.issuing.as_ref().map(|it| Arc::clone(&it.enrolment)))
+        .keyring(added.keyring.clone().map(|it| it as _))
         .job_size_max(config.job_size_max)
         .segment_size_max(config.segment_size_max)
         .segment_size_reported(config.segment_size_typed)

@@ -3,4 +3,5 @@
 mod profile_tests;
 mod recover_tests;
 mod restore_tests;
+mod rotation_tests;
 mod scene;

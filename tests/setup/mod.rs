@@ -6,6 +6,7 @@ mod life_tests;
 mod permission_tests;
 mod read_only_tests;
 mod revocation_tests;
+mod rotation_tests;
 mod scene;
 mod settings_tests;
 mod token_tests;

@@ -21,7 +21,7 @@ const GOLDEN: &str = include_str!("../../protocol/src/admin/golden/requests.txt"
 /// The requests of a read-only operator.
 #[rustfmt::skip]
 const READING: &[&str] = &[
-    "members", "renew", "status", "check", "memory", "history", "waits", "refusals", "limits", "tubes", "jobs", "job",
+    "members", "renew", "follow", "status", "check", "memory", "history", "waits", "refusals", "limits", "tubes", "jobs", "job",
     "workers", "rules", "failed", "schedules", "usage", "problems", "findings", "client-address", "server",
 ];
 
@@ -56,7 +56,8 @@ fn requests() -> Vec<Value> {
         request
     });
     let others = lines.map(|line| serde_json::from_str::<Value>(line).expect("it is JSON"));
-    others.filter(|it| it["do"] != "access").chain(access).collect()
+    let follow = json!({"do": "rotation", "what": "follow", "ca": ""});
+    others.filter(|it| it["do"] != "access").chain(access).chain([follow]).collect()
 }
 
 fn credentials(line: &str) -> Credentials {
@@ -102,15 +103,15 @@ async fn each_remote_request_needs_its_permission() {
         (token("all put=* work=* look=* manage=*"), certified, members),
         (token("monitor metrics"), certified, May::Only(&["members", "server"])),
         (token("uncertified metrics"), bare, members),
-        (agent.credentials.clone(), certified, May::Only(&["members", "renew"])),
+        (agent.credentials.clone(), certified, May::Only(&["members", "renew", "follow"])),
         (invitation(""), bare, May::Only(&["redeem"])),
         (invitation("--agent other --allow put=*"), bare, May::Only(&["redeem"])),
         (invitation("--admin boss"), certified, May::Only(&["redeem"])),
         (root.clone(), bare, members),
-        (admin.credentials.clone(), bare, May::Only(&["members", "renew"])),
-        (viewer.credentials.clone(), bare, May::Only(&["members", "renew"])),
+        (admin.credentials.clone(), bare, May::Only(&["members", "renew", "follow"])),
+        (viewer.credentials.clone(), bare, May::Only(&["members", "renew", "follow"])),
         (viewer.credentials.clone(), &viewer.tls, May::Only(READING)),
-        (root, certified, May::AllBut(&["redeem", "renew"])),
+        (root, certified, May::AllBut(&["redeem", "renew", "follow"])),
         (admin.credentials.clone(), &admin.tls, May::AllBut(&["redeem"])),
     ];
     let (requests, address) = (requests(), format!("127.0.0.1:{}", member.port + 90));

@@ -9,6 +9,7 @@ use tokio::time::timeout;
 use beanpole_json::{decode_request, encode_reply};
 use beanpole_protocol::admin::{
     AccessRequest, Administrator, FilesRequest, MESSAGE_BYTES_MAX, REQUEST_LIMIT, Reply, Request,
+    RotationRequest,
 };
 
 /// A connection is closed if it sends nothing, or does not read its reply, for this long.
@@ -73,6 +74,7 @@ fn is_logged(request: &Request) -> bool {
         | Request::Workers
         | Request::Failed(_)
         | Request::Schedules
+        | Request::Rotation(RotationRequest::Status | RotationRequest::Follow { .. })
         | Request::Usage
         | Request::Rules => false,
         Request::ChangeJobs(step) => step.after.is_none(),

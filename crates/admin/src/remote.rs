@@ -24,6 +24,9 @@ use beanpole_tls::{Stream, Tls};
 /// A connection that begins with this byte gets the CA certificate in plaintext, and is closed.
 pub const CA_REQUEST: u8 = b'?';
 
+/// Like [`CA_REQUEST`], for the certificates of the CAs that rotations have replaced.
+pub const FORMER_CAS_REQUEST: u8 = b'<';
+
 /// The longest CA certificate file, bytes.
 const CA_BYTES_MAX: u64 = 64 << 10;
 
@@ -137,8 +140,23 @@ impl Remote {
 ///
 /// The member cannot be reached, or issues no certificates.
 pub async fn fetch_ca(address: &str) -> io::Result<String> {
+    fetch_text(address, CA_REQUEST).await
+}
+
+/// Like [`fetch_ca`], for the CAs that rotations have replaced.
+///
+/// # Errors
+///
+/// The member cannot be reached.
+pub async fn fetch_former_cas(address: &str) -> io::Result<String> {
+    fetch_text(address, FORMER_CAS_REQUEST).await
+}
+
+async fn fetch_text(address: &str, request: u8) -> io::Result<String> {
     let fetch = async |mut stream: Stream| {
-        stream.write_all(&[CA_REQUEST]).await?;
+        stream.write_all(&[request]).await?;
+        // A member that does not know the request would wait for more.
+        AsyncWriteExt::shutdown(&mut stream).await?;
         let mut text = String::new();
         stream.take(CA_BYTES_MAX).read_to_string(&mut text).await?;
         Ok(text)

@@ -11,6 +11,7 @@ use serde::de::{self, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, forward_to_deserialize_any};
 
 use super::issuing::Issuing;
+use super::keyring::MemberKeyring;
 use super::path::path_parser;
 use super::settings::lossy;
 
@@ -39,6 +40,11 @@ pub struct AddedSettings {
     #[arg(skip)]
     #[serde(skip)]
     pub issuing: Option<Arc<Issuing>>,
+
+    /// Not a setting either: the keys of a member whose files are those that the set-up has written.
+    #[arg(skip)]
+    #[serde(skip)]
+    pub keyring: Option<Arc<MemberKeyring>>,
 }
 
 /// The version of beanstalkd whose YAML the `stats` commands reproduce.

@@ -5,6 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use parking_lot::Mutex;
+
 use super::error::ConfigError;
 use super::settings::Settings;
 use beanpole_protocol::admin::SecretText;
@@ -22,10 +24,12 @@ const LIFE_SECONDS_MIN: u32 = 60;
 /// What a member needs to issue certificates.
 #[derive(Debug)]
 pub struct Issuing {
-    /// The CA and the lifetime of its certificates.
+    /// The CA at the start, and the lifetime of its certificates.
     pub enrolment: Arc<Enrolment>,
+    /// The CA that a rotation has put in its place. Locked while the certificate is written.
+    successor: Mutex<Option<Arc<Enrolment>>>,
     certificate: PathBuf,
-    key: String,
+    key: PathBuf,
     hosts: Vec<String>,
     /// The certificate file may be older than the setting `tls_names`.
     may_lack_hosts: AtomicBool,
@@ -54,8 +58,9 @@ impl Issuing {
         hosts.dedup();
         Ok(Self {
             enrolment: Arc::new(Enrolment { issuer, secret }),
+            successor: Mutex::default(),
             certificate: settings.tls_certificate.clone().ok_or(needs("tls_certificate"))?,
-            key: read(settings.tls_key.as_ref().ok_or(needs("tls_key"))?)?,
+            key: settings.tls_key.clone().ok_or(needs("tls_key"))?,
             hosts,
             may_lack_hosts: AtomicBool::new(false),
         })
@@ -78,10 +83,20 @@ impl Issuing {
         if is_complete && tls.is_valid() && tls.seconds_left().is_some_and(|left| left > half) {
             return Ok(());
         }
+        self.issue(self.successor.lock().as_ref().unwrap_or(&self.enrolment))
+    }
+
+    /// Replaces the certificate file, now and in later renewals, with one from the CA in `keys`.
+    pub(super) fn switch_to(&self, keys: Arc<Enrolment>) -> Result<(), String> {
+        self.issue(self.successor.lock().insert(keys))
+    }
+
+    fn issue(&self, keys: &Enrolment) -> Result<(), String> {
         let failed =
             |error: &dyn std::fmt::Display| format!("cannot renew the certificate: {error}");
+        let key = read(&self.key).map_err(|it| failed(&it))?;
         let certificate =
-            issuer.member_certificate(&self.hosts, &self.key).map_err(|it| failed(&it))?;
+            keys.issuer.member_certificate(&self.hosts, &key).map_err(|it| failed(&it))?;
         beanpole_setup::replace_private(&self.certificate, &certificate).map_err(|it| failed(&it))
     }
 }

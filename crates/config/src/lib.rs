@@ -11,6 +11,7 @@ mod compat;
 mod error;
 mod file;
 mod issuing;
+mod keyring;
 mod layer;
 mod member_flags;
 mod number;
@@ -34,6 +35,7 @@ pub use beanpole_server::{Address, ClusterConfig, TlsConfig};
 pub use compat::Extras;
 pub use error::ConfigError;
 pub use issuing::{Issuing, certificate_seconds};
+pub use keyring::MemberKeyring;
 use layer::Layer;
 pub use member_flags::MemberFlags;
 pub use number::NumberError;
@@ -169,6 +171,13 @@ impl Loaded {
         } else if added.tls_names.is_some() {
             return Err(ConfigError::Needs { key: "tls_names", other: "tls_ca_key" });
         }
+        added.keyring = match (&added.tls_ca_key, &added.issuing, &config.tls, &config.cluster) {
+            (Some(key), Some(issuing), Some(tls), Some(cluster)) => {
+                MemberKeyring::open(&settings, key, issuing, (&tls.tls, &cluster.secret))?
+                    .map(Arc::new)
+            }
+            _ => None,
+        };
         Ok((Self { config, warnings, description: in_force.describe() }, added))
     }
 }

@@ -120,6 +120,7 @@ pub(super) async fn dial_socket(
     purpose: Purpose,
     limit: Duration,
 ) -> Result<Link, DialError> {
+    let us = &LocalIdentity { secret: us.secret.frozen(), ..us.clone() };
     let introduced = async |us: &LocalIdentity, tls| {
         let mut stream = Stream::from(connect(socket, limit).await?);
         let process = introduce(&mut stream, us, target, purpose, tls).await?;

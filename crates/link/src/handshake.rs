@@ -151,7 +151,8 @@ pub(super) async fn admit<S: Encrypt>(
         let expected = secret.proof_over(&[DIALLER_LABEL, &theirs, &ours, &claim]);
         expected.verify_slice(&proof).is_ok()
     };
-    let secrets = [Some(acceptor.secret.clone()), acceptor.secret.old()];
+    let secret = acceptor.secret.frozen();
+    let secrets = [Some(secret.clone()), secret.old()];
     let Some(secret) = secrets.into_iter().flatten().find(is_theirs) else {
         let answer = encode_answer(Verdict::BadProof, 0, NO_MEMBER);
         stream.write_all(&[answer.as_slice(), &[0; PROOF_BYTES]].concat()).await?;

@@ -2,8 +2,10 @@
 
 use std::fmt;
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use hmac::{Hmac, Mac};
+use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 
 use beanpole_tls::Encryption;
@@ -11,9 +13,13 @@ use beanpole_tls::Encryption;
 /// The minimum length of a secret without white space at its ends.
 const SECRET_BYTES_MIN: usize = 16;
 
-/// The secret that all members of a cluster share, and the one before it while it is changed.
+/// The secret that all members of a cluster share, and the one before it while it is changed. Clones follow
+/// [`Self::replace`].
 #[derive(Clone)]
-pub struct Secret {
+pub struct Secret(Arc<Mutex<Keys>>);
+
+#[derive(Clone, Copy)]
+struct Keys {
     own: [u8; 32],
     old: Option<[u8; 32]>,
 }
@@ -42,33 +48,53 @@ impl Secret {
         if trimmed.len() < SECRET_BYTES_MIN {
             return Err(SecretError { found: trimmed.len(), min: SECRET_BYTES_MIN });
         }
-        Ok(Self { own: Sha256::digest(trimmed).into(), old: None })
+        Ok(Self::of(Sha256::digest(trimmed).into(), None))
     }
 
     /// Also understands members that have only the secret `old`.
     #[must_use]
     pub fn after(self, old: &Self) -> Self {
-        Self { old: Some(old.own), ..self }
+        Self::of(self.keys().own, Some(old.keys().own))
+    }
+
+    /// Makes this secret and its clones equal to `next`, for new links.
+    pub fn replace(&self, next: &Self) {
+        let keys = next.keys();
+        *self.0.lock() = keys;
+    }
+
+    /// A copy that stays the same during a handshake.
+    pub(super) fn frozen(&self) -> Self {
+        let Keys { own, old } = self.keys();
+        Self::of(own, old)
     }
 
     /// The secret before this one, alone.
     pub(super) fn old(&self) -> Option<Self> {
-        Some(Self { own: self.old?, old: None })
+        Some(Self::of(self.keys().old?, None))
     }
 
     /// A random secret.
     pub fn random() -> Self {
         let mut bytes = [0; 32];
         beanpole_system::random::fill(&mut bytes);
-        Self { own: bytes, old: None }
+        Self::of(bytes, None)
     }
 
     /// Computes the proof over `parts`, to be sent or to verify one that was received.
     pub(super) fn proof_over(&self, parts: &[&[u8]]) -> Hmac<Sha256> {
-        let mut proof = <Hmac<Sha256> as Mac>::new_from_slice(&self.own)
+        let mut proof = <Hmac<Sha256> as Mac>::new_from_slice(&self.keys().own)
             .expect("HMAC takes keys of any length");
         parts.iter().for_each(|part| proof.update(part));
         proof
+    }
+
+    fn of(own: [u8; 32], old: Option<[u8; 32]>) -> Self {
+        Self(Arc::new(Mutex::new(Keys { own, old })))
+    }
+
+    fn keys(&self) -> Keys {
+        *self.0.lock()
     }
 }
 

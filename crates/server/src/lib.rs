@@ -55,6 +55,7 @@ mod builder;
 mod connection;
 mod context;
 mod error;
+mod keyring;
 mod lifecycle;
 #[doc(hidden)]
 pub mod limits;
@@ -71,6 +72,7 @@ pub use beanpole_link::Secret;
 pub use beanpole_raft::{SyncPolicy, Timing};
 pub use builder::{BoundServer, BuildError, ServerBuilder};
 pub use error::ServerError;
+pub use keyring::{Keyring, KeyringState};
 pub use listener::{BindError, Ports};
 pub use options::{Address, ClusterConfig, Enrolment, Machine, Options, TlsConfig};
 pub use server::Server;

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use super::access::Names;
+use super::keyring::Keyring;
 use super::limits::{
     DISK_FREE_MIN_FLOOR, JOB_SIZE_MAX_DEFAULT, PORT_DEFAULT, SEGMENT_SIZE_MAX_DEFAULT,
 };
@@ -22,6 +23,7 @@ pub(crate) struct Settings {
     pub(crate) tls: Option<TlsConfig>,
     pub(crate) names: Option<Arc<Names>>,
     pub(crate) enrolment: Option<Arc<Enrolment>>,
+    pub(crate) keyring: Option<Arc<dyn Keyring>>,
     pub(crate) job_size_max: u32,
     pub(crate) segment_size_max: u64,
     /// `None`: `segment_size_max`.
@@ -58,6 +60,7 @@ impl Default for Settings {
             tls: None,
             names: None,
             enrolment: None,
+            keyring: None,
             job_size_max: JOB_SIZE_MAX_DEFAULT,
             segment_size_max: SEGMENT_SIZE_MAX_DEFAULT,
             segment_size_reported: None,
@@ -95,6 +98,7 @@ impl From<Options> for Settings {
             posts_metrics: options.posts_metrics,
             other_files: options.other_files,
             cluster: options.cluster,
+            ..Self::default()
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::net::{IpAddr, ToSocketAddrs};
-use std::os::unix::fs::{MetadataExt, chown};
+use std::os::unix::fs::{MetadataExt, fchown};
 use std::path::{Path, PathBuf};
 
 use rustix::fs::Mode;
@@ -13,6 +13,7 @@ use toml_edit::TomlError;
 
 use super::error::SetupError;
 use super::files::{Directory, find_text, replace};
+use super::open_dir::OpenDir;
 use super::toml_editor::Edit;
 use beanpole_protocol::format_seconds;
 use beanpole_tls::certificate_host;
@@ -215,7 +216,10 @@ fn edit<'a>(
     let text = find_text(config)?.unwrap_or_default();
     let edited = edit.apply(&text).map_err(|error| invalid(config, &error))?;
     // Configuration management tools often install the file as a link.
-    let target = config.canonicalize().unwrap_or_else(|_| config.to_owned());
+    let may_follow =
+        config.parent().is_some_and(|dir| OpenDir::open(dir).is_ok_and(|it| it.is_trusted()));
+    let target =
+        config.canonicalize().ok().filter(|_| may_follow).unwrap_or_else(|| config.to_owned());
     replace_like(config, &target, &edited)
 }
 
@@ -224,7 +228,7 @@ fn replace_like(model: &Path, path: &Path, text: &str) -> Result<(), SetupError>
     let old = model.metadata().ok();
     replace(path, text, |draft| {
         let Some(old) = &old else { return Ok(()) };
-        chown(draft, Some(old.uid()), Some(old.gid()))?;
-        Ok(rustix::fs::chmod(draft, Mode::from_raw_mode(old.mode()))?)
+        fchown(draft, Some(old.uid()), Some(old.gid()))?;
+        Ok(rustix::fs::fchmod(draft, Mode::from_raw_mode(old.mode()))?)
     })
 }

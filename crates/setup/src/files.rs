@@ -1,16 +1,16 @@
 //! A private directory of small text files, each of which is replaced atomically.
 
+use std::ffi::OsStr;
 use std::io;
-use std::os::fd::OwnedFd;
-use std::os::unix::fs::{MetadataExt, lchown};
+use std::os::fd::{BorrowedFd, OwnedFd};
+use std::os::unix::fs::{MetadataExt, fchown};
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{FlockOperation, Mode, OFlags};
 
 use super::error::{SetupError, cannot};
-use beanpole_system::disk::{
-    Disk, RealDisk, create_private_file, read_small_file, remove_if_there,
-};
+use super::open_dir::OpenDir;
+use beanpole_system::disk::{Disk, RealDisk, read_small_file};
 use beanpole_system::text::decode;
 
 /// The largest file, bytes.
@@ -25,7 +25,8 @@ impl Directory {
     }
 
     pub(crate) fn find(&self, name: &str) -> Result<Option<String>, SetupError> {
-        find_text(&self.path(name))
+        let read = |dir: OpenDir| dir.read(name.as_ref(), FILE_BYTES_MAX as usize);
+        text_of(OpenDir::open(&self.0).and_then(read), &self.path(name))
     }
 
     pub(crate) fn read(&self, name: &str) -> Result<String, SetupError> {
@@ -37,9 +38,14 @@ impl Directory {
         create_private_dir(&self.0)?;
         // Root may change the files of a service, which must still be able to read them.
         replace(&self.path(name), text, |draft| match rustix::process::geteuid().is_root() {
-            true => self.0.metadata().and_then(|it| lchown(draft, Some(it.uid()), Some(it.gid()))),
+            true => self.0.metadata().and_then(|it| fchown(draft, Some(it.uid()), Some(it.gid()))),
             false => Ok(()),
         })
+    }
+
+    pub(crate) fn remove(&self, name: &str) -> Result<(), SetupError> {
+        let removed = OpenDir::open(&self.0).and_then(|dir| dir.remove(name.as_ref()));
+        removed.map_err(cannot("remove", &self.path(name)))
     }
 
     /// The contents of a file, which `make` gives if it does not exist yet.
@@ -57,8 +63,12 @@ impl Directory {
 }
 
 pub(crate) fn find_text(path: &Path) -> Result<Option<String>, SetupError> {
-    match read_small_file(path, FILE_BYTES_MAX) {
-        Ok(file) => decode(&file.bytes)
+    text_of(read_small_file(path, FILE_BYTES_MAX).map(|file| file.bytes), path)
+}
+
+fn text_of(read: io::Result<Vec<u8>>, path: &Path) -> Result<Option<String>, SetupError> {
+    match read {
+        Ok(bytes) => decode(&bytes)
             .map(Some)
             .map_err(|_| cannot("read", path)(io::Error::other("not valid UTF-8"))),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -68,7 +78,7 @@ pub(crate) fn find_text(path: &Path) -> Result<Option<String>, SetupError> {
 
 pub(crate) fn create_private_dir(dir: &Path) -> Result<(), SetupError> {
     RealDisk.create_dir(dir).map_err(cannot("create", dir))?;
-    match rustix::fs::chmod(dir, Mode::RWXU) {
+    match rustix::fs::fchmod(OpenDir::open(dir).map_err(cannot("open", dir))?, Mode::RWXU) {
         // The root of a container's volume often belongs to another user. Each secret is a private file anyway.
         Ok(()) | Err(rustix::io::Errno::PERM) => Ok(()),
         Err(error) => Err(cannot("protect", dir)(error.into())),
@@ -91,17 +101,14 @@ pub fn replace_private(path: &Path, text: &str) -> Result<(), SetupError> {
     replace(path, text, |_| Ok(()))
 }
 
-/// Like [`replace_private`]. `prepare` gets the path of the draft, and may change its owner and mode.
+/// Like [`replace_private`]. `prepare` gets the draft, and may change its owner and mode.
 pub(crate) fn replace(
     path: &Path,
     text: &str,
-    prepare: impl FnOnce(&Path) -> io::Result<()>,
+    prepare: impl FnOnce(BorrowedFd<'_>) -> io::Result<()>,
 ) -> Result<(), SetupError> {
-    let draft = path.with_added_extension("new");
-    remove_if_there(&RealDisk, &draft)
-        .and_then(|()| create_private_file(&draft, text.as_bytes()))
-        .and_then(|()| prepare(&draft))
-        .and_then(|()| RealDisk.rename(&draft, path))
-        .and_then(|()| RealDisk.sync_dir(path.parent().unwrap_or(path)))
+    let name = path.file_name().unwrap_or(OsStr::new(""));
+    OpenDir::open(path.parent().unwrap_or(path))
+        .and_then(|dir| dir.replace(name, text.as_bytes(), prepare))
         .map_err(cannot("write", path))
 }

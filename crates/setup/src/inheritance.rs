@@ -154,7 +154,8 @@ pub async fn retire_obsolete(
     let Ok(cluster) = Pinned::find_once(token).await else { return Ok(None) };
     drop(survey(&token.addresses, &cluster.tls).await);
     let is_superseded = cluster.generation() > KeyFiles::generation_in(&dir.0)?;
-    if !(data.join("rolled-back").exists() || ca == cluster.ca && (is_replaced || is_superseded)) {
+    let is_obsolete = (is_replaced || is_superseded) && cluster.has_had(&ca).await;
+    if !(data.join("rolled-back").exists() || is_obsolete) {
         return Ok(None);
     }
     let replacement = Replacement::begin(layout)?;

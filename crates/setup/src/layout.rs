@@ -1,7 +1,6 @@
 //! Where the files of a host are, and who runs its process: the systemd unit of the package, or the command itself.
 
 use std::collections::BTreeMap;
-use std::os::unix::fs::lchown;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -10,7 +9,7 @@ use nix::unistd::{Uid, User};
 use super::configuration;
 use super::error::{SetupError, cannot};
 use super::files::{Directory, find_text, replace_private};
-use beanpole_system::disk::{Disk, RealDisk};
+use super::open_dir::OpenDir;
 use beanpole_tls::KeyFiles;
 
 const PACKAGED_CONFIG: &str = "/etc/beanpole/config.toml";
@@ -73,13 +72,8 @@ impl Service {
 
     pub(crate) fn hand_over(self, dir: &Path) -> Result<(), SetupError> {
         let (user, group) = self.user()?;
-        // systemd may have replaced the directory with a link.
-        let dir = dir.canonicalize().map_err(cannot("find", dir))?;
-        let names = RealDisk.list(&dir).map_err(cannot("list", &dir))?;
-        names.iter().map(|name| dir.join(name)).chain([dir.clone()]).try_for_each(|path| {
-            let owned = lchown(&path, Some(user), Some(group));
-            owned.map_err(cannot("change the owner of", &path))
-        })
+        let owned = OpenDir::open(dir).and_then(|dir| dir.give_to(user, group));
+        owned.map_err(cannot("change the owner of", dir))
     }
 }
 
@@ -239,7 +233,7 @@ impl Layout {
         Service::MEMBER.hand_over(&self.credentials().0)
     }
 
-    /// The service's user owns the data directory, and could make root write to, or give away, the target of a link.
+    /// Refuses a link before anything is changed. [`OpenDir`] deals with one that appears later.
     pub(crate) fn require_own_credentials(&self) -> Result<(), SetupError> {
         match self.credentials().0 {
             dir if dir.is_symlink() => {

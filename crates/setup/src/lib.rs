@@ -5,6 +5,7 @@
 //! operator. `files` writes each file atomically, and every step can be repeated after an interruption.
 //!
 //! After a disaster, a `replacement` exchanges the contents of a data directory, and `inheritance` gives them the keys.
+//! A key rotation changes a member's `rotation_files`, and `succession` moves a profile to the new CA.
 
 mod configuration;
 mod error;
@@ -13,11 +14,14 @@ mod inheritance;
 mod layout;
 mod member;
 mod member_list;
+mod open_dir;
 mod profile;
 mod redeem;
 mod replacement;
 mod retries;
+mod rotation_files;
 mod settle;
+mod succession;
 mod token;
 mod toml_editor;
 
@@ -29,5 +33,6 @@ pub use layout::{Layout, Service, state_dir};
 pub use member::{prepare_first, prepare_joining, prepare_restored};
 pub use profile::Profile;
 pub use replacement::Replacement;
+pub use rotation_files::RotationFiles;
 pub use settle::{found, is_running_as_member, join, settings_to_take, wait_until_serving};
 pub use token::{JoinToken, NewInvitation, Role, Secret};

@@ -6,7 +6,7 @@ use super::configuration::{self, CA, CA_KEY, CERTIFICATE, KEY, MemberAddress, SE
 use super::error::SetupError;
 use super::files::create_private_dir;
 use super::layout::Layout;
-use super::redeem::Pinned;
+use super::redeem::{Pinned, claim_file};
 use super::token::{JoinToken, Secret};
 use beanpole_protocol::admin::{AccessReply, Reply};
 use beanpole_tls::{Issuer, KeyFiles, fingerprint, new_key};
@@ -79,7 +79,10 @@ pub async fn prepare_joining(
     let dir = layout.credentials();
     check(layout, address)?;
     if layout.has_data() {
-        let is_ours = dir.find(CA)?.is_some_and(|ca| fingerprint(&ca) == token.ca);
+        // A rotation may have replaced the CA since this host joined with the token.
+        let is_ours = dir.find(CA)?.is_some_and(|ca| fingerprint(&ca) == token.ca)
+            || dir.find(ORIGIN)?.as_deref() == Some(JOIN)
+                && dir.find(&claim_file(token))?.is_some();
         // Its server has been started, so all files are complete.
         return is_ours
             .then_some(())

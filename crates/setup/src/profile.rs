@@ -15,6 +15,7 @@ use super::files::{Directory, lock_dir};
 use super::member_list::MemberList;
 use super::redeem::Pinned;
 use super::retries::Retries;
+use super::succession::{CA, CERTIFICATE, KEY, follow_ca};
 use super::token::JoinToken;
 use beanpole_admin::{Remote, survey};
 use beanpole_client::{Client, Credentials, Security};
@@ -22,9 +23,6 @@ use beanpole_protocol::admin::{AccessReply, AccessRequest, MemberAddresses, Repl
 use beanpole_system::random;
 use beanpole_tls::{Files, Generations, KeyFiles, Tls, new_key, signing_request};
 
-const CA: &str = "ca.pem";
-const CERTIFICATE: &str = "client.pem";
-const KEY: &str = "client.key";
 const TOKEN: &str = "token";
 const MEMBERS: &str = "members";
 /// The name of the invitation. It is written last, so a profile with it is complete.
@@ -247,6 +245,7 @@ impl Profile {
     /// Asks the first of `addresses` that answers for the members, and for a certificate if one is due.
     async fn update(&mut self, addresses: Vec<String>) -> Result<(), SetupError> {
         let remote = Remote::new(addresses, self.anonymous()?, self.credentials.clone());
+        follow_ca(&self.dir, &remote, &self.tls).await?;
         let ask = async |request| remote.ask(&Request::Access(request), Some(ASK_LIMIT)).await;
         let (members, life) = match ask(AccessRequest::Members).await? {
             Reply::Access(AccessReply::Members { members, certificate_seconds }) => {

@@ -1,15 +1,16 @@
 //! Verifies a cluster by the hash in a join token, and spends one of the token's uses.
 
+use std::io;
 use std::sync::Arc;
 
 use super::error::SetupError;
 use super::files::Directory;
 use super::retries::Retries;
 use super::token::{JoinToken, Secret};
-use beanpole_admin::{AskError, Remote, fetch_ca};
+use beanpole_admin::{AskError, Remote, fetch_ca, fetch_former_cas};
 use beanpole_protocol::admin::{AccessReply, AccessRequest, Reply, Request};
 use beanpole_system::disk::{RealDisk, remove_if_there};
-use beanpole_tls::{Tls, fingerprint};
+use beanpole_tls::{Tls, certificates, fingerprint};
 
 /// A cluster whose CA is the one that a join token pins.
 pub(crate) struct Pinned<'a> {
@@ -44,7 +45,7 @@ impl<'a> Pinned<'a> {
     pub(crate) async fn find_once(token: &'a JoinToken) -> Result<Self, SetupError> {
         let (mut errors, mut stranger) = (Vec::new(), None);
         for (place, address) in token.addresses.iter().enumerate() {
-            match fetch_ca(address).await {
+            match pinned_or_current_ca(address, token).await? {
                 Ok(ca) if fingerprint(&ca) == token.ca => {
                     let mut addresses = token.addresses.clone();
                     addresses.rotate_left(place);
@@ -65,8 +66,15 @@ impl<'a> Pinned<'a> {
             )));
         }
         errors.dedup();
-        let source = std::io::Error::other(errors.join("; "));
+        let source = io::Error::other(errors.join("; "));
         Err(AskError::Nobody { path: token.addresses.join(", ").into(), source }.into())
+    }
+
+    /// Whether `ca` is its CA, or one that a rotation has replaced.
+    pub(crate) async fn has_had(&self, ca: &str) -> bool {
+        // The first address is the one that has answered.
+        let former = fetch_former_cas(&self.remote.addresses()[0]);
+        self.ca == ca || former.await.is_ok_and(|text| certificates(&text).any(|it| it == ca))
     }
 
     /// The generation of the members that have answered so far.
@@ -81,7 +89,7 @@ impl<'a> Pinned<'a> {
         dir: &Directory,
         signing_request: Option<String>,
     ) -> Result<(AccessReply, Secret), SetupError> {
-        let file = format!("{}.claim", self.token.name());
+        let file = claim_file(self.token);
         let is_repeated = dir.find(&file)?.is_some();
         let created: Vec<_> = dir.0.ancestors().take_while(|it| !it.exists()).collect();
         let secret = Secret(dir.keep(&file, || Ok(Secret::random(32).0))?);
@@ -106,5 +114,32 @@ impl<'a> Pinned<'a> {
             created.into_iter().for_each(|dir| _ = rustix::fs::rmdir(dir));
         }
         Err(SetupError::of_reply(reply))
+    }
+}
+
+/// The name of the file with this host's claim on `token`.
+pub(crate) fn claim_file(token: &JoinToken) -> String {
+    format!("{}.claim", token.name())
+}
+
+/// The CA of the member at `address`, or the predecessor that `token` pins. That has cross-signed the current one, so a
+/// client can join with it, and then follows the rotation.
+async fn pinned_or_current_ca(
+    address: &str,
+    token: &JoinToken,
+) -> Result<io::Result<String>, SetupError> {
+    let current = fetch_ca(address).await;
+    if !current.as_ref().is_ok_and(|ca| !ca.is_empty() && fingerprint(ca) != token.ca) {
+        return Ok(current);
+    }
+    let former = fetch_former_cas(address).await.unwrap_or_default();
+    match certificates(&former).find(|ca| fingerprint(ca) == token.ca) {
+        Some(_) if token.is_for_member() => Err(SetupError::Refused(
+            "`beanpole cluster rotate` has cancelled this join token: when it has finished, ask for a new one with \
+             `beanpole cluster invite`"
+                .to_owned(),
+        )),
+        Some(ca) => Ok(Ok(ca.to_owned())),
+        None => Ok(current),
     }
 }

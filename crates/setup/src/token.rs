@@ -272,6 +272,10 @@ impl JoinToken {
         matches!(self.role, Purpose::Role(Role::Agent) | Purpose::Monitor)
     }
 
+    pub(crate) fn is_for_member(&self) -> bool {
+        self.role == Purpose::Role(Role::Member)
+    }
+
     /// The command that takes it.
     pub fn command(&self) -> &'static str {
         self.role.command()

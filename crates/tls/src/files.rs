@@ -3,7 +3,9 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use rustls::crypto::aws_lc_rs;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::sign::CertifiedKey;
 use sha2::{Digest, Sha256};
 use x509_parser::prelude::{FromDer, X509Certificate, X509Version};
 
@@ -73,7 +75,7 @@ impl Files {
             )));
         }
         let key_file = PemFile::read(&key_path)?;
-        let key = key_file.all("private key")?.swap_remove(0);
+        let key = key_of(&chain[0], key_file.all("private key")?);
         let is_key_world_readable = key_file.mode & WORLD_ACCESS != 0;
         let digest = digest([&file, &key_file]);
         Ok(Some(Own { path, chain, key_path, key, is_key_world_readable, digest }))
@@ -112,6 +114,14 @@ impl Trust {
         let authorities = Certificate::all(&file)?;
         Ok(Self { path: origin.to_owned(), authorities, crls: None, digest: digest([&file]) })
     }
+
+    /// Also trusts the CA certificates in a PEM text.
+    pub(super) fn with_text(mut self, text: &str) -> Result<Self, FileError> {
+        let other = Self::of_text(&self.path, text)?;
+        self.authorities.extend(other.authorities);
+        self.digest = Sha256::digest([self.digest, other.digest].concat()).into();
+        Ok(self)
+    }
 }
 
 impl Own {
@@ -141,6 +151,20 @@ impl Certificate {
         };
         file.all("certificate")?.iter().map(parse).collect()
     }
+}
+
+/// The key for `leaf`, or else the first. A file has two keys while a rotation replaces it and the certificate.
+fn key_of(leaf: &Certificate, mut keys: Vec<PrivateKeyDer<'static>>) -> PrivateKeyDer<'static> {
+    let is_for_leaf = |key: &PrivateKeyDer<'_>| {
+        CertifiedKey::from_der(
+            vec![leaf.der.clone()],
+            key.clone_key(),
+            &aws_lc_rs::default_provider(),
+        )
+        .is_ok()
+    };
+    let place = if keys.len() > 1 { keys.iter().position(is_for_leaf) } else { None };
+    keys.swap_remove(place.unwrap_or(0))
 }
 
 fn digest<'a>(files: impl IntoIterator<Item = &'a PemFile<'a>>) -> [u8; 32] {

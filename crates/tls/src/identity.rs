@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use beanpole_system::clock::{Clock, SystemClock};
 use beanpole_system::throttle::Throttle;
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use rustls::pki_types::UnixTime;
 use rustls::{ClientConnection, ServerConfig, ServerConnection};
 
@@ -16,6 +16,7 @@ use super::files::{FileError, Files, Own, Trust};
 use super::generation::{self, Generations};
 use super::loaded::Loaded;
 use super::stream::Stream;
+use super::tenure::Tenure;
 use super::validation::{Problem, Role, server_name};
 
 /// Who may connect.
@@ -50,6 +51,11 @@ pub struct Tls {
     current: RwLock<Arc<Loaded>>,
     failures: Throttle,
     generations: Arc<Generations>,
+    /// A CA that is trusted beside those in the file. Locked during a reload, so that a slow one cannot bring back
+    /// older files.
+    next_ca: Mutex<Option<String>>,
+    /// For new connections. They take it before their configuration, which is replaced before it ends.
+    tenure: Mutex<Tenure>,
 }
 
 impl Tls {
@@ -97,6 +103,8 @@ impl Tls {
             current,
             failures: Throttle::default(),
             generations: Arc::default(),
+            next_ca: Mutex::default(),
+            tenure: Mutex::default(),
         })
     }
 
@@ -124,8 +132,14 @@ impl Tls {
     /// certificate stays in use. New CAs and CRLs are adopted nevertheless if they work with it, so that a
     /// bad renewal does not delay a revocation.
     pub fn reload(&self) -> Result<bool, FileError> {
+        let next_ca = self.next_ca.lock();
         let (current, now) = (self.loaded(), now(&self.clock));
-        let trust = self.files.reread_trust(current.trust.as_ref())?;
+        let trust = match next_ca.as_deref() {
+            None => self.files.reread_trust(current.trust.as_ref())?,
+            Some(ca) => {
+                self.files.read_trust()?.map(|it| it.with_text(ca)).transpose()?.map(Arc::new)
+            }
+        };
         let adopt = |own| {
             let Some(next) = current.successor(own, trust.clone(), now)? else { return Ok(false) };
             *self.current.write() = Arc::new(next);
@@ -136,6 +150,16 @@ impl Tls {
             tracing::info!(target: "beanpole", "reloaded only the CA and CRL files");
         }
         adopted
+    }
+
+    /// From the next reload, trusts the CA in a PEM text beside those in the file. `None` ends that.
+    pub fn trust_also(&self, ca: Option<&str>) {
+        *self.next_ca.lock() = ca.map(str::to_owned);
+    }
+
+    /// Ends all connections, and the handshakes that have begun, after a reload has withdrawn a CA.
+    pub fn end_connections(&self) {
+        std::mem::take(&mut *self.tenure.lock()).end();
     }
 
     /// Sets the address, HOST:PORT, that the membership has for this member. Peers dial that one, and it
@@ -190,6 +214,7 @@ impl Tls {
     ///
     /// A [`Failure`], or the connection has ended.
     pub async fn accept(&self, stream: &mut Stream, clients: Clients) -> io::Result<()> {
+        self.enlist(stream);
         let config = {
             let configs = &self.current.read().configs;
             match clients {
@@ -207,6 +232,7 @@ impl Tls {
     ///
     /// As [`Self::accept`], also for a certificate that is not trusted.
     pub async fn accept_optional(&self, stream: &mut Stream) -> io::Result<()> {
+        self.enlist(stream);
         let config = self.current.read().configs.accept_optional.clone();
         self.accept_with(stream, config).await
     }
@@ -218,6 +244,7 @@ impl Tls {
     ///
     /// A [`Failure`], or the connection has ended.
     pub async fn dial(&self, stream: &mut Stream, address: &str) -> io::Result<()> {
+        self.enlist(stream);
         let config = self.current.read().configs.dial.clone();
         let config = config.ok_or_else(|| io::Error::other("no CA is configured"))?;
         let name = server_name(address).map_err(io::Error::other)?;
@@ -245,6 +272,10 @@ impl Tls {
 
     fn loaded(&self) -> Arc<Loaded> {
         Arc::clone(&self.current.read())
+    }
+
+    fn enlist(&self, stream: &mut Stream) {
+        stream.tenure = Some(self.tenure.lock().clone());
     }
 }
 

@@ -7,14 +7,15 @@ use std::time::Duration;
 use beanpole_system::clock::{Clock, SystemClock};
 use beanpole_system::text::hex;
 use rcgen::{
-    CertificateParams, CertificateSigningRequestParams, DnType, ExtendedKeyUsagePurpose, KeyPair,
-    PKCS_ECDSA_P256_SHA256,
+    BasicConstraints, CertificateParams, CertificateSigningRequestParams, DnType,
+    ExtendedKeyUsagePurpose, IsCa, KeyPair, PKCS_ECDSA_P256_SHA256,
 };
 use sha2::{Digest, Sha256};
 
 use super::authority::{DAY, ca_params, leaf_params};
 use super::generation;
 use super::holder::mark_of;
+use super::lineage;
 
 /// The lifetime of a new CA. Nothing renews it.
 const CA_DAYS: u32 = 30 * 365;
@@ -74,12 +75,44 @@ impl Issuer {
         Ok(signed.map_err(failed("cannot create the CA"))?.pem())
     }
 
+    /// The certificate and the key text of a new CA that this one cross-signs, so that whoever trusts only this one
+    /// can verify its certificates.
+    ///
+    /// # Errors
+    ///
+    /// A certificate cannot be signed.
+    pub fn new_successor(&self) -> Result<(String, String), IssueError> {
+        let (key, failed) = (new_key(), failed("cannot create the CA"));
+        let (pair, mut params) = (key_pair(&key)?, ca_params(DAY * CA_DAYS, now()));
+        let certificate = params.self_signed(&pair).map_err(&failed)?.pem();
+        // The certificates of later rotations come below it in a chain.
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        params.use_authority_key_identifier_extension = true;
+        let cross_signed = params.signed_by(&pair, &self.signer).map_err(failed)?.pem();
+        Ok((certificate, lineage::extended(&key, &cross_signed, &self.certificate, &self.key)))
+    }
+
+    /// An issuer like this one, with another CA.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::new`].
+    pub fn with_ca(&self, certificate: String, key: String) -> Result<Self, IssueError> {
+        let Self { certificate, key, signer, .. } = Self::new(certificate, key, self.life)?;
+        Ok(Self { certificate, key, signer, ..*self })
+    }
+
+    /// The certificates of the CAs that rotations have replaced, newest first.
+    pub fn predecessors(&self) -> impl Iterator<Item = &str> {
+        lineage::predecessors(&self.key)
+    }
+
     /// The CA's certificate.
     pub fn certificate(&self) -> &str {
         &self.certificate
     }
 
-    /// The CA's private key.
+    /// The CA's private key. After a rotation, the certificates of its predecessors follow it.
     pub fn key(&self) -> &str {
         &self.key
     }
@@ -100,7 +133,7 @@ impl Issuer {
             leaf_params(name, hosts, self.life, now()).map_err(failed("invalid host"))?;
         generation::mark(&mut params, self.generation);
         let signed = params.signed_by(&key_pair(key)?, &self.signer);
-        Ok(signed.map_err(failed("cannot sign the certificate"))?.pem())
+        Ok(self.chain(&signed.map_err(failed("cannot sign the certificate"))?))
     }
 
     /// A certificate that only a client can use. Nothing but the public key is taken from the request.
@@ -130,7 +163,11 @@ impl Issuer {
         if let Some(hash) = hash {
             params.distinguished_name.push(DnType::OrganizationalUnitName, mark_of(hash));
         }
-        Ok(params.signed_by(&request.public_key, &self.signer).map_err(invalid)?.pem())
+        Ok(self.chain(&params.signed_by(&request.public_key, &self.signer).map_err(invalid)?))
+    }
+
+    fn chain(&self, leaf: &rcgen::Certificate) -> String {
+        leaf.pem() + &lineage::cross_signed(&self.key)
     }
 }
 

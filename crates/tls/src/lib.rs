@@ -5,7 +5,8 @@
 //! files are adopted. [`Stream`] is a plaintext or encrypted connection; all ports and dialers use it.
 //! [`Authority`] issues certificates offline, and [`Issuer`] online. A [`Holder`] is the token behind a certificate.
 //! A [`Failure`] explains a failed handshake. [`Generations`] keeps clients away from a cluster that has been replaced,
-//! and a [`RecoveryKey`] encrypts the [`KeyFiles`] of a member for a backup.
+//! and a [`RecoveryKey`] encrypts the [`KeyFiles`] of a member for a backup. `lineage` and `tenure` serve the
+//! rotation of a CA.
 
 mod authority;
 mod config;
@@ -16,12 +17,14 @@ mod generation;
 mod holder;
 mod identity;
 mod issuer;
+mod lineage;
 mod loaded;
 mod pem;
 mod recovery;
 mod revocation;
 mod session;
 mod stream;
+mod tenure;
 #[cfg(test)]
 mod tests;
 mod validation;
@@ -33,6 +36,7 @@ pub use generation::Generations;
 pub use holder::Holder;
 pub use identity::{Clients, Encryption, Tls};
 pub use issuer::{IssueError, Issuer, fingerprint, new_key, signing_request};
+pub use lineage::certificates;
 pub use recovery::{KeyFiles, RecoveryKey};
 pub use stream::Stream;
 pub use validation::Role;

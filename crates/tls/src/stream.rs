@@ -15,6 +15,7 @@ use tokio::net::TcpStream;
 
 use super::holder::Holder;
 use super::session::{Session, UNSENT_BYTES_MAX};
+use super::tenure::Tenure;
 use beanpole_system::net::{self, Socket};
 
 /// What an idle connection with TLS takes in addition, bytes.
@@ -26,17 +27,19 @@ pub struct Stream {
     socket: Socket,
     /// `None`: in the clear.
     session: Option<Box<Mutex<Session>>>,
+    /// Reads and writes fail once it has ended. `None` before TLS.
+    pub(super) tenure: Option<Tenure>,
 }
 
 impl From<TcpStream> for Stream {
     fn from(socket: TcpStream) -> Self {
-        Self { socket: Socket::Tcp(socket), session: None }
+        Self { socket: Socket::Tcp(socket), session: None, tenure: None }
     }
 }
 
 impl From<Socket> for Stream {
     fn from(socket: Socket) -> Self {
-        Self { socket, session: None }
+        Self { socket, session: None, tenure: None }
     }
 }
 
@@ -167,6 +170,7 @@ impl Stream {
     /// As [`Self::try_read`].
     pub fn try_read_buf(&self, buffer: &mut impl BufMut) -> io::Result<usize> {
         let Some(session) = &self.session else { return self.socket.try_read_buf(buffer) };
+        self.check_tenure()?;
         let mut session = session.lock();
         let read = session.read(&mut &self.socket, buffer);
         // TLS may have an answer of its own. If that fails, so does the next write.
@@ -205,6 +209,7 @@ impl Stream {
     /// `WouldBlock`, or the error of the socket.
     pub fn try_write(&self, bytes: &[u8]) -> io::Result<usize> {
         let Some(session) = &self.session else { return self.socket.try_write(bytes) };
+        self.check_tenure()?;
         let mut session = session.lock();
         if !session.send(&mut &self.socket)? {
             return Err(io::ErrorKind::WouldBlock.into());
@@ -241,14 +246,29 @@ impl Stream {
             };
             match is_sent {
                 true if had_unsent => return Ok(Ready::WRITABLE),
-                true => return self.socket.ready(interest).await,
+                true => return self.socket_ready(interest).await,
                 false => {}
             }
-            let ready = self.socket.ready(interest | Interest::WRITABLE).await?;
+            let ready = self.socket_ready(interest | Interest::WRITABLE).await?;
             if !ready.is_writable() {
                 return Ok(ready);
             }
         }
+    }
+
+    /// Fails as soon as the tenure ends, so that idle connections are closed too.
+    async fn socket_ready(&self, interest: Interest) -> io::Result<Ready> {
+        let Some(tenure) = &self.tenure else { return self.socket.ready(interest).await };
+        tenure.check()?;
+        tokio::select! {
+            biased;
+            ready = self.socket.ready(interest) => ready,
+            error = tenure.ended() => Err(error),
+        }
+    }
+
+    fn check_tenure(&self) -> io::Result<()> {
+        self.tenure.as_ref().map_or(Ok(()), Tenure::check)
     }
 
     /// Says by TLS that no more will be written.

@@ -1,5 +1,6 @@
 mod file_tests;
 mod renewal_tests;
+mod rotation_tests;
 
 use std::io;
 use std::path::{Path, PathBuf};

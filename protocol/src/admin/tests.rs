@@ -85,6 +85,7 @@ fn requests_are_those_that_releases_send() {
         "files": Request::Files(_) => Request::Files(FilesRequest::Read { handle: 7, file: 1, offset: 9 }),
         "metrics": Request::Metrics(_) => Request::Metrics(MetricsRequest::Server),
         "stats": Request::Stats { .. } => Request::Stats { tubes: vec!["mail".into()] },
+        "rotation": Request::Rotation(_) => Request::Rotation(RotationRequest::Report),
     });
     check(include_str!("golden/requests.txt"), requests);
 }
@@ -163,6 +164,7 @@ fn replies_are_those_that_releases_send() {
         },
         "metrics": Reply::Metrics(_) => Reply::Metrics(MetricsReply::Page { text: "a 1".into() }),
         "stats": Reply::Stats { .. } => Reply::Stats { server: "pid: 7".into(), tubes: vec!["name: mail".into()] },
+        "rotation": Reply::Rotation(_) => Reply::Rotation(RotationReply::Follow { successor: None }),
     });
     check(include_str!("golden/replies.txt"), replies);
 }

@@ -6,7 +6,9 @@ use super::exchange::Exchange;
 use crate::commands::answer::CommandError;
 use crate::commands::exit::say_now;
 use beanpole_config::read_dialled;
-use beanpole_protocol::admin::{ClusterStatus, Contact, Reply, Request, Role};
+use beanpole_protocol::admin::{
+    AccessReply, AccessRequest, ClusterStatus, Contact, Reply, Request, Role,
+};
 
 /// Add a new node to the cluster
 #[derive(Debug, Default, Args)]
@@ -54,11 +56,15 @@ impl Remove {
     pub(super) async fn run(&self, exchange: &mut Exchange<'_>) -> Result<bool, CommandError> {
         // Beforehand, because a member that removes itself exits.
         let before = exchange.ask(Request::Status).await?;
+        let has_ca_key = has_ca_key(exchange).await?;
         let is_done = exchange.ask_and_show(Request::Remove { member: self.member }).await?;
         if let (Reply::Status(before), true) = (before, is_done)
             && let Some(warning) = fragility(&before, self.member)
         {
             say_now(&warning);
+        }
+        if is_done {
+            say_now(&keys_warning(self.member, has_ca_key));
         }
         Ok(is_done)
     }
@@ -67,7 +73,12 @@ impl Remove {
 impl Replace {
     pub(super) async fn run(&self, exchange: &mut Exchange<'_>) -> Result<bool, CommandError> {
         let request = Request::Replace { member: self.member, address: self.address.clone() };
-        exchange.ask_and_show(request).await
+        let has_ca_key = has_ca_key(exchange).await?;
+        let is_done = exchange.ask_and_show(request).await?;
+        if is_done {
+            say_now(&keys_warning(self.member, has_ca_key));
+        }
+        Ok(is_done)
     }
 }
 
@@ -75,6 +86,23 @@ impl Transfer {
     pub(super) async fn run(&self, exchange: &mut Exchange<'_>) -> Result<bool, CommandError> {
         exchange.ask_and_show(Request::Transfer { to: self.to }).await
     }
+}
+
+async fn has_ca_key(exchange: &Exchange<'_>) -> Result<bool, CommandError> {
+    let members = exchange.ask(Request::Access(AccessRequest::Members)).await?;
+    Ok(matches!(members, Reply::Access(AccessReply::Members { certificate_seconds: Some(_), .. })))
+}
+
+/// Says that the removal of a member does not take its keys away.
+pub(in crate::commands) fn keys_warning(removed: u64, has_ca_key: bool) -> String {
+    let (keys, fix) = match has_ca_key {
+        true => ("the CA key and the secret", "run `beanpole cluster rotate`"),
+        false => ("the secret", "change the secret, and revoke the member's certificate"),
+    };
+    format!(
+        "warning: the disk of member {removed} has {keys}, and still controls the cluster. Unless that disk is \
+         destroyed, {fix}"
+    )
 }
 
 /// A warning if one more failure would stop the cluster, once `removed` has left it.

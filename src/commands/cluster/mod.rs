@@ -9,6 +9,7 @@ pub(crate) mod limits;
 pub(crate) mod members;
 mod recover;
 mod recovery_key;
+mod rotate;
 mod status;
 #[cfg(test)]
 mod tests;
@@ -62,6 +63,7 @@ pub(crate) enum Command {
     Limits(limits::Arguments),
     Create(create::Arguments),
     Invite(invite::Arguments),
+    Rotate(rotate::Arguments),
 }
 
 impl Arguments {
@@ -76,6 +78,7 @@ impl Arguments {
             Command::Certificates(it) => it.run(connection.json),
             Command::Create(it) => it.run(connection, bug),
             Command::Invite(it) => it.run(&connection),
+            Command::Rotate(it) => it.run(&connection),
             _ => answered(command.send(
                 &connection.target()?.member(),
                 connection.json,
@@ -113,6 +116,7 @@ impl Command {
                 Self::Limits(it) => it.run(exchange).await,
                 Self::Recover(_)
                 | Self::RecoveryKey
+                | Self::Rotate(_)
                 | Self::Certificates(_)
                 | Self::Create(_)
                 | Self::Invite(_) => {

@@ -120,6 +120,9 @@ fn describe_created_cluster(surface: &mut Surface) {
     describe("login", &first.run(&format!("login {} --json", token(&invitation))), surface);
     describe("point", &first.run(&format!("point 127.0.0.1:{} --json", first.port + 90)), surface);
     describe_second_member(&first, token(&created), surface);
+    for command in ["cluster rotate --wait 0s", "cluster rotate --status"] {
+        describe(command, &first.run(&format!("{command} {MEMBER} --json")), surface);
+    }
 
     server.kill();
     describe_recovery(&first, surface);

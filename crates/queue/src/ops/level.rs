@@ -50,6 +50,9 @@ impl Level {
     /// Tokens and invitations record their issuers, and there are fleets and read-only operators.
     pub const CREDENTIAL_ISSUERS: Self = Self(4);
 
+    /// Members can replace their CA and shared secret while they run. No record depends on it.
+    pub const KEY_ROTATION: Self = Self(4);
+
     /// A job that fails in the trash or on a `failed_to` cycle is buried instead of moved.
     pub(crate) const FAILED_TO_GUARDS: Self = Self(3);
 

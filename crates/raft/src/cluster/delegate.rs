@@ -9,7 +9,7 @@ use beanpole_protocol::admin::{Findings, Reply, Request};
 /// Executes the operators' changes that concern tubes and jobs rather than the cluster itself.
 pub trait Delegate: Send + Sync {
     /// Executes a change. Called only on the leader, also for requests that another member
-    /// forwarded.
+    /// forwarded. The exception is a step of a key rotation, which each member takes itself.
     fn change<'a>(&'a self, request: &'a Request) -> BoxFuture<'a, Result<Reply, Refusal>>;
 
     /// The settings and problems that only the server knows. Called on every member, with its id.

@@ -13,6 +13,7 @@ use socket2::Socket;
 pub use self::error::BuildError;
 use crate::access::Names;
 use crate::error::ServerError;
+use crate::keyring::Keyring;
 use crate::listener::Ports;
 use crate::options::{Address, ClusterConfig, Enrolment, Machine, Options, TlsConfig};
 use crate::server::Server;
@@ -176,6 +177,13 @@ impl ServerBuilder {
     /// Lets this member invite hosts and renew their certificates. Default: it cannot.
     pub fn enrolment(mut self, enrolment: impl Into<Option<Arc<Enrolment>>>) -> Self {
         self.settings.enrolment = enrolment.into();
+        self
+    }
+
+    /// Lets `beanpole cluster rotate` replace this member's keys. It takes the place of [`Self::enrolment`].
+    /// Default: the keys are fixed.
+    pub fn keyring(mut self, keyring: Option<Arc<dyn Keyring>>) -> Self {
+        self.settings.keyring = keyring;
         self
     }
 

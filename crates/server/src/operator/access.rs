@@ -56,7 +56,7 @@ impl Operator {
         let reply = match &request {
             AccessRequest::Members => AccessReply::Members {
                 members: self.member_addresses().await,
-                certificate_seconds: self.enrolment.as_ref().map(|it| it.issuer.life().as_secs()),
+                certificate_seconds: self.current_enrolment().map(|it| it.issuer.life().as_secs()),
             },
             AccessRequest::Tokens { after } => self.tokens(after.as_deref()).await,
             AccessRequest::Renew { name, signing_request } => {
@@ -141,7 +141,7 @@ impl Operator {
     }
 
     /// The secret of the renewable invitation `name`. It is derived, because the log holds no secrets.
-    fn derived_secret(&self, name: &str) -> Result<SecretText, Refusal> {
+    pub(super) fn derived_secret(&self, name: &str) -> Result<SecretText, Refusal> {
         let mac = Hmac::<Sha256>::new_from_slice(self.enrolment()?.secret.0.trim().as_bytes());
         let mac = mac.expect("HMAC takes keys of any length");
         let mac = mac.chain_update("beanpole invitation ").chain_update(name);
@@ -205,7 +205,7 @@ impl Operator {
         let is_for_member = record.is_some_and(|it| it.client.is_none());
         // No use is spent on a request that cannot be answered.
         match (is_for_member, signing_request) {
-            (true, None) => {}
+            (true, None) => self.require_settled_keys("add a member")?,
             (false, Some(signing_request)) => {
                 drop(self.certify(invitation, None, signing_request)?)
             }
@@ -244,10 +244,10 @@ impl Operator {
         Ok(AccessReply::Client { name: name.to_owned(), certificate })
     }
 
-    fn enrolment(&self) -> Result<&Enrolment, Refusal> {
+    fn enrolment(&self) -> Result<Arc<Enrolment>, Refusal> {
         let why = "this member cannot issue certificates: it was not set up by `beanpole cluster create` or \
                    `beanpole join`, and has no tls_ca_key";
-        self.enrolment.as_deref().ok_or_else(|| Refusal::Request(why.to_owned()))
+        self.current_enrolment().ok_or_else(|| Refusal::Request(why.to_owned()))
     }
 
     fn require_free_name(&self, name: &str) -> Result<(), Refusal> {

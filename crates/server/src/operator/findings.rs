@@ -14,14 +14,18 @@ const EXPIRY_NOTICE: Duration = Duration::from_secs(21 * 86_400);
 
 impl Operator {
     pub(super) fn own_findings(&self, member: u64) -> Findings {
-        let problems = self.certificate_problem(member).into_iter().collect();
+        let problems = self
+            .certificate_problem(member)
+            .into_iter()
+            .chain(self.rotation_problem(member))
+            .collect();
         Findings { settings: self.settings.clone(), problems, ..Findings::default() }
     }
 
     fn certificate_problem(&self, member: u64) -> Option<Problem> {
         let tls = self.tls.as_ref()?;
         let left = u64::try_from(tls.seconds_left()?).unwrap_or(0);
-        let (notice, fix) = match &self.enrolment {
+        let (notice, fix) = match self.current_enrolment() {
             // It is renewed after half of its lifetime, so this means that renewals fail.
             Some(enrolment) => (
                 enrolment.issuer.life() / 4,

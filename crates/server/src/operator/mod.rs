@@ -4,6 +4,7 @@
 //! leader, and arrive there through [`Delegate`]. `rule_checks` validates new rules, `files` serves remote backups, and
 //! `findings` looks for problems. `remote` authenticates callers on the member port, who may see only `visible` tubes.
 //! `access`, `revoking` and `fleets` change tokens as `credentials` decides.
+//! `rotation` replaces the cluster's keys, and `followers` remembers which hosts have the new CA.
 
 mod access;
 mod changes;
@@ -12,12 +13,14 @@ mod failed;
 mod files;
 mod findings;
 mod fleets;
+mod followers;
 mod jobs;
 mod last_backup;
 mod metrics;
 mod recovery;
 mod remote;
 mod revoking;
+mod rotation;
 mod rule_checks;
 mod rules;
 mod state;
@@ -61,6 +64,7 @@ impl Delegate for Operator {
             match request {
                 Request::ChangeJobs(change) => self.change_jobs(change).await,
                 Request::Access(request) => self.change_access(request).await,
+                Request::Rotation(request) => self.rotation_for_member(request).await,
                 Request::Put(put) => self.put(put).await,
                 Request::ChangeRules(change) => self.change_rules(change).await,
                 Request::Pause(pause) => self.pause(pause).await,
@@ -91,7 +95,10 @@ impl Operator {
             server,
             member,
             board,
-            enrolment: settings.enrolment.clone(),
+            first_enrolment: settings.enrolment.clone(),
+            keyring: settings.keyring.clone(),
+            followers: followers::Followers::default(),
+            rotating: tokio::sync::Mutex::default(),
             tls: settings.tls.as_ref().map(|config| Arc::clone(&config.tls)),
             settings: findings::common_settings(settings),
             client_address,
@@ -124,6 +131,7 @@ impl Operator {
             Request::Files(request) => self.checkpoints.answer(request).await,
             Request::ClientAddress => Reply::ClientAddress { address: self.client_address.clone() },
             Request::Metrics(request) => self.metrics(request).await.map_err(Refusal::Request)?,
+            Request::Rotation(request) => self.rotation(request).await?,
             Request::Refusals => self.refusals(visible),
             Request::BackedUp { at_ms } => {
                 self.server.local().backed_up_at_ms.store(at_ms, Ordering::Relaxed);

@@ -17,24 +17,31 @@ impl Operator {
 
     /// Answers a request for a checkpoint, and adds the keys.
     pub(super) async fn checkpoint_with_keys(&self, request: Request) -> Reply {
+        let is_emergency = matches!(request, Request::Checkpoint(it) if it.is_stale_enough);
         let mut reply = self.member.administer(request).await;
         let Reply::Checkpoint(checkpoint) = &mut reply else { return reply };
+        // Hosts are leaving the old keys, and nobody has the recovery key for the new ones yet.
+        if !is_emergency && let Err(refusal) = self.require_settled_keys("make a backup") {
+            return refusal.into();
+        }
         let files = self.key_files().await.unwrap_or_else(|error| {
             // The jobs are worth a backup even so.
             tracing::error!("this backup will lack the cluster's keys: {error}");
             None
         });
-        checkpoint.keys = files.zip(self.enrolment.as_ref()).map(|(files, enrolment)| SealedKeys {
-            key_id: files.recovery_key().id(),
-            sealed: files.seal(&checkpoint.cluster),
-            certificate_seconds: enrolment.issuer.life().as_secs(),
-            settings: self.settings.clone(),
-        });
+        checkpoint.keys =
+            files.zip(self.current_enrolment()).map(|(files, enrolment)| SealedKeys {
+                key_id: files.recovery_key().id(),
+                sealed: files.seal(&checkpoint.cluster),
+                certificate_seconds: enrolment.issuer.life().as_secs(),
+                settings: self.settings.clone(),
+            });
         reply
     }
 
     async fn key_files(&self) -> Result<Option<KeyFiles>, String> {
-        let Some(dir) = self.checkpoints.dir.clone().filter(|_| self.enrolment.is_some()) else {
+        let Some(dir) = self.checkpoints.dir.clone().filter(|_| self.current_enrolment().is_some())
+        else {
             return Ok(None);
         };
         let read = task::blocking(move || KeyFiles::read(&dir)).await;

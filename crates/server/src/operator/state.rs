@@ -6,8 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::files::Checkpoints;
+use super::followers::Followers;
 use super::last_backup::LastBackup;
 use crate::context::ServerContext;
+use crate::keyring::Keyring;
 use crate::options::Enrolment;
 use beanpole_metrics::Board;
 use beanpole_protocol::admin::PAGE_MAX;
@@ -27,7 +29,12 @@ pub(crate) struct Operator {
     pub(crate) server: Arc<ServerContext>,
     pub(super) member: Administration,
     pub(super) board: Arc<Board>,
-    pub(crate) enrolment: Option<Arc<Enrolment>>,
+    /// The keys at the start. Use [`Self::current_enrolment`].
+    pub(super) first_enrolment: Option<Arc<Enrolment>>,
+    pub(super) keyring: Option<Arc<dyn Keyring>>,
+    pub(super) followers: Followers,
+    /// Held while the leader takes a step of a key rotation.
+    pub(super) rotating: tokio::sync::Mutex<()>,
     pub(super) tls: Option<Arc<Tls>>,
     /// The settings that should be the same on all members.
     pub(super) settings: BTreeMap<String, String>,
@@ -39,4 +46,11 @@ pub(crate) struct Operator {
     pub(super) changing_access: tokio::sync::Mutex<()>,
     /// Held while the rules of tubes change.
     pub(super) changing_rules: tokio::sync::Mutex<()>,
+}
+
+impl Operator {
+    /// The keys with which this member issues certificates now; `None` if it has no CA key.
+    pub(super) fn current_enrolment(&self) -> Option<Arc<Enrolment>> {
+        self.keyring.as_ref().map(|it| it.state().issuing).or_else(|| self.first_enrolment.clone())
+    }
 }

@@ -15,7 +15,7 @@ use crate::cluster::refusal::{LEADER_TIMEOUT, POLL, Refusal, until};
 use crate::cluster::rpc::messages::kind;
 use beanpole_link::{Caller, Purpose};
 use beanpole_member::early::Scope;
-use beanpole_protocol::admin::{LimitsRequest, REQUEST_LIMIT, Reply, Request};
+use beanpole_protocol::admin::{LimitsRequest, REQUEST_LIMIT, Reply, Request, RotationRequest};
 use beanpole_queue::LimitsChange;
 use beanpole_system::task;
 
@@ -56,6 +56,7 @@ impl Cluster {
             | Request::Failed(_)
             | Request::Schedules
             | Request::Access(_)
+            | Request::Rotation(_)
             | Request::Files(_)
             | Request::Metrics(_)
             | Request::ClientAddress
@@ -152,6 +153,10 @@ impl Cluster {
             Request::Status => Reply::Status(self.own_status()),
             Request::Usage => Reply::Usage { members: vec![self.own_usage()] },
             Request::Findings => Reply::Findings(self.findings().await),
+            request @ Request::Rotation(RotationRequest::Report | RotationRequest::Take(_)) => {
+                let delegate = self.delegate.get().and_then(Weak::upgrade)?;
+                delegate.change(&request).await.unwrap_or_else(Reply::from)
+            }
             // A request is never forwarded a second time.
             _ if !self.leads() => return None,
             request => match self.change(&request).await {

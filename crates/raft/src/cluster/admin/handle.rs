@@ -12,6 +12,8 @@ use crate::cluster::Cluster;
 use crate::cluster::delegate::Delegate;
 use crate::cluster::membership::reconfiguration::{CHANGE_TIMEOUT, PROPOSED_AGAIN_AFTER};
 use crate::cluster::refusal::{LEADER_TIMEOUT, Refusal, until};
+use crate::cluster::rpc::messages::kind;
+use crate::cluster::rpc::queries::ask_frame;
 use crate::reads::confirmed;
 use beanpole_member::early::Scope;
 use beanpole_planted::{self as planted, Bug};
@@ -107,6 +109,41 @@ impl Administration {
     /// older version.
     pub fn require_members(&self, needed: Level) -> BoxFuture<'_, Result<(), Refusal>> {
         Box::pin(self.cluster.require_members(needed))
+    }
+
+    /// On the leader, refuses a request that needs a level that is not active yet.
+    pub fn require_active(&self, needed: Level) -> Result<(), Refusal> {
+        self.cluster.require_active(needed)
+    }
+
+    /// This member's id.
+    pub fn id(&self) -> u64 {
+        self.cluster.member()
+    }
+
+    /// The ids of the other members, learners included.
+    pub fn other_members(&self) -> Vec<u64> {
+        self.cluster.others().into_iter().map(|(member, _)| member).collect()
+    }
+
+    /// On the leader, keeps members from being added or removed until the result is dropped.
+    pub async fn hold_membership(&self) -> Result<tokio::sync::MutexGuard<'_, ()>, Refusal> {
+        self.cluster.lock_changes().await
+    }
+
+    /// Sends a request to a member over a new link to its registered address. `None` if there is
+    /// no reply within `limit`.
+    pub async fn ask_member(
+        &self,
+        member: u64,
+        request: &Request,
+        limit: Duration,
+    ) -> Option<Reply> {
+        let (address, body) =
+            (self.cluster.address_of(member)?, beanpole_json::encode_request(request).ok()?);
+        let answer =
+            ask_frame(&self.cluster, (member, &address), kind::ADMIN, &body, limit).await?;
+        beanpole_json::decode_reply(&answer.body).ok()
     }
 
     fn correct_address(&self) -> BoxFuture<'_, ()> {

@@ -186,7 +186,11 @@ impl Cluster {
     ///
     /// [`Refusal::LevelTooLow`], which names the members that hold the level back.
     pub(in crate::cluster) fn require_level(&self, part: &Part) -> Result<(), Refusal> {
-        let needed = part.level();
+        self.require_active(part.level())
+    }
+
+    /// On the leader, refuses what needs a level that is not active yet.
+    pub(in crate::cluster) fn require_active(&self, needed: Level) -> Result<(), Refusal> {
         if self.level() >= needed {
             return Ok(());
         }

@@ -95,7 +95,7 @@ impl Cluster {
 
     /// Takes the lock that serializes membership changes. The wait is short, because no step of a
     /// change takes more than seconds.
-    pub(super) async fn lock_changes(&self) -> Result<MutexGuard<'_, ()>, Refusal> {
+    pub(in crate::cluster) async fn lock_changes(&self) -> Result<MutexGuard<'_, ()>, Refusal> {
         let locked = tokio::time::timeout(CHANGE_TIMEOUT, self.changing.lock()).await;
         locked.map_err(|_| Refusal::Busy)
     }

@@ -25,7 +25,7 @@ use crate::access::{CertificateRefusal, Names, hash};
 use crate::context::first_line;
 use crate::options::TlsConfig;
 use crate::settings::Settings;
-use beanpole_admin::{CA_REQUEST, answer_all, write_reply};
+use beanpole_admin::{CA_REQUEST, FORMER_CAS_REQUEST, answer_all, write_reply};
 use beanpole_link::Guests;
 use beanpole_metrics::Cause;
 use beanpole_protocol::Credentials;
@@ -94,10 +94,13 @@ impl Remote {
 
     async fn greet(self: Arc<Self>, mut stream: Stream) -> Option<()> {
         let operator = self.operator()?;
-        if stream.first_byte().await.ok()? == Some(CA_REQUEST) {
-            stream.read_u8().await.ok()?;
-            let ca = operator.enrolment.as_ref()?.issuer.certificate();
-            return stream.write_all(ca.as_bytes()).await.ok();
+        if stream.first_byte().await.ok()? != Some(FIRST_BYTE) {
+            let (request, keys) = (stream.read_u8().await.ok()?, operator.current_enrolment()?);
+            let text: String = match request {
+                CA_REQUEST => keys.issuer.certificate().to_owned(),
+                _ => keys.issuer.predecessors().collect(),
+            };
+            return stream.write_all(text.as_bytes()).await.ok();
         }
         let address = stream.peer();
         if let Err(error) = self.tls.tls.accept_optional(&mut stream).await {
@@ -155,7 +158,7 @@ impl Remote {
 
 impl Guests for Remote {
     fn accepts(&self, first_byte: u8) -> bool {
-        [FIRST_BYTE, CA_REQUEST].contains(&first_byte)
+        [FIRST_BYTE, CA_REQUEST, FORMER_CAS_REQUEST].contains(&first_byte)
     }
 
     fn receive(self: Arc<Self>, stream: Stream) -> BoxFuture<'static, ()> {
@@ -218,7 +221,7 @@ impl Caller {
         if matches!(reply, Reply::Access(AccessReply::Member { .. })) {
             self.has_claimed_membership.store(true, Ordering::Relaxed);
         }
-        Ok(reply)
+        Ok(operator.urge_renewal(self.credentials.name(), reply))
     }
 }
 

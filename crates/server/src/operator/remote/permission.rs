@@ -1,7 +1,7 @@
 //! Which requests a remote caller may send.
 
 use crate::operator::visible::Visible;
-use beanpole_protocol::admin::{AccessRequest, MetricsRequest, Request};
+use beanpole_protocol::admin::{AccessRequest, MetricsRequest, Request, RotationRequest};
 
 /// How a caller has authenticated.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -76,6 +76,7 @@ impl Need {
             Request::Metrics(MetricsRequest::Summary | MetricsRequest::Server) => Self::Metrics,
             Request::Metrics(MetricsRequest::Tubes { .. }) => Self::TubeMetrics,
             Request::Limits(change) if change.is_empty() => Self::Read,
+            Request::Rotation(RotationRequest::Follow { .. }) => Self::InvitedToken,
             Request::Add { .. } | Request::Replace { .. } | Request::Remove { .. } => {
                 Self::Membership
             }
@@ -83,6 +84,7 @@ impl Need {
             | Request::InitWith { .. }
             | Request::Transfer { .. }
             | Request::Checkpoint(_)
+            | Request::Rotation(_)
             | Request::Files(_)
             | Request::BackedUp { .. }
             | Request::Limits(_)
@@ -147,6 +149,9 @@ pub(super) fn check(standing: Standing, request: &Request) -> Result<Visible, &'
 
 /// Writes the caller's name into the requests that act in it, whatever the caller has sent.
 pub(super) fn sign(request: &mut Request, caller: &str) {
+    if let Request::Rotation(RotationRequest::Follow { name, .. }) = request {
+        caller.clone_into(name);
+    }
     let Request::Access(request) = request else { return };
     match request {
         AccessRequest::Redeem { invitation: name, .. } | AccessRequest::Renew { name, .. } => {

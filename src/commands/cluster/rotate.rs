@@ -1,0 +1,232 @@
+//! `beanpole cluster rotate`.
+
+use std::collections::BTreeSet;
+use std::thread::sleep;
+use std::time::Duration;
+
+use clap::Args;
+use serde_json::json;
+
+use crate::commands::connection::{ConnectionArguments, block_on};
+use crate::commands::exit::{Step, failed, print, request_failed, say_now};
+use beanpole_admin::RequestError;
+use beanpole_protocol::admin::{
+    AccessReply, AccessRequest, Reply, Request, RotationReply, RotationRequest, RotationStatus,
+    RotationStep,
+};
+use beanpole_protocol::parse_seconds;
+
+/// How often a request is tried, and the pause in between. That outlasts a failover or the restart of a member.
+const ATTEMPTS_MAX: u32 = 20;
+const PAUSE: Duration = Duration::from_millis(500);
+
+/// The most requests to advance. An undisturbed rotation needs five.
+const STEPS_MAX: u32 = 50;
+
+const AGAIN: &str = "then repeat this command, which continues where it has stopped";
+
+/// Replace the cluster's CA and shared secret while it runs, or resume an interrupted rotation
+#[derive(Debug, Args)]
+pub(crate) struct Arguments {
+    /// Stop waiting for agents, operators and monitors when none has followed for this long
+    #[arg(long, value_name = "TIME", default_value = "20s", value_parser = parse_seconds)]
+    wait: u32,
+
+    /// Only show which members and hosts have not followed yet
+    #[arg(long, conflicts_with = "wait")]
+    status: bool,
+}
+
+impl Arguments {
+    pub(super) fn run(self, connection: &ConnectionArguments) -> Step {
+        let mut status = ask(connection, &Request::Rotation(RotationRequest::Status))?
+            .and_then(status_in)
+            .map_err(first_refusal)
+            .map_err(request_failed)?;
+        if self.status {
+            let state = if status.is_under_way { "A rotation is" } else { "No rotation is" };
+            print(&match connection.json {
+                true => format!("{}\n", as_json(&status)),
+                false => format!("{state} under way.\n{}", laggards(&status)),
+            });
+            return Ok(());
+        }
+        if status.is_under_way {
+            say_now("Resuming an interrupted rotation.");
+        }
+        // This repeats only when a member has been removed, so it ends.
+        loop {
+            let recipients;
+            (status, recipients) = self.rotate(connection, status)?;
+            if recipients.is_subset(&status.members) {
+                break;
+            }
+            say_now("A member that has received the new keys was removed since: rotating again.");
+        }
+        announce(connection, &status)
+    }
+
+    /// Replaces `status.ca`. Also returns the members that may have received the new keys.
+    fn rotate(
+        &self,
+        connection: &ConnectionArguments,
+        mut status: RotationStatus,
+    ) -> Step<(RotationStatus, BTreeSet<u64>)> {
+        let (ca, mut recipients, mut may_retire) =
+            (status.ca.clone(), status.recipients.clone(), false);
+        for _ in 0..STEPS_MAX {
+            let before = status.step;
+            status =
+                ask_patiently(connection, RotationRequest::Advance { ca: ca.clone(), may_retire })?;
+            recipients.extend(&status.recipients);
+            if !status.is_under_way && status.ca != ca && status.members_behind.is_empty() {
+                return Ok((status, recipients));
+            }
+            match status.step.filter(|step| Some(*step) != before) {
+                Some(RotationStep::Trust) => say_now("All members accept the new keys."),
+                Some(RotationStep::Sign) => say_now("All members use the new keys."),
+                _ => {}
+            }
+            if status.step == Some(RotationStep::Announce) && !may_retire {
+                self.wait_for_hosts(connection)?;
+                may_retire = true;
+            }
+        }
+        let why = format!("the rotation makes no progress: see `beanpole cluster status`, {AGAIN}");
+        Err(request_failed(RequestError::Refused(why)))
+    }
+
+    fn wait_for_hosts(&self, connection: &ConnectionArguments) -> Step {
+        let behind =
+            || ask_patiently(connection, RotationRequest::Status).map(|it| it.hosts_behind_count);
+        let (mut fewest, mut idle_seconds) = (behind()?, 0);
+        if fewest > 0 && self.wait > 0 {
+            say_now(&format!("Waiting for hosts to follow: {fewest} to go."));
+        }
+        // The agents of a large fleet ask less often, so the time counts from the last one that has followed.
+        while fewest > 0 && idle_seconds < self.wait {
+            sleep(Duration::from_secs(1));
+            let count = behind()?;
+            idle_seconds = if count < fewest { 0 } else { idle_seconds + 1 };
+            fewest = fewest.min(count);
+        }
+        Ok(())
+    }
+}
+
+/// Only the recovery key goes to stdout, so that it can be saved.
+fn announce(connection: &ConnectionArguments, status: &RotationStatus) -> Step {
+    let key =
+        patiently(connection, &Request::Access(AccessRequest::RecoveryKey))?.and_then(|reply| {
+            match reply {
+                Reply::Access(AccessReply::RecoveryKey { key }) => Ok(key.0),
+                _ => Err(unexpected()),
+            }
+        });
+    let key = key.map_err(|error| {
+        failed(format!("the keys are rotated, but the new recovery key is missing: {error}. Run `beanpole cluster recovery-key`"))
+    })?;
+    if connection.json {
+        let mut json = as_json(status);
+        json["recovery_key"] = key.into();
+        print(&format!("{json}\n"));
+        return Ok(());
+    }
+    say_now(&format!(
+        "The keys are rotated: the old ones grant no access, and all member join tokens are cancelled.\n{}\
+         Take a backup now: hosts that have followed do not trust a cluster restored from an earlier one.\n\
+         It needs this new recovery key. Store it apart from the members and the backups:",
+        laggards(status)
+    ));
+    print(&format!("{key}\n"));
+    Ok(())
+}
+
+fn as_json(status: &RotationStatus) -> serde_json::Value {
+    json!({
+        "ca": status.ca,
+        "is_under_way": status.is_under_way,
+        "members_behind": status.members_behind,
+        "hosts_behind": status.hosts_behind,
+        "hosts_behind_count": status.hosts_behind_count,
+        "fleets_to_renew": status.fleets_to_renew,
+    })
+}
+
+/// Whole lines about the members and hosts that have not followed.
+fn laggards(status: &RotationStatus) -> String {
+    let mut text: String =
+        status.members_behind.iter().map(|it| format!("Not finished: {it}.\n")).collect();
+    if status.hosts_behind_count > 0 {
+        let unnamed = status.hosts_behind_count.saturating_sub(status.hosts_behind.len());
+        let more = if unnamed > 0 { format!(" and {unnamed} more") } else { String::new() };
+        text += &format!(
+            "These hosts have not followed yet: {}{more}.\nEach follows when it next connects, from version 0.4.0. \
+             Until then it also trusts the old CA. Revoke those that are gone.\n",
+            status.hosts_behind.join(", ")
+        );
+    }
+    for fleet in &status.fleets_to_renew {
+        text += &format!(
+            "The join token of the fleet {fleet} admits no more hosts: repeat its `beanpole cluster invite`, and \
+             update the launch template.\n"
+        );
+    }
+    text
+}
+
+/// Members before 0.4.0 can only say that they do not know the request.
+fn first_refusal(error: RequestError) -> RequestError {
+    match error {
+        RequestError::Refused(why) if why.starts_with("invalid request") => RequestError::Refused(
+            "this requires all members to support level 4: upgrade them to 0.4.0 or later"
+                .to_owned(),
+        ),
+        other => other,
+    }
+}
+
+fn ask_patiently(
+    connection: &ConnectionArguments,
+    request: RotationRequest,
+) -> Step<RotationStatus> {
+    patiently(connection, &Request::Rotation(request))?.and_then(status_in).map_err(|error| {
+        request_failed(match error {
+            RequestError::Refused(why) => RequestError::Refused(format!("{why}; {AGAIN}")),
+            unanswered @ RequestError::Unanswered(_) => unanswered,
+        })
+    })
+}
+
+fn patiently(
+    connection: &ConnectionArguments,
+    request: &Request,
+) -> Step<Result<Reply, RequestError>> {
+    for _ in 1..ATTEMPTS_MAX {
+        match ask(connection, request)? {
+            Ok(reply) => return Ok(Ok(reply)),
+            Err(_) => sleep(PAUSE),
+        }
+    }
+    ask(connection, request)
+}
+
+/// Finds the target anew for each request, because an operator's own profile has to follow the rotation.
+fn ask(connection: &ConnectionArguments, request: &Request) -> Step<Result<Reply, RequestError>> {
+    let member = connection.target()?.member();
+    Ok(match block_on(member.ask(request)) {
+        Ok(Reply::Refused { reason, .. }) => Err(RequestError::Refused(reason)),
+        answered => answered.map_err(RequestError::from),
+    })
+}
+
+fn status_in(reply: Reply) -> Result<RotationStatus, RequestError> {
+    match reply {
+        Reply::Rotation(RotationReply::Status(status)) => Ok(status),
+        _ => Err(unexpected()),
+    }
+}
+
+fn unexpected() -> RequestError {
+    RequestError::Refused("unexpected response from the member".to_owned())
+}
