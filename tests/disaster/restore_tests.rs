@@ -57,9 +57,10 @@ fn one_command_points_a_running_agent_and_an_operator_at_a_new_address() {
 
 #[test]
 fn a_new_host_gets_the_settings_of_the_lost_cluster() {
-    let (lost, heir) = (Machine::new(), Machine::new());
+    let lost = Machine::new();
     let create = lost.on_loopback("cluster create -z 256K --certificate-life 2d");
     let _lost = serve(&lost, &create, FOUNDED);
+    let heir = Machine::new();
     let _heir = serve(&heir, &heir.on_loopback(&back_up(&lost)), FOUNDED);
     let config = fs::read_to_string(heir.data().join("config.toml")).unwrap();
     for setting in ["job_size_max = 262144", "tls_certificate_life = \"2d\""] {
