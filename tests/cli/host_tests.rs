@@ -6,14 +6,14 @@ use std::process::Command;
 
 use crate::support::{Process, Target, left_out, run_to_end, tube_command, wait_for_log};
 
-/// The default memory budget in MiB, after the shell command `setup`.
+/// The default memory budget in MiB, after the shell command `setup`. It shows in `-z`, which is lowered to 1/32 of it.
 fn budget_after(shell: &mut Command, setup: &str) -> u64 {
-    shell.arg("-c").arg(format!("{setup} && exec \"$0\" -b /none --check-config"));
+    shell.arg("-c").arg(format!("{setup} && exec \"$0\" -b /none -z 1G --check-config"));
     let ended =
         run_to_end(shell.arg(Target::Beanpole.program().expect("it was built"))).expect("it ends");
-    let line = ended.stdout.lines().find_map(|line| line.strip_prefix("memory = "));
+    let line = ended.stdout.lines().find_map(|line| line.strip_prefix("job_size_max = "));
     let bytes = line.and_then(|line| line.split(' ').next()?.parse::<u64>().ok());
-    bytes.unwrap_or_else(|| panic!("{ended:?}")) >> 20
+    bytes.unwrap_or_else(|| panic!("{ended:?}")) / ((1 << 20) / 32)
 }
 
 #[test]
