@@ -192,9 +192,9 @@ impl LogStore {
     }
 
     /// Gives [`Self::credentials`] the next of its unread entries. Returns false if there were none.
-    pub(super) fn read_credentials(&self) -> io::Result<bool> {
+    pub(super) async fn read_credentials(&self) -> io::Result<bool> {
         let (start, end) = self.bounds(&self.credentials().unread());
-        let entries = if start < end { self.read_now(start, end)? } else { Vec::new() };
+        let entries = if start < end { self.read(start, end).await? } else { Vec::new() };
         entries.iter().for_each(|entry| self.credentials().read(entry));
         Ok(!entries.is_empty())
     }

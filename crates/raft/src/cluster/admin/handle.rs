@@ -80,7 +80,7 @@ impl Administration {
     /// quorum lets it apply them: see [`credentials_logged`](crate::SessionHost::credentials_logged).
     pub async fn read_logged_credentials(self) {
         loop {
-            match self.cluster.log.read_credentials() {
+            match self.cluster.log.read_credentials().await {
                 Ok(true) => tokio::time::sleep(READ_PAUSE).await,
                 Ok(false) => return,
                 Err(error) => {
