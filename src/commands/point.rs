@@ -83,5 +83,6 @@ impl Arguments {
 fn point(dir: PathBuf, members: &[String]) -> Result<Vec<String>, SetupError> {
     let mut profile = Profile::open(dir)?;
     block_on(profile.point_at(members))?;
+    profile.keep_addresses(members)?;
     Ok(profile.member_addresses())
 }

@@ -88,6 +88,24 @@ fn a_member_with_a_name_listens_on_both_ip_versions() {
 }
 
 #[test]
+fn an_operator_keeps_using_the_only_address_that_works_from_outside() {
+    let (member, ops) = (Machine::new(), Machine::new());
+    member.start(&member.on_loopback("cluster create --tls-names 127.0.0.2"), CREATED).kill();
+    // It now listens only on the second address, so the one that it advertises reaches nothing.
+    let (config, port) = (member.data().join("config.toml"), member.port + 90);
+    let listen = |host: &str| format!("\nlisten = \"{host}:{port}\"");
+    fs::write(&config, configuration(&member).replace(&listen("127.0.0.1"), &listen("127.0.0.2")))
+        .unwrap();
+    let _server = member.start(&format!("--config {}", config.display()), "ready, listening");
+    assert!(TcpStream::connect(("127.0.0.1", port)).is_err());
+    let token = member.invite("--admin ops");
+    ops.output(&format!("login {token} --server 127.0.0.2:{port}"));
+    for _ in 0..2 {
+        assert_eq!(ops.json("cluster status")["phase"], "serving");
+    }
+}
+
+#[test]
 fn create_makes_no_second_cluster_where_peers_expect_a_member() {
     let (first, mut server) = first_member("");
     let second = Machine::new();

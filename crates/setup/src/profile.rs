@@ -25,6 +25,8 @@ use beanpole_tls::{Files, Generations, KeyFiles, Tls, new_key, signing_request};
 
 const TOKEN: &str = "token";
 const MEMBERS: &str = "members";
+/// Member addresses that the user has given and the cluster does not list, such as public ones.
+const OTHER_ADDRESSES: &str = "other-addresses";
 /// The name of the invitation. It is written last, so a profile with it is complete.
 const JOINED: &str = "joined";
 
@@ -47,6 +49,7 @@ pub struct Profile {
     /// The token.
     pub credentials: Credentials,
     members: MemberList,
+    other_addresses: Vec<String>,
 }
 
 impl Profile {
@@ -70,7 +73,9 @@ impl Profile {
         });
         let tls = Arc::new(tls.remembering(Arc::new(generations)));
         let members = MemberList::parse(&dir.read(MEMBERS)?);
-        Ok(Self { credentials: read_token(&dir)?, dir, tls, members })
+        let others = dir.find(OTHER_ADDRESSES)?.unwrap_or_default();
+        let other_addresses = others.split_whitespace().map(str::to_owned).collect();
+        Ok(Self { credentials: read_token(&dir)?, dir, tls, members, other_addresses })
     }
 
     /// Whether the profile in `dir` comes from this join token.
@@ -154,9 +159,25 @@ impl Profile {
         Ok(profile)
     }
 
-    /// The member addresses.
+    /// The member addresses, beginning with those from [`Self::keep_addresses`].
     pub fn member_addresses(&self) -> Vec<String> {
-        self.members.member_addresses()
+        [self.other_addresses.clone(), self.members.member_addresses()].concat()
+    }
+
+    /// Saves those of `addresses` that the cluster does not list, in place of any earlier ones. They may be the only
+    /// way to reach it from here.
+    ///
+    /// # Errors
+    ///
+    /// The file cannot be written.
+    pub fn keep_addresses(&mut self, addresses: &[String]) -> Result<(), SetupError> {
+        let listed = self.members.member_addresses();
+        let others: Vec<_> = addresses.iter().filter(|it| !listed.contains(it)).cloned().collect();
+        if others != self.other_addresses {
+            self.dir.write(OTHER_ADDRESSES, &others.join("\n"))?;
+            self.other_addresses = others;
+        }
+        Ok(())
     }
 
     /// The addresses of the members' TLS ports for clients.

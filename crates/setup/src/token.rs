@@ -204,6 +204,12 @@ pub struct JoinToken {
 }
 
 impl JoinToken {
+    /// Connects to these member addresses instead of those in the token, unless there are none.
+    #[must_use]
+    pub fn through(self, addresses: &[String]) -> Self {
+        if addresses.is_empty() { self } else { Self { addresses: addresses.to_vec(), ..self } }
+    }
+
     /// Reads a token for `role` from an argument: the token itself, a file with it, or `-` for standard input.
     ///
     /// # Errors
