@@ -22,7 +22,7 @@ const GOLDEN: &str = include_str!("../../protocol/src/admin/golden/requests.txt"
 #[rustfmt::skip]
 const READING: &[&str] = &[
     "members", "renew", "follow", "status", "check", "memory", "history", "waits", "refusals", "limits", "tubes", "jobs", "job",
-    "workers", "rules", "failed", "schedules", "usage", "problems", "findings", "client-address", "server",
+    "workers", "rules", "failed", "schedules", "usage", "problems", "findings", "client-address", "server", "stats",
 ];
 
 /// What a caller may send.
