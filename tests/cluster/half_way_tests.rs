@@ -97,15 +97,16 @@ fn pass(mut from: TcpStream, mut to: TcpStream, left: &AtomicUsize) {
 fn a_newcomer_votes_only_after_it_has_run_for_a_moment() {
     let mut cluster = cluster_of(1);
     let newcomer = cluster.newcomer();
-    // The last time at which the newcomer is known not to have been a member. A slow test only lengthens the result.
+    // The last time at which it had not greeted the leader, which precedes its first ping. A slow test only lengthens
+    // the result.
     let outside = Cell::new(now());
     let asked = command(&cluster, 0, &["add", &member_address(&cluster, newcomer).to_string()]);
     wait_until("the vote", PATIENCE, || {
-        let (at, log) = (now(), cluster.log(0));
-        if !log.contains("a member is joining") {
+        let (at, status) = (now(), cluster.status(0).expect("the leader answers"));
+        if status.members.get(1).is_none_or(|member| member.version.is_none()) {
             outside.set(at);
         }
-        log.contains("changing the membership")
+        cluster.log(0).contains("changing the membership")
     });
     let probation = now() - outside.get();
     assert!(probation >= Duration::from_millis(180), "it voted after {probation:?}");

@@ -1,19 +1,25 @@
 //! A disk that is slow but makes progress causes neither an election nor a refusal.
 
-use std::path::Path;
 use std::process::Command;
 use std::thread;
-use std::time::Duration;
 
-use beanpole_chaos::testbed::{run, slow_fsync};
+use beanpole_chaos::testbed::run;
+use tempfile::TempDir;
 
 use crate::support::{Client, Cluster, ClusterOptions, PATIENCE, alone, cluster_options};
 
-fn preloading(library: &Path, flags: &[&str]) -> Cluster {
+/// A cluster that writes the files whose path contains `files` at so many MB per second.
+fn slowed(files: &str, megabytes: u32, flags: &[&str]) -> (Cluster, TempDir) {
+    let scratch = tempfile::tempdir().expect("a temporary directory");
+    let library = scratch.path().join("slow_write.so");
+    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/stalls/slow_write.c");
+    let mut compiler = Command::new("cc");
+    compiler.args([format!("-DFILES={files:?}"), format!("-DMEGABYTES={megabytes}")]);
+    run(compiler.args(["-shared", "-fPIC", source, "-o"]).arg(&library)).expect("cc works");
     let environment = vec![("LD_PRELOAD".to_owned(), library.display().to_string())];
     let flags = flags.iter().map(|flag| (*flag).to_owned()).collect();
     let options = ClusterOptions { environment, flags, ..cluster_options() };
-    Cluster::start_with(options).expect("the cluster starts")
+    (Cluster::start_with(options).expect("the cluster starts"), scratch)
 }
 
 #[track_caller]
@@ -28,14 +34,9 @@ fn put(client: &mut Client, count: usize, bytes: usize) {
 
 #[test]
 #[ignore = "long: .ci/run long"]
-fn a_job_that_takes_a_second_to_write_causes_no_election() {
+fn a_job_that_is_slow_to_write_causes_no_election() {
     let _alone = alone();
-    let scratch = tempfile::tempdir().expect("a temporary directory");
-    let library = scratch.path().join("slow_write.so");
-    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/stalls/slow_write.c");
-    run(Command::new("cc").args(["-shared", "-fPIC", source, "-o"]).arg(&library))
-        .expect("cc works");
-    let mut cluster = preloading(&library, &["-z", "32M", "--memory", "2G"]);
+    let (mut cluster, _library) = slowed("/", 32, &["-z", "32M", "--memory", "2G"]);
     let leader = cluster.leader();
     let term = cluster.status(leader).expect("it answers").term;
     for member in [leader, (leader + 1) % 3] {
@@ -49,14 +50,12 @@ fn a_job_that_takes_a_second_to_write_causes_no_election() {
 #[ignore = "long: .ci/run long"]
 fn a_flood_at_one_member_gets_no_put_refused_at_another() {
     let _alone = alone();
-    let scratch = tempfile::tempdir().expect("a temporary directory");
-    let library = slow_fsync(scratch.path(), Duration::from_millis(20)).expect("cc works");
-    let mut cluster = preloading(&library, &["--memory", "96M"]);
+    let (mut cluster, _library) = slowed("/runs/", 2, &["--memory", "96M"]);
     let leader = cluster.leader();
     let mut flooding = cluster.client(leader);
     let mut quiet = [1, 2].map(|offset| cluster.client((leader + offset) % 3));
-    // Three times the memory for jobs.
-    let flood = thread::spawn(move || (0..30).for_each(|_| put(&mut flooding, 50, 60_000)));
+    // 48 MB, of which 29 fit into the memory for jobs.
+    let flood = thread::spawn(move || (0..80).for_each(|_| put(&mut flooding, 10, 60_000)));
     while !flood.is_finished() {
         quiet.iter_mut().for_each(|client| put(client, 1, 1));
     }

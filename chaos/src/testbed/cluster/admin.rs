@@ -58,6 +58,8 @@ pub struct MemberView {
     pub contact: String,
     /// How far it lags behind. Only the leader knows that.
     pub lag_entries: Option<u64>,
+    /// Its release, once it has greeted the member that answers.
+    pub version: Option<String>,
 }
 
 /// The status of the member with this data directory.
