@@ -1,14 +1,21 @@
 //! `beanpole move`.
 
-use std::io::stdout;
+use std::io::{self, stdout};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use clap::Args;
+use tokio::signal::unix::SignalKind;
 
 use super::connection::{ConnectionArguments, tls_address};
-use super::exit::{EXIT_NOBODY, Step, end, failed, keep_files_private, usage};
+use super::exit::{EXIT_FAILED, EXIT_NOBODY, Step, end, failed, keep_files_private, usage};
 use super::values::{NEEDLESS_YES_HELP, read_tube};
+use crate::signals::Signals;
 use beanpole_protocol::TubeName;
+use beanpole_system::{stderr, task};
 use beanpole_tools::mover::{MoveError, Order};
+
+/// A signal has asked the move to stop.
+static IS_STOPPED: AtomicBool = AtomicBool::new(false);
 
 /// Move jobs from one server to another without downtime
 #[derive(Debug, Args)]
@@ -59,9 +66,32 @@ impl Arguments {
         };
         let (from, to) = (ports(sides[0])?, ports(sides[1])?);
         let order = Order { from, to, tubes: &self.tube, is_dry_run: self.dry_run, is_json: *json };
-        order.run(&mut stdout().lock()).map_err(|error| match error {
+        if !self.dry_run {
+            stop_on_signal().map_err(|error| failed(format!("cannot handle signals: {error}")))?;
+        }
+        order.run_until(&mut stdout().lock(), &IS_STOPPED).map_err(|error| match error {
             MoveError::Server { .. } => end(EXIT_NOBODY, error),
             _ => failed(error),
-        })
+        })?;
+        match IS_STOPPED.load(Ordering::Relaxed) {
+            true => Err(failed("interrupted: repeat the command to move the remaining jobs")),
+            false => Ok(()),
+        }
     }
+}
+
+/// Lets the first signal stop the move cleanly, because jobs in transit would lose their delayed or buried state at
+/// the source. A second one exits at once.
+fn stop_on_signal() -> io::Result<()> {
+    let runtime = task::runtime()?;
+    let kinds = [SignalKind::interrupt(), SignalKind::terminate()];
+    let mut signals = task::block_on(&runtime, async { Signals::new(&kinds) })?;
+    let wait = async move {
+        signals.next().await;
+        IS_STOPPED.store(true, Ordering::Relaxed);
+        stderr::print("stopping after the jobs in transit\n");
+        signals.next().await;
+        std::process::exit(EXIT_FAILED.into());
+    };
+    std::thread::Builder::new().spawn(move || task::block_on(&runtime, wait)).map(drop)
 }

@@ -1,12 +1,17 @@
 //! `beanpole move` between two servers.
 
 use std::io;
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
+use rustix::process::{Pid, Signal, kill_process};
+
 use super::for_both;
-use crate::support::{Client, Ended, Server, ServerOptions, Target, cluster_of, run_to_end};
+use crate::support::{
+    Client, Cluster, Ended, PATIENCE, Server, ServerOptions, Target, cluster_of, run_to_end,
+    tube_command,
+};
 
 /// How many jobs are put while others are moved.
 const JOBS: usize = 200;
@@ -93,6 +98,76 @@ fn a_refused_job_stays_where_it_was() {
     assert_eq!(client.ask("peek-buried").expect("an answer"), "FOUND 2 14\r\nlonger than 10");
 }
 
+#[test]
+fn a_dry_run_names_a_job_that_is_too_big_for_the_target() {
+    let mut from = Server::start(Target::Beanpole, ServerOptions::default());
+    let flags = ["-z", "10"].map(str::to_owned).to_vec();
+    let to = Server::start(Target::Beanpole, ServerOptions { flags, ..Default::default() });
+    let mut client = from.connect();
+    // No peek shows the big jobs, which lie on both sides of the next one.
+    for (priority, body) in [(5, "longer than 10"), (0, "just fits."), (5, "eleven byte")] {
+        client.put(&format!("{priority} 0 60"), body.as_bytes()).expect("the server answers");
+    }
+    let ended =
+        run_to_end(move_command(&from.address(), &to.address()).arg("--dry-run")).expect("it ends");
+    for text in
+        ["Would be moved: 1.", "job 1 in tube default, with 14 bytes", "job 3 in tube default"]
+    {
+        assert!(ended.stdout.contains(text), "{text}: {ended:?}");
+    }
+    assert!(client.expect_prefix("stats-job 1", "OK ").contains("\nreserves: 0\n"));
+}
+
+#[test]
+fn an_interrupted_move_fails_no_job() {
+    const PUTS: usize = 3_000;
+    for signal in [Signal::INT, Signal::KILL] {
+        let (mut from, mut to) = (with_dead_letters(), cluster_of(1));
+        let mut client = from.client(0);
+        client.send("put 0 0 60 1\r\nx\r\n".repeat(PUTS).as_bytes()).expect("it reads");
+        (0..PUTS).for_each(|_| drop(client.reply_line().expect("a reply")));
+        let mut command = move_command(&from.address(0).to_string(), &to.address(0).to_string());
+        let mut mover =
+            command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().expect("it starts");
+        let is_idle = |it: &mut Cluster| {
+            it.client(0).expect_prefix("stats", "OK ").contains("\ncurrent-jobs-reserved: 0\n")
+        };
+        from.wait_for("a reserved job", PATIENCE, |it| !is_idle(it));
+        // The mover cannot finish before the signal, and holds jobs when it comes.
+        to.freeze(0);
+        from.wait_for("a reserved job", PATIENCE, |it| !is_idle(it));
+        kill_process(Pid::from_child(&mover), signal).expect("it runs");
+        to.thaw(0);
+        let code = mover.wait().expect("it ends").code();
+        from.wait_for("the release of the jobs", PATIENCE, is_idle);
+        assert_eq!(client.ask("stats-tube failed").expect("a reply"), "NOT_FOUND", "{signal:?}");
+        assert_eq!(code, (signal == Signal::INT).then_some(1));
+    }
+}
+
+#[test]
+fn a_move_warns_that_dead_letters_lose_their_origin() {
+    let (mut from, to) = (with_dead_letters(), Server::start(Target::Beanpole, Default::default()));
+    let mut worker = from.client(0);
+    worker.put("0 0 60", b"x").expect("a reply");
+    worker.expect_prefix("reserve", "RESERVED ");
+    drop(worker);
+    let has_failed =
+        |it: &mut Cluster| it.client(0).ask("stats-tube failed").is_ok_and(|it| it != "NOT_FOUND");
+    from.wait_for("a dead letter", PATIENCE, has_failed);
+    let ended = run_move(&from.address(0).to_string(), &to.address());
+    assert!(ended.code == Some(0) && ended.stderr.contains("their origin"), "{ended:?}");
+}
+
+/// A server that moves a job to the tube `failed` at its first failure.
+fn with_dead_letters() -> Cluster {
+    let cluster = cluster_of(1);
+    let rules = ["set", "default", "max_failures=1", "dead_letter=failed"];
+    let ended = run_to_end(&mut tube_command(&cluster.data(0), &rules)).expect("it ends");
+    assert_eq!(ended.code, Some(0), "{ended:?}");
+    cluster
+}
+
 fn check_move(from: Target, to: Target) {
     let mut from = Server::start(from, ServerOptions::default());
     let mut to = Server::start(to, ServerOptions::default());
@@ -156,7 +231,11 @@ fn move_jobs(from: &Server, to: &Server) -> Ended {
 }
 
 fn run_move(from: &str, to: &str) -> Ended {
-    let program = Target::Beanpole.program().expect("it was built");
-    let arguments = ["move", "--from", from, "--to", to];
-    run_to_end(Command::new(program).args(arguments)).expect("it ends")
+    run_to_end(&mut move_command(from, to)).expect("it ends")
+}
+
+fn move_command(from: &str, to: &str) -> Command {
+    let mut command = Command::new(Target::Beanpole.program().expect("it was built"));
+    command.args(["move", "--from", from, "--to", to]);
+    command
 }

@@ -148,7 +148,13 @@ impl Connection {
             }
             let length = self.input.len();
             self.input.resize(length + READ_BYTES, 0);
-            let read = self.stream.read(&mut self.input[length..])?;
+            let read = loop {
+                match self.stream.read(&mut self.input[length..]) {
+                    // A socket with a timeout is not restarted after a signal handler.
+                    Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                    read => break read?,
+                }
+            };
             self.input.truncate(length + read);
             if read == 0 {
                 return Err(io::Error::new(

@@ -7,15 +7,18 @@
 
 mod error;
 mod job;
+mod oversized;
 pub(crate) mod probe;
 mod same_queue;
 mod server;
 
 use std::io::Write;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 pub use self::error::MoveError;
 use self::job::Taken;
+use self::oversized::SizeCheck;
 use self::same_queue::is_same_queue;
 use self::server::Server;
 use crate::plain::ClientPorts;
@@ -63,6 +66,15 @@ impl Order<'_> {
     ///
     /// [`MoveError`]. The command can be repeated.
     pub fn run(&self, out: &mut dyn Write) -> Result<(), MoveError> {
+        self.run_until(out, &AtomicBool::new(false))
+    }
+
+    /// Like [`Self::run`]. Once `is_stopped` is set, it completes the jobs in transit and takes no more.
+    ///
+    /// # Errors
+    ///
+    /// [`MoveError`]. The command can be repeated.
+    pub fn run_until(&self, out: &mut dyn Write, is_stopped: &AtomicBool) -> Result<(), MoveError> {
         let Self { tubes, is_dry_run, is_json, .. } = *self;
         let mut from = Server::connect(&self.from)?;
         let mut to = Server::connect(&self.to)?;
@@ -73,22 +85,29 @@ impl Order<'_> {
         if !is_json {
             writeln!(out, "Jobs get new ids, and their ages and counters are reset.")?;
         }
-        let mut mover = Mover { from, to, origin };
-        let (verb, jobs) = match is_dry_run {
-            true => ("Would be moved", mover.count(tubes, &STATES.map(|(_, key)| key))?),
-            false => ("Moved", mover.move_tubes(tubes)? as u64),
+        // Only a beanpole knows keys, and has failure records. No put follows at the source.
+        let key = Command::Key(PutKey::new(b"move").expect("it has letters"));
+        let has_records = from.ask(&key)? == Reply::Keyed;
+        let mut mover = Mover { from, to, origin, has_records, has_warned: false, is_stopped };
+        let (verb, (jobs, sizes)) = match is_dry_run {
+            true => ("Would be moved", mover.rehearse(tubes)?),
+            false => ("Moved", (mover.move_tubes(tubes)? as u64, SizeCheck::default())),
         };
         let reserved = mover.count(tubes, &["current-jobs-reserved"])?;
-        let json =
+        let mut json =
             serde_json::json!({"jobs": jobs, "reserved": reserved, "is_dry_run": is_dry_run});
+        if let Some(sizes) = sizes.json() {
+            json["too_big"] = sizes;
+        }
         match is_json {
             true => writeln!(out, "{json}")?,
-            false => writeln!(
+            false => write!(
                 out,
-                "{verb}: {jobs}. Not moved, because workers have reserved them: {reserved}."
+                "{verb}: {jobs}. Not moved, because workers have reserved them: {reserved}.\n{}",
+                sizes.text()
             )?,
         }
-        if tubes.is_empty() && !is_dry_run && mover.may_have_hidden_jobs()? {
+        if tubes.is_empty() && !is_dry_run && !mover.is_stopped() && mover.may_have_hidden_jobs()? {
             stderr::print(
                 "warning: the source still has jobs, and tubes that this client has no permission for. \
                  Repeat the command with look=* and work=* before you stop the source\n",
@@ -98,14 +117,41 @@ impl Order<'_> {
     }
 }
 
-struct Mover {
+struct Mover<'a> {
     from: Server,
     to: Server,
     /// The id of the source.
     origin: String,
+    /// The source may have failure records, which the protocol cannot carry.
+    has_records: bool,
+    /// Their loss has been reported.
+    has_warned: bool,
+    is_stopped: &'a AtomicBool,
 }
 
-impl Mover {
+impl Mover<'_> {
+    fn is_stopped(&self) -> bool {
+        self.is_stopped.load(Ordering::Relaxed)
+    }
+
+    /// Counts the jobs that the target would accept, and finds those that are too big for it.
+    fn rehearse(&mut self, chosen: &[TubeName]) -> Result<(u64, SizeCheck), MoveError> {
+        let jobs = self.count(chosen, &STATES.map(|(_, key)| key))?;
+        let tubes = self.tubes(chosen)?;
+        let sizes = SizeCheck::run((&mut self.from, &mut self.to), &tubes, jobs)?;
+        Ok((jobs.saturating_sub(sizes.count), sizes))
+    }
+
+    /// Warns once, before the first job that may be a dead letter is moved.
+    fn warn_of_origins(&mut self, tube: &TubeName) {
+        if self.has_records && !std::mem::replace(&mut self.has_warned, true) {
+            stderr::print(&format!(
+                "warning: tube {tube} may have dead letters. Moved jobs lose their failure records, \
+                 including their origin: at the target, `tube retry` needs --unknown-to for them\n"
+            ));
+        }
+    }
+
     /// The chosen tubes, or all.
     fn tubes(&mut self, chosen: &[TubeName]) -> Result<Vec<TubeName>, MoveError> {
         match chosen {
@@ -116,10 +162,15 @@ impl Mover {
 
     /// Moves jobs until a pass finds none, because clients may put more meanwhile. Returns how many.
     fn move_tubes(&mut self, chosen: &[TubeName]) -> Result<usize, MoveError> {
+        self.from.declare_mover()?;
+        self.to.declare_mover()?;
         let mut moved = 0;
         loop {
             let before = moved;
             for tube in self.tubes(chosen)? {
+                if self.is_stopped() {
+                    return Ok(moved);
+                }
                 moved += self.move_tube(&tube)?;
             }
             if moved == before {
@@ -182,6 +233,7 @@ impl Mover {
         // The last job that could not be reserved, and how often.
         let mut missed = (0, 0);
         while jobs.len() < JOBS_MAX
+            && !self.is_stopped()
             && bytes < JOB_BYTES_MAX
             && Duration::from_nanos(clock.boot_nanos() - began) < time_left
             && let Reply::Found { id, .. } = self.from.ask(peek)?
@@ -202,6 +254,9 @@ impl Mover {
             if after.text("tube") != tube.as_str() {
                 self.from.ask(&job.put_back())?;
                 continue;
+            }
+            if job.may_be_dead_letter {
+                self.warn_of_origins(tube);
             }
             bytes += job.body.len();
             time_left = time_left.min(Duration::from_secs(job.ttr.into()) / TTR_PART);

@@ -7,7 +7,7 @@ use bytes::BytesMut;
 use super::error::MoveError;
 use super::probe;
 use crate::plain::{ClientPorts, Connection, Fields, tube_names};
-use beanpole_protocol::{Command, Reply, TubeName};
+use beanpole_protocol::{Command, MOVER_TUBE, Reply, TubeName};
 
 /// How long a reply may take. beanpole lets puts wait for up to 10 s when it is short of memory.
 const REPLY_LIMIT: Duration = Duration::from_secs(30);
@@ -48,6 +48,13 @@ impl Server {
         }
     }
 
+    /// Tells a beanpole that this connection is not a worker, so that its reservations never count as attempts or
+    /// failures, however it ends. Without permission for that tube, only a clean end avoids failures.
+    pub(super) fn declare_mover(&mut self) -> Result<(), MoveError> {
+        let tube = TubeName::new(MOVER_TUBE.as_bytes()).expect("it has letters and a dash");
+        self.ask(&Command::Watch(tube)).map(drop)
+    }
+
     /// Fails without the permission `work` for the tube in use, which `watch` reveals.
     pub(super) fn require_work(&mut self, tube: &TubeName) -> Result<(), MoveError> {
         if !self.may_watch(tube)? {
@@ -85,6 +92,14 @@ impl Server {
         let [before, reply, after] = replies.try_into().expect("each command has one reply");
         let fields = |reply| self.yaml(&stats, reply).map(|yaml| Fields::read(&yaml));
         Ok((fields(before)?, reply, fields(after)?))
+    }
+
+    /// The statistics of jobs, which are empty for those that do not exist.
+    pub(super) fn job_stats(&mut self, ids: &[u64]) -> Result<Vec<Fields>, MoveError> {
+        let commands: Vec<_> = ids.iter().copied().map(Command::StatsJob).collect();
+        let replies = self.ask_all(&commands)?;
+        let fields = |(command, reply)| self.yaml(command, reply).map(|yaml| Fields::read(&yaml));
+        commands.iter().zip(replies).map(fields).collect()
     }
 
     /// Asks for a mapping, which is empty if its job or tube is gone.
