@@ -15,7 +15,7 @@ use crate::single::Outcome;
 /// A batch of at least this many seeds must take every path of [`COVERAGE`].
 const COVERAGE_SEEDS_MIN: usize = 200;
 
-const COVERAGE: [&str; 22] = [
+const COVERAGE: [&str; 25] = [
     "backup restored",
     "bulk round",
     "checkpoint written",
@@ -31,8 +31,11 @@ const COVERAGE: [&str; 22] = [
     "member replaced",
     "op deferred",
     "pipelined round",
+    "quitters round",
+    "restart without a quorum",
     "retry round",
     "revocation round",
+    "revoked token denied",
     "rules round",
     "run files compacted",
     "session moved",
@@ -43,14 +46,15 @@ const COVERAGE: [&str; 22] = [
 /// Memory is not simulated, and a flipped bit rarely hits a body in a run file.
 const LEFT_OUT: [Bug; 2] = [Bug::MemoryUnbounded, Bug::RunCrcIgnored];
 
-/// A scenario must catch these, because the invariants of random seeds allow what they do.
-const SCRIPTED: [Bug; 6] = [
+/// A scenario must catch these, because random seeds allow what they do, or rarely provoke it.
+const SCRIPTED: [Bug; 7] = [
     Bug::DeadAtOnce,
     Bug::DeposedSelects,
     Bug::NoPreVote,
     Bug::OutageCounts,
     Bug::ServesWithoutQuorum,
     Bug::SilenceIsDeath,
+    Bug::UnreceivedCounts,
 ];
 
 /// A run that takes longer in real time hangs, seconds.

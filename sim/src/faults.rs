@@ -19,6 +19,8 @@ pub enum Kind {
     /// It is ended between two of its next writes to the disk.
     Crash(Ending),
     Restart,
+    /// All members are killed, and one restarts without a quorum.
+    RestartAlone,
     Terminate,
     Freeze,
     CutOneWay,
@@ -59,7 +61,8 @@ impl Kind {
         Self::ClockJump,
     ];
 
-    pub const OF_CLUSTERS: [Self; 10] = [
+    pub const OF_CLUSTERS: [Self; 11] = [
+        Self::RestartAlone,
         Self::Freeze,
         Self::CutOneWay,
         Self::Isolate,
@@ -93,7 +96,7 @@ impl Kind {
             members.insert(0, leader);
         }
         let count = match self {
-            Self::CutPattern => members.len(),
+            Self::CutPattern | Self::RestartAlone => members.len(),
             Self::Down(_)
             | Self::Crash(_)
             | Self::Restart
@@ -120,6 +123,13 @@ impl Kind {
                 network::reset(targets[0]);
                 sleep(within(0..80)).await;
                 cluster.set_frozen(AGENT, false);
+            }
+            Self::RestartAlone => {
+                targets.iter().for_each(|member| cluster.kill(*member));
+                cluster.spawn(targets[0]);
+                observer::count("restart without a quorum");
+                // After half of a lease, agents cannot tell by themselves whether a new session has expired.
+                sleep(pick(&[0, 0, 4_000])).await;
             }
             Self::Replace => return replace(cluster, targets[0]).await,
             Self::Transfer => drop(cluster.ask(targets[0], Request::Transfer { to: None }).await),

@@ -6,9 +6,11 @@
 mod backup;
 mod bulk;
 mod pipeliner;
+mod quitters;
 mod retry;
 mod rules;
 mod tenant;
+mod tokens;
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -20,16 +22,18 @@ use futures_util::future::try_join_all;
 use tokio::task::{JoinHandle, spawn_local};
 
 pub use self::bulk::all_of;
+pub use self::quitters::expect_unharmed;
 pub use self::retry::{fail_jobs, retry_once};
 pub use self::rules::set_rules;
 pub use self::tenant::TokensFile;
+pub use self::tokens::{accepts, create_token, revocation};
 use crate::client::is_interruption;
 use crate::cluster::{Cluster, TENANT_AGENT};
 use crate::plan::Plan;
 use crate::world::{observer, sleep, within};
 
 pub fn need_agent(plan: &Plan) -> bool {
-    plan.has_bulk || plan.has_rules || plan.has_tokens
+    plan.has_bulk || plan.has_rules || plan.has_tokens || plan.has_quitters
 }
 
 pub struct Actors {
@@ -43,7 +47,7 @@ impl Actors {
     pub async fn start(
         plan: &Plan,
         cluster: &Rc<Cluster>,
-        tokens: Option<Rc<TokensFile>>,
+        tokens_file: Option<Rc<TokensFile>>,
         lines: &SyncSender<Line>,
     ) -> Result<Self> {
         let (is_over, tasks) = Default::default();
@@ -58,13 +62,19 @@ impl Actors {
             actors.repeat("rules round", rules::round);
             actors.repeat("retry round", retry::round);
         }
+        if plan.has_quitters {
+            let is_calm = plan.faults.is_empty() && !plan.grows;
+            let round = async move |it: &Cluster, round| quitters::round(it, round, is_calm).await;
+            actors.repeat("quitters round", round);
+        }
         if plan.has_pipeliner {
             actors.repeat("pipelined round", pipeliner::round);
         }
-        if let Some(file) = tokens {
+        if let Some(file) = tokens_file {
             cluster.start_agent(TENANT_AGENT, Some(tenant::CREDENTIALS)).await?;
             let round = async move |it: &Cluster, round| tenant::round(it, &file, round).await;
             actors.repeat("revocation round", round);
+            actors.repeat("token round", tokens::round);
         }
         if plan.has_backup {
             let delay = within(1_000..plan.fault_millis);

@@ -9,6 +9,7 @@ mod membership;
 mod operators;
 mod outages;
 mod sockets;
+mod unreceived;
 
 use std::pin::Pin;
 
@@ -61,8 +62,16 @@ pub fn all() -> Vec<Scenario> {
             an_outage_longer_than_the_ttr_buries_nothing,
             a_lost_quorum_longer_than_the_ttr_buries_nothing,
             a_rolling_restart_under_load_buries_nothing,
-            a_run_that_was_missed_in_an_outage_is_made_up_at_once;
+            a_run_that_was_missed_in_an_outage_is_made_up_at_once,
+            a_session_that_opens_just_before_a_long_outage_continues,
+            a_revoked_token_stays_revoked_when_a_member_restarts_alone;
         sockets:
             simulated_sockets_behave_as_those_of_linux;
+        unreceived:
+            workers_that_give_up_during_an_outage_fail_no_job,
+            a_pool_that_stops_fails_only_the_job_that_it_held,
+            a_member_that_shuts_down_adds_no_attempt,
+            a_restart_of_all_hands_no_job_to_a_lost_waiter,
+            a_job_that_kills_its_workers_is_buried;
     }
 }

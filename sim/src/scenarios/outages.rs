@@ -4,9 +4,9 @@ use anyhow::{Result, ensure};
 use beanpole_raft::CheckpointLimits;
 
 use super::clients::{holder, roles, three};
-use crate::actors::set_rules;
+use crate::actors::{TokensFile, accepts, create_token, revocation, set_rules};
 use crate::cluster::{AGENT, Cluster, Setup, until};
-use crate::world::sleep;
+use crate::world::{pick, sleep, within};
 
 async fn expect_ready(cluster: &Cluster, id: u64) -> Result<()> {
     let state = async || {
@@ -74,4 +74,57 @@ pub(super) async fn a_run_that_was_missed_in_an_outage_is_made_up_at_once() -> R
     let mut worker = cluster.client(0).await?;
     worker.expect("watch cron", "WATCHING").await?;
     worker.expect("reserve-with-timeout 1", "RESERVED").await
+}
+
+/// The leader holds the opening of the session, and dies with it. The put may or may not reach the log.
+pub(super) async fn a_session_that_opens_just_before_a_long_outage_continues() -> Result<()> {
+    let cluster = three().await?;
+    cluster.start_agent(AGENT, None).await?;
+    for (tube, is_sent_before) in [("lost", false), ("racing", true)] {
+        let mut client = cluster.client(AGENT).await?;
+        client.expect(&format!("use {tube}"), "USING").await?;
+        if !is_sent_before {
+            cluster.members().into_iter().for_each(|member| cluster.set_frozen(member, true));
+        }
+        client.send("put 0 0 60 1\r\nx").await?;
+        sleep(within(2..8)).await;
+        cluster.members().into_iter().for_each(|member| cluster.kill(member));
+        sleep(within(6_000..20_000)).await;
+        cluster.members().into_iter().for_each(|member| cluster.spawn(member));
+        ensure!(client.reply().await?.starts_with("INSERTED"), "the put was refused");
+        let jobs = client.stats(&format!("stats-tube {tube}"), &["total-jobs"]).await?;
+        ensure!(jobs.as_deref() == Some("1"), "one put made {jobs:?} jobs");
+        cluster.until_all_serve().await?;
+    }
+    Ok(())
+}
+
+pub(super) async fn a_revoked_token_stays_revoked_when_a_member_restarts_alone() -> Result<()> {
+    let file = TokensFile::new()?;
+    // The only checkpoint then has the token, but not its revocation.
+    let checkpoints = CheckpointLimits { log_bytes_min: 32 << 10, replay_ops_max: 100_000 };
+    let setup = Setup { tokens_file: Some(file.path()), checkpoints, ..Setup::of(3) };
+    let cluster = Cluster::start(setup, 3).await?;
+    let (alone, name) = (pick(&cluster.members()), "bob");
+    let says = async |wanted: bool| accepts(&cluster, alone, name).await.filter(|it| *it == wanted);
+    create_token(&cluster, name).await?;
+    until("the token to work", async || says(true).await).await?;
+    cluster.client(0).await?.put("0 100 60", &"x".repeat(40_000)).await?;
+    sleep(2_000).await;
+    cluster.order(alone, revocation(name)).await?;
+    until("the revocation", async || says(false).await).await?;
+    cluster.members().into_iter().for_each(|member| cluster.kill(member));
+    cluster.spawn(alone);
+    for probe in 0.. {
+        if probe == 200 {
+            cluster.others(alone).into_iter().for_each(|member| cluster.spawn(member));
+        }
+        match accepts(&cluster, alone, name).await {
+            Some(true) => anyhow::bail!("the revoked token works again"),
+            Some(false) if probe >= 200 => break,
+            _ => ensure!(probe < 4_000, "the member never answers"),
+        }
+        sleep(10).await;
+    }
+    Ok(())
 }
