@@ -79,7 +79,7 @@ mod tests {
             (r"App\\Mail", r#"{"displayName":"App\\Mail"}"#, Some(r"App\\Mail")),
             (r"App\Mail", r#"{"body":"O:8:\\\"App\\\\Mail\\\""}"#, Some(r"App\\\\Mail")),
             ("/für/😀", r#"["\/f\u00fcr\/\ud83d\ude00"]"#, Some(r"\/f\u00fcr\/\ud83d\ude00")),
-            ("/für", r#" ["\/für"]"#, Some(r"\/für")),
+            ("a/für", r#" ["a\/für"]"#, Some(r"a\/für")),
             ("/für", r#"["/f\u00fcr"]"#, Some(r"/f\u00fcr")),
             ("a&b", r#""a\u0026b""#, Some(r"a\u0026b")),
             ("a \"b\"\n", r#"["a \"b\"\n"]"#, Some(r#"a \"b\"\n"#)),
