@@ -27,7 +27,7 @@ fn agents_and_operators_leave_lost_members_that_return_with_a_quorum_of_their_ow
     let recover = confirmed(&survivor, &format!("cluster recover {MEMBER} --foreground"));
     let mut recovered = serve(&survivor, &recover, FOUNDED);
     assert!(survivor.data().join("previous-1/identity").exists());
-    wait_for_log(|| app.machine.log(), "restored or recovered elsewhere");
+    wait_for_log(|| app.machine.log(), "the cluster has been restored or recovered");
     let stale = old_session.put("0 0 60", b"stale");
     assert!(!stale.is_ok_and(|it| it.starts_with("INSERTED")), "the session has ended");
     (0..6).for_each(|_| app.put());
