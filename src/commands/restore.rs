@@ -207,6 +207,8 @@ impl Arguments {
         };
         Ok(match unsealed {
             _ if self.trial => Keys::Trial,
+            // Undoing a rotation would lock out the hosts that have followed it, and readmit removed members.
+            Some(files) if restore.has_newer_keys(&files) => Keys::Local,
             Some(files) => Keys::Unsealed(files),
             None if restore.has_local_keys(backup.keys().map(|it| it.key_id.as_str())) => {
                 Keys::Local
@@ -217,6 +219,10 @@ impl Arguments {
 
     fn described(&self, keys: &Keys) -> &'static str {
         match keys {
+            Keys::Local if self.recovery_key.is_some() => {
+                "The keys were rotated after this backup, so the cluster keeps the newer CA and the tokens file of \
+                 this host. Agents, operators and monitors continue once a member runs at an address that they know."
+            }
             Keys::Unsealed(_) | Keys::Local => {
                 "The cluster keeps its CA and its tokens file. Agents, operators and monitors continue once a member \
                  runs at an address that they know. Otherwise, run `beanpole point HOST` on each."

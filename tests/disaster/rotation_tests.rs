@@ -30,6 +30,21 @@ fn a_backup_after_a_rotation_needs_the_new_key_and_serves_hosts_of_both_cas() {
 }
 
 #[test]
+fn restoring_an_earlier_backup_on_a_member_does_not_undo_the_rotation() {
+    let (member, mut server) = create();
+    let (operator, old_key) = (log_in(&member), recovery_key(&member));
+    let restore = back_up(&member);
+    operator.output("cluster rotate --profile default");
+    let key = recovery_key(&member);
+    server.kill();
+
+    let line = member.on_loopback(&format!("{restore} --recovery-key {old_key}"));
+    let _server = serve(&member, &line, FOUNDED);
+    assert_eq!(recovery_key(&member), key);
+    assert_eq!(remote_status(&operator)["cluster"], status(&member)["cluster"]);
+}
+
+#[test]
 fn a_recovered_cluster_keeps_its_generation_in_a_rotation_and_takes_back_a_lost_member() {
     let ((lost, server), survivor) = (create(), Machine::new());
     let servers = [server, join(&survivor, &lost, "")];

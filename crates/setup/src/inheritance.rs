@@ -66,6 +66,12 @@ impl<'a> Restore<'a> {
             || self.earlier() == Some(true)
     }
 
+    /// Whether this host has keys that have replaced those of the backup.
+    pub fn has_newer_keys(&self, unsealed: &KeyFiles) -> bool {
+        let local = KeyFiles::read(&self.layout.data_dir).ok().flatten();
+        local.is_some_and(|it| it.have_replaced(unsealed))
+    }
+
     /// Writes the credentials of the new data directory `to`. New keys come later, with the configuration.
     ///
     /// # Errors

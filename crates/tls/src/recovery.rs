@@ -14,13 +14,15 @@ use beanpole_system::disk::read_small_file;
 use beanpole_system::text::hex;
 use sha2::{Digest, Sha256};
 
+use super::lineage;
 use super::pem::FileError;
 
+const CA: &str = "ca.pem";
 const CA_KEY: &str = "ca.key";
 const SECRET: &str = "secret";
 
 /// The files in a member's credentials directory that a backup contains, if they exist. No other is restored.
-const SEALED: &[&str] = &["ca.pem", CA_KEY, SECRET, KeyFiles::GENERATION, "tokens"];
+const SEALED: &[&str] = &[CA, CA_KEY, SECRET, KeyFiles::GENERATION, "tokens"];
 
 /// The most bytes of all files together, so that they fit into an admin message in hexadecimal.
 const BYTES_MAX: usize = 56 << 10;
@@ -73,6 +75,12 @@ impl KeyFiles {
     /// The names and contents.
     pub fn files(&self) -> impl Iterator<Item = (&str, &str)> {
         self.0.iter().map(|(name, text)| (*name, text.as_str()))
+    }
+
+    /// Whether rotations have replaced the keys in `older` with these.
+    pub fn have_replaced(&self, older: &Self) -> bool {
+        let ca = older.0.get(CA).map(String::as_str);
+        lineage::predecessors(&self.0[CA_KEY]).any(|it| Some(it) == ca)
     }
 
     /// The key that [`Self::seal`] uses.
