@@ -223,6 +223,11 @@ impl Arguments {
                 "The keys were rotated after this backup, so the cluster keeps the newer CA and the tokens file of \
                  this host. Agents, operators and monitors continue once a member runs at an address that they know."
             }
+            Keys::Unsealed(files) if !files.has_tokens() => {
+                "The cluster keeps its CA, but the backup lacks the tokens file: add its lines to credentials/tokens. \
+                 Agents, operators and monitors continue once a member runs at an address that they know. Otherwise, \
+                 run `beanpole point HOST` on each."
+            }
             Keys::Unsealed(_) | Keys::Local => {
                 "The cluster keeps its CA and its tokens file. Agents, operators and monitors continue once a member \
                  runs at an address that they know. Otherwise, run `beanpole point HOST` on each."

@@ -56,6 +56,35 @@ fn one_command_points_a_running_agent_and_an_operator_at_a_new_address() {
 }
 
 #[test]
+fn a_large_tokens_file_does_not_cost_a_backup_its_keys() {
+    let (lost, mut server) = create();
+    let (operator, key) = (log_in(&lost), recovery_key(&lost));
+    let tokens = lost.data().join("credentials/tokens");
+    fs::write(&tokens, fs::read_to_string(&tokens).unwrap() + &"#\n".repeat(32 << 10)).unwrap();
+    let restore = back_up(&lost);
+    server.kill();
+
+    let heir = heir_of(&lost);
+    let _server =
+        serve(&heir, &heir.on_loopback(&format!("{restore} --recovery-key {key}")), FOUNDED);
+    assert!(heir.log().contains("lacks the tokens file"), "{}", heir.log());
+    assert_eq!(remote_status(&operator)["cluster"], status(&heir)["cluster"]);
+}
+
+#[test]
+fn a_backup_without_keys_does_not_displace_one_with_them() {
+    let (member, _server) = create();
+    member.output(&format!("backup --to backups/1 {MEMBER}"));
+    // The running server does not read this file again, except for a backup.
+    fs::remove_file(member.data().join("credentials/ca.key")).unwrap();
+    for number in [2, 3] {
+        member.output(&format!("backup --to backups/{number} --keep 1 {MEMBER}"));
+    }
+    let is_kept = |name: &str| member.path("backups").join(name).exists();
+    assert_eq!(["1", "2", "3"].map(is_kept), [true, false, true]);
+}
+
+#[test]
 fn a_new_host_gets_the_settings_of_the_lost_cluster() {
     let lost = Machine::new();
     let create = lost.on_loopback("cluster create -z 256K --certificate-life 2d");

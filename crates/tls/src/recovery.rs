@@ -20,9 +20,10 @@ use super::pem::FileError;
 const CA: &str = "ca.pem";
 const CA_KEY: &str = "ca.key";
 const SECRET: &str = "secret";
+const TOKENS: &str = "tokens";
 
 /// The files in a member's credentials directory that a backup contains, if they exist. No other is restored.
-const SEALED: &[&str] = &[CA, CA_KEY, SECRET, KeyFiles::GENERATION, "tokens"];
+const SEALED: &[&str] = &[CA, CA_KEY, SECRET, KeyFiles::GENERATION, TOKENS];
 
 /// The most bytes of all files together, so that they fit into an admin message in hexadecimal.
 const BYTES_MAX: usize = 56 << 10;
@@ -45,18 +46,27 @@ impl KeyFiles {
     /// The file with the cluster's generation in decimal. The first generation, 0, needs none.
     pub const GENERATION: &str = "generation";
 
-    /// Reads those of the member with this data directory; `None` if it has no CA key and secret there.
+    /// Reads those of the member with this data directory; `None` if it has no CA key and secret there. A
+    /// tokens file that is unreadable or does not fit is left out, because the keys matter more.
     ///
     /// # Errors
     ///
     /// A file cannot be read, or is too large.
     pub fn read(data_dir: &Path) -> Result<Option<Self>, FileError> {
         let (dir, mut files) = (data_dir.join(Self::DIRECTORY), BTreeMap::new());
+        let mut room = BYTES_MAX;
         for name in SEALED {
-            files.extend(find(&dir.join(name))?.map(|text| (*name, text)));
-        }
-        if files.values().map(String::len).sum::<usize>() > BYTES_MAX {
-            return Err(FileError::new(&dir, format!("its files exceed {BYTES_MAX} bytes")));
+            match find(&dir.join(name), room) {
+                Ok(None) => {}
+                Ok(Some(text)) => {
+                    room -= text.len();
+                    files.insert(*name, text);
+                }
+                Err(error) if *name == TOKENS => {
+                    tracing::warn!(target: "beanpole", "backups lack the tokens file: {error}");
+                }
+                Err(error) => return Err(error),
+            }
         }
         Ok(Self::complete(files))
     }
@@ -68,13 +78,18 @@ impl KeyFiles {
     /// The file cannot be read, or is not a number.
     pub fn generation_in(dir: &Path) -> Result<u64, FileError> {
         let path = dir.join(Self::GENERATION);
-        let parsed = find(&path)?.map_or(Ok(0), |text| text.trim().parse());
+        let parsed = find(&path, BYTES_MAX)?.map_or(Ok(0), |text| text.trim().parse());
         parsed.map_err(|_| FileError::new(&path, "invalid generation: expected a number"))
     }
 
     /// The names and contents.
     pub fn files(&self) -> impl Iterator<Item = (&str, &str)> {
         self.0.iter().map(|(name, text)| (*name, text.as_str()))
+    }
+
+    /// Whether the tokens file is among them.
+    pub fn has_tokens(&self) -> bool {
+        self.0.contains_key(TOKENS)
     }
 
     /// Whether rotations have replaced the keys in `older` with these.
@@ -168,8 +183,8 @@ impl fmt::Debug for RecoveryKey {
     }
 }
 
-fn find(path: &Path) -> Result<Option<String>, FileError> {
-    match read_small_file(path, BYTES_MAX as u64) {
+fn find(path: &Path, bytes_max: usize) -> Result<Option<String>, FileError> {
+    match read_small_file(path, bytes_max as u64) {
         Ok(file) => String::from_utf8(file.bytes).map(Some).map_err(|it| FileError::new(path, it)),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         Err(error) => Err(FileError::new(path, error)),

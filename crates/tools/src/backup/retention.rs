@@ -41,6 +41,8 @@ pub(super) fn prune(
         .filter_map(|path| Some((note_of(&path)?, path)))
         // A backup without a quorum may lack jobs that an earlier one has.
         .filter(|(it, _)| it.cluster == note.cluster && it.entry <= note.entry)
+        // Nor can one without keys, as from a member of 0.3.0, take the place of one with them.
+        .filter(|(it, _)| it.keys.is_none() || note.keys.is_some())
         .collect();
     older.sort_by_key(|(it, _)| Reverse((it.entry, it.now_at_ms)));
     let removed = older.into_iter().skip(keep.get() - 1);
