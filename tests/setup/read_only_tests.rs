@@ -1,8 +1,10 @@
 //! Operators who may only look, and options that must not be ignored.
 
-use super::revocation_tests::{http_status, profile};
-use super::scene::{first_member, logged_in};
-use crate::support::{Client, Machine};
+use tokio::io::AsyncWriteExt;
+
+use super::revocation_tests::{http_status, profile, received, send};
+use super::scene::{AGENT, AGENT_READY, first_member, logged_in};
+use crate::support::{Client, Machine, free_port};
 
 #[tokio::test]
 async fn a_read_only_operator_sees_only_their_tubes_and_changes_nothing() {
@@ -48,6 +50,25 @@ async fn a_read_only_operator_sees_only_their_tubes_and_changes_nothing() {
     assert_eq!(http_status(&profile(&viewer), &member, "/metrics/tubes").await, "403");
     let all = logged_in(&member, "--admin auditor --read-only");
     assert!(all.output("tube job 6").contains("body-of-hidden"));
+}
+
+#[tokio::test]
+async fn read_only_operators_cannot_use_up_the_connections_of_agents() {
+    let ((member, _server), host) = (first_member(""), Machine::new());
+    let viewer = profile(&logged_in(&member, "--admin viewer --read-only"));
+    let line = format!("auth viewer {}\r\n", viewer.credentials.token());
+    let mut open = Vec::new();
+    for _ in 0..16 {
+        let mut stream = send(&viewer, member.port + 90, &line).await;
+        assert!(received(&mut stream).await.contains("authenticated"));
+        open.push(stream);
+    }
+    let (token, port) = (member.invite(AGENT), free_port());
+    let line = format!("agent --join {token} --foreground --listen 127.0.0.1:{port}");
+    let _agent = host.start(&line, AGENT_READY);
+    // They were not closed as idle meanwhile.
+    open[0].write_all(b"{\"do\":\"status\"}\n").await.unwrap();
+    assert!(!received(&mut open[0]).await.is_empty());
 }
 
 #[test]

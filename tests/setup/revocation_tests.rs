@@ -20,7 +20,7 @@ pub(super) fn profile(machine: &Machine) -> Profile {
 }
 
 /// Connects with the certificate of `profile`, and sends `text`.
-async fn send(profile: &Profile, port: u16, text: &str) -> Stream {
+pub(super) async fn send(profile: &Profile, port: u16, text: &str) -> Stream {
     let mut stream =
         Stream::from(tokio::net::TcpStream::connect(("127.0.0.1", port)).await.unwrap());
     profile.tls.dial(&mut stream, &format!("127.0.0.1:{port}")).await.unwrap();
@@ -29,7 +29,7 @@ async fn send(profile: &Profile, port: u16, text: &str) -> Stream {
 }
 
 /// The next bytes; none if the connection is closed.
-async fn received(stream: &mut Stream) -> String {
+pub(super) async fn received(stream: &mut Stream) -> String {
     let mut bytes = [0; 256];
     let count = timeout(PATIENCE, stream.read(&mut bytes)).await.expect("it answers or closes");
     String::from_utf8_lossy(&bytes[..count.unwrap_or(0)]).into_owned()

@@ -34,8 +34,8 @@ use beanpole_system::task;
 use beanpole_system::throttle::Throttle;
 use beanpole_tls::{Clients, FIRST_BYTE, Holder, Stream};
 
-/// The most authenticated connections. Administrators, joining hosts and all others each have this many, so that they
-/// cannot lock each other out.
+/// The most authenticated connections. Administrators, read-only operators, joining hosts and all others each have this
+/// many, so that they cannot lock each other out.
 const CONNECTIONS_MAX: usize = 16;
 
 /// How long a caller waits for a member that is reading its tokens. It is below the time limit of a handshake.
@@ -52,6 +52,7 @@ pub(crate) struct Remote {
     /// Unset while the member starts.
     operator: OnceLock<Weak<Operator>>,
     administrators: Arc<Semaphore>,
+    readers: Arc<Semaphore>,
     joiners: Arc<Semaphore>,
     others: Arc<Semaphore>,
     log: Throttle,
@@ -78,6 +79,7 @@ impl Remote {
             names: settings.names.clone()?,
             operator: OnceLock::new(),
             administrators: slots(),
+            readers: slots(),
             joiners: slots(),
             others: slots(),
             log: Throttle::default(),
@@ -123,6 +125,7 @@ impl Remote {
         }
         let slots = match caller.standing(&operator) {
             Some(Standing::Token { power: Power::Admin, .. }) => &self.administrators,
+            Some(Standing::Token { power: Power::Read(_), .. }) => &self.readers,
             Some(Standing::Token { .. }) => &self.others,
             Some(Standing::Invitation | Standing::JoiningMember) => &self.joiners,
             None if !is_known => {
