@@ -5,13 +5,14 @@ use std::io::Write;
 use std::thread::sleep;
 use std::time::Duration;
 
-use serde_json::json;
+use beanpole_chaos::testbed::run;
 
 use super::measure::{self, STEP_LIMIT};
 use super::scenario::has_jobs;
 use crate::stalls::crl_tests::server_with_large_crl;
 use crate::support::{
     Agent, Cluster, ClusterOptions, alone, cluster_of, cluster_options, number_from_environment,
+    tube_command,
 };
 
 /// Prints a row of figures. The output of `eprintln!` is hidden if the test passes.
@@ -65,10 +66,9 @@ fn the_most_schedules_are_due_together_without_a_stall() {
     let _alone = alone();
     let cluster = cluster_of(1);
     for number in 0..SCHEDULES {
-        let values = json!({"schedule": "* * * * *", "max_failures": "3", "dead_letter": format!("failed-{number}")});
-        let change =
-            json!({"do": "change-rules", "pattern": format!("report-{number}"), "values": values});
-        cluster.change(0, &change).expect("the rules are valid");
+        let (tube, rule) = (format!("report-{number}"), format!("dead_letter=failed-{number}"));
+        let words = ["set", &tube, "schedule=* * * * *", "max_failures=3", &rule];
+        run(&mut tube_command(&cluster.data(0), &words)).expect("the rules are valid");
     }
     let mut client = cluster.client(0);
     let stall = longest_stall(&cluster, &[0], &mut || sleep(Duration::from_secs(62)));
