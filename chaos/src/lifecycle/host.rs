@@ -19,9 +19,15 @@ use crate::testbed::{Client, Machine, Process, Site};
 
 /// How long a command may take, or a daemon until it is ready. Debug builds share few cores.
 const LIMIT: Duration = Duration::from_secs(120);
-/// Filling segments of the default size with zeros would keep the disk busy.
-const SEGMENT_SIZE: (&str, &str) = ("BEANPOLE_SEGMENT_SIZE_MAX", "2M");
-/// The most bytes of each output stream of a command in `commands.log`, and the last lines of a log in an error.
+/// For a shared machine: small segments, whose filling does not keep the disk busy, and the longer timeouts that the
+/// manual gives for slow links. Agents and monitors ignore them.
+const SETTINGS: [(&str, &str); 4] = [
+    ("BEANPOLE_SEGMENT_SIZE_MAX", "2M"),
+    ("BEANPOLE_CLUSTER_ELECTION_MIN_MS", "400"),
+    ("BEANPOLE_CLUSTER_ELECTION_MAX_MS", "800"),
+    ("BEANPOLE_CLUSTER_LEASE_MS", "5000"),
+];
+/// The most characters of each output stream of a command in `commands.log`, and the last lines of a log in an error.
 const NOTED_CHARS_MAX: usize = 2_000;
 const TAIL_LINES: usize = 15;
 
@@ -166,7 +172,7 @@ impl Host {
     pub(super) fn start(&self, arguments: &[&str]) -> Result<Daemon> {
         self.note(arguments)?;
         let mut command = self.command(&self.shared.program);
-        command.args(arguments).envs([SEGMENT_SIZE]);
+        command.args(arguments).envs(SETTINGS);
         self.spawn(&mut command, &self.commands().to_string())
     }
 
