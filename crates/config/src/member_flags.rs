@@ -210,5 +210,6 @@ mod tests {
         let expected =
             ["cluster.lease_ms = 5000", "job_size_max = 2000", "stats_format = \"1.13\""];
         assert_eq!(shown(&flags), expected);
+        crate::check_new_member(&file, &flags).expect("a timeout needs no other key of [cluster]");
     }
 }
