@@ -12,7 +12,11 @@ const FLEET: &str = "--agent web --allow put=* --fleet";
 
 fn names(member: &Machine) -> Vec<String> {
     let list = member.json("token list");
-    let names = list["tokens"].as_array().unwrap().iter().map(|it| it["name"].as_str().unwrap());
+    let names = list["tokens"]
+        .as_array()
+        .expect("a list")
+        .iter()
+        .map(|it| it["name"].as_str().expect("a name"));
     names.map(str::to_owned).collect()
 }
 

@@ -16,15 +16,16 @@ use super::scene::{JOINED, first_member, logged_in, printed_token};
 use crate::support::{Machine, PATIENCE, wait_until};
 
 pub(super) fn profile(machine: &Machine) -> Profile {
-    Profile::open(machine.path("beanpole/profiles/default")).unwrap()
+    Profile::open(machine.path("beanpole/profiles/default")).expect("it has logged in")
 }
 
 /// Connects with the certificate of `profile`, and sends `text`.
 pub(super) async fn send(profile: &Profile, port: u16, text: &str) -> Stream {
-    let mut stream =
-        Stream::from(tokio::net::TcpStream::connect(("127.0.0.1", port)).await.unwrap());
-    profile.tls.dial(&mut stream, &format!("127.0.0.1:{port}")).await.unwrap();
-    stream.write_all(text.as_bytes()).await.unwrap();
+    let mut stream = Stream::from(
+        tokio::net::TcpStream::connect(("127.0.0.1", port)).await.expect("it listens"),
+    );
+    profile.tls.dial(&mut stream, &format!("127.0.0.1:{port}")).await.expect("it has TLS");
+    stream.write_all(text.as_bytes()).await.expect("it is connected");
     stream
 }
 
