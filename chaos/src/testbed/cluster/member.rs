@@ -191,12 +191,17 @@ impl Member {
         // The kernel prints the address as a number in the byte order of this machine.
         let address = u32::from_ne_bytes(self.client_listener.ip().octets());
         let wanted = format!("{address:08X}:{:04X}", self.client_listener.port());
+        // On all interfaces, a server listens with one socket for both families, if the kernel has IPv6.
+        let wildcard = format!("{:032X}:{:04X}", 0, self.client_listener.port());
         // The sockets in the network namespace of the process.
-        let sockets = fs::read_to_string(format!("/proc/{}/net/tcp", self.pid()));
-        sockets.unwrap_or_default().lines().any(|line| {
-            let fields: Vec<&str> = line.split_whitespace().collect();
-            fields.get(1) == Some(&wanted.as_str()) && fields.get(3) == Some(&LISTENING)
-        })
+        let has = |table: &str, wanted: &str| {
+            let sockets = fs::read_to_string(format!("/proc/{}/net/{table}", self.pid()));
+            sockets.unwrap_or_default().lines().any(|line| {
+                let fields: Vec<&str> = line.split_whitespace().collect();
+                fields.get(1) == Some(&wanted) && fields.get(3) == Some(&LISTENING)
+            })
+        };
+        has("tcp", &wanted) || (address == 0 && has("tcp6", &wildcard))
     }
 
     /// The id of the process.
