@@ -120,8 +120,13 @@ impl Member {
         self.client_listener = SocketAddrV4::new(listened, TLS_PORT);
     }
 
-    /// Adds lines to the table `[cluster]`, with which the file from `cluster create` or `join` ends.
+    /// Adds lines to the table `[cluster]`, with which the file from `cluster create` or `join` ends. Skips the
+    /// keys that `join` has taken from the cluster.
     pub(super) fn add_cluster_settings(&self, settings: &[String]) {
+        let key = |line: &str| line.split('=').next().unwrap_or_default().trim().to_owned();
+        let config = fs::read_to_string(self.config()).expect("the set-up has written it");
+        let is_new = |setting: &&String| config.lines().all(|line| key(line) != key(setting));
+        let settings: Vec<String> = settings.iter().filter(is_new).cloned().collect();
         let file = File::options().append(true).open(self.config());
         let written = file.and_then(|mut file| writeln!(file, "{}", settings.join("\n")));
         written.expect("the directory of a test is writable");
