@@ -24,7 +24,7 @@ pub(super) const EXIT_NOBODY: u8 = 69;
 /// An address cannot be bound.
 pub(super) const EXIT_ADDRESS: u8 = 111;
 
-/// The first error of [`print`].
+/// The first error of [`print()`].
 static OUTPUT_ERROR: OnceLock<io::Error> = OnceLock::new();
 
 /// The result of a command, or of a part of it. The error is the exit status of a failure that has been printed.
