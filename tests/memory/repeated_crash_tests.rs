@@ -1,7 +1,7 @@
 //! A server that was killed several times soon after its start.
 
 use super::*;
-use crate::support::{alone, wait_for_log};
+use crate::support::{alone, cluster_command, run_to_end, wait_for_log};
 
 /// 15.5 MiB of jobs: more than half of the job memory (14.4 MiB), and less than starts an eviction
 /// (16.8 MiB). After evictions, the memory in use at a start would depend on the timing of the replay.
@@ -57,7 +57,8 @@ fn a_queue_with_many_tubes_accepts_jobs_again_after_crashes() {
     for _ in 0..3 {
         server.restart();
     }
-    wait_for_log(|| server.log(), "percent of each");
+    let limits = run_to_end(&mut cluster_command(data.path(), &["limits"])).expect("it ends");
+    assert!(limits.stdout.contains("percent of each"), "{limits:?}");
     let mut client = server.connect();
     for _ in 0..1000 {
         match client.put("0 0 60", b"a").expect("answered").as_str() {
