@@ -20,6 +20,13 @@ const GRACE: Duration = Duration::from_secs(5);
 /// How long a member may take for `status` and `check`. It waits for other members for less than that.
 const LOOK_LIMIT: Duration = Duration::from_secs(5);
 
+/// How every release begins its refusal of a request that it does not know, and what users are told instead.
+const UNKNOWN_REQUEST: &str = "invalid request: unknown variant";
+const TOO_OLD: &str = concat!(
+    "runs an older version that does not support this: upgrade it to ",
+    env!("CARGO_PKG_VERSION")
+);
+
 /// Why there is no answer. For a remote member, `path` is its address.
 #[derive(Debug, thiserror::Error)]
 pub enum AskError {
@@ -104,7 +111,22 @@ async fn ask_at(path: PathBuf, request: &Request) -> Result<Reply, AskError> {
     let line = exchange(&mut stream, request)
         .await
         .map_err(|source| AskError::Broken { path: path.clone(), source })?;
-    decode_reply(&line).map_err(|source| AskError::NotUnderstood { path, source })
+    reply_in(&line, path)
+}
+
+/// Decodes the answer of the member at `path`.
+pub(super) fn reply_in(line: &[u8], path: PathBuf) -> Result<Reply, AskError> {
+    match decode_reply(line) {
+        Ok(Reply::Refused { reason, .. }) if reason.starts_with(UNKNOWN_REQUEST) => {
+            Ok(Reply::refused(format!("the member at {} {TOO_OLD}", path.display())))
+        }
+        reply => reply.map_err(|source| AskError::NotUnderstood { path, source }),
+    }
+}
+
+/// Whether the member does not know the request, so that the caller can send an older one.
+pub fn is_unsupported(reply: &Reply) -> bool {
+    matches!(reply, Reply::Refused { reason, .. } if reason.ends_with(TOO_OLD))
 }
 
 /// Sends the request and reads the line that comes back.
@@ -130,4 +152,19 @@ pub(super) async fn read_line(
         return Err(io::ErrorKind::UnexpectedEof.into());
     }
     Ok(line)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unknown_request_is_recognized_after_its_refusal_was_reworded() {
+        let refusal = |reason: &str| {
+            let line = beanpole_json::encode_reply(&Reply::refused(reason.to_owned()));
+            reply_in(&line.expect("it is JSON"), "host:11390".into()).expect("it is a reply")
+        };
+        assert!(is_unsupported(&refusal("invalid request: unknown variant `retire`")));
+        assert!(!is_unsupported(&refusal("no such token")));
+    }
 }

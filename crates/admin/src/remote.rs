@@ -12,7 +12,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
-use super::ask::{AskError, exchange, limit_of, read_line};
+use super::ask::{AskError, exchange, limit_of, read_line, reply_in};
 use beanpole_json::decode_reply;
 use beanpole_protocol::Credentials;
 use beanpole_protocol::admin::{MESSAGE_BYTES_MAX, Reply, Request};
@@ -33,9 +33,6 @@ const CA_BYTES_MAX: u64 = 64 << 10;
 /// How long it may take to connect and authenticate, and the head start of each address of a name.
 const CONNECT_LIMIT: Duration = Duration::from_secs(4);
 const STAGGER: Duration = Duration::from_millis(250);
-
-/// How every release begins its refusal of a request that it does not know.
-const UNKNOWN_REQUEST: &str = "invalid request: unknown variant";
 
 /// A cluster, reached through the first of its members that answers.
 #[derive(Debug)]
@@ -91,16 +88,7 @@ impl Remote {
             Err(_) => return Err(AskError::TimedOut { path, limit }),
         };
         *open = Some((address, stream));
-        match decode_reply(&line) {
-            Ok(Reply::Refused { reason, .. }) if reason.starts_with(UNKNOWN_REQUEST) => {
-                Ok(Reply::refused(format!(
-                    "the member at {} runs an older version that does not support this: upgrade it to {}",
-                    path.display(),
-                    env!("CARGO_PKG_VERSION")
-                )))
-            }
-            reply => reply.map_err(|source| AskError::NotUnderstood { path, source }),
-        }
+        reply_in(&line, path)
     }
 
     /// A connection with the reply to its token. A member that lags may not know a token yet, so one that accepts it

@@ -41,7 +41,6 @@ impl Arguments {
     pub(super) fn run(self, connection: &ConnectionArguments) -> Step {
         let mut status = ask(connection, &Request::Rotation(RotationRequest::Status))?
             .and_then(status_in)
-            .map_err(first_refusal)
             .map_err(request_failed)?;
         if self.status {
             let state = if status.is_under_way { "A rotation is" } else { "No rotation is" };
@@ -173,17 +172,6 @@ fn laggards(status: &RotationStatus) -> String {
         );
     }
     text
-}
-
-/// Members before 0.4.0 can only say that they do not know the request.
-fn first_refusal(error: RequestError) -> RequestError {
-    match error {
-        RequestError::Refused(why) if why.starts_with("invalid request") => RequestError::Refused(
-            "this requires all members to support level 4: upgrade them to 0.4.0 or later"
-                .to_owned(),
-        ),
-        other => other,
-    }
 }
 
 fn ask_patiently(

@@ -8,12 +8,9 @@ use serde_json::json;
 use crate::commands::answer::{CommandError, answered, print, show};
 use crate::commands::connection::{ConnectionArguments, block_on};
 use crate::commands::exit::Step;
-use beanpole_admin::AtMember;
 use beanpole_admin::table::shown;
+use beanpole_admin::{AtMember, is_unsupported};
 use beanpole_protocol::admin::{AccessReply, AccessRequest, Reply, Request, Revocation};
-
-/// How a member of 0.3.0 refuses a request that it does not know.
-const UNKNOWN_REQUEST: &str = "invalid request: unknown variant";
 
 /// Revoke a token with its certificate and its open invitations, or an invitation, on all members
 #[derive(Debug, Args)]
@@ -43,7 +40,7 @@ impl Arguments {
                 let text = |_: &_| shown(&Reply::Done { text: described(&name, &report) });
                 return print(&json, is_json, text, &mut stdout()).map(|()| true);
             }
-            Reply::Refused { reason, .. } if !all && reason.starts_with(UNKNOWN_REQUEST) => {
+            reply if !all && is_unsupported(&reply) => {
                 member.ask(&Request::Access(AccessRequest::Revoke { name })).await?
             }
             reply => reply,
