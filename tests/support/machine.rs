@@ -1,11 +1,13 @@
 //! A host for the set-up commands: a state directory of its own, and optionally a wrapper such as a network namespace.
 
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io::Write;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::Mutex;
 
 use serde_json::Value;
 use tempfile::TempDir;
@@ -14,6 +16,9 @@ use super::{Ended, Process, Target, free_port, run_to_end, wait_for_log};
 
 /// The ports of a member, from its base port: TLS clients, metrics and members.
 pub(crate) const PORT_OFFSETS: [u16; 3] = [1, 80, 90];
+
+/// The ports of all machines so far. A port that is free may belong to a member that is stopped, or not started yet.
+static TAKEN: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
 
 pub(crate) struct Machine {
     home: TempDir,
@@ -25,11 +30,16 @@ pub(crate) struct Machine {
 
 impl Machine {
     pub(crate) fn new() -> Self {
+        let mut taken = TAKEN.lock().expect("no holder panics");
         // Below the ports of outgoing connections, which could take one before the member does.
         let is_free = |base: &u16| {
-            PORT_OFFSETS.iter().all(|it| TcpListener::bind(("127.0.0.1", base + it)).is_ok())
+            PORT_OFFSETS.iter().all(|it| {
+                !taken.contains(&(base + it)) && TcpListener::bind(("127.0.0.1", base + it)).is_ok()
+            })
         };
         let port = (0..100).map(|_| 12_000 + free_port() % 7000).find(is_free);
+        taken.extend(port.iter().flat_map(|base| PORT_OFFSETS.map(|it| base + it)));
+        drop(taken);
         Self {
             home: tempfile::tempdir().expect("a temporary directory can be made"),
             wrapper: Vec::new(),
