@@ -39,8 +39,8 @@ pub(super) struct Arguments {
     #[arg(long)]
     stale: bool,
 
-    /// Then remove older backups of this cluster beside it, so that N remain. If DIR exists, the backup goes into it,
-    /// named by the time
+    /// Then remove older backups of this cluster beside it, so that N remain. If DIR exists or ends in a slash,
+    /// the backup goes into it, named by the time
     #[arg(long, value_name = "N")]
     keep: Option<NonZeroUsize>,
 

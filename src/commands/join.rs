@@ -8,11 +8,11 @@ use serde_json::json;
 use super::cluster::members::keys_warning;
 use super::connection::block_on;
 use super::exit::{Step, print, say_now, setup_failed};
-use super::new_member::{MemberArguments, Prepared, configure, must_start, start};
+use super::new_member::{MemberArguments, Prepared, conclude, configure, must_start, start};
 use super::values::TOKEN_HELP;
 use beanpole_config::path_parser;
 use beanpole_planted::Bug;
-use beanpole_setup::{JoinToken, Role, SetupError, retire_obsolete};
+use beanpole_setup::{JoinToken, Role, SetupError, has_left, retire_obsolete};
 
 /// Make this host a member of a cluster, and start its server
 #[derive(Debug, Args)]
@@ -26,6 +26,10 @@ pub(super) struct Arguments {
     /// Take the place of this member, which is removed
     #[arg(long, value_name = "ID")]
     replace: Option<u64>,
+
+    /// Set aside any data that this host had before it got the token, even that of another cluster
+    #[arg(long)]
+    fresh: bool,
 
     /// The configuration file to write (default: that of the package, or config.toml in the data directory)
     #[arg(long, value_name = "FILE", value_parser = path_parser(), conflicts_with = "data_dir")]
@@ -48,7 +52,19 @@ impl Arguments {
     fn prepare(self) -> Result<Prepared, SetupError> {
         let token = JoinToken::read(&self.token, Role::Member)?;
         let (layout, address) = self.member.place(self.config, self.data_dir)?;
-        if let Some(previous) = block_on(retire_obsolete(&layout, &token, self.replace))? {
+        if has_left(&layout, &token) {
+            let must_start = must_start(&layout)?;
+            configure(&layout, &self.member.flags, must_start)?;
+            let text = "This member was restored or recovered after it used that token, and stays in its new cluster.";
+            conclude(
+                text,
+                self.json.then(|| json!({"config": layout.config.display().to_string()})),
+            );
+            return start(layout, must_start, |_| Ok(()));
+        }
+        if let Some(previous) =
+            block_on(retire_obsolete(&layout, &token, self.replace, self.fresh))?
+        {
             say_now(&format!("The previous data of this host is in {}.", previous.display()));
         }
         let must_start = must_start(&layout)?;

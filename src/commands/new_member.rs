@@ -7,15 +7,15 @@ use serde_json::Value;
 
 use super::announcement::announce;
 use super::connection::block_on;
-use super::exit::{Step, end, keep_files_private, say_now, setup_failed, setup_status};
+use super::exit::{Step, end, keep_files_private, print, say_now, setup_failed, setup_status};
 use super::server;
 use beanpole_config::{MemberFlags, PORT_DEFAULT, check_new_member};
 use beanpole_planted::Bug;
 use beanpole_setup::{
-    Layout, MemberAddress, NewInvitation, Role, SetupError, is_running_as_member,
+    Layout, MemberAddress, NewInvitation, Replacement, Role, SetupError, establish, has_peers,
+    is_running_as_member, recovery_key,
 };
 use beanpole_system::stderr;
-use beanpole_tls::KeyFiles;
 
 /// The first invitation of a cluster is for the other two members of three, within an hour.
 const FIRST_USES: u32 = 2;
@@ -57,6 +57,9 @@ impl MemberArguments {
         let address = MemberAddress::new(&self.address, self.port)?;
         let layout = Layout::choose(config, data_dir, self.foreground)?;
         self.check(&layout)?;
+        if Replacement::is_interrupted(&layout.data_dir) {
+            drop(Replacement::begin(&layout)?);
+        }
         Ok((layout, address))
     }
 
@@ -71,11 +74,18 @@ impl Prepared {
     /// Completes the set-up of the member, beside its server if that runs in this process.
     pub(super) fn run(self, bug: Option<Bug>) -> Step {
         let Self { foreground, settle } = self;
-        let Some(Layout { config, data_dir, .. }) = foreground else {
+        let Some(layout) = foreground else {
             return settle().map_err(setup_failed);
         };
-        std::thread::spawn(|| {
-            if let Err(error) = settle() {
+        let is_member = layout.has_data();
+        let Layout { config, data_dir, .. } = layout;
+        std::thread::spawn(move || match settle() {
+            Ok(()) => {}
+            // The others may need this member for their quorum.
+            Err(error) if is_member => {
+                say_now(&format!("warning: {error}. The server keeps running."))
+            }
+            Err(error) => {
                 end(setup_status(&error), &error);
                 stderr::finish();
                 // Like a crash, this loses nothing.
@@ -130,15 +140,34 @@ pub(super) fn start(
 }
 
 /// Waits for the first member of a cluster, and prints the recovery key and the command for the other members. With
-/// `json`, they are added to that object.
-pub(super) fn invite_members(layout: &Layout, mut json: Option<Value>) -> Result<(), SetupError> {
+/// `json`, they are added to that object. A command that `is_start` of the server prints them only until another
+/// member has joined, because a supervisor repeats it and logs its output.
+pub(super) fn invite_members(
+    layout: &Layout,
+    is_start: bool,
+    mut json: Option<Value>,
+) -> Result<(), SetupError> {
+    if is_start && block_on(has_peers(layout))? {
+        conclude(
+            "This member's cluster already exists. `beanpole cluster invite` adds members to it.",
+            json,
+        );
+        return Ok(());
+    }
+    if layout.is_rotating() {
+        block_on(establish(layout))?;
+        let text = "The cluster is running, but a key rotation is unfinished. Run `beanpole cluster rotate`, which \
+                    prints the recovery key, and then `beanpole cluster invite` for each other member.";
+        conclude(text, json);
+        return Ok(());
+    }
     let invitation = NewInvitation::new(Role::Member, None, FIRST_SECONDS, FIRST_USES);
     let token = block_on(beanpole_setup::found(layout, &invitation))?;
     say_now(&format!(
         "The cluster is running, with the configuration {}.",
         layout.config.display()
     ));
-    if let Some(key) = KeyFiles::read(&layout.data_dir)?.map(|it| it.recovery_key().reveal()) {
+    if let Some(key) = block_on(recovery_key(layout))? {
         match &mut json {
             Some(json) => json["recovery_key"] = key.into(),
             None => say_now(&format!(
@@ -149,4 +178,12 @@ pub(super) fn invite_members(layout: &Layout, mut json: Option<Value>) -> Result
     }
     announce(&token, Role::Member, (FIRST_SECONDS, Some(FIRST_USES)), json);
     Ok(())
+}
+
+/// Prints a result that has no invitation.
+pub(super) fn conclude(text: &str, json: Option<Value>) {
+    say_now(text);
+    if let Some(json) = json {
+        print(&format!("{json}\n"));
+    }
 }

@@ -57,6 +57,12 @@ impl Arguments {
     fn profiles(&self) -> Step<Vec<PathBuf>> {
         let variable = std::env::var_os("BEANPOLE_PROFILE").filter(|it| !it.is_empty());
         let mut dirs = match self.profile.clone().or(variable.map(PathBuf::from)) {
+            Some(named)
+                if Profile::exists(&named)
+                    && !profile_dir(&named).is_ok_and(|it| Profile::exists(&it)) =>
+            {
+                vec![named]
+            }
             Some(named) => vec![profile_dir(&named).map_err(usage)?],
             None => {
                 let services =

@@ -3,19 +3,19 @@
 use std::path::{Path, PathBuf};
 
 use clap::{ArgGroup, Args};
-use serde_json::json;
 
 use super::exit::{Step, backup_failed, failed, keep_files_private, report, setup_failed, usage};
 use super::new_member::configure;
 use super::successor::{Successor, with_start};
-use beanpole_config::{MemberFlags, PORT_DEFAULT, check_new_member, path_parser, shell_word};
+use beanpole_config::{
+    MemberFlags, PORT_DEFAULT, check_new_member, data_dir_of_server, path_parser, shell_word,
+};
 use beanpole_planted::Bug;
 use beanpole_setup::{
-    Keys, Layout, MemberAddress, Replacement, Restore, prepare_first, prepare_restored,
-    read_recovery_key,
+    Keys, Layout, MemberAddress, Replacement, Restore, prepare_restored, read_recovery_key,
 };
 use beanpole_tls::{KeyFiles, RecoveryKey};
-use beanpole_tools::backup::{self, Outcome, Restoration};
+use beanpole_tools::backup::{self, Restoration};
 
 /// Restore a backup as a new cluster, or into a data directory
 #[derive(Debug, Args)]
@@ -41,10 +41,10 @@ pub(super) struct Arguments {
     recovery_key: Option<String>,
 
     /// Only test the backup and the key: the member gets a new CA, so that no agent or operator connects to it
-    #[arg(long, requires = "address", conflicts_with = "again")]
+    #[arg(long, requires = "address", conflicts_with_all = ["again", "config"])]
     trial: bool,
 
-    /// Restore even if this member already comes from the same backup, instead of only starting it
+    /// Restore even if this member was restored before. Without this, a repeated command only starts it
     #[arg(long, requires = "address")]
     again: bool,
 
@@ -56,7 +56,7 @@ pub(super) struct Arguments {
     #[arg(long, value_name = "FILE", value_parser = path_parser())]
     config: Option<PathBuf>,
 
-    /// The base port, as for `cluster create` (default 11300)
+    /// The base port, as for `cluster create` (default: that of the old cluster, or 11300)
     #[arg(long, value_name = "PORT", requires = "address")]
     port: Option<u16>,
 
@@ -81,13 +81,20 @@ impl Arguments {
         if let (None, None, Some(dir)) = (&self.address, &self.config, &self.data_dir) {
             return self.only_write(dir);
         }
-        let layout = Layout::of_member(self.config.clone(), self.data_dir.clone(), self.foreground);
+        let layout = Layout::of_member(
+            self.config.clone(),
+            self.data_dir.clone(),
+            self.foreground || self.trial,
+        );
         let layout = layout.map_err(setup_failed)?;
         let successor = match &self.address {
             Some(host) => self.create_member(layout, host)?,
             None => self.replace_data(layout)?,
         };
-        successor.start(self.foreground, self.json, bug)
+        match self.trial {
+            true => successor.start_trial(self.json, bug),
+            false => successor.start(self.foreground, self.json, bug),
+        }
     }
 
     fn only_write(&self, dir: &Path) -> Step {
@@ -120,6 +127,15 @@ impl Arguments {
                 "this host was set up by `cluster create` or `join`: pass --address HOST",
             ));
         }
+        let variable = std::env::var_os("BEANPOLE_DATA_DIR");
+        if !layout.is_service
+            && data_dir_of_server(None, variable, self.config.clone()).map_err(usage)?.is_none()
+        {
+            return Err(usage(format!(
+                "{} has no `data_dir`: set it to the server's data directory",
+                layout.config.display()
+            )));
+        }
         let replacement = Replacement::begin(&layout).map_err(setup_failed)?;
         let restored =
             Restoration::begin(&self.from, &replacement.draft()).and_then(Restoration::finish);
@@ -128,8 +144,6 @@ impl Arguments {
     }
 
     fn create_member(&self, layout: Layout, host: &str) -> Step<Successor> {
-        let address =
-            MemberAddress::new(host, self.port.unwrap_or(PORT_DEFAULT)).map_err(setup_failed)?;
         let key = self.key()?;
         let configured_life = check_new_member(&layout.config, &self.flags).map_err(usage)?;
         layout.check_for_restore(self.trial).map_err(setup_failed)?;
@@ -141,23 +155,37 @@ impl Arguments {
         let keys = self.keys(&restore, &restoration, key.as_ref())?;
         let life = sealed.as_ref().and_then(|it| u32::try_from(it.certificate_seconds).ok());
         let life = life.unwrap_or(configured_life);
-        let settings = sealed.map(|it| it.settings).unwrap_or_default();
+        let (settings, old) = sealed.map(|it| (it.settings, it.addresses)).unwrap_or_default();
+        let port = self.port.or_else(|| restore.old_port(host, &old).filter(|_| !self.trial));
+        let address =
+            MemberAddress::new(host, port.unwrap_or(PORT_DEFAULT)).map_err(setup_failed)?;
         let flags = self.flags.clone().agreeing_with(&settings, &layout.config);
         check_new_member(&layout.config, &flags).map_err(usage)?;
         // A supervisor that repeats the command must not undo what has happened since.
-        if !self.again && restore.earlier().is_some_and(|has_keys| has_keys || key.is_none()) {
+        if !self.again && restore.is_repeated(key.is_some()).map_err(setup_failed)? {
             drop(restoration);
-            prepare_first(&layout, &address, life).map_err(setup_failed)?;
+            restore.resume(&address, life).map_err(setup_failed)?;
             configure(&layout, &flags, true).map_err(setup_failed)?;
             let text = "This member already comes from that backup, and starts with the data that it has now. To go \
                         back to the backup, pass --again.";
-            let outcome = Outcome { text: text.to_owned(), json: json!({}) };
-            return Ok(Successor { layout, outcome, previous: None });
+            return Ok(Successor::unchanged(layout, text));
         }
         let keeps_hosts = matches!(keys, Keys::Unsealed(_) | Keys::Local);
         let mut outcome =
             restoration.finish().map_err(backup_failed)?.outcome(&layout.data_dir, keeps_hosts);
-        outcome.text += &format!("\n{}", self.described(&keys));
+        if self.trial {
+            // The lines after the first list tokens, on which a trial has no effect.
+            outcome.text = outcome.text.lines().take(1).collect();
+        }
+        outcome.text += &format!("\n{}", self.described(&keys).replace("HOST", &address.member()));
+        if keeps_hosts && !old.is_empty() {
+            outcome.text += &format!(
+                "\nThe old members were at {}. This one is at {}. Hosts that joined after the backup, or followed a \
+                 later key rotation, must join again: see Restore in docs/OPERATIONS.md.",
+                old.join(", "),
+                address.member()
+            );
+        }
         restore.write_credentials(&keys, &replacement.draft()).map_err(setup_failed)?;
         let previous = replacement.commit().map_err(setup_failed)?;
         prepare_restored(&layout, &address, life).map_err(setup_failed)?;
@@ -210,9 +238,7 @@ impl Arguments {
             // Undoing a rotation would lock out the hosts that have followed it, and readmit removed members.
             Some(files) if restore.has_newer_keys(&files) => Keys::Local,
             Some(files) => Keys::Unsealed(files),
-            None if restore.has_local_keys(backup.keys().map(|it| it.key_id.as_str())) => {
-                Keys::Local
-            }
+            None if restore.has_local_keys(backup.keys().map(|it| it.ca.as_str())) => Keys::Local,
             None => Keys::New,
         })
     }

@@ -6,10 +6,10 @@ use serde_json::json;
 
 use super::connection::block_on;
 use super::exit::{Step, print, report, say_now, setup_failed};
-use super::new_member::{invite_members, start};
+use super::new_member::{conclude, invite_members, start};
 use beanpole_config::shell_word;
 use beanpole_planted::Bug;
-use beanpole_setup::{Layout, inherit_credentials, wait_until_serving};
+use beanpole_setup::{Layout, establish, inherit_credentials, wait_until_serving};
 use beanpole_tools::backup::{BackupError, Outcome};
 
 /// A data directory whose contents have been replaced.
@@ -22,6 +22,27 @@ pub(super) struct Successor {
 }
 
 impl Successor {
+    /// The result of a repeated command, which has replaced nothing.
+    pub(super) fn unchanged(layout: Layout, text: &str) -> Self {
+        Self { layout, outcome: Outcome { text: text.to_owned(), json: json!({}) }, previous: None }
+    }
+
+    /// Runs a trial. Its recovery key is not shown, because it could be mistaken for the real one.
+    pub(super) fn start_trial(self, is_json: bool, bug: Option<Bug>) -> Step {
+        let Self { layout, outcome: Outcome { text, json }, .. } = self;
+        say_now(&text);
+        let settle = move |layout: &Layout| {
+            block_on(establish(layout))?;
+            let dir = shell_word(&layout.data_dir);
+            let text = format!(
+                "The trial is running. Inspect it with `beanpole tube list -b {dir}`, then stop it and delete {dir}."
+            );
+            conclude(&text, is_json.then_some(json));
+            Ok(())
+        };
+        start(layout, true, settle).map_err(setup_failed)?.run(bug)
+    }
+
     /// Starts the server. Without `must_run`, one that was set up by hand and has no unit is left to its operator.
     pub(super) fn start(self, must_run: bool, is_json: bool, bug: Option<Bug>) -> Step {
         let Self { layout, outcome: Outcome { text, mut json }, previous } = self;
@@ -43,15 +64,13 @@ impl Successor {
         }
         let settle = move |layout: &Layout| {
             if is_created {
-                return invite_members(layout, is_json.then_some(json));
+                return invite_members(layout, true, is_json.then_some(json));
             }
             block_on(wait_until_serving(layout))?;
-            say_now(
+            conclude(
                 "The server is running. In a cluster, `add` the others with empty directories.",
+                is_json.then_some(json),
             );
-            if is_json {
-                print(&format!("{json}\n"));
-            }
             Ok(())
         };
         start(layout, true, settle).map_err(setup_failed)?.run(bug)

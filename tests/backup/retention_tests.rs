@@ -47,11 +47,15 @@ fn keep_names_the_backups_in_an_existing_directory() {
     let scratch = tempfile::tempdir().unwrap();
     let [data, all] = ["data", "backups"].map(|name| scratch.path().join(name));
     let _server = server(Target::Beanpole, &data, &[]);
-    fs::create_dir(&all).unwrap();
-    for expected in [1, 2, 2] {
-        run_well(&["backup", "--keep", "2"], &[("-b", &data), ("--to", &all)]);
+    // With a trailing slash, it need not exist.
+    for (to, expected) in [(&all.join(""), 1), (&all, 2), (&all, 2)] {
+        run_well(&["backup", "--keep", "2"], &[("-b", &data), ("--to", to)]);
         assert_eq!(names(&all).len(), expected);
     }
+    let last = &names(&all)[1];
+    assert!(run(&["backup"], &[("check", &all)]).stderr.contains(last));
+    let nested = run(&["backup", "--keep", "2"], &[("-b", &data), ("--to", &all.join(last))]);
+    assert!(nested.stderr.contains("is itself a backup"), "{nested:?}");
     let refused = run(&["backup", "--keep", "2", "--to", "-"], &[("-b", &data)]);
     assert_eq!((refused.code, refused.stdout.as_str()), (Some(5), ""));
 }

@@ -3,8 +3,8 @@
 use std::fs;
 
 use super::scene::{
-    App, FOUNDED, MEMBER, READY, STARTED, address, confirmed, create, join, log_in, remote_status,
-    serve, start, status,
+    App, FOUNDED, JOINED, MEMBER, READY, STARTED, address, confirmed, create, expect_refusal, join,
+    joining, log_in, recovery, remote_status, serve, start, status,
 };
 use crate::support::{Client, Machine, PATIENCE, wait_for_log, wait_until};
 
@@ -24,7 +24,8 @@ fn agents_and_operators_leave_lost_members_that_return_with_a_quorum_of_their_ow
     app.put();
     let mut old_session = Client::tcp(app.port).unwrap();
     old_session.expect_prefix("put 0 0 60 3\r\nold", "INSERTED");
-    let recover = confirmed(&survivor, &format!("cluster recover {MEMBER} --foreground"));
+    let join_old = joining(&survivor, &first) + " --replace 1";
+    let recover = recovery(&survivor);
     let mut recovered = serve(&survivor, &recover, FOUNDED);
     assert!(survivor.data().join("previous-1/identity").exists());
     wait_for_log(|| app.machine.log(), "the cluster has been restored or recovered");
@@ -37,20 +38,42 @@ fn agents_and_operators_leave_lost_members_that_return_with_a_quorum_of_their_ow
     assert!(refused.stderr.contains("has since been restored or recovered"), "{refused:?}");
     assert_eq!(remote_status(&operator)["cluster"], status(&survivor)["cluster"]);
 
+    let is_reported = || {
+        status(&first).to_string().contains("member 1 has found that this cluster was superseded")
+    };
+    wait_until("the old cluster notices the new one", PATIENCE, is_reported);
+    for line in ["cluster invite", "backup --to stale"] {
+        expect_refusal(&first, &format!("{line} {MEMBER}"), "superseded");
+    }
+    let join_new = joining(&first, &survivor);
+
     // The agent remembers that, even if only the old members answer.
     recovered.kill();
     app.agent.kill();
     fs::write(app.file("members"), known).unwrap();
     app.restart();
     wait_for_log(|| app.machine.log(), "has since been restored or recovered");
-    let _recovered = start(&survivor, READY);
+    expect_refusal(&survivor, &join_old, "has superseded the token's cluster");
+    expect_refusal(&first, &join_new, "cannot check the data");
+    let _recovered = serve(&survivor, &recover, FOUNDED);
     app.put();
     assert_eq!((&status(&first)["jobs"], &status(&survivor)["jobs"]), (&3.into(), &8.into()));
 
     returned[0].kill();
-    let _rejoined = join(&first, &survivor, "");
+    let _rejoined = serve(&first, &join_new, JOINED);
     assert_eq!(status(&first)["cluster"], status(&survivor)["cluster"]);
     assert!(first.data().join("previous-1/identity").exists());
+
+    returned[1].kill();
+    for name in ["identity", "wal", "checkpoints", "runs", "catalog"] {
+        drop(fs::rename(third.data().join(name), third.path(name)));
+    }
+    let _emptied = start(&third, "has not joined");
+    expect_refusal(
+        &survivor,
+        &format!("cluster add {} {MEMBER}", address(&third)),
+        "has generation 0",
+    );
 }
 
 #[test]
@@ -62,6 +85,7 @@ fn a_recovered_directory_starts_in_the_place_of_the_old_one() {
     member.output(&confirmed(&member, &format!("cluster recover {MEMBER} --to new")));
     fs::rename(member.data(), member.path("old")).unwrap();
     fs::rename(member.path("new"), member.data()).unwrap();
+    expect_refusal(&member, "cluster recover -b old", "names another data directory");
     // With the package, it is outside of the directory.
     fs::copy(member.path("old/config.toml"), member.data().join("config.toml")).unwrap();
     let _server = start(&member, READY);
@@ -101,4 +125,38 @@ fn an_emptied_or_rolled_back_member_is_replaced_on_its_own_host() {
     assert!(advice.contains("`beanpole join TOKEN --address HOST --replace ID`"), "{advice}");
     let _server = join(&third, &first, " --replace 4 --config config.toml");
     assert_eq!(status(&third)["voters"], serde_json::json!([[1, 2, 5]]));
+}
+
+#[test]
+fn an_interrupted_exchange_is_completed_before_a_server_starts() {
+    let (member, mut server) = create();
+    let cluster = status(&member)["cluster"].clone();
+    server.kill();
+    fs::rename(member.data(), member.path("new")).unwrap();
+    fs::create_dir(member.data()).unwrap();
+    fs::rename(member.path("new"), member.data().join("replacement-arriving")).unwrap();
+    expect_refusal(&member, &format!("{MEMBER} -l 127.0.0.1 -p 0"), "was interrupted");
+    let _server = serve(&member, &member.on_loopback("cluster create"), FOUNDED);
+    assert_eq!(status(&member)["cluster"], cluster);
+}
+
+#[test]
+fn fresh_sets_other_data_aside_once_and_a_restart_by_create_shows_no_secret() {
+    let ((first, mut server), (second, mut other)) = (create(), create());
+    other.kill();
+    let line = joining(&second, &first);
+    expect_refusal(&second, &line, "--fresh");
+    let line = line + " --fresh";
+    drop(serve(&second, &line, JOINED));
+    server.kill();
+
+    let _first = serve(&first, &first.on_loopback("cluster create"), "cluster already exists");
+    let _second = serve(&second, &line, JOINED);
+    assert_eq!(
+        ["previous-1", "previous-2"].map(|it| second.data().join(it).exists()),
+        [true, false]
+    );
+    assert!(
+        !first.log().contains("beanpole-recovery-") && !first.log().contains("beanpole-member-")
+    );
 }

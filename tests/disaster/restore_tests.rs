@@ -3,8 +3,8 @@
 use std::fs;
 
 use super::scene::{
-    AGENT_INVITATION, App, FOUNDED, MEMBER, READY, address, back_up, create, heir_of, join, log_in,
-    recovery_key, remote_status, serve, start, status,
+    AGENT_INVITATION, App, FOUNDED, MEMBER, READY, address, back_up, create, expect_refusal,
+    heir_of, join, log_in, recovery, recovery_key, remote_status, serve, start, status,
 };
 use crate::support::{Machine, PATIENCE, wait_for_log, wait_until};
 
@@ -24,6 +24,10 @@ fn with_the_key_and_one_old_address_agents_and_operators_continue_untouched() {
     let line = format!("restore --from {} --recovery-key key", operator.path("remote").display());
     let _first = serve(&first, &first.on_loopback(&line), FOUNDED);
     let _second = join(&second, &first, "");
+    let token = |host: &Machine| {
+        host.log().split_once(FOUNDED).unwrap().1.split('@').next().unwrap().to_owned()
+    };
+    assert_ne!(token(&first), token(&lost));
 
     app.put();
     let seen = remote_status(&operator);
@@ -51,6 +55,9 @@ fn one_command_points_a_running_agent_and_an_operator_at_a_new_address() {
     for host in [&app.machine, &operator] {
         host.output(&format!("point {}", address(&heir)));
     }
+    fs::rename(operator.path("beanpole/profiles/default"), operator.path("state")).unwrap();
+    operator.output(&format!("point {} --state-dir state", address(&heir)));
+    fs::rename(operator.path("state"), operator.path("beanpole/profiles/default")).unwrap();
     app.put();
     assert_eq!(remote_status(&operator)["jobs"], 1);
 }
@@ -82,17 +89,25 @@ fn a_backup_without_keys_does_not_displace_one_with_them() {
     }
     let is_kept = |name: &str| member.path("backups").join(name).exists();
     assert_eq!(["1", "2", "3"].map(is_kept), [true, false, true]);
+    let checked = member.run("backup check backups/3");
+    assert!((checked.stdout + &checked.stderr).contains("contains no keys"));
 }
 
 #[test]
 fn a_new_host_gets_the_settings_of_the_lost_cluster() {
     let lost = Machine::new();
     let create = lost.on_loopback("cluster create -z 256K --certificate-life 2d");
-    let _lost = serve(&lost, &create, FOUNDED);
+    let mut server = serve(&lost, &create, FOUNDED);
+    let (restore, key) =
+        (back_up(&lost) + " --address 127.0.0.1 --foreground", recovery_key(&lost));
+    server.kill();
     let heir = Machine::new();
-    let _heir = serve(&heir, &heir.on_loopback(&back_up(&lost)), FOUNDED);
+    drop(serve(&heir, &restore, FOUNDED));
+    for change in [format!("--recovery-key \"{key}\""), format!("--port {}", lost.port + 2)] {
+        expect_refusal(&heir, &format!("{restore} {change}"), "pass --again");
+    }
     let config = fs::read_to_string(heir.data().join("config.toml")).unwrap();
-    for setting in ["job_size_max = 262144", "tls_certificate_life = \"2d\""] {
+    for setting in ["job_size_max = 262144", "tls_certificate_life = \"2d\"", &address(&lost)] {
         assert!(config.contains(setting), "{config}");
     }
 }
@@ -155,6 +170,7 @@ fn without_the_key_each_host_is_invited_again_under_its_old_name() {
 fn a_restore_lists_the_credentials_that_it_brings_back() {
     let (member, _server) = create();
     member.output(&format!("token new shop --allow put=mail {MEMBER}"));
+    member.invite(MEMBER);
     let restore = back_up(&member);
     member.output(&format!("token revoke shop {MEMBER}"));
     let said = member.run(&format!("{restore} -b first")).stderr;
@@ -181,6 +197,14 @@ fn a_restore_in_place_keeps_the_old_data_and_repeating_it_loses_nothing() {
     assert_eq!(fs::read(member.data().join("previous-1/identity")).unwrap(), identity);
     assert!(member.data().join("previous-2/wal").exists());
     assert!(!member.data().join("previous-3").exists());
+
+    drop(serve(&member, &recovery(&member), FOUNDED));
+    let mut server = serve(&member, &restore, FOUNDED);
+    assert_eq!(status(&member)["jobs"], 1);
+    fs::remove_dir_all(member.path("backup")).unwrap();
+    back_up(&member);
+    server.kill();
+    expect_refusal(&member, &restore, "already restored from another backup");
 }
 
 #[test]
@@ -193,7 +217,9 @@ fn a_trial_attracts_no_agent_even_at_the_address_of_a_member() {
     assert!(member.run(&trial).stderr.contains("a trial must not replace"));
 
     let bench = heir_of(&member);
-    let mut tried = serve(&bench, &trial, FOUNDED);
+    expect_refusal(&bench, &format!("{trial} --config production.toml"), "--config");
+    let mut tried = serve(&bench, &trial, "The trial is running");
+    assert!(!["beanpole-recovery-", FOUNDED, "old CA"].iter().any(|it| bench.log().contains(it)));
     assert_eq!(status(&bench)["jobs"], 1);
     assert_ne!(recovery_key(&bench), key);
     wait_for_log(|| app.machine.log(), "not signed by a trusted CA");
@@ -214,8 +240,30 @@ fn a_single_server_is_restored_in_place() {
     host.output("backup --to backup -b data");
     host.output("tube put mail later -b data");
     server.kill();
+    fs::write(host.path("empty.toml"), "").unwrap();
+    expect_refusal(&host, "restore --from backup --config empty.toml", "has no `data_dir`");
     let line = "restore --from backup --config config.toml --foreground";
     let _server = serve(&host, line, "The server is running");
     assert_eq!(host.json("cluster status -b data")["jobs"], 1);
     assert!(host.path("data/previous-1/identity").exists());
+}
+
+#[test]
+fn a_backup_has_the_secret_and_the_tokens_that_the_settings_name() {
+    let (lost, mut server) = create();
+    server.kill();
+    let config = lost.data().join("config.toml");
+    let files = [("secret", "a secret that was changed by hand"), ("tokens", "# moved\n")];
+    for (name, text) in files {
+        let old = format!("credentials/{name}");
+        fs::copy(lost.data().join(&old), lost.data().join(name)).unwrap();
+        fs::write(lost.data().join(name), text).unwrap();
+        fs::write(&config, fs::read_to_string(&config).unwrap().replace(&old, name)).unwrap();
+    }
+    let (_lost, heir) = (start(&lost, READY), Machine::new());
+    let restore = format!("{} --recovery-key {}", back_up(&lost), recovery_key(&lost));
+    let _heir = serve(&heir, &heir.on_loopback(&restore), FOUNDED);
+    for (name, text) in files {
+        assert_eq!(fs::read_to_string(heir.data().join("credentials").join(name)).unwrap(), text);
+    }
 }

@@ -1,10 +1,12 @@
 //! Disasters before and after a key rotation.
 
 use super::scene::{
-    App, FOUNDED, MEMBER, back_up, confirmed, create, heir_of, join, log_in, recovery_key,
-    remote_status, serve, status,
+    App, FOUNDED, JOINED, MEMBER, READY, back_up, create, heir_of, join, joining, log_in, recovery,
+    recovery_key, remote_status, serve, status,
 };
 use crate::support::Machine;
+use beanpole_admin::ask_to_the_end;
+use beanpole_protocol::admin::{Request, RotationRequest};
 
 #[test]
 fn a_backup_after_a_rotation_needs_the_new_key_and_serves_hosts_of_both_cas() {
@@ -39,7 +41,13 @@ fn restoring_an_earlier_backup_on_a_member_does_not_undo_the_rotation() {
     server.kill();
 
     let line = member.on_loopback(&format!("{restore} --recovery-key {old_key}"));
-    let _server = serve(&member, &line, FOUNDED);
+    let mut server = serve(&member, &line, FOUNDED);
+    assert_eq!(recovery_key(&member), key);
+    server.kill();
+
+    // Only the CA's predecessors still connect this host with the backup.
+    std::fs::remove_dir_all(member.data().join("previous-1")).unwrap();
+    let _server = serve(&member, &member.on_loopback(&format!("{restore} --again")), FOUNDED);
     assert_eq!(recovery_key(&member), key);
     assert_eq!(remote_status(&operator)["cluster"], status(&member)["cluster"]);
 }
@@ -47,13 +55,42 @@ fn restoring_an_earlier_backup_on_a_member_does_not_undo_the_rotation() {
 #[test]
 fn a_recovered_cluster_keeps_its_generation_in_a_rotation_and_takes_back_a_lost_member() {
     let ((lost, server), survivor) = (create(), Machine::new());
-    let servers = [server, join(&survivor, &lost, "")];
+    let line = joining(&survivor, &lost);
+    let servers = [server, serve(&survivor, &line, JOINED)];
     let operator = log_in(&survivor);
     drop(servers);
-    let recover = confirmed(&survivor, &format!("cluster recover {MEMBER} --foreground"));
-    let _recovered = serve(&survivor, &recover, FOUNDED);
+    let recover = recovery(&survivor);
+    let mut recovered = serve(&survivor, &recover, FOUNDED);
     operator.output("cluster rotate --profile default");
     assert_eq!(remote_status(&operator)["cluster"], status(&survivor)["cluster"]);
-    let _rejoined = join(&lost, &survivor, "");
+    recovered.kill();
+    let _recovered = serve(&survivor, &line, READY);
+    let mut rejoined = join(&lost, &survivor, "");
+    survivor.output(&format!("cluster remove {} {MEMBER}", status(&lost)["this_member"]));
+    rejoined.kill();
+    operator.output("cluster rotate --profile default");
+    let _rotated_out = join(&lost, &survivor, "");
     assert_eq!(status(&lost)["cluster"], status(&survivor)["cluster"]);
+}
+
+#[tokio::test]
+async fn a_restore_keeps_an_unfinished_rotation_and_invites_nobody() {
+    let (member, mut server) = create();
+    let (operator, key) = (log_in(&member), recovery_key(&member));
+    let restore = member.on_loopback(&format!("{} --recovery-key {key}", back_up(&member)));
+    let ca = member.json(&format!("cluster rotate --status {MEMBER}"))["ca"]
+        .as_str()
+        .unwrap()
+        .to_owned();
+    let advance = Request::Rotation(RotationRequest::Advance { ca, may_retire: false });
+    for _ in 0..3 {
+        ask_to_the_end(&member.data(), &advance, |_| {}).await.unwrap();
+    }
+    // The profile follows to the new CA.
+    remote_status(&operator);
+    server.kill();
+
+    let _server = serve(&member, &restore, "a key rotation is unfinished");
+    assert!(!member.log().contains(FOUNDED) && !member.log().contains(&key));
+    operator.output("cluster rotate --profile default");
 }

@@ -68,8 +68,7 @@ pub(super) fn create() -> (Machine, Process) {
 
 /// `options` begin with a space, if there are any.
 pub(super) fn join(newcomer: &Machine, member: &Machine, options: &str) -> Process {
-    let line = format!("join {}{options}", member.invite(MEMBER));
-    serve(newcomer, &newcomer.on_loopback(&line), JOINED)
+    serve(newcomer, &(joining(newcomer, member) + options), JOINED)
 }
 
 pub(super) fn start(member: &Machine, words: &str) -> Process {
@@ -116,4 +115,23 @@ pub(super) fn confirmed(member: &Machine, recover: &str) -> String {
     let refusal = member.run(recover).stderr;
     let word = refusal.split_whitespace().find(|word| word.starts_with("lost-"));
     format!("{recover} --confirm {}", word.unwrap_or_else(|| panic!("no word: {refusal}")))
+}
+
+#[track_caller]
+pub(super) fn expect_refusal(host: &Machine, line: &str, words: &str) {
+    let ended = host.run(line);
+    assert!(
+        ended.code != Some(0) && [&ended.stdout, &ended.stderr].iter().any(|it| it.contains(words)),
+        "{words}: {ended:?}"
+    );
+}
+
+/// The command that recovers the member in place.
+pub(super) fn recovery(member: &Machine) -> String {
+    confirmed(member, &format!("cluster recover {MEMBER} --foreground"))
+}
+
+/// The command with which `newcomer` joins, with a new token.
+pub(super) fn joining(newcomer: &Machine, member: &Machine) -> String {
+    newcomer.on_loopback(&format!("join {}", member.invite(MEMBER)))
 }

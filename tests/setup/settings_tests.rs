@@ -121,4 +121,7 @@ fn create_makes_no_second_cluster_where_peers_expect_a_member() {
         refused.code == Some(1) && refused.stderr.contains("cluster replace 1 "),
         "{refused:?}"
     );
+    fs::remove_dir_all(first.data()).unwrap();
+    let refused = first.run(&first.on_loopback("cluster create"));
+    assert!(refused.code == Some(1) && refused.stderr.contains("--replace ID"), "{refused:?}");
 }

@@ -123,7 +123,8 @@ pub(super) async fn dial_socket(
     let us = &LocalIdentity { secret: us.secret.frozen(), ..us.clone() };
     let introduced = async |us: &LocalIdentity, tls| {
         let mut stream = Stream::from(connect(socket, limit).await?);
-        let process = introduce(&mut stream, us, target, purpose, tls).await?;
+        let outcome = introduce(&mut stream, us, target, purpose, tls).await;
+        let process = compare_generations(us, &stream, purpose, outcome)?;
         Ok(Link::new(stream).with_process(process))
     };
     let attempt = async |tls| match (introduced(us, tls).await, us.secret.old()) {
@@ -157,6 +158,29 @@ pub(super) async fn dial_socket(
         }
     };
     timeout(limit, dialled).await.unwrap_or(Err(DialError::TimedOut))
+}
+
+/// Notes that the peer's cluster has superseded ours, and refuses a new member of another generation.
+fn compare_generations<T>(
+    us: &LocalIdentity,
+    stream: &Stream,
+    purpose: Purpose,
+    outcome: Result<T, DialError>,
+) -> Result<T, DialError> {
+    let Some(tls) = us.encryption.offered().filter(|_| stream.has_peer_certificate()) else {
+        return outcome;
+    };
+    let (ours, theirs) = (tls.own_generation(), stream.peer_generation());
+    match &outcome {
+        Err(DialError::WrongCluster { .. }) if theirs > ours => tls.generations().set(theirs),
+        Ok(_) if purpose == Purpose::Join && theirs != ours => {
+            return Err(DialError::Io(io::Error::other(format!(
+                "its certificate has generation {theirs}, and this cluster {ours}: stop it, and run `beanpole join` there"
+            ))));
+        }
+        _ => {}
+    }
+    outcome
 }
 
 /// Connects to `socket`. Attempts start in turn and all continue until the end: so a lost packet

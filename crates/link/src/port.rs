@@ -165,8 +165,10 @@ impl MemberPort {
                 Ok(Ok(Some(accepted))) => return accepted,
                 Ok(Ok(None)) => {}
                 Ok(Err((address, rejection))) => {
-                    if let Rejection::NotAMemberYet { asked, .. } = rejection {
-                        self.expected.note(asked);
+                    match rejection {
+                        Rejection::NotAMemberYet { asked, .. } => self.expected.note(asked),
+                        Rejection::Tls(_) | Rejection::BadProof => self.expected.note_other_keys(),
+                        _ => {}
                     }
                     self.refusals.tell(address, &rejection);
                 }

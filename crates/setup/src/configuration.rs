@@ -132,11 +132,15 @@ pub(crate) fn is_created(config: &Path) -> bool {
 /// The options of `cluster create` that keep the address in the file.
 pub(crate) fn address_options(config: &Path) -> Result<String, SetupError> {
     let options = |address: String| {
-        let port =
-            address.rsplit_once(':')?.1.parse::<u16>().ok()?.checked_sub(MEMBER_PORT_OFFSET)?;
+        let port = base_port(&address)?;
         Some(format!("--address {} --port {port}", certificate_host(&address)?))
     };
     Ok(address(config)?.and_then(options).unwrap_or_else(|| "--address HOST".to_owned()))
+}
+
+/// The value of `--port` that gives this member address.
+pub(crate) fn base_port(address: &str) -> Option<u16> {
+    address.rsplit_once(':')?.1.parse::<u16>().ok()?.checked_sub(MEMBER_PORT_OFFSET)
 }
 
 /// Refuses a file with a manual set-up, whose certificates and tokens would stop working.

@@ -1,23 +1,21 @@
 //! Gives a restored or recovered queue the keys of its predecessor, and a higher generation.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use super::configuration;
+use super::configuration::{self, MemberAddress};
 use super::error::{SetupError, cannot};
 use super::files::Directory;
 use super::layout::Layout;
-use super::member::{CREATE, ORIGIN};
-use super::redeem::Pinned;
-use super::replacement::{Replacement, is_in_use};
-use super::token::{JoinToken, read_argument};
-use beanpole_admin::survey;
-use beanpole_storage::identity;
+use super::member::{CREATE, INVITATION, JOIN, ORIGIN, prepare_first};
+use super::replacement::{cluster_in, previous_dirs};
+use super::token::read_argument;
 use beanpole_system::clock::{Clock, SystemClock};
 use beanpole_system::disk::{Disk, RealDisk};
-use beanpole_tls::{KeyFiles, RecoveryKey};
+use beanpole_tls::{KeyFiles, RecoveryKey, certificate_host, fingerprint};
 
-/// This file names the backup from which the member was restored, followed by [`WITH_KEYS`] if it got the old keys.
-const RESTORED_FROM: &str = "restored-from";
+/// This file names the last backup that was restored here, followed by [`WITH_KEYS`] if it got the old keys. It
+/// outlasts a recovery and a `join`, because a supervisor may still repeat that command.
+pub(crate) const RESTORED_FROM: &str = "restored-from";
 const WITH_KEYS: &str = " with its keys";
 
 /// Where the first member of a restored cluster gets its keys.
@@ -48,28 +46,73 @@ impl<'a> Restore<'a> {
         Self { layout, cluster, name: format!("{cluster} {entry}") }
     }
 
-    /// Whether the member already comes from this backup, and if so whether with the old keys.
-    pub fn earlier(&self) -> Option<bool> {
-        let text = self.layout.credentials().find(RESTORED_FROM).ok()??;
-        let (name, has_keys) =
-            text.strip_suffix(WITH_KEYS).map_or((&*text, false), |it| (it, true));
-        (name == self.name && self.layout.has_data()).then_some(has_keys)
+    /// Whether this backup was restored here before. `has_key` says that the recovery key is given now.
+    ///
+    /// # Errors
+    ///
+    /// An earlier restore was different, and this one would undo the work since then.
+    pub fn is_repeated(&self, has_key: bool) -> Result<bool, SetupError> {
+        let mark = self.layout.credentials().find(RESTORED_FROM)?;
+        let Some(mark) = mark.filter(|_| self.layout.has_data()) else { return Ok(false) };
+        match mark.strip_prefix(&self.name) {
+            Some(WITH_KEYS) => Ok(true),
+            Some("") if !has_key => Ok(true),
+            Some("") => Err(self.differs("without the recovery key")),
+            _ => Err(self.differs("from another backup")),
+        }
     }
 
-    /// Whether this host has the keys of the backup's cluster. `key_id` is that of the backup's recovery key.
-    pub fn has_local_keys(&self, key_id: Option<&str>) -> bool {
+    /// Completes the files of a repeated restore, which may have been interrupted.
+    ///
+    /// # Errors
+    ///
+    /// The address has changed, or a file cannot be written.
+    pub fn resume(
+        &self,
+        address: &MemberAddress,
+        certificate_seconds: u32,
+    ) -> Result<(), SetupError> {
+        match configuration::address(&self.layout.config)? {
+            Some(old) if old != address.member() => Err(self.differs(&format!("as {old}"))),
+            _ if self.layout.credentials().find(ORIGIN)?.as_deref() == Some(JOIN) => Ok(()),
+            _ => prepare_first(self.layout, address, certificate_seconds),
+        }
+    }
+
+    fn differs(&self, how: &str) -> SetupError {
+        SetupError::Refused(format!(
+            "this member was already restored {how}: pass --again to set its data aside and restore anew, or start it \
+             with `beanpole --config {}`",
+            self.layout.config.display()
+        ))
+    }
+
+    /// The base port that is configured here, or else the one that `host` or another member has among the `old` addresses.
+    pub fn old_port(&self, host: &str, old: &[String]) -> Option<u16> {
+        let configured = configuration::address(&self.layout.config).ok().flatten();
+        let own = old.iter().find(|it| certificate_host(it) == certificate_host(host));
+        configuration::base_port(configured.as_ref().or(own).or(old.first())?)
+    }
+
+    /// Whether this host has the keys of the backup's cluster, or their successors. `ca` is the fingerprint in the
+    /// backup. One from 0.3.0 has none, so that of this host's data from the same cluster counts too.
+    pub fn has_local_keys(&self, ca: Option<&str>) -> bool {
         let dir = &self.layout.data_dir;
         let Ok(Some(local)) = KeyFiles::read(dir) else { return false };
-        let identity = identity::read(&RealDisk, dir).ok().flatten();
-        key_id == Some(local.recovery_key().id().as_str())
-            || identity.is_some_and(|it| format!("{:032x}", it.owner.cluster) == self.cluster)
-            || self.earlier() == Some(true)
+        let known: Vec<_> = local.former_cas().chain([local.ca()]).map(fingerprint).collect();
+        previous_dirs(dir)
+            .chain([dir.clone()])
+            .filter(|dir| cluster_in(dir).is_some_and(|id| format!("{id:032x}") == self.cluster))
+            .filter_map(|dir| Some(fingerprint(KeyFiles::read(&dir).ok()??.ca())))
+            .chain(ca.map(str::to_owned))
+            .any(|ca| known.contains(&ca))
     }
 
-    /// Whether this host has keys that have replaced those of the backup.
+    /// Whether this host has keys that have replaced those of the backup, or are replacing them.
     pub fn has_newer_keys(&self, unsealed: &KeyFiles) -> bool {
-        let local = KeyFiles::read(&self.layout.data_dir).ok().flatten();
-        local.is_some_and(|it| it.have_replaced(unsealed))
+        let Ok(Some(local)) = KeyFiles::read(&self.layout.data_dir) else { return false };
+        let outgoing = self.layout.is_rotating().then(|| local.ca());
+        local.former_cas().chain(outgoing).any(|it| it == unsealed.ca())
     }
 
     /// Writes the credentials of the new data directory `to`. New keys come later, with the configuration.
@@ -88,6 +131,10 @@ impl<'a> Restore<'a> {
             Keys::New => raise_generation(&dir, 0)?,
             Keys::Trial => return Ok(()),
         }
+        // A supervisor may still start this member with its `join` command.
+        if let Some(invitation) = local.find(INVITATION)? {
+            dir.write(INVITATION, &invitation)?;
+        }
         let suffix = if matches!(keys, Keys::Local | Keys::Unsealed(_)) { WITH_KEYS } else { "" };
         dir.write(RESTORED_FROM, &format!("{}{suffix}", self.name))
     }
@@ -99,10 +146,12 @@ impl<'a> Restore<'a> {
 ///
 /// It is no such key. The message never repeats the argument.
 pub fn read_recovery_key(argument: &str) -> Result<RecoveryKey, SetupError> {
-    let is_literal = RecoveryKey::is_meant_by(argument) && !Path::new(argument).is_file();
+    let quotes = ['"', '\''];
+    let is_literal = RecoveryKey::is_meant_by(argument.trim_start_matches(quotes))
+        && !Path::new(argument).is_file();
     let text = read_argument(argument, is_literal).unwrap_or_default();
     // A file may have all that the command has printed, also as JSON.
-    let mut words = text.split(|it: char| it.is_whitespace() || it == '"');
+    let mut words = text.split(|it: char| it.is_whitespace() || quotes.contains(&it));
     let invalid = "invalid recovery key: expected the whole key that `beanpole cluster recovery-key` has printed, a \
                    readable file that contains it, or - for standard input";
     words.find_map(RecoveryKey::parse).ok_or_else(|| SetupError::Invalid(invalid.to_owned()))
@@ -128,7 +177,7 @@ pub fn inherit_credentials(from: &Path, to: &Path) -> Result<bool, SetupError> {
                 path.display()
             )));
         }
-        if path.is_file() && name != RESTORED_FROM {
+        if path.is_file() {
             new.write(&name, &old.read(&name)?)?;
         }
     }
@@ -136,41 +185,7 @@ pub fn inherit_credentials(from: &Path, to: &Path) -> Result<bool, SetupError> {
     raise_generation(&new, 0).map(|()| true)
 }
 
-/// Sets the data of a stopped member aside if it cannot serve the token's cluster: it is of an older generation, was
-/// rolled back, or is the member that is to be `replaced`. Returns where the data is now.
-///
-/// # Errors
-///
-/// The token is refused or the server is running, and nothing has changed; or an error of the disk.
-pub async fn retire_obsolete(
-    layout: &Layout,
-    token: &JoinToken,
-    replaced: Option<u64>,
-) -> Result<Option<PathBuf>, SetupError> {
-    let (dir, data) = (layout.credentials(), &layout.data_dir);
-    let is_replaced = match identity::read(&RealDisk, data) {
-        Ok(Some(identity)) => Some(identity.owner.member) == replaced && !is_in_use(data),
-        Ok(None) if !data.join("wal").exists() => return Ok(None),
-        _ => replaced.is_some(),
-    };
-    layout.require_own_credentials()?;
-    // Without credentials, it is the data of a server that this command knows nothing about.
-    let Some(ca) = dir.find(configuration::CA)? else { return Ok(None) };
-    // A member that has joined can repeat the command while the others are down.
-    let Ok(cluster) = Pinned::find_once(token).await else { return Ok(None) };
-    drop(survey(&token.addresses, &cluster.tls).await);
-    let is_superseded = cluster.generation() > KeyFiles::generation_in(&dir.0)?;
-    let is_obsolete = (is_replaced || is_superseded) && cluster.has_had(&ca).await;
-    if !(data.join("rolled-back").exists() || is_obsolete) {
-        return Ok(None);
-    }
-    let replacement = Replacement::begin(layout)?;
-    // The claim moves into place with the draft, so that the use is not spent again.
-    cluster.redeem(&credentials(&replacement.draft()), None).await?;
-    replacement.commit()
-}
-
-fn credentials(data_dir: &Path) -> Directory {
+pub(crate) fn credentials(data_dir: &Path) -> Directory {
     Directory(data_dir.join(KeyFiles::DIRECTORY))
 }
 

@@ -10,6 +10,7 @@ use super::configuration;
 use super::error::{SetupError, cannot};
 use super::files::{Directory, find_text, replace_private};
 use super::open_dir::OpenDir;
+use super::rotation_files::ROTATION;
 use beanpole_tls::KeyFiles;
 
 const PACKAGED_CONFIG: &str = "/etc/beanpole/config.toml";
@@ -157,15 +158,26 @@ impl Layout {
         configuration::is_created(&self.config)
     }
 
+    /// Whether the configuration file names another data directory, as on a disk that is mounted elsewhere.
+    pub fn is_moved(&self) -> bool {
+        let named = configuration::data_dir(&self.config).ok().flatten();
+        named.is_some_and(|it| it.canonicalize().ok() != self.data_dir.canonicalize().ok())
+    }
+
+    /// Whether the member has not finished a key rotation.
+    pub fn is_rotating(&self) -> bool {
+        self.credentials().path(ROTATION).exists()
+    }
+
     /// Refuses to restore a member over a manual set-up, and a trial over any member or queue.
     ///
     /// # Errors
     ///
     /// The reason.
     pub fn check_for_restore(&self, is_trial: bool) -> Result<(), SetupError> {
-        if is_trial && (self.has_data() || self.is_created()) {
+        if is_trial && (self.has_data() || self.config.exists()) {
             return Err(SetupError::Refused(format!(
-                "a trial must not replace the server in {}: pass only a new --data-dir, and a --port that is free",
+                "a trial must not replace the server in {}: pass a new --data-dir, and a --port that is free",
                 self.data_dir.display()
             )));
         }
@@ -248,7 +260,7 @@ impl Layout {
     }
 
     /// Whether a server has ever created or joined a queue here.
-    pub(crate) fn has_data(&self) -> bool {
+    pub fn has_data(&self) -> bool {
         self.data_dir.join("identity").exists()
     }
 }

@@ -5,6 +5,7 @@
 //! operator. `files` writes each file atomically, and every step can be repeated after an interruption.
 //!
 //! After a disaster, a `replacement` exchanges the contents of a data directory, and `inheritance` gives them the keys.
+//! `rejoin` decides what `join` does with a directory that has data.
 //! A key rotation changes a member's `rotation_files`, and `succession` moves a profile to the new CA.
 
 mod configuration;
@@ -17,6 +18,7 @@ mod member_list;
 mod open_dir;
 mod profile;
 mod redeem;
+mod rejoin;
 mod replacement;
 mod retries;
 mod rotation_files;
@@ -28,11 +30,15 @@ mod toml_editor;
 pub use configuration::{CLIENT_SOCKET, MEMBER_PORT_OFFSET, MemberAddress};
 pub use error::SetupError;
 pub use files::replace_private;
-pub use inheritance::{Keys, Restore, inherit_credentials, read_recovery_key, retire_obsolete};
+pub use inheritance::{Keys, Restore, inherit_credentials, read_recovery_key};
 pub use layout::{Layout, Service, state_dir};
 pub use member::{prepare_first, prepare_joining, prepare_restored};
 pub use profile::Profile;
+pub use rejoin::{has_left, retire_obsolete};
 pub use replacement::Replacement;
 pub use rotation_files::RotationFiles;
-pub use settle::{found, is_running_as_member, join, settings_to_take, wait_until_serving};
+pub use settle::{
+    establish, found, has_peers, is_running_as_member, join, recovery_key, settings_to_take,
+    wait_until_serving,
+};
 pub use token::{JoinToken, NewInvitation, Role, Secret};

@@ -14,7 +14,10 @@ use beanpole_tls::{Issuer, KeyFiles, fingerprint, new_key};
 /// This file has the name of the command that has set the member up.
 pub(crate) const ORIGIN: &str = "origin";
 pub(crate) const CREATE: &str = "create";
-const JOIN: &str = "join";
+pub(crate) const JOIN: &str = "join";
+
+/// This file names the invitation with which the member began.
+pub(crate) const INVITATION: &str = "invitation";
 
 /// This file exists while the queue may have the tokens of hosts that were invited under another CA.
 pub(crate) const NEW_CA: &str = "new-ca";
@@ -38,7 +41,10 @@ pub fn prepare_first(
 ) -> Result<(), SetupError> {
     check(layout, address)?;
     if layout.credentials().find(ORIGIN)?.is_some_and(|origin| origin != CREATE) {
-        return Err(occupied(layout, "has joined a cluster"));
+        return Err(SetupError::Refused(format!(
+            "{} has joined a cluster: stop its server and move the directory away, or pass another --data-dir",
+            layout.data_dir.display()
+        )));
     }
     prepare_restored(layout, address, certificate_seconds)
 }
@@ -81,12 +87,9 @@ pub async fn prepare_joining(
     if layout.has_data() {
         // A rotation may have replaced the CA since this host joined with the token.
         let is_ours = dir.find(CA)?.is_some_and(|ca| fingerprint(&ca) == token.ca)
-            || dir.find(ORIGIN)?.as_deref() == Some(JOIN)
-                && dir.find(&claim_file(token))?.is_some();
+            || dir.find(&claim_file(token))?.is_some();
         // Its server has been started, so all files are complete.
-        return is_ours
-            .then_some(())
-            .ok_or_else(|| occupied(layout, "has the data of another queue"));
+        return is_ours.then_some(()).ok_or_else(|| occupied(layout));
     }
     let cluster = Pinned::find(token).await?;
     let (reply, _) = cluster.redeem(&dir, None).await?;
@@ -99,6 +102,7 @@ pub async fn prepare_joining(
     {
         dir.write(name, text)?;
     }
+    dir.write(INVITATION, &token.name())?;
     dir.write(KeyFiles::GENERATION, &format!("{}\n", cluster.generation()))?;
     finish(layout, address, u32::try_from(certificate_seconds).unwrap_or(u32::MAX))
 }
@@ -133,9 +137,9 @@ fn finish(
     configuration::write(&layout.config, (&layout.data_dir, &dir), address, certificate_seconds)
 }
 
-fn occupied(layout: &Layout, why: &str) -> SetupError {
+pub(crate) fn occupied(layout: &Layout) -> SetupError {
     let dir = layout.data_dir.display();
     SetupError::Refused(format!(
-        "{dir} {why}: stop its server and move the directory away, or pass another --data-dir"
+        "{dir} has the data of another queue: stop its server and pass --fresh to set that aside, or pass another --data-dir"
     ))
 }

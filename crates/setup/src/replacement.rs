@@ -15,6 +15,7 @@ use rustix::fs::FlockOperation;
 use super::error::{SetupError, cannot};
 use super::files::{create_private_dir, lock_dir};
 use super::layout::{Layout, Service};
+use beanpole_storage::identity;
 use beanpole_system::disk::{Disk, RealDisk, share_lock};
 
 /// The new contents: while they are written, while the previous ones move out, and while they move in.
@@ -80,6 +81,19 @@ impl Replacement {
         Ok(replacement)
     }
 
+    /// Whether a command was interrupted during the exchange in `dir`, whose contents must not be used until
+    /// [`Self::begin`] has completed it.
+    pub fn is_interrupted(dir: &Path) -> bool {
+        [COMPLETE, ARRIVING].iter().any(|name| is_real_dir(&dir.join(name)))
+    }
+
+    /// The ids of the clusters whose data has made way for the present queue.
+    pub fn former_clusters(&self) -> Vec<u128> {
+        let dir = &self.layout.data_dir;
+        let Some(present) = cluster_in(dir) else { return Vec::new() };
+        previous_dirs(dir).filter_map(|it| cluster_in(&it)).filter(|it| *it != present).collect()
+    }
+
     /// The directory for the new contents.
     pub fn draft(&self) -> PathBuf {
         self.layout.data_dir.join(DRAFT)
@@ -115,6 +129,16 @@ impl Drop for Replacement {
         drop(RealDisk.remove_dir_all(&self.draft()));
         self.created.iter().for_each(|dir| _ = rustix::fs::rmdir(dir));
     }
+}
+
+/// The subdirectories with previous contents.
+pub(crate) fn previous_dirs(dir: &Path) -> impl Iterator<Item = PathBuf> {
+    let names = RealDisk.list(dir).unwrap_or_default().into_iter();
+    names.filter(|name| name.starts_with(PREVIOUS)).map(move |name| dir.join(name))
+}
+
+pub(crate) fn cluster_in(dir: &Path) -> Option<u128> {
+    Some(identity::read(&RealDisk, dir).ok()??.owner.cluster)
 }
 
 /// Whether a server is running in a data directory.

@@ -11,7 +11,7 @@ use super::files::Directory;
 use beanpole_protocol::admin::NewKeys;
 use beanpole_tls::{FileError, KeyFiles, new_key};
 
-const ROTATION: &str = "rotation";
+pub(crate) const ROTATION: &str = "rotation";
 
 /// The member's own next key. A copy of its disk must not be able to use its next certificate.
 const NEXT_KEY: &str = "rotation.key";

@@ -46,6 +46,18 @@ pub async fn is_running_as_member(layout: &Layout) -> Option<bool> {
 ///
 /// The server does not come up, or refuses.
 pub async fn found(layout: &Layout, invitation: &NewInvitation) -> Result<JoinToken, SetupError> {
+    establish(layout).await?;
+    let (dir, invitation) = (&layout.data_dir, invitation.renewable());
+    patiently(async || invitation.token(ask_to_the_end(dir, &invitation.request(), |_| {}).await?))
+        .await
+}
+
+/// Like [`found`], without an invitation.
+///
+/// # Errors
+///
+/// As [`found`].
+pub async fn establish(layout: &Layout) -> Result<(), SetupError> {
     let dir = &layout.data_dir;
     if status(layout, |it| it.phase != PHASE_REPLAYING).await?.phase == PHASE_WAITING {
         sleep(PEER_CONTACT_MAX).await;
@@ -56,10 +68,32 @@ pub async fn found(layout: &Layout, invitation: &NewInvitation) -> Result<JoinTo
         }
     }
     wait_until_serving(layout).await?;
-    revoke_hosts_of_old_ca(layout).await?;
-    let invitation = invitation.renewable();
-    patiently(async || invitation.token(ask_to_the_end(dir, &invitation.request(), |_| {}).await?))
-        .await
+    revoke_hosts_of_old_ca(layout).await
+}
+
+/// Whether the cluster of the server that has just been started has other members. This needs no quorum.
+///
+/// # Errors
+///
+/// The server does not come up.
+pub async fn has_peers(layout: &Layout) -> Result<bool, SetupError> {
+    let is_known = |it: &ClusterStatus| {
+        it.members.len() > 1 || it.phase == PHASE_WAITING || it.phase == PHASE_SERVING
+    };
+    Ok(status(layout, is_known).await?.members.len() > 1)
+}
+
+/// The recovery key of the running server; `None` before 0.4.0.
+///
+/// # Errors
+///
+/// It does not answer.
+pub async fn recovery_key(layout: &Layout) -> Result<Option<String>, SetupError> {
+    let request = Request::Access(AccessRequest::RecoveryKey);
+    Ok(match ask_to_the_end(&layout.data_dir, &request, |_| {}).await? {
+        Reply::Access(AccessReply::RecoveryKey { key }) => Some(key.0),
+        _ => None,
+    })
 }
 
 /// The settings on which a joining member must agree with the others. There are none once it has joined, or from a

@@ -114,7 +114,8 @@ impl Tls {
         Self { generations, ..self }
     }
 
-    /// The highest generation of the servers that this client has dialled.
+    /// The highest generation of the servers that this client has dialled; for a member, that of a cluster
+    /// which has superseded its own.
     pub fn generations(&self) -> &Arc<Generations> {
         &self.generations
     }

@@ -53,10 +53,22 @@ impl KeyFiles {
     ///
     /// A file cannot be read, or is too large.
     pub fn read(data_dir: &Path) -> Result<Option<Self>, FileError> {
+        Self::read_with_tokens(data_dir, None)
+    }
+
+    /// Like [`Self::read`], for a member whose tokens file may be elsewhere.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::read`].
+    pub fn read_with_tokens(
+        data_dir: &Path,
+        tokens: Option<&Path>,
+    ) -> Result<Option<Self>, FileError> {
         let (dir, mut files) = (data_dir.join(Self::DIRECTORY), BTreeMap::new());
         let mut room = BYTES_MAX;
         for name in SEALED {
-            match find(&dir.join(name), room) {
+            match find(tokens.filter(|_| *name == TOKENS).unwrap_or(&dir.join(name)), room) {
                 Ok(None) => {}
                 Ok(Some(text)) => {
                     room -= text.len();
@@ -92,10 +104,21 @@ impl KeyFiles {
         self.0.contains_key(TOKENS)
     }
 
-    /// Whether rotations have replaced the keys in `older` with these.
-    pub fn have_replaced(&self, older: &Self) -> bool {
-        let ca = older.0.get(CA).map(String::as_str);
-        lineage::predecessors(&self.0[CA_KEY]).any(|it| Some(it) == ca)
+    /// Replaces the cluster secret.
+    #[must_use]
+    pub fn with_secret(mut self, secret: &str) -> Self {
+        self.0.insert(SECRET, secret.to_owned());
+        self
+    }
+
+    /// The certificate of the CA.
+    pub fn ca(&self) -> &str {
+        self.0.get(CA).map_or("", String::as_str)
+    }
+
+    /// Those of the CAs that rotations have replaced with it.
+    pub fn former_cas(&self) -> impl Iterator<Item = &str> {
+        lineage::predecessors(&self.0[CA_KEY])
     }
 
     /// The key that [`Self::seal`] uses.

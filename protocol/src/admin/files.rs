@@ -75,4 +75,10 @@ pub struct SealedKeys {
     pub certificate_seconds: u64,
     /// The settings on which members must agree, by their keys.
     pub settings: BTreeMap<String, String>,
+    /// The fingerprint of the CA, by which a former member recognizes its cluster.
+    #[serde(default)]
+    pub ca: String,
+    /// The member addresses.
+    #[serde(default)]
+    pub addresses: Vec<String>,
 }

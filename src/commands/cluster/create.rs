@@ -35,6 +35,8 @@ impl Arguments {
         let life = self.certificate_life.unwrap_or(self.member.check(&layout)?);
         beanpole_setup::prepare_first(&layout, &address, life)?;
         configure(&layout, &self.member.flags, must_start)?;
-        start(layout, must_start, move |layout| invite_members(layout, json.then(|| json!({}))))
+        start(layout, must_start, move |layout| {
+            invite_members(layout, must_start && !layout.is_service, json.then(|| json!({})))
+        })
     }
 }

@@ -67,7 +67,20 @@ impl Arguments {
                 layout.config.display()
             )));
         }
+        if layout.is_created() && layout.is_moved() {
+            return Err(usage(format!(
+                "{} names another data directory than {}: move the directory back, or pass --to DIR",
+                layout.config.display(),
+                dir.display()
+            )));
+        }
         let replacement = Replacement::begin(&layout).map_err(setup_failed)?;
+        let mut words = replacement.former_clusters().into_iter().map(backup::confirmation);
+        if words.any(|word| self.confirm == Some(word)) {
+            let text =
+                "This member has already left that cluster, and keeps the data that it has now.";
+            return Ok(Successor::unchanged(layout, text));
+        }
         let draft = replacement.draft();
         let made = backup::recover_in_place(dir, &draft, self.confirm.as_deref(), &say);
         let outcome = made.map_err(backup_failed)?;

@@ -190,11 +190,14 @@ fn patiently(
     connection: &ConnectionArguments,
     request: &Request,
 ) -> Step<Result<Reply, RequestError>> {
-    for _ in 1..ATTEMPTS_MAX {
+    for attempt in 1..ATTEMPTS_MAX {
         match ask(connection, request)? {
             Ok(reply) => return Ok(Ok(reply)),
-            Err(_) => sleep(PAUSE),
+            // One failure is normal, because the last step closes all connections.
+            Err(error) if attempt == 2 => say_now(&format!("Retrying: {error}")),
+            Err(_) => {}
         }
+        sleep(PAUSE);
     }
     ask(connection, request)
 }

@@ -37,7 +37,8 @@ use beanpole_queue::MemberId;
 use beanpole_system::throttle::Throttle;
 
 /// The reason that a removed member gives when it exits.
-pub(crate) const REMOVED: &str = "this member was removed from its cluster";
+pub(crate) const REMOVED: &str = "this member was removed from its cluster. To reuse the host, empty its data \
+                                  directory, or run `beanpole join --fresh` with a new token";
 
 /// One member's view of its cluster, shared by all of its tasks.
 pub(crate) struct Cluster {

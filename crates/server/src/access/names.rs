@@ -163,6 +163,10 @@ impl Names {
         self.entries.read().contains_key(name)
     }
 
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
+    }
+
     /// What somebody may do who has not said a name.
     pub fn of_stranger(&self, is_at_socket: bool) -> Arc<Access> {
         let entries = self.entries.read();

@@ -108,6 +108,13 @@ impl Waiting {
         if self.expected.id().is_some() {
             return Reply::refused(format!("no cluster was created: {}", self.advice()));
         }
+        if self.is_created && self.expected.has_other_keys() {
+            return Reply::refused(
+                "no cluster was created: a running cluster expects a member at this address. If this host has lost \
+                 its data, run `beanpole cluster invite` on another member, and `beanpole join TOKEN --address HOST \
+                 --replace ID` here. Otherwise, stop the members of that cluster",
+            );
+        }
         self.init.notify_one();
         Reply::Done { text: "created a new cluster".to_owned() }
     }

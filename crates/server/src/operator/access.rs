@@ -171,6 +171,7 @@ impl Operator {
     ) -> Result<Reply, Refusal> {
         let ca = fingerprint(self.enrolment()?.issuer.certificate());
         self.require_free_name(invitation.client.as_ref().unwrap_or(&invitation.name))?;
+        self.require_newest_generation()?;
         self.member.prepare_to_invite().await;
         let name = match self.at_leader(request).await? {
             Ok(name) => name,
@@ -200,6 +201,7 @@ impl Operator {
         request: &AccessRequest,
     ) -> Result<Reply, Refusal> {
         let enrolment = self.enrolment()?;
+        self.require_newest_generation()?;
         let book = self.current_credentials().await;
         let record = book.entries.get(invitation).and_then(Credential::invitation);
         let is_for_member = record.is_some_and(|it| it.client.is_none());
@@ -261,7 +263,7 @@ impl Operator {
         }))
     }
 
-    async fn member_addresses(&self) -> Vec<MemberAddresses> {
+    pub(super) async fn member_addresses(&self) -> Vec<MemberAddresses> {
         let Reply::Status(status) = self.member.administer(Request::Status).await else {
             return Vec::new();
         };

@@ -18,6 +18,7 @@ impl Operator {
             .certificate_problem(member)
             .into_iter()
             .chain(self.rotation_problem(member))
+            .chain(self.generation_problem(member))
             .collect();
         Findings { settings: self.settings.clone(), problems, ..Findings::default() }
     }

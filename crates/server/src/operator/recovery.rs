@@ -1,10 +1,15 @@
-//! Shows the recovery key, and encrypts the cluster's keys with it for a backup.
+//! Shows the recovery key, and encrypts the cluster's keys with it for a backup. Also reports that a restore or
+//! recovery has superseded this cluster.
 
 use super::state::Operator;
-use beanpole_protocol::admin::{AccessReply, Reply, Request, SealedKeys, SecretText};
+use beanpole_protocol::admin::{AccessReply, Problem, Reply, Request, SealedKeys, SecretText};
 use beanpole_raft::Refusal;
 use beanpole_system::task;
-use beanpole_tls::KeyFiles;
+use beanpole_tls::{KeyFiles, fingerprint};
+
+const SUPERSEDED: &str = "this cluster was superseded by a restore or recovery";
+const SUPERSEDED_FIX: &str = "stop its members instead of replacing any, and run `beanpole join` on their hosts with a \
+                              token of the new cluster";
 
 impl Operator {
     pub(super) async fn recovery_key(&self) -> Result<AccessReply, Refusal> {
@@ -21,7 +26,10 @@ impl Operator {
         let mut reply = self.member.administer(request).await;
         let Reply::Checkpoint(checkpoint) = &mut reply else { return reply };
         // Hosts are leaving the old keys, and nobody has the recovery key for the new ones yet.
-        if !is_emergency && let Err(refusal) = self.require_settled_keys("make a backup") {
+        if !is_emergency
+            && let Err(refusal) =
+                self.require_newest_generation().and(self.require_settled_keys("make a backup"))
+        {
             return refusal.into();
         }
         let files = self.key_files().await.unwrap_or_else(|error| {
@@ -29,22 +37,53 @@ impl Operator {
             tracing::error!("this backup will lack the cluster's keys: {error}");
             None
         });
+        let addresses = match files {
+            Some(_) => self.member_addresses().await.into_iter().map(|it| it.address).collect(),
+            None => Vec::new(),
+        };
         checkpoint.keys =
             files.zip(self.current_enrolment()).map(|(files, enrolment)| SealedKeys {
                 key_id: files.recovery_key().id(),
                 sealed: files.seal(&checkpoint.cluster),
                 certificate_seconds: enrolment.issuer.life().as_secs(),
                 settings: self.settings.clone(),
+                ca: fingerprint(files.ca()),
+                addresses,
             });
         reply
     }
 
+    /// A superseded cluster must not gain hosts, nor make the backup that looks newest. It keeps serving, because the
+    /// restore may have been a mistake.
+    pub(super) fn require_newest_generation(&self) -> Result<(), Refusal> {
+        match self.is_superseded() {
+            true => Err(Refusal::Request(format!("{SUPERSEDED}: {SUPERSEDED_FIX}"))),
+            false => Ok(()),
+        }
+    }
+
+    pub(super) fn generation_problem(&self, member: u64) -> Option<Problem> {
+        let text = || format!("member {member} has found that {SUPERSEDED}");
+        self.is_superseded().then(|| Problem::new("superseded", text(), SUPERSEDED_FIX))
+    }
+
+    fn is_superseded(&self) -> bool {
+        self.tls.as_ref().is_some_and(|it| it.generations().highest() > it.own_generation())
+    }
+
+    /// The settings may name a secret or a tokens file outside of the credentials directory.
     async fn key_files(&self) -> Result<Option<KeyFiles>, String> {
-        let Some(dir) = self.checkpoints.dir.clone().filter(|_| self.current_enrolment().is_some())
+        let (Some(dir), Some(enrolment)) = (self.checkpoints.dir.clone(), self.current_enrolment())
         else {
             return Ok(None);
         };
-        let read = task::blocking(move || KeyFiles::read(&dir)).await;
-        read.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
+        let tokens = self.names().map(|it| it.path().to_owned());
+        let read =
+            task::blocking(move || KeyFiles::read_with_tokens(&dir, tokens.as_deref())).await;
+        let files = read.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
+        Ok(match self.keyring {
+            Some(_) => files,
+            None => files.map(|it| it.with_secret(&enrolment.secret.0)),
+        })
     }
 }

@@ -41,7 +41,7 @@ pub fn back_up_and_prune(
     is_stale: bool,
     out: &mut dyn Write,
 ) -> Result<Outcome, BackupError> {
-    let to = &if keep.is_some() { retention::destination(to) } else { to.to_owned() };
+    let to = &if keep.is_some() { retention::destination(to)? } else { to.to_owned() };
     let Saved { note, bytes, jobs } = save(member, to, is_stale, out)?;
     let removed = keep.map(|keep| retention::prune(to, &note, keep)).transpose()?;
     let removed: Vec<_> = removed.iter().flatten().map(|it| it.display().to_string()).collect();
@@ -166,5 +166,7 @@ fn described(note: &BackupNote) -> String {
              this member."
         ),
     };
-    writes + &keys.unwrap_or_default()
+    let no_keys = "\nIt contains no keys. For a cluster from `cluster create`, they are included if both the member and \
+                   the command that makes the backup are 0.4.0 or later.";
+    writes + keys.as_deref().unwrap_or(no_keys)
 }

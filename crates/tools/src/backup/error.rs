@@ -41,7 +41,7 @@ pub enum BackupError {
         word: String,
     },
     /// The member refuses.
-    #[error("the member cannot create a checkpoint: {0}")]
+    #[error("the member refuses the backup: {0}")]
     Refused(String),
     /// A file of the member or of the backup cannot be used.
     #[error(transparent)]

@@ -30,3 +30,4 @@ pub use command::{
 pub use error::BackupError;
 pub use restore::Restoration;
 pub use restored::{Outcome, Restored};
+pub use salvage::confirmation;

@@ -1,12 +1,13 @@
 //! The file that says what a backup has.
 
+use std::io;
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
-use super::error::{BackupError, NOTE};
+use super::error::{BackupError, NOTE, failed};
 use beanpole_protocol::admin::{NewestCheckpoint, SealedKeys};
-use beanpole_system::disk::read_small_file;
+use beanpole_system::disk::{Disk, RealDisk, read_small_file};
 
 /// The version of the format. A newer one is refused.
 const VERSION: u32 = 1;
@@ -59,13 +60,25 @@ impl BackupNote {
     pub(super) fn read(dir: &Path) -> Result<Self, BackupError> {
         let path = dir.join(NOTE);
         let read = read_small_file(&path, BYTES_MAX);
-        let file = read.map_err(|source| BackupError::NoNote { dir: dir.to_owned(), source })?;
+        let file = read.map_err(|source| missing(dir, source))?;
         let note: Self = serde_json::from_slice(&file.bytes)
             .map_err(|source| BackupError::BadNote { path: path.clone(), source })?;
         match note.version {
             VERSION => Ok(note),
             found => Err(BackupError::Newer { path, found }),
         }
+    }
+}
+
+/// A directory of backups must not be reported as an incomplete one, which an operator would delete.
+fn missing(dir: &Path, source: io::Error) -> BackupError {
+    let inner = RealDisk.list(dir).unwrap_or_default().into_iter().map(|name| dir.join(name));
+    match inner.filter(|it| it.join(NOTE).exists()).max() {
+        None => BackupError::NoNote { dir: dir.to_owned(), source },
+        Some(last) => failed("use", dir)(io::Error::other(format!(
+            "it contains backups. Name one of them, such as {}",
+            last.display()
+        ))),
     }
 }
 

@@ -87,12 +87,18 @@ pub(super) fn write_queue(
     let clock: Arc<dyn Clock> = Arc::new(SystemClock::new(None));
     let (progress, mut written) = (Progress::new(Arc::clone(&clock)), 0);
     let mut credentials = CredentialBook::default();
-    let records = records.inspect(|record| {
-        if let Ok(Record::Credentials(book)) = record {
+    let records = records.map(|mut record| {
+        if let Ok(Record::Credentials(book)) = &mut record {
             credentials = CredentialBook::clone(book);
+            // The new cluster would renew and print the old one's first join token, even if that was revoked later.
+            credentials.entries.retain(|_, it| {
+                !it.invitation().is_some_and(|it| it.is_renewable && it.client.is_none())
+            });
+            *book = credentials.clone().into();
         }
         written += u64::from(matches!(record, Ok(Record::Job(..))));
         progress.tell(|| format!("{written} of {jobs} jobs written"));
+        record
     });
     let result = found(target, &clock, codec::bytes(anchor).into(), records);
     progress.end();

@@ -16,15 +16,19 @@ use beanpole_system::disk::{Disk, RealDisk, open_seekable};
 /// How many names are tried for backups that begin within one second.
 const NAMES_MAX: u32 = 100;
 
-/// The path of the new backup. As with `cp`, an existing directory receives it, under the current time in UTC.
-pub(super) fn destination(to: &Path) -> PathBuf {
-    if !to.is_dir() || to.join(NOTE).exists() {
-        return to.to_owned();
+/// The path of the new backup. A directory that exists, or ends in a slash, receives it under the current time in UTC.
+pub(super) fn destination(to: &Path) -> Result<PathBuf, BackupError> {
+    if to.join(NOTE).exists() {
+        let why = "it is itself a backup. Move it away, and end the name with a slash to keep several in it";
+        return Err(failed("add a backup to", to)(io::Error::other(why)));
+    }
+    if !to.is_dir() && !to.as_os_str().as_encoded_bytes().ends_with(b"/") {
+        return Ok(to.to_owned());
     }
     let time = utc(wall_ms()).replace(':', "").replace(' ', "-");
     let mut later = (2..NAMES_MAX).map(|number| to.join(format!("{time}-{number}")));
     let first = to.join(&time);
-    if first.exists() { later.find(|it| !it.exists()).unwrap_or(first) } else { first }
+    Ok(if first.exists() { later.find(|it| !it.exists()).unwrap_or(first) } else { first })
 }
 
 /// Removes backups of the same cluster beside the `new` one, so that `keep` remain. Returns their paths.

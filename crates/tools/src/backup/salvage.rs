@@ -50,7 +50,7 @@ pub(super) fn recover_member(
 ) -> Result<Restored, BackupError> {
     let salvage = Salvage::survey(from, batch, None)?;
     // Nobody types it without having read what is printed with it.
-    let word = format!("lost-{:08x}", salvage.cluster() >> 96);
+    let word = confirmation(salvage.cluster());
     let mut complete_to_ms = 0;
     let made = make(salvage, to, |salvage, salvaged, anchor| {
         if !salvage.damage().is_empty() {
@@ -64,6 +64,11 @@ pub(super) fn recover_member(
         }
     })?;
     Ok(Restored { complete_to_ms, ..made })
+}
+
+/// The word that confirms the loss of this cluster.
+pub fn confirmation(cluster: u128) -> String {
+    format!("lost-{:08x}", cluster >> 96)
 }
 
 pub(super) fn require_outside(from: &Path, to: &Path) -> Result<(), BackupError> {

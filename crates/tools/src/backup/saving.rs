@@ -40,7 +40,9 @@ pub(super) fn save(
         tar_file(&asker, to, is_stale)?
     } else {
         let note = make(&asker, to, is_stale, out)?;
-        Saved { note, bytes: directory_bytes(to), jobs: Some(verified_jobs(to)?) }
+        // Without its note, it does not count among the backups to keep.
+        let jobs = verified_jobs(to).inspect_err(|_| drop(RealDisk.remove(&to.join(NOTE))))?;
+        Saved { note, bytes: directory_bytes(to), jobs: Some(jobs) }
     };
     // For metrics. The backup is good without it, and an older release does not know the request.
     drop(asker.ask(&Request::BackedUp { at_ms: wall_ms() }));

@@ -38,7 +38,8 @@ const RETIRE_PAUSE: Duration = Duration::from_millis(500);
 const ENDLESS_SECONDS: u64 = u32::MAX as u64;
 
 const NOT_CREATED: &str = "was not set up by `beanpole cluster create` or `beanpole join`, or its settings name other \
-                           key files, so its keys must be replaced by hand: see docs/SECURITY.md";
+                           key files, so its keys must be replaced by hand: see docs/SECURITY.md. If only `secret_file` \
+                           was changed, copy that file to credentials/secret, name it there, and restart";
 
 impl Operator {
     /// Answers an operator or a host.
@@ -103,7 +104,8 @@ impl Operator {
         Some(Problem::new(
             "rotation",
             text,
-            "let `beanpole cluster rotate` finish, or run it again",
+            "let `beanpole cluster rotate` finish, or run it again. If a member is lost, first run `beanpole cluster \
+             remove ID`: none can join until then",
         ))
     }
 
