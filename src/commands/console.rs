@@ -13,6 +13,7 @@ use crate::http::{LoopbackPort, OwnConsole};
 use crate::logging;
 use beanpole_config::LogFormat;
 use beanpole_console::Console;
+use beanpole_setup::Profile;
 use beanpole_system::clock::SystemClock;
 
 /// Serve the web console on this machine, with the name and permissions of your profile
@@ -34,7 +35,7 @@ impl Arguments {
         let dir = profile_dir(name.as_ref()).map_err(usage)?;
         let profile = open_profile(name).map_err(usage)?;
         logging::start(0, LogFormat::Text);
-        let follower = Follower::new(dir, &profile);
+        let follower = Follower::new(dir, &profile, Profile::member_addresses);
         block_on(until_signal(serve(self.listen, &follower, profile.credentials.name())))
     }
 }

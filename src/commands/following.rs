@@ -18,16 +18,20 @@ use beanpole_setup::{Profile, SetupError};
 /// The pause between two refreshes.
 const INTERVAL: Duration = Duration::from_secs(5);
 
+/// Selects the addresses to publish.
+type Addresses = fn(&Profile) -> Vec<String>;
+
 /// Publishes the members and the credentials of a profile.
 pub(super) struct Follower {
     dir: PathBuf,
+    addresses: Addresses,
     cluster: watch::Sender<Arc<Remote>>,
 }
 
 impl Follower {
     /// `profile` is the one in `dir`.
-    pub(super) fn new(dir: PathBuf, profile: &Profile) -> Self {
-        Self { dir, cluster: watch::Sender::new(cluster_of(profile)) }
+    pub(super) fn new(dir: PathBuf, profile: &Profile, addresses: Addresses) -> Self {
+        Self { dir, addresses, cluster: watch::Sender::new(cluster_of(profile, addresses)) }
     }
 
     pub(super) fn cluster(&self) -> watch::Receiver<Arc<Remote>> {
@@ -38,8 +42,8 @@ impl Follower {
     pub(super) async fn refresh(&self) -> Result<(), SetupError> {
         let mut profile = Profile::open(self.dir.clone())?;
         let refreshed = profile.refresh().await;
-        let old = self.cluster.send_replace(cluster_of(&profile));
-        let members = profile.member_addresses();
+        let old = self.cluster.send_replace(cluster_of(&profile, self.addresses));
+        let members = (self.addresses)(&profile);
         if old.addresses() != members {
             tracing::info!(target: "beanpole", members = members.join(","), "the members have changed");
         }
@@ -75,7 +79,7 @@ pub(super) async fn until_signal(work: impl Future<Output = Step>) -> Step {
     }
 }
 
-fn cluster_of(profile: &Profile) -> Arc<Remote> {
+fn cluster_of(profile: &Profile, addresses: Addresses) -> Arc<Remote> {
     let (tls, credentials) = (Arc::clone(&profile.tls), profile.credentials.clone());
-    Arc::new(Remote::new(profile.member_addresses(), tls, credentials))
+    Arc::new(Remote::new(addresses(profile), tls, credentials))
 }

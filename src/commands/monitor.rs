@@ -99,7 +99,7 @@ impl Arguments {
         if self.listen.is_some() {
             save_address(dir, port.address)?;
         }
-        let follower = Follower::new(dir.to_owned(), profile);
+        let follower = Follower::new(dir.to_owned(), profile, Profile::listed_addresses);
         say_now(ADVICE);
         print(&Scrapes::configuration(&self.job, port.address));
         let members = profile.member_addresses().join(",");

@@ -5,8 +5,8 @@ use std::time::Duration;
 use beanpole_setup::{JoinToken, Profile, Role};
 use serde_json::json;
 
-use super::scene::{AGENT_READY, first_member, printed_token};
-use crate::support::{Machine, PATIENCE, Process, wait_for_log, wait_until};
+use super::scene::{AGENT_READY, CREATED, first_member, printed_token};
+use crate::support::{Client, Machine, PATIENCE, Process, wait_for_log, wait_until};
 
 const FLEET: &str = "--agent web --allow put=* --fleet";
 
@@ -32,6 +32,13 @@ fn agent(host: &Machine, token: &str) -> Process {
     host.start(&agent_line(host, token), AGENT_READY)
 }
 
+fn put(host: &Machine) {
+    wait_until("the agent takes a job", PATIENCE, || {
+        let reply = Client::tcp(host.port + 1).and_then(|mut it| it.put("0 0 60", b"job"));
+        reply.is_ok_and(|it| it.starts_with("INSERTED"))
+    });
+}
+
 #[test]
 fn a_fleet_is_renewed_and_one_host_or_all_are_revoked() {
     let ((member, _server), machines) = (first_member(""), [(); 3].map(|()| Machine::new()));
@@ -45,6 +52,7 @@ fn a_fleet_is_renewed_and_one_host_or_all_are_revoked() {
     agents[1].kill();
     let _again = agent(&machines[1], &token);
     assert_eq!(hosts(&member), ["web-1", "web-3"], "a restart does not undo it");
+    assert!(!machines[1].path("beanpole/agent/join-token").exists(), "nor would a restore");
 
     let report = member.json("token revoke web --all");
     assert_eq!(report["revoked"], json!(["web-1", "web-3"]));
@@ -64,8 +72,32 @@ fn the_token_of_a_stopped_host_expires_and_the_host_joins_again() {
         hosts(&member).len() < 2
     });
     assert_eq!(hosts(&member), ["web-1"]);
-    let _again = agent(&machines[1], &token);
+    // As the systemd unit starts it.
+    let line = format!("agent --listen 127.0.0.1:{}", machines[1].port + 1);
+    let _again = machines[1].start(&line, AGENT_READY);
+    put(&machines[1]);
     assert_eq!(hosts(&member), ["web-1", "web-3"]);
+}
+
+#[test]
+fn hosts_join_the_restored_cluster_although_its_backup_lacks_them() {
+    let ((old, server), [new, early, late]) = (first_member(""), [(); 3].map(|()| Machine::new()));
+    let token = old.invite(FLEET);
+    old.output("backup --to copy");
+    let _early = agent(&early, &token);
+    let (copy, key) = (old.path("copy"), old.output("cluster recovery-key"));
+    let restore = format!("restore --from {} --recovery-key {}", copy.display(), key.trim());
+    let _restored = new.start(&new.on_loopback(&restore), CREATED);
+    let address = format!("127.0.0.1:{}", new.port + 90);
+
+    // The old member is the first in the token, and still serves.
+    let _late = agent(&late, &format!("{token},{address}"));
+    put(&late);
+    assert_eq!((hosts(&old).len(), hosts(&new).len()), (1, 1));
+    drop(server);
+    early.output(&format!("point {address} --profile beanpole/agent"));
+    put(&early);
+    assert_eq!(hosts(&new), ["web-1", "web-2"]);
 }
 
 #[test]

@@ -67,6 +67,25 @@ async fn a_member_that_restarts_alone_enforces_the_revocations_in_its_log() {
     assert!(alice.output("tube job 1").contains("confidential"));
     assert_eq!(http_status(&profile(&bob), &first, "/metrics").await, "403");
     assert_eq!(http_status(&profile(&alice), &first, "/metrics").await, "200");
+
+    // Alone, it can tell neither that alice is not revoked, nor that bob's revocation is committed.
+    std::thread::scope(|scope| {
+        for (host, line) in [(&alice, "cluster recovery-key"), (&first, "token revoke bob")] {
+            scope.spawn(move || {
+                let ended = host.run(line);
+                let text = format!("{ended:?}");
+                assert!(
+                    ended.code != Some(0)
+                        && (text.contains("no quorum") || text.contains("no leader")),
+                    "{text}"
+                );
+            });
+        }
+        assert!(alice.run("token list").stderr.contains("no quorum"));
+        first.output("cluster recovery-key");
+    });
+    alice.output("cluster remove 2");
+    alice.output("cluster recovery-key");
 }
 
 #[tokio::test]
@@ -83,7 +102,9 @@ async fn a_revoked_certificate_opens_no_port_even_when_its_name_is_used_again() 
     assert!(received(&mut operator).await.contains("authenticated"));
     assert_eq!(http_status(&bob, &member, "/metrics").await, "200");
 
-    assert_eq!(home.output("token revoke bob"), "revoked bob\n");
+    let report = home.output("token revoke bob");
+    assert!(report.starts_with("revoked bob\nan administrator may"), "{report}");
+    assert!(report.ends_with("run `beanpole cluster rotate`\n"), "{report}");
     let successor = logged_in(&member, "--admin bob");
     for path in ["/metrics", "/metrics/tubes", "/"] {
         assert_eq!(http_status(&bob, &member, path).await, "403", "{path}");
@@ -119,9 +140,11 @@ async fn a_certificate_of_the_last_release_does_not_pass_for_a_later_token_of_it
 #[test]
 fn a_revocation_cancels_the_operators_invitations_and_lists_the_redeemed_ones() {
     let (member, _server) = first_member("");
-    let bob = logged_in(&member, "--admin bob");
+    let (bob, login) = (Machine::new(), format!("login {}", member.invite("--admin bob")));
+    bob.output(&login);
     let (open, carol) = (bob.json("cluster invite"), logged_in(&bob, "--admin carol"));
     let tokens = member.json("token list");
+    let indirect = carol.json("cluster invite");
 
     let report = member.json("token revoke bob");
     let late = Machine::new();
@@ -133,6 +156,13 @@ fn a_revocation_cancels_the_operators_invitations_and_lists_the_redeemed_ones() 
     assert_eq!(report["cancelled"], json!([open["name"]]));
     assert_eq!((&report["remaining"], &report["members_behind"]), (&json!(["carol"]), &json!([])));
     carol.output("cluster status");
+    assert_eq!(report["open"], json!([indirect["name"]]));
+    let again = bob.run(&login);
+    assert!(again.code == Some(1) && again.stderr.contains("revoked"), "{again:?}");
+
+    carol.invite("--agent web --allow put=* --fleet --expires 73h");
+    assert!(member.output("token list").contains("in 3 d"));
+    assert!(member.output("token revoke carol").contains("fleets without an invitation: web ("));
 }
 
 #[test]

@@ -39,6 +39,10 @@ fn each_member_is_a_target_with_its_own_metrics_even_without_a_quorum() {
     let down = monitor.scrape(&second);
     assert!(down.status == 502 && down.body.contains("cannot connect"), "{down:?}");
 
+    let alias = first.address().replace("127.0.0.1", "localhost");
+    monitor
+        .machine
+        .output(&format!("point {},{alias} --profile beanpole/monitor", first.address()));
     monitor.process.signal(Signal::TERM).unwrap();
     assert!(monitor.process.wait_for_end(PATIENCE).is_some_and(|it| it.success()));
     let again = Served::start(monitor.machine, "monitor --foreground --job queue");

@@ -49,7 +49,7 @@ impl<'a> Library<'a> {
     /// Notes a reply of the session that is yet to be written.
     pub(super) fn note(&mut self, reply: &[u8]) {
         if let Some(job) = reserved_job(reply) {
-            self.receipts.add(job, self.is_waiting());
+            self.receipts.add(job, reply.len() as u64, self.is_waiting());
         }
     }
 

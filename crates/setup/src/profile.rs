@@ -16,10 +16,12 @@ use super::member_list::MemberList;
 use super::redeem::Pinned;
 use super::retries::Retries;
 use super::succession::{CA, CERTIFICATE, KEY, follow_ca};
-use super::token::JoinToken;
+use super::token::{JoinToken, Role};
 use beanpole_admin::{Remote, survey};
 use beanpole_client::{Client, Credentials, Security};
-use beanpole_protocol::admin::{AccessReply, AccessRequest, MemberAddresses, Reply, Request};
+use beanpole_protocol::admin::{
+    AccessReply, AccessRequest, MemberAddresses, Reply, Request, Revocation,
+};
 use beanpole_system::random;
 use beanpole_tls::{Files, Generations, KeyFiles, Tls, new_key, signing_request};
 
@@ -29,6 +31,8 @@ const MEMBERS: &str = "members";
 const OTHER_ADDRESSES: &str = "other-addresses";
 /// The name of the invitation. It is written last, so a profile with it is complete.
 const JOINED: &str = "joined";
+/// An agent's join token, for when its own token has expired or was lost in a restore.
+const JOIN_TOKEN: &str = "join-token";
 
 /// An agent asks for the members this often while they may have changed, and otherwise once in [`CALM_ROUNDS`].
 const ROUND: Duration = Duration::from_secs(1);
@@ -36,6 +40,10 @@ const CALM_ROUNDS: u32 = 10;
 /// A round is longer by [`ROUND`] for each group of this many agents.
 const AGENTS_PER_ROUND: u32 = 128;
 const ASK_LIMIT: Duration = Duration::from_secs(3);
+
+/// An agent that is refused tries to join again once in this many rounds, for this long.
+const REJOIN_ROUNDS: u64 = 5;
+const REJOIN_LIMIT: Duration = Duration::from_secs(10);
 
 /// How long an agent's start waits for the members to show their generations.
 const START_LIMIT: Duration = Duration::from_secs(1);
@@ -73,8 +81,7 @@ impl Profile {
         });
         let tls = Arc::new(tls.remembering(Arc::new(generations)));
         let members = MemberList::parse(&dir.read(MEMBERS)?);
-        let others = dir.find(OTHER_ADDRESSES)?.unwrap_or_default();
-        let other_addresses = others.split_whitespace().map(str::to_owned).collect();
+        let other_addresses = read_other_addresses(&dir)?;
         Ok(Self { credentials: read_token(&dir)?, dir, tls, members, other_addresses })
     }
 
@@ -102,27 +109,43 @@ impl Profile {
     /// The token is refused, and nothing has changed; or a file cannot be written.
     pub async fn join(dir: PathBuf, token: &JoinToken) -> Result<Self, SetupError> {
         if Self::has_used(&dir, token) {
-            return Ok(Self::open(dir)?.revived(token).await);
+            return Self::open(dir)?.resume(token).await;
         }
         Self::enrol(Directory(dir), Pinned::find(token).await?, token).await
     }
 
-    /// The token of a fleet's host expires while the host is stopped. It then gets a new one, unless it was revoked.
-    async fn revived(mut self, token: &JoinToken) -> Self {
-        if !token.is_for_service() {
-            return self;
-        }
-        match timeout(ASK_LIMIT, self.update(self.shuffled_addresses())).await {
-            Ok(Err(SetupError::Refused(_))) => self.enrol_again(token).await.unwrap_or(self),
-            _ => self,
+    /// A service starts even if it is refused, because a restore or a new invitation can end that.
+    async fn resume(mut self, token: &JoinToken) -> Result<Self, SetupError> {
+        // A fleet's invitation keeps its name when it gets a new secret. The directory may be read-only.
+        drop(save_join_token(&self.dir, token));
+        match timeout(ASK_LIMIT, self.refresh()).await {
+            Ok(Err(refused @ SetupError::Refused(_))) if !token.is_for_service() => Err(refused),
+            _ => Ok(self),
         }
     }
 
-    /// Asks the profile's members, because those in `token` may be gone, or belong to an older generation.
-    async fn enrol_again(&self, token: &JoinToken) -> Result<Self, SetupError> {
+    /// Gets a new token with the saved join token. Asks `addresses`, because the members in that may be gone.
+    async fn rejoin(&mut self, addresses: Vec<String>) -> Result<(), SetupError> {
+        let refused = |why: &str| SetupError::Refused(why.to_owned());
+        let saved = self.dir.find(JOIN_TOKEN)?.ok_or_else(|| refused("there is no join token"))?;
+        let token = JoinToken::read(&saved, Role::Agent)?;
         let trust = (self.dir.read(CA)?, self.anonymous()?);
-        let cluster = Pinned::at(token, trust, self.shuffled_addresses());
-        Self::enrol(self.dir.clone(), cluster, token).await
+        let cluster = Pinned::at(&token, trust, addresses).await?;
+        let request = signing_request(&self.dir.read(KEY)?)?;
+        let redeemed = timeout(REJOIN_LIMIT, cluster.redeem(&self.dir, Some(request))).await;
+        match redeemed.map_err(|_| refused("the cluster has not answered in time"))? {
+            Ok((AccessReply::Client { name, certificate }, secret)) => {
+                self.dir.write(CERTIFICATE, &certificate)?;
+                self.dir.write(TOKEN, &format!("{name} {}\n", secret.text()))?;
+                self.reread()
+            }
+            Ok((reply, _)) => Err(SetupError::of_reply(Reply::Access(reply))),
+            // A restore can make the cluster forget both the host and its revocation.
+            Err(SetupError::Refused(why)) if why.starts_with(Revocation::HOST_REFUSAL) => {
+                self.dir.remove(JOIN_TOKEN).and(Err(SetupError::Refused(why)))
+            }
+            Err(error) => Err(error),
+        }
     }
 
     async fn enrol(
@@ -136,6 +159,7 @@ impl Profile {
             return Err(SetupError::of_reply(Reply::Access(reply)));
         };
         let (line, members) = (format!("{name} {}\n", secret.text()), cluster.addresses.join("\n"));
+        save_join_token(&dir, token)?;
         for (file, text) in [
             (KEY, &key),
             (CA, &cluster.ca),
@@ -162,6 +186,11 @@ impl Profile {
     /// The member addresses, beginning with those from [`Self::keep_addresses`].
     pub fn member_addresses(&self) -> Vec<String> {
         [self.other_addresses.clone(), self.members.member_addresses()].concat()
+    }
+
+    /// The member addresses that the cluster lists: one for each member.
+    pub fn listed_addresses(&self) -> Vec<String> {
+        self.members.member_addresses()
     }
 
     /// Saves those of `addresses` that the cluster does not list, in place of any earlier ones. They may be the only
@@ -220,7 +249,12 @@ impl Profile {
     /// As [`Self::refresh`]. The members of another cluster or an older generation count as not answering.
     pub async fn point_at(&mut self, addresses: &[String]) -> Result<(), SetupError> {
         let newest = survey(addresses, &self.anonymous()?).await?;
-        self.update(newest).await
+        match self.update(newest.clone()).await {
+            Err(SetupError::Refused(_)) if self.rejoin(newest.clone()).await.is_ok() => {
+                self.update(newest).await
+            }
+            updated => updated,
+        }
     }
 
     /// Learns the newest generation. Otherwise an agent's first sessions would go to whichever member answers first.
@@ -260,6 +294,7 @@ impl Profile {
         if !members.is_empty() {
             self.members = members;
         }
+        self.other_addresses = read_other_addresses(&self.dir)?;
         Ok(())
     }
 
@@ -301,35 +336,36 @@ impl Profile {
         if self.dir.find(MEMBERS)?.as_ref() != Some(&text) {
             self.dir.write(MEMBERS, &text)?;
         }
-        Ok(())
+        // An address that is listed now must not outlive its member.
+        self.keep_addresses(&self.other_addresses.clone())
     }
 
-    /// An agent's connections go to all members, so unlike [`Self::refresh`] it needs no survey.
-    async fn refresh_agent(&mut self, client: &Client) -> Result<(), SetupError> {
-        let credentials = self.credentials.clone();
-        let reread = self.reread();
-        if self.credentials != credentials {
-            tracing::info!(target: "beanpole", "using the token from a new invitation");
-            client.set_security(self.security());
+    async fn refresh_agent(&mut self) -> Result<(), SetupError> {
+        self.reread()?;
+        // An agent's own connections show it the generations of the members whose client addresses it knows.
+        if self.client_addresses().len() < self.listed_addresses().len() {
+            self.find_generation().await;
         }
-        reread?;
         self.update(self.shuffled_addresses()).await
     }
 
     /// Keeps the profile and the members of an agent's `client` up to date. Never completes.
     pub async fn follow(mut self, client: Client) {
-        let mut logged = String::new();
+        let (mut logged, mut logged_rejoin, mut refusals) = (String::new(), String::new(), 0);
         loop {
-            let refreshed = self
-                .refresh_agent(&client)
-                .await
-                .err()
-                .map(|error| error.to_string())
-                .unwrap_or_default();
-            if !refreshed.is_empty() && refreshed != logged {
-                tracing::warn!(target: "beanpole", "cannot update the members and the certificate: {refreshed}");
+            let credentials = self.credentials.clone();
+            let refreshed = self.refresh_agent().await;
+            refusals =
+                if matches!(refreshed, Err(SetupError::Refused(_))) { refusals + 1 } else { 0 };
+            warn_once(&mut logged, "cannot update the members and the certificate", refreshed);
+            if refusals % REJOIN_ROUNDS == 1 {
+                let what = "cannot join again, so this host may need `beanpole agent --join` with a new invitation";
+                warn_once(&mut logged_rejoin, what, self.rejoin(self.shuffled_addresses()).await);
             }
-            logged = refreshed;
+            if self.credentials != credentials {
+                tracing::info!(target: "beanpole", name = self.credentials.name(), "using the token from a new invitation");
+                client.set_security(self.security());
+            }
             let (addresses, known) = (self.client_addresses(), client.members());
             let is_known = |address: &String| known.iter().any(|(it, _)| it == address);
             if (known.len() != addresses.len() || !addresses.iter().all(is_known))
@@ -352,6 +388,28 @@ impl Profile {
         let longest = Duration::from_secs(left) / (4 * CALM_ROUNDS);
         (ROUND * (1 + client.fleet_size() / AGENTS_PER_ROUND)).min(longest).max(ROUND)
     }
+}
+
+/// Logs an error, unless it is the one that was `logged` last.
+fn warn_once(logged: &mut String, what: &str, result: Result<(), SetupError>) {
+    let error = result.err().map(|error| error.to_string()).unwrap_or_default();
+    if !error.is_empty() && error != *logged {
+        tracing::warn!(target: "beanpole", "{what}: {error}");
+    }
+    *logged = error;
+}
+
+/// Only agents join again by themselves.
+fn save_join_token(dir: &Directory, token: &JoinToken) -> Result<(), SetupError> {
+    match token.command() == Role::Agent.command() {
+        true => dir.write(JOIN_TOKEN, &token.reveal()),
+        false => Ok(()),
+    }
+}
+
+fn read_other_addresses(dir: &Directory) -> Result<Vec<String>, SetupError> {
+    let text = dir.find(OTHER_ADDRESSES)?.unwrap_or_default();
+    Ok(text.split_whitespace().map(str::to_owned).collect())
 }
 
 fn read_token(dir: &Directory) -> Result<Credentials, SetupError> {

@@ -7,7 +7,7 @@ use super::error::SetupError;
 use super::files::Directory;
 use super::retries::Retries;
 use super::token::{JoinToken, Secret};
-use beanpole_admin::{AskError, Remote, fetch_ca, fetch_former_cas};
+use beanpole_admin::{AskError, Remote, fetch_ca, fetch_former_cas, survey};
 use beanpole_protocol::admin::{AccessReply, AccessRequest, Reply, Request};
 use beanpole_system::disk::{RealDisk, remove_if_there};
 use beanpole_tls::{Tls, certificates, fingerprint};
@@ -22,14 +22,17 @@ pub(crate) struct Pinned<'a> {
 }
 
 impl<'a> Pinned<'a> {
-    /// The cluster at these member addresses, whose CA the caller has verified.
-    pub(crate) fn at(
+    /// The newest generation of the cluster at these member addresses, whose CA the caller has verified. Lost members
+    /// that have returned would issue a token that their successors do not know.
+    pub(crate) async fn at(
         token: &'a JoinToken,
         (ca, tls): (String, Arc<Tls>),
-        addresses: Vec<String>,
-    ) -> Self {
+        mut addresses: Vec<String>,
+    ) -> Result<Self, SetupError> {
+        let newest = survey(&addresses, &tls).await?;
+        addresses.sort_by_key(|it| !newest.contains(it));
         let remote = Remote::new(addresses.clone(), Arc::clone(&tls), token.credentials());
-        Self { token, ca, tls, addresses, remote }
+        Ok(Self { token, ca, tls, addresses, remote })
     }
 
     pub(crate) async fn find(token: &'a JoinToken) -> Result<Self, SetupError> {
@@ -44,13 +47,11 @@ impl<'a> Pinned<'a> {
 
     pub(crate) async fn find_once(token: &'a JoinToken) -> Result<Self, SetupError> {
         let (mut errors, mut stranger) = (Vec::new(), None);
-        for (place, address) in token.addresses.iter().enumerate() {
+        for address in &token.addresses {
             match pinned_or_current_ca(address, token).await? {
                 Ok(ca) if fingerprint(&ca) == token.ca => {
-                    let mut addresses = token.addresses.clone();
-                    addresses.rotate_left(place);
                     let tls = Arc::new(Tls::trusting(address, &ca)?);
-                    return Ok(Self::at(token, (ca, tls), addresses));
+                    return Self::at(token, (ca, tls), token.addresses.clone()).await;
                 }
                 Ok(ca) if ca.is_empty() => {
                     errors.push("it is not a member, or issues no certificates".to_owned())

@@ -3,6 +3,9 @@
 //! Members and agents share these rules. A job is *unreceived* if none of its reply was written before the worker's
 //! input ended. It is also unreceived if the worker had been waiting for it, and its connection is reset just after
 //! the reply: that is how a kernel closes a socket with unread data.
+//!
+//! A worker that a job crashes in the middle of its reply also leaves unread data. So a reset excuses a job only if one
+//! read takes all of it, or if another worker has read it to its end.
 
 use std::collections::VecDeque;
 use std::io::ErrorKind;
@@ -22,7 +25,13 @@ const RESET_WITHIN: Duration = Duration::from_secs(1);
 /// whereas a job that crashes workers keeps causing resets.
 const BURST: Duration = Duration::from_secs(2);
 
-/// The most jobs whose first reset is remembered.
+/// A reset this long after the first one begins a new burst.
+const BURSTS_APART: Duration = Duration::from_secs(600);
+
+/// The largest job that a library's first read takes, with its reply line. Read buffers have at least 4 KiB.
+const ONE_READ_BYTES_MAX: u64 = 4000;
+
+/// The most jobs that [`Resets`] remembers.
 const RESETS_MAX: usize = 1024;
 
 /// The jobs on their way to the worker of one connection.
@@ -32,8 +41,12 @@ pub struct Receipts {
     unsent: Vec<u64>,
     /// The worker had been waiting for the last of them.
     has_waited: bool,
-    /// The last job that was written to a waiting worker, and when, until the worker sends more.
-    unconfirmed: Option<(u64, Duration)>,
+    /// The last of them needs several reads.
+    is_large: bool,
+    /// The last job that was written, and whether it needs several reads.
+    last_written: Option<(u64, bool)>,
+    /// When that was, if the worker had been waiting and has sent nothing since.
+    unconfirmed: Option<Duration>,
     input: Input,
     was_reset: bool,
 }
@@ -48,18 +61,20 @@ enum Input {
     Abandoned,
 }
 
-/// When jobs first caused a reset, among the connections of one server or agent.
+/// When jobs first caused a reset, among the connections of one server or agent. `None` for a job that a worker has
+/// read, and that has caused no reset since.
 #[derive(Debug, Default)]
-pub struct Resets(Mutex<VecDeque<(u64, Duration)>>);
+pub struct Resets(Mutex<VecDeque<(u64, Option<Duration>)>>);
 
 impl Receipts {
     /// Adds a job whose reply is about to be written. `has_waited`: its `reserve` was blocked.
-    pub fn add(&mut self, job: u64, has_waited: bool) {
+    pub fn add(&mut self, job: u64, size_bytes: u64, has_waited: bool) {
         if self.unsent.len() == UNSENT_MAX {
             self.unsent.remove(0);
         }
         self.unsent.push(job);
         self.has_waited = has_waited;
+        self.is_large = size_bytes > ONE_READ_BYTES_MAX;
     }
 
     /// Must precede each write. `has_input_ended` costs a system call, so it is asked only after a wait.
@@ -75,7 +90,8 @@ impl Receipts {
         if self.input == Input::Open
             && let Some(last) = self.unsent.last().copied()
         {
-            self.unconfirmed = std::mem::take(&mut self.has_waited).then(|| (last, since_boot()));
+            self.unconfirmed = std::mem::take(&mut self.has_waited).then(since_boot);
+            self.last_written = Some((last, self.is_large));
             self.unsent.clear();
         }
     }
@@ -110,25 +126,40 @@ impl Receipts {
     }
 
     fn unreceived_at(&self, resets: &Resets, now: Duration) -> Vec<u64> {
-        let unread = self.unconfirmed.filter(|(job, written)| {
-            self.was_reset && now < *written + RESET_WITHIN && resets.excuse(*job, now)
-        });
-        unread.map(|(job, _)| job).into_iter().chain(self.unsent.iter().copied()).collect()
+        let is_just_written = self.unconfirmed.is_some_and(|at| now < at + RESET_WITHIN);
+        let mut jobs = self.unsent.clone();
+        match self.last_written {
+            Some((job, _)) if !self.was_reset => resets.set(job, None),
+            Some((job, is_large)) if is_just_written && resets.excuse(job, is_large, now) => {
+                jobs.insert(0, job)
+            }
+            _ => {}
+        }
+        jobs
     }
 }
 
 impl Resets {
-    /// Records a reset after the reply of `job`. Returns true if it belongs to the job's first [`BURST`].
-    fn excuse(&self, job: u64, now: Duration) -> bool {
-        let mut firsts = self.0.lock();
-        if let Some((_, first)) = firsts.iter().find(|(known, _)| *known == job) {
-            return now < *first + BURST;
+    /// Records a reset after the reply of `job`. Returns true if it belongs to a [`BURST`].
+    fn excuse(&self, job: u64, is_large: bool, now: Duration) -> bool {
+        let known = self.0.lock().iter().find(|(known, _)| *known == job).map(|(_, first)| *first);
+        match known {
+            None if is_large => false,
+            Some(Some(first)) if now < first + BURSTS_APART => now < first + BURST,
+            _ => {
+                self.set(job, Some(now));
+                true
+            }
         }
+    }
+
+    fn set(&self, job: u64, first: Option<Duration>) {
+        let mut firsts = self.0.lock();
+        firsts.retain(|(known, _)| *known != job);
         if firsts.len() == RESETS_MAX {
             firsts.pop_front();
         }
-        firsts.push_back((job, now));
-        true
+        firsts.push_back((job, first));
     }
 }
 
@@ -141,10 +172,10 @@ mod tests {
     /// A connection that is reset after job 7 was written at the time `at`.
     fn reset(has_waited: bool, at: Duration) -> Receipts {
         let mut receipts = Receipts::default();
-        receipts.add(7, has_waited);
+        receipts.add(7, 1, has_waited);
         receipts.before_write(|| false);
         receipts.written();
-        receipts.unconfirmed = receipts.unconfirmed.map(|(job, _)| (job, at));
+        receipts.unconfirmed = receipts.unconfirmed.and(Some(at));
         receipts.closed(Some(ErrorKind::ConnectionReset));
         receipts
     }
@@ -153,7 +184,7 @@ mod tests {
     fn only_jobs_behind_the_end_of_the_input_are_unreceived() {
         let mut receipts = Receipts::default();
         for (job, has_ended) in [(1, false), (2, true)] {
-            receipts.add(job, true);
+            receipts.add(job, 1, true);
             receipts.before_write(|| has_ended);
             receipts.written();
         }
@@ -178,5 +209,9 @@ mod tests {
         let is_excused = |at| !reset(true, at).unreceived_at(&resets, at).is_empty();
         let times = [Duration::ZERO, BURST / 2, BURST, BURST * 100];
         assert_eq!(times.map(is_excused), [true, true, false, false]);
+        assert!(is_excused(BURSTS_APART) && !is_excused(BURSTS_APART + BURST));
+        let holder = Receipts { was_reset: false, ..reset(false, BURSTS_APART) };
+        assert_eq!(holder.unreceived(&resets), NONE);
+        assert!(is_excused(BURSTS_APART + BURST), "the pool stops again");
     }
 }

@@ -185,6 +185,15 @@ pub struct Revocation {
     pub left_out: u64,
     /// The ids of the members that are not known to have the revocation yet.
     pub members_behind: Vec<u64>,
+    /// The first few fleets that keep their hosts, but whose invitations were cancelled.
+    pub closed_fleets: Vec<String>,
+    /// Whether a revoked token had the permission `admin`, with which it could copy the cluster's keys.
+    pub was_admin: bool,
+}
+
+impl Revocation {
+    /// Begins the refusal for a revoked host that redeems its invitation again. Agents recognize it.
+    pub const HOST_REFUSAL: &str = "the token that this host got was revoked";
 }
 
 /// Where a member is reached.

@@ -7,11 +7,10 @@ use serde_json::json;
 
 use crate::commands::answer::{CommandError, answered, print, show};
 use crate::commands::connection::{ConnectionArguments, block_on};
-use crate::commands::exit::Step;
+use crate::commands::exit::{Step, say_now};
 use beanpole_admin::AtMember;
-use beanpole_admin::table::{aligned, shown};
+use beanpole_admin::table::{aligned, shown, span};
 use beanpole_protocol::admin::{AccessReply, AccessRequest, Reply, Request, TokenStatus};
-use beanpole_protocol::format_seconds;
 
 /// List the tokens and invitations that the cluster stores
 #[derive(Debug, Args)]
@@ -34,6 +33,11 @@ async fn list(member: &AtMember, is_json: bool, out: &mut dyn Write) -> Result<b
             other => return show(&other, is_json, shown, out),
         }
     }
+    if matches!(member.ask(&Request::Status).await, Ok(Reply::Status(it)) if it.leader.is_none()) {
+        say_now(
+            "This member has no quorum: the list may be out of date, and an unconfirmed revocation can be undone.",
+        );
+    }
     print(&json!({"tokens": all}), is_json, |_| table(&all), out).map(|()| true)
 }
 
@@ -41,10 +45,12 @@ fn table(tokens: &[TokenStatus]) -> String {
     let row = |token: &TokenStatus| {
         let expires = match token.seconds_left {
             None => "never".to_owned(),
+            // A token works until it is removed.
+            Some(0) if token.kind == "token" => "soon if unused".to_owned(),
             Some(0) => "expired".to_owned(),
             Some(seconds) => {
                 let unless = if token.kind == "token" { " if unused" } else { "" };
-                format!("in {}{unless}", format_seconds(seconds.try_into().unwrap_or(u32::MAX)))
+                format!("in {}{unless}", span(seconds))
             }
         };
         let uses = token.uses_left.map_or("-".to_owned(), |uses| uses.to_string());
@@ -55,4 +61,15 @@ fn table(tokens: &[TokenStatus]) -> String {
     let head =
         ["NAME", "KIND", "EXPIRES", "USES LEFT", "ISSUED BY", "PERMISSIONS"].map(str::to_owned);
     aligned(&[head].into_iter().chain(tokens.iter().map(row)).collect::<Vec<_>>())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_overdue_token_is_not_shown_as_expired() {
+        let token = json!({"name": "web-1", "kind": "token", "allow": "", "seconds_left": 0});
+        assert!(table(&[serde_json::from_value(token).unwrap()]).contains("soon if unused"));
+    }
 }

@@ -56,17 +56,18 @@ fn described(name: &str, report: &Revocation) -> String {
     let lists = [
         ("also revoked", besides(&report.revoked), ""),
         ("cancelled invitations", besides(&report.cancelled), ""),
+        (
+            "fleets without an invitation",
+            report.closed_fleets.clone(),
+            " (no host can join: invite them again, and update their launch templates)",
+        ),
         ("still valid", report.remaining.clone(), " (from the same operator or invitation)"),
         (
             "still open",
             report.open.clone(),
             " (a revoked client that knows one of these invitations can join again: revoke it to prevent that)",
         ),
-        (
-            "not yet on",
-            behind,
-            " (remote operators are still accepted there until it has caught up)",
-        ),
+        ("not yet on", behind, " (revoked operators can still read there until it has caught up)"),
     ];
     let mut lines = vec![format!("revoked {name}")];
     for (title, names, note) in lists.into_iter().filter(|(_, names, _)| !names.is_empty()) {
@@ -83,6 +84,12 @@ fn described(name: &str, report: &Revocation) -> String {
             "members that joined by these invitations, and stay: {} (see `beanpole cluster status`)",
             report.members_joined
         ));
+    }
+    if report.was_admin {
+        lines.push(
+            "an administrator may have added members or copied the cluster's keys: check `beanpole cluster status`, \
+             and run `beanpole cluster rotate`".to_owned(),
+        );
     }
     lines.join("\n")
 }

@@ -1,15 +1,22 @@
 //! Ends the session of a plain connection, and reports the jobs that its client has not received.
 
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use super::{Connection, ConnectionState, End, dispatch};
 use beanpole_queue::{Action, JobId, Unreceived};
+
+/// A client whose input ends this long after an unanswered `reserve` has given up, even if that was never applied.
+const GIVES_UP_AFTER: Duration = Duration::from_millis(500);
 
 impl Connection {
     /// Records that the client will send no more, which ends its wait.
     pub(super) fn end_wait(&self) {
         let mut state = self.state.lock();
-        let is_waiting = state.pipeline.is_waiting();
+        let is_overdue = state
+            .timed
+            .is_some_and(|(_, read_at)| self.server.uptime() >= read_at + GIVES_UP_AFTER);
+        let is_waiting = state.pipeline.is_waiting() || is_overdue && state.pipeline.awaits_job();
         state.receipts.input_ended(is_waiting);
         if let Some(op) = state.pipeline.half_close() {
             self.server.submit(op);

@@ -512,9 +512,9 @@ impl Client for Connection {
 
     fn outcome(&self, _: ConnectionNumber, outcome: Outcome) -> bool {
         let mut state = self.state.lock();
-        if let Outcome::Reserved { job, .. } = &outcome {
+        if let Outcome::Reserved { job, body } = &outcome {
             let has_waited = state.pipeline.is_waiting();
-            state.receipts.add(job.0, has_waited);
+            state.receipts.add(job.0, body.length(), has_waited);
         }
         if self.is_broken() {
             return false;

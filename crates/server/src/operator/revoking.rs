@@ -15,7 +15,9 @@ const LOOK_PAUSE: Duration = Duration::from_millis(50);
 impl Operator {
     /// Answers with a report, or a refusal.
     pub(super) async fn revoke(&self, name: &str, all: bool) -> Result<Reply, Refusal> {
-        let book = self.current_credentials().await;
+        // An earlier attempt that is only in this member's log can still be undone.
+        self.member.require_current().await?;
+        let book = self.credentials();
         let Some(mut report) = revocation(&book, (name, all), self.wall_seconds()) else {
             return Ok(Reply::refused(match self.names().is_some_and(|it| it.is_in_file(name)) {
                 true => format!("{name} is in the tokens file: remove its line on every member"),

@@ -27,6 +27,9 @@ use beanpole_system::task;
 /// The pause between two reads of the log, in which the member does its other work.
 const READ_PAUSE: Duration = Duration::from_millis(1);
 
+/// How long a read barrier that must succeed may take. It outlasts an election.
+const BARRIER_LIMIT: Duration = Duration::from_secs(5);
+
 /// How long a single server's first invitation waits for the newest level.
 const LEVEL_WAIT: Duration = Duration::from_secs(10);
 
@@ -66,6 +69,33 @@ impl Administration {
     /// applied. Without a quorum it gives up, and the applied state may be stale.
     pub async fn observe(&self, scope: Scope) {
         self.cluster.observe(scope).await;
+    }
+
+    /// A read barrier that fails unless all acknowledged changes are applied here.
+    pub async fn require_current(&self) -> Result<(), Refusal> {
+        let cluster = &self.cluster;
+        let current =
+            async { cluster.replica.applied_to(confirmed(&cluster.read_index()).await).await };
+        if timeout(BARRIER_LIMIT, current).await.is_ok() {
+            return Ok(());
+        }
+        Err(match (cluster.leads(), cluster.leadership.has_leader()) {
+            (true, _) if !cluster.leads_a_majority() => Refusal::NoMajority(cluster.member()),
+            (false, false) => Refusal::NoLeader,
+            _ => Refusal::Request(format!(
+                "member {} is not up to date: try again, or ask another member",
+                cluster.member()
+            )),
+        })
+    }
+
+    /// Answers a request after [`Self::require_current`] has failed with `refusal`. Only giving up the lost one of two
+    /// members can succeed.
+    pub async fn administer_alone(&self, request: &Request, refusal: Refusal) -> Reply {
+        if !matches!(refusal, Refusal::NoLeader | Refusal::NoMajority(_)) {
+            return refusal.into();
+        }
+        Box::pin(self.cluster.execute_alone(request, refusal)).await.unwrap_or_else(Reply::from)
     }
 
     /// Calls `read` with the applied state and the current logical time. Clients are blocked

@@ -225,6 +225,9 @@ pub(super) fn credential(
     if rights.inspected().is_some() {
         facts.require_issuers("a read-only operator")?;
     }
+    if rights.reads_metrics() {
+        facts.require_issuers("a monitor, or the permission metrics,")?;
+    }
     let allow = rights.to_string().trim_start().to_owned();
     if allow.len() > ALLOW_BYTES_MAX {
         return Err(format!("the permissions exceed {ALLOW_BYTES_MAX} bytes: use patterns with *"));

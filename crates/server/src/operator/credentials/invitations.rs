@@ -4,7 +4,7 @@ use super::draft::{
     Draft, check_name, credential, invitations, is_host_of, is_open, taken, uses_left,
 };
 use crate::access::hash_of;
-use beanpole_protocol::admin::Invitation;
+use beanpole_protocol::admin::{Invitation, Revocation};
 use beanpole_queue::{Credential, InvitationRecord, TokenRecord};
 
 /// The most uses of an invitation, and its longest validity in seconds.
@@ -115,7 +115,7 @@ pub(super) fn redeem(draft: &mut Draft<'_>, name: &str, claim: &str) -> Result<S
         return Ok(token.clone());
     }
     if record.claims.contains(&claim) {
-        let revoked = |_| Err(format!("the token that this host got was revoked: {AGAIN}"));
+        let revoked = |_| Err(format!("{}: {AGAIN}", Revocation::HOST_REFUSAL));
         return record.client.map_or(Ok(String::new()), revoked);
     }
     if draft.facts.now >= record.expires_at {

@@ -12,6 +12,7 @@ const RETIRED_MAX: usize = 256;
 
 /// The most names in each list of a [`Revocation`], so that it fits into a message with the longest names.
 const NAMES_MAX: usize = 250;
+const FLEETS_MAX: usize = 16;
 
 type Entries = BTreeMap<String, Credential>;
 
@@ -46,8 +47,9 @@ pub(in crate::operator) fn revocation(
     }
     let (ended, kept): (Vec<_>, Vec<_>) =
         invitations(entries).partition(|(name, _)| cancelled.contains(*name));
+    let issuers = with_descendants(entries, tokens.clone());
     let is_related = |own: &str, entry: &Credential| {
-        is_issued_by(entry, &tokens)
+        is_issued_by(entry, &issuers)
             || is_host_of(name, own, entry)
             || ended.iter().any(|(_, invitation)| has_created(invitation, own, entry))
     };
@@ -57,9 +59,12 @@ pub(in crate::operator) fn revocation(
     let may_know = |invitation: &InvitationRecord, own: &str, token: &Credential| {
         has_created(invitation, own, token) || invitation.issuers.is_empty() && is_admin(token)
     };
-    let open = kept.iter().filter(|(_, it)| {
-        is_open(it, now) && tokens.iter().any(|(own, token)| may_know(it, own, token))
+    let open = kept.iter().filter(|(name, it)| {
+        is_open(it, now)
+            && (is_issued_by(&entries[*name], &issuers)
+                || tokens.iter().any(|(own, token)| may_know(it, own, token)))
     });
+    let fleets = ended.iter().filter_map(|(_, it)| it.idle_seconds.and(it.client.clone()));
     let for_members = ended.iter().filter(|(_, it)| it.client.is_none());
     let was_open = |(own, it): &&(&String, InvitationRecord)| *own == name || is_open(it, now);
     let mut left_out = 0;
@@ -75,6 +80,8 @@ pub(in crate::operator) fn revocation(
         members_joined: for_members.map(|(_, it)| it.claims.len() as u64).sum(),
         left_out,
         members_behind: Vec::new(),
+        closed_fleets: fleets.filter(|it| !all || it != name).take(FLEETS_MAX).collect(),
+        was_admin: tokens.values().any(is_admin),
     })
 }
 
@@ -107,6 +114,19 @@ fn ended(entries: &Entries, name: &str, all: bool) -> (Entries, BTreeSet<String>
     });
     let cancelled = cancelled.map(|(own, _)| own.clone()).collect();
     (tokens, cancelled)
+}
+
+/// Adds the tokens that `tokens` have issued, directly or through others.
+fn with_descendants(entries: &Entries, mut tokens: Entries) -> Entries {
+    let mut newest = tokens.clone();
+    while !newest.is_empty() {
+        let issued = entries.iter().filter(|(own, it)| {
+            !it.is_invitation() && is_issued_by(it, &newest) && !tokens.contains_key(*own)
+        });
+        newest = issued.map(|(own, it)| (own.clone(), it.clone())).collect();
+        tokens.extend(newest.clone());
+    }
+    tokens
 }
 
 fn is_issued_by(entry: &Credential, tokens: &Entries) -> bool {

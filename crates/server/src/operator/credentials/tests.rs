@@ -109,6 +109,15 @@ fn an_expired_invitation_and_a_revoked_token_create_nothing() {
 }
 
 #[test]
+fn permissions_that_older_members_cannot_parse_need_the_level() {
+    for word in ["inspect", "metrics"] {
+        let new = Invitation { allow: vec![word.to_owned()], ..invitation("join-1", Some("a"), 1) };
+        assert!(Leader::at(3).invite(new.clone()).unwrap_err().contains("needs level 4"));
+        Leader::at(4).invite(new).unwrap();
+    }
+}
+
+#[test]
 fn the_next_change_removes_stale_invitations() {
     let mut leader = Leader::at(3);
     leader.invite(invitation("join-1", Some("app"), 1)).unwrap();

@@ -217,6 +217,16 @@ impl Caller {
         let visible = permission::check(standing, &request)?;
         permission::sign(&mut request, self.credentials.name());
         let _answering = self.answering.lock().await;
+        let is_revocable =
+            self.holder.is_some() || !self.remote.names.is_in_file(self.credentials.name());
+        if is_admin && is_revocable && permission::needs_quorum(&request) {
+            // The leader trusts this member, whose log may still lack the caller's revocation.
+            let current = operator.member.require_current().await;
+            permission::check(self.standing(&operator).ok_or(INVALID)?, &request)?;
+            if let Err(refusal) = current {
+                return Ok(operator.member.administer_alone(&request, refusal).await);
+            }
+        }
         let mut reply = operator.answer(request, &visible).await.unwrap_or_else(Reply::from);
         if let Reply::Metrics(MetricsReply::Summary(summary)) = &mut reply {
             summary.is_read_only = !is_admin;

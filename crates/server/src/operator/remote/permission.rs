@@ -147,6 +147,20 @@ pub(super) fn check(standing: Standing, request: &Request) -> Result<Visible, &'
         .ok_or("this member requires a client certificate (--tls-certificate) that is not revoked")
 }
 
+/// Whether a member must know of every revocation before it carries out the request: that changes the cluster, or
+/// reveals its keys. A backup has a read barrier of its own, unless it is meant to work without a quorum.
+pub(super) fn needs_quorum(request: &Request) -> bool {
+    let is_exempt = matches!(
+        request,
+        Request::Checkpoint(_)
+            | Request::Files(_)
+            | Request::BackedUp { .. }
+            | Request::Rotation(RotationRequest::Status)
+            | Request::Access(AccessRequest::Tokens { .. })
+    );
+    !is_exempt && matches!(Need::of(request), Need::Admin | Need::Membership)
+}
+
 /// Writes the caller's name into the requests that act in it, whatever the caller has sent.
 pub(super) fn sign(request: &mut Request, caller: &str) {
     if let Request::Rotation(RotationRequest::Follow { name, .. }) = request {
