@@ -17,6 +17,7 @@ mod duration;
 mod line;
 mod number;
 mod put_key;
+mod rate;
 mod replies;
 mod reply_decoder;
 mod request;
@@ -34,6 +35,7 @@ pub use credentials::{AUTHORIZED, Credentials, DENIED, GREETING, InvalidCredenti
 pub use duration::{DurationError, format_seconds, parse_millis, parse_seconds};
 pub use line::LINE_BYTES_MAX;
 pub use put_key::{InvalidPutKey, PUT_KEY_LENGTH_MAX, PutKey};
+pub use rate::Rate;
 pub use replies::Reply;
 pub use reply_decoder::{REPLY_BODY_BYTES_MAX, ReplyDecodeError, ReplyDecoder};
 pub use request::{Refusal, Request};

@@ -7,9 +7,11 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::duration::{DurationError, format_seconds, parse_seconds};
+use crate::rate::{RATE_COUNT_MAX, Rate};
 use crate::tube_name::{InvalidTubeName, TubeName};
 
-/// A connection that watches this tube moves jobs between servers. Its reservations are neither attempts nor failures.
+/// A connection that watches this tube moves jobs between servers. Its reservations are neither attempts nor failures,
+/// `rate` and `coalesce` do not apply to it, and its `stats-tube` does not add up a pool.
 pub const MOVER_TUBE: &str = "beanpole-move";
 
 /// The priority of jobs that a schedule puts: the first that is not urgent.
@@ -29,6 +31,9 @@ const SCHEDULE_BODY_BYTES_MAX: usize = 4096;
 
 /// The largest number in a rule: programs that read JSON numbers as doubles get it exactly.
 const COUNT_MAX: u64 = 1_000_000_000_000_000;
+
+/// The largest `weight`. Other tubes of the pool can wait for so many of the tube's jobs.
+const WEIGHT_MAX: u32 = 1000;
 
 /// One rule. Times are seconds. The log has them by position, so new ones are added at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,10 +60,22 @@ pub enum TubeRule {
     Backoff(Vec<u32>),
     /// The IANA time zone of the schedule; UTC without it.
     ScheduleZone(String),
+    /// Whoever watches this tube also gets the jobs.
+    Pool(TubeName),
+    /// The tube's share of its pool's deliveries; 1 without it.
+    Weight(u32),
+    /// The limit on deliveries.
+    Rate(Rate),
+    /// How many deliveries `rate` allows at once.
+    Burst(u32),
+    /// A put creates no job if another one would run no later.
+    Coalesce(bool),
+    /// Each delay after a failure is longer by up to this percentage.
+    Jitter(u32),
 }
 
 /// The keys of the rules, in their order.
-const KEYS: [&str; 11] = [
+const KEYS: [&str; 17] = [
     "max_failures",
     "failed_to",
     "retry_delays",
@@ -70,6 +87,12 @@ const KEYS: [&str; 11] = [
     "schedule_ttr",
     "backoff",
     "schedule_zone",
+    "pool",
+    "weight",
+    "rate",
+    "burst",
+    "coalesce",
+    "jitter",
 ];
 
 /// The shorthands of cron. They are expanded when parsed, because 0.2.0 can only run five fields.
@@ -89,8 +112,8 @@ pub enum RuleError {
     /// There is no such key.
     #[error("unknown rule `{0}`: expected {keys}", keys = KEYS.map(rule_name).join(", "))]
     Key(String),
-    /// The value is not a number in range.
-    #[error("invalid {key} `{value}`: expected a whole number from {least} to {most}")]
+    /// The value is not a number in range, or lacks the form that its key requires.
+    #[error("invalid {key} `{value}`: expected {}", expected(key, *least, *most))]
     Count {
         /// The key.
         key: &'static str,
@@ -121,7 +144,7 @@ pub enum RuleError {
     #[error("invalid schedule_zone `{0}`: expected an IANA time zone such as Europe/Berlin")]
     Zone(String),
     /// The value is not a tube.
-    #[error("invalid dead-letter tube: {0}")]
+    #[error("{0}")]
     Tube(#[from] InvalidTubeName),
     /// The value is not a schedule.
     #[error(
@@ -143,10 +166,9 @@ impl TubeRule {
     pub fn read(key: &str, value: &str) -> Result<Self, RuleError> {
         let typed = value.trim();
         let key = known_key(key)?;
+        let invalid = |least, most| RuleError::Count { key, least, most, value: typed.to_owned() };
         Ok(match key {
-            "max_failures" => {
-                Self::MaxFailures(u32::try_from(count(key, typed, 1, 1_000_000)?).expect("it fits"))
-            }
+            "max_failures" => Self::MaxFailures(positive(key, typed, 1_000_000)?),
             "failed_to" => Self::FailedTo(TubeName::new(typed.as_bytes())?),
             "retry_delays" => Self::RetryDelays(delays(key, typed)?),
             "backoff" => Self::Backoff(delays(key, typed)?),
@@ -159,6 +181,14 @@ impl TubeRule {
             }
             "schedule_body" => Self::ScheduleBody(value.to_owned()),
             "schedule_zone" => Self::ScheduleZone(zone(typed)?),
+            "pool" => Self::Pool(TubeName::new(typed.as_bytes())?),
+            "weight" => Self::Weight(positive(key, typed, WEIGHT_MAX)?),
+            "rate" => {
+                Self::Rate(Rate::read(typed).ok_or_else(|| invalid(1, RATE_COUNT_MAX.into()))?)
+            }
+            "burst" => Self::Burst(positive(key, typed, RATE_COUNT_MAX)?),
+            "coalesce" => Self::Coalesce(switch(typed).ok_or_else(|| invalid(0, 1))?),
+            "jitter" => Self::Jitter(percentage(typed).ok_or_else(|| invalid(1, 100))?),
             _ => Self::ScheduleTtr(seconds(key, typed)?),
         })
     }
@@ -171,8 +201,13 @@ impl TubeRule {
     /// Its value, as [`read`](Self::read) takes it.
     pub fn value(&self) -> String {
         match self {
-            Self::MaxFailures(count) => count.to_string(),
-            Self::FailedTo(tube) => tube.to_string(),
+            Self::MaxFailures(count) | Self::Weight(count) | Self::Burst(count) => {
+                count.to_string()
+            }
+            Self::FailedTo(tube) | Self::Pool(tube) => tube.to_string(),
+            Self::Rate(rate) => rate.to_string(),
+            Self::Coalesce(is_on) => is_on.to_string(),
+            Self::Jitter(percent) => format!("{percent}%"),
             Self::RetryDelays(delays) | Self::Backoff(delays) => {
                 delays.iter().map(|delay| format_seconds(*delay)).collect::<Vec<_>>().join(",")
             }
@@ -197,6 +232,12 @@ impl TubeRule {
             Self::ScheduleTtr(_) => 8,
             Self::Backoff(_) => 9,
             Self::ScheduleZone(_) => 10,
+            Self::Pool(_) => 11,
+            Self::Weight(_) => 12,
+            Self::Rate(_) => 13,
+            Self::Burst(_) => 14,
+            Self::Coalesce(_) => 15,
+            Self::Jitter(_) => 16,
         }
     }
 }
@@ -249,6 +290,18 @@ impl TubeRules {
         backoff: Backoff(Vec<u32>);
         /// See [`TubeRule::ScheduleZone`].
         schedule_zone: ScheduleZone(String);
+        /// See [`TubeRule::Pool`].
+        pool: Pool(TubeName);
+        /// See [`TubeRule::Weight`].
+        weight: Weight(u32);
+        /// See [`TubeRule::Rate`].
+        rate: Rate(Rate);
+        /// See [`TubeRule::Burst`].
+        burst: Burst(u32);
+        /// See [`TubeRule::Coalesce`].
+        coalesce: Coalesce(bool);
+        /// See [`TubeRule::Jitter`].
+        jitter: Jitter(u32);
     }
 
     /// Adds a rule in the place of the one with the same key.
@@ -320,6 +373,35 @@ fn count(key: &'static str, typed: &str, least: u64, most: u64) -> Result<u64, R
     number.ok_or_else(|| RuleError::Count { key, least, most, value: typed.to_owned() })
 }
 
+fn positive(key: &'static str, typed: &str, most: u32) -> Result<u32, RuleError> {
+    Ok(u32::try_from(count(key, typed, 1, most.into())?).expect("it is in range"))
+}
+
+/// The sign is required: a bare number could be meant as seconds or as a factor.
+fn percentage(typed: &str) -> Option<u32> {
+    typed.strip_suffix('%')?.trim().parse().ok().filter(|percent| (1..=100).contains(percent))
+}
+
+fn switch(typed: &str) -> Option<bool> {
+    match typed.to_ascii_lowercase().as_str() {
+        "true" | "yes" | "on" | "1" => Some(true),
+        "false" | "no" | "off" | "0" => Some(false),
+        _ => None,
+    }
+}
+
+/// [`RuleError`] cannot gain variants, so [`RuleError::Count`] describes several kinds of values.
+fn expected(key: &str, least: u64, most: u64) -> String {
+    match key {
+        "rate" => format!(
+            "{least} to {most} jobs per period of up to a day, such as 100/s, 30/m or 500/h"
+        ),
+        "coalesce" => "true or false".to_owned(),
+        "jitter" => format!("a percentage from {least}% to {most}%"),
+        _ => format!("a whole number from {least} to {most}"),
+    }
+}
+
 fn seconds(key: &'static str, typed: &str) -> Result<u32, RuleError> {
     match parse_seconds(typed) {
         Ok(0) => Err(RuleError::Zero(key)),
@@ -380,6 +462,14 @@ mod tests {
             ("schedule_ttr=2h", "schedule_ttr=2h"),
             ("backoff=10s,60", "backoff=10s,1m"),
             ("schedule-zone= Etc/GMT+1", "schedule_zone=Etc/GMT+1"),
+            ("pool=orders", "pool=orders"),
+            ("weight=5", "weight=5"),
+            ("rate=100 / sec", "rate=100/s"),
+            ("rate=5/minute", "rate=5/m"),
+            ("rate=5/60m", "rate=5/h"),
+            ("rate=300/15m", "rate=300/15m"),
+            ("coalesce=Yes", "coalesce=true"),
+            ("jitter=20 %", "jitter=20%"),
         ] {
             let rule = read(typed).expect(typed);
             assert_eq!(rule.to_string(), written);
@@ -403,6 +493,14 @@ mod tests {
             ("schedule=@reboot", "five fields"),
             ("expire=99999999d", "maximum duration is 49710d"),
             ("schedule=* * *", "five fields"),
+            ("rate=100", "such as 100/s"),
+            ("rate=0/s", "such as 100/s"),
+            ("rate=1/", "such as 100/s"),
+            ("rate=1/2d", "up to a day"),
+            ("weight=1001", "from 1 to 1000"),
+            ("pool=orders.*", "invalid tube name"),
+            ("coalesce=maybe", "true or false"),
+            ("jitter=0.2", "1% to 100%"),
         ] {
             let error = read(typed).expect_err(typed).to_string();
             assert!(error.contains(words), "{typed}: {error}");

@@ -52,8 +52,8 @@ fn outranked<'a>(
 fn missing(change: &RulesChange, other: &PatternRules) -> PatternRules {
     let mut missing = other.clone();
     missing.values.retain(|key, value| {
-        // A dead-letter tube cannot be its own dead-letter tube.
-        let is_itself = key == "failed_to" && *value == change.pattern;
+        // A tube cannot be its own dead-letter tube, or join itself.
+        let is_itself = (key == "failed_to" || key == "pool") && *value == change.pattern;
         // Removing one kind of delay says nothing about the other.
         let replaces = |(mentioned, new): (&String, &String)| {
             mentioned == key || !new.is_empty() && is_same(mentioned, key)

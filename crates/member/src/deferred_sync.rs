@@ -52,6 +52,7 @@ fn ends_with_session(op: &Op) -> bool {
     match op.action {
         Action::Reserve { .. }
         | Action::ReserveIgnoringDefault { .. }
+        | Action::ReserveWithin { .. }
         | Action::Touch { .. }
         | Action::Use { .. }
         | Action::Watch { .. }
@@ -74,6 +75,7 @@ fn ends_with_session(op: &Op) -> bool {
         | Action::PauseTube { .. }
         | Action::Attach { .. }
         | Action::Early(EarlyAction::Open { .. })
+        | Action::Rescope { .. }
         | Action::CancelledOpen
         | Action::Detach => false,
     }

@@ -49,9 +49,11 @@ pub use ops::credentials::{
 pub use ops::peer::Peer;
 pub use ops::precondition::{CommandStart, Precondition};
 pub use ops::unreceived::{UNRECEIVED_MAX, Unreceived};
+pub use ops::work_scope::WorkScope;
 pub use read::commands::{Counters, JobStateName, JobStats, TubeStats};
 pub use read::failed::FailedFilter;
 pub use read::listing::Worker;
+pub use read::pools::{Hold, HoldRule};
 pub use read::search::BodySearch;
 pub use read::tables::table_bytes_max;
 pub use read::walk::{JobWalk, Take, WalkError};

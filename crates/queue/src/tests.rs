@@ -27,6 +27,7 @@ mod bulk;
 mod checkpoints;
 mod cold;
 mod commands;
+mod delivery;
 mod early;
 mod expiry;
 mod failed;

@@ -26,7 +26,6 @@ use super::offload::{self, LARGE_BYTES};
 use super::types::{Entry, LogId, Payload, TypeConfig, Vote};
 use beanpole_datadir::{LogFound, codec};
 use beanpole_member::clock::LogicalClock;
-use beanpole_queue::Action;
 use beanpole_storage::wal::Wal;
 use beanpole_system::simulated::{Event, observe};
 
@@ -500,9 +499,6 @@ pub(super) fn entry_bytes(entry: &Entry) -> usize {
         beanpole_queue::Part::Ops { ops, .. } => &ops[..],
         _ => &[],
     });
-    let op_bytes = |op: &beanpole_queue::Op| match &op.action {
-        Action::Put { body, .. } => OP_OVERHEAD_BYTES + body.len(),
-        _ => OP_OVERHEAD_BYTES,
-    };
+    let op_bytes = |op: &beanpole_queue::Op| OP_OVERHEAD_BYTES + op.action.body_bytes();
     ENTRY_OVERHEAD_BYTES + ops.map(op_bytes).sum::<usize>()
 }

@@ -19,9 +19,15 @@ Rules:
   dead_letter=failed          Move failed and expired jobs to this tube instead of burying them
   backoff=10s,1m,10m          Delay a job after each failure; the last value repeats
   retry_delays=10s,1m         Like backoff, but only after a TTR expiry
+  jitter=20%                  Lengthen each of those delays by up to this much, at random
   expire=7d                   Bury ready jobs older than this
   max_jobs=100000             Refuse puts at this many jobs
   max_reserved=10             Limit the number of reserved jobs
+  pool=orders                 Deliver the jobs to whoever watches this tube; the tubes take turns
+  weight=5                    The tube's share of its pool's deliveries (default: 1)
+  rate=100/s                  Limit deliveries per second, minute (/m) or hour (/h)
+  burst=50                    Deliveries that rate allows at once (default: those of 0.1 s)
+  coalesce=true               A put creates no job if one is ready, or due no later
   'schedule=30 3 * * 1'       Put a job on a cron schedule
   schedule_zone=Europe/Berlin Time zone of the schedule (default: UTC)
   schedule_body=TEXT          Body of the scheduled job (default: empty)

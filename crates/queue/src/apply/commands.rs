@@ -11,6 +11,7 @@ use super::deadline::SAFETY_MARGIN;
 use super::early::SessionTubes;
 use crate::ids::{JobId, LogicalTime, SessionId, TubeId};
 use crate::log::Wait;
+use crate::ops::work_scope::WorkScope;
 use crate::state::outcome::Outcome;
 use crate::state::work::Work;
 use crate::state::{Body, Job, JobState, JobTime, Queue, ReadySince, Tallies, tally};
@@ -28,8 +29,8 @@ impl Queue {
         self.put_job(id, new, work).map_or(Reply::OutOfMemory, |job| Reply::Inserted(job.0))
     }
 
-    /// Creates a job in the session's used tube. Returns `None` if the tube has reached its
-    /// `max_jobs`.
+    /// Creates a job in the session's used tube, unless `coalesce` finds one. Returns `None` if the
+    /// tube has reached its `max_jobs`.
     pub(super) fn put_job(
         &mut self,
         id: SessionId,
@@ -38,6 +39,9 @@ impl Queue {
     ) -> Option<JobId> {
         self.mark_producer(id);
         let tube = self.session(id).persisted.used;
+        if let Some(job) = self.coalesced(tube, new.delay).filter(|_| !self.is_mover(id)) {
+            return Some(job);
+        }
         (!self.tube(tube).has_max_jobs()).then(|| self.put_into(tube, new, work))
     }
 
@@ -62,7 +66,7 @@ impl Queue {
                     let body = Body::Here(new.body.clone());
                     work.outcomes.push((second, Outcome::Reserved { job, body }));
                 }
-                self.times.push(JobTime::Waited(Duration::ZERO));
+                self.note_time(tube, JobTime::Waited(Duration::ZERO));
                 self.new_reservation(by, ttr)
             }
             None if new.delay == 0 => {
@@ -92,11 +96,19 @@ impl Queue {
         job
     }
 
-    pub(super) fn reserve(&mut self, id: SessionId, wait: Wait, half_closed: bool) -> Outcome {
+    pub(super) fn reserve(
+        &mut self,
+        id: SessionId,
+        wait: Wait,
+        half_closed: bool,
+        scope: Option<&WorkScope>,
+    ) -> Outcome {
         self.mark_worker(id);
         let has_room = self.has_room();
-        if has_room && let Some(job) = self.best_ready(id) {
-            return self.reserve_for(job, id);
+        let watched = self.session(id).persisted.watched.iter();
+        let permitted = || scope.cloned().or_else(|| self.scope_of(id));
+        if has_room && let Some(job) = self.best_ready_in(watched, permitted) {
+            return self.deliver(job, id);
         }
         let soon = self.deadline_is_soon(id, self.clock);
         if soon && !(has_room && self.has_ready(id)) {
@@ -111,8 +123,8 @@ impl Queue {
         match wait {
             Wait::Seconds(0) if soon => Reply::DeadlineSoon.into(),
             Wait::Seconds(0) => Reply::TimedOut.into(),
-            Wait::Seconds(seconds) => self.wait(id, Some(self.after_seconds(seconds))),
-            Wait::Forever => self.wait(id, None),
+            Wait::Seconds(seconds) => self.wait(id, Some(self.after_seconds(seconds)), scope),
+            Wait::Forever => self.wait(id, None, scope),
         }
     }
 
@@ -122,16 +134,16 @@ impl Queue {
         if matches!(state, JobState::Reserved { .. }) {
             return Reply::NotFound.into();
         }
-        let tube = self.tube(tube);
-        let is_full = tube.max_reserved().is_some_and(|max| tube.reserved >= max);
-        if is_full || !self.has_room_for_reserved() {
+        let is_mover = self.is_mover(id);
+        if self.refuses_reservation(tube, is_mover) || !self.has_room_for_reserved() {
             return Reply::OutOfMemory.into();
         }
         self.mark_worker(id);
-        let outcome = self.reserve_for(job, id);
-        if self.is_mover(id) {
-            self.forget_attempt(job);
+        if !is_mover {
+            return self.deliver(job, id);
         }
+        let outcome = self.reserve_for(job, id);
+        self.forget_attempt(job);
         outcome
     }
 
@@ -144,7 +156,9 @@ impl Queue {
         if matches!(state, JobState::Reserved { by, .. } if by != id) {
             return Reply::NotFound;
         }
-        self.times.extend(held.map(JobTime::Held));
+        if let Some(held) = held {
+            self.note_time(tube, JobTime::Held(held));
+        }
         self.load(job);
         self.tube_mut(tube).persisted.deletes += 1;
         self.remove_job(job);
@@ -168,14 +182,14 @@ impl Queue {
         tally(&mut job.tallies.releases);
         match delay {
             0 => self.make_ready(id, work),
-            _ => self.delay(id, delay, work),
+            _ => self.delay(id, delay, Duration::ZERO, work),
         }
         Reply::Released
     }
 
     /// Releases a reserved job with a delay in seconds.
-    pub(super) fn delay(&mut self, id: JobId, delay: u32, work: &mut Work) {
-        let until = self.end_of_delay(delay);
+    pub(super) fn delay(&mut self, id: JobId, delay: u32, jitter: Duration, work: &mut Work) {
+        let until = self.end_of_delay(delay).after(jitter);
         let job = self.move_job(id, JobState::Delayed { until });
         job.delay = delay;
         let tube = job.tube;
@@ -255,11 +269,14 @@ impl Queue {
         let id = self.session_of(session);
         let is_worker = self.sessions.get(&id)?.persisted.worker;
         let is_due = self.deadlines.due(now).is_some();
+        // Only the op has the client's scope, so any job of a pool counts.
         let has_job = match tubes {
-            None => self.best_ready(id).is_some(),
+            None => {
+                self.best_ready_in(self.session(id).persisted.watched.iter(), || None).is_some()
+            }
             Some(tubes) => {
                 let watched = tubes.watched.iter().filter_map(|name| self.tube_ids.get(name));
-                self.best_ready_in(watched).is_some()
+                self.best_ready_in(watched, || None).is_some()
             }
         };
         if !is_worker || is_due || self.has_room() && has_job {

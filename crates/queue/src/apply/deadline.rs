@@ -17,6 +17,7 @@ impl Queue {
     /// Fires due timers in deadline order, until only `moves_kept` of the quota is left.
     pub(super) fn fire_due(&mut self, moves_kept: u32, work: &mut Work) {
         loop {
+            self.serve_shaped(moves_kept, work);
             self.watch_heads();
             let due = self.deadlines.due(self.clock);
             let Some((at, timer)) = due.filter(|_| work.moves_left > moves_kept) else { return };
@@ -33,6 +34,7 @@ impl Queue {
                 Timer::DeadlineSoon(session) => {
                     self.fire_wait_end(session, Reply::DeadlineSoon, work);
                 }
+                Timer::Pace(tube) => self.fire_pace(tube, work),
                 Timer::Expiry(job) => self.fire_expiry(job, work),
                 Timer::Grace(member) => self.fire_grace(member, work),
                 Timer::Lease(session) => self.fire_lease(session, at, work),

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use beanpole_planted::{self as planted, Bug};
-use beanpole_protocol::Reply;
+use beanpole_protocol::{Reply, TubeName};
 
 use super::commands::NewJob;
 use super::leased::Attach;
@@ -164,9 +164,8 @@ impl Queue {
                 incarnation: run.incarnation,
                 connection: op.connection,
             };
-            // `Identify` is not a client command, so it has no position among the connection's
-            // reads.
-            if !matches!(op.action, Action::Identify(_)) {
+            // These are not client commands, so they have no position among the connection's reads.
+            if !matches!(op.action, Action::Identify(_) | Action::Rescope { .. }) {
                 observer.before_op(self, id);
             }
             self.apply_op(id, op, work);
@@ -175,10 +174,17 @@ impl Queue {
     }
 
     /// Passes pending outcomes and job times to the observer, and adds the outcomes to the running
-    /// digest. It first updates the `expire` timers that the last step has affected.
+    /// digest. It first serves the waiters of shaped tubes, and updates the `expire` timers.
     pub(crate) fn emit_outcomes(&mut self, work: &mut Work, observer: &mut impl Observer) {
+        // As in other tubes, an op delivers its job even if bulk work has used up the quota.
+        if self.serve_one_shaped(work) {
+            self.serve_shaped(0, work);
+        }
         self.watch_heads();
-        self.times.drain(..).for_each(|time| observer.time(time));
+        for (time, tube, pool) in self.times.drain(..) {
+            observer.time(time);
+            observer.tube_time(&tube, pool.as_ref(), time);
+        }
         for (session, outcome) in work.outcomes.drain(..) {
             self.running_digest.add_outcome(session, &outcome);
             if session.is_leased() {
@@ -225,6 +231,7 @@ impl Queue {
                 return self.end_connection(connection, is_by_client, work);
             }
             Action::Identify(ref peer) => return self.identify(id, peer),
+            Action::Rescope { ref token, ref scope } => return self.rescope(token, scope),
             Action::Detach => return self.detach(connection),
             Action::Early(ref early) => return self.apply_early(connection, op, early, work),
             Action::CancelledOpen => return work.outcomes.push((connection, Outcome::Detached)),
@@ -286,10 +293,18 @@ impl Queue {
 
     fn carry_out(&mut self, id: SessionId, action: &Action, work: &mut Work) -> Outcome {
         Outcome::Reply(match action {
-            Action::Reserve { wait, half_closed } => return self.reserve(id, *wait, *half_closed),
+            Action::Reserve { wait, half_closed } => {
+                return self.reserve(id, *wait, *half_closed, None);
+            }
+            Action::ReserveWithin { wait, half_closed, ignores_default: false, scope } => {
+                return self.reserve(id, *wait, *half_closed, Some(scope));
+            }
+            Action::ReserveWithin { wait, half_closed, ignores_default: true, scope } => {
+                return self.reserve_ignoring_default(id, *wait, *half_closed, Some(scope));
+            }
             Action::ReserveJob { job } => return self.reserve_job(id, *job),
             Action::ReserveIgnoringDefault { wait, half_closed } => {
-                return self.reserve_ignoring_default(id, *wait, *half_closed);
+                return self.reserve_ignoring_default(id, *wait, *half_closed, None);
             }
             Action::Scoped { command, job, tubes } => {
                 return self.run_scoped(id, *command, *job, tubes, work);
@@ -321,6 +336,7 @@ impl Queue {
             | Action::Early(_)
             | Action::Identify(_)
             | Action::CancelledOpen
+            | Action::Rescope { .. }
             | Action::Detach => unreachable!("`apply_op` handles these"),
         })
     }
@@ -346,6 +362,9 @@ pub trait Observer {
 
     /// Receives a job's waiting or processing time when any client reserves or deletes it.
     fn time(&mut self, _: JobTime) {}
+
+    /// Receives the same time with the job's tube and that tube's pool.
+    fn tube_time(&mut self, _tube: &TubeName, _pool: Option<&TubeName>, _: JobTime) {}
 
     /// Receives a job failure that a tube's rules have counted.
     fn failed(&mut self, _: &FailureEvent) {}

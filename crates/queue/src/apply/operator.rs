@@ -178,7 +178,9 @@ impl Queue {
         if replaced.is_some_and(|id| self.loose(id).is_none()) {
             return OperatorOutcome { looked_at: 1, ..OperatorOutcome::default() };
         }
-        let job = self.put_into(tube, new, work);
+        // An edit deletes the old job, so it must create the new one.
+        let coalesced = self.coalesced(tube, new.delay).filter(|_| replaced.is_none());
+        let job = coalesced.unwrap_or_else(|| self.put_into(tube, new, work));
         let inserted = Some(job);
         if let Some(id) = replaced {
             // An edited dead letter keeps its failure record, so that a retry knows its origin.

@@ -4,6 +4,7 @@
 //! The rule book changes at once. The tubes are updated in name order, and keep their previous
 //! rules until then. Outcomes depend on the rollout's position, so it is replicated state.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use beanpole_protocol::{TubeName, TubePattern, TubeRules};
@@ -44,6 +45,7 @@ impl Queue {
         let text: String = rules.iter().map(|rule| format!("{rule}\n")).collect();
         self.running_digest.add_rules(digest::of_text(pattern.as_str()), digest::of_text(&text));
         self.rollout = Some(Rollout { pattern: pattern.clone(), previous, reached: None });
+        self.open_pools(&BTreeMap::new());
         let moves = if self.level >= Level::SLICED_ROLLOUT { work.moves_left } else { u32::MAX };
         self.continue_rollout(moves, work);
     }
@@ -59,8 +61,13 @@ impl Queue {
         let matching = slice.into_iter().filter(|(name, _)| rollout.pattern.matches(name.as_str()));
         for id in matching.map(|(_, id)| id).collect::<Vec<_>>() {
             self.take_rules(id);
+            // Only its rate limit may have kept it.
+            self.drop_if_unused(id);
         }
         self.rollout = reached.is_some().then_some(Rollout { reached, ..rollout });
+        if self.rollout.is_none() {
+            self.close_pools();
+        }
         // Workers may be waiting for a tube whose `max_reserved` is higher now.
         if !self.serving && !self.continue_serving(work) {
             self.begin_serving();
@@ -71,10 +78,17 @@ impl Queue {
     pub(crate) fn take_rules(&mut self, id: TubeId) {
         let rules = self.rules_in_force(&self.tube(id).persisted.name).cloned();
         let tube = self.tube_mut(id);
-        tube.rules = rules;
+        let limit = |rules: &Arc<TubeRules>| Some((*rules.rate()?, rules.burst().copied()));
+        let new_limit = rules.as_ref().and_then(limit);
+        let before = std::mem::replace(&mut tube.rules, rules);
         if tube.expires_at.is_some() {
             self.heads_changed.insert(id);
         }
+        // A new limit applies at once. A restored tube had no rules yet, and keeps its pace.
+        if new_limit.is_none() || before.is_some_and(|before| limit(&before) != new_limit) {
+            self.set_pace(id, None);
+        }
+        self.reshape(id);
         self.look_at_tube(id);
     }
 

@@ -8,6 +8,7 @@ use beanpole_protocol::{Reply, TubeName, TubePattern};
 
 use crate::ids::{JobId, SessionId};
 use crate::log::{JobCommand, TokenHash, Wait};
+use crate::ops::work_scope::WorkScope;
 use crate::state::outcome::Outcome;
 use crate::state::work::Work;
 use crate::state::{BlockedBy, Queue};
@@ -72,10 +73,34 @@ impl Queue {
         id: SessionId,
         wait: Wait,
         half_closed: bool,
+        scope: Option<&WorkScope>,
     ) -> Outcome {
         match self.ignore(id, &TubeName::default_tube()) {
             Reply::NotIgnored => Reply::TimedOut.into(),
-            _ => self.reserve(id, wait, half_closed),
+            _ => self.reserve(id, wait, half_closed, scope),
+        }
+    }
+
+    /// The tubes from which pools may deliver to a session; `None` means all. A client with a name has permissions.
+    /// If they are unknown, because its reserve predates level 4, none are assumed.
+    pub(super) fn scope_of(&self, id: SessionId) -> Option<WorkScope> {
+        let unknown = || self.peers.get(&id)?.name().map(|_| WorkScope::default());
+        self.wait_scopes.get(&id).cloned().or_else(unknown)
+    }
+
+    /// The session must not be in the wait queues, because pools index their waiters by scope.
+    pub(super) fn set_wait_scope(&mut self, id: SessionId, scope: Option<&WorkScope>) {
+        self.tables.scope_bytes -= self.wait_scopes.remove(&id).map_or(0, |before| before.bytes());
+        if let Some(scope) = scope {
+            self.tables.scope_bytes += scope.bytes();
+            self.wait_scopes.insert(id, scope.clone());
+        }
+    }
+
+    pub(super) fn rescope(&mut self, token: &TokenHash, scope: &WorkScope) {
+        let Some(&id) = self.leases.by_token.get(token) else { return };
+        if matches!(self.session(id).persisted.blocked_by, BlockedBy::Reserve { .. }) {
+            self.reindex_waiter(id, |queue| queue.set_wait_scope(id, Some(scope)));
         }
     }
 }

@@ -66,8 +66,10 @@ impl Queue {
     pub(super) fn identify(&mut self, id: SessionId, peer: &Peer) {
         if self.sessions.contains(&id) {
             // A leased session is identified again at each member that it moves to.
-            self.peers.remove(&id);
-            self.peers.insert(id, Arc::new(peer.clone()));
+            self.reindex_waiter(id, |queue| {
+                queue.peers.remove(&id);
+                queue.peers.insert(id, Arc::new(peer.clone()));
+            });
         }
     }
 

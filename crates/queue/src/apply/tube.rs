@@ -22,9 +22,10 @@ impl Queue {
         if let Some(id) = self.tube_ids.get(name) {
             return Some(*id);
         }
-        if !self.has_room_for_tube() {
-            return None;
-        }
+        self.has_room_for_tube().then(|| self.create_tube(name))
+    }
+
+    pub(super) fn create_tube(&mut self, name: &TubeName) -> TubeId {
         let id = TubeId(self.next.tube);
         self.next.tube += 1;
         let tube = Tube::new(PersistedTube::new(name.clone(), self.tube_order.len() as u64));
@@ -35,15 +36,17 @@ impl Queue {
         if !self.rule_book.is_empty() || self.rollout.is_some() {
             self.take_rules(id);
         }
-        Some(id)
+        id
     }
 
     /// Drops a tube if it is unused. Its counters and a client's pause are lost with it.
     pub(crate) fn drop_if_unused(&mut self, id: TubeId) {
-        if id == TubeId::DEFAULT || !self.tube(id).is_unused() {
+        if id == TubeId::DEFAULT || !self.tube(id).is_unused(id) {
             return;
         }
-        let tube = self.tubes.remove(&id).expect("it was just looked at");
+        let mut tube = self.tubes.remove(&id).expect("it was just looked at");
+        self.shaped.remove(&mut self.contended, id, &mut tube);
+        self.tables.shaped_tubes -= u64::from(tube.shaping.is_some());
         self.tables.remove_name(&tube);
         if let Some(pause) = tube.persisted.pause {
             self.deadlines.remove(pause.until, Timer::Pause(id));
@@ -111,7 +114,8 @@ impl Queue {
     /// that no new `reserve` overtakes the waiters before the next entry.
     pub(super) fn end_pause(&mut self, id: TubeId, moves_kept: u32, work: &mut Work) {
         while self.has_room()
-            && self.tube(id).max_reserved().is_none_or(|max| self.tube(id).reserved < max)
+            && self.tube(id).shaping.is_none()
+            && !self.tube(id).is_full()
             && let Some(waiter) = self.first_waiter(id)
             && let Some(job) = self.first_ready(id)
         {

@@ -1,4 +1,4 @@
-//! Enforces tube rules: failure limits, backoff, expiry and schedules.
+//! Enforces tube rules: failure limits, backoff, expiry, coalescing and schedules.
 //!
 //! A rule runs when a job changes state anyway, or from a timer, so tubes without rules cost
 //! nothing. Each tube has the rules of the matching pattern with the highest precedence.
@@ -23,6 +23,9 @@ use crate::state::work::Work;
 use crate::state::{
     Failure, FailureCause, FailureEvent, Fate, JobState, Order, Queue, Timer, tally,
 };
+
+/// The fractional part of the golden ratio, times 2^64.
+const GOLDEN_RATIO: u64 = 0x9e37_79b9_7f4a_7c15;
 
 /// The side that ended a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,8 +67,12 @@ impl Queue {
     /// True if `has` accepts the rules of any pattern, including those that a rollout is still
     /// replacing.
     pub fn has_rule(&self, has: impl Fn(&TubeRules) -> bool) -> bool {
+        self.rules_in_use().any(has)
+    }
+
+    pub(super) fn rules_in_use(&self) -> impl Iterator<Item = &TubeRules> {
         let previous = self.rollout.as_ref().and_then(|rollout| rollout.previous.as_deref());
-        self.rules().map(|(_, rules)| rules).chain(previous).any(has)
+        self.rules().map(|(_, rules)| rules).chain(previous)
     }
 
     /// The tubes of a `failed_to` cycle that these rules would create, in order. A cycle that exists already is not
@@ -136,9 +143,27 @@ impl Queue {
         let delays =
             rules.backoff().or(rules.retry_delays().filter(|_| cause == FailureCause::TtrExpired));
         match delays.and_then(|delays| delays.get(failures as usize - 1).or(delays.last())) {
-            Some(delay) => self.delay(id, *delay, work),
+            Some(delay) => self.delay(id, *delay, self.jitter(id, *delay, rules), work),
             None => self.make_ready(id, work),
         }
+    }
+
+    /// The time that `jitter` adds to a delay. Multiples of the golden ratio spread neighboring ids evenly.
+    fn jitter(&self, id: JobId, seconds: u32, rules: &TubeRules) -> Duration {
+        let Some(percent) = rules.jitter() else { return Duration::ZERO };
+        let fraction = id.0.wrapping_add(self.clock.0).wrapping_mul(GOLDEN_RATIO);
+        let micros_max = u128::from(seconds) * u128::from((*percent).min(100)) * 10_000;
+        let micros = (micros_max * u128::from(fraction)) >> u64::BITS;
+        Duration::from_micros(u64::try_from(micros).expect("it is at most the delay"))
+    }
+
+    /// The job that makes a put with this delay redundant, if the tube has `coalesce`.
+    pub(super) fn coalesced(&self, tube: TubeId, delay: u32) -> Option<JobId> {
+        let tube = self.tube(tube);
+        tube.rules.as_ref()?.coalesce().filter(|is_on| **is_on)?;
+        let due = self.after_seconds(delay);
+        let delayed = || tube.first(Order::Delayed).filter(|(until, _)| *until <= due.0);
+        tube.first(Order::Ready).or_else(delayed).map(|(_, job)| job)
     }
 
     /// Describes a failure of a hot job in its current tube.
@@ -276,7 +301,7 @@ impl Queue {
         let rules = Arc::clone(&persisted.rules);
         self.rule_book.set_last_turn(name, minute);
         let Some(tube) = self.tube_named(name) else { return };
-        if self.tube(tube).has_max_jobs() {
+        if self.tube(tube).has_max_jobs() || self.coalesced(tube, 0).is_some() {
             return self.drop_if_unused(tube);
         }
         let body = Bytes::from(rules.schedule_body().cloned().unwrap_or_default());

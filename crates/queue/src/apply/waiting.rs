@@ -10,6 +10,8 @@
 //! The exception is the limit on reserved jobs (see `limits`). While it is reached, nothing is
 //! delivered, and tubes that have both ready jobs and waiters are *contended*. When a reservation
 //! ends, the next job goes to the longest waiter across all contended tubes.
+//!
+//! Tubes in a pool or with a rate limit are served by `shaping`.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -17,10 +19,11 @@ use std::time::Duration;
 use super::deadline::warning_time;
 use crate::ids::{ConnectionNumber, JobId, LogicalTime, SessionId, TubeId};
 use crate::level::Level;
+use crate::ops::work_scope::WorkScope;
 use crate::state::outcome::Outcome;
 use crate::state::work::Work;
 use crate::state::{
-    BlockedBy, Continuation, Job, JobState, JobTime, Order, Queue, ReadySince, Timer, Waiter,
+    BlockedBy, Contended, Continuation, Job, JobState, JobTime, Queue, ReadySince, Timer, Waiter,
     firsts_of_incarnations, tally,
 };
 
@@ -29,7 +32,7 @@ impl Queue {
     /// follow every change to the tube's ready jobs, pause or rules.
     pub(crate) fn look_at_tube(&mut self, id: TubeId) {
         let tube = self.tubes.change(&id).expect("a tube that is referred to exists");
-        self.contended.look(id, tube);
+        self.shaped.look(&mut self.contended, id, tube);
         if tube.has_expiry() {
             self.heads_changed.insert(id);
         }
@@ -78,7 +81,7 @@ impl Queue {
         // ready in the dead-letter tube.
         while (had_none || was_full)
             && self.has_room()
-            && let Some(waiter) = self.longest_contender()
+            && let Some(waiter) = self.longest_contender(had_none)
         {
             self.serve(waiter, work);
         }
@@ -88,16 +91,20 @@ impl Queue {
     /// limit is reached again, and false if the work quota ran out first.
     pub(super) fn continue_serving(&mut self, work: &mut Work) -> bool {
         while self.has_room_for_reserved()
-            && let Some(waiter) = self.longest_contender()
+            && let Some(waiter) = self.longest_contender(true)
         {
             if work.is_used_up() {
                 return false;
             }
-            let tubes = self.session(waiter).persisted.watched.len();
-            work.spend(u32::try_from(tubes).unwrap_or(u32::MAX).saturating_add(1));
-            self.serve(waiter, work);
+            self.serve_within_quota(waiter, work);
         }
         true
+    }
+
+    pub(super) fn serve_within_quota(&mut self, waiter: SessionId, work: &mut Work) {
+        let tubes = self.session(waiter).persisted.watched.len();
+        work.spend(u32::try_from(tubes).unwrap_or(u32::MAX).saturating_add(1));
+        self.serve(waiter, work);
     }
 
     /// Leaves the remaining waiters to a continuation. Until it finishes, new reserves must wait,
@@ -113,22 +120,29 @@ impl Queue {
     }
 
     /// The longest waiter across all contended tubes, apart from skipped ones.
-    fn longest_contender(&self) -> Option<SessionId> {
+    fn longest_contender(&self, includes_shaped: bool) -> Option<SessionId> {
+        let shaped = if includes_shaped { self.longest_shaped_contender() } else { None };
+        let firsts = self.longest_in(&self.contended).into_iter().chain(shaped);
+        Some(self.session_of(firsts.min_by_key(|waiter| waiter.sequence)?.connection()))
+    }
+
+    pub(super) fn longest_in(&self, contended: &Contended) -> Option<Waiter> {
         let mut longest: Option<Waiter> = None;
-        for (since, tube) in &self.contended.0 {
+        for (since, tube) in &contended.0 {
             if longest.is_some_and(|waiter| waiter.sequence <= *since) {
                 break;
             }
             let first = self.first_heard_in(&self.tube(*tube).waiters);
             longest = [longest, first].into_iter().flatten().min_by_key(|waiter| waiter.sequence);
         }
-        longest.map(|waiter| self.session_of(waiter.connection()))
+        longest
     }
 
     /// The waiter that gets the tube's next job. `None` also while the tube is paused or has
-    /// reached its `max_reserved`.
-    pub(super) fn next_waiter(&self, tube: TubeId) -> Option<SessionId> {
-        if self.tube(tube).hands_out() { self.first_waiter(tube) } else { None }
+    /// reached its `max_reserved`, and if it is shaped.
+    pub(super) fn next_waiter(&self, id: TubeId) -> Option<SessionId> {
+        let tube = self.tube(id);
+        if tube.shaping.is_none() && tube.hands_out() { self.first_waiter(id) } else { None }
     }
 
     /// The tube's longest waiter, apart from skipped ones, even if the tube is paused.
@@ -137,7 +151,7 @@ impl Queue {
         Some(self.session_of(first.connection()))
     }
 
-    fn first_heard_in(&self, waiters: &BTreeSet<Waiter>) -> Option<Waiter> {
+    pub(super) fn first_heard_in(&self, waiters: &BTreeSet<Waiter>) -> Option<Waiter> {
         let firsts = firsts_of_incarnations(waiters);
         firsts.filter_map(|first| self.first_heard(waiters, *first)).min_by_key(|it| it.sequence)
     }
@@ -162,9 +176,24 @@ impl Queue {
     /// Reserves a job for a waiter, and ends its wait.
     pub(super) fn hand_over(&mut self, job: JobId, waiter: SessionId, work: &mut Work) {
         self.end_wait(waiter);
-        let outcome = self.reserve_for(job, waiter);
+        let outcome = self.deliver(job, waiter);
         work.spend_body(self.job(job).body.length());
         work.outcomes.push((waiter, outcome));
+    }
+
+    /// Reserves a job for a worker, at the expense of its tube's share and rate limits.
+    pub(super) fn deliver(&mut self, id: JobId, session: SessionId) -> Outcome {
+        if self.tables.shaped_tubes > 0 {
+            self.load(id);
+            self.charge_delivery(self.job(id).tube, session);
+        }
+        self.reserve_for(id, session)
+    }
+
+    pub(super) fn note_time(&mut self, tube: TubeId, time: JobTime) {
+        let tube = self.tube(tube);
+        let pool = tube.pool().map(|own| self.tube(own).persisted.name.clone());
+        self.times.push((time, tube.persisted.name.clone(), pool));
     }
 
     /// Reserves a job for a session. The job must not be reserved already.
@@ -173,29 +202,38 @@ impl Queue {
         let job = self.job(id);
         // A job that is reserved without having been ready has waited for no time.
         let waited = job.ready_since().map_or(Duration::ZERO, |since| self.clock.since(since));
-        let reserved = self.new_reservation(session, job.ttr);
-        self.times.push(JobTime::Waited(waited));
+        let Job { tube, ttr, .. } = *job;
+        let reserved = self.new_reservation(session, ttr);
+        self.note_time(tube, JobTime::Waited(waited));
         let job = self.move_job(id, reserved);
         tally(&mut job.tallies.reserves);
         Outcome::Reserved { job: id, body: job.body.clone() }
     }
 
-    /// The job that the session's `reserve` would get: the lowest priority value, then the lowest
-    /// id, across its watched tubes that are neither paused nor at their `max_reserved`.
+    /// The job that the session's waiting `reserve` would get: the lowest priority value, then the
+    /// lowest id, among those that its watched tubes offer.
     pub(super) fn best_ready(&self, session: SessionId) -> Option<JobId> {
-        self.best_ready_in(self.session(session).persisted.watched.iter())
+        self.best_ready_in(self.session(session).persisted.watched.iter(), || {
+            self.scope_of(session)
+        })
     }
 
     pub(super) fn best_ready_in<'a>(
         &self,
         watched: impl Iterator<Item = &'a TubeId>,
+        scope: impl Fn() -> Option<WorkScope>,
     ) -> Option<JobId> {
-        let tubes = watched.map(|id| self.tube(*id)).filter(|tube| tube.hands_out());
-        tubes.filter_map(|tube| tube.first(Order::Ready)).min().map(|(_, job)| job)
+        watched.filter_map(|id| self.offer(*id, &scope)).min().map(|(_, job)| job)
     }
 
     /// Blocks a session in `reserve`, until a deadline or indefinitely.
-    pub(super) fn wait(&mut self, id: SessionId, until: Option<LogicalTime>) -> Outcome {
+    pub(super) fn wait(
+        &mut self,
+        id: SessionId,
+        until: Option<LogicalTime>,
+        scope: Option<&WorkScope>,
+    ) -> Outcome {
+        self.set_wait_scope(id, scope);
         let sequence = self.next.wait;
         self.next.wait += 1;
         let session = self.sessions.change(&id).expect("an op's session is open");
@@ -218,6 +256,7 @@ impl Queue {
             return false;
         };
         self.dequeue_waiter(id);
+        self.set_wait_scope(id, None);
         let session = self.sessions.change(&id).expect("a waiter's session exists");
         session.persisted.blocked_by = BlockedBy::Nothing;
         self.tables.remove_wait();
@@ -245,29 +284,51 @@ impl Queue {
     /// Adds a blocked, attached session to the wait queue of each watched tube.
     pub(super) fn enqueue_waiter(&mut self, id: SessionId) {
         let Some((sequence, connection)) = self.place_in_line(id) else { return };
+        let (waiter, scope) = (Waiter::new(connection, sequence), self.indexed_scope(id));
         let session = self.sessions.get(&id).expect("a waiter's session exists");
         for id_of_tube in &session.persisted.watched {
             let tube = self.tubes.change(id_of_tube).expect("a watched tube exists");
-            self.tables.add_waiter(tube, Waiter::new(connection, sequence));
-            self.contended.look(*id_of_tube, tube);
+            self.tables.add_waiter(tube, waiter);
+            if let Some(pool) = self.shaped.pools.get_mut(id_of_tube) {
+                pool.waiters.entry(scope.clone()).or_default().insert(waiter);
+            }
+            self.shaped.look(&mut self.contended, *id_of_tube, tube);
         }
-        let member = self.members.change(&connection.member).expect("an op's member is known");
-        member.waiters.insert(sequence, connection.connection);
+        if self.is_of_present_incarnation(connection) {
+            let member = self.members.change(&connection.member).expect("its member is known");
+            member.waiters.insert(sequence, connection.connection);
+        }
     }
 
     /// Removes a session from the wait queues. It keeps its sequence number while it is blocked, so
     /// [`Self::enqueue_waiter`] restores its position.
     pub(super) fn dequeue_waiter(&mut self, id: SessionId) {
         let Some((sequence, connection)) = self.place_in_line(id) else { return };
+        let (waiter, scope) = (Waiter::new(connection, sequence), self.indexed_scope(id));
         let session = self.sessions.get(&id).expect("a waiter's session exists");
         for id_of_tube in &session.persisted.watched {
             let tube = self.tubes.change(id_of_tube).expect("a watched tube exists");
-            self.tables.remove_waiter(tube, Waiter::new(connection, sequence));
-            self.contended.look(*id_of_tube, tube);
+            self.tables.remove_waiter(tube, waiter);
+            if let Some(pool) = self.shaped.pools.get_mut(id_of_tube) {
+                pool.remove_waiter(&scope, waiter);
+            }
+            self.shaped.look(&mut self.contended, *id_of_tube, tube);
         }
         if self.is_of_present_incarnation(connection) {
             let member = self.members.change(&connection.member).expect("its member is known");
             member.waiters.remove(&sequence);
         }
+    }
+
+    /// Runs a change that may affect the scope of a session, which may be waiting.
+    pub(super) fn reindex_waiter(&mut self, id: SessionId, change: impl FnOnce(&mut Self)) {
+        self.dequeue_waiter(id);
+        change(self);
+        self.enqueue_waiter(id);
+    }
+
+    /// The scope under which pools index a waiter. It is not looked up if there are none.
+    fn indexed_scope(&self, id: SessionId) -> Option<WorkScope> {
+        if self.shaped.pools.is_empty() { None } else { self.scope_of(id) }
     }
 }

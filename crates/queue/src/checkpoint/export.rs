@@ -7,10 +7,12 @@ use std::collections::BTreeMap;
 
 use beanpole_planted::{self as planted, Bug};
 
-use crate::ids::JobId;
+use crate::ids::{JobId, TubeId};
 use crate::level::Level;
 use crate::planted::is_left_out;
-use crate::state::{Body, Checkpoint, ColdShelves, Header, Job, Kept, Lengths, Queue, Record};
+use crate::state::{
+    Body, Checkpoint, ColdShelves, Header, Job, Kept, Lengths, Queue, Record, Recorded, Tube,
+};
 
 /// An upper estimate for the record of a session, a tube or a key, in bytes.
 const RECORD_BYTES: u64 = 128;
@@ -20,10 +22,11 @@ impl Queue {
     pub fn checkpoint_bytes(&self) -> u64 {
         let records = self.sessions.len()
             + self.peers.len()
+            + self.wait_scopes.len()
             + self.tubes.len()
             + self.keys.len()
             + self.failure_counts.0.len();
-        self.job_counts.hot_bytes + records as u64 * RECORD_BYTES
+        self.job_counts.hot_bytes + records as u64 * RECORD_BYTES + self.tables.scope_bytes as u64
     }
 
     /// Starts a checkpoint of the current state. [`Self::checkpoint_slice`] fetches its records.
@@ -47,13 +50,14 @@ impl Queue {
         self.tubes.freeze();
         self.sessions.freeze();
         self.peers.freeze();
+        self.wait_scopes.freeze();
         self.jobs.freeze();
         self.continuations.freeze();
         self.keys.freeze();
     }
 
     /// Appends at most `records_max` records of the frozen state to `out`, at a cost proportional
-    /// to that number. Returns true when the checkpoint is complete.
+    /// to that number. The two records of a shaped tube count as one. Returns true when the checkpoint is complete.
     ///
     /// # Panics
     ///
@@ -71,9 +75,8 @@ impl Queue {
         let over = self
             .members
             .slice(left, |id, persisted| out.push(Record::Member(id, persisted)))
-            && self
-                .tubes
-                .slice(left, |id, (persisted, cold)| out.push(Record::Tube(id, persisted, cold)))
+            && self.tubes.slice(left, |id, tube| out.extend(tube_records(id, tube)))
+            && self.wait_scopes.slice(left, |id, scope| out.push(Record::WaitScope(id, scope)))
             && self.sessions.slice(left, |id, persisted| out.push(Record::Session(id, persisted)))
             && self.peers.slice(left, |id, peer| out.push(Record::Peer(id, peer)))
             && self.continuations.slice(left, |id, continuation| {
@@ -98,6 +101,7 @@ impl Queue {
         self.tubes.thaw();
         self.sessions.thaw();
         self.peers.thaw();
+        self.wait_scopes.thaw();
         self.jobs.thaw();
         self.continuations.thaw();
         self.keys.thaw();
@@ -110,6 +114,7 @@ impl Queue {
             + self.tubes.copies_waiting()
             + self.sessions.copies_waiting()
             + self.peers.copies_waiting()
+            + self.wait_scopes.copies_waiting()
             + self.jobs.copies_waiting()
             + self.continuations.copies_waiting()
             + self.keys.copies_waiting()
@@ -126,10 +131,10 @@ impl Queue {
         header.lengths.jobs = jobs.len() as u64;
         let header = Record::Header(Box::new(header));
         let members = self.members.iter().map(|(id, member)| Record::Member(*id, member.persisted));
-        let tubes = self
-            .tubes
-            .iter()
-            .map(|(id, tube)| Record::Tube(*id, tube.persisted.clone(), ColdShelves::default()));
+        let tubes = self.tubes.iter().flat_map(|(id, tube)| {
+            let (persisted, _, shaping) = tube.persisted();
+            tube_records(*id, (persisted, ColdShelves::default(), shaping))
+        });
         let sessions = self
             .sessions
             .iter()
@@ -145,6 +150,7 @@ impl Queue {
             .chain(tubes)
             .chain(sessions)
             .chain(self.peers.iter().map(|(id, peer)| Record::Peer(*id, peer.clone())))
+            .chain(self.wait_scopes.iter().map(|(id, scope)| Record::WaitScope(*id, scope.clone())))
             .chain(continuations)
             .chain(self.keys.iter().map(|(id, persisted)| Record::Key(*id, *persisted)))
             .chain(jobs)
@@ -173,7 +179,8 @@ impl Queue {
             runs.chain(local.map(|(tube, minute)| Record::LastLocalTurn(tube.clone(), *minute)));
         let credentials = Some(self.credentials.clone()).filter(|book| book.version > 0);
         let rules = rules.chain(self.rollout.clone().map(Record::Rollout)).chain(runs);
-        rules.chain(credentials.map(Record::Credentials))
+        let pools = self.shaped.pools.iter().map(|(id, pool)| Record::Pool(*id, pool.persisted));
+        rules.chain(pools).chain(credentials.map(Record::Credentials))
     }
 
     pub(crate) fn header(&self) -> Header {
@@ -198,4 +205,12 @@ impl Queue {
             keys: self.keys.len() as u64,
         }
     }
+}
+
+fn tube_records(
+    id: TubeId,
+    (persisted, cold, shaping): <Tube as Recorded>::Persisted,
+) -> impl Iterator<Item = Record> {
+    let shaping = shaping.map(|shaping| Record::Shaping(id, shaping));
+    std::iter::once(Record::Tube(id, persisted, cold)).chain(shaping)
 }

@@ -7,4 +7,5 @@
 mod export;
 pub(crate) mod loading;
 mod restore;
+mod shaping;
 mod verification;

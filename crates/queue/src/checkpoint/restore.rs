@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use beanpole_protocol::TubeName;
 
 use super::loading::{HotLimit, Loading};
+use super::shaping::ShapingRecords;
 use crate::apply::deadline::warning_time;
 use crate::apply::keys::KEYS_MAX;
 use crate::ids::{Incarnation, LogicalTime, MemberId, SessionId, TubeId};
@@ -63,6 +64,7 @@ impl Queue {
         queue.cold = cold;
         let mut loading = Loading::new(limit);
         let mut counted = FailureCounts::default();
+        let mut shaping = ShapingRecords::default();
         for record in records {
             if let Record::Job(_, job) = &record
                 && let Some(group) = job.failure_group()
@@ -70,7 +72,7 @@ impl Queue {
                 counted.add(group);
             }
             loading.look_at(&queue, &record)?;
-            queue.add_record(record)?;
+            queue.add_record(record, &mut shaping)?;
             loading.evict(&mut queue)?;
         }
         let mut found = queue.lengths();
@@ -88,6 +90,7 @@ impl Queue {
         queue.derive_jobs()?;
         queue.derive_waits()?;
         queue.check_continuations()?;
+        queue.derive_shaping(shaping)?;
         queue.derive_contended();
         queue.watch_heads();
         queue.derive_keys()?;
@@ -95,7 +98,11 @@ impl Queue {
         Ok(queue)
     }
 
-    fn add_record(&mut self, record: Record) -> Result<(), RestoreError> {
+    fn add_record(
+        &mut self,
+        record: Record,
+        shaping: &mut ShapingRecords,
+    ) -> Result<(), RestoreError> {
         let (item, new) = match record {
             Record::Header(_) => return Err(RestoreError::SecondHeader),
             Record::Member(id, persisted) => {
@@ -118,6 +125,9 @@ impl Queue {
                 (Item::Level, std::mem::replace(&mut self.level, level) == Level::FIRST)
             }
             Record::Peer(id, peer) => (Item::Session(id), self.peers.insert(id, peer)),
+            Record::WaitScope(id, scope) => (Item::Session(id), self.wait_scopes.insert(id, scope)),
+            Record::Pool(id, pool) => (Item::Tube(id), shaping.pools.insert(id, pool).is_none()),
+            Record::Shaping(id, tube) => (Item::Tube(id), shaping.tubes.insert(id, tube).is_none()),
             Record::ExpiredSessions(expired) => {
                 self.expired_sessions = expired;
                 let is_valid = self.expired_sessions.is_within_limit();
@@ -424,9 +434,9 @@ impl Queue {
     fn check_tubes(&self) -> Result<(), RestoreError> {
         for (id, tube) in self.tubes.iter() {
             let item = Item::Tube(*id);
-            require(*id == TubeId::DEFAULT || !tube.is_unused(), item, "is unreferenced")?;
+            require(!tube.is_unused(*id), item, "is unreferenced")?;
             let idle = tube.first(Order::Ready).is_none() || self.first_waiter(*id).is_none();
-            let excused = !tube.hands_out() || !self.has_room();
+            let excused = !tube.hands_out() || !self.has_room() || tube.shaping.is_some();
             require(excused || idle, item, "has ready jobs and waiters")?;
         }
         Ok(())

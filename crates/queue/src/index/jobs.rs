@@ -100,7 +100,7 @@ impl Queue {
         places.counts.add_bytes(job);
         places.leave(id, job.priority, from);
         places.enter(id, job.priority, to);
-        self.contended.look(job.tube, places.tube);
+        self.shaped.look(&mut self.contended, job.tube, places.tube);
         if places.tube.has_expiry() {
             self.heads_changed.insert(job.tube);
         }

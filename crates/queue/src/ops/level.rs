@@ -14,7 +14,7 @@
 //! | 1 | |
 //! | 2 | jobs of an ended session go back in order of reservation, before that in order of deadlines; tubes have rules, and operators change jobs |
 //! | 3 | bulk commands carry a precondition (`OperatorIf`); an operator's pause keeps its tube, and clients cannot shorten it; a job on a `failed_to` cycle is buried; jobs record when they became ready, so `expire` ignores a delay that ended early; new rules reach many tubes in slices; `touch` does not change the order of reservation; ops of restricted clients carry their permitted tubes; early ops; tokens and invitations; workers identify themselves; jobs that a rule buries or moves have a failure record, and can be retried; the rules `backoff` and `schedule_zone`; schedules record their last run |
-//! | 4 | tokens and invitations record their issuers; fleets; read-only operators; reservations that reach no worker are withdrawn, and those of a mover do not count; waiters are skipped after an outage; expired sessions are recorded; schedules record the local time of their last run |
+//! | 4 | tokens and invitations record their issuers; fleets; read-only operators; reservations that reach no worker are withdrawn, and those of a mover do not count; waiters are skipped after an outage; expired sessions are recorded; schedules record the local time of their last run; the rules `pool`, `weight`, `rate`, `burst`, `coalesce` and `jitter`; reserves of restricted clients carry their permitted tubes |
 
 use serde::{Deserialize, Serialize};
 
@@ -79,6 +79,9 @@ impl Level {
 
     /// A schedule with a time zone records the local time of its last run.
     pub const LOCAL_SCHEDULE_TIMES: Self = Self(4);
+
+    /// Pools, rate limits, coalescing and jitter.
+    pub(crate) const DELIVERY_RULES: Self = Self(4);
 
     /// Whether a queue that is rebuilt from a backup or a damaged directory starts at this level. Jobs can expire
     /// before it would raise its level, and would get no failure record.

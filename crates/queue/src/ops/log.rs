@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use beanpole_protocol::{Command, TubeName, TubePattern, TubeRules};
+use beanpole_protocol::{Command, TubeName, TubePattern, TubeRule, TubeRules};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -18,6 +18,7 @@ pub use super::limits::{
 use super::peer::Peer;
 use super::precondition::Precondition;
 use super::unreceived::Unreceived;
+use super::work_scope::WorkScope;
 
 /// How often a session has been blocked, as the server of its connection knows it.
 ///
@@ -216,6 +217,9 @@ impl Part {
     /// The first level at which all members can read the part. It may not be in the log before.
     pub fn level(&self) -> Level {
         match self {
+            Self::Rules { rules, .. } if rules.iter().any(is_delivery_rule) => {
+                Level::DELIVERY_RULES
+            }
             Self::Rules { rules, .. }
                 if rules.backoff().is_some() || rules.schedule_zone().is_some() =>
             {
@@ -229,6 +233,11 @@ impl Part {
             _ => Level::FIRST,
         }
     }
+}
+
+fn is_delivery_rule(rule: &TubeRule) -> bool {
+    use TubeRule::{Burst, Coalesce, Jitter, Pool, Rate, Weight};
+    matches!(rule, Pool(_) | Weight(_) | Rate(_) | Burst(_) | Coalesce(_) | Jitter(_))
 }
 
 /// A change that a connection asks for. The first op of a connection opens its session, or attaches it
@@ -269,10 +278,11 @@ impl Action {
         matches!(self, Self::Early(_))
     }
 
-    /// The length of a put's body, bytes; 0 for other actions.
+    /// The size of a put's body or of a scope, bytes; 0 for other actions.
     pub fn body_bytes(&self) -> usize {
         match self {
             Self::Put { body, .. } => body.len(),
+            Self::ReserveWithin { scope, .. } | Self::Rescope { scope, .. } => scope.bytes(),
             _ => 0,
         }
     }
@@ -301,6 +311,7 @@ impl Action {
             Self::Early(_) | Self::CancelledOpen | Self::Identify(_) => Level(3),
             Self::Scoped { .. } | Self::ReserveIgnoringDefault { .. } => Level(3),
             Self::End { .. } => Level::UNRECEIVED_JOBS,
+            Self::ReserveWithin { .. } | Self::Rescope { .. } => Level::DELIVERY_RULES,
         }
     }
 
@@ -329,6 +340,8 @@ impl Action {
             | Self::Identify(_)
             | Self::Leave
             | Self::End { .. }
+            | Self::ReserveWithin { .. }
+            | Self::Rescope { .. }
             | Self::ReserveIgnoringDefault { .. } => None,
         }
     }
@@ -507,6 +520,19 @@ pub enum Action {
     End {
         is_by_client: bool,
         unreceived: Box<Unreceived>,
+    },
+    /// `Reserve` or `ReserveIgnoringDefault` of a client with permissions. Pools deliver only from tubes in `scope`.
+    ReserveWithin {
+        wait: Wait,
+        half_closed: bool,
+        ignores_default: bool,
+        scope: WorkScope,
+    },
+    /// Replaces the scope of a leased session's waiting reserve before an `Attach`, because permissions may have
+    /// changed. Has no outcome, and applies in any turn.
+    Rescope {
+        token: Box<TokenHash>,
+        scope: WorkScope,
     },
 }
 

@@ -10,3 +10,4 @@ pub(crate) mod log;
 pub(crate) mod peer;
 pub(crate) mod precondition;
 pub(crate) mod unreceived;
+pub(crate) mod work_scope;

@@ -126,8 +126,14 @@ impl Queue {
     }
 
     /// `stats-tube` at the time `now`, which must not be before the state's clock. A pause that has
-    /// expired by `now` counts as ended.
+    /// expired by `now` counts as ended. A pool counts the jobs of all its tubes.
     pub fn tube_stats(&self, name: &TubeName, now: LogicalTime) -> Option<TubeStats> {
+        let id = *self.tube_ids.get(name)?;
+        Some(self.pool_stats(id, now).unwrap_or_else(|| self.stats_of_tube(id, now)))
+    }
+
+    /// Like [`Self::tube_stats`], but a pool counts only the jobs of its own tube.
+    pub fn own_tube_stats(&self, name: &TubeName, now: LogicalTime) -> Option<TubeStats> {
         let id = *self.tube_ids.get(name)?;
         Some(self.stats_of(id, self.tube(id), now))
     }
@@ -144,6 +150,8 @@ impl Queue {
 
     pub(super) fn stats_of(&self, id: TubeId, tube: &Tube, now: LogicalTime) -> TubeStats {
         let pause = tube.persisted.pause.filter(|pause| pause.until > now);
+        // Whoever watches its pool is a worker of this tube.
+        let pool = tube.pool().filter(|own| *own != id).map(|own| self.tube(own));
         TubeStats {
             name: tube.persisted.name.clone(),
             current_jobs_urgent: tube.urgent,
@@ -153,8 +161,9 @@ impl Queue {
             current_jobs_buried: tube.count(Order::Buried),
             total_jobs: tube.persisted.total_jobs,
             current_using: tube.using,
-            current_watching: tube.watching,
-            current_waiting: self.count_waiters(tube),
+            current_watching: tube.watching + pool.map_or(0, |own| own.watching),
+            current_waiting: self.count_waiters(tube)
+                + pool.map_or(0, |own| self.count_waiters(own)),
             cmd_delete: tube.persisted.deletes,
             cmd_pause_tube: tube.persisted.pauses,
             pause: pause.map_or(0, |pause| u64::from(pause.length)),
@@ -164,7 +173,7 @@ impl Queue {
     }
 
     /// The time at which the tube's next ready job became ready. It is an estimate for a cold job.
-    fn head_ready_since(&self, id: TubeId, tube: &Tube) -> Option<LogicalTime> {
+    pub(super) fn head_ready_since(&self, id: TubeId, tube: &Tube) -> Option<LogicalTime> {
         let (_, head) = tube.first(Order::Ready)?;
         match self.jobs.get(&head) {
             Some(job) => job.ready_since(),

@@ -42,6 +42,7 @@ impl Queue {
         assert_same(&"counts of tables", &self.tables, &derived.tables);
         assert_same(&"order of keys", &self.key_order, &derived.key_order);
         assert_same(&"contended tubes", &self.contended, &derived.contended);
+        assert_same(&"shaped tubes", &self.shaped, &derived.shaped);
         if self.failure_counts.is_exact() {
             assert_same(&"counts of failed jobs", &self.failure_counts, &derived.failure_counts);
         }

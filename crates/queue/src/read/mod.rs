@@ -7,6 +7,7 @@ pub(crate) mod commands;
 pub(crate) mod failed;
 mod invariants;
 pub(crate) mod listing;
+pub(crate) mod pools;
 pub(crate) mod search;
 pub(crate) mod tables;
 pub(crate) mod walk;

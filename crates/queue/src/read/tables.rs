@@ -13,7 +13,13 @@ use crate::log::{LIMIT_MAX, Limits};
 use crate::state::{JOB_BYTES, KEPT_OUTCOMES_MAX, PIECE_BYTES, Queue};
 
 /// A tube and its entries in the indexes by id, by name and by listing order, without its name.
-const TUBE_BYTES: u64 = 800;
+const TUBE_BYTES: u64 = 816;
+
+/// The extra for a shaped tube, with its timer, and its entries in a pool's line and views.
+const SHAPED_BYTES: u64 = 400;
+
+/// The scope of a waiter without its patterns, and its entry among a pool's waiters.
+const WAIT_SCOPE_BYTES: u64 = 170;
 
 /// The extra for a tube with cold ready jobs.
 const COLD_HEAD_BYTES: u64 = 32;
@@ -70,6 +76,9 @@ impl Queue {
         let counts = &self.tables;
         self.tubes.len() as u64 * TUBE_BYTES
             + counts.names_bytes
+            + counts.shaped_tubes * SHAPED_BYTES
+            + self.wait_scopes.len() as u64 * WAIT_SCOPE_BYTES
+            + counts.scope_bytes as u64
             + sessions * SESSION_BYTES
             + watches.saturating_sub(sessions) * WATCH_BYTES
             + self.peers.len() as u64 * PEER_BYTES

@@ -57,6 +57,9 @@ impl Backup {
             | Record::Continuation(..)
             | Record::Rollout(_)
             | Record::Peer(..)
+            | Record::Pool(..)
+            | Record::Shaping(..)
+            | Record::WaitScope(..)
             | Record::Failed(..)
             | Record::ExpiredSessions(_)
             | Record::Level(_) => {}

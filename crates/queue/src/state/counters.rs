@@ -96,12 +96,12 @@ impl Totals {
             Action::Use { .. } => &mut self.uses,
             Action::Watch { .. } => &mut self.watches,
             Action::Ignore { .. } => &mut self.ignores,
-            Action::Reserve { wait, .. } | Action::ReserveIgnoringDefault { wait, .. } => {
-                match wait {
-                    Wait::Forever => &mut self.reserves,
-                    Wait::Seconds(_) => &mut self.reserves_with_timeout,
-                }
-            }
+            Action::Reserve { wait, .. }
+            | Action::ReserveIgnoringDefault { wait, .. }
+            | Action::ReserveWithin { wait, .. } => match wait {
+                Wait::Forever => &mut self.reserves,
+                Wait::Seconds(_) => &mut self.reserves_with_timeout,
+            },
             Action::Delete { .. } | Action::Scoped { command: JobCommand::Delete, .. } => {
                 &mut self.deletes
             }
@@ -121,6 +121,7 @@ impl Totals {
             | Action::Early(_)
             | Action::CancelledOpen
             | Action::Identify(_)
+            | Action::Rescope { .. }
             | Action::Detach => return,
         };
         *total += 1;
@@ -180,6 +181,10 @@ pub(crate) struct TableCounts {
     pub(crate) tubes_waited_for: u64,
     /// Outcomes that leased sessions keep.
     pub(crate) kept_outcomes: u64,
+    /// Tubes in a pool or with a rate limit.
+    pub(crate) shaped_tubes: u64,
+    /// The memory of the waiters' scopes, bytes.
+    pub(crate) scope_bytes: usize,
 }
 
 impl TableCounts {

@@ -12,6 +12,8 @@ pub(crate) enum Timer {
     Delay(JobId),
     /// A tube's pause ends.
     Pause(TubeId),
+    /// A tube's rate limit allows another delivery, or no longer depends on earlier ones.
+    Pace(TubeId),
     /// A waiting session is warned that one of its jobs is about to run out of time.
     DeadlineSoon(SessionId),
     /// A reserved job's time to run is over.

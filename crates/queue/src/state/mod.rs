@@ -13,13 +13,16 @@ mod expired_sessions;
 mod failure;
 mod job;
 mod key;
+mod line;
 mod member;
 pub(crate) mod outcome;
 mod pause;
+mod pool;
 mod record;
 mod rules;
 mod running_digest;
 mod session;
+mod shaping;
 mod table;
 mod tube;
 pub(crate) mod validation;
@@ -36,6 +39,7 @@ use crate::ids::{JobId, LogicalTime, MemberId, SessionId, TubeId};
 use crate::level::Level;
 use crate::log::Limits;
 use crate::ops::peer::Peer;
+use crate::ops::work_scope::WorkScope;
 
 pub(crate) use self::cold::ColdShelves;
 pub use self::cold::{ColdInMemory, ColdJobs, Order, Place, Shelf};
@@ -52,6 +56,7 @@ pub(crate) use self::job::{JOB_BYTES, JobState, ReadySince, Tallies, URGENT_BELO
 pub(crate) use self::key::{KeyHash, KeyOrder, PersistedKey};
 pub(crate) use self::member::{Member, MemberState, PersistedMember, Responsiveness};
 pub(crate) use self::pause::Pause;
+pub(crate) use self::pool::{PersistedPool, Pool, Shaped};
 pub use self::record::Record;
 pub(crate) use self::record::{Header, Kept, Lengths};
 #[cfg(test)]
@@ -61,7 +66,8 @@ pub(crate) use self::rules::{Rollout, RuleBook};
 pub(crate) use self::running_digest::RunningDigest;
 pub use self::session::KEPT_OUTCOMES_MAX;
 pub(crate) use self::session::{BlockedBy, Lease, Leases, PersistedSession, Session, SessionState};
-pub(crate) use self::table::Table;
+pub(crate) use self::shaping::{Pace, PersistedShaping};
+pub(crate) use self::table::{Recorded, Table};
 pub(crate) use self::tube::{Contended, PersistedTube, Tube, Waiter, firsts_of_incarnations};
 
 /// The state of all tubes, jobs and sessions.
@@ -80,6 +86,8 @@ pub struct Queue {
     pub(crate) sessions: Table<SessionId, Session>,
     /// The workers that have identified themselves, by session.
     pub(crate) peers: Table<SessionId, Arc<Peer>>,
+    /// The scopes of waiting reserves that have one.
+    pub(crate) wait_scopes: Table<SessionId, WorkScope>,
     pub(crate) expired_sessions: Arc<ExpiredSessions>,
     /// Hot jobs only.
     pub(crate) jobs: Table<JobId, Job>,
@@ -89,6 +97,8 @@ pub struct Queue {
     pub(crate) rule_book: RuleBook,
     pub(crate) credentials: Arc<CredentialBook>,
     pub(crate) rollout: Option<Rollout>,
+    /// Only the counters of its pools are persisted.
+    pub(crate) shaped: Shaped,
     // All fields below are derived from those above.
     pub(crate) tube_ids: BTreeMap<TubeName, TubeId>,
     pub(crate) tube_order: Vec<TubeId>,
@@ -107,8 +117,8 @@ pub struct Queue {
     pub(crate) release_order: ReleaseOrder,
     /// Tubes with rules about age whose next ready job may have changed, until the end of the op.
     pub(crate) heads_changed: BTreeSet<TubeId>,
-    /// How long jobs have taken, until the observer is told.
-    pub(crate) times: Vec<JobTime>,
+    /// How long jobs have taken, with their tubes and pools, until the observer is told. A tube may be dropped by then.
+    pub(crate) times: Vec<(JobTime, TubeName, Option<TubeName>)>,
     /// The failures of the entry that is being applied, until the observer is told.
     pub(crate) failure_events: Vec<FailureEvent>,
     pub(crate) checkpoint: Option<Checkpoint>,
@@ -168,6 +178,8 @@ impl Queue {
             tubes: Table::new(),
             sessions: Table::new(),
             peers: Table::new(),
+            wait_scopes: Table::new(),
+            shaped: Shaped::default(),
             expired_sessions: Arc::default(),
             jobs: Table::new(),
             cold: Box::new(ColdInMemory::default()),
@@ -225,6 +237,7 @@ impl Queue {
     pub fn work_pending(&self) -> bool {
         !self.continuations.is_empty()
             || self.rollout.is_some()
+            || self.owes_shaped_delivery()
             || self.next_deadline().is_some_and(|at| at <= self.clock)
     }
 

@@ -14,14 +14,17 @@ use super::failure::FailureGroup;
 use super::job::Job;
 use super::key::{KeyHash, PersistedKey};
 use super::member::PersistedMember;
+use super::pool::PersistedPool;
 use super::rules::{PersistedPattern, Rollout};
 use super::running_digest::RunningDigest;
 use super::session::PersistedSession;
+use super::shaping::PersistedShaping;
 use super::tube::PersistedTube;
 use crate::ids::{JobId, LogicalTime, MemberId, SessionId, TubeId};
 use crate::level::Level;
 use crate::log::Limits;
 use crate::ops::peer::Peer;
+use crate::ops::work_scope::WorkScope;
 
 /// A piece of the state. The header is the first record of a checkpoint; the others follow in no
 /// particular order.
@@ -59,6 +62,12 @@ pub enum Record {
     ExpiredSessions(Arc<ExpiredSessions>),
     /// The last run of a tube's schedule on the clock of its time zone, in minutes since 1970.
     LastLocalTurn(TubeName, u64),
+    /// A pool, by its own tube. Without this record, the rules still create the pool.
+    Pool(TubeId, PersistedPool),
+    /// A tube's place in its pool, and its use of its rate limit.
+    Shaping(TubeId, PersistedShaping),
+    /// The scope of a session's waiting reserve.
+    WaitScope(SessionId, WorkScope),
 }
 
 /// The continuation in a record.

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::cold::{ColdShelves, Order, Place};
 use super::pause::Pause;
+use super::shaping::{Pace, PersistedShaping, Shaping};
 use super::table::Recorded;
 use crate::ids::{ConnectionNumber, Incarnation, JobId, LogicalTime, MemberId, SessionId, TubeId};
 
@@ -54,13 +55,16 @@ pub(crate) struct Tube {
     pub(crate) rules: Option<Arc<TubeRules>>,
     /// When its next ready job is too old.
     pub(crate) expires_at: Option<LogicalTime>,
+    /// Present if it is in a pool or has a rate limit.
+    pub(crate) shaping: Option<Box<Shaping>>,
 }
 
 impl Recorded for Tube {
-    type Persisted = (PersistedTube, ColdShelves);
+    type Persisted = (PersistedTube, ColdShelves, Option<PersistedShaping>);
 
     fn persisted(&self) -> Self::Persisted {
-        (self.persisted.clone(), self.cold)
+        let shaping = self.shaping.as_ref().map(|shaping| shaping.persisted);
+        (self.persisted.clone(), self.cold, shaping.filter(|it| *it != PersistedShaping::default()))
     }
 }
 
@@ -91,6 +95,7 @@ impl Tube {
             contended: None,
             rules: None,
             expires_at: None,
+            shaping: None,
         }
     }
 
@@ -121,9 +126,28 @@ impl Tube {
         self.persisted.pause.is_some()
     }
 
-    /// Whether its ready jobs are handed out: it is not paused, and no rule says that enough are reserved.
+    /// Whether its own pause and rules let it deliver. Its pool may still prevent that.
     pub(crate) fn hands_out(&self) -> bool {
-        !self.is_paused() && self.max_reserved().is_none_or(|max| self.reserved < max)
+        !self.is_paused() && !self.is_full() && !self.is_throttled()
+    }
+
+    /// Whether it has reached its `max_reserved`.
+    pub(crate) fn is_full(&self) -> bool {
+        self.max_reserved().is_some_and(|max| self.reserved >= max)
+    }
+
+    /// Whether it has reached its `rate`.
+    pub(crate) fn is_throttled(&self) -> bool {
+        self.pace().is_some_and(|pace| pace.throttled_until.is_some())
+    }
+
+    pub(crate) fn pace(&self) -> Option<Pace> {
+        self.shaping.as_ref()?.persisted.pace
+    }
+
+    /// The own tube of its pool.
+    pub(crate) fn pool(&self) -> Option<TubeId> {
+        self.shaping.as_ref()?.pool
     }
 
     /// How many of its jobs may be reserved at a time.
@@ -149,14 +173,18 @@ impl Tube {
         !(self.ready.is_empty() && self.delayed.is_empty() && self.buried.is_empty())
     }
 
-    /// Whether nobody uses or watches it, no job is in it, and no operator has paused it.
-    pub(crate) fn is_unused(&self) -> bool {
-        self.using == 0
+    /// Whether the tube, whose id is `id`, can be dropped. A recent delivery keeps it, or its rate limit would start
+    /// over with each new job.
+    pub(crate) fn is_unused(&self, id: TubeId) -> bool {
+        id != TubeId::DEFAULT
+            && self.using == 0
             && self.watching == 0
             && self.reserved == 0
             && !self.has_hot()
             && self.cold.jobs() == 0
             && !self.persisted.has_operator_pause()
+            && self.pace().is_none()
+            && self.pool() != Some(id)
     }
 }
 

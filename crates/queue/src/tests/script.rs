@@ -296,7 +296,7 @@ impl Player {
 }
 
 /// The action of a command as words. Besides beanstalkd's words there are `put-once KEY`,
-/// `reserve-half-closed`, `identify NAME ADDRESS`,
+/// `reserve-half-closed`, `identify NAME ADDRESS`, `reserve-within PATTERNS`, `rescope TOKEN PATTERNS`,
 /// `stop-waiting` (the client shuts down its sending side), `close` and
 /// `leave` (the client ends the connection), [`end`], and
 /// of leased sessions `open TOKEN LEASE`, `resume TOKEN LEASE ANSWERED`, the lease in milliseconds,
@@ -320,6 +320,15 @@ pub(super) fn action(command: &str) -> Action {
             key: Some(Box::new(PutKey { key: hash_of(key), body: hash_of(body) })),
         },
         ["reserve-half-closed"] => Action::Reserve { wait: Wait::Forever, half_closed: true },
+        ["reserve-within", patterns] => Action::ReserveWithin {
+            wait: Wait::Forever,
+            half_closed: false,
+            ignores_default: false,
+            scope: scope(patterns),
+        },
+        ["rescope", token, patterns] => {
+            Action::Rescope { token: Box::new(TokenHash(hash_of(token))), scope: scope(patterns) }
+        }
         ["stop-waiting"] => Action::StopWaiting,
         ["close"] => Action::Close,
         ["leave"] => Action::Leave,
@@ -356,6 +365,11 @@ fn of_line(line: &str) -> Option<Action> {
         Request::Command(command) => command.try_into().ok(),
         Request::Refused(_) => None,
     }
+}
+
+fn scope(patterns: &str) -> WorkScope {
+    let patterns = patterns.split(',').map(|it| TubePattern::new(it).expect("a pattern"));
+    WorkScope::new(&patterns.collect::<Vec<_>>())
 }
 
 fn hash_of<const N: usize>(text: &str) -> [u8; N] {

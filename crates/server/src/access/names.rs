@@ -13,6 +13,7 @@ use tokio::sync::watch;
 
 use super::rights::{PLAIN_WORDS, Right, Rights};
 use beanpole_protocol::{Credentials, TubeName, TubePattern};
+use beanpole_queue::WorkScope;
 use beanpole_queue::{Credential, CredentialBook, Level};
 use beanpole_system::disk::read_small_file;
 use beanpole_system::text::{decode, hex};
@@ -90,6 +91,8 @@ enum Proof {
 pub struct Access {
     name: String,
     rights: RwLock<Rights>,
+    /// Derived from `rights`, because each reserve needs it.
+    work_scope: RwLock<WorkScope>,
     /// Changes when a right is lost.
     losses: watch::Sender<()>,
     /// Somebody has authenticated since the last [`Names::take_use`].
@@ -244,6 +247,7 @@ impl Access {
     fn new(name: &str, rights: Rights) -> Arc<Self> {
         Arc::new(Self {
             name: name.to_owned(),
+            work_scope: RwLock::new(rights.work_scope()),
             rights: RwLock::new(rights),
             losses: watch::Sender::new(()),
             was_used: AtomicBool::new(false),
@@ -253,6 +257,7 @@ impl Access {
     }
 
     fn change(&self, rights: Rights) -> bool {
+        *self.work_scope.write() = rights.work_scope();
         let mut own = self.rights.write();
         let old = std::mem::replace(&mut *own, rights);
         if !own.include(&old) {
@@ -290,6 +295,10 @@ impl Access {
         bytes_max: usize,
     ) -> Option<Box<[TubePattern]>> {
         self.rights.read().scope(rights, tube, bytes_max)
+    }
+
+    pub(crate) fn work_scope(&self) -> WorkScope {
+        self.work_scope.read().clone()
     }
 
     pub(crate) fn is_admin(&self) -> bool {

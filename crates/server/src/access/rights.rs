@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use beanpole_protocol::{InvalidTubePattern, TubeName, TubePattern};
+use beanpole_queue::WorkScope;
 
 /// What can be allowed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -118,6 +119,10 @@ impl Rights {
             bytes <= bytes_max
         });
         Some(std::iter::once(first).chain(others).cloned().collect())
+    }
+
+    pub(super) fn work_scope(&self) -> WorkScope {
+        WorkScope::new(self.patterns(&[Right::Work]))
     }
 
     fn patterns(&self, rights: &[Right]) -> impl Iterator<Item = &TubePattern> {

@@ -7,13 +7,13 @@
 use std::fmt;
 use std::sync::Arc;
 
-use beanpole_protocol::{Command, CommandName, Reply, TUBE_NAME_LENGTH_MAX, TubeName};
+use beanpole_protocol::{Command, CommandName, MOVER_TUBE, Reply, TUBE_NAME_LENGTH_MAX, TubeName};
 
 use crate::access::{Access, Right};
 use crate::context::{LocalCounters, ReadContext};
 use beanpole_metrics::Cause;
 use beanpole_planted::{self as planted, Bug};
-use beanpole_queue::{Action, JobCommand, JobId, Queue, SessionScope};
+use beanpole_queue::{Action, JobCommand, JobId, Queue, SessionScope, TokenHash, Wait};
 
 const ALL: &[Right] = &[Right::Put, Right::Work, Right::Look, Right::Manage];
 const PUT: &[Right] = &[Right::Put];
@@ -31,6 +31,8 @@ pub(super) struct Authorizer {
     may_put: bool,
     /// It may work on all watched tubes.
     may_reserve: bool,
+    /// The cluster's level lets reserves carry the permitted tubes.
+    may_scope: bool,
 }
 
 /// What a command requires: any one of `rights`, on the tubes that `place` selects.
@@ -73,6 +75,8 @@ impl Need {
             // Every connection starts in `default`, and libraries return to it. That grants nothing.
             Command::Use(tube) if is_default(tube) => (ALL, Place::Any),
             Command::Watch(tube) if is_default(tube) => (WORK, Place::Any),
+            // Without this marker, `move` and `import` would lose jobs to `coalesce`. Its tube's jobs stay protected.
+            Command::Watch(tube) if tube.as_str() == MOVER_TUBE => (ALL, Place::Any),
             // Symfony's workers send `use` before each `delete`.
             Command::Use(tube) => (ALL, Place::Tube(tube.clone())),
             Command::Watch(tube) => (WORK, Place::Tube(tube.clone())),
@@ -132,7 +136,7 @@ impl fmt::Display for Need {
 
 impl Authorizer {
     pub(super) fn new(access: Arc<Access>) -> Self {
-        Self { access, may_put: false, may_reserve: false }
+        Self { access, may_put: false, may_reserve: false, may_scope: false }
     }
 
     /// The name of the client.
@@ -199,6 +203,39 @@ impl Authorizer {
         Some(Action::Scoped { command, job, tubes }).filter(|it| it.level() <= queue.level())
     }
 
+    /// Starts to [restrict](Self::restrict) reserves once `admits` accepts the result.
+    pub(super) fn follow_level(&mut self, admits: impl FnOnce(&Action) -> bool) {
+        self.may_scope =
+            self.may_scope || admits(&self.reserve_within(Wait::Forever, false, false));
+    }
+
+    /// Adds the permitted tubes to a reserve. A watched tube can become a pool at any time, even during the wait.
+    pub(super) fn restrict(&self, action: Action) -> Action {
+        match action {
+            Action::Reserve { wait, half_closed } if self.may_scope => {
+                self.reserve_within(wait, half_closed, false)
+            }
+            Action::ReserveIgnoringDefault { wait, half_closed } if self.may_scope => {
+                self.reserve_within(wait, half_closed, true)
+            }
+            other => other,
+        }
+    }
+
+    fn reserve_within(&self, wait: Wait, half_closed: bool, ignores_default: bool) -> Action {
+        Action::ReserveWithin {
+            wait,
+            half_closed,
+            ignores_default,
+            scope: self.access.work_scope(),
+        }
+    }
+
+    /// The action that gives the waiting reserve of a resumed session today's permissions.
+    pub(super) fn rescope(&self, token: TokenHash) -> Action {
+        Action::Rescope { token: Box::new(token), scope: self.access.work_scope() }
+    }
+
     /// Authorizes the session's oldest pending op against the current state, and restricts it to the permitted tubes.
     /// Returns the reply if it is refused. The caller must then [`follow`](Self::follow) all later ops again.
     pub(super) fn authorize_op(
@@ -243,8 +280,9 @@ impl Authorizer {
 
     /// Whether the client may resume a session, which may have started with other permissions.
     pub(super) fn may_resume(&self, scope: &SessionScope<'_>, local: &LocalCounters) -> bool {
-        // A forbidden `default` is harmless until the next `reserve`, which drops it.
-        let watched = scope.watched.iter().filter(|tube| scope.is_waiting || !is_default(tube));
+        // A forbidden `default` or marker is harmless until the next `reserve`, which checks it.
+        let is_harmless = |tube: &TubeName| is_default(tube) || tube.as_str() == MOVER_TUBE;
+        let watched = scope.watched.iter().filter(|tube| scope.is_waiting || !is_harmless(tube));
         let forbidden = watched.chain(&scope.reserved).find(|tube| !self.access.allows(WORK, tube));
         let Some(tube) = forbidden.filter(|_| !planted::is(Bug::ResumeUnauthorised)) else {
             return true;

@@ -164,6 +164,10 @@ impl Dispatcher<'_> {
         {
             self.identify();
         }
+        if let (Action::Reserve { .. }, Some(authorizer)) = (&action, &mut self.pipeline.authorizer)
+        {
+            authorizer.follow_level(|action| self.server.admits(action));
+        }
         if let (Some(need), Some(authorizer)) = (&self.need, self.pipeline.authorizer())
             && let Some(scoped) =
                 self.server.try_read_local(|queue| authorizer.scoped(need, &action, queue))

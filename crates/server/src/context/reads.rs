@@ -4,7 +4,7 @@ use std::fmt::{Display, Write};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use beanpole_protocol::{Command, CommandName, Reply, TubeName};
+use beanpole_protocol::{Command, CommandName, MOVER_TUBE, Reply, TubeName};
 use bytes::Bytes;
 
 use super::counters::LocalCounters;
@@ -71,13 +71,25 @@ pub(crate) fn answer(
         Command::StatsJob(id) => queue
             .job_stats(JobId(*id), context.now)
             .map_or(Reply::NotFound, |stats| Reply::Ok(job_stats(&stats, context))),
-        Command::StatsTube(tube) => queue
-            .tube_stats(tube, context.now)
+        Command::StatsTube(tube) => stats_for_client(tube, queue, context)
             .map_or(Reply::NotFound, |stats| Reply::Ok(tube_stats(&stats, context))),
         Command::ListTubes => Reply::Ok(list(queue.tube_names().filter(|tube| sees(tube)))),
         Command::ListTubeUsed => Reply::Using(context.used(queue)),
         Command::ListTubesWatched => Reply::Ok(list(context.watched(queue).iter())),
         other => unreachable!("`{}` is no read", other.name()),
+    }
+}
+
+/// A mover visits each tube, so it must not see the jobs of a pool twice.
+fn stats_for_client(
+    tube: &TubeName,
+    queue: &Queue,
+    context: &ReadContext<'_>,
+) -> Option<TubeStats> {
+    let is_mover = || context.watched(queue).iter().any(|it| it.as_str() == MOVER_TUBE);
+    match queue.is_pool(tube) && is_mover() {
+        true => queue.own_tube_stats(tube, context.now),
+        false => queue.tube_stats(tube, context.now),
     }
 }
 

@@ -12,7 +12,7 @@ const STATES: [&str; 4] = ["ready", "reserved", "delayed", "buried"];
 
 pub(super) fn families(queue: &Queue, now: LogicalTime) -> [Family; 2] {
     let dead = queue.dead_letter_tubes().filter(|name| !name.as_str().starts_with(TRASH_PREFIX));
-    let dead = jobs_by_state(dead.filter_map(|name| queue.tube_stats(name, now)));
+    let dead = jobs_by_state(dead.filter_map(|name| queue.own_tube_stats(name, now)));
     let pattern = TubePattern::new(&format!("{TRASH_PREFIX}*")).expect("it is a pattern");
     let trash = queue.tubes_named(&pattern, None).take(TRASH_TUBES_MAX);
     let trash = jobs_by_state(trash.map(|(_, id)| queue.stats_of_tube(id, now)));

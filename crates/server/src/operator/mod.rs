@@ -17,6 +17,7 @@ mod followers;
 mod jobs;
 mod last_backup;
 mod metrics;
+mod pool_checks;
 mod recovery;
 mod remote;
 mod revoking;

@@ -1,9 +1,10 @@
 //! Decides on changes of the rules of tubes, and tells them to operators.
 
 use beanpole_protocol::admin::{MESSAGE_BYTES_MAX, PatternRules, Reply, RulesChange};
-use beanpole_protocol::{InvalidTubePattern, RuleError, TubePattern, TubeRules};
+use beanpole_protocol::{InvalidTubePattern, RuleError, TubePattern, TubeRule, TubeRules};
 use beanpole_queue::{Queue, RULE_PATTERNS_MAX};
 
+use super::pool_checks::{self, PoolError};
 use beanpole_member::schedule::{Schedule, ScheduleError};
 
 /// Why rules are refused.
@@ -18,9 +19,12 @@ pub(super) enum RulesError {
     /// The schedule.
     #[error(transparent)]
     Schedule(#[from] ScheduleError),
-    /// This rule belongs to a schedule.
-    #[error("{0} has no effect without `schedule`: set both, or remove both")]
-    NoSchedule(&'static str),
+    /// The pools.
+    #[error(transparent)]
+    Pool(#[from] PoolError),
+    /// The first rule only modifies the second.
+    #[error("{0} has no effect without `{1}`: set both, or remove both")]
+    Alone(&'static str, &'static str),
     /// Two rules would say how long a job is delayed after a timeout.
     #[error(
         "backoff and retry_delays cannot be combined: remove one, for example with `retry_delays=`"
@@ -90,6 +94,9 @@ pub(super) fn changed(
     if !rules.is_empty() && others().count() >= RULE_PATTERNS_MAX {
         return Err(RulesError::TooMany);
     }
+    pool_checks::check(
+        others().chain([(&pattern, &rules)]).filter(|(_, rules)| !rules.is_empty()),
+    )?;
     let reply = told(others().chain([(&pattern, &rules)]));
     let length = beanpole_json::encode_reply(&reply).map_or(usize::MAX, |json| json.len() + 1);
     if length as u64 > MESSAGE_BYTES_MAX {
@@ -105,16 +112,21 @@ fn check(pattern: &TubePattern, rules: &TubeRules) -> Result<(), RulesError> {
             return Err(RulesError::ScheduleOfMany(pattern.clone()));
         }
         Some(_) => drop(Schedule::of(rules).transpose()?),
-        None if rules.schedule_zone().is_some() => {
-            return Err(RulesError::NoSchedule("schedule_zone"));
-        }
-        None if rules.schedule_body().is_some() => {
-            return Err(RulesError::NoSchedule("schedule_body"));
-        }
-        None if rules.schedule_ttr().is_some() => {
-            return Err(RulesError::NoSchedule("schedule_ttr"));
-        }
         None => {}
+    }
+    let has_delays = rules.backoff().or(rules.retry_delays()).is_some();
+    for rule in rules.iter() {
+        let missing = match rule {
+            TubeRule::ScheduleZone(_) | TubeRule::ScheduleBody(_) | TubeRule::ScheduleTtr(_)
+                if rules.schedule().is_none() =>
+            {
+                "schedule"
+            }
+            TubeRule::Burst(_) if rules.rate().is_none() => "rate",
+            TubeRule::Jitter(_) if !has_delays => "backoff",
+            _ => continue,
+        };
+        return Err(RulesError::Alone(rule.key(), missing));
     }
     if rules.backoff().is_some() && rules.retry_delays().is_some() {
         return Err(RulesError::TwoDelays);
@@ -177,9 +189,38 @@ mod tests {
             ("mail.*", &[("schedule", "* * * * *")], "name the tube"),
             ("mail", &[("schedule", "61 * * * *")], "out of bounds"),
             ("mail", &[("failed_to", "mail")], "name another tube"),
+            ("mail", &[("burst", "5")], "without `rate`"),
+            ("mail", &[("jitter", "5%")], "without `backoff`"),
+            ("mail", &[("weight", "5")], "--inherit"),
+            ("mail", &[("pool", "mail")], "cannot join itself"),
+            ("mail.*", &[("pool", "trash.mail")], "another purpose"),
+            ("mail*", &[("pool", "mail"), ("max_reserved", "1")], "the whole pool"),
+            ("mail.*", &[("pool", "mail"), ("dead_letter", "mail.failed")], "outside the pool"),
         ] {
             let error = apply(&mut Queue::new(), &change(pattern, rules)).expect_err(words);
             assert!(error.contains(words), "{error}");
+        }
+    }
+
+    #[test]
+    fn a_change_of_any_pattern_must_keep_the_pools_sound() {
+        let mut queue = Queue::new();
+        for (pattern, rules, words) in [
+            ("a.failed", &[("expire", "1h")][..], None),
+            ("a.*", &[("pool", "a"), ("dead_letter", "a.failed")], None),
+            ("a", &[("weight", "2")], None),
+            ("a", &[("pool", "b")], Some("do not nest")),
+            ("b.*", &[("pool", "a.b")], Some("do not nest")),
+            ("a", &[("dead_letter", "a.1")], Some("outside the pool")),
+            ("a.failed", &[("expire", "")], Some("outside the pool")),
+        ] {
+            let result = apply(&mut queue, &change(pattern, rules));
+            match words {
+                Some(words) => {
+                    assert!(result.as_ref().is_err_and(|it| it.contains(words)), "{result:?}")
+                }
+                None => assert!(result.is_ok(), "{result:?}"),
+            }
         }
     }
 

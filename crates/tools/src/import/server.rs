@@ -41,6 +41,7 @@ pub(super) fn put(
         let jobs = log.jobs(survey, true);
         let mut target =
             Target { session: client.session().await?, used: None, clock: clock.as_ref() };
+        target.declare_mover().await?;
         for (tube, tally) in &summary.tubes {
             target.use_tube(tube).await?;
             if tally.buried > 0 {
@@ -114,6 +115,14 @@ impl Target<'_> {
         }
         let reply = line(if reserved.starts_with(b"RESERVED") { &buried } else { &reserved });
         Err(ImportError::Refused(format!("{reply} (job {id} in tube {tube} is not buried yet)")))
+    }
+
+    async fn declare_mover(&self) -> Result<(), ImportError> {
+        let reply = self.request(probe::declaration()).await?.await?;
+        match reply.starts_with(b"WATCHING") || reply.starts_with(b"UNKNOWN_COMMAND") {
+            true => Ok(()),
+            false => Err(ImportError::Refused(line(&reply))),
+        }
     }
 
     /// Waits for the reply: if the tube is refused, nothing may be put into the previous one.

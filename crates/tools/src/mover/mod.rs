@@ -85,6 +85,8 @@ impl Order<'_> {
         if !is_json {
             writeln!(out, "Jobs get new ids, and their ages and counters are reset.")?;
         }
+        // A source at its tube limit refuses this, and must still be emptied.
+        from.ask(&probe::declaration())?;
         // Only a beanpole knows keys, and has failure records. No put follows at the source.
         let key = Command::Key(PutKey::new(b"move").expect("it has letters"));
         let has_records = from.ask(&key)? == Reply::Keyed;
@@ -162,7 +164,6 @@ impl Mover<'_> {
 
     /// Moves jobs until a pass finds none, because clients may put more meanwhile. Returns how many.
     fn move_tubes(&mut self, chosen: &[TubeName]) -> Result<usize, MoveError> {
-        self.from.declare_mover()?;
         self.to.declare_mover()?;
         let mut moved = 0;
         loop {

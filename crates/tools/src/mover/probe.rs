@@ -5,7 +5,13 @@
 
 use bytes::Bytes;
 
-use beanpole_protocol::{Command, TubeName};
+use beanpole_protocol::{Command, MOVER_TUBE, TubeName};
+
+/// Tells a beanpole that the connection is not a worker, and that its puts, including a probe, must not be coalesced.
+/// Only releases without that rule refuse it for lack of permission.
+pub(crate) fn declaration() -> Command {
+    Command::Watch(TubeName::new(MOVER_TUBE.as_bytes()).expect("it has letters and a dash"))
+}
 
 /// Whether every worker may watch this tube, even without permission for its jobs.
 pub(crate) fn is_always_watchable(tube: &TubeName) -> bool {

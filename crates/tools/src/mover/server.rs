@@ -7,7 +7,7 @@ use bytes::BytesMut;
 use super::error::MoveError;
 use super::probe;
 use crate::plain::{ClientPorts, Connection, Fields, tube_names};
-use beanpole_protocol::{Command, MOVER_TUBE, Reply, TubeName};
+use beanpole_protocol::{Command, Reply, TubeName};
 
 /// How long a reply may take. beanpole lets puts wait for up to 10 s when it is short of memory.
 const REPLY_LIMIT: Duration = Duration::from_secs(30);
@@ -48,11 +48,13 @@ impl Server {
         }
     }
 
-    /// Tells a beanpole that this connection is not a worker, so that its reservations never count as attempts or
-    /// failures, however it ends. Without permission for that tube, only a clean end avoids failures.
+    /// Sends the [declaration](probe::declaration).
     pub(super) fn declare_mover(&mut self) -> Result<(), MoveError> {
-        let tube = TubeName::new(MOVER_TUBE.as_bytes()).expect("it has letters and a dash");
-        self.ask(&Command::Watch(tube)).map(drop)
+        let command = probe::declaration();
+        match self.ask(&command)? {
+            Reply::Watching(_) | Reply::UnknownCommand => Ok(()),
+            reply => Err(self.refused(&command, &reply)),
+        }
     }
 
     /// Fails without the permission `work` for the tube in use, which `watch` reveals.

@@ -102,7 +102,7 @@ pub(super) struct Pipeline {
     /// All its puts were refused, so this member counts it as a producer locally.
     refused_producer: bool,
     /// The client's permissions; `None`: it may do everything.
-    authorizer: Option<Box<Authorizer>>,
+    pub(super) authorizer: Option<Box<Authorizer>>,
     pub(super) identity: Identity,
 }
 
@@ -462,6 +462,9 @@ impl Pipeline {
         | Action::ReserveIgnoringDefault { half_closed, .. } = &mut action
         {
             *half_closed = self.half_closed;
+        }
+        if let Some(authorizer) = &self.authorizer {
+            action = authorizer.restrict(action);
         }
         Op { numbered: self.wire.place_of(number), ..self.sign_plain(action) }
     }

@@ -210,6 +210,12 @@ impl TrunkState {
             (opens && self.allows_early && !queue.has_leased_session(&token))
                 .then_some(Action::Early(EarlyAction::Open { token, lease_millis }))
         });
+        let resuming = self.authorizer.as_ref().filter(|_| early.is_none());
+        if let Some(rescope) =
+            resuming.map(|it| it.rescope(token)).filter(|it| self.server.admits(it))
+        {
+            self.server.submit(Op::plain(number, Turn(0), rescope));
+        }
         self.server.submit(Op::plain(number, Turn(0), early.unwrap_or(attach)));
         Ok(())
     }

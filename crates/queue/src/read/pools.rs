@@ -1,0 +1,89 @@
+//! The statistics of pools, and why a tube does not deliver.
+
+use beanpole_protocol::TubeName;
+
+use super::commands::TubeStats;
+use crate::ids::{LogicalTime, TubeId};
+use crate::state::{Queue, Tube};
+
+/// Why a tube delivers no job at the moment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Hold {
+    /// What holds it back.
+    pub rule: HoldRule,
+    /// Whether that is set on its pool.
+    pub is_of_pool: bool,
+}
+
+/// What can hold a tube back.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum HoldRule {
+    /// A pause.
+    Pause,
+    /// The rule `max_reserved`.
+    MaxReserved,
+    /// The rule `rate`.
+    Rate,
+}
+
+impl HoldRule {
+    /// Its name for operators.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Pause => "pause",
+            Self::MaxReserved => "max_reserved",
+            Self::Rate => "rate",
+        }
+    }
+}
+
+impl Queue {
+    /// The pool of a tube. A pool's own tube names itself.
+    pub fn pool_of(&self, id: TubeId) -> Option<&TubeName> {
+        Some(&self.tube(self.tube(id).pool()?).persisted.name)
+    }
+
+    /// Whether this is the own tube of a pool.
+    pub fn is_pool(&self, name: &TubeName) -> bool {
+        self.tube_ids.get(name).is_some_and(|id| self.shaped.pools.contains_key(id))
+    }
+
+    /// The number of other tubes in the pool whose own tube this is.
+    pub fn pool_size(&self, id: TubeId) -> Option<u64> {
+        self.shaped.pools.get(&id).map(|pool| pool.tubes - 1)
+    }
+
+    /// The statistics of a pool's own tube, with the jobs of all its tubes.
+    pub fn pool_stats(&self, id: TubeId, now: LogicalTime) -> Option<TubeStats> {
+        let pool = self.shaped.pools.get(&id)?;
+        let next = pool.line.first().and_then(|next| self.head_ready_since(next, self.tube(next)));
+        Some(TubeStats {
+            current_jobs_urgent: pool.jobs.urgent,
+            current_jobs_ready: pool.jobs.ready,
+            current_jobs_reserved: pool.jobs.reserved,
+            current_jobs_delayed: pool.jobs.delayed,
+            current_jobs_buried: pool.jobs.buried,
+            total_jobs: pool.persisted.total_jobs,
+            cmd_delete: pool.persisted.deletes,
+            head_wait: next.map(|since| now.since(since)),
+            ..self.stats_of_tube(id, now)
+        })
+    }
+
+    /// Why a tube would not deliver a ready job now. A pause is named before a limit.
+    pub fn hold(&self, id: TubeId) -> Option<Hold> {
+        let tube = self.tube(id);
+        let own = tube.pool().map(|own| self.tube(own));
+        let is_pool_full = tube.pool().is_some_and(|own| self.shaped.pools[&own].is_full());
+        let causes = [
+            (HoldRule::Pause, tube.is_paused(), own.is_some_and(Tube::is_paused)),
+            (HoldRule::Rate, tube.is_throttled(), own.is_some_and(Tube::is_throttled)),
+            (HoldRule::MaxReserved, tube.is_full(), is_pool_full),
+        ];
+        let (rule, by_tube, _) =
+            causes.into_iter().find(|(_, by_tube, by_pool)| *by_tube || *by_pool)?;
+        Some(Hold { rule, is_of_pool: !by_tube && tube.pool() != Some(id) })
+    }
+}

@@ -1,0 +1,90 @@
+//! The tubes of a pool that can deliver a job, in the order of their tickets.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use parking_lot::Mutex;
+
+use super::shaping::Ticket;
+use crate::ids::TubeId;
+use crate::ops::work_scope::WorkScope;
+
+/// How many forbidden tubes a search skips before it builds a view.
+const SKIPPED_MAX: usize = 8;
+
+/// The most views of one line. Each change of the line visits them all.
+const VIEWS_MAX: usize = 256;
+
+/// The most entries of all views, per entry of the line.
+const VIEW_ENTRIES_PER_TUBE_MAX: usize = 4;
+
+type Entries = BTreeSet<(Ticket, TubeId)>;
+
+#[derive(Debug, Default)]
+pub(crate) struct Line {
+    entries: Entries,
+    /// The permitted entries for scopes that exclude many tubes. It is only a cache: no outcome depends on it.
+    views: Mutex<BTreeMap<WorkScope, Entries>>,
+}
+
+impl PartialEq for Line {
+    fn eq(&self, other: &Self) -> bool {
+        self.entries == other.entries
+    }
+}
+
+impl Line {
+    pub(crate) fn first(&self) -> Option<TubeId> {
+        self.entries.first().map(|(_, tube)| *tube)
+    }
+
+    /// The first tube that `scope` permits.
+    pub(crate) fn first_within(
+        &self,
+        scope: &WorkScope,
+        permits: impl Fn(TubeId) -> bool,
+    ) -> Option<TubeId> {
+        let mut views = self.views.lock();
+        if !views.contains_key(scope) {
+            let mut near = self.entries.iter().take(SKIPPED_MAX).map(|(_, tube)| *tube);
+            let found = near.find(|tube| permits(*tube));
+            if found.is_some() || self.entries.len() <= SKIPPED_MAX {
+                return found;
+            }
+            trim(&mut views, self.entries.len());
+            let permitted = self.entries.iter().filter(|(_, tube)| permits(*tube));
+            views.insert(scope.clone(), permitted.copied().collect());
+        }
+        views[scope].first().map(|(_, tube)| *tube)
+    }
+
+    pub(crate) fn insert(
+        &mut self,
+        entry: (Ticket, TubeId),
+        is_within: impl Fn(&WorkScope) -> bool,
+    ) {
+        self.entries.insert(entry);
+        let views = self.views.get_mut();
+        for (_, view) in views.iter_mut().filter(|(scope, _)| is_within(scope)) {
+            view.insert(entry);
+        }
+        trim(views, self.entries.len());
+    }
+
+    pub(crate) fn remove(&mut self, entry: (Ticket, TubeId)) {
+        self.entries.remove(&entry);
+        self.views.get_mut().retain(|_, view| {
+            view.remove(&entry);
+            !self.entries.is_empty()
+        });
+    }
+}
+
+/// Drops the largest view if the views have reached a bound. Its scope is the likeliest to find a tube without it.
+fn trim(views: &mut BTreeMap<WorkScope, Entries>, tubes: usize) {
+    let entries: usize = views.values().map(BTreeSet::len).sum();
+    if (views.len() >= VIEWS_MAX || entries > tubes * VIEW_ENTRIES_PER_TUBE_MAX)
+        && let Some((scope, _)) = views.iter().max_by_key(|(_, view)| view.len())
+    {
+        views.remove(&scope.clone());
+    }
+}

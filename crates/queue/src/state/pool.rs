@@ -1,0 +1,220 @@
+//! Pools, and the indexes that find waiters for the jobs of shaped tubes.
+//!
+//! The tubes of a pool take turns by self-clocked fair queuing: a delivery costs a tube one round of virtual time,
+//! divided by its weight. A tube without ready jobs needs no state, and saves up nothing.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use super::cold::Order;
+use super::line::Line;
+use super::shaping::{CurrentJobs, Ticket, TubeCounts};
+use super::table::Recorded;
+use super::tube::{Contended, Tube, Waiter};
+use crate::ids::TubeId;
+use crate::ops::work_scope::WorkScope;
+
+/// The virtual time in which each tube delivers as many jobs as its weight. All weights up to 16 divide it.
+const ROUND: u64 = 720_720;
+
+/// What a checkpoint keeps of a pool.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PersistedPool {
+    /// The virtual time: the latest `finish` that was served.
+    now: u64,
+    /// The number of tickets that were issued.
+    tickets: u64,
+    /// These outlive the tubes in which they were counted.
+    pub(crate) total_jobs: u64,
+    pub(crate) deletes: u64,
+}
+
+#[derive(Debug, Default, PartialEq)]
+pub(crate) struct Pool {
+    pub(crate) persisted: PersistedPool,
+    /// Its own tube is paused or throttled.
+    is_stopped: bool,
+    /// The rule of its own tube.
+    max_reserved: Option<u64>,
+    /// Including its own.
+    pub(crate) tubes: u64,
+    pub(crate) jobs: CurrentJobs,
+    pub(crate) line: Line,
+    /// The waiters of its own tube, by their scopes. Those without one may get any job.
+    pub(crate) waiters: BTreeMap<Option<WorkScope>, BTreeSet<Waiter>>,
+    /// Its tubes that are watched directly.
+    pub(crate) contended: Contended,
+}
+
+/// The indexes over shaped tubes.
+#[derive(Debug, Default, PartialEq)]
+pub(crate) struct Shaped {
+    /// By their own tubes.
+    pub(crate) pools: BTreeMap<TubeId, Pool>,
+    /// The open pools that have both a job to deliver and a waiter.
+    pub(crate) contended_pools: BTreeSet<TubeId>,
+    /// Tubes with a rate limit, outside pools.
+    pub(crate) contended: Contended,
+}
+
+impl Recorded for WorkScope {
+    type Persisted = Self;
+
+    fn persisted(&self) -> Self {
+        self.clone()
+    }
+}
+
+impl Shaped {
+    /// Updates all indexes after a change of a tube's jobs, waiters, pause or pace. `plain` is for tubes that are not
+    /// shaped.
+    #[inline]
+    pub(crate) fn look(&mut self, plain: &mut Contended, id: TubeId, tube: &mut Tube) {
+        self.contended_of(plain, tube).look(id, tube);
+        if let Some(own) = tube.pool() {
+            self.pool_mut(own).look(id, tube);
+            self.look_at_pool(own);
+        }
+    }
+
+    /// Takes a tube out of all indexes, and out of its pool.
+    pub(crate) fn remove(&mut self, plain: &mut Contended, id: TubeId, tube: &mut Tube) {
+        if let Some(since) = tube.contended.take() {
+            self.contended_of(plain, tube).0.remove(&(since, id));
+        }
+        let Some(shaping) = &mut tube.shaping else { return };
+        let Some(own) = shaping.pool.take() else { return };
+        let pool = self.pool_mut(own);
+        pool.tubes -= 1;
+        pool.jobs.replace(std::mem::take(&mut shaping.counted).current, CurrentJobs::default());
+        if let Some(ticket) = shaping.in_line.take() {
+            pool.line.remove((ticket, id));
+        }
+        shaping.persisted.ticket = None;
+        self.look_at_pool(own);
+    }
+
+    /// Adds a tube to a pool. [`Self::look`] must follow.
+    pub(crate) fn join(&mut self, own: TubeId, tube: &mut Tube) {
+        let counted = TubeCounts { current: CurrentJobs::default(), ..counts_of(tube) };
+        let shaping = tube.shaping.get_or_insert_default();
+        (shaping.pool, shaping.counted) = (Some(own), counted);
+        self.pool_mut(own).tubes += 1;
+    }
+
+    pub(crate) fn pool_mut(&mut self, own: TubeId) -> &mut Pool {
+        self.pools.get_mut(&own).expect("a pool outlives its tubes")
+    }
+
+    /// True if no shaped tube can have a job for a waiter.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.contended_pools.is_empty() && self.contended.0.is_empty()
+    }
+
+    fn contended_of<'a>(&'a mut self, plain: &'a mut Contended, tube: &Tube) -> &'a mut Contended {
+        match tube.shaping.as_ref().map(|shaping| shaping.pool) {
+            None => plain,
+            Some(None) => &mut self.contended,
+            Some(Some(own)) => &mut self.pool_mut(own).contended,
+        }
+    }
+
+    fn look_at_pool(&mut self, own: TubeId) {
+        let pool = &self.pools[&own];
+        let has_waiters = !(pool.waiters.is_empty() && pool.contended.0.is_empty());
+        match has_waiters && pool.is_open() && pool.line.first().is_some() {
+            true => self.contended_pools.insert(own),
+            false => self.contended_pools.remove(&own),
+        };
+    }
+}
+
+impl Pool {
+    pub(crate) fn new(persisted: PersistedPool) -> Self {
+        Self { persisted, ..Self::default() }
+    }
+
+    /// Whether its pause and rules let its tubes deliver.
+    pub(crate) fn is_open(&self) -> bool {
+        !self.is_stopped && !self.is_full()
+    }
+
+    /// Whether it has reached its `max_reserved`.
+    pub(crate) fn is_full(&self) -> bool {
+        self.max_reserved.is_some_and(|max| self.jobs.reserved >= max)
+    }
+
+    /// Charges a tube for a delivery. [`Shaped::look`] must follow.
+    pub(crate) fn charge(&mut self, tube: &mut Tube) {
+        let weight = weight_of(tube);
+        let Some(ticket) = tube.shaping.as_mut().and_then(|it| it.persisted.ticket.as_mut()) else {
+            return;
+        };
+        self.persisted.now = self.persisted.now.max(ticket.finish);
+        // A tube may catch up on one round. Otherwise `max_reserved=1` would cancel its weight.
+        *ticket = self.issue(ticket.finish.max(self.persisted.now.saturating_sub(ROUND)), weight);
+    }
+
+    pub(crate) fn remove_waiter(&mut self, scope: &Option<WorkScope>, waiter: Waiter) {
+        let Some(waiters) = self.waiters.get_mut(scope) else { return };
+        waiters.remove(&waiter);
+        if waiters.is_empty() {
+            self.waiters.remove(scope);
+        }
+    }
+
+    fn look(&mut self, id: TubeId, tube: &mut Tube) {
+        let is_own = tube.pool() == Some(id);
+        if is_own {
+            self.is_stopped = tube.is_paused() || tube.is_throttled();
+            self.max_reserved = tube.max_reserved();
+        }
+        let (counts, weight, hands_out) = (counts_of(tube), weight_of(tube), tube.hands_out());
+        let shaping = tube.shaping.as_mut().expect("a tube of a pool is shaped");
+        self.count(std::mem::replace(&mut shaping.counted, counts), counts);
+        let ticket = &mut shaping.persisted.ticket;
+        *ticket = (counts.current.ready > 0)
+            .then(|| ticket.unwrap_or_else(|| self.issue(self.persisted.now, weight)));
+        let in_line = ticket.filter(|_| hands_out);
+        let before = std::mem::replace(&mut shaping.in_line, in_line);
+        if before == in_line {
+            return;
+        }
+        if let Some(ticket) = in_line {
+            self.line.insert((ticket, id), |scope| is_own || scope.permits(&tube.persisted.name));
+        }
+        if let Some(ticket) = before {
+            self.line.remove((ticket, id));
+        }
+    }
+
+    fn count(&mut self, old: TubeCounts, new: TubeCounts) {
+        self.jobs.replace(old.current, new.current);
+        let PersistedPool { total_jobs, deletes, .. } = &mut self.persisted;
+        *total_jobs = total_jobs.saturating_add(new.total_jobs - old.total_jobs);
+        *deletes = deletes.saturating_add(new.deletes - old.deletes);
+    }
+
+    /// If the virtual time ever runs out, after 10^13 rounds, the sequence still gives a round robin.
+    fn issue(&mut self, start: u64, weight: u64) -> Ticket {
+        self.persisted.tickets = self.persisted.tickets.wrapping_add(1);
+        Ticket { finish: start.saturating_add(ROUND / weight), sequence: self.persisted.tickets }
+    }
+}
+
+fn weight_of(tube: &Tube) -> u64 {
+    let weight = tube.rules.as_ref().and_then(|rules| rules.weight());
+    weight.map_or(1, |weight| u64::from(*weight).max(1))
+}
+
+fn counts_of(tube: &Tube) -> TubeCounts {
+    let current = CurrentJobs {
+        urgent: tube.urgent,
+        ready: tube.count(Order::Ready),
+        reserved: tube.reserved,
+        delayed: tube.count(Order::Delayed),
+        buried: tube.count(Order::Buried),
+    };
+    TubeCounts { current, total_jobs: tube.persisted.total_jobs, deletes: tube.persisted.deletes }
+}
