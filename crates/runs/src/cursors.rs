@@ -1,6 +1,7 @@
 //! A cache of the first untaken record of each group in each run.
 
-use std::collections::BTreeMap;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BinaryHeap};
 
 use parking_lot::Mutex;
 
@@ -8,9 +9,6 @@ use super::active::{ActiveRun, Handle};
 use super::lru::Lru;
 use super::{Group, Place};
 use beanpole_storage::error::StorageError;
-
-/// The approximate overhead of an entry in a `BTreeMap`.
-const TREE_ENTRY_BYTES: usize = 16;
 
 /// The cursors of recently used groups.
 pub(super) struct Cursors {
@@ -24,8 +22,16 @@ pub(super) struct Cursors {
 struct GroupCursors {
     /// Runs up to this serial have cursors if they need them.
     last_serial: u64,
-    /// By place, and by the serial of the run.
-    cursors: BTreeMap<(Place, u64), Option<u32>>,
+    cursors: BinaryHeap<Reverse<Cursor>>,
+}
+
+/// It is compact, because a pool reads from tens of thousands of groups in turn.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Cursor {
+    order: u64,
+    id: u64,
+    serial: u64,
+    ordinal: Option<u32>,
 }
 
 impl Cursors {
@@ -42,11 +48,13 @@ impl Cursors {
         // The lock is not held while runs are read. Two threads may build the same cursors, which
         // does no harm.
         let mut cursors = self.groups.lock().remove(&group).unwrap_or_default();
+        let capacity = cursors.cursors.capacity();
         cursors.add_new_runs(runs, group);
         let first = cursors.first(runs, group)?;
-        let entry_bytes = size_of::<((Place, u64), Option<u32>)>() + TREE_ENTRY_BYTES;
-        let bytes = size_of::<GroupCursors>()
-            + cursors.cursors.len() * entry_bytes
+        if cursors.cursors.capacity() != capacity {
+            cursors.cursors.shrink_to_fit();
+        }
+        let bytes = cursors.cursors.capacity() * size_of::<Cursor>()
             + Lru::<Group, GroupCursors>::entry_bytes();
         self.groups.lock().insert(group, cursors, bytes);
         Ok(first)
@@ -55,6 +63,11 @@ impl Cursors {
     /// Removes all cursors, because runs were replaced.
     pub(super) fn clear(&self) {
         self.groups.lock().clear();
+    }
+
+    /// The number of groups that have cursors.
+    pub(super) fn groups(&self) -> usize {
+        self.groups.lock().len()
     }
 
     /// Their memory, bytes.
@@ -68,8 +81,8 @@ impl GroupCursors {
     fn add_new_runs(&mut self, runs: &BTreeMap<u64, ActiveRun>, group: Group) {
         for (&serial, active) in runs.range(self.last_serial + 1..) {
             if active.may_have(group) {
-                let place = active.run.first.max(group.start());
-                self.cursors.insert((place, serial), None);
+                let Place { order, id, .. } = active.run.first.max(group.start());
+                self.cursors.push(Reverse(Cursor { order, id, serial, ordinal: None }));
             }
             self.last_serial = serial;
         }
@@ -81,20 +94,20 @@ impl GroupCursors {
         runs: &BTreeMap<u64, ActiveRun>,
         group: Group,
     ) -> Result<Option<(Place, Handle)>, StorageError> {
-        while let Some((&(place, serial), &ordinal)) = self.cursors.first_key_value() {
+        while let Some(&Reverse(Cursor { order, id, serial, ordinal })) = self.cursors.peek() {
             let active = runs.get(&serial);
             let is_free =
                 |ordinal: &u32| active.is_some_and(|it| !it.tombstones.is_taken(*ordinal));
             if let Some(ordinal) = ordinal.filter(is_free) {
-                return Ok(Some((place, Handle { serial, ordinal })));
+                return Ok(Some((Place { group, order, id }, Handle { serial, ordinal })));
             }
             let next = match active {
                 Some(active) => active.first_of(group, ordinal)?,
                 None => None,
             };
-            self.cursors.remove(&(place, serial));
-            if let Some((place, ordinal)) = next {
-                self.cursors.insert((place, serial), Some(ordinal));
+            self.cursors.pop();
+            if let Some((Place { order, id, .. }, ordinal)) = next {
+                self.cursors.push(Reverse(Cursor { order, id, serial, ordinal: Some(ordinal) }));
             }
         }
         Ok(None)

@@ -16,11 +16,13 @@ const GENERATION_HINTS: usize = 3500;
 pub(super) struct Hints {
     current: HashMap<u64, Handle, DefaultHashBuilder>,
     previous: HashMap<u64, Handle, DefaultHashBuilder>,
+    /// At least so many are kept too, so that the hint for a group's first record lasts until the group's next turn.
+    pub(super) groups: usize,
 }
 
 impl Hints {
     pub(super) fn insert(&mut self, id: u64, handle: Handle) {
-        if self.current.len() >= GENERATION_HINTS {
+        if self.current.len() >= GENERATION_HINTS.max(self.groups) {
             std::mem::swap(&mut self.current, &mut self.previous);
             self.current.clear();
         }

@@ -82,7 +82,10 @@ impl RunSet {
     /// As [`find`](Self::find).
     pub fn first(&self, group: Group) -> Result<Option<Place>, StorageError> {
         let Some((place, handle)) = self.cursors.first(&self.runs, group)? else { return Ok(None) };
-        self.hints.lock().insert(place.id, handle);
+        let groups = self.cursors.groups();
+        let mut hints = self.hints.lock();
+        hints.groups = groups;
+        hints.insert(place.id, handle);
         Ok(Some(place))
     }
 

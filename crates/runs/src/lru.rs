@@ -51,6 +51,10 @@ impl<K: Eq + Hash, V> Lru<K, V> {
         self.cost = 0;
     }
 
+    pub(super) fn len(&self) -> usize {
+        self.entries.len()
+    }
+
     /// The sum of the costs.
     pub(super) fn cost(&self) -> usize {
         self.cost
