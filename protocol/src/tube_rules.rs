@@ -10,7 +10,7 @@ use crate::duration::{DurationError, format_seconds, parse_seconds};
 use crate::rate::{RATE_COUNT_MAX, Rate};
 use crate::tube_name::{InvalidTubeName, TubeName};
 
-/// A connection that watches this tube moves jobs between servers. Its reservations are neither attempts nor failures,
+/// A connection that watches only this tube moves jobs between servers. Its reservations are neither attempts nor failures,
 /// `rate` and `coalesce` do not apply to it, and its `stats-tube` does not add up a pool.
 pub const MOVER_TUBE: &str = "beanpole-move";
 

@@ -86,7 +86,7 @@ fn stats_for_client(
     queue: &Queue,
     context: &ReadContext<'_>,
 ) -> Option<TubeStats> {
-    let is_mover = || context.watched(queue).iter().any(|it| it.as_str() == MOVER_TUBE);
+    let is_mover = || context.watched(queue).iter().all(|it| it.as_str() == MOVER_TUBE);
     match queue.is_pool(tube) && is_mover() {
         true => queue.own_tube_stats(tube, context.now),
         false => queue.tube_stats(tube, context.now),

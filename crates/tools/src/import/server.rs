@@ -118,7 +118,9 @@ impl Target<'_> {
     }
 
     async fn declare_mover(&self) -> Result<(), ImportError> {
-        let reply = self.request(probe::declaration()).await?.await?;
+        let [watch, ignore] = probe::declaration();
+        let reply = self.request(watch).await?.await?;
+        self.request(ignore).await?.await?;
         match reply.starts_with(b"WATCHING") || reply.starts_with(b"UNKNOWN_COMMAND") {
             true => Ok(()),
             false => Err(ImportError::Refused(line(&reply))),

@@ -86,7 +86,7 @@ impl Order<'_> {
             writeln!(out, "Jobs get new ids, and their ages and counters are reset.")?;
         }
         // A source at its tube limit refuses this, and must still be emptied.
-        from.ask(&probe::declaration())?;
+        from.ask_all(&probe::declaration())?;
         // Only a beanpole knows keys, and has failure records. No put follows at the source.
         let key = Command::Key(PutKey::new(b"move").expect("it has letters"));
         let has_records = from.ask(&key)? == Reply::Keyed;

@@ -50,10 +50,10 @@ impl Server {
 
     /// Sends the [declaration](probe::declaration).
     pub(super) fn declare_mover(&mut self) -> Result<(), MoveError> {
-        let command = probe::declaration();
-        match self.ask(&command)? {
+        let commands = probe::declaration();
+        match &self.ask_all(&commands)?[0] {
             Reply::Watching(_) | Reply::UnknownCommand => Ok(()),
-            reply => Err(self.refused(&command, &reply)),
+            reply => Err(self.refused(&commands[0], reply)),
         }
     }
 
