@@ -132,6 +132,30 @@ fn a_resumed_session_is_authorized_again() {
 }
 
 #[test]
+fn a_pool_delivers_only_from_tubes_that_are_permitted_now() {
+    let mut scene = Scene::new(&["work=shop,shop.a,shop.b"]);
+    converse(&mut scene.root, &[("use shop.c", "USING"), (PUT, "INSERTED 1")]);
+    let [mut direct, mut behind_agent] = scene.clients();
+    for (worker, waiting) in [(&mut direct, "1"), (&mut behind_agent, "2")] {
+        converse(worker, &[("watch shop", "WATCHING")]);
+        worker.send(b"reserve\r\n").expect("it reads");
+        scene.wait_for_stat("stats", "current-waiting", waiting);
+    }
+    scene.tube(&["set", "shop.*", "pool=shop"]);
+    converse(&mut scene.root, &[("use shop.b", "USING"), (PUT, "INSERTED 2")]);
+    assert_eq!(direct.reply_line().expect("a reply"), "RESERVED 2 1\r\nx");
+    converse(&mut direct, &[("delete 2", "DELETED"), ("reserve-with-timeout 0", "TIMED_OUT")]);
+
+    scene.agent.signal(Signal::STOP);
+    scene.change_permissions(",shop.b", "");
+    scene.wait_for_stat("stats", "current-waiting", "0");
+    converse(&mut scene.root, &[(PUT, "INSERTED 3"), ("use shop.a", "USING"), (PUT, "INSERTED 4")]);
+    scene.agent.signal(Signal::CONT);
+    assert_eq!(behind_agent.reply_line().expect("a reply"), "RESERVED 4 1\r\nx");
+    assert_eq!(scene.stat("stats-tube shop", "current-jobs-ready"), "2");
+}
+
+#[test]
 fn a_wider_pattern_is_not_a_revocation() {
     let mut scene = Scene::new(&["put=mail.eu"]);
     let [mut client, _] = scene.clients();

@@ -3,5 +3,6 @@
 
 mod application;
 mod deployment;
+mod fairness_tests;
 mod restart_tests;
 mod retry_tests;

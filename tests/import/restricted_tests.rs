@@ -120,6 +120,17 @@ fn move_checks_the_permission_for_the_default_tube() {
 }
 
 #[test]
+fn move_empties_a_limited_pool_and_loses_no_job_to_coalescing() {
+    let (from, to) = (Restricted::new(ALL), Restricted::new("put=mail.*"));
+    for line in ["set mail.* pool=mail rate=1/h", "put mail.out a", "put mail.out b"] {
+        from.tube(line);
+    }
+    to.tube("set mail.* coalesce=true");
+    expect(&from.move_to(&to), 0, "");
+    assert_eq!([from.states(), to.states()], ["", "ready ready"]);
+}
+
+#[test]
 fn move_warns_of_jobs_that_it_cannot_see() {
     let (from, to) = (Restricted::with_buried("look=mail.* work=mail.*"), Restricted::new(ALL));
     from.tube("put hidden x");
@@ -178,6 +189,11 @@ fn import_buries_jobs_or_fails_with_the_cause() {
         expect(&import(&to), 1, "(tube mail.out). Grant the permission");
         assert_eq!(to.states(), "");
     }
+    let to = Restricted::new("put=mail.* work=mail.*");
+    to.tube("set mail.out coalesce=true");
+    to.tube("put mail.out earlier");
+    expect(&import(&to), 0, "");
+    assert_eq!(to.states(), "ready buried");
     let mut to = Restricted::new("put=mail.* work=mail.*");
     let _worker = to.saturate();
     expect(&import(&to), 1, "job 2 in tube mail.out is not buried yet");

@@ -6,6 +6,7 @@
 
 mod failed_tests;
 mod measure;
+mod pool_tests;
 mod scenario;
 mod stall_tests;
 
