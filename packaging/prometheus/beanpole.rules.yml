@@ -181,6 +181,7 @@ groups:
           action: "Start the workers, and find out why they stopped."
 
       # A reserved job counts as progress. BeanpoleJobsTimeOut finds workers that hang.
+      # A limit lets go for a moment at each delivery, so here and in BeanpoleLongWait it counts for 2 minutes.
       - alert: BeanpoleStandsStill
         expr: >-
           max by (job) (job_state:beanpole_jobs_wanted:max{state="ready"}) > 0
@@ -190,6 +191,7 @@ groups:
           or max by (job) (beanpole_jobs{state="ready"} - idelta(beanpole_jobs{state="ready"}[3m]))) > 0
           and max by (job) (rate(beanpole_commands_total{command=~"delete|release|bury"}[20s])
           or irate(beanpole_commands_total{command=~"delete|release|bury"}[3m]) and beanpole_commands_total) == 0
+          unless on (job) max_over_time(beanpole_backlog_rate_limited[2m]) == 1
         for: 30s
         labels: { severity: critical }
         annotations:
@@ -238,7 +240,7 @@ groups:
       - alert: BeanpoleLongWait
         expr: >-
           max by (job, tube) (beanpole_tube_head_wait_seconds{tube!~"trash[.].*"}) > 600
-          unless on (job, tube) beanpole_tube_dead_letter == 1
+          unless on (job, tube) (beanpole_tube_dead_letter == 1 or max_over_time(beanpole_tube_held{rule!="pause"}[2m]))
         for: 30s
         labels: { severity: warning }
         annotations:

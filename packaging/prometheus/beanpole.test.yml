@@ -404,3 +404,27 @@ tests:
       - { eval_time: 2m, alertname: BeanpoleNoWorkers, exp_alerts: [] }
       - { eval_time: 2m, alertname: BeanpoleTubeUnwatched, exp_alerts: [] }
       - { eval_time: 2m, alertname: BeanpoleLongWait, exp_alerts: [] }
+
+  - name: a limit raises no alert, but a forgotten pause does
+    interval: 15s
+    input_series:
+      - { series: 'beanpole_jobs{job="limited",instance="a",state="ready"}', values: '5x20' }
+      - { series: 'beanpole_jobs{job="limited",instance="a",state="reserved"}', values: '0x20' }
+      - { series: 'beanpole_connections_workers{job="limited",instance="a"}', values: '2x20' }
+      - { series: 'beanpole_commands_total{job="limited",instance="a",command="delete"}', values: '7x20' }
+      - { series: 'beanpole_backlog_rate_limited{job="limited",instance="a"}', values: '1x15 0x3' }
+      - { series: 'beanpole_tube_head_wait_seconds{job="limited",instance="a",tube="mail"}', values: '3600x20' }
+      - { series: 'beanpole_tube_held{job="limited",instance="a",tube="mail",rule="rate"}', values: '1x15 stale' }
+      - { series: 'beanpole_jobs{job="paused",instance="a",state="ready"}', values: '5x20' }
+      - { series: 'beanpole_jobs{job="paused",instance="a",state="reserved"}', values: '0x20' }
+      - { series: 'beanpole_connections_workers{job="paused",instance="a"}', values: '2x20' }
+      - { series: 'beanpole_commands_total{job="paused",instance="a",command="delete"}', values: '7x20' }
+      - { series: 'beanpole_backlog_rate_limited{job="paused",instance="a"}', values: '0x20' }
+      - { series: 'beanpole_tube_head_wait_seconds{job="paused",instance="a",tube="mail"}', values: '3600x20' }
+      - { series: 'beanpole_tube_held{job="paused",instance="a",tube="mail",rule="pause"}', values: '1x15 stale' }
+    promql_expr_test:
+      - eval_time: 5m
+        expr: count by (alertname, job) (ALERTS{alertname=~"BeanpoleStandsStill|BeanpoleLongWait"})
+        exp_samples:
+          - { labels: '{alertname="BeanpoleStandsStill",job="paused"}', value: 1 }
+          - { labels: '{alertname="BeanpoleLongWait",job="paused"}', value: 1 }

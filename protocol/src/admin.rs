@@ -33,9 +33,9 @@ pub use self::rotation::{
 pub use self::tubes::{
     BodyMatch, HeldJob, JOB_BODY_PIECE_BYTES_MAX, JOB_START_BYTES_MAX, JobBody, JobChange,
     JobChangeRequest, JobDetails, JobRequest, JobSelection, JobSort, JobState, JobStatus,
-    JobsChanged, JobsPage, JobsRequest, PAGE_MAX, PatternRules, PauseRequest, PutRequest,
-    RulesChange, ScheduleStatus, TubeSort, TubeStatus, TubesPage, TubesRequest, WorkerStatus,
-    WorkersPage,
+    JobsChanged, JobsPage, JobsRequest, PAGE_MAX, PatternRules, PauseRequest, PoolView, PutRequest,
+    RecentTimes, RulesChange, ScheduleStatus, TubeActivity, TubeHold, TubeSort, TubeStatus,
+    TubesPage, TubesRequest, WorkerStatus, WorkersPage,
 };
 
 /// The name of the socket in the data directory.

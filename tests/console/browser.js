@@ -203,27 +203,56 @@ const scenarios = {
     await link(page, /^Failed$/).click();
     await inspect(page, "failed");
     const rows = (/** @type {string} */ name) => page.getByRole("table", { name }).getByRole("row");
-    for (const [tube, name] of [["mail.send", "SendMail"], ["video.encode", "App\\Message\\SendMail"]]) {
+    for (const tube of ["mail.send", "video.encode"]) {
       const group = await rows("Groups").filter({ hasText: tube }).innerText();
       assert.match(group, /worker disconnected\s+failed\s+2\s/);
       const jobs = await rows("Jobs").filter({ hasText: tube }).allInnerTexts();
       assert.strictEqual(jobs.length, 2);
-      for (const job of jobs) assert(job.includes(`\t${name}\t`) && /ago\s+3\s+127\.0\.0\.1:/.test(job), job);
+      for (const job of jobs) assert.match(job, /\tSendMail name: "broken-\d"\t.*ago\s+3\s+127\.0\.0\.1:/s);
     }
     await rows("Jobs").getByRole("rowheader").getByRole("link").first().click();
     await page.getByText("after 3 attempts").waitFor();
     await inspect(page, "failed-job");
     await link(page, /^failed$/).click();
-    await page.getByRole("columnheader", { name: "Class" }).waitFor();
+    await page.getByTitle("App\\Message\\SendMail").first().waitFor();
     await inspect(page, "dead-letters");
     await link(page, "Schedules").click();
     await button(page, "Run now").waitFor();
     await inspect(page, "schedules");
     await tell("fix the cause");
     await link(page, /^Failed$/).click();
+    await link(page, "Retry all 4").click();
+    await inspect(page, "retry");
     await button(page, "Retry all 4").click();
     await page.getByText("Done: 4 jobs").waitFor();
     await link(page, "Back").click();
+    await page.getByText("No failed jobs.").waitFor();
+  },
+
+  /** The pool `orders` has two tubes, each with a buried job of the class `Ship`. */
+  async pool(page) {
+    await logIn(page);
+    await link(page, /^Tubes$/).click();
+    await link(page, "pool of 2 tubes").click();
+    await link(page, "orders.a").waitFor();
+    await inspect(page, "open-pool");
+    await link(page, /^orders$/).click();
+    await inspect(page, "pool");
+    await page.setViewportSize(PHONE);
+    await link(page, "orders.a").click();
+    await page.getByText("Ship", { exact: true }).waitFor();
+    await link(page, "Members").click();
+    await page.getByRole("columnheader", { name: "Member address" }).waitFor();
+    await link(page, /^Failed$/).click();
+    await page.getByLabel("Job 1").check();
+    await button(page, "Delete selected").click();
+    await page.getByText("The jobs are moved to a trash").waitFor();
+    assert(!page.url().includes("token"), page.url());
+    await button(page, "Delete").click();
+    await link(page, /^Back$/).click();
+    await page.getByLabel("Job 2").check();
+    await button(page, "Retry selected").click();
+    await link(page, /^Back$/).click();
     await page.getByText("No failed jobs.").waitFor();
   },
 

@@ -5,7 +5,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::path::PathBuf;
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 
-use super::{PASSWORD, flags, guarded, put, start};
+use super::{PASSWORD, Visitor, flags, guarded, put, start};
 use crate::memory::peak_bytes;
 use crate::metrics::member_port;
 use crate::support::{
@@ -166,6 +166,25 @@ fn each_page_is_accessible_on_a_laptop_and_a_phone() {
         assert_ne!(worker.ask(command).expect("it is served"), "NOT_FOUND");
     }
     Person::start("tour", port).into_iter().for_each(Person::finish);
+}
+
+#[test]
+#[ignore = "long: .ci/run long"]
+fn a_pool_is_opened_and_its_failed_jobs_are_handled_on_a_phone() {
+    let dir = tempfile::tempdir().expect("a temporary directory can be made");
+    let (mut server, port) = guarded(dir.path());
+    assert_eq!(
+        Visitor::new(port).post("/rules", "name=a&pattern=orders.*&pool=orders").status,
+        303
+    );
+    let mut worker = server.connect();
+    for tube in ["orders.a", "orders.b"] {
+        let id = put(&mut server, tube, br#"{"class":"Ship","args":[7]}"#).expect("it is served");
+        for command in [format!("reserve-job {id}"), format!("bury {id} 0")] {
+            worker.ask(&command).expect("it is served");
+        }
+    }
+    Person::start("pool", port).into_iter().for_each(Person::finish);
 }
 
 #[test]

@@ -3,10 +3,12 @@
 mod browser_tests;
 mod change_tests;
 mod dead_letter_tests;
+mod failed_tests;
 mod form;
 mod form_tests;
 mod guard_tests;
 mod page_tests;
+mod pool_tests;
 mod proxy_tests;
 
 use std::path::Path;

@@ -31,7 +31,7 @@ pub(crate) struct Answer {
 
 impl Answer {
     /// The value of a metric, with its labels as they are in the text.
-    fn value(&self, metric: &str) -> Option<f64> {
+    pub(crate) fn value(&self, metric: &str) -> Option<f64> {
         let line = |line: &str| line.strip_prefix(metric)?.strip_prefix(' ')?.parse().ok();
         self.body.lines().find_map(line)
     }

@@ -48,6 +48,13 @@ async fn a_read_only_operator_sees_only_their_tubes_and_changes_nothing() {
         assert!((ended.stdout + &ended.stderr).contains("read-only"), "{line}");
     }
     assert_eq!(http_status(&profile(&viewer), &member, "/metrics/tubes").await, "403");
+    member.output("tube set mail pool=hidden");
+    member.output("tube set other.* pool=mail-pool");
+    let shown = viewer.json("tube list").to_string();
+    assert!(
+        shown.contains("mail-pool") && !shown.contains("hidden") && !shown.contains("pool_tubes"),
+        "{shown}"
+    );
     let all = logged_in(&member, "--admin auditor --read-only");
     assert!(all.output("tube job 6").contains("body-of-hidden"));
 }

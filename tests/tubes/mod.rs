@@ -41,7 +41,8 @@ fn of(tubes: &str) -> JobSelection {
 
 /// One page.
 fn page(data: &Path, selection: &JobSelection, sort: JobSort, after: Option<String>) -> JobsPage {
-    let request = JobsRequest { selection: selection.clone(), sort, after, limit: None };
+    let request =
+        JobsRequest { selection: selection.clone(), sort, after, ..JobsRequest::default() };
     match ask(data, &Request::Jobs(request)) {
         Reply::Jobs(page) => page,
         other => panic!("no page: {other:?}"),

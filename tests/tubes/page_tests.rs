@@ -60,7 +60,10 @@ fn tubes_come_by_name_or_with_the_largest_first() {
     }
     let tubes = |pattern: &str, sort, after| {
         let pattern = pattern.to_owned();
-        ask(data.path(), &Request::Tubes(TubesRequest { pattern, sort, after, limit: None }))
+        ask(
+            data.path(),
+            &Request::Tubes(TubesRequest { pattern, sort, after, ..TubesRequest::default() }),
+        )
     };
     for (sort, expected) in [(TubeSort::Name, "mail.000"), (TubeSort::Ready, "mail.004")] {
         let (mut names, mut after) = (Vec::new(), None);

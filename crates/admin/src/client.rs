@@ -10,9 +10,9 @@ use super::remote::Remote;
 use beanpole_protocol::admin::{
     AccessReply, AccessRequest, ClusterStatus, FailedSelection, FailedSummary, JobChangeRequest,
     JobDetails, JobRequest, JobsChanged, JobsPage, JobsRequest, MemberAddresses, MemberUsage,
-    MetricsReply, MetricsRequest, MetricsSummary, PatternRules, PauseRequest, Problem, PutRequest,
-    REPEATED_MAX, RecentRefusals, RefusedPuts, Reply, Request, RulesChange, ScheduleStatus,
-    TubeStatus, TubesPage, TubesRequest, WorkersPage,
+    MetricsReply, MetricsRequest, MetricsSummary, PatternRules, PauseRequest, PoolView, Problem,
+    PutRequest, REPEATED_MAX, RecentRefusals, RefusedPuts, Reply, Request, RulesChange,
+    ScheduleStatus, TubeStatus, TubesPage, TubesRequest, WorkersPage,
 };
 
 /// The member has refused a request, for this reason.
@@ -188,7 +188,16 @@ impl<T: Transport> Client<T> {
 
     /// One tube. It is empty if it does not exist, as when its last job has left it.
     pub async fn tube(&self, name: &str) -> Result<TubeStatus, T::Error> {
-        let request = TubesRequest { pattern: name.to_owned(), ..TubesRequest::default() };
+        self.tube_in(name, None).await
+    }
+
+    /// The same, but a pool has the sums of its tubes.
+    pub async fn tube_or_pool(&self, name: &str) -> Result<TubeStatus, T::Error> {
+        self.tube_in(name, Some(PoolView::Folded)).await
+    }
+
+    async fn tube_in(&self, name: &str, pools: Option<PoolView>) -> Result<TubeStatus, T::Error> {
+        let request = TubesRequest { pattern: name.to_owned(), pools, ..TubesRequest::default() };
         let found = self.tubes(request).await?.tubes.pop();
         Ok(found.unwrap_or_else(|| TubeStatus { name: name.to_owned(), ..TubeStatus::default() }))
     }

@@ -4,7 +4,7 @@ use memchr::memmem;
 use serde::Deserialize;
 
 /// Longer bodies are not parsed, because clients wait meanwhile.
-const BODY_BYTES_MAX: usize = 256 << 10;
+pub(crate) const BODY_BYTES_MAX: usize = 256 << 10;
 
 /// The longest class, bytes.
 const CLASS_BYTES_MAX: usize = 120;

@@ -5,7 +5,8 @@
 //! instead, and `answering` serves both kinds of connection. `client` has a method for
 //! each request, and `formation` waits for members that become a cluster. [`text`] makes untrusted text safe to show,
 //! and [`table`] formats replies.
-//! [`inheritance`] compares the rules of overlapping patterns, and `job_class` reads the bodies of frameworks.
+//! [`inheritance`] compares the rules of overlapping patterns. `job_class` and `job_arguments` read the bodies of
+//! frameworks, with the parser in [`php`].
 //!
 //! [`beanpole_protocol::admin`] defines the messages. Implementations of its trait
 //! [`Administrator`](beanpole_protocol::admin::Administrator) carry out the requests.
@@ -15,7 +16,9 @@ mod ask;
 mod client;
 mod formation;
 pub mod inheritance;
+mod job_arguments;
 mod job_class;
+pub mod php;
 mod remote;
 mod socket;
 mod survey;
@@ -26,6 +29,7 @@ pub use answering::{answer_all, write_reply};
 pub use ask::{AskError, ask_within, is_unsupported};
 pub use client::{AtMember, Client, Refused, RequestError, Route, Transport};
 pub use formation::{PEER_CONTACT_MAX, ask_to_the_end, status_when};
+pub use job_arguments::JobArguments;
 pub use job_class::job_class;
 pub use remote::{CA_REQUEST, FORMER_CAS_REQUEST, Remote, fetch_ca, fetch_former_cas};
 pub use socket::AdminSocket;

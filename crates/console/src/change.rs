@@ -4,10 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::journal::Progress;
+use super::member::Trouble;
 use super::state::Console;
 use super::trash::{is_trash, trash_of};
 use super::words;
-use beanpole_protocol::admin::{JobChange, JobChangeRequest, JobSelection, JobState, JobStatus};
+use beanpole_protocol::admin::{
+    FailedSelection, JobChange, JobChangeRequest, JobSelection, JobState, JobStatus, JobsChanged,
+    JobsRequest,
+};
 
 /// What can be done with jobs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,13 +26,15 @@ pub(super) enum Verb {
 }
 
 /// Jobs of one tube.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Group {
     pub(super) tube: String,
     /// Empty: all in these states.
     pub(super) ids: Vec<u64>,
     pub(super) states: Vec<JobState>,
     pub(super) count: u64,
+    /// Only those that have failed in this way, and its description.
+    pub(super) failed: Option<(FailedSelection, String)>,
 }
 
 impl Verb {
@@ -64,8 +70,7 @@ impl Group {
     pub(super) fn of_jobs(verb: Verb, jobs: &[JobStatus]) -> Vec<Self> {
         let mut groups = BTreeMap::new();
         for job in jobs.iter().filter(|job| verb.states().contains(&job.state)) {
-            let empty =
-                || Self { tube: job.tube.clone(), ids: Vec::new(), states: Vec::new(), count: 0 };
+            let empty = || Self { tube: job.tube.clone(), ..Self::default() };
             let group = groups.entry(&job.tube).or_insert_with(empty);
             group.ids.push(job.id);
             group.count += 1;
@@ -83,6 +88,7 @@ impl Group {
             tubes: self.tube.clone(),
             states: self.states.clone(),
             ids: self.ids.clone(),
+            failed: self.failed.clone().map(|(failed, _)| failed),
             ..JobSelection::default()
         };
         JobChangeRequest {
@@ -116,7 +122,7 @@ impl Group {
 pub(super) async fn carry_out(console: Arc<Console>, number: u64, steps: Vec<JobChangeRequest>) {
     for mut step in steps {
         loop {
-            let changed = match console.member.change(step.clone()).await {
+            let changed = match take_step(&console, step.clone()).await {
                 Ok(changed) => changed,
                 Err(trouble) => {
                     return console.journal.end(number, Progress::Failed(trouble.to_string()));
@@ -134,6 +140,35 @@ pub(super) async fn carry_out(console: Arc<Console>, number: u64, steps: Vec<Job
     console.journal.end(number, Progress::Done);
 }
 
+/// Members select failed jobs only for a retry, so other changes list a page of them and name their ids.
+async fn take_step(console: &Console, step: JobChangeRequest) -> Result<JobsChanged, Trouble> {
+    if step.selection.failed.is_none() || matches!(step.change, JobChange::Retry { .. }) {
+        return console.member.change(step).await;
+    }
+    let JobChangeRequest { selection, change, after, .. } = step;
+    let tubes = selection.tubes.clone();
+    let page =
+        console.member.jobs(JobsRequest { selection, after, ..JobsRequest::default() }).await?;
+    let mut jobs = 0;
+    // With tube and state, the member skips a job that has been retried since.
+    for state in change.states() {
+        let failed = page.jobs.iter().filter(|job| job.state == *state && job.failure.is_some());
+        let ids: Vec<_> = failed.map(|job| job.id).collect();
+        if !ids.is_empty() {
+            let selection = JobSelection {
+                tubes: tubes.clone(),
+                states: vec![*state],
+                ids,
+                ..JobSelection::default()
+            };
+            let step =
+                JobChangeRequest { selection, change: change.clone(), after: None, limit: None };
+            jobs += console.member.change(step).await?.jobs;
+        }
+    }
+    Ok(JobsChanged { jobs, looked_at: page.looked_at, next: page.next })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -141,7 +176,7 @@ mod tests {
     #[test]
     fn deleted_jobs_go_to_the_trash_and_from_there_for_good() {
         let group =
-            Group { tube: "mail".to_owned(), ids: vec![5, 6], states: Vec::new(), count: 2 };
+            Group { tube: "mail".to_owned(), ids: vec![5, 6], count: 2, ..Group::default() };
         let step = group.step(Verb::Delete, "");
         assert_eq!(step.change, JobChange::MoveTo("trash.mail".to_owned()));
         assert_eq!(group.undo("trash.mail").1, "/act?do=move&to=mail&job=5&job=6");

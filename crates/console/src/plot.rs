@@ -12,6 +12,9 @@ const HEIGHT: f64 = 100.0;
 /// Samples that are farther apart than this part of the span have a gap between them.
 const GAP: f64 = 0.01;
 
+/// Shorter axes for an hour of which only this part is known.
+const ZOOMS: [(f64, &str); 2] = [(5.0 / 60.0, "5 min ago"), (0.25, "15 min ago")];
+
 /// The plots of a page, with the choice of their span.
 pub(super) struct Graphs {
     pub(super) plots: Vec<Plot>,
@@ -78,28 +81,36 @@ impl Plot {
     ) -> Self {
         let most = |value: Value| samples.iter().map(value).fold(0.0, f64::max);
         let top = round_up(values.iter().map(|(_, value)| most(*value)).fold(0.0, f64::max));
+        let (part, start) = time_axis(samples, span);
         let line = |(name, value): &(&'static str, Value)| Line {
             name,
-            path: path(samples, |sample| value(sample) / top),
+            path: path(samples, part, |sample| value(sample) / top),
             last: shown(samples.last().map_or(0.0, value)),
             most: shown(most(*value)),
-        };
-        let start = match span {
-            Span::Hour => "1 hour ago",
-            Span::Day => "1 day ago",
-            Span::Week => "1 week ago",
         };
         let lines = values.iter().map(line).collect();
         Self { title, lines, top: shown(top), middle: shown(top / 2.0), start }
     }
 }
 
-fn path(samples: &[Sample], height: impl Fn(&Sample) -> f64) -> String {
+/// The part of the span that is drawn, and the label of its left end.
+fn time_axis(samples: &[Sample], span: Span) -> (f64, &'static str) {
+    let oldest = samples.first().map_or(0.0, |sample| sample.age);
+    match span {
+        Span::Hour => {
+            ZOOMS.into_iter().find(|(part, _)| oldest <= *part).unwrap_or((1.0, "1 hour ago"))
+        }
+        Span::Day => (1.0, "1 day ago"),
+        Span::Week => (1.0, "1 week ago"),
+    }
+}
+
+fn path(samples: &[Sample], part: f64, height: impl Fn(&Sample) -> f64) -> String {
     let mut path = String::new();
     let mut before = f64::INFINITY;
     for sample in samples {
         let command = if before - sample.age > GAP { 'M' } else { 'L' };
-        let (x, y) = ((1.0 - sample.age) * WIDTH, (1.0 - height(sample)) * HEIGHT);
+        let (x, y) = ((1.0 - sample.age / part) * WIDTH, (1.0 - height(sample)) * HEIGHT);
         // Writing to a string does not fail.
         let _ = write!(path, "{command}{x:.1} {y:.1}");
         before = sample.age;
@@ -163,6 +174,7 @@ mod tests {
         assert_eq!((ready.lines[0].last.as_str(), ready.lines[0].most.as_str()), ("5", "40"));
         assert_eq!(plots[0].lines[0].last, "1.2");
         assert_eq!(plots[2].lines[0].last, "1 min 30 s");
+        assert_eq!(time_axis(&[sample(0.1, 0.0)], Span::Hour), (0.25, "15 min ago"));
     }
 
     #[test]

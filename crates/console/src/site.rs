@@ -187,8 +187,11 @@ async fn show(visit: &Visit) -> Answer {
             "/workers" => cluster::workers(visit).await,
             "/members" => cluster::members(visit).await,
             "/log" => log::show(visit),
-            "/act" | "/pause" | "/put" | "/change" if !visit.may_act() => Err(read_only(visit)),
+            "/act" | "/pause" | "/put" | "/change" | "/retry" if !visit.may_act() => {
+                Err(read_only(visit))
+            }
             "/act" => act::ask(visit).await,
+            "/retry" => failed::ask(visit).await,
             "/change" => act::show(visit),
             "/pause" => pause::ask(visit).await,
             "/put" => put::ask(visit).await,

@@ -23,7 +23,7 @@ use super::trash::is_trash;
 use super::tube_histories::TubeHistories;
 use beanpole_admin::{Client, Remote, RequestError};
 use beanpole_metrics::Board;
-use beanpole_protocol::admin::{Administrator, TubeSort, TubesRequest};
+use beanpole_protocol::admin::{Administrator, PoolView, TubeSort, TubesRequest};
 use beanpole_system::clock::Clock;
 
 /// The most requests for pages at a time. The port has twice as many places, so the rest is for metrics.
@@ -138,13 +138,17 @@ impl Console {
             let mut tubes = Vec::new();
             // This goes through all tubes, so it ends when enough are tracked.
             if self.tube_histories.lock().has_room() {
-                let busiest = TubesRequest { sort: TubeSort::Ready, ..TubesRequest::default() };
+                let busiest = TubesRequest {
+                    sort: TubeSort::Ready,
+                    pools: Some(PoolView::Folded),
+                    ..TubesRequest::default()
+                };
                 tubes = self.member.tubes(busiest).await.unwrap_or_default().tubes;
             }
             let mut others = self.tube_histories.lock().names();
             others.retain(|name| tubes.iter().all(|tube| tube.name != *name));
             for name in others {
-                let Ok(tube) = self.member.tube(&name).await else { break };
+                let Ok(tube) = self.member.tube_or_pool(&name).await else { break };
                 tubes.push(tube);
             }
             let mut histories = self.tube_histories.lock();

@@ -1,8 +1,9 @@
 //! Numbers, times and links as people read them.
 
+use chrono::DateTime;
 use form_urlencoded::Serializer;
 
-use beanpole_protocol::admin::JobState;
+use beanpole_protocol::admin::{JobState, TubeStatus};
 
 /// Units of time with their lengths in seconds, the longest first.
 const UNITS: [(&str, u64); 4] = [("d", 86_400), ("h", 3600), ("min", 60), ("s", 1)];
@@ -65,6 +66,26 @@ pub(super) fn time(seconds: impl Number) -> String {
         Some((rest, smaller)) if rest > 0 => format!("{} {name} {rest} {smaller}", seconds / unit),
         _ => format!("{} {name}", seconds / unit),
     }
+}
+
+/// A time that may be shorter than a second.
+pub(super) fn millis(millis: impl Number) -> String {
+    match millis.whole() {
+        millis @ 0..1000 => format!("{millis} ms"),
+        millis @ 1000..60_000 => format!("{} s", tenths(millis, 1000)),
+        millis => time(millis / 1000),
+    }
+}
+
+/// A Unix time in UTC. The script adds the browser's local time to a `title` in this form.
+pub(super) fn date(seconds: impl Number) -> String {
+    let date = i64::try_from(seconds.whole()).ok().and_then(|it| DateTime::from_timestamp(it, 0));
+    date.map(|date| date.format("%F %T UTC").to_string()).unwrap_or_default()
+}
+
+/// The jobs that workers finish per minute, if the member has recorded any.
+pub(super) fn throughput(tube: &TubeStatus) -> String {
+    tube.activity.map_or_else(|| "–".to_owned(), |it| count(it.done_per_minute))
 }
 
 /// A number of bytes in the unit that suits it.
@@ -131,6 +152,8 @@ mod tests {
         assert_eq!([many(1_u64, "job"), many(1200_u64, "job")], ["1 job", "1,200 jobs"]);
         let times = [0_u64, 59, 60, 3661, 90_000, 86_400 * 10];
         assert_eq!(times.map(time), ["0 s", "59 s", "1 min", "1 h 1 min", "1 d 1 h", "10 d"]);
+        assert_eq!([0_u64, 1550, 61_000].map(millis), ["0 ms", "1.5 s", "1 min 1 s"]);
+        assert_eq!([86_461, u64::MAX].map(date), ["1970-01-02 00:01:01 UTC", ""]);
         let sizes = [0_u64, 1023, 1024, 1536, 5 << 20, u64::MAX];
         assert_eq!(
             sizes.map(bytes),

@@ -6,6 +6,12 @@ for (const all of document.querySelectorAll("[data-all]")) {
   });
 }
 
+// Adds the local time to absolute times.
+for (const element of document.querySelectorAll('[title$=" UTC"]')) {
+  const date = new Date(element.title.replace(" UTC", "Z").replace(" ", "T"));
+  if (date.getTimezoneOffset()) element.title = date.toLocaleString() + "\n" + element.title;
+}
+
 // Loads a live page again while nobody uses it. It first asks for the icon, so that the page stays when the server
 // has gone.
 const seconds = 5;

@@ -6,10 +6,17 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use beanpole_system::histogram::HistogramFigures;
 use beanpole_system::memory::Memory;
 
 /// A copy may take up this part of the memory for connections. For a moment there are two.
 const MEMORY_PART: u64 = 8;
+
+/// The name of a tube or pool, with its wait times and run times.
+pub(super) type Times = (String, [HistogramFigures; 2]);
+
+/// The name of a tube, its figures, and the rule that holds back its ready jobs.
+type Row<'a> = (&'a str, TubeFigures, Option<&'a str>);
 
 /// The figures of a tube, or of several that are added up.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,6 +55,9 @@ pub struct TubeCopy {
     memory: Arc<Memory>,
     /// At most one for each pattern with rules.
     dead_letter_tubes: BTreeSet<String>,
+    /// The server bounds their number.
+    pub(super) pool_times: Vec<Times>,
+    pub(super) tube_times: Vec<Times>,
     /// Tubes for which there was no room.
     left_out: u64,
     /// When the copy was begun, as time since the boot of the machine.
@@ -80,7 +90,16 @@ impl TubeCopy {
     /// An empty copy that is begun at this time since the boot of the machine.
     pub fn new(at: Duration, memory: Arc<Memory>) -> Self {
         let dead_letter_tubes = BTreeSet::new();
-        Self { slices: Vec::new(), bytes: 0, memory, dead_letter_tubes, left_out: 0, at }
+        Self {
+            slices: Vec::new(),
+            bytes: 0,
+            memory,
+            dead_letter_tubes,
+            pool_times: Vec::new(),
+            tube_times: Vec::new(),
+            left_out: 0,
+            at,
+        }
     }
 
     /// Says which tubes are named by `dead_letter` rules.
@@ -88,8 +107,18 @@ impl TubeCopy {
         self.dead_letter_tubes = names.map(str::to_owned).collect();
     }
 
+    /// Sets the wait times and run times of pools and of tubes, by name.
+    pub fn set_times(&mut self, pools: Vec<Times>, tubes: Vec<Times>) {
+        (self.pool_times, self.tube_times) = (pools, tubes);
+    }
+
     /// Adds the next tubes, or counts them if there is no room.
     pub fn add<'a>(&mut self, tubes: impl ExactSizeIterator<Item = (&'a str, TubeFigures)>) {
+        self.add_with_holds(tubes.map(|(name, figures)| (name, figures, None)));
+    }
+
+    /// The same, with the rule that holds back each tube's ready jobs.
+    pub fn add_with_holds<'a>(&mut self, tubes: impl ExactSizeIterator<Item = Row<'a>>) {
         if self.bytes >= self.memory.connections.limit / MEMORY_PART {
             self.left_out += tubes.len() as u64;
             return;
@@ -117,7 +146,7 @@ impl TubeCopy {
     }
 
     /// The tubes, in the slices in which they were added.
-    pub(super) fn slices(&self) -> impl Iterator<Item = impl Iterator<Item = (&str, TubeFigures)>> {
+    pub(super) fn slices(&self) -> impl Iterator<Item = impl Iterator<Item = Row<'_>>> {
         self.slices.iter().map(|slice| {
             let mut rest = slice.as_slice();
             std::iter::from_fn(move || {
@@ -149,7 +178,10 @@ mod tests {
         let tubes = [("mail", figures), ("default", TubeFigures::default()), ("video", figures)];
         copy.add(tubes[..2].iter().copied());
         copy.add(tubes[2..].iter().copied());
-        assert_eq!(copy.slices().flatten().collect::<Vec<_>>(), tubes);
+        assert_eq!(
+            copy.slices().flatten().collect::<Vec<_>>(),
+            tubes.map(|(name, it)| (name, it, None))
+        );
         assert!((30..70).contains(&memory.connections.used()), "{}", memory.connections.used());
         drop(copy);
         assert_eq!(memory.connections.used(), 0);

@@ -8,10 +8,13 @@ use regex::bytes::{Captures, Regex, RegexBuilder};
 use tokio::task::yield_now;
 
 use super::family::Family;
-use super::tube_copy::{TubeCopy, TubeFigures};
+use super::tube_copy::{Times, TubeCopy, TubeFigures};
 
 /// The most tubes or groups in an answer.
 const SHOWN_MAX: usize = 1000;
+
+/// The most pools and tubes with histograms in an answer. Each has 24 series.
+const TIMED_MAX: usize = 100;
 
 /// The most groups that are added up.
 const GROUPS_MAX: usize = 10_000;
@@ -41,6 +44,10 @@ pub struct Shown<'a> {
     are_groups: bool,
     /// The dead-letter tubes, or the groups that have no other tubes.
     dead_letter: HashSet<Cow<'a, str>>,
+    /// The rule that holds back each tube, or the tube with the longest wait of each group.
+    held: HashMap<Cow<'a, str>, &'a str>,
+    pool_times: Vec<&'a Times>,
+    tube_times: Vec<&'a Times>,
     left_out: u64,
 }
 
@@ -80,18 +87,27 @@ impl Selection {
         let are_groups = self.group.is_some();
         let dead_tubes = copy.dead_letter_tubes();
         let dead_letter = dead_tubes.iter().map(|name| self.shown_name(name)).collect();
-        let mut shown =
-            Shown { tubes: Vec::new(), are_groups, dead_letter, left_out: copy.left_out() };
+        let pool_times = self.busiest(&copy.pool_times, TIMED_MAX);
+        let tube_times = self.busiest(&copy.tube_times, TIMED_MAX - pool_times.len());
+        let mut shown = Shown {
+            tubes: Vec::new(),
+            are_groups,
+            dead_letter,
+            held: HashMap::new(),
+            pool_times,
+            tube_times,
+            left_out: copy.left_out(),
+        };
         let mut groups = HashMap::new();
         for slice in copy.slices() {
-            for (name, figures) in slice.filter(|(name, _)| self.wants(name)) {
+            for (name, figures, rule) in slice.filter(|(name, ..)| self.wants(name)) {
                 let shown_name = self.shown_name(name);
                 if !dead_tubes.contains(name) {
                     shown.dead_letter.remove(&shown_name);
                 }
                 match are_groups {
-                    false => shown.tubes.push((shown_name, figures)),
-                    true => shown.add_to_group(&mut groups, shown_name, &figures),
+                    false => shown.add_tube(shown_name, figures, rule),
+                    true => shown.add_to_group(&mut groups, shown_name, &figures, rule),
                 }
             }
             shown.keep_first();
@@ -100,6 +116,14 @@ impl Selection {
         shown.tubes.extend(groups);
         shown.keep_first();
         shown
+    }
+
+    /// The wanted pools or tubes with the most reservations. Totals change slowly, so series rarely come and go.
+    fn busiest<'a>(&self, all: &'a [Times], most: usize) -> Vec<&'a Times> {
+        let mut wanted: Vec<_> = all.iter().filter(|(name, _)| self.wants(name)).collect();
+        wanted.sort_by_cached_key(|(_, [waits, _])| Reverse(waits.count()));
+        wanted.truncate(most);
+        wanted
     }
 
     fn shown_name<'a>(&self, tube: &'a str) -> Cow<'a, str> {
@@ -112,18 +136,28 @@ impl Selection {
 }
 
 impl<'a> Shown<'a> {
+    fn add_tube(&mut self, name: Cow<'a, str>, figures: TubeFigures, rule: Option<&'a str>) {
+        self.held.extend(rule.map(|rule| (name.clone(), rule)));
+        self.tubes.push((name, figures));
+    }
+
     fn add_to_group(
         &mut self,
         groups: &mut HashMap<Cow<'a, str>, TubeFigures>,
         group: Cow<'a, str>,
         figures: &TubeFigures,
+        rule: Option<&'a str>,
     ) {
-        let has_room = groups.len() < GROUPS_MAX;
-        match groups.get_mut(&group) {
-            Some(sum) => sum.add(figures),
-            None if has_room => drop(groups.insert(group, *figures)),
-            None => self.left_out += 1,
+        if groups.len() == GROUPS_MAX && !groups.contains_key(&group) {
+            self.left_out += 1;
+            return;
         }
+        let sum = groups.entry(group.clone()).or_default();
+        if figures.head_wait > sum.head_wait {
+            self.held.remove(&group);
+            self.held.extend(rule.map(|rule| (group, rule)));
+        }
+        sum.add(figures);
     }
 
     /// Leaves out what is beyond [`SHOWN_MAX`].
@@ -131,7 +165,9 @@ impl<'a> Shown<'a> {
         let beyond = self.tubes.len().saturating_sub(SHOWN_MAX);
         if beyond > 0 {
             self.tubes.select_nth_unstable_by(SHOWN_MAX, |one, other| rank(one).cmp(&rank(other)));
-            self.tubes.truncate(SHOWN_MAX);
+            for (name, _) in self.tubes.drain(SHOWN_MAX..) {
+                self.held.remove(&name);
+            }
             self.left_out += beyond as u64;
         }
     }
@@ -145,6 +181,7 @@ impl<'a> Shown<'a> {
                 self.left_out,
             ),
             self.jobs(),
+            self.holds(),
             self.gauges("tube_using", "Connections that use the tube.", |it| it.using),
             self.gauges("tube_watching", "Connections that watch the tube.", |it| it.watching),
             self.gauges("tube_waiting", "Connections that wait for a job.", |it| it.waiting),
@@ -173,8 +210,26 @@ impl<'a> Shown<'a> {
                 self.gauges("tube_jobs_created", "Jobs that were put.", |it| it.created).rising(),
                 self.gauges("tube_deletes", "Jobs that were deleted.", |it| it.deletes).rising(),
             ]);
+            families.extend(histograms(
+                "tube",
+                ["tube_wait_seconds", "tube_run_seconds"],
+                &self.tube_times,
+            ));
         }
+        families.extend(histograms(
+            "pool",
+            ["pool_wait_seconds", "pool_run_seconds"],
+            &self.pool_times,
+        ));
         families
+    }
+
+    fn holds(&self) -> Family {
+        let values = self.tubes.iter().filter_map(|(name, _)| {
+            let rule = *self.held.get(name)?;
+            Some((vec![("tube", name.to_string()), ("rule", rule.to_owned())], true))
+        });
+        Family::labelled("tube_held", "1 while a rule or a pause holds back ready jobs.", values)
     }
 
     fn jobs(&self) -> Family {
@@ -203,6 +258,18 @@ impl<'a> Shown<'a> {
         let values = self.tubes.iter().map(|(tube, figures)| (tube.clone(), of(figures)));
         Family::gauges(name, help, "tube", values)
     }
+}
+
+fn histograms(
+    label: &'static str,
+    [wait, run]: [&'static str; 2],
+    times: &[&Times],
+) -> [Family; 2] {
+    let of = |at: usize| times.iter().map(move |(name, both)| (name.clone(), both[at].clone()));
+    [
+        Family::histograms(wait, "Time from ready to reserved.", label, of(0)),
+        Family::histograms(run, "Time from reserved to deleted.", label, of(1)),
+    ]
 }
 
 /// Orders tubes by what is shown first.
@@ -304,6 +371,17 @@ mod tests {
         );
         let selection = Selection::of("group=[0-9]").expect("the query is sound");
         assert_eq!(selection.choose(&copy).await.dead_letter, HashSet::from(["failed-*".into()]));
+    }
+
+    #[tokio::test]
+    async fn a_group_is_held_only_if_its_longest_wait_is() {
+        let (mut copy, rate) = (copy(), Some("rate"));
+        let tubes = [("a1", 5, rate), ("a2", 9, None), ("b1", 9, rate), ("b2", 5, None)];
+        copy.add_with_holds(
+            tubes.map(|(name, wait, rule)| (name, tube(1, wait), rule)).into_iter(),
+        );
+        let selection = Selection::of("group=[0-9]").expect("the query is sound");
+        assert_eq!(selection.choose(&copy).await.held, HashMap::from([("b*".into(), "rate")]));
     }
 
     #[test]

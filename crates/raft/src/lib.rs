@@ -27,6 +27,7 @@ mod runtime;
 mod state_machine;
 #[cfg(test)]
 mod tests;
+mod tube_times;
 mod types;
 
 pub use beanpole_datadir::{
@@ -46,3 +47,4 @@ pub use reads::ReadRequests;
 #[doc(hidden)]
 pub use session_host::ReadId as Ask;
 pub use session_host::{ReadId, SessionHost};
+pub use tube_times::TubeTimes;

@@ -15,6 +15,7 @@ use super::failures::Failures;
 use super::log_store::LogStore;
 use super::operated::Operated;
 use super::session_host::{ReadId, SessionHost};
+use super::tube_times::TubeTimes;
 use super::types::{Entry, Payload};
 use beanpole_datadir::codec;
 use beanpole_datadir::snapshot::LoadedSnapshot;
@@ -25,6 +26,7 @@ use beanpole_member::ends::End;
 use beanpole_member::incarnation::{OwnIncarnation, Signature};
 use beanpole_member::outbox::Outbox;
 use beanpole_planted::{self as planted, Bug};
+use beanpole_protocol::TubeName;
 use beanpole_queue::{
     Action, Body, ConnectionNumber, FailureEvent, Incarnation, JobTime, LogicalTime, MemberId,
     Observer, Op, OperatorAction, OperatorOutcome, Outcome, Part, Queue, SessionId,
@@ -49,6 +51,7 @@ pub(super) const DIGEST_TOLD_EVERY: u64 = 64;
 struct JobTimes {
     waited: Histogram,
     held: Histogram,
+    by_tube: Mutex<TubeTimes>,
 }
 
 pub(super) struct Replica {
@@ -74,7 +77,11 @@ pub(super) struct Replica {
 
 impl JobTimes {
     fn new() -> Self {
-        Self { waited: Histogram::new(JOB_TIMES), held: Histogram::new(JOB_TIMES) }
+        Self {
+            waited: Histogram::new(JOB_TIMES),
+            held: Histogram::new(JOB_TIMES),
+            by_tube: Mutex::default(),
+        }
     }
 }
 
@@ -118,6 +125,11 @@ impl Replica {
     /// How long jobs were ready before they were reserved, and reserved before they were deleted.
     pub(super) fn job_times(&self) -> [HistogramFigures; 2] {
         [self.job_times.waited.figures(), self.job_times.held.figures()]
+    }
+
+    /// The same by tube. Its lock comes after that of the state.
+    pub(super) fn tube_times(&self) -> &Mutex<TubeTimes> {
+        &self.job_times.by_tube
     }
 
     /// The failures of jobs, without those that a start applies again.
@@ -473,6 +485,12 @@ impl Observer for Sessions<'_> {
             (Some(times), JobTime::Waited(time)) => times.waited.add(time),
             (Some(times), JobTime::Held(time)) => times.held.add(time),
             (None, _) => {}
+        }
+    }
+
+    fn tube_time(&mut self, tube: &TubeName, pool: Option<&TubeName>, time: JobTime) {
+        if let Some(times) = self.job_times {
+            times.by_tube.lock().add(tube, pool, time, self.now);
         }
     }
 

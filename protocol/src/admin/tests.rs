@@ -37,11 +37,11 @@ fn requests_are_those_that_releases_send() {
         "backed-up": Request::BackedUp { .. } => Request::BackedUp { at_ms: 1_790_000_000_000 },
         "tubes": Request::Tubes(_) => {
             let after = Some("90:mail".into());
-            Request::Tubes(TubesRequest { pattern: "mail.*".into(), sort: TubeSort::Wait, after, limit: None })
+            Request::Tubes(TubesRequest { pattern: "mail.*".into(), sort: TubeSort::Wait, after, ..TubesRequest::default() })
         },
         "jobs": Request::Jobs(_) => {
             let after = Some("900:7".into());
-            Request::Jobs(JobsRequest { selection: selection(), sort: JobSort::Age, after, limit: None })
+            Request::Jobs(JobsRequest { selection: selection(), sort: JobSort::Age, after, ..JobsRequest::default() })
         },
         "job": Request::Job(_) => Request::Job(JobRequest { id: 7, offset: 32_768 }),
         "workers": Request::Workers => Request::Workers,
@@ -266,6 +266,7 @@ fn job_status() -> JobStatus {
         start: JobBody(b"to whom".into()),
         failure: None,
         class: None,
+        arguments: None,
         found: None,
     }
 }
@@ -285,7 +286,7 @@ fn tubes_page() -> TubesPage {
         pause: 10,
         wait: 11,
         rules: Some("mail.*".into()),
-        is_dead_letter: false,
+        ..TubeStatus::default()
     };
     TubesPage { tubes: vec![tube], matching: 12, next: Some("0:mail".into()) }
 }
@@ -305,6 +306,35 @@ fn workers_page() -> WorkersPage {
 /// The longest page that a member may send.
 fn longest<T: Clone>(item: T) -> Vec<T> {
     vec![item; PAGE_MAX]
+}
+
+fn longest_tube(name: &str) -> TubeStatus {
+    let times = Some(RecentTimes { mean_ms: u32::MAX, max_ms: u32::MAX });
+    TubeStatus {
+        name: name.to_owned(),
+        ready: u64::MAX,
+        reserved: u64::MAX,
+        delayed: u64::MAX,
+        buried: u64::MAX,
+        created: u64::MAX,
+        deleted: u64::MAX,
+        using: u64::MAX,
+        watching: u64::MAX,
+        waiting: u64::MAX,
+        pause: u64::MAX,
+        wait: u64::MAX,
+        rules: Some(name.to_owned()),
+        is_dead_letter: true,
+        pool: Some(name.to_owned()),
+        pool_tubes: Some(u64::MAX),
+        held: Some(TubeHold { rule: "max_reserved".into(), is_of_pool: false }),
+        activity: Some(TubeActivity {
+            done: u64::MAX,
+            done_per_minute: u32::MAX,
+            wait: times,
+            run: times,
+        }),
+    }
 }
 
 #[test]
@@ -336,24 +366,10 @@ fn the_longest_replies_fit_into_a_message() {
         }),
         // The server drops these from a page that would be too long.
         class: None,
+        arguments: None,
         found: None,
     };
-    let tube = TubeStatus {
-        name: name.clone(),
-        ready: u64::MAX,
-        reserved: u64::MAX,
-        delayed: u64::MAX,
-        buried: u64::MAX,
-        created: u64::MAX,
-        deleted: u64::MAX,
-        using: u64::MAX,
-        watching: u64::MAX,
-        waiting: u64::MAX,
-        pause: u64::MAX,
-        wait: u64::MAX,
-        rules: Some(name.clone()),
-        is_dead_letter: true,
-    };
+    let tube = longest_tube(&name);
     let body = JobBody(vec![0; JOB_BODY_PIECE_BYTES_MAX]);
     let (holder, jobs) = (Some(name.clone()), longest(job.clone()));
     let schedule = ScheduleStatus { tube: name.clone(), zone: "x".repeat(64), ..schedule() };

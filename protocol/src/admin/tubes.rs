@@ -35,6 +35,20 @@ pub struct TubesRequest {
     /// The most items in this page, if less than [`PAGE_MAX`]. Members before 0.3.0 ignore it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub limit: Option<NonZeroUsize>,
+    /// How pools are listed. Members before 0.4.0 ignore it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pools: Option<PoolView>,
+}
+
+/// How a list shows pools. Without one, every tube is listed with its own jobs.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum PoolView {
+    /// A pool that matches the pattern replaces its tubes, and has their sums, as in `stats-tube`. A tube that is
+    /// requested by name is listed even after it was dropped, as long as its activity is recorded.
+    Folded,
+    /// Only the tubes of this pool are listed, without its own.
+    TubesOf(String),
 }
 
 /// The order of tubes. All but `name` begin with the largest.
@@ -89,6 +103,65 @@ pub struct TubeStatus {
     /// A `dead_letter` rule names it, so its jobs have failed and are no backlog.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_dead_letter: bool,
+    /// The pool that it is in. `None` for a pool's own tube.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pool: Option<String>,
+    /// For a pool's own tube, the number of its other tubes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pool_tubes: Option<u64>,
+    /// Why its ready jobs are not delivered now, if it has any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub held: Option<TubeHold>,
+    /// `None` if the member has recorded no job of it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub activity: Option<TubeActivity>,
+}
+
+/// What holds back the ready jobs of a tube.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(default)]
+pub struct TubeHold {
+    /// `pause`, `max_reserved` or `rate`.
+    pub rule: String,
+    /// It is set on the tube's pool.
+    pub is_of_pool: bool,
+}
+
+/// The work on a tube, as one member has recorded it. It outlives an empty tube.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(default)]
+pub struct TubeActivity {
+    /// Reserved jobs that were deleted since the record began.
+    pub done: u64,
+    /// Their rate in the last 30 to 60 seconds.
+    pub done_per_minute: u32,
+    /// From ready to reserved.
+    pub wait: Option<RecentTimes>,
+    /// From reserved to deleted.
+    pub run: Option<RecentTimes>,
+}
+
+/// The durations of the last 5 to 10 minutes. They saturate at 49 days.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(default)]
+pub struct RecentTimes {
+    /// The mean.
+    pub mean_ms: u32,
+    /// The longest.
+    pub max_ms: u32,
+}
+
+impl TubeHold {
+    /// True for a pause, and false for a limit that is part of normal operation.
+    pub fn is_pause(&self) -> bool {
+        self.rule == "pause"
+    }
+}
+
+impl fmt::Display for TubeHold {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}{}", if self.is_of_pool { "pool " } else { "" }, self.rule)
+    }
 }
 
 impl TubeStatus {
@@ -147,6 +220,10 @@ pub struct JobsRequest {
     pub selection: JobSelection,
     /// Their order.
     pub sort: JobSort,
+    /// Replaces `sort`: the latest failure comes first, and a job without a failure record counts from its put. The
+    /// request is refused if sorting takes more than 1.5 s. Members before 0.4.0 ignore it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_newest_first: bool,
     /// `next` of the page before.
     pub after: Option<String>,
     /// The most items in this page, if less than [`PAGE_MAX`]. Members before 0.3.0 ignore it.
@@ -207,6 +284,9 @@ pub struct JobStatus {
     /// The class that a Laravel, Symfony or Backburner body names.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub class: Option<String>,
+    /// The first arguments in such a body, as one line for people.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub arguments: Option<String>,
     /// Where the body contains [`JobSelection::contains`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub found: Option<BodyMatch>,

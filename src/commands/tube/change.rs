@@ -255,7 +255,7 @@ async fn count(
         }
         _ => {
             let (selection, sort) = (selection.clone(), JobSort::default());
-            let request = JobsRequest { selection, sort, after: None, limit: None };
+            let request = JobsRequest { selection, sort, after: None, ..JobsRequest::default() };
             let found = member.jobs(request, COUNTED_MAX).await?;
             at_least = if found.next.is_some() { "at least " } else { "" };
             let has_origin =

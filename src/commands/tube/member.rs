@@ -42,7 +42,7 @@ impl Member {
         list: &JobList,
         after: Option<String>,
     ) -> Result<Reply, RequestError> {
-        let request = JobsRequest { selection, sort: list.sort, after, limit: None };
+        let request = JobsRequest { selection, sort: list.sort, after, ..JobsRequest::default() };
         let page = self.jobs(request, list.limit).await?;
         tell_of_more(page.next.as_deref(), list.limit);
         Ok(Reply::Jobs(page))

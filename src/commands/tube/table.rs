@@ -22,7 +22,7 @@ pub(super) fn text(reply: &Reply) -> String {
         Reply::Tubes(page) => table(
             [
                 "TUBE", "READY", "RESERVED", "DELAYED", "BURIED", "WATCHING", "WAIT", "PAUSE",
-                "RULES",
+                "RULES", "POOL", "HELD",
             ],
             page.tubes.iter().map(tube),
         ),
@@ -149,7 +149,7 @@ fn table<const COLUMNS: usize>(
     aligned(&std::iter::once(headings.map(str::to_owned)).chain(rows).collect::<Vec<_>>())
 }
 
-fn tube(tube: &TubeStatus) -> [String; 9] {
+fn tube(tube: &TubeStatus) -> [String; 11] {
     [
         user_text(&tube.name),
         tube.ready.to_string(),
@@ -163,7 +163,9 @@ fn tube(tube: &TubeStatus) -> [String; 9] {
             _ if tube.is_paused_until_resumed() => "until resumed".to_owned(),
             seconds => span(seconds),
         },
-        tube.rules.as_deref().map_or_else(|| NONE.to_owned(), user_text),
+        optional(tube.rules.clone()),
+        optional(tube.pool_tubes.map(|_| tube.name.clone()).or_else(|| tube.pool.clone())),
+        optional(tube.held.as_ref().map(ToString::to_string)),
     ]
 }
 
@@ -214,9 +216,10 @@ fn facts(JobDetails { job, holder, .. }: &JobDetails) -> String {
         ("bytes", job.bytes.to_string()),
     ];
     let class = job.class.as_deref().map(|class| ("class", user_text(class)));
+    let arguments = job.arguments.as_deref().map(|line| ("arguments", user_text(line)));
     let names = ["origin", "failure", "failed ago", "attempts", "last worker"];
     let failure = job.failure.iter().flat_map(|it| names.into_iter().zip(failure(it)));
-    let facts = facts.into_iter().chain(class).chain(failure);
+    let facts = facts.into_iter().chain(class).chain(arguments).chain(failure);
     aligned(&facts.map(|(name, value)| [name.to_owned(), value]).collect::<Vec<_>>())
 }
 

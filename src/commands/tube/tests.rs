@@ -43,6 +43,7 @@ fn job(id: u64, tube: &str, state: JobState, body: &[u8]) -> (JobStatus, Vec<u8>
         start: JobBody(body[..body.len().min(JOB_START_BYTES_MAX)].to_vec()),
         failure: None,
         class: None,
+        arguments: None,
         found: None,
     };
     (job, body.to_vec())
@@ -192,10 +193,10 @@ fn printed(dir: &Path, words: &[&str]) -> (bool, Vec<u8>) {
 #[test]
 fn tubes_of_all_pages_are_one_table() {
     let expected = "\
-TUBE  READY  RESERVED  DELAYED  BURIED  WATCHING  WAIT  PAUSE  RULES
-mail  1      0         0        3       0         2 h   -      m*
-odd   0      1         0        0       0         -     -      -
-sms   0      0         0        0       0         -     -      -
+TUBE  READY  RESERVED  DELAYED  BURIED  WATCHING  WAIT  PAUSE  RULES  POOL  HELD
+mail  1      0         0        3       0         2 h   -      m*     -     -
+odd   0      1         0        0       0         -     -      -      -     -
+sms   0      0         0        0       0         -     -      -      -     -
 ";
     let member = Member::start();
     assert_eq!(member.command(&["list"]), (true, expected.to_owned()));

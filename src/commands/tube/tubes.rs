@@ -51,7 +51,7 @@ pub(crate) struct Resume {
 impl List {
     pub(super) async fn run(&self, member: &Member) -> Result<Reply, RequestError> {
         let (pattern, after) = (pattern(self.tubes.as_ref()), self.after.clone());
-        let request = TubesRequest { pattern, sort: self.sort, after, limit: None };
+        let request = TubesRequest { pattern, sort: self.sort, after, ..TubesRequest::default() };
         let page = member.client.first_tubes(request, self.limit).await?;
         tell_of_more(page.next.as_deref(), self.limit);
         Ok(Reply::Tubes(page))

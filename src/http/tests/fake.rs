@@ -117,6 +117,7 @@ fn job(id: u64) -> JobStatus {
         start: JobBody(body),
         failure: None,
         class: None,
+        arguments: None,
         found: None,
     }
 }

@@ -155,7 +155,7 @@ fn a_search_finds_one_of_many_jobs_whose_body_stays_text() {
     let site = Site::new();
     let found = site.follow("/search?contains=%3Cscript", |_| false);
     assert!(found.body.contains(&format!("/job?id={MARKED_JOB}\"")), "{}", found.body);
-    assert!(found.body.contains("10,000,000 of about 10,000,000"), "{}", found.body);
+    assert!(found.body.contains("10,000,000 scanned"), "{}", found.body);
     for address in
         ["/job?id", "/job?view=text&id", "/job?view=hex&id", "/put?id", "/act?do=bury&job"]
     {

@@ -22,6 +22,9 @@ pub(super) const VIEWS: [View; 4] = [View::Text, View::Json, View::Php, View::He
 /// How much of a body is shown as hexadecimal digits, bytes.
 const HEX_BYTES_MAX: usize = 64 << 10;
 
+/// How much of the arguments precedes a match, so that a narrow column still shows it, bytes.
+const MATCH_CONTEXT_BYTES: usize = 32;
+
 impl View {
     /// Its name, which is also that in addresses.
     pub(super) fn name(self) -> &'static str {
@@ -82,14 +85,15 @@ pub(super) fn visible(text: &str) -> String {
     text.replace("\r\n", "\n").chars().map(sign).collect()
 }
 
-/// How the body of a job begins, in one line.
-pub(super) fn start(job: &JobStatus) -> String {
-    excerpt(job, "").concat()
-}
-
 /// The part of a body around the text that a search has found, in one line: what precedes the text, the text, and what
-/// follows. Without a match, the last of these is the beginning of the body.
+/// follows. Without a match, the last of these is the beginning of the body. Decoded arguments stand for the body,
+/// unless the match is elsewhere.
 pub(super) fn excerpt(job: &JobStatus, searched: &str) -> [String; 3] {
+    if let Some((before, after)) = job.arguments.as_ref().and_then(|it| it.split_once(searched)) {
+        let start = before.floor_char_boundary(before.len().saturating_sub(MATCH_CONTEXT_BYTES));
+        let before = format!("{}{}", if start > 0 { ".. " } else { "" }, &before[start..]);
+        return [before.as_str(), searched, after].map(one_line);
+    }
     let found = job.found.as_ref().filter(|_| !searched.is_empty());
     let (offset, bytes) = found.map_or((0, &job.start.0), |it| (it.offset, &it.excerpt.0));
     let text = String::from_utf8_lossy(bytes);
@@ -100,20 +104,24 @@ pub(super) fn excerpt(job: &JobStatus, searched: &str) -> [String; 3] {
         Some((before, after)) => [before, searched, after],
         None => ["", "", text],
     };
-    let [before, found, after] = parts.map(|part| visible(part).replace(['\n', '\t'], " "));
+    let [before, found, after] = parts.map(one_line);
     let start = if offset > 0 { ".. " } else { "" };
     let end = if offset + (bytes.len() as u64) < job.bytes { " .." } else { "" };
     [format!("{start}{before}"), found, format!("{after}{end}")]
 }
 
-/// Whether a table of these jobs needs a column for classes.
-pub(super) fn has_classes(jobs: &[JobStatus]) -> bool {
-    jobs.iter().any(|job| job.class.is_some())
-}
-
 /// The class of a job; empty if it has none.
 pub(super) fn class(job: &JobStatus) -> String {
     job.class.as_deref().map(visible).unwrap_or_default()
+}
+
+/// The same without a PHP namespace.
+pub(super) fn short_class(job: &JobStatus) -> String {
+    class(job).rsplit('\\').next().unwrap_or_default().to_owned()
+}
+
+fn one_line(text: &str) -> String {
+    visible(text).replace(['\n', '\t'], " ")
 }
 
 fn hex(body: &[u8]) -> String {

@@ -7,6 +7,7 @@ use askama::Template;
 use hyper::StatusCode;
 use tokio::time::timeout;
 
+use super::failed_filter::Filter;
 use super::failure::Failure;
 use super::frame::Frame;
 use super::tube::{STATES, chosen_state};
@@ -107,12 +108,17 @@ impl Choice {
         let word = VERBS.iter().find(|(_, own)| *own == verb).map_or("", |(word, _)| word);
         // The form of a tube has the fields for both scopes.
         let scope = fields.text("scope");
+        if scope == "failed" {
+            let groups = vec![failed_of(visit, verb).await?];
+            return Ok(Self { verb, word, groups, jobs: Vec::new(), back: "/failed".to_owned() });
+        }
         let ids = if scope == "all" { Vec::new() } else { fields.jobs()? };
         if !ids.is_empty() {
             let jobs = chosen(visit, ids).await?;
             let tube = jobs.first().map_or("/tubes".to_owned(), |job| words::tube_link(&job.tube));
             let groups = Group::of_jobs(verb, &jobs);
-            return Ok(Self { verb, word, groups, jobs, back: tube });
+            let back = if fields.text("from") == "failed" { "/failed".to_owned() } else { tube };
+            return Ok(Self { verb, word, groups, jobs, back });
         }
         if scope == "selected" || fields.text("tube").is_empty() {
             return Err(nothing_selected());
@@ -149,6 +155,9 @@ impl Choice {
 
     /// For example `delete 12 buried jobs from mail`.
     fn what(&self) -> String {
+        if let [Group { failed: Some((_, text)), count, .. }] = &self.groups[..] {
+            return format!("{} {}{text}", self.word, words::many(count, "failed job"));
+        }
         let states = self.groups.iter().flat_map(|group| &group.states);
         let states: Vec<_> = states.map(|state| words::state(*state)).collect();
         let kind = if states.len() == 1 { format!("{} job", states[0]) } else { "job".to_owned() };
@@ -208,13 +217,27 @@ async fn all_of(visit: &Visit, verb: Verb) -> Result<Group, Failure> {
         }
     };
     let count = visit.console.member.tube(&tube).await?.jobs(&states);
-    Ok(Group { tube, ids: Vec::new(), states, count })
+    Ok(Group { tube, ids: Vec::new(), states, count, failed: None })
+}
+
+/// A group of the Failed page.
+async fn failed_of(visit: &Visit, verb: Verb) -> Result<Group, Failure> {
+    if !verb.is_deletion() {
+        return Err(Failure::Bad(
+            "A group of failed jobs can only be retried or deleted.".to_owned(),
+        ));
+    }
+    let (tube, filter) = (visit.fields.tube("tube")?, Filter::read(&visit.fields)?);
+    let groups = visit.console.member.failed(filter.failed()).await?.groups;
+    let count = groups.iter().filter(|group| group.tube == tube).map(|group| group.jobs).sum();
+    let failed = Some((filter.failed(), filter.text()));
+    Ok(Group { tube, ids: Vec::new(), states: Vec::new(), count, failed })
 }
 
 /// Asks whether a change is meant.
 pub(crate) async fn ask(visit: &Visit) -> Result<Answer, Failure> {
     let choice = Choice::read(visit).await?;
-    let fields = ["do", "scope", "tube", "state", "job"]
+    let fields = ["do", "scope", "tube", "state", "job", "origin", "reason", "from"]
         .into_iter()
         .flat_map(|name| visit.fields.all(name).map(move |value| (name, value.to_owned())));
     let shown = Question {

@@ -4,18 +4,26 @@ use askama::Template;
 use hyper::StatusCode;
 
 use super::act::{nothing_selected, start};
+use super::failed_filter::Filter;
 use super::failure::Failure;
 use super::frame::Frame;
 use crate::body;
-use crate::fields::{BadField, Fields};
 use crate::journal::Action;
+use crate::member::Trouble;
 use crate::reply::{Answer, page};
 use crate::state::Visit;
 use crate::words;
 use beanpole_protocol::admin::{
-    FailedGroup, FailedSelection, FailedSummary, FailureReason, JobChange, JobChangeRequest,
-    JobSelection, JobStatus, JobsRequest,
+    FailedSelection, FailedSummary, FailureReason, JobChange, JobChangeRequest, JobSelection,
+    JobStatus, JobsPage, JobsRequest,
 };
+
+/// With more failed jobs than this, the member is not asked to sort them.
+const SORTED_JOBS_MAX: u64 = 200_000;
+
+/// The reasons for which rules fail a job.
+const RULE_REASONS: [FailureReason; 3] =
+    [FailureReason::TtrExpired, FailureReason::WorkerDisconnected, FailureReason::JobExpired];
 
 #[derive(Template)]
 #[template(path = "failed.html")]
@@ -23,98 +31,94 @@ struct Page {
     frame: Frame,
     summary: FailedSummary,
     filter: Filter,
+    contains: String,
+    /// The newest come first.
+    is_sorted: bool,
     jobs: Vec<JobStatus>,
     first: Option<String>,
     next: Option<String>,
 }
 
-/// One group of failed jobs, or all of them if nothing is set.
-#[derive(Default, PartialEq, Eq)]
-struct Filter {
-    /// The tube that they are in.
-    tube: String,
-    origin: String,
-    reason: Option<FailureReason>,
-}
-
-impl Filter {
-    fn read(fields: &Fields) -> Result<Self, BadField> {
-        let tube = |name| fields.filled(name).map(|_| fields.tube(name)).transpose();
-        let reasons = FailureReason::ALL.map(|reason| (reason.name(), reason));
-        Ok(Self {
-            tube: tube("tube")?.unwrap_or_default(),
-            origin: tube("origin")?.unwrap_or_default(),
-            reason: fields
-                .filled("reason")
-                .map(|_| fields.choice("reason", &reasons))
-                .transpose()?,
-        })
-    }
-
-    fn of(group: &FailedGroup) -> Self {
-        let origin = group.origin.clone().unwrap_or_default();
-        Self { tube: group.tube.clone(), origin, reason: Some(group.reason) }
-    }
-
-    fn is_all(&self) -> bool {
-        *self == Self::default()
-    }
-
-    fn fields(&self) -> [(&'static str, &str); 3] {
-        let reason = self.reason.map_or("", FailureReason::name);
-        [("tube", &self.tube), ("origin", &self.origin), ("reason", reason)]
-    }
-
-    fn link(&self, after: &str) -> String {
-        words::link("/failed", self.fields().into_iter().chain([("after", after)]))
-    }
-
-    /// For example ` of mail in failed (TTR expired)`.
-    fn text(&self) -> String {
-        let part = |word, tube: &str| (!tube.is_empty()).then(|| format!(" {word} {tube}"));
-        let place = part("in", &self.tube).filter(|_| self.tube != self.origin);
-        let reason = self.reason.map(|reason| format!(" ({})", reason.text()));
-        [part("of", &self.origin), place, reason].into_iter().flatten().collect()
-    }
-
-    fn failed(&self) -> FailedSelection {
-        FailedSelection {
-            tubes: self.tube.clone(),
-            origin: self.origin.clone(),
-            reason: self.reason,
-        }
-    }
-
-    fn selection(&self) -> JobSelection {
-        JobSelection {
-            tubes: self.tube.clone(),
-            failed: Some(self.failed()),
-            ..JobSelection::default()
-        }
-    }
+/// Asks before all failed jobs are retried.
+#[derive(Template)]
+#[template(path = "retry.html")]
+struct Question {
+    frame: Frame,
+    /// The jobs whose origin is known, and those of them without a failure record.
+    count: u64,
+    buried: u64,
 }
 
 pub(crate) async fn show(visit: &Visit) -> Result<Answer, Failure> {
-    let member = &visit.console.member;
-    let (filter, after) = (Filter::read(&visit.fields)?, visit.fields.filled("after"));
-    let request = JobsRequest {
-        limit: None,
-        selection: filter.selection(),
-        after: after.clone(),
+    let (fields, member) = (&visit.fields, &visit.console.member);
+    let (filter, contains) = (Filter::read(fields)?, fields.raw("contains").to_owned());
+    let summary = member.failed(FailedSelection::default()).await?;
+    let group = summary.groups.iter().find(|group| Filter::of(group) == filter);
+    let searched = Some(contains.clone()).filter(|text| !text.is_empty());
+    let mut request = JobsRequest {
+        selection: JobSelection { contains: searched, ..filter.selection() },
+        // A cursor belongs to one order.
+        is_newest_first: match fields.filled("after") {
+            Some(_) => fields.text("order") == "newest",
+            None => group.map_or(summary.jobs, |group| group.jobs) <= SORTED_JOBS_MAX,
+        },
+        after: fields.filled("after"),
         ..JobsRequest::default()
     };
-    let (summary, found) =
-        tokio::try_join!(member.failed(FailedSelection::default()), member.jobs(request))?;
-    let (first, next) = (after.map(|_| filter.link("")), found.next.map(|next| filter.link(&next)));
+    let found =
+        if summary.jobs > 0 { list(visit, &mut request).await? } else { JobsPage::default() };
+    let is_sorted = request.is_newest_first;
+    let at = |after: &str| {
+        let order = if is_sorted { "newest" } else { "" };
+        let place = [("contains", &*contains), ("order", order), ("after", after)];
+        words::link("/failed", filter.fields().into_iter().chain(place))
+    };
+    let (first, next) = (request.after.map(|_| at("")), found.next.map(|next| at(&next)));
     // A request scans for a limited time, and a small group may be far back in its tube.
-    let scans_on = next.clone().filter(|_| found.jobs.is_empty() && summary.jobs > 0);
+    let scans_on = next.clone().filter(|_| found.jobs.is_empty());
     let frame = Frame::new(visit, "Failed jobs", "/failed").followed_by(scans_on, 0);
-    Ok(page(StatusCode::OK, &Page { frame, summary, filter, jobs: found.jobs, first, next }))
+    Ok(page(
+        StatusCode::OK,
+        &Page { frame, summary, filter, contains, is_sorted, jobs: found.jobs, first, next },
+    ))
 }
 
-/// Retries all failed jobs, a group, or the selected ones.
+/// Starts again in queue order if the member cannot sort the jobs in time.
+async fn list(visit: &Visit, request: &mut JobsRequest) -> Result<JobsPage, Trouble> {
+    let member = &visit.console.member;
+    match member.jobs(request.clone()).await {
+        Err(Trouble::Refused(_)) if request.is_newest_first => {
+            (request.is_newest_first, request.after) = (false, None);
+            member.jobs(request.clone()).await
+        }
+        answer => answer,
+    }
+}
+
+pub(crate) async fn ask(visit: &Visit) -> Result<Answer, Failure> {
+    let (count, buried) = counts(visit).await?;
+    Ok(page(
+        StatusCode::OK,
+        &Question { frame: Frame::new(visit, "Confirm", "/failed"), count, buried },
+    ))
+}
+
+/// The numbers of [`Question`].
+async fn counts(visit: &Visit) -> Result<(u64, u64), Trouble> {
+    let of = |reason| {
+        visit.console.member.failed(FailedSelection { reason, ..FailedSelection::default() })
+    };
+    let (all, buried) = tokio::try_join!(of(None), of(Some(FailureReason::Buried)))?;
+    let count = all.jobs - all.unknown;
+    Ok((count, buried.jobs.min(count)))
+}
+
+/// Retries all failed jobs, those with a failure record, a group, or the selected ones.
 pub(crate) async fn retry(visit: &Visit) -> Result<Answer, Failure> {
     let fields = &visit.fields;
+    if fields.text("scope") == "recorded" {
+        return retry_recorded(visit).await;
+    }
     let (filter, ids) = (Filter::read(fields)?, fields.jobs()?);
     if ids.is_empty() && filter.is_all() && fields.text("scope") != "all" {
         return Err(nothing_selected());
@@ -136,4 +140,21 @@ pub(crate) async fn retry(visit: &Visit) -> Result<Answer, Failure> {
         (JobSelection { ids, ..filter.selection() }, JobChange::Retry { unknown_to });
     start(visit, action, vec![JobChangeRequest { selection, change, after: None, limit: None }])
         .await
+}
+
+async fn retry_recorded(visit: &Visit) -> Result<Answer, Failure> {
+    let expected = counts(visit).await.map(|(count, buried)| count - buried)?;
+    let what = format!("retry {} with a failure record", words::many(expected, "job"));
+    let step = |reason| {
+        let failed = Some(FailedSelection { reason: Some(reason), ..FailedSelection::default() });
+        let selection = JobSelection { failed, ..JobSelection::default() };
+        JobChangeRequest {
+            selection,
+            change: JobChange::Retry { unknown_to: None },
+            after: None,
+            limit: None,
+        }
+    };
+    let action = Action { expected, back: "/failed".to_owned(), ..visit.action(what) };
+    start(visit, action, RULE_REASONS.map(step).into()).await
 }

@@ -1,6 +1,7 @@
 //! What is around each page: its title, the way to others, and who looks at it.
 
 use crate::state::Visit;
+use crate::words::{self, Number};
 
 /// The pages that can be reached from everywhere, with their addresses.
 pub(super) const TABS: [(&str, &str); 8] = [
@@ -21,6 +22,8 @@ pub(super) struct Frame {
     /// Who is logged in.
     pub(super) name: Option<String>,
     may_act: bool,
+    /// Unix time, seconds.
+    now: u64,
     /// Is in each form that changes something.
     pub(super) token: String,
     pub(super) is_ready: bool,
@@ -44,6 +47,7 @@ impl Frame {
             token: session.map(|session| session.token.clone()).unwrap_or_default(),
             is_ready: health.is_ready,
             phase: health.text,
+            now: visit.console.clock.wall_nanos() / 1_000_000_000,
             next: None,
             is_live: false,
         }
@@ -55,6 +59,16 @@ impl Frame {
 
     pub(super) fn followed_by(self, next: Option<String>, seconds: u32) -> Self {
         Self { next: next.map(|next| (next, seconds)), ..self }
+    }
+
+    /// The date and time so many seconds ago.
+    pub(super) fn ago(&self, seconds: impl Number) -> String {
+        words::date(self.now.saturating_sub(seconds.whole()))
+    }
+
+    /// The date and time in so many seconds.
+    pub(super) fn ahead(&self, seconds: impl Number) -> String {
+        words::date(self.now.saturating_add(seconds.whole()))
     }
 
     /// The phase of the server in a word.

@@ -10,6 +10,7 @@ use crate::reply::{Answer, page};
 use crate::state::Visit;
 use crate::trash::is_trash;
 use crate::words;
+use beanpole_admin::JobArguments;
 use beanpole_protocol::admin::{JobDetails, JobState};
 
 /// How much of a body is shown, bytes.
@@ -22,6 +23,7 @@ struct Page {
     details: JobDetails,
     /// The views that are possible, with their pages, and whether they are chosen.
     views: Vec<(&'static str, String, bool)>,
+    arguments: JobArguments,
     body: String,
     is_cut: bool,
 }
@@ -46,6 +48,7 @@ pub(crate) async fn show(visit: &Visit) -> Result<Answer, Failure> {
     let shown = Page {
         frame: Frame::new(visit, format!("Job {id}"), "/tubes"),
         views: views.collect(),
+        arguments: JobArguments::of(body).unwrap_or_default(),
         body: text,
         is_cut: (body.len() as u64) < details.job.bytes,
         details,
@@ -67,8 +70,7 @@ impl Page {
     fn figures(&self) -> Vec<(&'static str, String)> {
         let job = &self.details.job;
         let count = |number: u32| words::count(number);
-        let mut figures = vec![
-            ("Age", words::time(job.age)),
+        vec![
             ("Priority", count(job.priority)),
             ("TTR", words::time(job.ttr)),
             ("Delay", words::time(job.delay)),
@@ -77,10 +79,6 @@ impl Page {
             ("Releases", count(job.releases)),
             ("Buries", count(job.buries)),
             ("Kicks", count(job.kicks)),
-        ];
-        if job.state == JobState::Delayed {
-            figures.insert(0, ("Ready in", words::time(job.time_left)));
-        }
-        figures
+        ]
     }
 }

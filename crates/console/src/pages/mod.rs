@@ -3,6 +3,7 @@
 pub(super) mod act;
 pub(super) mod cluster;
 pub(super) mod failed;
+mod failed_filter;
 pub(super) mod failure;
 pub(super) mod files;
 mod frame;

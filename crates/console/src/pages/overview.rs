@@ -14,8 +14,8 @@ use crate::state::Visit;
 use crate::trash::is_trash;
 use crate::words;
 use beanpole_protocol::admin::{
-    ClusterStatus, Contact, FailedSelection, JobState, TRASH_PREFIX, TubeSort, TubeStatus,
-    TubesPage, TubesRequest,
+    ClusterStatus, Contact, FailedSelection, JobState, PoolView, TRASH_PREFIX, TubeSort,
+    TubeStatus, TubesPage, TubesRequest,
 };
 
 /// How many tubes are named for each trouble, and in the table.
@@ -83,9 +83,10 @@ pub(crate) async fn show(visit: &Visit) -> Result<Answer, Failure> {
     let mut tubes = by_wait.as_ref().map(|page| page.tubes.clone()).unwrap_or_default();
     tubes.retain(|tube| tube.ready > 0 && is_backlog(tube));
     tubes.truncate(SHOWN_MAX);
+    let unattended = unattended(visit, by_wait.as_ref().map_or(&[], |page| &page.tubes)).await;
     let frame = Frame::new(visit, "Overview", "/").live();
     let shown = Page {
-        troubles: troubles(&frame, status, &by_wait, &by_buried, refused, &causes),
+        troubles: troubles(&frame, status, &by_wait, &by_buried, &unattended, (refused, &causes)),
         frame,
         jobs: vec![
             ("Ready", jobs(JobState::Ready), "/tubes?sort=ready"),
@@ -107,13 +108,43 @@ pub(crate) async fn show(visit: &Visit) -> Result<Answer, Failure> {
     Ok(page(StatusCode::OK, &shown))
 }
 
+/// The tubes whose jobs wait neither for a rule nor for busy workers.
+async fn unattended<'a>(visit: &Visit, tubes: &'a [TubeStatus]) -> Vec<&'a TubeStatus> {
+    let is_still = |tube: &TubeStatus| {
+        // A worker that polls a limited tube neither waits nor holds a job most of the time.
+        let is_polled = tube.watching > 0 && tube.activity.is_some_and(|it| it.done_per_minute > 0);
+        tube.pause == 0
+            && tube.held.is_none()
+            && tube.waiting == 0
+            && tube.reserved == 0
+            && !is_polled
+    };
+    let mut tubes: Vec<_> = tubes
+        .iter()
+        .filter(|it| is_backlog(it) && it.wait >= WAIT_NOTICED && is_still(it))
+        .collect();
+    if tubes.iter().any(|tube| tube.pool.is_some() || tube.pool_tubes.is_some()) {
+        let request = TubesRequest {
+            sort: TubeSort::Ready,
+            pools: Some(PoolView::Folded),
+            ..TubesRequest::default()
+        };
+        let mut busy = visit.console.member.tubes(request).await.unwrap_or_default().tubes;
+        busy.retain(|pool| pool.watching > 0 && !is_still(pool));
+        tubes.retain(|tube| {
+            busy.iter().all(|it| it.name != *tube.pool.as_ref().unwrap_or(&tube.name))
+        });
+    }
+    tubes
+}
+
 fn troubles(
     frame: &Frame,
     status: Result<ClusterStatus, Trouble>,
     by_wait: &Result<TubesPage, Trouble>,
     by_buried: &Result<TubesPage, Trouble>,
-    refused: u64,
-    causes: &[String],
+    unattended: &[&TubeStatus],
+    (refused, causes): (u64, &[String]),
 ) -> Vec<Problem> {
     let mut troubles = Vec::new();
     let mut add = |is_bad, text: String, links| troubles.push(Problem { is_bad, text, links });
@@ -139,17 +170,9 @@ fn troubles(
     }
     let waiting = by_wait.as_ref().map(|page| page.tubes.as_slice()).unwrap_or_default();
     let of = |is_meant: fn(&TubeStatus) -> bool| waiting.iter().filter(move |it| is_meant(it));
-    let left: Vec<_> = of(|tube| {
-        is_backlog(tube)
-            && tube.wait >= WAIT_NOTICED
-            && tube.pause == 0
-            && tube.waiting == 0
-            && tube.reserved == 0
-    })
-    .collect();
-    if !left.is_empty() {
-        let text = format!("Ready jobs but no active workers in {}.", tubes_of(left.len()));
-        add(false, text, named(&left));
+    if !unattended.is_empty() {
+        let text = format!("Ready jobs but no active workers in {}.", tubes_of(unattended.len()));
+        add(false, text, named(unattended));
     }
     let buried = by_buried.as_ref().map(|page| page.tubes.as_slice()).unwrap_or_default();
     let buried: Vec<_> = buried.iter().filter(|tube| tube.buried > 0 && is_backlog(tube)).collect();
@@ -169,7 +192,10 @@ fn troubles(
             vec![("Failed".to_owned(), "/failed".to_owned())],
         );
     }
-    let paused: Vec<_> = of(|tube| tube.pause > 0 && tube.ready > 0).collect();
+    let paused: Vec<_> = of(|tube| {
+        tube.ready > 0 && (tube.pause > 0 || tube.held.as_ref().is_some_and(|it| it.is_pause()))
+    })
+    .collect();
     if !paused.is_empty() {
         add(false, format!("{} paused with jobs waiting.", tubes_of(paused.len())), named(&paused));
     }

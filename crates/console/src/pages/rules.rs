@@ -17,14 +17,20 @@ use beanpole_protocol::canonical_rule;
 use beanpole_protocol::rule_name;
 
 /// Key, label and example of each rule.
-const RULES: [(&str, &str, &str); 11] = [
+const RULES: [(&str, &str, &str); 17] = [
     ("max_failures", "Max failures per job", "3"),
     ("failed_to", "Dead-letter tube", "failed.mail"),
     ("backoff", "Backoff after any failure", "10s,1m,10m"),
     ("retry_delays", "Backoff only after a timeout", "10s,1m,10m"),
+    ("jitter", "Backoff jitter", "20%"),
     ("expire", "Expire ready jobs after", "7d"),
     ("max_jobs", "Max jobs", "100000"),
     ("max_reserved", "Max reserved jobs", "10"),
+    ("rate", "Delivery rate", "100/s"),
+    ("burst", "Deliveries at once, with a rate", "10"),
+    ("pool", "Pool", "orders"),
+    ("weight", "Weight in the pool", "5"),
+    ("coalesce", "Coalesce puts", "true"),
     ("schedule", "Schedule (cron)", "30 3 * * 1"),
     ("schedule_zone", "Schedule time zone (default UTC)", "Europe/Berlin"),
     ("schedule_ttr", "Scheduled job TTR", "10m"),
@@ -51,6 +57,13 @@ struct Confirmation<'a> {
     tubes: u64,
     fields: &'a Fields,
     back: String,
+}
+
+impl Rule {
+    /// Its name in `tube set`.
+    pub(super) fn name(&self) -> &str {
+        rule_name(self.key)
+    }
 }
 
 /// All rules that a tube can have, with the values in force.

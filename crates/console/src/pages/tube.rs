@@ -6,6 +6,7 @@ use hyper::StatusCode;
 use super::failure::Failure;
 use super::frame::Frame;
 use super::rules::{Rule, rules_of};
+use super::tubes::preview;
 use crate::body;
 use crate::fields::{BadField, Fields};
 use crate::history::SPANS;
@@ -15,7 +16,7 @@ use crate::state::Visit;
 use crate::trash::{is_trash, untrashed};
 use crate::words;
 use beanpole_protocol::admin::{
-    JobSelection, JobSort, JobState, JobStatus, JobsRequest, TubeStatus,
+    JobSelection, JobSort, JobState, JobStatus, JobsRequest, RecentTimes, TubeSort, TubeStatus,
 };
 
 pub(super) const STATES: [JobState; 4] =
@@ -36,7 +37,10 @@ const SORTED_JOBS_MAX: u64 = 200_000;
 #[template(path = "tube.html")]
 struct Page {
     frame: Frame,
+    /// For a pool, with the sums of its tubes.
     tube: TubeStatus,
+    /// The fullest tubes of a pool.
+    tubes: Vec<TubeStatus>,
     /// For a trash tube, where its jobs came from.
     origin: Option<String>,
     is_trash: bool,
@@ -60,6 +64,16 @@ impl Page {
         Fields::encode(self.rules.iter().map(|rule| (rule.key, rule.value.as_str())))
     }
 
+    fn times(&self) -> [(&'static str, Option<RecentTimes>); 2] {
+        let activity = self.tube.activity.unwrap_or_default();
+        [("Mean wait", activity.wait), ("Mean run time", activity.run)]
+    }
+
+    /// A pool's own tube usually has no jobs to list.
+    fn has_job_list(&self) -> bool {
+        self.tube.pool_tubes.is_none() || self.states.iter().any(|(_, count, _)| *count > 0)
+    }
+
     fn has_failed_jobs(&self) -> bool {
         !self.is_trash && self.jobs.iter().any(|job| job.failure.is_some())
     }
@@ -78,8 +92,12 @@ pub(super) fn chosen_state(fields: &Fields) -> Result<Option<JobState>, BadField
 pub(crate) async fn show(visit: &Visit) -> Result<Answer, Failure> {
     let (fields, member) = (&visit.fields, &visit.console.member);
     let name = fields.tube("name")?;
-    let tube = member.tube(&name).await?;
-    let counts = STATES.map(|state| tube.jobs(&[state]));
+    let tube = member.tube_or_pool(&name).await?;
+    let (own, tubes) = match tube.pool_tubes {
+        Some(_) => (member.tube(&name).await?, preview(visit, &name, TubeSort::Ready).await?.tubes),
+        None => (tube.clone(), Vec::new()),
+    };
+    let counts = STATES.map(|state| own.jobs(&[state]));
     let (sort, after) = (fields.choice("sort", &SORTS)?, fields.filled("after"));
     // Without a choice, the state in which something is wrong, or else the first with jobs in it.
     let filled = [3, 0, 1, 2].into_iter().find(|at| counts[*at] > 0).unwrap_or(0);
@@ -88,7 +106,12 @@ pub(crate) async fn show(visit: &Visit) -> Result<Answer, Failure> {
     let selection =
         JobSelection { tubes: name.clone(), states: vec![state], ..JobSelection::default() };
     let (jobs, rules) = tokio::try_join!(
-        member.jobs(JobsRequest { selection, sort, after: after.clone(), limit: None }),
+        member.jobs(JobsRequest {
+            selection,
+            sort,
+            after: after.clone(),
+            ..JobsRequest::default()
+        }),
         member.rules()
     )?;
     let rules = rules.into_iter().find(|rules| rules.matches(&name));
@@ -109,7 +132,8 @@ pub(crate) async fn show(visit: &Visit) -> Result<Answer, Failure> {
         is_trash: is_trash(&name),
         pattern,
         rules: rules_of(values.unwrap_or_default()),
-        count: tube.jobs(&[state]),
+        count: own.jobs(&[state]),
+        tubes,
         states: states.collect(),
         state: word,
         sorts: SORTS.map(|(name, own)| (name, own == sort)),

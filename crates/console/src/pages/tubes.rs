@@ -1,14 +1,17 @@
-//! All tubes, page by page.
+//! All tubes, page by page. A pool is one row that opens.
+
+use std::num::NonZeroUsize;
 
 use askama::Template;
 use hyper::StatusCode;
 
 use super::failure::Failure;
 use super::frame::Frame;
+use crate::fields::Fields;
 use crate::reply::{Answer, page};
 use crate::state::Visit;
 use crate::words;
-use beanpole_protocol::admin::{TubeSort, TubeStatus, TubesRequest};
+use beanpole_protocol::admin::{PoolView, TubeSort, TubeStatus, TubesPage, TubesRequest};
 
 const SORTS: [(&str, TubeSort); 4] = [
     ("name", TubeSort::Name),
@@ -16,6 +19,9 @@ const SORTS: [(&str, TubeSort); 4] = [
     ("ready", TubeSort::Ready),
     ("buried", TubeSort::Buried),
 ];
+
+/// How many tubes of a pool are shown outside their own list.
+const PREVIEW_MAX: usize = 8;
 
 #[derive(Template)]
 #[template(path = "tubes.html")]
@@ -25,28 +31,81 @@ struct Page {
     /// Words, and whether they are chosen.
     sorts: [(&'static str, bool); SORTS.len()],
     tubes: Vec<TubeStatus>,
+    /// The pool whose tubes are listed, or empty.
+    pool: String,
+    /// The pool whose row is open, or empty, and its first tubes.
+    open: String,
+    opened: TubesPage,
+    /// This page with all pools closed.
+    address: String,
     matching: u64,
     /// Pages of the same list.
     first: Option<String>,
     next: Option<String>,
 }
 
+impl Page {
+    /// The link that opens or closes a pool.
+    fn toggle(&self, pool: &str) -> String {
+        if pool == self.open {
+            return self.address.clone();
+        }
+        let separator = if self.address.contains('?') { '&' } else { '?' };
+        format!("{}{separator}{}#open", self.address, Fields::encode([("open", pool)]))
+    }
+}
+
+/// The first tubes of a pool.
+pub(super) async fn preview(
+    visit: &Visit,
+    pool: &str,
+    sort: TubeSort,
+) -> Result<TubesPage, Failure> {
+    let (pools, limit) = (Some(PoolView::TubesOf(pool.to_owned())), NonZeroUsize::new(PREVIEW_MAX));
+    Ok(visit
+        .console
+        .member
+        .tubes(TubesRequest { sort, pools, limit, ..TubesRequest::default() })
+        .await?)
+}
+
 pub(crate) async fn show(visit: &Visit) -> Result<Answer, Failure> {
     let fields = &visit.fields;
     let (pattern, sort) = (fields.pattern("pattern")?, fields.choice("sort", &SORTS)?);
     let after = fields.filled("after");
+    let (pool, open) = (fields.text("pool"), fields.text("open"));
+    let pools = Some(if pool.is_empty() {
+        PoolView::Folded
+    } else {
+        PoolView::TubesOf(fields.tube("pool")?)
+    });
     let request =
-        TubesRequest { pattern: pattern.clone(), sort, after: after.clone(), limit: None };
+        TubesRequest { pattern: pattern.clone(), sort, after: after.clone(), limit: None, pools };
     let found = visit.console.member.tubes(request).await?;
+    let opened = match found.tubes.iter().any(|tube| tube.name == open && tube.pool_tubes.is_some())
+    {
+        true => {
+            preview(visit, open, if sort == TubeSort::Name { TubeSort::Ready } else { sort })
+                .await?
+        }
+        false => TubesPage::default(),
+    };
     let word = fields.text("sort");
     let at = |after: &str| {
-        words::link("/tubes", [("pattern", &*pattern), ("sort", word), ("after", after)])
+        words::link(
+            "/tubes",
+            [("pattern", &*pattern), ("pool", pool), ("sort", word), ("after", after)],
+        )
     };
     let (first, next) = (after.map(|_| at("")), found.next.map(|next| at(&next)));
     let shown = Page {
         frame: Frame::new(visit, "Tubes", "/tubes"),
         sorts: SORTS.map(|(name, own)| (name, own == sort)),
         tubes: found.tubes,
+        pool: pool.to_owned(),
+        open: open.to_owned(),
+        opened,
+        address: at(fields.text("after")),
         matching: found.matching,
         first,
         next,

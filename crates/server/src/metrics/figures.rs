@@ -1,10 +1,10 @@
 //! The snapshot of this member's metrics.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use super::backlog;
+use super::{backlog, rate_limited};
 use crate::context::{Authenticator, COUNTED, ServerContext};
 use beanpole_metrics::{Board, Family};
 use beanpole_protocol::admin::{Contact, LimitStatus, LimitsStatus};
@@ -24,15 +24,24 @@ pub(crate) async fn keep_posted(
     lease: Arc<Lease>,
 ) {
     let mut lease_state = lease.watch();
-    loop {
-        let figures = member.figures();
-        let mut families = of_server(&server, &figures.counters);
-        families.extend(member.read(backlog::families));
-        families.extend(of_member(&server, &figures));
-        board.post(figures.status.phase, families);
-        // `changed` cannot fail, because this function keeps the lease alive.
-        drop(tokio::time::timeout(COPY_INTERVAL, lease_state.changed()).await);
-    }
+    let is_rate_limited = AtomicBool::new(false);
+    let posting = async {
+        loop {
+            let figures = member.figures();
+            let mut families = of_server(&server, &figures.counters);
+            families.extend(member.read(backlog::families));
+            families.push(Family::gauge(
+                "backlog_rate_limited",
+                "1 if rate rules hold back all ready jobs of the backlog.",
+                is_rate_limited.load(Ordering::Relaxed),
+            ));
+            families.extend(of_member(&server, &figures));
+            board.post(figures.status.phase, families);
+            // `changed` cannot fail, because this function keeps the lease alive.
+            drop(tokio::time::timeout(COPY_INTERVAL, lease_state.changed()).await);
+        }
+    };
+    tokio::join!(posting, rate_limited::keep_checked(&member, &is_rate_limited));
 }
 
 /// The metrics of the replicated queue, which are the same on all members, and of this member's connections.

@@ -4,6 +4,7 @@
 
 mod backlog;
 mod figures;
+mod rate_limited;
 mod tubes;
 
 pub(crate) use figures::keep_posted;

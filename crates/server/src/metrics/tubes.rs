@@ -8,7 +8,7 @@ use crate::context::ServerContext;
 use crate::operator::Operator;
 use beanpole_metrics::{Board, TubeCopy, TubeFigures};
 use beanpole_protocol::TubeName;
-use beanpole_queue::TubeStats;
+use beanpole_queue::{Hold, TubeStats};
 
 /// Posts a snapshot whenever the board requests one.
 pub(crate) async fn keep_copied(board: Arc<Board>, operator: Arc<Operator>) {
@@ -17,8 +17,11 @@ pub(crate) async fn keep_copied(board: Arc<Board>, operator: Arc<Operator>) {
         let at = board.tubes_wanted().await;
         let mut copy = TubeCopy::new(at, Arc::clone(&server.memory));
         copy.set_dead_letter_tubes(operator.dead_letter_tubes().iter().map(TubeName::as_str));
-        let add = |tubes: &[(_, TubeStats)]| {
-            copy.add(tubes.iter().map(|(_, tube)| (tube.name.as_str(), figures(tube, server))));
+        operator.member.tube_times(|it| copy.set_times(it.pool_histograms(), it.tube_histograms()));
+        let add = |tubes: &[(Option<Hold>, TubeStats)]| {
+            copy.add_with_holds(tubes.iter().map(|(hold, tube)| {
+                (tube.name.as_str(), figures(tube, server), hold.map(|it| it.rule.as_str()))
+            }));
         };
         operator.each_tube(add).await;
         board.post_tubes(copy);

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::jobs::WALK_LIMIT;
 use super::state::Operator;
+use super::tube_row::Listing;
 use super::visible::Visible;
 use beanpole_protocol::admin::{
     JobChange, JobChangeRequest, JobSelection, JobState, JobsChanged, PauseRequest, PutRequest,
@@ -152,10 +153,9 @@ impl Operator {
             TubePattern::new(tubes).map_err(|error| Refusal::Request(error.to_string()))?;
         let (mut names, mut changed) = (Vec::new(), 0);
         self.member.require_applied().await?;
-        self.each_tube_named((&pattern, &Visible::All), None, usize::MAX, |tube| {
-            names.push(tube.name)
-        })
-        .await;
+        let listing =
+            self.member.read(|queue, _| Listing::new(queue, &pattern, &Visible::All, None));
+        self.each_tube_named(&listing, None, usize::MAX, |tube| names.push(tube.stats.name)).await;
         if names.is_empty() && self.member.level() >= Level::OPERATOR_PAUSES {
             names.extend(pattern.name());
         }

@@ -1,13 +1,13 @@
 //! Tells operators about jobs, from this member's own copy, in slices, so that clients are served meanwhile.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use tokio::time::sleep;
 
 use super::state::{Operator, SLICE_PAUSE, page_length};
 use super::visible::Visible;
-use beanpole_admin::job_class;
+use beanpole_admin::{JobArguments, job_class};
 use beanpole_protocol::admin::{
     BodyMatch, JOB_BODY_PIECE_BYTES_MAX, JOB_START_BYTES_MAX, JobBody, JobDetails, JobRequest,
     JobSelection, JobSort, JobStatus, JobsPage, JobsRequest, MESSAGE_BYTES_MAX, Reply,
@@ -24,6 +24,9 @@ const SLICE_LIMIT: Duration = Duration::from_millis(1);
 
 /// How long the sorting of a page may take. Each page looks at all selected jobs.
 const SORT_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The same for the newest jobs first. A page of the console then still has the time to list them in queue order.
+const NEWEST_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// So many bytes of bodies are read in one go, and one body more: they may be on the disk.
 const READ_BYTES_MAX: usize = 256 << 10;
@@ -44,10 +47,10 @@ impl Operator {
         request: &JobsRequest,
         visible: &Visible,
     ) -> Result<Reply, Refusal> {
-        let JobsRequest { selection, sort, after, limit } = request;
+        let JobsRequest { selection, sort, is_newest_first, after, limit } = request;
         let length = page_length(*limit);
         let (ids, looked_at, next) = match sort {
-            JobSort::Queue => {
+            JobSort::Queue if !is_newest_first => {
                 let mut walk = self.begin_visible_walk(selection, after.as_deref(), visible)?;
                 let mut ids = Vec::new();
                 let take = |_: &Queue, id, _: &Job| {
@@ -60,7 +63,7 @@ impl Operator {
                 self.walk_on(&mut walk, WALK_LIMIT, take).await;
                 (ids, walk.looked_at(), walk.next())
             }
-            sort => self.sorted_page((selection, visible), *sort, after.as_deref(), length).await?,
+            _ => self.sorted_page(request, visible, length).await?,
         };
         let mut jobs = self.statuses(&ids, selection.contains.as_deref()).await;
         // A job can move between the walk and the reading of its body.
@@ -117,18 +120,21 @@ impl Operator {
     /// The first jobs behind a place in another order than that of the queue: it looks at all that match.
     async fn sorted_page(
         &self,
-        (selection, visible): (&JobSelection, &Visible),
-        sort: JobSort,
-        after: Option<&str>,
+        request: &JobsRequest,
+        visible: &Visible,
         length: usize,
     ) -> Result<(Vec<JobId>, u64, Option<String>), Refusal> {
-        let after = after.map(place_of).transpose()?;
-        let mut walk = self.begin_visible_walk(selection, None, visible)?;
-        let mut first: BTreeSet<Place> = BTreeSet::new();
-        let take = |_: &Queue, id, job: &Job| {
-            let place = job.place_by(id, sort);
+        let JobsRequest { selection, sort, is_newest_first, after, .. } = request;
+        let after = after.as_deref().map(place_of).transpose()?;
+        let mut first: BTreeMap<Place, JobId> = BTreeMap::new();
+        let mut take = |queue: &Queue, id, job: &Job| {
+            let place = if *is_newest_first {
+                newest_first(queue, id, job)
+            } else {
+                job.place_by(id, *sort)
+            };
             if after.is_none_or(|after| place > after) {
-                first.insert(place);
+                first.insert(place, id);
             }
             // One more tells whether there is another page.
             if first.len() > length + 1 {
@@ -136,17 +142,40 @@ impl Operator {
             }
             Take::Taken
         };
-        self.walk_on(&mut walk, SORT_TIMEOUT, take).await;
-        if walk.next().is_some() {
-            return Err(Refusal::Request(format!(
-                "too many jobs to sort ({} scanned): select fewer, or list them in queue order",
-                walk.looked_at()
-            )));
+        let limit = if *is_newest_first { NEWEST_TIMEOUT } else { SORT_TIMEOUT };
+        let (end, mut looked_at) = (self.member.now().after(limit), 0);
+        for tubes in self.tubes_to_walk(selection, visible).await? {
+            let part = JobSelection { tubes, ..selection.clone() };
+            let mut walk = self.begin_visible_walk(&part, None, visible)?;
+            self.walk_on(&mut walk, end.since(self.member.now()), &mut take).await;
+            looked_at += walk.looked_at();
+            if walk.next().is_some() {
+                return Err(Refusal::Request(format!(
+                    "too many jobs to sort ({looked_at} scanned): select fewer, or list them in queue order"
+                )));
+            }
+            sleep(SLICE_PAUSE).await;
         }
         let has_more = first.len() > length;
-        let ids: Vec<JobId> = first.iter().take(length).map(|(_, id)| *id).collect();
-        let last = first.iter().nth(length - 1).filter(|_| has_more);
-        Ok((ids, walk.looked_at(), last.map(|(key, id)| format!("{key}:{}", id.0))))
+        let ids: Vec<JobId> = first.values().take(length).copied().collect();
+        let last = first.keys().nth(length - 1).filter(|_| has_more);
+        Ok((ids, looked_at, last.map(|(key, id)| format!("{key}:{}", id.0))))
+    }
+
+    /// Patterns that together cover a selection. Failed jobs are usually in a few tubes, which their counts name
+    /// much faster than a walk through all tubes finds them.
+    async fn tubes_to_walk(
+        &self,
+        selection: &JobSelection,
+        visible: &Visible,
+    ) -> Result<BTreeSet<String>, Refusal> {
+        if let Some(failed) = selection.failed.as_ref().filter(|_| selection.tubes.is_empty())
+            && let Reply::Failed(summary) = self.failed(failed, visible).await?
+            && summary.left_out == 0
+        {
+            return Ok(summary.groups.into_iter().map(|group| group.tube).collect());
+        }
+        Ok([selection.tubes.clone()].into())
     }
 
     /// How these jobs are, without those that are gone.
@@ -184,6 +213,14 @@ impl Operator {
     }
 }
 
+/// Sorts by the second of the failure or the put, and then by id, both descending. Ages are taken at the end of
+/// time, so that a cursor stays valid.
+fn newest_first(queue: &Queue, id: JobId, job: &Job) -> Place {
+    let end = LogicalTime(u64::MAX);
+    let failed = queue.failure_status(job, end).and_then(|failure| failure.seconds_ago);
+    (failed.unwrap_or_else(|| queue.stats_of_job(id, job, end).age), JobId(u64::MAX - id.0))
+}
+
 /// How the next of these jobs are, as many as may be read in one go.
 fn next_statuses(
     queue: &Queue,
@@ -210,6 +247,7 @@ fn next_statuses(
 fn job_status(queue: &Queue, id: JobId, job: &Job, now: LogicalTime) -> (JobStatus, bytes::Bytes) {
     let body = queue.body(job.body());
     let stats: JobStats = queue.stats_of_job(id, job, now);
+    let class = job_class(&body);
     let status = JobStatus {
         id: id.0,
         tube: stats.tube.into(),
@@ -227,7 +265,8 @@ fn job_status(queue: &Queue, id: JobId, job: &Job, now: LogicalTime) -> (JobStat
         bytes: body.len() as u64,
         start: JobBody(body[..body.len().min(JOB_START_BYTES_MAX)].to_vec()),
         failure: queue.failure_status(job, now),
-        class: job_class(&body),
+        arguments: class.as_ref().and_then(|_| JobArguments::of(&body)).map(|it| it.line()),
+        class,
         found: None,
     };
     (status, body)
@@ -244,10 +283,10 @@ fn first_match(body: &[u8], text: &BodySearch) -> Option<BodyMatch> {
     Some(BodyMatch { offset: start as u64, excerpt, escaped })
 }
 
-/// Drops classes and matches from a page that is too long with them, which takes names near their maximum length.
+/// Drops classes, arguments and matches from a page that is too long with them, which takes very long names.
 fn fit_into_message(jobs: &mut [JobStatus]) {
     if serde_json::to_vec(jobs).is_ok_and(|json| json.len() > JOBS_BYTES_MAX) {
-        jobs.iter_mut().for_each(|job| (job.class, job.found) = (None, None));
+        jobs.iter_mut().for_each(|job| (job.class, job.arguments, job.found) = (None, None, None));
     }
 }
 

@@ -24,7 +24,7 @@ impl Operator {
                 families.ok_or_else(|| self.board.health().text)?
             }
         };
-        // A page can have 11,000 lines, and this thread serves the clients.
+        // A page can have 15,000 lines, and this thread serves the clients.
         let text = task::blocking(move || Format::Prometheus.text(families)).await;
         let text = text.map_err(|_| "the server has stopped")?;
         Ok(Reply::Metrics(MetricsReply::Page { text }))

@@ -26,6 +26,7 @@ mod rule_checks;
 mod rules;
 mod state;
 mod stats;
+mod tube_row;
 mod tubes;
 mod visible;
 
@@ -45,7 +46,7 @@ use beanpole_raft::{Administration, Delegate, Refusal, Scope};
 use beanpole_system::disk::Disk;
 
 pub(crate) use remote::Remote;
-pub(crate) use state::Operator;
+pub(crate) use state::{Operator, SLICE_PAUSE};
 
 impl Administrator for Operator {
     fn execute(&self, request: Request) -> BoxFuture<'_, Reply> {
@@ -105,6 +106,7 @@ impl Operator {
             client_address,
             checkpoints: Checkpoints::new(disk, settings.data_dir.clone()),
             last_backup,
+            cached_pool_waits: parking_lot::Mutex::default(),
             changing_access: tokio::sync::Mutex::default(),
             changing_rules: tokio::sync::Mutex::default(),
         });

@@ -8,16 +8,18 @@ use std::time::Duration;
 use super::files::Checkpoints;
 use super::followers::Followers;
 use super::last_backup::LastBackup;
+use super::tube_row::PoolWaits;
 use crate::context::ServerContext;
 use crate::keyring::Keyring;
 use crate::options::Enrolment;
 use beanpole_metrics::Board;
 use beanpole_protocol::admin::PAGE_MAX;
+use beanpole_queue::LogicalTime;
 use beanpole_raft::Administration;
 use beanpole_tls::Tls;
 
 /// The pause after each slice of a long read, so that clients are slowed down little.
-pub(super) const SLICE_PAUSE: Duration = Duration::from_millis(1);
+pub(crate) const SLICE_PAUSE: Duration = Duration::from_millis(1);
 
 /// The most items in a page, for a request with this limit.
 pub(super) fn page_length(limit: Option<NonZeroUsize>) -> usize {
@@ -27,7 +29,7 @@ pub(super) fn page_length(limit: Option<NonZeroUsize>) -> usize {
 /// Answers the requests of the admin socket and the console.
 pub(crate) struct Operator {
     pub(crate) server: Arc<ServerContext>,
-    pub(super) member: Administration,
+    pub(crate) member: Administration,
     pub(super) board: Arc<Board>,
     /// The keys at the start. Use [`Self::current_enrolment`].
     pub(super) first_enrolment: Option<Arc<Enrolment>>,
@@ -42,6 +44,8 @@ pub(crate) struct Operator {
     pub(super) client_address: String,
     pub(super) checkpoints: Checkpoints,
     pub(super) last_backup: LastBackup,
+    /// The last result of [`Self::pool_waits`], and when it expires.
+    pub(super) cached_pool_waits: parking_lot::Mutex<(PoolWaits, LogicalTime)>,
     /// Held while tokens or invitations change.
     pub(super) changing_access: tokio::sync::Mutex<()>,
     /// Held while the rules of tubes change.

@@ -2,17 +2,19 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
+use std::time::Duration;
 
 use tokio::time::sleep;
 
 use super::state::{Operator, SLICE_PAUSE, page_length};
+use super::tube_row::{Listing, PoolWaits, TubeRow, hold_of};
 use super::visible::Visible;
 use beanpole_protocol::admin::{
-    HeldJob, MESSAGE_BYTES_MAX, PAGE_MAX, Reply, TubeSort, TubeStatus, TubesPage, TubesRequest,
-    WAITS_MAX, WorkerStatus, WorkersPage,
+    HeldJob, MESSAGE_BYTES_MAX, PAGE_MAX, PoolView, Reply, TubeSort, TubeStatus, TubesPage,
+    TubesRequest, WAITS_MAX, WorkerStatus, WorkersPage,
 };
 use beanpole_protocol::{TubeName, TubePattern};
-use beanpole_queue::{LogicalTime, Peer, Queue, SessionId, TubeId, TubeStats, Worker};
+use beanpole_queue::{Hold, LogicalTime, Peer, Queue, SessionId, TubeStats, Worker};
 use beanpole_raft::Refusal;
 
 /// How many tubes or sessions are read in one go, while clients wait.
@@ -20,6 +22,9 @@ const SLICE: usize = 512;
 
 /// How many tubes are read in one go for metrics.
 const SLICE_TUBES: usize = 256;
+
+/// How long the waits of pools are reused. Finding them reads all tubes.
+const POOL_WAITS_KEPT: Duration = Duration::from_secs(2);
 
 /// How many workers are told in one go.
 const WORKERS_SLICE: usize = 16;
@@ -47,10 +52,16 @@ impl Operator {
         };
         let mut matching = 0;
         // One more than a page tells whether there is another.
-        let mut page: BTreeMap<Rank, TubeStats> = BTreeMap::new();
-        self.each_tube_named((&pattern, visible), behind, most, |tube| {
+        let mut page: BTreeMap<Rank, TubeRow> = BTreeMap::new();
+        let mut listing = self
+            .member
+            .read(|queue, _| Listing::new(queue, &pattern, visible, request.pools.as_ref()));
+        if self.member.read(|queue, _| listing.has_sums(queue)) {
+            listing.pool_waits = self.pool_waits().await;
+        }
+        self.each_tube_named(&listing, behind, most, |tube| {
             matching += u64::from(after.is_none());
-            let rank = (Reverse(value_of(&tube, request.sort)), tube.name.clone());
+            let rank = (Reverse(tube.value(request.sort)), tube.stats.name.clone());
             let end = page.last_key_value().filter(|_| page.len() > length);
             if after.as_ref() < Some(&rank) && end.is_none_or(|(end, _)| rank < *end) {
                 page.insert(rank, tube);
@@ -62,28 +73,66 @@ impl Operator {
         .await;
         let last = page.keys().nth(length - 1).filter(|_| page.len() > length);
         let next = last.map(|(Reverse(value), name)| format!("{value}:{name}"));
-        let tubes = self.member.read(|queue, _| {
-            page.into_values().take(length).map(|tube| status_of(queue, tube)).collect()
+        let rows = page.into_values().take(length);
+        let mut tubes: Vec<_> = self.member.read(|queue, now| {
+            self.member
+                .tube_times(|times| rows.map(|row| row.into_status(queue, times, now)).collect())
         });
+        if tubes.is_empty() && after.is_none() && request.pools == Some(PoolView::Folded) {
+            tubes.extend(self.dropped_tube(&listing));
+        }
         Ok(Reply::Tubes(TubesPage { tubes, matching, next }))
+    }
+
+    /// The queue knows only the wait of the tube whose turn is next, which hides one that is far behind.
+    pub(super) async fn pool_waits(&self) -> PoolWaits {
+        let (cached, expiry) = self.cached_pool_waits.lock().clone();
+        if self.member.now() < expiry {
+            return cached;
+        }
+        let (mut waits, mut last) = (PoolWaits::new(), None);
+        let mut slice = |queue: &Queue, now| {
+            let before = last;
+            for (id, tube) in queue.tubes_behind(before, now).take(SLICE) {
+                last = Some(id);
+                if let Some((pool, wait)) = queue.pool_of(id).zip(tube.head_wait)
+                    && waits.get(pool) < Some(&wait)
+                {
+                    waits.insert(pool.clone(), wait);
+                }
+            }
+            last != before
+        };
+        while self.member.read(&mut slice) {
+            sleep(SLICE_PAUSE).await;
+        }
+        *self.cached_pool_waits.lock() = (waits.clone(), self.member.now().after(POOL_WAITS_KEPT));
+        waits
+    }
+
+    /// The activity of a tube that does not exist at the moment, as is usual for one whose workers keep up.
+    fn dropped_tube(&self, listing: &Listing<'_>) -> Option<TubeStatus> {
+        let name = listing.pattern.name().filter(|name| listing.visible.has(name.as_str()))?;
+        let now = self.member.now();
+        let activity = self.member.tube_times(|times| times.of_tube(&name, now))?;
+        Some(TubeStatus { name: name.into(), activity: Some(activity), ..TubeStatus::default() })
     }
 
     /// Calls `each` for at most `most` tubes that match, by name, behind one of them. Clients are served between
     /// slices.
     pub(super) async fn each_tube_named(
         &self,
-        (pattern, visible): (&TubePattern, &Visible),
+        listing: &Listing<'_>,
         mut behind: Option<TubeName>,
         mut most: usize,
-        mut each: impl FnMut(TubeStats) + Send,
+        mut each: impl FnMut(TubeRow) + Send,
     ) {
         let mut slice = |queue: &Queue, now| {
-            let tubes: Vec<_> = queue.tubes_named(pattern, behind.as_ref()).take(SLICE).collect();
-            let matching = tubes
-                .iter()
-                .filter(|(name, _)| pattern.matches(name.as_str()) && visible.has(name.as_str()));
-            for (_, id) in matching.take(most) {
-                each(queue.stats_of_tube(*id, now));
+            let tubes: Vec<_> =
+                queue.tubes_named(listing.pattern, behind.as_ref()).take(SLICE).collect();
+            let rows = tubes.iter().filter_map(|(name, id)| listing.row(queue, name, *id, now));
+            for row in rows.take(most) {
+                each(row);
                 most -= 1;
             }
             behind = tubes.last().map(|(name, _)| (*name).clone());
@@ -95,14 +144,19 @@ impl Operator {
     }
 
     /// Reads the statistics of all tubes in slices, so that clients are served meanwhile.
-    pub(crate) async fn each_tube(&self, mut slice: impl FnMut(&[(TubeId, TubeStats)])) {
+    pub(crate) async fn each_tube(&self, mut slice: impl FnMut(&[(Option<Hold>, TubeStats)])) {
         let mut last = None;
         loop {
-            let tubes: Vec<_> = self
-                .member
-                .read(|queue, now| queue.tubes_behind(last, now).take(SLICE_TUBES).collect());
-            let Some((id, _)) = tubes.last() else { return };
-            last = Some(*id);
+            let mut tubes = Vec::new();
+            self.member.read(|queue, now| {
+                for (id, stats) in queue.tubes_behind(last, now).take(SLICE_TUBES) {
+                    last = Some(id);
+                    tubes.push((hold_of(queue, id, &stats), stats));
+                }
+            });
+            if tubes.is_empty() {
+                return;
+            }
             slice(&tubes);
             sleep(SLICE_PAUSE).await;
         }
@@ -242,32 +296,4 @@ fn rank_of(text: &str) -> Result<Rank, Refusal> {
             "invalid cursor `{text}`: expected the `next` value of a page of tubes"
         ))
     })
-}
-
-fn value_of(tube: &TubeStats, sort: TubeSort) -> u64 {
-    match sort {
-        TubeSort::Name => 0,
-        TubeSort::Wait => tube.head_wait.map_or(0, |wait| wait.as_secs()),
-        TubeSort::Ready => tube.current_jobs_ready,
-        TubeSort::Buried => tube.current_jobs_buried,
-    }
-}
-
-fn status_of(queue: &Queue, stats: TubeStats) -> TubeStatus {
-    TubeStatus {
-        rules: queue.pattern_of(&stats.name).map(ToString::to_string),
-        is_dead_letter: queue.is_dead_letter_tube(&stats.name),
-        wait: value_of(&stats, TubeSort::Wait),
-        name: stats.name.into(),
-        ready: stats.current_jobs_ready,
-        reserved: stats.current_jobs_reserved,
-        delayed: stats.current_jobs_delayed,
-        buried: stats.current_jobs_buried,
-        created: stats.total_jobs,
-        deleted: stats.cmd_delete,
-        using: stats.current_using,
-        watching: stats.current_watching,
-        waiting: stats.current_waiting,
-        pause: stats.pause_time_left,
-    }
 }

@@ -6,8 +6,10 @@ use std::time::Duration;
 
 use crate::plain::{ClientPorts, Connection, Fields, tube_names};
 use beanpole_admin::{AtMember, Client, RequestError};
-use beanpole_protocol::admin::{PAGE_MAX, TubesRequest};
-use beanpole_protocol::{Command, Reply};
+use beanpole_protocol::admin::{
+    PAGE_MAX, PatternRules, PoolView, TubeSort, TubeStatus, TubesRequest,
+};
+use beanpole_protocol::{Command, Reply, TubePattern};
 
 /// How long a connection or a reply may take.
 pub(super) const ANSWER_LIMIT: Duration = Duration::from_secs(3);
@@ -30,6 +32,10 @@ pub(super) struct Figures {
     pub(super) refused: Vec<String>,
     /// The tubes that `dead_letter` rules name, if the server reports them.
     pub(super) dead_letter: BTreeSet<String>,
+    /// The pool of each of these tubes that has one, if the server reports it.
+    pub(super) pools: BTreeMap<String, String>,
+    /// Holds, pool sizes and throughput of the fullest tubes, if the server reports them.
+    pub(super) statuses: BTreeMap<String, TubeStatus>,
 }
 
 /// What a member knows about tubes beyond `stats-tube`. These tubes are the last to be left out.
@@ -38,6 +44,9 @@ pub(super) struct Details {
     /// How long the next ready job has waited, seconds.
     waits: BTreeMap<String, u64>,
     dead_letter: BTreeSet<String>,
+    /// The `pool` rule of each pattern, in order of precedence. Empty if there are no pools.
+    pools: Vec<(TubePattern, Option<String>)>,
+    statuses: BTreeMap<String, TubeStatus>,
 }
 
 /// The key of a tube for how long its next ready job has waited, seconds. `stats-tube` does not have it.
@@ -52,12 +61,35 @@ impl Details {
     /// Leaves out what the member does not report, as an older release does not.
     pub(super) async fn of(member: &Client<AtMember>) -> Self {
         let rules = member.rules().await.unwrap_or_default();
-        let dead_letter = rules.into_iter().filter_map(|mut it| it.values.remove("failed_to"));
-        Self { waits: member.waits().await.unwrap_or_default(), dead_letter: dead_letter.collect() }
+        let dead_letter =
+            rules.iter().filter_map(|it| it.values.get("failed_to").cloned()).collect();
+        let has_pools = rules.iter().any(|it| it.values.contains_key("pool"));
+        let pool = |mut it: PatternRules| {
+            Some((TubePattern::new(&it.pattern).ok()?, it.values.remove("pool")))
+        };
+        let pools = rules.into_iter().filter(|_| has_pools).filter_map(pool).collect();
+        let mut statuses = BTreeMap::new();
+        // The sums of a pool come last, and replace its own tube.
+        for pools in
+            [None, Some(PoolView::Folded)].into_iter().filter(|it| has_pools || it.is_none())
+        {
+            let request = TubesRequest { sort: TubeSort::Ready, pools, ..TubesRequest::default() };
+            let tubes = member.tubes(request).await.unwrap_or_default().tubes;
+            statuses.extend(tubes.into_iter().map(|tube| (tube.name.clone(), tube)));
+        }
+        Self { waits: member.waits().await.unwrap_or_default(), dead_letter, pools, statuses }
     }
 
     fn has(&self, tube: &str) -> bool {
-        self.waits.contains_key(tube) || self.dead_letter.contains(tube)
+        self.waits.contains_key(tube)
+            || self.dead_letter.contains(tube)
+            || self.statuses.contains_key(tube)
+    }
+
+    /// `None` for a pool's own tube.
+    fn pool_of(&self, tube: &str) -> Option<&String> {
+        let (_, pool) = self.pools.iter().find(|(pattern, _)| pattern.matches(tube))?;
+        pool.as_ref().filter(|pool| *pool != tube)
     }
 }
 
@@ -69,17 +101,24 @@ impl Figures {
         details: &Details,
     ) -> Result<Self, RequestError> {
         let (server, _) = member.stats(Vec::new()).await?;
-        let listed = member.first_tubes(TubesRequest::default(), TUBES_MAX).await?;
+        let request = TubesRequest { pools: Some(PoolView::Folded), ..TubesRequest::default() };
+        let listed = member.first_tubes(request, TUBES_MAX).await?;
+        let count =
+            listed.matching + listed.tubes.iter().filter_map(|it| it.pool_tubes).sum::<u64>();
         let others = listed.tubes.into_iter().map(|tube| tube.name).filter(|it| !details.has(it));
-        let first: BTreeSet<_> =
-            details.waits.keys().chain(&details.dead_letter).cloned().collect();
+        let first: BTreeSet<_> = details
+            .waits
+            .keys()
+            .chain(&details.dead_letter)
+            .chain(details.statuses.keys())
+            .cloned()
+            .collect();
         let names: Vec<_> = first.into_iter().chain(others).take(TUBES_MAX).collect();
         let mut tubes = Vec::new();
         for names in names.chunks(PAGE_MAX) {
             tubes.extend(member.stats(names.to_vec()).await?.1);
         }
-        let left_out =
-            usize::try_from(listed.matching).unwrap_or(usize::MAX).saturating_sub(tubes.len());
+        let left_out = usize::try_from(count).unwrap_or(usize::MAX).saturating_sub(tubes.len());
         Ok(Self { left_out, ..Self::read(at, &server, &tubes, details) })
     }
 
@@ -88,13 +127,39 @@ impl Figures {
         let tube = |yaml: &String| {
             let mut tube = Fields::read(yaml);
             let name = tube.text("name").to_owned();
-            if let Some(wait) = details.waits.get(&name) {
+            let pool =
+                details.statuses.get(&name).filter(|it| it.pool_tubes.is_some() && it.wait > 0);
+            if let Some(wait) = pool.map(|it| &it.wait).or_else(|| details.waits.get(&name)) {
                 tube.add(HEAD_WAIT, *wait);
             }
             (name, tube)
         };
-        let (server, tubes) = (Fields::read(server), tubes.iter().map(tube).collect());
-        Self { at, server, tubes, dead_letter: details.dead_letter.clone(), ..Self::default() }
+        let tubes: BTreeMap<_, _> = tubes.iter().map(tube).collect();
+        // A caller may see a tube but not its pool.
+        let pool = |name: &String| {
+            let pool = details.pool_of(name).filter(|pool| tubes.contains_key(*pool))?;
+            Some((name.clone(), pool.clone()))
+        };
+        Self {
+            at,
+            server: Fields::read(server),
+            pools: tubes.keys().filter_map(pool).collect(),
+            tubes,
+            dead_letter: details.dead_letter.clone(),
+            statuses: details.statuses.clone(),
+            ..Self::default()
+        }
+    }
+
+    /// Jobs deleted from a tube per second since an earlier look.
+    pub(super) fn throughput(&self, tube: &str, before: &Self) -> Option<u64> {
+        // `cmd-delete` restarts whenever the tube is dropped, and the member's record does not.
+        let recorded = |it: &Self| Some(it.statuses.get(tube)?.activity?.done);
+        let deleted = |it: &Self| Some(it.tubes.get(tube)?.number("cmd-delete"));
+        let (now, then) =
+            recorded(self).zip(recorded(before)).or_else(|| deleted(self).zip(deleted(before)))?;
+        let time = self.at.checked_sub(before.at).filter(|time| !time.is_zero())?;
+        Some((now.saturating_sub(then) as f64 / time.as_secs_f64()).round() as u64)
     }
 }
 
@@ -109,7 +174,9 @@ impl Asker {
             io::Error::other("`stats` was refused: with tokens, it needs the `look` permission")
         })?;
         let mut names = tube_names(&self.yaml(Command::ListTubes)?.unwrap_or_default());
-        names.sort_by_key(|name| !details.has(name.as_str()));
+        names.sort_by_cached_key(|name| {
+            (!details.has(name.as_str()), details.pool_of(name.as_str()).is_some())
+        });
         let left_out = names.len().saturating_sub(TUBES_MAX);
         names.truncate(TUBES_MAX);
         let mut tubes = Vec::new();

@@ -1,28 +1,35 @@
 //! The screen: what is shown of the figures, as lines of text.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::figures::{Figures, HEAD_WAIT};
-use crate::plain::Fields;
 use beanpole_admin::table::span;
 use beanpole_protocol::admin::TRASH_PREFIX;
 
-/// The columns of the tubes: heading and key.
-const COLUMNS: [(&str, &str); 6] = [
-    ("READY", "current-jobs-ready"),
-    ("RESERVED", "current-jobs-reserved"),
-    ("DELAYED", "current-jobs-delayed"),
-    ("BURIED", "current-jobs-buried"),
-    ("WATCHING", "current-watching"),
-    ("WAIT", HEAD_WAIT),
+/// The key of the column that is computed from two looks.
+const THROUGHPUT: &str = "throughput";
+
+/// The columns of the tubes: heading, key and width.
+const COLUMNS: [(&str, &str, usize); 7] = [
+    ("READY", "current-jobs-ready", 8),
+    ("RESERVED", "current-jobs-reserved", 10),
+    ("DELAYED", "current-jobs-delayed", 9),
+    ("BURIED", "current-jobs-buried", 8),
+    ("WORKERS", "current-watching", 9),
+    ("DONE/S", THROUGHPUT, 8),
+    ("WAIT", HEAD_WAIT, 8),
 ];
 
 /// The keys that sort, by column.
-const SORT_KEYS: [char; 6] = ['r', 's', 'd', 'b', 'w', 'l'];
+const SORT_KEYS: [char; 7] = ['r', 's', 'd', 'b', 'w', 't', 'l'];
 
-/// The width of a column with numbers.
-const NUMBER_WIDTH: usize = 10;
+/// The width of all these columns.
+const NUMBERS_WIDTH: usize = 60;
+
+/// The most tubes that are named as held back.
+const HELD_MAX: usize = 8;
 
 /// The least room for names, if the screen has it.
 const NAME_WIDTH: usize = 30;
@@ -42,6 +49,8 @@ pub(super) struct Choice {
     column: Option<usize>,
     /// Only tubes with this text in their name are shown.
     filter: String,
+    /// The tubes of each pool are shown below it.
+    are_pools_open: bool,
     /// The filter is being typed.
     pub(super) is_typing: bool,
 }
@@ -63,7 +72,7 @@ pub(super) struct View<'a> {
 impl Choice {
     /// By the longest wait.
     pub(super) fn new() -> Self {
-        let column = COLUMNS.iter().position(|(_, key)| *key == HEAD_WAIT);
+        let column = COLUMNS.iter().position(|(_, key, _)| *key == HEAD_WAIT);
         Self { column, ..Self::default() }
     }
 
@@ -74,11 +83,18 @@ impl Choice {
         } else if key == '/' {
             self.filter.clear();
             self.is_typing = true;
+        } else if key == 'p' {
+            self.are_pools_open = !self.are_pools_open;
         } else if key == 'n' {
             self.column = None;
         } else if let Some(column) = SORT_KEYS.iter().position(|sorting| *sorting == key) {
             self.column = Some(column);
         }
+    }
+
+    /// A filter also finds the tubes of pools.
+    fn is_folded(&self) -> bool {
+        !self.are_pools_open && self.filter.is_empty()
     }
 
     /// Removes the last character of the filter.
@@ -98,13 +114,21 @@ impl View<'_> {
         lines.extend(self.troubles().into_iter().map(|trouble| (Style::Trouble, trouble)));
         if let Some(last) = self.last {
             lines.extend(self.totals(last).map(|line| (Style::Plain, line)));
+            lines.extend(held_back(last).map(|line| (Style::Plain, line)));
             lines.extend(self.members.lines().map(|line| (Style::Plain, line.to_owned())));
             // On a wide screen, numbers would be far from short names.
-            let longest = last.tubes.keys().map(|name| name.chars().count()).max().unwrap_or(0);
-            let table = width.min(longest.max(NAME_WIDTH) + COLUMNS.len() * NUMBER_WIDTH);
+            let longest = last
+                .tubes
+                .keys()
+                .map(|name| label(last, name, choice).chars().count())
+                .max()
+                .unwrap_or(0);
+            let table = width.min(longest.max(NAME_WIDTH) + NUMBERS_WIDTH);
             lines.push((Style::Heading, headings(choice, table)));
             let room = height.saturating_sub(lines.len() + 1);
-            lines.extend(tubes(last, choice, table, room).map(|line| (Style::Plain, line)));
+            lines.extend(
+                self.tubes(last, choice, table, room).into_iter().map(|line| (Style::Plain, line)),
+            );
         }
         lines.truncate(height.saturating_sub(1));
         lines.push((Style::Heading, footer(choice)));
@@ -112,6 +136,58 @@ impl View<'_> {
         let fitting =
             |text: String| text.chars().filter(|it| !it.is_control()).take(width).collect();
         lines.into_iter().map(|(style, text)| (style, fitting(text))).collect()
+    }
+
+    fn tubes(&self, last: &Figures, choice: &Choice, width: usize, room: usize) -> Vec<String> {
+        let is_folded = choice.is_folded();
+        let mut chosen: Vec<&String> =
+            last.tubes.keys().filter(|name| name.contains(&choice.filter)).collect();
+        chosen.retain(|name| !is_folded || !last.pools.contains_key(*name));
+        // With equal values, those with most ready jobs come first.
+        let rank = |name: &str| {
+            Reverse(
+                choice
+                    .column
+                    .map(|at| [at, 0].map(|at| self.number(name, COLUMNS[at].1).unwrap_or(0))),
+            )
+        };
+        chosen.sort_by_cached_key(|name| {
+            let pool = last.pools.get(*name);
+            let head = pool.unwrap_or(name);
+            (rank(head), head.clone(), pool.is_some(), rank(name))
+        });
+        let pooled: u64 = last.statuses.values().filter_map(|it| it.pool_tubes).sum();
+        let in_sums =
+            if is_folded { (pooled as usize).saturating_sub(last.pools.len()) } else { 0 };
+        let count = chosen.len() + last.left_out.saturating_sub(in_sums);
+        if count > chosen.len().min(room) {
+            chosen.truncate(room.saturating_sub(1));
+        }
+        let more = (count > chosen.len() && room > 0)
+            .then(|| format!("and {} more", count - chosen.len()));
+        let rows = chosen.into_iter().map(|name| {
+            row(
+                &label(last, name, choice),
+                COLUMNS.iter().map(|(_, key, _)| self.cell(name, key)),
+                width,
+            )
+        });
+        rows.chain(more).collect()
+    }
+
+    fn number(&self, tube: &str, key: &str) -> Option<u64> {
+        match key {
+            THROUGHPUT => self.last?.throughput(tube, self.before?),
+            _ => self.last?.tubes.get(tube)?.text(key).parse().ok(),
+        }
+    }
+
+    fn cell(&self, tube: &str, key: &str) -> String {
+        match self.number(tube, key) {
+            None => "-".to_owned(),
+            Some(seconds) if key == HEAD_WAIT => span(seconds),
+            Some(number) => number.to_string(),
+        }
     }
 
     fn title(&self) -> String {
@@ -202,8 +278,12 @@ fn job_troubles(figures: &Figures) -> Vec<String> {
     if ready > 0 && figures.server.number("current-workers") == 0 {
         troubles.push(format!("no worker is connected, and jobs are ready: {ready}"));
     }
-    let unwatched = others.iter().filter(|(_, tube)| {
-        tube.number("current-jobs-ready") > 0 && tube.number("current-watching") == 0
+    // Workers may watch a pool's tubes directly, so these are judged and not its sums.
+    let pools: BTreeSet<_> = figures.pools.values().collect();
+    let unwatched = others.iter().filter(|(name, tube)| {
+        !pools.contains(name)
+            && tube.number("current-jobs-ready") > 0
+            && tube.number("current-watching") == 0
     });
     let unwatched: Vec<&str> = unwatched.map(|(name, _)| name.as_str()).collect();
     if let [first, others @ ..] = &unwatched[..] {
@@ -228,64 +308,57 @@ fn job_troubles(figures: &Figures) -> Vec<String> {
 fn headings(choice: &Choice, width: usize) -> String {
     let mark = |column: usize| if choice.column == Some(column) { "*" } else { "" };
     let columns = COLUMNS.iter().enumerate();
-    row("TUBE", columns.map(|(at, (heading, _))| format!("{}{heading}", mark(at))), width)
+    row("TUBE", columns.map(|(at, (heading, ..))| format!("{}{heading}", mark(at))), width)
 }
 
-fn tubes<'a>(
-    figures: &'a Figures,
-    choice: &'a Choice,
-    width: usize,
-    room: usize,
-) -> impl Iterator<Item = String> + 'a {
-    let chosen = figures.tubes.iter().filter(|(name, _)| name.contains(&choice.filter));
-    let mut chosen: Vec<(&String, &Fields)> = chosen.collect();
-    if let Some(column) = choice.column {
-        // With equal values, those with most ready jobs come first.
-        let (key, ready) = (COLUMNS[column].1, COLUMNS[0].1);
-        chosen.sort_by_key(|(_, tube)| Reverse((tube.number(key), tube.number(ready))));
-    }
-    let hidden = chosen.len().saturating_sub(room) + figures.left_out;
-    let shown = if hidden > 0 { room.saturating_sub(1) } else { room };
-    let more = (hidden > 0 && room > 0)
-        .then(|| format!("and {} more", chosen.len().saturating_sub(shown) + figures.left_out));
-    let rows = chosen
-        .into_iter()
-        .take(shown)
-        .map(move |(name, tube)| row(name, COLUMNS.iter().map(|(_, key)| cell(tube, key)), width));
-    rows.chain(more)
+/// The tubes that a rule or a pause holds back, the fullest first. A pool stands for the tubes that it holds back.
+fn held_back(figures: &Figures) -> Option<String> {
+    let held = figures.statuses.values().filter_map(|tube| Some((tube, tube.held.as_ref()?)));
+    let mut held: Vec<_> =
+        held.filter(|(tube, hold)| !hold.is_of_pool || tube.pool.is_none()).collect();
+    held.sort_by_key(|(tube, _)| Reverse(tube.ready));
+    let named: Vec<_> =
+        held.iter().take(HELD_MAX).map(|(tube, hold)| format!("{} ({hold})", tube.name)).collect();
+    let more = if held.len() > HELD_MAX { ", .." } else { "" };
+    (!named.is_empty()).then(|| format!("held back: {}{more}", named.join(", ")))
 }
 
-fn cell(tube: &Fields, key: &str) -> String {
-    let number = tube.number(key);
-    match (key, number) {
-        (HEAD_WAIT, _) if tube.text(key).is_empty() => "-".to_owned(),
-        (HEAD_WAIT, _) => span(number),
-        _ => number.to_string(),
+/// The name of a tube, indented below its pool. A pool has the number of its tubes.
+fn label(figures: &Figures, name: &str, choice: &Choice) -> String {
+    match figures.statuses.get(name).and_then(|it| it.pool_tubes) {
+        Some(tubes) => format!("{name} [{}{tubes}]", if choice.is_folded() { "+" } else { "" }),
+        None if figures.pools.contains_key(name) => format!("  {name}"),
+        None => name.to_owned(),
     }
 }
 
 /// A name and numbers, in columns.
 fn row(name: &str, numbers: impl Iterator<Item = String>, width: usize) -> String {
-    let name_width = width.saturating_sub(COLUMNS.len() * NUMBER_WIDTH).max(8);
+    let cell = |(number, (.., width)): (String, (_, _, usize))| format!(" {number:>0$}", width - 1);
+    let numbers: String = numbers.zip(COLUMNS).map(cell).collect();
+    let name_width = width.saturating_sub(numbers.len()).max(8);
     let name: String = match name.chars().count() > name_width {
         true => name.chars().take(name_width - 2).chain("..".chars()).collect(),
         false => name.to_owned(),
     };
-    let numbers: String = numbers.map(|number| format!("{number:>NUMBER_WIDTH$}")).collect();
     format!("{name:name_width$}{numbers}")
 }
 
 fn footer(choice: &Choice) -> String {
     match choice.is_typing {
         true => format!("filter: {}_   (Enter)", choice.filter),
-        false => "n name r ready s reserved d delayed b buried w watching l wait  / filter  q quit"
-            .to_owned(),
+        false => {
+            "sort by column: n r s d b w t l   p open or close pools   / filter   q quit".to_owned()
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use beanpole_protocol::admin::TubeStatus;
+
     use super::*;
+    use crate::plain::Fields;
 
     fn figures(at: u64, puts: u64) -> Figures {
         let server = format!(
@@ -342,7 +415,7 @@ mod tests {
         let lines = view.lines(&Choice::new(), (80, 24));
         let rows: Vec<_> =
             text(&lines).into_iter().skip_while(|line| !line.starts_with("TUBE")).collect();
-        let waits = rows[1..5].iter().map(|row| row[70..].trim()).collect::<Vec<_>>();
+        let waits = rows[1..5].iter().map(|row| row[72..].trim()).collect::<Vec<_>>();
         assert_eq!(waits, ["2 d", "119 min", "119 s", "-"]);
         assert!(rows[1].starts_with("tube-05 "), "{rows:?}");
     }
@@ -358,6 +431,32 @@ mod tests {
         let names = text(&lines).into_iter().filter(|line| line.starts_with("tube-"));
         let names: Vec<&str> = names.map(|line| &line[..7]).collect();
         assert_eq!((names.len(), names[0], names[9]), (10, "tube-20", "tube-29"));
+    }
+
+    #[test]
+    fn a_pool_is_one_row_with_its_throughput_until_it_is_opened() {
+        let look = |second: u64| {
+            let tube = |(name, rate): (&str, u64)| {
+                (name.to_owned(), Fields::read(&format!("cmd-delete: {}", rate * second)))
+            };
+            let pool = TubeStatus { pool_tubes: Some(2), ..TubeStatus::default() };
+            Figures {
+                at: Duration::from_secs(second),
+                tubes: [("a", 2), ("b", 7), ("mail", 8), ("pool", 9)].map(tube).into(),
+                pools: ["a", "b"].map(|it| (it.to_owned(), "pool".to_owned())).into(),
+                statuses: [("pool".to_owned(), pool)].into(),
+                ..Figures::default()
+            }
+        };
+        let (last, before, mut choice) = (look(3), look(1), Choice::new());
+        let view = View { last: Some(&last), before: Some(&before), ..View::default() };
+        let mut rows_after = |key| {
+            choice.key(key);
+            let short = |row: String| format!("{} {}", row[..20].trim_end(), row[64..72].trim());
+            view.tubes(&last, &choice, 80, 9).into_iter().map(short).collect::<Vec<_>>()
+        };
+        assert_eq!(rows_after('t'), ["pool [+2] 9", "mail 8"]);
+        assert_eq!(rows_after('p'), ["pool [2] 9", "  b 7", "  a 2", "mail 8"]);
     }
 
     #[test]

@@ -15,6 +15,7 @@ use crate::cluster::refusal::{LEADER_TIMEOUT, Refusal, until};
 use crate::cluster::rpc::messages::kind;
 use crate::cluster::rpc::queries::ask_frame;
 use crate::reads::confirmed;
+use crate::tube_times::TubeTimes;
 use beanpole_member::early::Scope;
 use beanpole_planted::{self as planted, Bug};
 use beanpole_protocol::admin::{Reply, Request};
@@ -48,6 +49,12 @@ impl Administration {
     /// This member's metrics, from local state only.
     pub fn figures(&self) -> MemberFigures {
         self.cluster.figures()
+    }
+
+    /// Calls `read` with the times of jobs by tube. Clients are blocked meanwhile, and it must not call
+    /// [`Self::read`].
+    pub fn tube_times<R>(&self, read: impl FnOnce(&TubeTimes) -> R) -> R {
+        read(&self.cluster.replica.tube_times().lock())
     }
 
     /// What trunks are told about the members, from local state only.

@@ -1,0 +1,141 @@
+//! One row of a list of tubes: a tube, or a pool with the sums of its tubes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::visible::Visible;
+use beanpole_protocol::admin::{PoolView, TubeHold, TubeSort, TubeStatus};
+use beanpole_protocol::{TubeName, TubePattern};
+use beanpole_queue::{Hold, LogicalTime, Queue, TubeId, TubeStats};
+use beanpole_raft::TubeTimes;
+
+/// The longest wait among the tubes of each pool.
+pub(super) type PoolWaits = BTreeMap<TubeName, Duration>;
+
+/// Which rows a list has.
+pub(super) struct Listing<'a> {
+    pub(super) pattern: &'a TubePattern,
+    pub(super) visible: &'a Visible,
+    pools: Option<&'a PoolView>,
+    /// The pools that can have tubes which the caller may not see. Their visible tubes are listed as ordinary ones.
+    hidden_pools: BTreeSet<TubeName>,
+    pub(super) pool_waits: PoolWaits,
+}
+
+pub(super) struct TubeRow {
+    pub(super) stats: TubeStats,
+    /// The statistics are those of a whole pool.
+    is_sum: bool,
+    pool: Option<TubeName>,
+    pool_tubes: Option<u64>,
+    hold: Option<Hold>,
+}
+
+impl<'a> Listing<'a> {
+    pub(super) fn new(
+        queue: &Queue,
+        pattern: &'a TubePattern,
+        visible: &'a Visible,
+        pools: Option<&'a PoolView>,
+    ) -> Self {
+        let hidden = queue.rules().filter_map(|(tubes, rules)| {
+            rules.pool().filter(|pool| !visible.has(tubes.as_str()) || !visible.has(pool.as_str()))
+        });
+        Self {
+            pattern,
+            visible,
+            pools,
+            hidden_pools: hidden.cloned().collect(),
+            pool_waits: PoolWaits::new(),
+        }
+    }
+
+    /// Whether a row can have the sums of a pool.
+    pub(super) fn has_sums(&self, queue: &Queue) -> bool {
+        self.pools == Some(&PoolView::Folded)
+            && queue
+                .has_rule(|rules| rules.pool().is_some_and(|it| self.pattern.matches(it.as_str())))
+    }
+
+    /// `None` if the tube has no row of its own.
+    pub(super) fn row(
+        &self,
+        queue: &Queue,
+        name: &TubeName,
+        id: TubeId,
+        now: LogicalTime,
+    ) -> Option<TubeRow> {
+        if !self.pattern.matches(name.as_str()) || !self.visible.has(name.as_str()) {
+            return None;
+        }
+        let pool =
+            queue.pool_of(id).filter(|pool| *pool != name && !self.hidden_pools.contains(*pool));
+        let pool_tubes = queue.pool_size(id).filter(|_| !self.hidden_pools.contains(name));
+        let sums = match (self.pools, pool.map(TubeName::as_str)) {
+            (Some(PoolView::Folded), Some(pool)) if self.pattern.matches(pool) => return None,
+            (Some(PoolView::TubesOf(wanted)), pool) if pool != Some(wanted.as_str()) => {
+                return None;
+            }
+            (Some(PoolView::Folded), None) if pool_tubes.is_some() => queue.pool_stats(id, now),
+            _ => None,
+        };
+        let is_sum = sums.is_some();
+        let mut stats = sums.unwrap_or_else(|| queue.stats_of_tube(id, now));
+        if is_sum && stats.current_jobs_ready > 0 {
+            stats.head_wait = stats.head_wait.max(self.pool_waits.get(name).copied());
+        }
+        let hold = hold_of(queue, id, &stats);
+        Some(TubeRow { stats, is_sum, pool: pool.cloned(), pool_tubes, hold })
+    }
+}
+
+impl TubeRow {
+    /// The value by which it is sorted.
+    pub(super) fn value(&self, sort: TubeSort) -> u64 {
+        match sort {
+            TubeSort::Name => 0,
+            TubeSort::Wait => self.stats.head_wait.map_or(0, |wait| wait.as_secs()),
+            TubeSort::Ready => self.stats.current_jobs_ready,
+            TubeSort::Buried => self.stats.current_jobs_buried,
+        }
+    }
+
+    pub(super) fn into_status(
+        self,
+        queue: &Queue,
+        times: &TubeTimes,
+        now: LogicalTime,
+    ) -> TubeStatus {
+        let wait = self.value(TubeSort::Wait);
+        let Self { stats, is_sum, pool, pool_tubes, hold } = self;
+        let activity = if is_sum { TubeTimes::of_pool } else { TubeTimes::of_tube };
+        TubeStatus {
+            rules: queue.pattern_of(&stats.name).map(ToString::to_string),
+            is_dead_letter: queue.is_dead_letter_tube(&stats.name),
+            activity: activity(times, &stats.name, now),
+            held: hold.map(|hold| TubeHold {
+                rule: hold.rule.as_str().to_owned(),
+                is_of_pool: hold.is_of_pool,
+            }),
+            pool: pool.map(String::from),
+            pool_tubes,
+            wait,
+            name: stats.name.into(),
+            ready: stats.current_jobs_ready,
+            reserved: stats.current_jobs_reserved,
+            delayed: stats.current_jobs_delayed,
+            buried: stats.current_jobs_buried,
+            created: stats.total_jobs,
+            deleted: stats.cmd_delete,
+            using: stats.current_using,
+            watching: stats.current_watching,
+            waiting: stats.current_waiting,
+            pause: stats.pause_time_left,
+        }
+    }
+}
+
+/// What holds back the tube's ready jobs. A limit that is reached holds nothing back if there are none.
+pub(super) fn hold_of(queue: &Queue, id: TubeId, stats: &TubeStats) -> Option<Hold> {
+    (stats.current_jobs_ready > 0).then(|| queue.hold(id)).flatten()
+}

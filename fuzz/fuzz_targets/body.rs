@@ -1,0 +1,11 @@
+//! Any job body is decoded without a panic, into a bounded line.
+
+#![no_main]
+
+use beanpole_admin::{JobArguments, job_class, php};
+use libfuzzer_sys::fuzz_target;
+
+fuzz_target!(|body: &[u8]| {
+    drop((php::Value::parse(body), job_class(body)));
+    assert!(JobArguments::of(body).is_none_or(|arguments| arguments.line().len() < 200));
+});
