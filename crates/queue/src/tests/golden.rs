@@ -6,6 +6,7 @@ use beanpole_protocol::{Reply, TubeName, TubePattern, TubeRules};
 use bytes::Bytes;
 
 use super::Player;
+use super::script::{action, rules_of, scope};
 use crate::ids::TubeId;
 use crate::state::*;
 use crate::*;
@@ -307,6 +308,48 @@ fn failures() -> Vec<(&'static str, Record)> {
     ]
 }
 
+const DELIVERY_RULES: [&str; 6] =
+    ["pool=mail", "weight=5", "rate=300/15m", "burst=50", "coalesce=true", "jitter=20%"];
+
+fn shaping() -> Vec<(&'static str, Record)> {
+    let Part::Rules { pattern, rules, .. } = rules_of("mail.*", &DELIVERY_RULES) else {
+        unreachable!("these are rules")
+    };
+    let persisted = PersistedPattern { rules: rules.into(), last_turn: 29_000_000 };
+    // The virtual time and the tickets are private, so a queue must make them.
+    let player = super::play(
+        "! level 4
+         ! rules mail pool=default rate=1/m burst=2
+         ! operator put mail 0 0 60 a = inserted 1
+         ! operator copy 1 mail = 1 of 1
+         ! operator copy 1,2 mail = 2 of 2
+         1 reserve = 1 RESERVED 1 a
+         1 reserve = 1 RESERVED 2 a
+         1 delete 1 = 1 DELETED",
+    );
+    let find = |is_it: fn(&Record) -> bool| player.queue.records().find(is_it).unwrap();
+    vec![
+        ("delivery rules", Record::Rules(pattern, persisted)),
+        ("pool", find(|it| matches!(it, Record::Pool(..)))),
+        (
+            "throttled tube of a pool",
+            find(|it| matches!(it, Record::Shaping(id, _) if *id != TubeId::DEFAULT)),
+        ),
+        ("scope of a wait", Record::WaitScope(SESSION, scope("mail,mail.*"))),
+    ]
+}
+
+#[test]
+fn delivery_rules_and_scopes_need_level_4() {
+    for rule in DELIVERY_RULES {
+        assert_eq!(rules_of("mail", &[rule]).level(), Level(4), "{rule}");
+        assert_eq!(rules_of("mail", &["backoff=1", rule]).level(), Level(4), "{rule}");
+    }
+    for command in ["reserve-within mail", "rescope token mail"] {
+        assert_eq!(action(command).level(), Level(4), "{command}");
+    }
+}
+
 fn issued_credentials() -> Record {
     let issuers = vec!["bob".to_owned()];
     let (mut token, mut invitation) = (TokenRecord::default(), InvitationRecord::default());
@@ -349,6 +392,7 @@ fn records_are_those_that_releases_wrote() {
     let mut expired = ExpiredSessions::beginning_at(LogicalTime(900));
     expired.add(&TokenHash([7; 32]), LogicalTime(1_000));
     records.push(("expired sessions", Record::ExpiredSessions(expired.into())));
+    records.extend(shaping());
     golden::check(
         RECORDS,
         &records,

@@ -367,7 +367,7 @@ fn of_line(line: &str) -> Option<Action> {
     }
 }
 
-fn scope(patterns: &str) -> WorkScope {
+pub(super) fn scope(patterns: &str) -> WorkScope {
     let patterns = patterns.split(',').map(|it| TubePattern::new(it).expect("a pattern"));
     WorkScope::new(&patterns.collect::<Vec<_>>())
 }

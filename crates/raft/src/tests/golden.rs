@@ -13,7 +13,7 @@ use beanpole_queue::{
     Action, Batch, CommandStart, ConnectionNumber, Credential, CredentialKind, CredentialsChange,
     EarlyAction, Incarnation, InvitationRecord, JobCommand, JobId, Level, LimitsChange,
     LogicalTime, MemberId, Numbered, Op, OpNumber, OperatorAction, Part, Peer, Precondition,
-    PutKey, TokenHash, TokenRecord, Turn, Unreceived, Wait,
+    PutKey, TokenHash, TokenRecord, Turn, Unreceived, Wait, WorkScope,
 };
 use beanpole_storage::wal::EntryId;
 use beanpole_testing::golden;
@@ -170,6 +170,31 @@ fn actions() -> Vec<(&'static str, Payload)> {
     ]
 }
 
+fn deliveries() -> Vec<(&'static str, Payload)> {
+    let rules = rules_of(&[
+        ("pool", "mail"),
+        ("weight", "5"),
+        ("rate", "300/15m"),
+        ("burst", "50"),
+        ("coalesce", "true"),
+        ("jitter", "20%"),
+    ]);
+    let scope = || WorkScope::new(&["mail", "mail.*"].map(|it| TubePattern::new(it).unwrap()));
+    let reserve = Action::ReserveWithin {
+        wait: Wait::Seconds(300),
+        half_closed: false,
+        ignores_default: true,
+        scope: scope(),
+    };
+    let rescope = Action::Rescope { token: Box::new(TokenHash([7; 32])), scope: scope() };
+    assert_eq!([rules.level(), reserve.level(), rescope.level()], [Level(4); 3]);
+    vec![
+        ("delivery rules", batch(vec![rules])),
+        ("reserve within a scope", does(reserve)),
+        ("rescope", does(rescope)),
+    ]
+}
+
 fn operator_actions() -> Vec<(&'static str, Payload)> {
     let jobs = || vec![JobId(7), JobId(5_000_000_000)];
     let body = Bytes::from_static(b"what is to be done");
@@ -248,6 +273,7 @@ fn entries_are_those_that_releases_wrote() {
     let run = Part::ScheduledInZone { tube: tube(), minute: 29_000_000, local_minute: 29_000_060 };
     entries.push(("scheduled run in a time zone", batch(vec![run])));
     entries.extend(actions());
+    entries.extend(deliveries());
     entries.extend(operator_actions());
     entries.push(("operator deletes with a precondition", conditional_delete()));
     entries.push(("credentials", credentials()));
