@@ -28,6 +28,7 @@ mod checkpoints;
 mod cold;
 mod commands;
 mod delivery;
+mod delivery_model;
 mod early;
 mod expiry;
 mod failed;

@@ -9,6 +9,7 @@
 //! - A leased session keeps what it has from connection to connection, as long as its lease lasts, and
 //!   applies each number once.
 //! - A put with a key that is known makes no job.
+//! - A put is coalesced only with a job that nobody holds, and that is due no later.
 //! - At a limit nothing more of its kind begins, and nothing is refused below one.
 
 mod operators;
@@ -44,6 +45,9 @@ pub(super) struct Ledger {
     keys: BTreeMap<[u8; 32], (JobId, [u8; 16])>,
     /// How many puts came again.
     pub(super) repeated: u64,
+    /// Whether any tube has `coalesce`, and how many puts were coalesced.
+    may_coalesce: bool,
+    pub(super) coalesced: u64,
     /// What operators want, and whether with a precondition, until it is done.
     operators: BTreeMap<u64, (OperatorAction, bool)>,
     /// How many jobs and tubes they have changed.
@@ -59,6 +63,7 @@ pub(super) struct Ledger {
     is_admitted: bool,
     /// Whether a rule may refuse puts, or keep jobs from workers. `rules_model` knows it exactly.
     has_full_tubes: bool,
+    has_rates: bool,
     /// How many ops were refused, and how many were applied while ready jobs waited for room.
     pub(super) refused: u64,
     pub(super) held_back: u64,
@@ -294,6 +299,7 @@ impl Ledger {
 
     /// A batch is about to be applied.
     pub(super) fn begin(&mut self, queue: &Queue, batch: &Batch) {
+        self.may_coalesce = queue.has_rule(|rules| rules.coalesce().is_some());
         let left = std::mem::replace(&mut self.now, queue.now().max(batch.now));
         if batch.parts.contains(&Part::Returned) {
             self.come_back(left);
@@ -340,11 +346,12 @@ impl Ledger {
             (Action::Put { key: Some(key), .. }, Outcome::Reply(Reply::Inserted(id)))
                 if self.is_repeated(key, JobId(*id)) => {}
             (Action::Put { delay, ttr, .. }, Outcome::Reply(Reply::Inserted(id))) => {
-                let not_before = self.now.after(Duration::from_secs(u64::from(*delay)));
-                self.add_job(Duration::from_secs(u64::from(*ttr).max(1)), not_before);
-                assert_eq!(*id, self.last_job, "ids have a gap");
+                self.put(JobId(*id), *delay, *ttr);
             }
-            (Action::Reserve { .. }, Outcome::Reserved { job, .. }) => self.take(session, *job),
+            (
+                Action::Reserve { .. } | Action::ReserveWithin { .. },
+                Outcome::Reserved { job, .. },
+            ) => self.take(session, *job),
             (Action::ReserveJob { job }, Outcome::Reserved { .. }) => {
                 self.known(*job).not_before = LogicalTime(0);
                 self.take(session, *job);
@@ -370,7 +377,10 @@ impl Ledger {
             }
             (Action::Kick { .. }, Outcome::Reply(Reply::Kicked(_)))
             | (Action::KickJob { .. }, Outcome::Reply(Reply::JobKicked)) => {}
-            (Action::Reserve { .. }, Outcome::Reply(Reply::TimedOut | Reply::DeadlineSoon))
+            (
+                Action::Reserve { .. } | Action::ReserveWithin { .. },
+                Outcome::Reply(Reply::TimedOut | Reply::DeadlineSoon),
+            )
             | (Action::Use { .. }, Outcome::Reply(Reply::Using(_)))
             | (Action::Watch { .. } | Action::Ignore { .. }, Outcome::Reply(Reply::Watching(_)))
             | (Action::Ignore { .. }, Outcome::Reply(Reply::NotIgnored))
@@ -390,13 +400,26 @@ impl Ledger {
 
     /// Whether a put with a key has come again, and brought that job. Else it is the job of this put.
     fn is_repeated(&mut self, key: &PutKey, job: JobId) -> bool {
-        if job.0 > self.last_job {
+        let is_coalesced = self.may_coalesce && self.keys.get(&key.key) != Some(&(job, key.body));
+        if job.0 > self.last_job || is_coalesced {
             self.keys.insert(key.key, (job, key.body));
             return false;
         }
         assert_eq!(self.keys[&key.key], (job, key.body), "that is the job of another put");
         self.repeated += 1;
         true
+    }
+
+    fn put(&mut self, job: JobId, delay: u32, ttr: u32) {
+        let (now, due) = (self.now, self.now.after(Duration::from_secs(delay.into())));
+        if !self.may_coalesce || job.0 > self.last_job {
+            self.add_job(Duration::from_secs(u64::from(ttr).max(1)), due);
+            return assert_eq!(job.0, self.last_job, "ids have a gap");
+        }
+        self.coalesced += 1;
+        let known = self.known(job);
+        assert!(known.not_before <= due, "{job:?} is due later than the put");
+        assert!(!known.holder.as_ref().is_some_and(|it| it.holds_at(now)), "{job:?} is held");
     }
 
     fn refuse(&mut self, action: &Action) {
@@ -406,7 +429,7 @@ impl Ledger {
             Action::Use { .. } => used.tubes >= limits.tubes,
             Action::Watch { .. } => used.tubes >= limits.tubes || used.watches >= limits.watches,
             Action::ReserveJob { .. } => {
-                self.has_full_tubes || used.reserved_jobs >= limits.reserved_jobs
+                self.has_full_tubes || self.has_rates || used.reserved_jobs >= limits.reserved_jobs
             }
             Action::Put { .. } => self.has_full_tubes,
             _ => false,
@@ -501,6 +524,7 @@ impl Observer for Ledger {
         self.is_admitted = queue.admits(session);
         self.has_full_tubes =
             queue.has_rule(|rules| rules.max_jobs().or(rules.max_reserved()).is_some());
+        self.has_rates = queue.has_rule(|rules| rules.rate().is_some());
         self.applied += 1;
         // Each op is checked while the state is small; else as often as the time allows.
         self.unchecked += 1;

@@ -7,14 +7,17 @@
 //!
 //! `BEANPOLE_SEED` repeats a run, `BEANPOLE_OPS` says how many ops are applied at least.
 
+mod actions;
+
+use beanpole_protocol::TubePattern;
 use beanpole_protocol::admin::JobState::{Buried, Delayed, Ready};
-use beanpole_protocol::{TubeName, TubePattern};
 use bytes::Bytes;
 
+use self::actions::{TOKENS, action, job, token, tube};
 use super::cold::ColdModel;
 use super::ledger::Ledger;
 use super::rules_model::RULES;
-use super::script::{name, rules_of};
+use super::script::rules_of;
 use crate::state::Continuation;
 use crate::*;
 use beanpole_testing::random::Random;
@@ -34,8 +37,19 @@ const MEMBERS_MAX: u64 = 16;
 
 const CONNECTIONS: u64 = 5;
 
-/// Leased sessions, by their tokens.
-const TOKENS: usize = 4;
+/// The rules that `rules_model` does not know. The queue must also bear the combinations that servers reject.
+const DELIVERY_RULES: [&str; 9] = [
+    "pool=default",
+    "pool=default",
+    "pool=a",
+    "weight=3",
+    "rate=1/s",
+    "rate=30/s",
+    "burst=2",
+    "coalesce=true",
+    "jitter=50%",
+];
+
 const LEASES_MILLIS: [u32; 3] = [500, 2_000, 10_000];
 
 /// A client with a leased session, as far as it knows.
@@ -194,9 +208,10 @@ impl World {
 
     /// Some rules for some tubes, or none.
     fn rules(&mut self) -> Part {
-        let pattern = self.random.pick(&["a", "b", "*"]);
+        let pattern = self.random.pick(&["a", "b", "default", "*", "*"]);
         let count = usize::try_from(self.random.below(4)).expect("it is small");
-        let rules: Vec<&str> = (0..count).map(|_| self.random.pick(&RULES)).collect();
+        let mut rules: Vec<&str> = (0..count).map(|_| self.random.pick(&RULES)).collect();
+        rules.extend((0..self.random.below(4)).map(|_| self.random.pick(&DELIVERY_RULES)));
         rules_of(pattern, &rules)
     }
 
@@ -330,10 +345,8 @@ impl World {
         let connection = ConnectionNumber(connection);
         let client = &mut self.clients[place];
         client.at = Some((sender, connection));
-        let mut token = [0; 32];
-        token[0] = u8::try_from(place).expect("there are few");
         let action = Action::Attach {
-            token: TokenHash(token),
+            token: token(place),
             lease_millis: self.random.pick(&LEASES_MILLIS),
             answered: client.answered,
             opens: self.random.one_in(2),
@@ -364,63 +377,6 @@ impl World {
         }
         self.earlier.push(part);
     }
-}
-
-/// Mostly a job that the session holds or that is there at all: else little would happen.
-fn job(random: &mut Random, queue: &Queue, session: SessionId) -> JobId {
-    if let Some(session) = queue.sessions.get(&session)
-        && let Some((_, held)) = session.reserved.first()
-        && random.one_in(2)
-    {
-        return *held;
-    }
-    let any = JobId(random.below(queue.next.job + 1));
-    let there = queue.jobs.range(any..).next().map(|(id, _)| *id);
-    if random.one_in(5) { any } else { there.unwrap_or(any) }
-}
-
-fn action(random: &mut Random, job: JobId, filling: bool) -> Action {
-    let delay = random.pick(&[0, 0, 0, 1, 3]);
-    let priority = random.pick(&[0, 1, 2, 1023, 1024, 5000]);
-    match random.below(64) {
-        0..16 if filling => {
-            // Some are long enough to be kept while they are held.
-            let body = Bytes::from("beanpole".repeat(random.pick(&[0, 1, 8, 16])));
-            let key = random.one_in(3).then(|| Box::new(key(random)));
-            Action::Put { priority, delay, ttr: random.small(5), body, key }
-        }
-        16..19 => Action::Use { tube: tube(random) },
-        19..22 => Action::Watch { tube: tube(random) },
-        22..24 => Action::Ignore { tube: tube(random) },
-        24..28 => Action::Reserve { wait: Wait::Forever, half_closed: random.one_in(4) },
-        28..32 => {
-            Action::Reserve { wait: Wait::Seconds(random.small(4)), half_closed: random.one_in(8) }
-        }
-        32..34 => Action::ReserveJob { job },
-        0..16 | 34..38 => Action::Delete { job },
-        38..43 => Action::Release { job, priority, delay },
-        43..51 => Action::Bury { job, priority },
-        51..53 => Action::Touch { job },
-        53..56 => Action::Kick { bound: random.pick(&[0, 1, 3, 30, u32::MAX]) },
-        56..58 => Action::KickJob { job },
-        58..60 => Action::PauseTube { tube: tube(random), delay: random.pick(&[0, 0, 1, 2]) },
-        60..62 => Action::StopWaiting,
-        62 if random.one_in(2) => super::script::action(&format!("end {} after=2", job.0)),
-        62 => Action::Leave,
-        _ => Action::Close,
-    }
-}
-
-/// One of few, of one of two bodies.
-fn tube(random: &mut Random) -> TubeName {
-    name(random.pick(&["default", "a", "b", "c", "d"]))
-}
-
-fn key(random: &mut Random) -> PutKey {
-    let (mut key, mut body) = ([0; 32], [0; 16]);
-    key[0] = random.pick(&[1, 2, 3, 4, 5, 6, 7, 8]);
-    body[0] = random.pick(&[0, 0, 0, 1]);
-    PutKey { key, body }
 }
 
 /// Keeps outcomes and nothing else.
@@ -553,7 +509,7 @@ fn three_copies_agree_whatever_happens_and_wherever_one_is_restored() {
     let mut ledger = Ledger::default();
     let (mut plain, mut replaced) = (Queue::new(), Queue::new());
     let mut walked = Checkpointed::new();
-    let (mut returns, mut servings) = (0, 0);
+    let (mut returns, mut servings, mut pooled) = (0, 0, 0);
     while ledger.applied < ops {
         let batch = world.batch(&plain, &mut ledger);
         ledger.begin(&plain, &batch);
@@ -573,6 +529,7 @@ fn three_copies_agree_whatever_happens_and_wherever_one_is_restored() {
         }
         walked.step(&mut world.random);
         returns += u64::from(is_returning(&plain));
+        pooled += u64::from(!plain.shaped.pools.is_empty());
         servings += u64::from(plain.serving);
     }
     plain.check_invariants();
@@ -588,6 +545,8 @@ fn three_copies_agree_whatever_happens_and_wherever_one_is_restored() {
     let operated = ledger.operated;
     assert!(operated > ops / 100, "operators have changed only {operated} jobs and tubes");
     assert!(repeated > ops / 1_000, "only {repeated} puts came again");
+    assert!(ledger.coalesced > ops / 1_000, "only {} puts were coalesced", ledger.coalesced);
+    assert!(pooled > ops / 100, "only {pooled} entries with a pool");
     assert!(resumed > ops / 200, "only {resumed} leased sessions were resumed");
     assert!(servings >= ops / 50_000, "only {servings} entries before all had room");
 }

@@ -45,9 +45,9 @@ impl Ledger {
             OperatorAction::Put { delay, ttr, replaces, .. } if outcome.changed == 1 => {
                 assert!(held.is_empty(), "{held:?} is replaced, and somebody holds it");
                 self.jobs.retain(|id, _| Some(*id) != *replaces);
-                let not_before = self.now.after(Duration::from_secs(u64::from(*delay)));
-                self.add_job(Duration::from_secs(u64::from(*ttr).max(1)), not_before);
-                assert_eq!(outcome.inserted, Some(JobId(self.last_job)), "ids have a gap");
+                let job = outcome.inserted.expect("a put names its job");
+                assert!(replaces.is_none() || job.0 > self.last_job, "an edit is lost to {job:?}");
+                self.put(job, *delay, *ttr);
             }
             _ => {}
         }
