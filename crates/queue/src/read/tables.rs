@@ -19,7 +19,8 @@ const TUBE_BYTES: u64 = 816;
 const SHAPED_BYTES: u64 = 400;
 
 /// The scope of a waiter without its patterns, and its entry among a pool's waiters.
-const WAIT_SCOPE_BYTES: u64 = 170;
+/// It includes part of the B-tree node that the first waiter with each scope allocates.
+const WAIT_SCOPE_BYTES: u64 = 300;
 
 /// The extra for a tube with cold ready jobs.
 const COLD_HEAD_BYTES: u64 = 32;

@@ -6,7 +6,7 @@ use std::process::Command;
 use beanpole_protocol::{Reply, TubeName};
 use bytes::Bytes;
 
-use super::script::name;
+use super::script::{action, name, rules_of};
 use crate::*;
 
 /// Which scene a process is to measure.
@@ -15,10 +15,27 @@ const SCENE: &str = "BEANPOLE_TABLES_SCENE";
 /// How far the estimate may be from what is measured.
 const RATIOS: std::ops::RangeInclusive<f64> = 0.7..=1.3;
 
+const POOL_TUBES: u64 = 30_000;
+
 /// A name, and what to fill a queue with.
 type Scene = (&'static str, fn(&mut Filled));
 
-const SCENES: [Scene; 5] = [
+const SCENES: [Scene; 8] = [
+    ("tubes of a pool with a job each", |filled| filled.fill_pool(&["pool=default"])),
+    ("throttled tubes of a pool", |filled| {
+        filled.fill_pool(&["pool=default", "rate=1/h"]);
+        for job in (1..=POOL_TUBES).map(JobId) {
+            filled.act(1, Action::ReserveJob { job });
+            filled.act(1, Action::Release { job, priority: 0, delay: 0 });
+        }
+    }),
+    ("waits for a pool, each with its own scope", |filled| {
+        filled.apply(vec![rules_of("a-*", &["pool=default"])]);
+        for session in 0..30_000 {
+            filled
+                .act(session, action(&format!("reserve-within default,{}", filled.tube(session))));
+        }
+    }),
     ("tubes with a job each", |filled| {
         for tube in 0..100_000 {
             filled.act(1, Action::Use { tube: filled.tube(tube) });
@@ -92,6 +109,14 @@ impl Filled {
 
     fn tube(&self, tube: u64) -> TubeName {
         name(&format!("a-tube-of-a-usual-name-{tube}"))
+    }
+
+    fn fill_pool(&mut self, rules: &[&str]) {
+        self.apply(vec![rules_of("a-*", rules)]);
+        for tube in 0..POOL_TUBES {
+            self.act(1, Action::Use { tube: self.tube(tube) });
+            self.put(1);
+        }
     }
 
     /// Each session watches another number of tubes, up to `tubes_max`.
