@@ -35,7 +35,10 @@ impl Queue {
         self.end_wait(id);
         for (_, job) in jobs {
             work.spend(1);
-            self.forget_attempt(job);
+            // A mover's reservation was never counted.
+            if !self.is_mover(id) {
+                self.forget_attempt(job);
+            }
             self.make_ready(job, work);
         }
     }
@@ -103,9 +106,10 @@ impl Queue {
     }
 
     /// True if the session reserves jobs only to move them to another server, so that it is not a worker.
+    /// A worker that watches every listed tube also watches the marker, but not only that.
     pub(super) fn is_mover(&self, id: SessionId) -> bool {
         let is_marker = |tube: &TubeId| self.tube(*tube).persisted.name.as_str() == MOVER_TUBE;
         self.level >= Level::UNRECEIVED_JOBS
-            && self.session(id).persisted.watched.iter().any(is_marker)
+            && matches!(&self.session(id).persisted.watched[..], [only] if is_marker(only))
     }
 }

@@ -213,6 +213,7 @@ fn no_existing_job_is_lost_to_coalescing() {
          ! operator copy 1 default = 1 of 1
          ! operator put default 0 0 60 d 1 = inserted 5
          1 watch beanpole-move = 1 WATCHING 2
+         1 ignore default = 1 WATCHING 1
          1 put 0 0 60 e = 1 INSERTED 6
          ? stats-tube default current-jobs-ready = 5",
     );

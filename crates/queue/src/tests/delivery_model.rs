@@ -214,6 +214,7 @@ impl Run {
     /// Wrong shares show only while several tubes have a backlog.
     fn work_off_burst(&mut self, worker: usize) {
         self.send(&format!("{MOVER} watch {MOVER_TUBE}"));
+        self.send(&format!("{MOVER} ignore default"));
         for (place, tube) in TUBES.into_iter().enumerate().rev() {
             let backlog = if place < 3 { 12 } else { 1 };
             (self.model.tubes[tube].jobs.len()..backlog).for_each(|_| self.put(MOVER, tube));

@@ -107,6 +107,7 @@ fn the_reservations_of_a_mover_are_neither_attempts_nor_failures() {
              1 put 0 0 1 a = 1 INSERTED 1
              1 put 0 0 60 b = 1 INSERTED 2
              2 watch beanpole-move = 2 WATCHING 2
+             2 ignore default = 2 WATCHING 1
              2 reserve-job 1 = 2 RESERVED 1 a
              2 reserve-job 2 = 2 RESERVED 2 b
              +1000
@@ -115,6 +116,24 @@ fn the_reservations_of_a_mover_are_neither_attempts_nor_failures() {
              ? stats-job 2 state reserves timeouts = {expected}"
         ));
     }
+}
+
+#[test]
+fn a_worker_that_watches_every_tube_is_no_mover() {
+    play(
+        "! level 4
+         ! rules default max_failures=1
+         1 put 0 0 60 a = 1 INSERTED 1
+         1 watch beanpole-move = 1 WATCHING 2
+         1 reserve = 1 RESERVED 1 a
+         1 leave
+         ? stats-job 1 state reserves = buried 1
+         2 watch beanpole-move = 2 WATCHING 2
+         2 ignore default = 2 WATCHING 1
+         2 reserve-job 1 = 2 RESERVED 1 a
+         2 end 1
+         ? stats-job 1 reserves = 1",
+    );
 }
 
 /// A session with the token `expired` that applies a put, and then times out.
