@@ -12,7 +12,6 @@ use super::member::{CREATE, INVITATION, JOIN, ORIGIN, occupied};
 use super::redeem::{Pinned, claim_file};
 use super::replacement::{Replacement, is_in_use};
 use super::token::{JoinToken, Secret};
-use beanpole_admin::survey;
 use beanpole_storage::identity;
 use beanpole_system::disk::RealDisk;
 use beanpole_tls::KeyFiles;
@@ -47,7 +46,7 @@ pub async fn retire_obsolete(
     layout.require_own_credentials()?;
     configuration::check(&layout.config)?;
     if is_fresh && !has_text(layout, INVITATION, &token.name()) {
-        return retire(layout, &newest(token).await?, token).await;
+        return retire(layout, &Pinned::find_once(token).await?, token).await;
     }
     let ca = dir.find(configuration::CA)?.ok_or_else(|| occupied(layout))?;
     let is_unusable = is_replaced || data.join("rolled-back").exists();
@@ -59,7 +58,7 @@ pub async fn retire_obsolete(
         }
         return Ok(None);
     }
-    let cluster = newest(token).await.map_err(|error| {
+    let cluster = Pinned::find_once(token).await.map_err(|error| {
         SetupError::Refused(format!(
             "cannot check the data in {} against the token's cluster: {error}. To start it as it is, run `beanpole \
              --config {}`",
@@ -85,12 +84,6 @@ pub async fn retire_obsolete(
     }
     // From now on, this token also starts the member while the others are down.
     dir.write(&claim_file(token), &Secret::random(32).0).map(|()| None)
-}
-
-async fn newest(token: &JoinToken) -> Result<Pinned<'_>, SetupError> {
-    let cluster = Pinned::find_once(token).await?;
-    survey(&token.addresses, &cluster.tls).await?;
-    Ok(cluster)
 }
 
 async fn retire(
