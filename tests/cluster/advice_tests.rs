@@ -26,17 +26,25 @@ fn an_emptied_member_creates_no_second_cluster_while_its_peers_expect_it() {
     cluster.wait_serving(0);
 }
 
-#[test]
-fn a_member_that_has_restarted_alone_says_that_its_state_is_old() {
+fn restarted_alone() -> Cluster {
     let mut cluster = cluster_of(3);
     cluster.client(0).put("0 0 60", b"job").unwrap();
     assert_eq!(run(&cluster, &["tube", "list"]).stderr, "");
     (0..3).for_each(|member| cluster.kill(member));
     cluster.spawn(0);
     cluster.wait_for("its status", PATIENCE, |it| it.status(0).is_ok());
+    cluster
+}
 
-    let status = ask(&cluster, &["status"]).stdout;
+#[test]
+fn a_member_without_a_quorum_gives_advice_that_works() {
+    let status = ask(&restarted_alone(), &["status"]).stdout;
     assert!(status.contains("cluster recover") && !status.contains("--replace"), "{status}");
+}
+
+#[test]
+fn a_member_that_has_restarted_alone_says_that_its_state_is_old() {
+    let cluster = restarted_alone();
     let listed = run(&cluster, &["tube", "list"]);
     assert!(listed.code == Some(0) && listed.stderr.contains("out of date"), "{listed:?}");
     let scratch = tempfile::tempdir().unwrap();

@@ -147,9 +147,10 @@ fn a_revocation_cancels_the_operators_invitations_and_lists_the_redeemed_ones() 
     let indirect = carol.json("cluster invite");
 
     let report = member.json("token revoke bob");
+    let name = open["name"].as_str().unwrap();
+    assert!(!member.output("token list").contains(name), "the invitation is still open");
     let late = Machine::new();
-    let ended = late
-        .run(&format!("login {}", open["token"].as_str().unwrap().replace("-member-", "-admin-")));
+    let ended = late.run(&late.on_loopback(&format!("join {}", open["token"].as_str().unwrap())));
     assert!(ended.stderr.contains("revoked"), "{ended:?}");
     let listed = tokens["tokens"].as_array().unwrap().iter().find(|it| it["name"] == open["name"]);
     assert_eq!(listed.unwrap()["issuers"], json!(["bob"]));
