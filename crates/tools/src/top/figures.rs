@@ -61,7 +61,7 @@ impl Details {
     /// Leaves out what the member does not report, as an older release does not.
     pub(super) async fn of(member: &Client<AtMember>) -> Self {
         let rules = member.rules().await.unwrap_or_default();
-        let dead_letter =
+        let mut dead_letter: BTreeSet<_> =
             rules.iter().filter_map(|it| it.values.get("failed_to").cloned()).collect();
         let has_pools = rules.iter().any(|it| it.values.contains_key("pool"));
         let pool = |mut it: PatternRules| {
@@ -75,6 +75,9 @@ impl Details {
         {
             let request = TubesRequest { sort: TubeSort::Ready, pools, ..TubesRequest::default() };
             let tubes = member.tubes(request).await.unwrap_or_default().tubes;
+            // A read-only operator may not see the rule that names the tube.
+            dead_letter
+                .extend(tubes.iter().filter(|it| it.is_dead_letter).map(|it| it.name.clone()));
             statuses.extend(tubes.into_iter().map(|tube| (tube.name.clone(), tube)));
         }
         Self { waits: member.waits().await.unwrap_or_default(), dead_letter, pools, statuses }
