@@ -147,10 +147,10 @@ pub(super) fn invite_members(
     is_start: bool,
     mut json: Option<Value>,
 ) -> Result<(), SetupError> {
-    if is_start && block_on(has_peers(layout))? {
-        conclude(
+    // Programs rely on the token in the JSON.
+    if is_start && json.is_none() && block_on(has_peers(layout))? {
+        say_now(
             "This member's cluster already exists. `beanpole cluster invite` adds members to it.",
-            json,
         );
         return Ok(());
     }
