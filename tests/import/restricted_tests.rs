@@ -131,6 +131,32 @@ fn move_empties_a_limited_pool_and_loses_no_job_to_coalescing() {
 }
 
 #[test]
+fn move_takes_the_idle_tubes_of_a_named_pool_even_at_the_tube_limit() {
+    let (mut from, to) = (Restricted::new(ALL), Restricted::new(ALL));
+    let _worker = from.saturate();
+    for line in [
+        "set mail.* pool=mail",
+        "set mail.out --inherit",
+        "put mail.out a",
+        "put mail.idle b",
+        "put other c",
+    ] {
+        from.tube(line);
+    }
+    let run = |line: &str| {
+        let mut command = Command::new(Target::Beanpole.program().expect("it was built"));
+        run_to_end(command.args(line.split(' ')).current_dir(from.dir.path())).expect("it ends")
+    };
+    expect(&run("cluster limits --tubes 4 -b data"), 0, "");
+    expect(&run("tube clear mail --yes -b data"), 0, "Its other tubes are 'mail.out', 'mail.*'");
+    expect(&run("tube set mail max_jobs=1 -b data"), 0, "do not reach them");
+    let line =
+        format!("move --tube mail --from {} --to {}", from.server.address(), to.server.address());
+    expect(&run(&line), 1, "OUT_OF_MEMORY (tube mail.out)");
+    assert_eq!([from.states(), to.states()], ["reserved ready ready", "ready"]);
+}
+
+#[test]
 fn move_warns_of_jobs_that_it_cannot_see() {
     let (from, to) = (Restricted::with_buried("look=mail.* work=mail.*"), Restricted::new(ALL));
     from.tube("put hidden x");

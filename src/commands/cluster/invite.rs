@@ -92,7 +92,7 @@ impl Arguments {
         if fleet {
             invitation = invitation.for_fleet(idle.unwrap_or(IDLE_SECONDS_DEFAULT));
         }
-        let token = invitation.token(block_on(target.member().ask(&invitation.request()))?)?;
+        let token = invitation.token(request(target, &invitation)?)?;
         announce(&token, role, (expires, (!fleet).then_some(uses)), is_json.then(|| json!({})));
         Ok(())
     }
@@ -132,13 +132,7 @@ fn invite_monitor(
 ) -> Result<(), SetupError> {
     let client = Some((name, vec!["metrics".to_owned()]));
     let invitation = NewInvitation::new(Role::Agent, client, seconds, uses).for_monitor();
-    let reply = match block_on(target.member().ask(&invitation.request()))? {
-        // The words of 0.3.0, which has no such permission.
-        Reply::Refused { reason, .. } if reason.contains("invalid permission `metrics`") => {
-            Reply::refused("a monitor needs members of version 0.4.0 or later: upgrade all of them")
-        }
-        reply => reply,
-    };
+    let reply = request(target, &invitation)?;
     announce(
         &invitation.token(reply)?,
         Role::Agent,
@@ -146,4 +140,17 @@ fn invite_monitor(
         is_json.then(|| json!({})),
     );
     Ok(())
+}
+
+/// 0.3.0 would refuse a permission that the user has not typed.
+fn request(target: &Target, invitation: &NewInvitation) -> Result<Reply, SetupError> {
+    let is_new = |reason: &str| {
+        ["metrics", INSPECT].iter().any(|it| reason.contains(&format!("invalid permission `{it}`")))
+    };
+    Ok(match block_on(target.member().ask(&invitation.request()))? {
+        Reply::Refused { reason, .. } if is_new(&reason) => Reply::refused(
+            "this invitation needs members of version 0.4.0 or later: upgrade all of them",
+        ),
+        reply => reply,
+    })
 }

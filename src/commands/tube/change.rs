@@ -53,7 +53,7 @@ pub(crate) struct ToTube {
     to: TubeName,
 
     #[command(flatten)]
-    jobs: Change,
+    pub jobs: Change,
 }
 
 /// How a change is carried out.

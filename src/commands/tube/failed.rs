@@ -27,7 +27,7 @@ const REASONS: [&str; 5] = {
 pub(crate) struct Failed {
     /// Only jobs that failed in these tubes, or that are in them now
     #[arg(value_name = "PATTERN", value_parser = TubePattern::new)]
-    tubes: Option<TubePattern>,
+    pub tubes: Option<TubePattern>,
 
     /// Only jobs that failed for this reason
     #[arg(long, ignore_case = true, value_parser = word::<FailureReason>(&REASONS))]
@@ -60,7 +60,7 @@ pub(crate) struct Failed {
 pub(crate) struct Retry {
     /// Jobs that failed in these tubes, or that are in them now
     #[arg(value_name = "PATTERN", value_parser = TubePattern::new, required_unless_present = "ids")]
-    tubes: Option<TubePattern>,
+    pub tubes: Option<TubePattern>,
 
     #[command(flatten)]
     choice: Choice,

@@ -9,6 +9,7 @@ pub(crate) mod change;
 mod failed;
 pub(crate) mod jobs;
 mod member;
+mod pool_notes;
 pub(crate) mod put;
 pub(crate) mod rules;
 pub(crate) mod selection;
@@ -27,6 +28,7 @@ use super::answer::{CommandError, answered};
 use super::connection::{ConnectionArguments, block_on};
 use super::exit::Step;
 use beanpole_admin::{AtMember, RequestError};
+use beanpole_protocol::TubePattern;
 use beanpole_protocol::admin::{JobChange, Reply, Request};
 
 /// Inspect and edit tubes and jobs, and set rules
@@ -94,6 +96,9 @@ impl Command {
         let member = Member::new(member);
         let answered = async {
             let answer = self.answer(&member).await?;
+            if let Some(tubes) = self.tubes_of_jobs() {
+                pool_notes::of_jobs(&member, tubes).await;
+            }
             if self.is_local_read() {
                 member.warn_if_stale().await;
             }
@@ -105,6 +110,20 @@ impl Command {
             Err(RequestError::Unanswered(error)) => return Err(error.into()),
         };
         answer.show(is_json, out)
+    }
+
+    /// The tubes whose jobs it counts, lists or changes.
+    fn tubes_of_jobs(&self) -> Option<&TubePattern> {
+        match self {
+            Self::List(it) => it.tubes.as_ref(),
+            Self::Jobs(it) => it.tubes.as_ref(),
+            Self::Search(it) => it.tubes.as_ref(),
+            Self::Clear(it) | Self::Kick(it) | Self::Bury(it) => it.tubes.as_ref(),
+            Self::Move(it) | Self::Copy(it) => it.jobs.tubes.as_ref(),
+            Self::Failed(it) => it.tubes.as_ref(),
+            Self::Retry(it) => it.tubes.as_ref(),
+            _ => None,
+        }
     }
 
     /// Whether a member answers it from its own state, even without a quorum.

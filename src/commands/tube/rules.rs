@@ -10,7 +10,7 @@ use beanpole_protocol::admin::{PatternRules, Reply, RulesChange, ScheduleStatus}
 use beanpole_protocol::{TubePattern, canonical_rule, rule_name};
 
 use super::member::Member;
-use super::table;
+use super::{pool_notes, table};
 
 /// The end of `set --help`.
 pub(crate) const RULES_HELP: &str = "\
@@ -133,7 +133,10 @@ fn once_each(rules: &[(&'static str, String)]) -> Result<BTreeMap<String, String
 
 async fn report(member: &Member, all: Vec<PatternRules>, of: Option<&TubePattern>) -> RulesReport {
     let rules = match of {
-        Some(of) => chosen(all, of),
+        Some(of) => {
+            pool_notes::of_rules(&all, of);
+            chosen(all, of)
+        }
         None => all,
     };
     let mut schedules = Vec::new();

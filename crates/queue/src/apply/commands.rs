@@ -39,7 +39,7 @@ impl Queue {
     ) -> Option<JobId> {
         self.mark_producer(id);
         let tube = self.session(id).persisted.used;
-        if let Some(job) = self.coalesced(tube, new.delay).filter(|_| !self.is_mover(id)) {
+        if let Some(job) = self.coalesce(tube, new.delay, Some(id)) {
             return Some(job);
         }
         (!self.tube(tube).has_max_jobs()).then(|| self.put_into(tube, new, work))

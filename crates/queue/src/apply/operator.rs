@@ -179,7 +179,8 @@ impl Queue {
             return OperatorOutcome { looked_at: 1, ..OperatorOutcome::default() };
         }
         // An edit deletes the old job, so it must create the new one.
-        let coalesced = self.coalesced(tube, new.delay).filter(|_| replaced.is_none());
+        let coalesced =
+            if replaced.is_none() { self.coalesce(tube, new.delay, None) } else { None };
         let job = coalesced.unwrap_or_else(|| self.put_into(tube, new, work));
         let inserted = Some(job);
         if let Some(id) = replaced {

@@ -22,7 +22,7 @@ impl Queue {
             let mut pool = Pool::new(saved.get(&own).copied().unwrap_or_default());
             for waiter in &self.tube(own).waiters {
                 let scope = self.scope_of(self.session_of(waiter.connection()));
-                pool.waiters.entry(scope).or_default().insert(*waiter);
+                pool.add_waiter(scope, *waiter);
             }
             self.shaped.pools.insert(own, pool);
             self.take_rules(own);

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
-use beanpole_protocol::{Reply, TubeName};
+use beanpole_protocol::{MOVER_TUBE, Reply, TubeName};
 
 use super::tube_rules::EndedBy;
 use crate::ids::{SessionId, TubeId};
+use crate::level::Level;
 use crate::log::Turn;
 use crate::ops::peer::Peer;
 use crate::state::work::Work;
@@ -90,10 +91,13 @@ impl Queue {
         if there.is_some_and(|tube| watched.contains(&tube)) {
             return self.watching(id);
         }
-        if !self.has_room_for_watch(there) {
+        // A full server must still be emptied. This adds one tube, and at most one watch per session.
+        let is_exempt = self.level >= Level::DELIVERY_RULES && name.as_str() == MOVER_TUBE;
+        if !is_exempt && !self.has_room_for_watch(there) {
             return Reply::OutOfMemory;
         }
-        let Some(tube) = self.tube_named(name) else {
+        let tube = self.tube_named(name).or_else(|| is_exempt.then(|| self.create_tube(name)));
+        let Some(tube) = tube else {
             return Reply::OutOfMemory;
         };
         self.session_mut(id).persisted.watched.push(tube);

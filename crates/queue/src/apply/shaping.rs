@@ -37,14 +37,13 @@ impl Queue {
 
     /// The longest waiter for which a shaped tube has a job, apart from skipped ones.
     pub(super) fn longest_shaped_contender(&self) -> Option<Waiter> {
-        let of_pools = self.shaped.contended_pools.iter().flat_map(|own| {
+        let of_pools = self.shaped.contended_pools.iter().filter_map(|own| {
             let pool = &self.shaped.pools[own];
-            let served = pool
-                .waiters
-                .iter()
-                .filter(|(scope, _)| self.next_in_pool(*own, scope.as_ref()).is_some());
-            let firsts = served.filter_map(|(_, waiters)| self.first_heard_in(waiters));
-            firsts.chain(self.longest_in(&pool.contended))
+            let mut scopes = pool.line.candidates.lock();
+            scopes.retain(|scope| self.next_in_pool(*own, scope.as_ref()).is_some());
+            let firsts =
+                scopes.iter().filter_map(|scope| self.first_heard_in(&pool.waiters[scope]));
+            firsts.chain(self.longest_in(&pool.contended)).min_by_key(|waiter| waiter.sequence)
         });
         of_pools.chain(self.longest_in(&self.shaped.contended)).min_by_key(|waiter| waiter.sequence)
     }

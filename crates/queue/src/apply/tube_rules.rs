@@ -21,7 +21,7 @@ use crate::ids::{JobId, LogicalTime, SessionId, TubeId};
 use crate::level::Level;
 use crate::state::work::Work;
 use crate::state::{
-    Failure, FailureCause, FailureEvent, Fate, JobState, Order, Queue, Timer, tally,
+    Failure, FailureCause, FailureEvent, Fate, JobState, Order, Queue, ReadySince, Timer, tally,
 };
 
 /// The fractional part of the golden ratio, times 2^64.
@@ -157,13 +157,30 @@ impl Queue {
         Duration::from_micros(u64::try_from(micros).expect("it is at most the delay"))
     }
 
-    /// The job that makes a put with this delay redundant, if the tube has `coalesce`.
-    pub(super) fn coalesced(&self, tube: TubeId, delay: u32) -> Option<JobId> {
+    /// The job that takes the place of a put with this delay, if the tube has `coalesce`. `by` is the client.
+    pub(super) fn coalesce(
+        &mut self,
+        tube: TubeId,
+        delay: u32,
+        by: Option<SessionId>,
+    ) -> Option<JobId> {
         let tube = self.tube(tube);
-        tube.rules.as_ref()?.coalesce().filter(|is_on| **is_on)?;
+        if !*tube.rules.as_ref()?.coalesce()? || by.is_some_and(|session| self.is_mover(session)) {
+            return None;
+        }
         let due = self.after_seconds(delay);
         let delayed = || tube.first(Order::Delayed).filter(|(until, _)| *until <= due.0);
-        tube.first(Order::Ready).or_else(delayed).map(|(_, job)| job)
+        let (_, id) = tube.first(Order::Ready).or_else(delayed)?;
+        // The new request must not expire with the age of the old one.
+        if tube.has_expiry() {
+            let now = self.clock;
+            self.load(id);
+            self.job_mut(id).created = now;
+            if matches!(self.job(id).state, JobState::Ready { .. }) {
+                self.move_job(id, JobState::Ready { since: Some(ReadySince::Recorded(now)) });
+            }
+        }
+        Some(id)
     }
 
     /// Describes a failure of a hot job in its current tube.
@@ -301,7 +318,7 @@ impl Queue {
         let rules = Arc::clone(&persisted.rules);
         self.rule_book.set_last_turn(name, minute);
         let Some(tube) = self.tube_named(name) else { return };
-        if self.tube(tube).has_max_jobs() || self.coalesced(tube, 0).is_some() {
+        if self.coalesce(tube, 0, None).is_some() || self.tube(tube).has_max_jobs() {
             return self.drop_if_unused(tube);
         }
         let body = Bytes::from(rules.schedule_body().cloned().unwrap_or_default());

@@ -290,7 +290,7 @@ impl Queue {
             let tube = self.tubes.change(id_of_tube).expect("a watched tube exists");
             self.tables.add_waiter(tube, waiter);
             if let Some(pool) = self.shaped.pools.get_mut(id_of_tube) {
-                pool.waiters.entry(scope.clone()).or_default().insert(waiter);
+                pool.add_waiter(scope.clone(), waiter);
             }
             self.shaped.look(&mut self.contended, *id_of_tube, tube);
         }

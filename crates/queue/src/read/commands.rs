@@ -150,8 +150,7 @@ impl Queue {
 
     pub(super) fn stats_of(&self, id: TubeId, tube: &Tube, now: LogicalTime) -> TubeStats {
         let pause = tube.persisted.pause.filter(|pause| pause.until > now);
-        // Whoever watches its pool is a worker of this tube.
-        let pool = tube.pool().filter(|own| *own != id).map(|own| self.tube(own));
+        let (pool_watching, pool_waiting) = self.pool_workers(id, tube);
         TubeStats {
             name: tube.persisted.name.clone(),
             current_jobs_urgent: tube.urgent,
@@ -161,9 +160,8 @@ impl Queue {
             current_jobs_buried: tube.count(Order::Buried),
             total_jobs: tube.persisted.total_jobs,
             current_using: tube.using,
-            current_watching: tube.watching + pool.map_or(0, |own| own.watching),
-            current_waiting: self.count_waiters(tube)
-                + pool.map_or(0, |own| self.count_waiters(own)),
+            current_watching: tube.watching + pool_watching,
+            current_waiting: self.count_waiters(tube) + pool_waiting,
             cmd_delete: tube.persisted.deletes,
             cmd_pause_tube: tube.persisted.pauses,
             pause: pause.map_or(0, |pause| u64::from(pause.length)),
@@ -210,7 +208,7 @@ impl Queue {
 
     /// Counts the tube's waiters of live incarnations. This is computed on demand, because a new
     /// incarnation can invalidate thousands of waiters at once.
-    fn count_waiters(&self, tube: &Tube) -> u64 {
+    pub(super) fn count_waiters(&self, tube: &Tube) -> u64 {
         let living = |waiter: &&Waiter| self.is_of_present_incarnation(waiter.connection());
         if firsts_of_incarnations(&tube.waiters).all(|first| living(&first)) {
             return tube.waiters.len() as u64;

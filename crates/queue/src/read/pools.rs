@@ -6,6 +6,9 @@ use super::commands::TubeStats;
 use crate::ids::{LogicalTime, TubeId};
 use crate::state::{Queue, Tube};
 
+/// The most scopes that the statistics of one tube examine. Waiters with other scopes count as its workers.
+const COUNTED_SCOPES_MAX: usize = 16;
+
 /// Why a tube delivers no job at the moment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -45,9 +48,22 @@ impl Queue {
         Some(&self.tube(self.tube(id).pool()?).persisted.name)
     }
 
-    /// Whether this is the own tube of a pool.
-    pub fn is_pool(&self, name: &TubeName) -> bool {
-        self.tube_ids.get(name).is_some_and(|id| self.shaped.pools.contains_key(id))
+    /// Like [`Self::pool_of`], by the tube's name.
+    pub fn pool_of_name(&self, name: &TubeName) -> Option<&TubeName> {
+        self.pool_of(*self.tube_ids.get(name)?)
+    }
+
+    /// How many sessions watch a tube through its pool, and how many of them wait. Only waiters are known to lack
+    /// the permission.
+    pub(super) fn pool_workers(&self, id: TubeId, tube: &Tube) -> (u64, u64) {
+        let Some(own) = tube.pool().filter(|own| *own != id) else { return (0, 0) };
+        let scopes = self.shaped.pools[&own].waiters.iter().take(COUNTED_SCOPES_MAX);
+        let forbidden = scopes.filter(|(scope, _)| {
+            scope.as_ref().is_some_and(|it| !it.permits(&tube.persisted.name))
+        });
+        let forbidden: u64 = forbidden.map(|(_, waiters)| waiters.len() as u64).sum();
+        let own = self.tube(own);
+        (own.watching - forbidden, self.count_waiters(own).saturating_sub(forbidden))
     }
 
     /// The number of other tubes in the pool whose own tube this is.

@@ -11,8 +11,8 @@ use crate::ops::work_scope::WorkScope;
 /// How many forbidden tubes a search skips before it builds a view.
 const SKIPPED_MAX: usize = 8;
 
-/// The most views of one line. Each change of the line visits them all.
-const VIEWS_MAX: usize = 256;
+/// The most views of one line: more than a cluster can store tokens. Each change of the line visits them all.
+const VIEWS_MAX: usize = 2048;
 
 /// The most entries of all views, per entry of the line.
 const VIEW_ENTRIES_PER_TUBE_MAX: usize = 4;
@@ -24,6 +24,9 @@ pub(crate) struct Line {
     entries: Entries,
     /// The permitted entries for scopes that exclude many tubes. It is only a cache: no outcome depends on it.
     views: Mutex<BTreeMap<WorkScope, Entries>>,
+    /// Includes each waiting scope that permits a tube in the line, so that other waiters cost nothing per op. No
+    /// outcome depends on what else it has.
+    pub(crate) candidates: Mutex<BTreeSet<Option<WorkScope>>>,
 }
 
 impl PartialEq for Line {
@@ -79,10 +82,14 @@ impl Line {
     }
 }
 
-/// Drops the largest view if the views have reached a bound. Its scope is the likeliest to find a tube without it.
+/// Keeps the views within their bounds.
 fn trim(views: &mut BTreeMap<WorkScope, Entries>, tubes: usize) {
-    let entries: usize = views.values().map(BTreeSet::len).sum();
-    if (views.len() >= VIEWS_MAX || entries > tubes * VIEW_ENTRIES_PER_TUBE_MAX)
+    if views.len() >= VIEWS_MAX {
+        // Most are of tokens that have changed.
+        views.clear();
+    }
+    // The scope of the largest view is the likeliest to find a tube without it.
+    if views.values().map(BTreeSet::len).sum::<usize>() > tubes * VIEW_ENTRIES_PER_TUBE_MAX
         && let Some((scope, _)) = views.iter().max_by_key(|(_, view)| view.len())
     {
         views.remove(&scope.clone());

@@ -156,11 +156,17 @@ impl Pool {
         *ticket = self.issue(ticket.finish.max(self.persisted.now.saturating_sub(ROUND)), weight);
     }
 
+    pub(crate) fn add_waiter(&mut self, scope: Option<WorkScope>, waiter: Waiter) {
+        self.line.candidates.get_mut().insert(scope.clone());
+        self.waiters.entry(scope).or_default().insert(waiter);
+    }
+
     pub(crate) fn remove_waiter(&mut self, scope: &Option<WorkScope>, waiter: Waiter) {
         let Some(waiters) = self.waiters.get_mut(scope) else { return };
         waiters.remove(&waiter);
         if waiters.is_empty() {
             self.waiters.remove(scope);
+            self.line.candidates.get_mut().remove(scope);
         }
     }
 
@@ -182,7 +188,10 @@ impl Pool {
             return;
         }
         if let Some(ticket) = in_line {
-            self.line.insert((ticket, id), |scope| is_own || scope.permits(&tube.persisted.name));
+            let is_within = |scope: &WorkScope| is_own || scope.permits(&tube.persisted.name);
+            self.line.insert((ticket, id), is_within);
+            let served = self.waiters.keys().filter(|scope| scope.as_ref().is_none_or(is_within));
+            self.line.candidates.get_mut().extend(served.cloned());
         }
         if let Some(ticket) = before {
             self.line.remove((ticket, id));

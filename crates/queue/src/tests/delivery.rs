@@ -114,6 +114,7 @@ fn a_waiter_gets_only_permitted_jobs_when_its_tube_becomes_a_pool() {
          3 reserve-within s.2,t* = 3 waits
          4 reserve-within t* = 4 waits
          ! rules * pool=default = 3 RESERVED 2 b
+         ? stats-tube s.1 current-waiting current-watching = 0 1
          5 put 0 0 60 d = 5 INSERTED 4, 1 RESERVED 4 d",
     );
 }
@@ -232,4 +233,29 @@ fn jobs_that_fail_together_return_apart_and_never_early() {
         assert!(ready - before <= 1);
     }
     assert_eq!(ready, 10);
+}
+
+#[test]
+fn a_coalesced_put_has_the_full_time_until_it_expires() {
+    play(
+        "! rules default coalesce=true expire=3
+         1 put 0 0 60 a = 1 INSERTED 1
+         +2600
+         1 put 0 0 60 b = 1 INSERTED 1
+         +2999
+         ? stats-job 1 state = ready
+         +1
+         ? stats-job 1 state = buried",
+    );
+}
+
+#[test]
+fn waiters_without_a_permitted_job_are_not_examined_again() {
+    let mut player = play("! rules s.* pool=default");
+    (0..20).for_each(|tube| fill(&mut player, &format!("s.x{tube}"), 1));
+    for worker in 1..=300 {
+        player.line(&format!("{worker} reserve-within s.{worker}"));
+    }
+    assert!(player.queue.shaped.pools.values().all(|it| it.line.candidates.lock().is_empty()));
+    player.play("! operator put s.7 0 0 60 a = inserted 21, 7 RESERVED 21 a");
 }

@@ -71,8 +71,9 @@ pub(crate) fn answer(
         Command::StatsJob(id) => queue
             .job_stats(JobId(*id), context.now)
             .map_or(Reply::NotFound, |stats| Reply::Ok(job_stats(&stats, context))),
-        Command::StatsTube(tube) => stats_for_client(tube, queue, context)
-            .map_or(Reply::NotFound, |stats| Reply::Ok(tube_stats(&stats, context))),
+        Command::StatsTube(tube) => {
+            stats_for_client(tube, queue, context).map_or(Reply::NotFound, Reply::Ok)
+        }
         Command::ListTubes => Reply::Ok(list(queue.tube_names().filter(|tube| sees(tube)))),
         Command::ListTubeUsed => Reply::Using(context.used(queue)),
         Command::ListTubesWatched => Reply::Ok(list(context.watched(queue).iter())),
@@ -80,17 +81,14 @@ pub(crate) fn answer(
     }
 }
 
-/// A mover visits each tube, so it must not see the jobs of a pool twice.
-fn stats_for_client(
-    tube: &TubeName,
-    queue: &Queue,
-    context: &ReadContext<'_>,
-) -> Option<TubeStats> {
-    let is_mover = || context.watched(queue).iter().all(|it| it.as_str() == MOVER_TUBE);
-    match queue.is_pool(tube) && is_mover() {
-        true => queue.own_tube_stats(tube, context.now),
-        false => queue.tube_stats(tube, context.now),
-    }
+/// A mover visits each tube of a pool, so it gets the pool's name instead of its sums.
+fn stats_for_client(tube: &TubeName, queue: &Queue, context: &ReadContext<'_>) -> Option<Bytes> {
+    let is_mover = || matches!(&context.watched(queue)[..], [only] if only.as_str() == MOVER_TUBE);
+    let Some(pool) = queue.pool_of_name(tube).filter(|_| is_mover()) else {
+        return Some(tube_stats(&queue.tube_stats(tube, context.now)?, context));
+    };
+    let own = tube_stats(&queue.own_tube_stats(tube, context.now)?, context);
+    Some([&own[..], format!("pool: {pool}\n").as_bytes()].concat().into())
 }
 
 /// The length of the list that answers `command`, bytes; 0 if no list does.

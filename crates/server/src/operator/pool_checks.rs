@@ -13,6 +13,11 @@ pub(super) enum PoolError {
     )]
     Itself(TubeName),
     #[error(
+        "the coalesce of `{pattern}` would apply to the pool {pool} itself, where frameworks put the retries of all \
+         keys: set it only on the pool's tubes, or set coalesce=false on {pool} first"
+    )]
+    Coalesces { pool: TubeName, pattern: TubePattern },
+    #[error(
         "pools do not nest: {pool} is a pool, and the pattern `{pattern}` would put it into {outer}"
     )]
     Nested { pool: TubeName, pattern: TubePattern, outer: TubeName },
@@ -70,6 +75,7 @@ impl Book<'_> {
             Some(_) if rules.max_reserved().is_some() || rules.rate().is_some() => {
                 Err(PoolError::LimitsItself { pool, pattern })
             }
+            _ if rules.coalesce() == Some(&true) => Err(PoolError::Coalesces { pool, pattern }),
             _ => Ok(()),
         }
     }

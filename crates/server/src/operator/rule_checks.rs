@@ -195,6 +195,7 @@ mod tests {
             ("mail", &[("pool", "mail")], "cannot join itself"),
             ("mail.*", &[("pool", "trash.mail")], "another purpose"),
             ("mail*", &[("pool", "mail"), ("max_reserved", "1")], "the whole pool"),
+            ("mail*", &[("pool", "mail"), ("coalesce", "true")], "retries of all keys"),
             ("mail.*", &[("pool", "mail"), ("dead_letter", "mail.failed")], "outside the pool"),
         ] {
             let error = apply(&mut Queue::new(), &change(pattern, rules)).expect_err(words);

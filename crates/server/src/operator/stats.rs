@@ -26,7 +26,11 @@ impl Operator {
         Ok(self.member.read(|queue, now| {
             // Neither reply depends on the connection.
             let context = self.server.read_context(ConnectionNumber(0), now);
-            let tubes = names.iter().filter_map(|name| queue.tube_stats(name, now));
+            let hidden = visible.hidden_pools(queue);
+            let tubes = names.iter().filter_map(|name| match hidden.contains(name) {
+                true => queue.own_tube_stats(name, now),
+                false => queue.tube_stats(name, now),
+            });
             Reply::Stats {
                 server: text(&reads::stats(queue, &context)),
                 tubes: tubes.map(|tube| text(&reads::tube_stats(&tube, &context))).collect(),

@@ -38,14 +38,11 @@ impl<'a> Listing<'a> {
         visible: &'a Visible,
         pools: Option<&'a PoolView>,
     ) -> Self {
-        let hidden = queue.rules().filter_map(|(tubes, rules)| {
-            rules.pool().filter(|pool| !visible.has(tubes.as_str()) || !visible.has(pool.as_str()))
-        });
         Self {
             pattern,
             visible,
             pools,
-            hidden_pools: hidden.cloned().collect(),
+            hidden_pools: visible.hidden_pools(queue),
             pool_waits: PoolWaits::new(),
         }
     }

@@ -1,6 +1,9 @@
 //! The tubes that a caller may see. Every listing takes them as an argument.
 
-use beanpole_protocol::TubePattern;
+use std::collections::BTreeSet;
+
+use beanpole_protocol::{TubeName, TubePattern};
+use beanpole_queue::Queue;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Visible {
@@ -19,6 +22,14 @@ impl Visible {
             Self::All => true,
             Self::Only(patterns) => patterns.iter().any(|it| it.matches(tube)),
         }
+    }
+
+    /// The pools that can have tubes which the caller may not see.
+    pub(super) fn hidden_pools(&self, queue: &Queue) -> BTreeSet<TubeName> {
+        let hidden = queue.rules().filter_map(|(tubes, rules)| {
+            rules.pool().filter(|pool| !self.has(tubes.as_str()) || !self.has(pool.as_str()))
+        });
+        hidden.cloned().collect()
     }
 
     /// Whether the rules for `pattern` are shown: it names only visible tubes, or all tubes of one of the caller's

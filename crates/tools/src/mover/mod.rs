@@ -85,12 +85,13 @@ impl Order<'_> {
         if !is_json {
             writeln!(out, "Jobs get new ids, and their ages and counters are reset.")?;
         }
-        // A source at its tube limit refuses this, and must still be emptied.
+        // An older source at its tube limit refuses this, and must still be emptied.
         from.ask_all(&probe::declaration())?;
         // Only a beanpole knows keys, and has failure records. No put follows at the source.
         let key = Command::Key(PutKey::new(b"move").expect("it has letters"));
         let has_records = from.ask(&key)? == Reply::Keyed;
-        let mut mover = Mover { from, to, origin, has_records, has_warned: false, is_stopped };
+        let mut mover =
+            Mover { from, to, origin, has_records, has_warned: false, busy: None, is_stopped };
         let (verb, (jobs, sizes)) = match is_dry_run {
             true => ("Would be moved", mover.rehearse(tubes)?),
             false => ("Moved", (mover.move_tubes(tubes)? as u64, SizeCheck::default())),
@@ -128,6 +129,8 @@ struct Mover<'a> {
     has_records: bool,
     /// Their loss has been reported.
     has_warned: bool,
+    /// Workers have exhausted the `max_reserved` of a tube in this pass. Other tubes are moved first.
+    busy: Option<MoveError>,
     is_stopped: &'a AtomicBool,
 }
 
@@ -154,12 +157,23 @@ impl Mover<'_> {
         }
     }
 
-    /// The chosen tubes, or all.
+    /// The chosen tubes and the tubes of chosen pools, or all.
     fn tubes(&mut self, chosen: &[TubeName]) -> Result<Vec<TubeName>, MoveError> {
-        match chosen {
-            [] => self.from.tubes(),
-            chosen => Ok(chosen.to_vec()),
+        if chosen.is_empty() {
+            return self.from.tubes();
         }
+        let (mut tubes, mut has_pool) = (chosen.to_vec(), false);
+        for tube in chosen {
+            has_pool |= self.from.pool_of(tube)?.as_ref() == Some(tube);
+        }
+        if has_pool {
+            for tube in self.from.tubes()?.into_iter().filter(|it| !chosen.contains(it)) {
+                if self.from.pool_of(&tube)?.is_some_and(|pool| chosen.contains(&pool)) {
+                    tubes.push(tube);
+                }
+            }
+        }
+        Ok(tubes)
     }
 
     /// Moves jobs until a pass finds none, because clients may put more meanwhile. Returns how many.
@@ -174,8 +188,9 @@ impl Mover<'_> {
                 }
                 moved += self.move_tube(&tube)?;
             }
+            let busy = self.busy.take();
             if moved == before {
-                return Ok(moved);
+                return busy.map_or(Ok(moved), Err);
             }
         }
     }
@@ -249,6 +264,10 @@ impl Mover<'_> {
                 }
                 // The rule `max_reserved` limits the size of a batch.
                 Reply::OutOfMemory if !jobs.is_empty() => break,
+                reply @ Reply::OutOfMemory => {
+                    self.busy = Some(self.from.refused_in(tube, &Command::ReserveJob(id), &reply));
+                    break;
+                }
                 reply => return Err(self.from.refused_in(tube, &Command::ReserveJob(id), &reply)),
             };
             // A rule or an operator has moved it since the peek.

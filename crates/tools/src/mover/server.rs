@@ -109,6 +109,12 @@ impl Server {
         self.text(command).map(|yaml| Fields::read(&yaml))
     }
 
+    /// The pool of a tube, which a beanpole tells a declared mover.
+    pub(super) fn pool_of(&mut self, tube: &TubeName) -> Result<Option<TubeName>, MoveError> {
+        let stats = self.fields(&Command::StatsTube(tube.clone()))?;
+        Ok(TubeName::new(stats.text("pool").as_bytes()).ok())
+    }
+
     /// All tubes.
     pub(super) fn tubes(&mut self) -> Result<Vec<TubeName>, MoveError> {
         let yaml = self.text(&Command::ListTubes)?;

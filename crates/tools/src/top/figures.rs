@@ -138,9 +138,13 @@ impl Figures {
             (name, tube)
         };
         let tubes: BTreeMap<_, _> = tubes.iter().map(tube).collect();
-        // A caller may see a tube but not its pool.
+        // A caller may see a tube but not all of its pool.
+        let is_whole = |pool: &&String| {
+            tubes.contains_key(*pool)
+                && details.statuses.get(*pool).is_none_or(|it| it.pool_tubes.is_some())
+        };
         let pool = |name: &String| {
-            let pool = details.pool_of(name).filter(|pool| tubes.contains_key(*pool))?;
+            let pool = details.pool_of(name).filter(is_whole)?;
             Some((name.clone(), pool.clone()))
         };
         Self {

@@ -1,0 +1,45 @@
+//! Tells operators what a command on the name of a pool does not cover.
+
+use std::collections::BTreeSet;
+
+use super::member::Member;
+use beanpole_protocol::TubePattern;
+use beanpole_protocol::admin::PatternRules;
+use beanpole_tools::progress::say;
+
+/// Says where the other jobs are, if a command on jobs names a pool.
+pub(super) async fn of_jobs(member: &Member, tubes: &TubePattern) {
+    if tubes.name().is_some()
+        && let Ok(all) = member.client.rules().await
+        && let Some(patterns) = patterns_of(&all, tubes.as_str())
+    {
+        say(&format!(
+            "note: this covers only the jobs of the pool {tubes} itself. Its other tubes are {patterns}\n"
+        ));
+    }
+}
+
+/// Explains the rules that apply to each pool which `tubes` matches or feeds.
+pub(super) fn of_rules(all: &[PatternRules], tubes: &TubePattern) {
+    let fed =
+        all.iter().find(|it| it.pattern == tubes.as_str()).and_then(|it| it.values.get("pool"));
+    let pools: BTreeSet<_> = all.iter().filter_map(|it| it.values.get("pool")).collect();
+    for pool in pools.into_iter().filter(|pool| fed == Some(pool) || tubes.matches(pool)) {
+        if let Some(own) =
+            all.iter().find(|it| it.matches(pool)).filter(|it| !it.values.contains_key("pool"))
+            && let Some(patterns) = patterns_of(all, pool)
+        {
+            say(&format!(
+                "note: {pool} is the pool of {patterns}. A max_reserved or rate of '{}' limits all its tubes together; \
+                 other rules of that pattern do not reach them\n",
+                own.pattern
+            ));
+        }
+    }
+}
+
+fn patterns_of(all: &[PatternRules], pool: &str) -> Option<String> {
+    let feeding = all.iter().filter(|it| it.values.get("pool").is_some_and(|name| name == pool));
+    let quoted: Vec<_> = feeding.map(|it| format!("'{}'", it.pattern)).collect();
+    (!quoted.is_empty()).then(|| quoted.join(", "))
+}
