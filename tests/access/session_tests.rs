@@ -156,6 +156,17 @@ fn a_pool_delivers_only_from_tubes_that_are_permitted_now() {
 }
 
 #[test]
+fn a_worker_without_permission_for_any_tube_of_its_pool_is_reported() {
+    let scene = Scene::new(&["work=shop"]);
+    scene.tube(&["set", "shop.*", "pool=shop"]);
+    converse(
+        &mut scene.agent.client(),
+        &[("watch shop", "WATCHING"), ("reserve-with-timeout 0", "TIMED_OUT")],
+    );
+    wait_for_log(|| scene.server.log(), "permission denied: reserve (all tubes of the pool shop)");
+}
+
+#[test]
 fn a_wider_pattern_is_not_a_revocation() {
     let mut scene = Scene::new(&["put=mail.eu"]);
     let [mut client, _] = scene.clients();

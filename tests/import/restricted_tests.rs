@@ -154,6 +154,8 @@ fn move_takes_the_idle_tubes_of_a_named_pool_even_at_the_tube_limit() {
         format!("move --tube mail --from {} --to {}", from.server.address(), to.server.address());
     expect(&run(&line), 1, "OUT_OF_MEMORY (tube mail.out)");
     assert_eq!([from.states(), to.states()], ["reserved ready ready", "ready"]);
+    from.tube("set other coalesce=true");
+    expect(&run("tube put other d -b data"), 0, "this tube coalesces");
 }
 
 #[test]

@@ -47,7 +47,7 @@ const CAUSES: [(Cause, &str, &str); 15] = [
     (Cause::TubesLimit, "tubes limit", "the cluster's limit on tubes is reached"),
     (Cause::WatchesLimit, "watches limit", "the cluster's limit on watches is reached"),
     (Cause::HeldLimit, "held limit", "the cluster's limit on reserved jobs is reached"),
-    (Cause::MaxReserved, "max_reserved", "the tube has reached max_reserved"),
+    (Cause::MaxReserved, "max_reserved", "the tube has reached max_reserved or its rate"),
     (Cause::Connections, "connections", "no memory for more connections (--memory)"),
     (Cause::Unavailable, "unavailable", "this member has no quorum or is catching up"),
     (Cause::Authentication, "authentication", "invalid token, or a token sent without TLS"),

@@ -11,6 +11,7 @@ use crate::commands::values::read_tube;
 use beanpole_admin::RequestError;
 use beanpole_protocol::admin::{JobBody, MESSAGE_BYTES_MAX, PutRequest, Reply, Request};
 use beanpole_protocol::{TubeName, parse_seconds};
+use beanpole_tools::progress::say;
 
 /// The longest body that `put` can send: in base64, it fits into one message with the rest of the request.
 const BODY_BYTES_MAX: usize = (MESSAGE_BYTES_MAX as usize - 1024) / 4 * 3;
@@ -48,7 +49,13 @@ impl Put {
         let Self { priority, delay, ttr, .. } = *self;
         let (tube, body) = (self.tube.to_string(), read_body(&self.body)?);
         let put = PutRequest { tube, priority, delay, ttr, body, replaces: None };
-        member.client.ask(Request::Put(put)).await
+        let reply = member.client.ask(Request::Put(put)).await?;
+        if member.client.coalesces(self.tube.as_str()).await {
+            say(
+                "note: this tube coalesces: if a job was waiting, this is its id, and the new body was discarded\n",
+            );
+        }
+        Ok(reply)
     }
 }
 

@@ -226,8 +226,14 @@ fn keep_untouched(
 pub(super) async fn put(visit: &Visit, request: PutRequest) -> Result<Answer, Failure> {
     let (tube, replaces) = (request.tube.clone(), request.replaces);
     let id = visit.console.member.put(request).await?;
-    let replaced = replaces.map(|old| format!(", replacing job {old}")).unwrap_or_default();
-    let action = visit.action(format!("put job {id} into {tube}{replaced}"));
+    let detail = match replaces {
+        Some(old) => format!(", replacing job {old}"),
+        None if visit.console.member.coalesces(&tube).await => {
+            ", or kept it instead of a new one if it was waiting (coalesce)".to_owned()
+        }
+        None => String::new(),
+    };
+    let action = visit.action(format!("put job {id} into {tube}{detail}"));
     let number = visit.note(Action { jobs: 1, back: words::tube_link(&tube), ..action });
     // Not the page of the job, which a worker may have deleted by then.
     Ok(see_other(&words::change_link(number)))

@@ -287,6 +287,11 @@ impl Access {
         self.rights.read().cover(rights, "*")
     }
 
+    /// Whether any of `rights` applies to some tube that matches `pattern`.
+    pub(crate) fn allows_some(&self, rights: &[Right], pattern: &TubePattern) -> bool {
+        self.rights.read().patterns(rights).any(|own| own.overlaps(pattern))
+    }
+
     /// Up to `bytes_max` of the patterns of `rights`, including one that matches `tube`; `None` if none does.
     pub(crate) fn scope(
         &self,

@@ -125,7 +125,7 @@ impl Rights {
         WorkScope::new(self.patterns(&[Right::Work]))
     }
 
-    fn patterns(&self, rights: &[Right]) -> impl Iterator<Item = &TubePattern> {
+    pub(super) fn patterns(&self, rights: &[Right]) -> impl Iterator<Item = &TubePattern> {
         self.0.iter().filter(move |(right, _)| rights.contains(right)).map(|(_, pattern)| pattern)
     }
 

@@ -250,6 +250,7 @@ impl Authorizer {
             Action::Reserve { wait, half_closed } => {
                 let ignoring = Action::ReserveIgnoringDefault { wait, half_closed };
                 let watched = context.watched(queue);
+                self.report_forbidden_pool(&watched, queue, context.local);
                 (ignoring.level() <= queue.level() && self.lacks_only_default(&watched))
                     .then_some(ignoring)
             }
@@ -295,6 +296,19 @@ impl Authorizer {
     /// Whether `list-tubes` may show this tube to the client.
     pub(super) fn sees(&self, tube: &TubeName) -> bool {
         self.access.allows(ALL, tube)
+    }
+
+    /// Reports a watched pool none of whose other tubes are permitted. Its worker would only time out.
+    fn report_forbidden_pool(&self, watched: &[TubeName], queue: &Queue, local: &LocalCounters) {
+        for pool in watched.iter().filter(|tube| queue.pool_of_name(tube) == Some(tube)) {
+            let mut feeding = queue.rules().filter(|(_, rules)| rules.pool() == Some(pool));
+            if self.access.allows(WORK, pool)
+                && !feeding.any(|(pattern, _)| self.access.allows_some(WORK, pattern))
+            {
+                local.refusals.count(Cause::Permission, Some(CommandName::Reserve));
+                self.access.refuse(&format_args!("reserve (all tubes of the pool {pool})"));
+            }
+        }
     }
 
     /// Whether `default` is the only forbidden tube of several. pheanstalk 4 keeps watching it after a reconnect.
