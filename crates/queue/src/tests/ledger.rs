@@ -59,6 +59,8 @@ pub(super) struct Ledger {
     /// The limits and what there was of them, before the op that is being applied.
     limits: Limits,
     used: Limits,
+    /// The last batch ended with a rule that names a pool, whose tube is created even at the limit.
+    has_named_pool: bool,
     /// Whether the session of that op was open, or is opened by it.
     is_admitted: bool,
     /// Whether a rule may refuse puts, or keep jobs from workers. `rules_model` knows it exactly.
@@ -310,7 +312,12 @@ impl Ledger {
         if queue.continuations.iter().any(|(_, kept)| matches!(kept, Continuation::Kick { .. })) {
             self.forget_delays();
         }
+        if self.has_named_pool {
+            self.used.tubes = self.used.tubes.max(self.limits.tubes).max(queue.limits().tubes) + 1;
+        }
         self.look_at_limits(queue);
+        let names = |it: &Part| matches!(it, Part::Rules { rules, .. } if rules.pool().is_some());
+        self.has_named_pool = batch.parts.iter().any(names);
     }
 
     /// A batch was applied; returns its outcomes.
