@@ -15,14 +15,16 @@ use crate::single::Outcome;
 /// A batch of at least this many seeds must take every path of [`COVERAGE`].
 const COVERAGE_SEEDS_MIN: usize = 200;
 
-const COVERAGE: [&str; 25] = [
+const COVERAGE: [&str; 29] = [
     "backup restored",
     "bulk round",
     "checkpoint written",
+    "coalescing round",
     "crash between two disk writes",
     "damaged file refused",
     "early reply",
     "failover in time",
+    "forbidden job withheld",
     "jobs evicted",
     "joint configuration",
     "link timed out",
@@ -31,7 +33,9 @@ const COVERAGE: [&str; 25] = [
     "member replaced",
     "op deferred",
     "pipelined round",
+    "pool round",
     "quitters round",
+    "rate limit reached",
     "restart without a quorum",
     "retry round",
     "revocation round",
@@ -47,11 +51,13 @@ const COVERAGE: [&str; 25] = [
 const LEFT_OUT: [Bug; 2] = [Bug::MemoryUnbounded, Bug::RunCrcIgnored];
 
 /// A scenario must catch these, because random seeds allow what they do, or rarely provoke it.
-const SCRIPTED: [Bug; 7] = [
+const SCRIPTED: [Bug; 9] = [
     Bug::DeadAtOnce,
     Bug::DeposedSelects,
     Bug::NoPreVote,
     Bug::OutageCounts,
+    Bug::PaceForgotten,
+    Bug::RescopeIgnored,
     Bug::ServesWithoutQuorum,
     Bug::SilenceIsDeath,
     Bug::UnreceivedCounts,

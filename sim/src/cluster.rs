@@ -27,6 +27,7 @@ use crate::client::{Client, PATIENCE};
 use crate::world::{self, Ending, Machine, OUTSIDE, Process, dns, network, observer, sleep};
 
 /// The machines beside those of members.
+pub const POOL_AGENT: usize = 7;
 pub const AGENT: usize = 8;
 pub const TENANT_AGENT: usize = 9;
 pub const RESTORED: usize = 10;

@@ -136,4 +136,10 @@ bugs! {
     // Memory.
     MemoryUnbounded, "memory-unbounded", "Q10",
         "the budget for memory counts 64-fold";
+
+    // Pools and rate limits.
+    PaceForgotten, "pace-forgotten", "Q17",
+        "a queue that is loaded from a checkpoint starts its rate limits afresh";
+    RescopeIgnored, "rescope-ignored", "Q19",
+        "a resumed wait keeps its old permissions for the tubes of a pool";
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::mpsc::SyncSender;
 
 use anyhow::{Context, Result, bail};
+use beanpole_chaos::clock::Moment;
 use beanpole_chaos::history::{Backup, Line};
 use beanpole_chaos::workload::read_body;
 use beanpole_datadir::{BackupReader, CheckpointFiles, OpenError, codec, found};
@@ -23,7 +24,16 @@ use crate::world::{self, Process, now, observer, pick, sleep};
 pub(super) async fn run(cluster: Rc<Cluster>, delay: u64, lines: SyncSender<Line>) -> Result<()> {
     sleep(delay).await;
     let began = now();
-    let (files, anchor) = until("a backup", async || take(&cluster).await).await?;
+    let Some(ended) = restore_backup(&cluster).await? else { return Ok(()) };
+    let jobs = jobs(&cluster).await?;
+    cluster.kill(RESTORED);
+    observer::count("backup restored");
+    Ok(lines.send(Line::Backup(Backup { began, ended, jobs }))?)
+}
+
+/// Starts [`RESTORED`] from a new backup, and returns when that was taken. `None` if a fault has damaged it.
+pub async fn restore_backup(cluster: &Cluster) -> Result<Option<Moment>> {
+    let (files, anchor) = until("a backup", async || take(cluster).await).await?;
     let ended = now();
     let machine = &cluster.hosts[RESTORED].machine;
     machine.state.lock().is_foreign = true;
@@ -31,15 +41,12 @@ pub(super) async fn run(cluster: Rc<Cluster>, delay: u64, lines: SyncSender<Line
     match Process::new(machine).spawn(async move { restore(files, disk, &anchor) }).await? {
         Ok(()) => {}
         // The fault `Flip` may have damaged a run file that the member had not read yet.
-        Err(_) if cluster.hosts.iter().any(|host| host.may_exit.get()) => return Ok(()),
+        Err(_) if cluster.hosts.iter().any(|host| host.may_exit.get()) => return Ok(None),
         Err(error) => return Err(error).context("cannot restore the backup"),
     }
     cluster.spawn(RESTORED);
     cluster.until_serving(RESTORED).await?;
-    let jobs = jobs(&cluster).await?;
-    cluster.kill(RESTORED);
-    observer::count("backup restored");
-    Ok(lines.send(Line::Backup(Backup { began, ended, jobs }))?)
+    Ok(Some(ended))
 }
 
 async fn take(cluster: &Cluster) -> Option<(CheckpointFiles, Anchor)> {

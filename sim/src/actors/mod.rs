@@ -6,6 +6,7 @@
 mod backup;
 mod bulk;
 mod pipeliner;
+mod pools;
 mod quitters;
 mod retry;
 mod rules;
@@ -21,19 +22,21 @@ use beanpole_chaos::history::Line;
 use futures_util::future::try_join_all;
 use tokio::task::{JoinHandle, spawn_local};
 
+pub use self::backup::restore_backup;
 pub use self::bulk::all_of;
+pub use self::pools::{Pool, coalesce};
 pub use self::quitters::expect_unharmed;
 pub use self::retry::{fail_jobs, retry_once};
 pub use self::rules::set_rules;
 pub use self::tenant::TokensFile;
 pub use self::tokens::{accepts, create_token, revocation};
 use crate::client::is_interruption;
-use crate::cluster::{Cluster, TENANT_AGENT};
+use crate::cluster::Cluster;
 use crate::plan::Plan;
 use crate::world::{observer, sleep, within};
 
 pub fn need_agent(plan: &Plan) -> bool {
-    plan.has_bulk || plan.has_rules || plan.has_tokens || plan.has_quitters
+    plan.has_bulk || plan.has_rules || plan.has_tokens || plan.has_quitters || plan.has_pools
 }
 
 pub struct Actors {
@@ -71,10 +74,22 @@ impl Actors {
             actors.repeat("pipelined round", pipeliner::round);
         }
         if let Some(file) = tokens_file {
-            cluster.start_agent(TENANT_AGENT, Some(tenant::CREDENTIALS)).await?;
+            TokensFile::start_tenant_agent(cluster).await?;
             let round = async move |it: &Cluster, round| tenant::round(it, &file, round).await;
             actors.repeat("revocation round", round);
             actors.repeat("token round", tokens::round);
+        }
+        if plan.has_pools {
+            if plan.has_tokens {
+                TokensFile::start_pool_agent(cluster).await?;
+            }
+            actors.repeat("pool round", pools::round);
+            let wait = async || {
+                sleep(within(0..500)).await;
+                anyhow::Ok(())
+            };
+            let round = async move |it: &Cluster, round| coalesce(it, round, wait).await;
+            actors.repeat("coalescing round", round);
         }
         if plan.has_backup {
             let delay = within(1_000..plan.fault_millis);

@@ -8,10 +8,11 @@ use beanpole_server::access::shown_hash;
 use tempfile::NamedTempFile;
 use tokio::time::timeout;
 
-use crate::cluster::{AGENT, Cluster, TENANT_AGENT};
+use crate::cluster::{AGENT, Cluster, POOL_AGENT, TENANT_AGENT};
 use crate::world::{sleep, within};
 
-pub(super) const CREDENTIALS: &str = "payer 0123456789abcdef0123456789abcdef";
+const POOL_CREDENTIALS: &str = "pooled 89abcdef0123456789abcdef01234567";
+const CREDENTIALS: &str = "payer 0123456789abcdef0123456789abcdef";
 
 /// The tokens file of all members. It is a real file, because they do not read it through their `Disk`.
 pub struct TokensFile(NamedTempFile);
@@ -27,12 +28,24 @@ impl TokensFile {
         self.0.path().to_owned()
     }
 
+    /// Starts the agent whose permissions [`Self::allow`] changes.
+    pub async fn start_tenant_agent(cluster: &Cluster) -> Result<()> {
+        cluster.start_agent(TENANT_AGENT, Some(CREDENTIALS)).await
+    }
+
+    /// Starts the agent that may work only on `ops.pool.*`.
+    pub async fn start_pool_agent(cluster: &Cluster) -> Result<()> {
+        cluster.start_agent(POOL_AGENT, Some(POOL_CREDENTIALS)).await
+    }
+
     /// All other clients get narrow permissions too, so that their ops carry patterns.
-    fn allow(&self, tubes: &str) -> Result<()> {
+    pub fn allow(&self, tubes: &str) -> Result<()> {
         let own = "default,tube-*,ops.*";
-        let hash = shown_hash(CREDENTIALS.split_once(' ').map_or("", |(_, token)| token));
+        let [hash, pool_hash] = [CREDENTIALS, POOL_CREDENTIALS]
+            .map(|it| shown_hash(it.split_once(' ').map_or("", |(_, token)| token)));
         let text = format!(
-            "anonymous: put={own} work={own} manage={own} look=*\npayer: {hash} work={tubes}\n"
+            "anonymous: put={own} work={own} manage={own} look=*\npayer: {hash} work={tubes}\n\
+             pooled: {pool_hash} work=ops.pool.* look=*\n"
         );
         Ok(std::fs::write(self.0.path(), text)?)
     }

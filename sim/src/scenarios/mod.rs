@@ -8,6 +8,7 @@ mod freezes;
 mod membership;
 mod operators;
 mod outages;
+mod pools;
 mod sockets;
 mod unreceived;
 
@@ -65,6 +66,10 @@ pub fn all() -> Vec<Scenario> {
             a_run_that_was_missed_in_an_outage_is_made_up_at_once,
             a_session_that_opens_just_before_a_long_outage_continues,
             a_revoked_token_stays_revoked_when_a_member_restarts_alone;
+        pools:
+            shares_and_coalescing_survive_failovers_and_snapshots,
+            only_a_new_rate_or_a_restored_backup_allows_another_burst,
+            a_resumed_wait_for_a_pool_has_the_new_permissions;
         sockets:
             simulated_sockets_behave_as_those_of_linux;
         unreceived:

@@ -231,6 +231,7 @@ impl Queue {
                 return self.end_connection(connection, is_by_client, work);
             }
             Action::Identify(ref peer) => return self.identify(id, peer),
+            Action::Rescope { .. } if planted::is(Bug::RescopeIgnored) => return,
             Action::Rescope { ref token, ref scope } => return self.rescope(token, scope),
             Action::Detach => return self.detach(connection),
             Action::Early(ref early) => return self.apply_early(connection, op, early, work),

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use beanpole_planted::{self as planted, Bug};
+
 use crate::ids::TubeId;
 use crate::state::validation::{Item, RestoreError, contradiction, require};
 use crate::state::{BlockedBy, PersistedPool, PersistedShaping, Queue};
@@ -26,7 +28,7 @@ impl Queue {
             let tube = tube.ok_or(contradiction(Item::Tube(id), "is shaped but does not exist"))?;
             tube.shaping.get_or_insert_default().persisted.ticket = persisted.ticket;
             self.tables.shaped_tubes += 1;
-            self.set_pace(id, persisted.pace);
+            self.set_pace(id, persisted.pace.filter(|_| !planted::is(Bug::PaceForgotten)));
         }
         self.open_pools(&records.pools);
         records.pools.keys().try_for_each(|id| {

@@ -1,0 +1,145 @@
+//! Pools, rates and coalescing while members fail, and load their state from checkpoints, snapshots and backups.
+
+use std::rc::Rc;
+
+use anyhow::{Result, ensure};
+use beanpole_protocol::admin::{CheckpointRequest, Request};
+use beanpole_raft::CheckpointLimits;
+
+use super::clients::{lead, put, roles};
+use crate::actors::{Pool, TokensFile, coalesce, restore_backup, set_rules};
+use crate::cluster::{AGENT, Cluster, POOL_AGENT, RESTORED, Setup, TENANT_AGENT};
+use crate::faults::Kind;
+use crate::world::{observer, sleep, within};
+
+/// Three members with tokens and agents, which evict jobs and purge their logs early.
+async fn start(tokens: &TokensFile) -> Result<Rc<Cluster>> {
+    let setup = Setup {
+        tokens_file: Some(tokens.path()),
+        hot_bytes_max: Some(4 << 10),
+        checkpoints: CheckpointLimits { log_bytes_min: 32 << 10, replay_ops_max: 200 },
+        ..Setup::of(3)
+    };
+    let cluster = Cluster::start(setup, 3).await?;
+    cluster.start_agent(AGENT, None).await?;
+    TokensFile::start_tenant_agent(&cluster).await?;
+    TokensFile::start_pool_agent(&cluster).await?;
+    Ok(cluster)
+}
+
+async fn fail_over(cluster: &Cluster) -> Result<()> {
+    let leader = cluster.leader().await?;
+    cluster.kill(leader);
+    sleep(within(500..1_500)).await;
+    cluster.spawn(leader);
+    cluster.until_all_serve().await
+}
+
+async fn restart_from_checkpoints(cluster: &Cluster) -> Result<()> {
+    for member in cluster.members() {
+        cluster.order(member, Request::Checkpoint(CheckpointRequest::default())).await?;
+    }
+    sleep(1_000).await;
+    cluster.members().into_iter().for_each(|member| cluster.kill(member));
+    cluster.members().into_iter().for_each(|member| cluster.spawn(member));
+    cluster.until_all_serve().await
+}
+
+/// Replaces a follower, and lets the new member lead.
+async fn lead_from_snapshot(cluster: &Cluster) -> Result<()> {
+    let [leader, follower, _] = roles(cluster).await?;
+    let mut client = cluster.client(leader).await?;
+    client.expect("use ops.ballast", "USING").await?;
+    // Only whole segments of the log are purged.
+    for _ in 0..20 {
+        client.put("0 0 600", &"x".repeat(60_000)).await?;
+        sleep(100).await;
+    }
+    let before = count("snapshot installed");
+    Kind::Replace.suffer(cluster, &[follower], 0).await?;
+    cluster.until_all_serve().await?;
+    ensure!(count("snapshot installed") > before, "the new member needed no snapshot");
+    ensure!(count("jobs evicted") > 0, "no job was evicted");
+    lead(cluster, follower).await
+}
+
+fn count(path: &str) -> u64 {
+    observer::counts().get(path).copied().unwrap_or(0)
+}
+
+pub(super) async fn shares_and_coalescing_survive_failovers_and_snapshots() -> Result<()> {
+    let tokens = TokensFile::new()?;
+    let cluster = start(&tokens).await?;
+    let mut pool = Pool::open(&cluster, 0).await?;
+    pool.fill(&cluster, [2, 5], 5).await?;
+    tokio::try_join!(pool.work(9), fail_over(&cluster))?;
+    let reload = async || {
+        lead_from_snapshot(&cluster).await?;
+        restart_from_checkpoints(&cluster).await
+    };
+    coalesce(&cluster, 0, reload).await?;
+    pool.drain().await?;
+    pool.fill(&cluster, [3, 1], 10).await?;
+    tokio::try_join!(pool.drain(), restart_from_checkpoints(&cluster)).map(drop)
+}
+
+pub(super) async fn only_a_new_rate_or_a_restored_backup_allows_another_burst() -> Result<()> {
+    let tokens = TokensFile::new()?;
+    let cluster = start(&tokens).await?;
+    set_rules(&cluster, "ops.pool.0.*", &["pool=ops.pool.0"]).await?;
+    set_rules(&cluster, "ops.pool.0", &["rate=1/h", "burst=2"]).await?;
+    for tube in ["ops.pool.0.a", "ops.pool.0.b"] {
+        for _ in 0..4 {
+            put(&cluster, AGENT, tube, "0 0 600").await?;
+        }
+    }
+    expect_burst(&cluster, POOL_AGENT, 2).await?;
+    fail_over(&cluster).await?;
+    expect_burst(&cluster, POOL_AGENT, 0).await?;
+    lead_from_snapshot(&cluster).await?;
+    expect_burst(&cluster, cluster.leader().await?, 0).await?;
+    restart_from_checkpoints(&cluster).await?;
+    set_rules(&cluster, "ops.pool.0", &["max_reserved=5"]).await?;
+    expect_burst(&cluster, POOL_AGENT, 0).await?;
+    set_rules(&cluster, "ops.pool.0", &["rate=2/h"]).await?;
+    expect_burst(&cluster, POOL_AGENT, 2).await?;
+    ensure!(restore_backup(&cluster).await?.is_some(), "the backup is damaged");
+    expect_burst(&cluster, RESTORED, 2).await
+}
+
+/// Checks that the pool delivers exactly this many jobs, each from another tube.
+async fn expect_burst(cluster: &Cluster, machine: usize, jobs: usize) -> Result<()> {
+    let (mut worker, mut tubes) = (cluster.client(machine).await?, Vec::new());
+    worker.expect("watch ops.pool.0", "WATCHING").await?;
+    for _ in 0..jobs {
+        worker.send("reserve-with-timeout 1").await?;
+        let id = worker.reserved().await?;
+        let tube = worker.stats(&format!("stats-job {id}"), &["tube"]).await?;
+        ensure!(!tubes.contains(&tube), "{tube:?} had two turns in a round");
+        tubes.push(tube);
+        worker.expect(&format!("delete {id}"), "DELETED").await?;
+    }
+    worker.expect("reserve-with-timeout 1", "TIMED_OUT").await
+}
+
+pub(super) async fn a_resumed_wait_for_a_pool_has_the_new_permissions() -> Result<()> {
+    let tokens = TokensFile::new()?;
+    tokens.allow("ops.pay,ops.pay.old")?;
+    let cluster = start(&tokens).await?;
+    let mut worker = cluster.waiter(TENANT_AGENT, "ops.pay").await?;
+    let permitted_later = put(&cluster, AGENT, "ops.pay.new", "0 0 600").await?;
+    set_rules(&cluster, "ops.pay.*", &["pool=ops.pay"]).await?;
+    restart_from_checkpoints(&cluster).await?;
+    worker.expect_silence(2_000).await?;
+    tokens.allow("ops.pay,ops.idle")?;
+    cluster.reload_tokens()?;
+    sleep(within(0..100)).await;
+    put(&cluster, AGENT, "ops.pay.old", "0 0 600").await?;
+    fail_over(&cluster).await?;
+    worker.expect_silence(2_000).await?;
+    // The loss of `ops.idle` ends the connection, so the agent resumes the session.
+    tokens.allow("ops.pay,ops.pay.new")?;
+    cluster.reload_tokens()?;
+    ensure!(worker.reserved().await? == permitted_later, "the worker got another job");
+    Ok(())
+}
