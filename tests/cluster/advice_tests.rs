@@ -28,7 +28,7 @@ fn an_emptied_member_creates_no_second_cluster_while_its_peers_expect_it() {
 
 fn restarted_alone() -> Cluster {
     let mut cluster = cluster_of(3);
-    cluster.client(0).put("0 0 60", b"job").unwrap();
+    cluster.client(0).put("0 0 60", b"job").expect("a reply");
     assert_eq!(run(&cluster, &["tube", "list"]).stderr, "");
     (0..3).for_each(|member| cluster.kill(member));
     cluster.spawn(0);
