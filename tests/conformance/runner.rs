@@ -4,8 +4,6 @@ use std::collections::BTreeMap;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use rustix::process::Signal;
-
 use super::bytes;
 use super::pattern::Pattern;
 use super::transcript::{self, Action, Deed, Section, Step};
@@ -142,7 +140,7 @@ impl Conversation {
                 Ok(())
             }
             Action::Drain => {
-                self.host.signal(Signal::USR1);
+                self.host.drain();
                 Ok(())
             }
             Action::Restart => {

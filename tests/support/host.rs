@@ -8,7 +8,7 @@ use rustix::process::Signal;
 
 use super::{
     Agent, Client, Cluster, ClusterOptions, Server, ServerOptions, Target, agent_before,
-    agent_before_one, cluster_options,
+    agent_before_one, cluster_options, wait_for_log,
 };
 
 /// After this time, no jobs are reserved any more by clients of killed members: they keep them for a while,
@@ -100,14 +100,17 @@ impl Host {
         narrow.get_or_insert_with(|| agent_before_one(cluster, 0)).client()
     }
 
-    /// Sends a signal to all processes of servers.
-    pub(crate) fn signal(&self, signal: Signal) {
+    /// Sends SIGUSR1 to all servers. It waits for each member, because `stats` shows only whether one of them drains.
+    pub(crate) fn drain(&self) {
         let cluster = match self {
-            Self::One(server) => return server.signal(signal).expect("the server runs"),
+            Self::One(server) => return server.signal(Signal::USR1).expect("the server runs"),
             Self::Three(cluster) => cluster,
             Self::Agent(behind) => &behind.cluster,
         };
-        (0..cluster.member_count()).for_each(|member| cluster.signal(member, signal));
+        for member in 0..cluster.member_count() {
+            cluster.signal(member, Signal::USR1);
+            wait_for_log(|| cluster.log(member), "draining: new jobs are refused");
+        }
     }
 
     /// Kills all processes of servers, and starts them again. In a cluster, waits until jobs that were

@@ -3,8 +3,6 @@
 use std::thread;
 use std::time::Duration;
 
-use rustix::process::Signal;
-
 use super::canonical::Reply;
 use super::line::Input;
 use crate::support::{Client, Contender, Host, PATIENCE, ServerOptions, now};
@@ -161,7 +159,7 @@ impl Side {
     }
 
     fn drain(&mut self) {
-        self.host.signal(Signal::USR1);
+        self.host.drain();
         self.wait_for("draining", "true");
     }
 
