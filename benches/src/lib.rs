@@ -18,3 +18,4 @@ pub mod frameworks;
 pub mod refill;
 pub mod side_by_side;
 pub mod size;
+pub mod slow_disk;

@@ -1,4 +1,4 @@
-//! Measures the jobs per second of real Laravel and Symfony workers, with a 2 ms fsync.
+//! Measures the jobs per second of real Laravel and Symfony workers, on a disk whose writes take 2 ms.
 //!
 //! The applications are those of `tests/frameworks`. They reach three members through an agent, with TLS and
 //! a token, or beanstalkd directly. Each measurement has new servers and a backlog of jobs that do no work.
@@ -15,13 +15,13 @@ use std::{
     time::Duration,
 };
 
-use beanpole_chaos::program::released;
+use beanpole_chaos::{program::released, testbed::SlowVolume};
 use clap::Parser;
 use tempfile::TempDir;
 
 use self::{
     application::{Application, Framework},
-    queue::Queue,
+    queue::{Queue, WRITE_TIME},
 };
 use crate::common::{
     Fallible,
@@ -71,6 +71,9 @@ fn compare(options: &Options, arguments: &[String]) -> Fallible<Ending> {
     if let Some(missing) = options.only.iter().find(|framework| !framework.is_installed()) {
         return Ok(Ending::Skipped(format!("{missing:?} is not installed")));
     }
+    if let Err(why) = SlowVolume::mount(WRITE_TIME) {
+        return Ok(Ending::Skipped(why));
+    }
     let old = match released(options.released.as_deref())? {
         Ok(old) => old,
         Err(why) => return Ok(Ending::Skipped(why)),
@@ -100,9 +103,10 @@ fn measure(
     seconds: u8,
 ) -> Fallible<f64> {
     let dir = TempDir::new_in(server::bench_dir()?)?;
+    let disk = SlowVolume::mount(WRITE_TIME)?;
     let queue = match beanpole {
-        Some(program) => Queue::cluster(program, dir.path())?,
-        None => Queue::beanstalkd(dir.path())?,
+        Some(program) => Queue::cluster(program, dir.path(), &disk)?,
+        None => Queue::beanstalkd(&disk)?,
     };
     let application = Application::install(framework, dir.path().join("app"), queue.address())?;
     workers::rate(&application, &queue, workers, Duration::from_secs(seconds.into()))

@@ -1,4 +1,4 @@
-//! The servers behind an application, with a slow fsync.
+//! The servers behind an application, on a slow disk.
 
 use std::{
     fs::{self, File, Permissions},
@@ -10,7 +10,7 @@ use std::{
 };
 
 use beanpole_chaos::testbed::{
-    self, Agent, Cluster, ClusterOptions, Program, Server, ServerOptions, Transport, slow_fsync,
+    self, Agent, Cluster, ClusterOptions, Program, Server, ServerOptions, SlowVolume, Transport,
 };
 
 use crate::common::{
@@ -19,8 +19,8 @@ use crate::common::{
     server::{ServerKind, cluster_options},
 };
 
-/// The duration of an fsync on network block storage.
-const FSYNC: Duration = Duration::from_millis(2);
+/// The duration of a write on network block storage.
+pub(super) const WRITE_TIME: Duration = Duration::from_millis(2);
 
 /// Running servers. They are killed when this is dropped.
 pub(super) enum Queue {
@@ -29,28 +29,27 @@ pub(super) enum Queue {
 }
 
 impl Queue {
-    /// Starts `beanstalkd -b -f0`, with its files in `dir`.
-    pub(super) fn beanstalkd(dir: &Path) -> Fallible<Self> {
+    /// Starts `beanstalkd -b -f0`, with its files on `disk`.
+    pub(super) fn beanstalkd(disk: &SlowVolume) -> Fallible<Self> {
         let program = Program::Beanstalkd(ServerKind::BeanstalkdF0.program().to_owned());
-        let (flags, data) = (vec!["-f0".to_owned()], Some(dir.to_owned()));
+        let (flags, data) = (vec!["-f0".to_owned()], Some(disk.path().to_owned()));
         let options = ServerOptions { flags, data, transport: Transport::Tcp };
-        let server = Server::preloading(program, options, Some(slow_fsync(dir, FSYNC)?))?;
+        let server = Server::try_start(program, options)?;
         Ok(Self::Beanstalkd(Box::new(server)))
     }
 
-    /// Starts three members with mutual TLS and tokens, and an agent. The token files go into `dir`.
-    pub(super) fn cluster(program: &Path, dir: &Path) -> Fallible<Self> {
+    /// Starts three members on `disk` with mutual TLS and tokens, and an agent. The token files go into `dir`.
+    pub(super) fn cluster(program: &Path, dir: &Path, disk: &SlowVolume) -> Fallible<Self> {
         let (tokens, token) = (dir.join("tokens"), dir.join("app.token"));
         // The released server has no `token new --tokens`.
         let mut create = Command::new(beanpole());
         create.args(["token", "new", "app", "--allow", "put=mail.*", "--allow", "work=mail.*"]);
         testbed::run(create.arg("--tokens").arg(&tokens).stdout(File::create(&token)?))?;
         fs::set_permissions(&token, Permissions::from_mode(0o600))?;
-        let library = slow_fsync(dir, FSYNC)?.display().to_string();
         let cluster = Cluster::try_start(ClusterOptions {
             has_tls: true,
             flags: vec![format!("--tokens={}", tokens.display())],
-            environment: vec![("LD_PRELOAD".to_owned(), library)],
+            place: Some(disk.path().to_owned()),
             ..cluster_options(program)?
         })?;
         cluster.certificates().add(&["app"])?;

@@ -20,6 +20,7 @@ mod random;
 mod resolver;
 mod server;
 mod slow_disk;
+mod slow_volume;
 mod tokens;
 
 pub use agent::{AGENT_CERTIFICATE, Agent};
@@ -40,4 +41,5 @@ pub use random::Random;
 pub use resolver::DnsAnswer;
 pub use server::{Program, Server, ServerOptions, Transport, free_port, ready_port};
 pub use slow_disk::slow_fsync;
+pub use slow_volume::SlowVolume;
 pub use tokens::Tokens;
