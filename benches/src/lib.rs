@@ -16,6 +16,7 @@ mod common;
 pub mod failover;
 pub mod frameworks;
 pub mod refill;
+pub mod round_trips;
 pub mod side_by_side;
 pub mod size;
 pub mod slow_disk;

@@ -5,7 +5,8 @@
 #![no_main]
 
 use beanpole_protocol::trunk::{
-    ClientFrame, ClientFrameDecoder, FrameError, MemberFrame, MemberFrameDecoder, UnreceivedReport,
+    ClientFrame, ClientFrameDecoder, FrameError, Incoming, LocalAnswer, MemberFrame,
+    MemberFrameDecoder, UnreceivedReport,
 };
 use bytes::BytesMut;
 use libfuzzer_sys::fuzz_target;
@@ -18,7 +19,9 @@ fuzz_target!(|data: &[u8]| {
     check(input, cut, client_decoder, ClientFrame::encode);
     check(input, cut, member_decoder, MemberFrame::encode);
     let _report = UnreceivedReport::parse(&[b"unreceived ", input, b"\r\n"].concat());
-    // Views are not returned as frames, so only the independence of the packets can be checked.
+    let payload = input.to_vec().into();
+    assert!(LocalAnswer::parse(&payload).is_none_or(|answer| answer.payload() == payload));
+    // Views and offers may have words that are ignored, so only the independence of the packets can be checked.
     let (left, right) = input.split_at(cut);
     assert_eq!(decode(&[input], view_decoder()), decode(&[left, right], view_decoder()));
 });
@@ -35,9 +38,15 @@ fn member_decoder() -> Next<MemberFrame> {
     Box::new(move |input| decoder.next_frame(input))
 }
 
-fn view_decoder() -> Next<MemberFrame> {
+fn view_decoder() -> Next<Incoming> {
     let mut decoder = MemberFrameDecoder::with_views(PAYLOAD_BYTES_MAX);
-    Box::new(move |input| decoder.next_frame(input))
+    Box::new(move |input| {
+        let incoming = decoder.next_incoming(input)?;
+        if let Some(Incoming::Stats(stats)) = &incoming {
+            let _yaml = stats.yaml(std::time::Duration::MAX);
+        }
+        Ok(incoming)
+    })
 }
 
 fn check<F: std::fmt::Debug + PartialEq>(

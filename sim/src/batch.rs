@@ -15,7 +15,7 @@ use crate::single::Outcome;
 /// A batch of at least this many seeds must take every path of [`COVERAGE`].
 const COVERAGE_SEEDS_MIN: usize = 200;
 
-const COVERAGE: [&str; 29] = [
+const COVERAGE: [&str; 32] = [
     "backup restored",
     "bulk round",
     "checkpoint written",
@@ -34,6 +34,7 @@ const COVERAGE: [&str; 29] = [
     "op deferred",
     "pipelined round",
     "pool round",
+    "prediction confirmed",
     "quitters round",
     "rate limit reached",
     "restart without a quorum",
@@ -43,18 +44,21 @@ const COVERAGE: [&str; 29] = [
     "rules round",
     "run files compacted",
     "session moved",
+    "session opened with its commands",
     "snapshot installed",
     "torn log tail",
+    "visitors round",
 ];
 
 /// Memory is not simulated, and a flipped bit rarely hits a body in a run file.
 const LEFT_OUT: [Bug; 2] = [Bug::MemoryUnbounded, Bug::RunCrcIgnored];
 
 /// A scenario must catch these, because random seeds allow what they do, or rarely provoke it.
-const SCRIPTED: [Bug; 9] = [
+const SCRIPTED: [Bug; 10] = [
     Bug::DeadAtOnce,
     Bug::DeposedSelects,
     Bug::NoPreVote,
+    Bug::OpeningUnfenced,
     Bug::OutageCounts,
     Bug::PaceForgotten,
     Bug::RescopeIgnored,

@@ -23,6 +23,7 @@ pub struct Plan {
     pub has_backup: bool,
     pub has_pipeliner: bool,
     pub has_quitters: bool,
+    pub has_visitors: bool,
     pub has_pools: bool,
     /// Few kinds at a time reach deeper than all of them. Some seeds have none, because the checks of delays and
     /// TTRs are lenient around a fault.
@@ -58,6 +59,7 @@ impl Plan {
             has_backup: once_in(4),
             has_pipeliner: once_in(3),
             has_quitters: once_in(3),
+            has_visitors: once_in(3),
             has_pools: once_in(4),
             fault_millis: within(3_000..8_000),
             faults,

@@ -25,8 +25,8 @@ use tokio::{
 
 use crate::common::{Fallible, clock};
 
-/// The mean pause of a library between two commands, milliseconds.
-const PAUSE_MS: u64 = 2_000;
+/// The commands of all libraries together. Some command then waits for nearly all of a failover.
+const COMMANDS_PER_SECOND: u64 = 5_000;
 /// One library in this many holds a job.
 const HOLDER_EVERY: u32 = 10;
 /// How many connect at once.
@@ -110,7 +110,7 @@ async fn work(address: SocketAddr, connections: u32, state: &Arc<State>) -> Acco
         let (state, connecting) = (Arc::clone(state), Arc::clone(&connecting));
         at_work.spawn(async move {
             let mut asked = Vec::new();
-            let end = live(address, number, &state, &connecting, &mut asked).await;
+            let end = live(address, (number, connections), &state, &connecting, &mut asked).await;
             (asked, end)
         });
     }
@@ -125,7 +125,7 @@ async fn work(address: SocketAddr, connections: u32, state: &Arc<State>) -> Acco
 /// Runs one library.
 async fn live(
     address: SocketAddr,
-    number: u32,
+    (number, connections): (u32, u32),
     state: &State,
     connecting: &Semaphore,
     asked: &mut Vec<Asked>,
@@ -139,10 +139,12 @@ async fn live(
     let mut random = Random::new(u64::from(number) + 1);
     let (command, reply) = match held {
         Some(id) => (format!("touch {id}\r\n"), "TOUCHED"),
-        None => ("list-tube-used\r\n".to_owned(), "USING crowd"),
+        // The agent cannot answer this itself.
+        None => ("peek-buried\r\n".to_owned(), "NOT_FOUND"),
     };
+    let pause_micros = u64::from(connections) * 1_000_000 / COMMANDS_PER_SECOND;
     while !state.is_over.load(Ordering::Relaxed) {
-        sleep(Duration::from_millis(random.within(0..2 * PAUSE_MS))).await;
+        sleep(Duration::from_micros(random.within(0..2 * pause_micros))).await;
         let at = clock::now();
         library.ask(&command, reply).await?;
         asked.push(Asked { at, took: clock::now() - at });

@@ -39,6 +39,9 @@ struct Options {
     /// Connections that move.
     #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..=18_000))]
     connections: u32,
+    /// Freezes the leader instead of killing it.
+    #[arg(long)]
+    freeze: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -47,7 +50,7 @@ enum Part {
     Latency,
     /// The memory of connections that do nothing.
     Rest,
-    /// Many connections, and each member killed in turn.
+    /// Many connections, and a leader that fails.
     Moving,
 }
 
@@ -64,7 +67,7 @@ fn run(options: &Options, arguments: &[String]) -> Fallible<Ending> {
         let section = match part {
             Part::Latency => latency::run(options.rounds)?,
             Part::Rest => rest::run(options.idle)?,
-            Part::Moving => moving::run(options.connections)?,
+            Part::Moving => moving::run(options.connections, options.freeze)?,
         };
         write!(out, "{section}")?;
         out.flush()?;

@@ -1,4 +1,4 @@
-//! Kills each of three members in turn, behind an agent with many client libraries. Measures how long the
+//! Kills or freezes the leader three times, behind an agent with many client libraries. Measures how long the
 //! libraries wait, and whether a client of another member is affected when their sessions move there.
 
 use std::{
@@ -8,6 +8,7 @@ use std::{
 
 use beanpole_chaos::testbed::{Agent, Cluster};
 use hdrhistogram::Histogram;
+use rustix::process::Signal;
 
 use super::crowd::{self, Account, Crowd};
 use crate::common::{
@@ -20,12 +21,12 @@ use crate::common::{
 
 /// The longest time until all libraries are connected.
 const CONNECT_MAX: Duration = Duration::from_secs(120);
-/// How long they work before a member is killed, and how long it is down.
+/// How long they work before the leader fails, and how long it is down.
 const CALM: Duration = Duration::from_secs(8);
 const AWAY: Duration = Duration::from_secs(5);
 /// The pause between two commands of the client at another member.
 const NEIGHBOUR_PAUSE: Duration = Duration::from_millis(2);
-const PAUSE_AIM: Duration = Duration::from_millis(1_500);
+const ROUNDS: usize = 3;
 /// The most errors that are shown.
 const ERRORS_SHOWN: usize = 5;
 
@@ -44,7 +45,7 @@ struct Span {
 /// # Errors
 ///
 /// A process does not start, or a library got an error.
-pub(crate) fn run(connections: u32) -> Fallible<Section> {
+pub(crate) fn run(connections: u32, freezes: bool) -> Fallible<Section> {
     crowd::make_room_for(connections)?;
     let mut cluster = Cluster::try_start(cluster_options(beanpole())?)?;
     let members: Vec<_> = (0..cluster.member_count()).map(|at| cluster.address(at)).collect();
@@ -61,18 +62,21 @@ pub(crate) fn run(connections: u32) -> Fallible<Section> {
     thread::sleep(CALM);
     let calm = watch_span(&cluster, &agent, 1, CALM)?;
     let (mut spans, mut own_sockets) = (Vec::new(), 0);
-    for member in 0..cluster.member_count() {
-        cluster.kill(member);
+    for _ in 0..ROUNDS {
+        let member = cluster.leader();
+        cluster.signal(member, if freezes { Signal::STOP } else { Signal::KILL });
         spans.push(watch_span(&cluster, &agent, (member + 1) % cluster.member_count(), AWAY)?);
         own_sockets = own_sockets.max(sockets(&agent)?.saturating_sub(connections as usize));
+        cluster.kill(member);
         cluster.restart(member);
         cluster.wait_in_step();
         thread::sleep(CALM);
     }
     let memory = Memory::of(agent.pid()).ok_or("the agent has gone")?;
     let account = crowd.finish();
+    let fault = if freezes { "frozen" } else { "killed" };
     let mut section =
-        Section::new(format!("{connections} connections through one agent, each member killed"));
+        Section::new(format!("{connections} connections through one agent, the leader {fault}"));
     section.figure(
         "connected, per second",
         format!("{:.0}", f64::from(connections) / connecting.as_secs_f64()),
@@ -112,7 +116,7 @@ fn report(section: &mut Section, account: &Account, calm: &Span, spans: &[Span])
         account.errors.is_empty(),
     );
     let all: Vec<(String, &Span)> = std::iter::once(("nothing happens".to_owned(), calm))
-        .chain(spans.iter().zip(1..).map(|(span, id)| (format!("member {id} is killed"), span)))
+        .chain(spans.iter().zip(1..).map(|(span, id)| (format!("failover {id}"), span)))
         .collect();
     for (name, span) in all {
         let mut times = Histogram::<u64>::new(3)?;
@@ -131,13 +135,7 @@ fn report(section: &mut Section, account: &Account, calm: &Span, spans: &[Span])
                 times.len()
             ),
         );
-        let met = longest < PAUSE_AIM;
-        section.judged(
-            &format!("{name}: the longest"),
-            format!("{longest:.0?}"),
-            "below 1.5 s",
-            met,
-        );
+        section.figure(&format!("{name}: the longest"), format!("{} ms", longest.as_millis()));
         let micros = |quantile| span.neighbour.value_at_quantile(quantile) / 1000;
         section.figure(
             &format!("{name}: a client of a member that lives, p50 / p99 / longest"),

@@ -7,6 +7,7 @@ pub(crate) mod footprint;
 pub(crate) mod launch;
 pub(crate) mod machine;
 pub(crate) mod member;
+pub(crate) mod remote;
 pub(crate) mod section;
 pub(crate) mod server;
 pub(crate) mod socket;

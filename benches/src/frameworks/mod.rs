@@ -1,11 +1,10 @@
-//! Measures the jobs per second of real Laravel and Symfony workers, on a disk whose writes take 2 ms.
+//! Measures the jobs per second of real Laravel and Symfony workers, with round trips of 1 ms and disk writes of 2 ms.
 //!
 //! The applications are those of `tests/frameworks`. They reach three members through an agent, with TLS and
 //! a token, or beanstalkd directly. Each measurement has new servers and a backlog of jobs that do no work.
 //! The exit status is 1 if a worker exits or a job runs twice, and 77 if a prerequisite is missing.
 
 mod application;
-mod queue;
 mod workers;
 
 use std::{
@@ -15,27 +14,38 @@ use std::{
     time::Duration,
 };
 
-use beanpole_chaos::{program::released, testbed::SlowVolume};
+use beanpole_chaos::{
+    program::released,
+    testbed::{SlowVolume, can_worsen},
+};
 use clap::Parser;
 use tempfile::TempDir;
 
 use self::{
     application::{Application, Framework},
-    queue::{Queue, WRITE_TIME},
+    workers::Speed,
 };
 use crate::common::{
     Fallible,
     launch::{self, Ending},
     machine,
+    remote::RemoteQueue,
     server::{self, ServerKind},
     spread::Spread,
 };
 
-const TABLE_HEAD: &str = "
-Jobs per second, and the ratios of each round: median [least-most].
+/// The duration of a write on network block storage.
+const WRITE_TIME: Duration = Duration::from_millis(2);
 
-| framework | workers | beanstalkd -b -f0 | released | this build | / beanstalkd | / released |
-|---|---|---|---|---|---|---|
+/// The time of a round trip between availability zones.
+const ROUND_TRIP: Duration = Duration::from_millis(1);
+
+const TABLE_HEAD: &str = "
+Jobs per second, and the ratios of each round: median [least-most]. The last two columns have one median for each server:
+the CPU time of the servers and the agent, and how busy the whole machine is.
+
+| framework | workers | beanstalkd -b -f0 | released | this build | / beanstalkd | / released | CPU µs per job | busy % |
+|---|---|---|---|---|---|---|---|---|
 ";
 
 /// Compares Laravel and Symfony workers on beanstalkd, the released beanpole and this build.
@@ -71,7 +81,7 @@ fn compare(options: &Options, arguments: &[String]) -> Fallible<Ending> {
     if let Some(missing) = options.only.iter().find(|framework| !framework.is_installed()) {
         return Ok(Ending::Skipped(format!("{missing:?} is not installed")));
     }
-    if let Err(why) = SlowVolume::mount(WRITE_TIME) {
+    if let Err(why) = SlowVolume::mount(WRITE_TIME).and_then(|_| can_worsen()) {
         return Ok(Ending::Skipped(why));
     }
     let old = match released(options.released.as_deref())? {
@@ -86,7 +96,10 @@ fn compare(options: &Options, arguments: &[String]) -> Fallible<Ending> {
             for round in 1..=options.rounds {
                 let rate = |beanpole| measure(beanpole, framework, workers, options.seconds);
                 let rates = [rate(None)?, rate(Some(&old))?, rate(Some(launch::beanpole()))?];
-                eprintln!("round {round}  {framework:?} x {workers}  {rates:.0?}");
+                eprintln!(
+                    "round {round}  {framework:?} x {workers}  {:.0?}",
+                    rates.map(|it| it.rate)
+                );
                 rounds.push(rates);
             }
             writeln!(io::stdout(), "| {framework:?} | {workers} | {} |", figures(&rounds))?;
@@ -101,19 +114,23 @@ fn measure(
     framework: Framework,
     workers: u8,
     seconds: u8,
-) -> Fallible<f64> {
+) -> Fallible<Speed> {
     let dir = TempDir::new_in(server::bench_dir()?)?;
     let disk = SlowVolume::mount(WRITE_TIME)?;
-    let queue = match beanpole {
-        Some(program) => Queue::cluster(program, dir.path(), &disk)?,
-        None => Queue::beanstalkd(&disk)?,
-    };
+    let queue = RemoteQueue::start(beanpole, ROUND_TRIP, (dir.path(), disk.path()))?;
     let application = Application::install(framework, dir.path().join("app"), queue.address())?;
     workers::rate(&application, &queue, workers, Duration::from_secs(seconds.into()))
 }
 
-fn figures(rounds: &[[f64; 3]]) -> String {
-    let rate = |server: usize| Spread::of(rounds.iter().map(|rates| rates[server]));
-    let ratio = |other: usize| Spread::of(rounds.iter().map(|rates| rates[2] / rates[other]));
-    format!("{:.0} | {:.0} | {:.0} | {:.2} | {:.2}", rate(0), rate(1), rate(2), ratio(0), ratio(1))
+fn figures(rounds: &[[Speed; 3]]) -> String {
+    let rate = |server: usize| Spread::of(rounds.iter().map(|rates| rates[server].rate));
+    let ratio =
+        |other: usize| Spread::of(rounds.iter().map(|rates| rates[2].rate / rates[other].rate));
+    let medians = |figure: fn(&Speed) -> f64| {
+        let median = |server: usize| Spread::of(rounds.iter().map(|it| figure(&it[server]))).median;
+        format!("{:.0}, {:.0}, {:.0}", median(0), median(1), median(2))
+    };
+    let (cpu, busy) = (medians(|it| it.cpu_micros), medians(|it| it.busy_percent));
+    let rates = format!("{:.0} | {:.0} | {:.0}", rate(0), rate(1), rate(2));
+    format!("{rates} | {:.2} | {:.2} | {cpu} | {busy}", ratio(0), ratio(1))
 }

@@ -1,14 +1,11 @@
 //! Runs workers against a backlog, and counts the jobs that they complete.
 
-use std::{collections::BTreeSet, thread, time::Duration};
+use std::{collections::BTreeSet, fs, thread, time::Duration};
 
 use beanpole_chaos::testbed::PATIENCE;
 
-use super::{
-    application::{Application, TUBE},
-    queue::Queue,
-};
-use crate::common::{Fallible, client::Client, clock, wire::Reply};
+use super::application::{Application, TUBE};
+use crate::common::{Fallible, client::Client, clock, remote::RemoteQueue, wire::Reply};
 
 const WARM_UP: Duration = Duration::from_millis(500);
 /// The connections that fill the backlog, and the puts that each has in flight.
@@ -20,12 +17,28 @@ const FILL_SHARE: f64 = 1.2;
 /// Jobs per second that no PHP workers reach. The backlog need not be larger.
 const RATE_MAX: f64 = 8_000.0;
 
-/// The jobs per second of `count` workers.
+/// The result of one measurement.
+#[derive(Clone, Copy)]
+pub(super) struct Speed {
+    /// Jobs per second.
+    pub(super) rate: f64,
+    /// The CPU time of the servers and the agent for each job.
+    pub(super) cpu_micros: f64,
+    /// The share of the time in which the cores were not idle.
+    pub(super) busy_percent: f64,
+}
+
+/// The speed of `count` workers.
 ///
 /// # Errors
 ///
 /// A worker has exited, a job has run twice, or the backlog was too small.
-pub(super) fn rate(app: &Application, queue: &Queue, count: u8, window: Duration) -> Fallible<f64> {
+pub(super) fn rate(
+    app: &Application,
+    queue: &RemoteQueue,
+    count: u8,
+    window: Duration,
+) -> Fallible<Speed> {
     let template = template(app, queue)?;
     // Each worker stays in a `hold` job until it is released, so PHP's startup is not measured.
     app.dispatch((0..count).map(|worker| format!("hold-start-{worker}")))?;
@@ -37,13 +50,28 @@ pub(super) fn rate(app: &Application, queue: &Queue, count: u8, window: Duration
 
     thread::sleep(WARM_UP);
     let (before, started) = (app.read("done").lines().count(), clock::now());
+    let (cpu, (idle, all)) = (queue.cpu()?, machine_ticks()?);
     thread::sleep(window);
+    let (cpu, (idle_after, all_after)) = (queue.cpu()? - cpu, machine_ticks()?);
     let (done, elapsed) = (app.read("done"), clock::now() - started);
     if workers.iter_mut().any(|worker| worker.ended().is_some()) {
         return Err(format!("a worker has exited:\n{}", app.read("workers.log")).into());
     }
     check(&done, backlog)?;
-    Ok((done.lines().count() - before) as f64 / elapsed.as_secs_f64())
+    let jobs = (done.lines().count() - before) as f64;
+    Ok(Speed {
+        rate: jobs / elapsed.as_secs_f64(),
+        cpu_micros: cpu.as_secs_f64() * 1e6 / jobs,
+        busy_percent: 100.0 * (1.0 - (idle_after - idle) / (all_after - all)),
+    })
+}
+
+/// The ticks in which the cores were idle or waited for the disk, and all their ticks.
+fn machine_ticks() -> Fallible<(f64, f64)> {
+    let stat = fs::read_to_string("/proc/stat")?;
+    let ticks = stat.split_whitespace().skip(1).take(8).map(str::parse);
+    let ticks = ticks.collect::<Result<Vec<f64>, _>>()?;
+    Ok((ticks[3] + ticks[4], ticks.iter().sum()))
 }
 
 /// Checks the names of the completed jobs.
@@ -58,7 +86,7 @@ fn check(done: &str, backlog: usize) -> Result<(), &'static str> {
 }
 
 /// The body of job 0, as the framework serialises it. Copies fill the backlog faster than PHP could.
-fn template(app: &Application, queue: &Queue) -> Fallible<String> {
+fn template(app: &Application, queue: &RemoteQueue) -> Fallible<String> {
     app.dispatch([name(0)])?;
     let mut client = Client::connect(queue.address())?;
     for command in [format!("watch {TUBE}\r\n"), "ignore default\r\n".to_owned()] {
@@ -76,7 +104,7 @@ fn template(app: &Application, queue: &Queue) -> Fallible<String> {
 }
 
 /// Puts more jobs than workers can complete in `duration`. Returns their number.
-fn fill(queue: &Queue, template: &str, duration: Duration) -> Fallible<usize> {
+fn fill(queue: &RemoteQueue, template: &str, duration: Duration) -> Fallible<usize> {
     let mut producers = Vec::new();
     for _ in 0..PRODUCERS {
         let mut producer = Client::connect(queue.address())?;

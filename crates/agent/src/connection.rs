@@ -12,11 +12,11 @@ use tokio::io::Interest;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use super::ends::Ends;
 use super::library::Library;
 use beanpole_client::{Client, ClientError, Pending, Session};
 use beanpole_metrics::RefusalCounters;
 use beanpole_system::net::{READ_BYTES_MAX, Socket};
+use beanpole_system::receipts::Resets;
 
 /// The most unanswered commands of one connection.
 const PENDING_MAX: usize = 64;
@@ -52,7 +52,7 @@ pub(super) enum End {
 pub(super) async fn serve(
     socket: &Socket,
     client: Client,
-    ends: Arc<Ends>,
+    resets: Arc<Resets>,
     mut stops: watch::Receiver<bool>,
     refusals: &RefusalCounters,
 ) -> End {
@@ -67,28 +67,27 @@ pub(super) async fn serve(
     };
     // A connection without a command needs no session.
     let session = tokio::select! {
-        session = client.session() => session,
+        session = client.proxy_session() => session,
         _ = socket.ready(Interest::ERROR) => return End::Left,
     };
     let session = match session {
         Ok(session) => session,
         Err(error) => return error.into(),
     };
-    ends.settled().await;
     let size_max = match client.job_size_max() {
         0 => JOB_SIZE_MAX_DEFAULT,
         known => known,
     };
     let decoder = CommandDecoder::new(size_max);
     let pending = VecDeque::new();
-    let mut connection = Connection { session, ends, decoder, library, stops, pending, refusals };
+    let mut connection = Connection { session, resets, decoder, library, stops, pending, refusals };
     let end = match connection.serve().await {
         Ok(end) | Err(end) => end,
     };
     connection.report_unreceived(&end);
     match end {
-        End::Stopped => connection.ends.end(connection.session.hand_back()).await,
-        _ => connection.ends.end(connection.session.close()).await,
+        End::Stopped => connection.session.hand_back().await,
+        _ => connection.session.close().await,
     }
     end
 }
@@ -96,8 +95,8 @@ pub(super) async fn serve(
 struct Connection<'a> {
     refusals: &'a RefusalCounters,
     session: Session,
-    /// The sessions of this agent that are being closed.
-    ends: Arc<Ends>,
+    /// The jobs after whose replies connections of this agent were reset.
+    resets: Arc<Resets>,
     decoder: CommandDecoder,
     library: Library<'a>,
     /// Whether the agent stops.
@@ -168,7 +167,7 @@ impl Connection<'_> {
             End::Socket(error) => receipts.closed(Some(error.kind())),
             End::Stopped | End::Session(_) => receipts.closed(None),
         }
-        self.session.set_unreceived(receipts.unreceived(&self.ends.resets), receipts.may_be_read());
+        self.session.set_unreceived(receipts.unreceived(&self.resets), receipts.may_be_read());
     }
 
     /// Accepts the commands that have arrived, as far as there is room.
@@ -191,16 +190,10 @@ impl Connection<'_> {
 
     /// Passes a command to the session. While the session has no room for it, sends replies to the library.
     async fn ask(&mut self, request: Request) -> Result<Unanswered, End> {
-        let Self { session, ends, library, pending, .. } = self;
+        let Self { session, library, pending, .. } = self;
         let brings_list =
             matches!(request, Request::Command(Command::ListTubes | Command::ListTubesWatched));
-        let is_read = matches!(&request, Request::Command(command) if command.is_read());
-        let mut asked = pin!(async {
-            if is_read {
-                ends.settled().await;
-            }
-            session.request(request).await
-        });
+        let mut asked = pin!(session.request(request));
         loop {
             tokio::select! {
                 biased;

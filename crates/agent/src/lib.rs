@@ -4,11 +4,10 @@
 //! When a member fails, the session moves to another, and the library notices only a pause. The agent stores
 //! nothing: if it crashes, its sessions end when their leases expire.
 //!
-//! `listener` accepts connections, `connection` serves one of them through its `library`, and `ends` makes reads
-//! wait for sessions that are being closed. `figures` are for the metrics port.
+//! `listener` accepts connections, and `connection` serves one of them through its `library`.
+//! `figures` are for the metrics port.
 
 mod connection;
-mod ends;
 mod figures;
 mod library;
 mod listener;

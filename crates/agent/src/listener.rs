@@ -9,12 +9,12 @@ use futures_util::future::BoxFuture;
 use tokio::sync::{Semaphore, watch};
 
 use super::connection;
-use super::ends::Ends;
 use super::figures::Libraries;
 use beanpole_client::Client;
 use beanpole_metrics::RefusalCounters;
 use beanpole_system::listener::Listener;
 use beanpole_system::net::Socket;
+use beanpole_system::receipts::Resets;
 use beanpole_system::task;
 
 /// The most connections at a time.
@@ -44,10 +44,10 @@ async fn serve_until(
     stop: BoxFuture<'_, ()>,
 ) {
     let slots = Arc::new(Semaphore::new(CONNECTIONS_MAX));
-    let ends = Arc::new(Ends::default());
+    let resets = Arc::new(Resets::default());
     let (stopping, stops) = watch::channel(false);
     tokio::select! {
-        () = accept(&listener, (&client, &ends), (&slots, &libraries), &stops) => {}
+        () = accept(&listener, (&client, &resets), (&slots, &libraries), &stops) => {}
         () = stop => {}
     }
     tracing::info!(target: "beanpole", "ending");
@@ -59,7 +59,7 @@ async fn serve_until(
 
 async fn accept(
     listener: &Listener,
-    (client, ends): (&Client, &Arc<Ends>),
+    (client, resets): (&Client, &Arc<Resets>),
     (slots, libraries): (&Arc<Semaphore>, &Arc<Libraries>),
     stops: &watch::Receiver<bool>,
 ) {
@@ -70,9 +70,9 @@ async fn accept(
                 tracing::debug!(%peer, "connected");
                 let libraries = Arc::clone(libraries);
                 libraries.accepted.fetch_add(1, Ordering::Relaxed);
-                let (client, ends, stops) = (client.clone(), Arc::clone(ends), stops.clone());
+                let (client, resets, stops) = (client.clone(), Arc::clone(resets), stops.clone());
                 task::spawn(async move {
-                    let end = serve_one(socket, client, ends, stops, &libraries.refusals).await;
+                    let end = serve_one(socket, client, resets, stops, &libraries.refusals).await;
                     if matches!(end, connection::End::Session(_))
                         && let Some(suppressed) = libraries.lost_log.due()
                     {
@@ -94,11 +94,11 @@ async fn accept(
 async fn serve_one(
     socket: Socket,
     client: Client,
-    ends: Arc<Ends>,
+    resets: Arc<Resets>,
     stops: watch::Receiver<bool>,
     refusals: &RefusalCounters,
 ) -> connection::End {
-    let end = connection::serve(&socket, client, ends, stops, refusals).await;
+    let end = connection::serve(&socket, client, resets, stops, refusals).await;
     socket.shutdown(Shutdown::Write);
     end
 }

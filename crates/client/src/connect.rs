@@ -10,7 +10,7 @@ use super::members::Tasks;
 use super::options::{Options, OptionsError};
 use super::security::Security;
 use super::session::Session;
-use super::state::{Members, SharedSession};
+use super::state::{Members, Proxy, SharedSession};
 use beanpole_system::random;
 
 /// A client of one cluster.
@@ -52,7 +52,8 @@ impl Client {
         Ok(Self(Arc::new(Tasks::start(Members::new(addresses, options, security)))))
     }
 
-    /// Opens a session on the member that has the fewest of this client's sessions.
+    /// Opens a session on the leader. If that is unknown or has no room, it takes the member with
+    /// the fewest of this client's sessions.
     ///
     /// Waits until a member is reachable. Cancel-safe: dropping the future leaves no session
     /// behind.
@@ -62,11 +63,29 @@ impl Client {
     /// [`ClientError::Ended`] if no member is reachable within [`Options::patience`], if most
     /// members reject the token, or if a cluster limit is reached.
     pub async fn session(&self) -> Result<Session, ClientError> {
+        self.open(None).await
+    }
+
+    /// Opens a session for one connection of a proxy, such as the agent. It saves round trips: it
+    /// may take commands before a member has confirmed it, and answers those about its own tubes,
+    /// and `stats-job` for the job that it has just reserved, itself.
+    ///
+    /// The proxy sessions of one client see each other's changes and ends in order. Other clients
+    /// can see a `use`, `watch` or `ignore` a moment after its reply.
+    ///
+    /// # Errors
+    ///
+    /// The same as for [`Self::session`], but they may surface with the first command instead.
+    pub async fn proxy_session(&self) -> Result<Session, ClientError> {
+        self.open(Some(Proxy::new(Arc::clone(&self.0.members.order)))).await
+    }
+
+    async fn open(&self, proxy: Option<Proxy>) -> Result<Session, ClientError> {
         let mut token = [0; 16];
         random::fill(&mut token);
         let members = &self.0.members;
         let (shared, begun) =
-            SharedSession::new(Token::new(token), members.options().lease_millis());
+            SharedSession::new(Token::new(token), members.options().lease_millis(), proxy);
         let session = Session::new(Arc::clone(&shared), Arc::clone(&self.0));
         members.carry(shared);
         begun.await.unwrap_or(Err(End::Closed))?;

@@ -1,7 +1,7 @@
 //! An asynchronous client for a beanpole cluster, with sessions that survive a failover.
 //!
 //! [`Client::connect`] keeps a connection to each member. [`Client::session`] opens a [`Session`]
-//! on the least loaded one. A session is the equivalent of a beanstalkd connection: it has a used
+//! on the leader, which saves round trips. A session is the equivalent of a beanstalkd connection: it has a used
 //! tube, watched tubes and reserved jobs.
 //!
 //! If its member crashes, hangs or becomes unreachable, the session moves to another member with
@@ -38,7 +38,8 @@
 
 // `core` is the state machine of one session, without I/O. `trunk` is a connection that multiplexes
 // sessions. `shared` ties a session to its caller and its connection. `members` maintains the
-// connections and balances sessions across them, guided by the members' `view`. The crate does not
+// connections and routes sessions to them, guided by the members' `view`. `proxy` adds what the
+// agent's sessions need to answer commands themselves. The crate does not
 // depend on the server: the wire format is in `beanpole_protocol::trunk`.
 
 mod connect;
@@ -46,9 +47,12 @@ mod core;
 mod error;
 mod members;
 mod options;
+mod order;
 mod pace;
 #[cfg(not(feature = "tls"))]
 mod plaintext;
+mod proxy;
+mod reservation;
 mod security;
 mod session;
 mod shared;

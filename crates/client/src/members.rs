@@ -1,5 +1,8 @@
 //! The members of a client: keeps a connection to each, and shares out the sessions.
 //!
+//! Sessions go to the leader while it has room, because a follower adds a round trip to most commands. After an election,
+//! each follows with its next command, so idle ones stay where they are.
+//!
 //! There is a connection to each member that can be reached, whether it carries sessions or not. So a
 //! session that has to move does not wait for one to be made.
 
@@ -101,6 +104,8 @@ impl Members {
             security: watch::Sender::new(security),
             roster: Mutex::default(),
             job_size_max: AtomicU32::new(0),
+            order: Arc::default(),
+            connections: AtomicU64::new(0),
             losses: AtomicU64::new(0),
             dial_failures: AtomicU64::new(0),
         })
@@ -158,6 +163,19 @@ impl Members {
                     return;
                 }
             }
+        }
+    }
+
+    /// Moves a session that is between two commands from `trunk` to the leader.
+    pub(super) fn move_to_leader(&self, session: &Arc<SharedSession>, trunk: &Arc<Trunk>) {
+        let leader =
+            self.roster.lock().inviting_leader().filter(|it| !Arc::ptr_eq(it, trunk)).cloned();
+        leader.inspect(|leader| self.move_session(session, trunk, leader));
+    }
+
+    fn move_session(&self, session: &Arc<SharedSession>, from: &Arc<Trunk>, to: &Arc<Trunk>) {
+        if session.move_from(from) && session.attach(to) == AttachOutcome::ConnectionEnded {
+            self.carry(Arc::clone(session));
         }
     }
 
@@ -297,7 +315,8 @@ impl Members {
         if roster.detached.is_empty() {
             return None;
         }
-        let trunk = roster.least_loaded(|trunk| trunk.asking() < ASKING_MAX)?;
+        let leader = roster.inviting_leader().cloned();
+        let trunk = leader.or_else(|| roster.least_loaded(|trunk| trunk.asking() < ASKING_MAX))?;
         Some((roster.detached.pop_front()?, trunk))
     }
 
@@ -335,26 +354,34 @@ impl Members {
         expired
     }
 
-    /// Moves some sessions from the member that carries most to the one that carries fewest.
+    /// Moves some sessions from the member that carries most to the one that carries fewest. The leader takes no part,
+    /// because its active sessions would return.
     fn spread(&self) {
         let mut settled = self.roster.lock().trunks.clone();
         settled.retain(|trunk| {
             let is_in_trouble = trunk.is_in_trouble();
-            trunk.next_round() >= ROUNDS_BEFORE_MOVES && !is_in_trouble
+            trunk.next_round() >= ROUNDS_BEFORE_MOVES
+                && !is_in_trouble
+                && trunk.leading_term().is_none()
         });
         let most = settled.iter().max_by_key(|trunk| trunk.sessions());
         let least = settled.iter().min_by_key(|trunk| trunk.sessions());
         let (Some(most), Some(least)) = (most, least) else { return };
         let surplus = most.sessions().saturating_sub(least.sessions()) / 2;
         for session in most.some_sessions(surplus.min(MOVES_PER_ROUND_MAX)) {
-            if session.move_from(most) && session.attach(least) == AttachOutcome::ConnectionEnded {
-                self.carry(session);
-            }
+            self.move_session(&session, most, least);
         }
     }
 }
 
 impl Roster {
+    /// The connection to the leader, if that can take another session now. A deposed leader may not know it yet.
+    fn inviting_leader(&self) -> Option<&Arc<Trunk>> {
+        let leader = self.trunks.iter().max_by_key(|trunk| trunk.leading_term())?;
+        let has_room = leader.offer().is_some_and(|offer| offer.has_room);
+        (has_room && !leader.is_in_trouble() && leader.asking() < ASKING_MAX).then_some(leader)
+    }
+
     /// The suitable connection that carries the fewest sessions. Members that do not answer in time, or have
     /// refused a session, count only if there are no others.
     fn least_loaded(&self, will_do: impl Fn(&Trunk) -> bool) -> Option<Arc<Trunk>> {
@@ -364,6 +391,8 @@ impl Roster {
         let all = || from.iter().chain(behind);
         let is_any_good = all().any(|trunk| !trunk.is_in_trouble());
         let is_good = |trunk: &&Arc<Trunk>| trunk.is_in_trouble() != is_any_good && will_do(trunk);
-        all().filter(is_good).min_by_key(|trunk| trunk.sessions()).cloned()
+        // A leader without room may have other clients' sessions, or refuse puts.
+        let load = |trunk: &&Arc<Trunk>| (trunk.leading_term().is_some(), trunk.sessions());
+        all().filter(is_good).min_by_key(load).cloned()
     }
 }

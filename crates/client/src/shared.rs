@@ -14,7 +14,7 @@ use tokio::time::{Duration, sleep};
 use super::core::{Ask, Event, SessionCore};
 use super::error::End;
 use super::pace::retry_pause;
-use super::state::{Asked, Attachment, Members, SessionState, SharedSession, Trunk};
+use super::state::{Asked, Attachment, Members, Proxy, SessionState, SharedSession, Trunk};
 
 /// The most unanswered commands of a session, in units: each command is one, and one more for each
 /// [`UNIT_BYTES`] of its payload. A larger command waits until all others are answered.
@@ -45,10 +45,16 @@ impl SharedSession {
     pub(super) fn new(
         token: Token,
         lease_millis: u32,
+        proxy: Option<Proxy>,
     ) -> (Arc<Self>, oneshot::Receiver<Result<(), End>>) {
         let (begins, begun) = oneshot::channel();
+        let mut core = SessionCore::new(token, lease_millis);
+        if proxy.is_some() {
+            core.enable_predictions();
+        }
         let state = SessionState {
-            core: SessionCore::new(token, lease_millis),
+            core,
+            proxy,
             attachment: None,
             asked: VecDeque::new(),
             begins: Some(begins),
@@ -71,6 +77,7 @@ impl SharedSession {
     ) -> Result<oneshot::Receiver<Result<Bytes, End>>, End> {
         let units = (1 + ask.bytes() / UNIT_BYTES).min(ROOM_UNITS);
         let units = u32::try_from(units).expect("it was just bounded");
+        self.wait_for_others(&ask).await;
         let room = Arc::clone(&self.room).acquire_many_owned(units).await;
         let mut state = self.state.lock();
         let (None, Ok(room)) = (state.end, room) else {
@@ -78,7 +85,7 @@ impl SharedSession {
         };
         let (reply, replied) = oneshot::channel();
         state.asked.push_back(Asked { reply, _room: room });
-        state.core.push(ask);
+        state.push(ask);
         self.go_on(&mut state);
         Ok(replied)
     }
@@ -109,6 +116,7 @@ impl SharedSession {
                 false => {
                     state.ends = Some(ends);
                     self.go_on(&mut state);
+                    state.track_end();
                 }
             }
         }
@@ -127,15 +135,26 @@ impl SharedSession {
             return AttachOutcome::NotNeeded;
         }
         let Some(channel) = trunk.add(self) else { return AttachOutcome::ConnectionEnded };
-        let frame = state.core.attach(channel, trunk.job_size_max());
-        if let ClientFrame::Open { lease_millis, .. } = frame {
+        let epoch = trunk.offer().and_then(|offer| offer.epoch);
+        let opening =
+            epoch.and_then(|it| state.core.open_in_epoch(channel, trunk.job_size_max(), it));
+        let is_usable = opening.is_some();
+        let frame = opening.unwrap_or_else(|| state.core.attach(channel, trunk.job_size_max()));
+        if is_usable || matches!(frame, ClientFrame::Open { .. }) {
             // Half of the lease, which leaves a wide margin for clocks that run at different rates.
-            let until = boot_nanos() + u64::from(lease_millis) * 1_000_000 / 2;
+            let until = boot_nanos() + u64::from(state.core.lease_millis()) * 1_000_000 / 2;
             state.recent_until = trunk.answers_early.then_some(until);
         }
         state.attachment = Some(Attachment { trunk: Arc::clone(trunk), channel, is_asking: true });
         trunk.push(&frame);
-        trunk.flush();
+        if is_usable {
+            // The proxy has a command to send, and the writer's task comes after it.
+            trunk.writer.notify_one();
+            state.track_changes();
+            state.begin();
+        } else {
+            trunk.flush();
+        }
         AttachOutcome::Asked
     }
 
@@ -216,14 +235,18 @@ impl SharedSession {
             return self.end_with(&mut state, End::Lapsed);
         }
         match state.core.receive(frame) {
-            Ok(Event::None) => self.send(&mut state),
+            Ok(Event::None) => {
+                self.send(&mut state);
+                let is_between_commands = state.core.awaits_nothing() && state.core.is_quiet();
+                drop(state);
+                if is_between_commands {
+                    members.move_to_leader(self, trunk);
+                }
+            }
             Ok(Event::Attached) => {
                 state.refusals = 0;
                 state.stop_asking();
-                if let Some(begins) = state.begins.take() {
-                    // If nobody waits any more, the session was dropped, which closes it.
-                    let _gone = begins.send(Ok(()));
-                }
+                state.begin();
                 self.send(&mut state);
                 drop(state);
                 members.settle();
@@ -271,7 +294,7 @@ impl SharedSession {
         }
     }
 
-    /// Moves to another connection after a pause: the member has refused the session, or moved it away.
+    /// Moves to another connection: the member has refused the session, or moved it away.
     fn find_another(self: &Arc<Self>, state: &mut SessionState, members: &Arc<Members>) {
         state.refusals += 1;
         let is_wanted = self.leave(state);
@@ -279,8 +302,10 @@ impl SharedSession {
             self.end_with(state, End::Refused);
         } else if is_wanted {
             let (session, members) = (Arc::clone(self), Arc::clone(members));
+            // An election cancels openings, and a failover must not wait for that.
+            let pause = if state.refusals == 1 { Duration::ZERO } else { retry_pause() };
             task::spawn(async move {
-                sleep(retry_pause()).await;
+                sleep(pause).await;
                 members.carry(session);
             });
         }
@@ -296,6 +321,15 @@ impl SharedSession {
 
     /// Passes frames to the connection, and replies to those who wait for them.
     fn send(self: &Arc<Self>, state: &mut SessionState) {
+        self.send_frames(state);
+        // A command may have had to wait for the replies before it.
+        while state.deliver() {
+            self.send_frames(state);
+        }
+        state.track_changes();
+    }
+
+    fn send_frames(self: &Arc<Self>, state: &mut SessionState) {
         if let Some(attachment) = &state.attachment {
             while !state.awaits_room {
                 if !attachment.trunk.has_room(self) {
@@ -306,13 +340,13 @@ impl SharedSession {
                 attachment.trunk.push(&frame);
             }
         }
-        state.deliver();
     }
 
     /// Detaches the session. Returns whether it needs another connection.
     fn leave(&self, state: &mut SessionState) -> bool {
         state.stop_asking();
         state.awaits_room = false;
+        state.proxy.iter_mut().for_each(|proxy| proxy.reservation = None);
         if let Some(attachment) = state.attachment.take() {
             attachment.trunk.remove(attachment.channel);
         }
@@ -339,18 +373,29 @@ impl SharedSession {
         if let Some(begins) = state.begins.take() {
             let _gone = begins.send(Err(end));
         }
-        state.ends = None;
+        (state.ends, state.proxy) = (None, None);
         self.room.close();
     }
 }
 
 impl SessionState {
-    fn deliver(&mut self) {
+    /// Tells the user that the session takes commands.
+    fn begin(&mut self) {
+        if let Some(begins) = self.begins.take() {
+            // If nobody waits any more, the session was dropped, which closes it.
+            let _gone = begins.send(Ok(()));
+        }
+    }
+
+    /// Passes on the replies that have arrived. Returns whether there were any.
+    fn deliver(&mut self) -> bool {
+        let before = self.asked.len();
         while let Some(reply) = self.core.take_reply() {
             let asked = self.asked.pop_front().expect("each command was asked by somebody");
             // Sending fails if the receiver was dropped.
             let _gone = asked.reply.send(Ok(reply));
         }
+        self.asked.len() < before
     }
 
     fn stop_asking(&mut self) {

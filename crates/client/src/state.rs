@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize};
 
-use beanpole_protocol::trunk::{ChannelNumber, ClusterView};
+use beanpole_protocol::trunk::{ChannelNumber, ClusterView, Offer};
 use bytes::{Bytes, BytesMut};
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -16,6 +16,8 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 use super::core::SessionCore;
 use super::error::End;
 use super::options::Options;
+use super::order::{Order, Unconfirmed};
+use super::reservation::Reservation;
 use super::security::Security;
 use crate::Stream;
 
@@ -32,6 +34,10 @@ pub(super) struct Members {
     pub(super) roster: Mutex<Roster>,
     /// The largest body that the member accepts which was connected last, bytes; 0 before the first.
     pub(super) job_size_max: AtomicU32,
+    /// What the sessions of a proxy have done, and members have not confirmed.
+    pub(super) order: Arc<Order>,
+    /// How many connections have been made.
+    pub(super) connections: AtomicU64,
     /// How many connections have ended.
     pub(super) losses: AtomicU64,
     /// How many connection attempts have failed.
@@ -65,6 +71,10 @@ pub(super) struct Trunk {
     pub(super) member: usize,
     /// The member's id in its cluster.
     pub(super) id: u64,
+    /// Unique among the client's connections.
+    pub(super) serial: u64,
+    /// The member's last offer; `None` if it is older than 0.4.0.
+    pub(super) offer: Mutex<Option<Arc<Offer>>>,
     /// How many trunks the member has; 0 if it does not say.
     pub(super) crowd: AtomicU32,
     pub(super) job_size_max: u32,
@@ -95,6 +105,8 @@ pub(super) struct Trunk {
 #[derive(Debug, Default)]
 pub(super) struct Output {
     pub(super) buffer: BytesMut,
+    /// The buffer holds only frames that can wait for the next other one.
+    pub(super) is_lazy: bool,
     /// Sessions that wait for room to send more.
     pub(super) waiting: Vec<Arc<SharedSession>>,
 }
@@ -133,6 +145,19 @@ pub(super) struct SessionState {
     pub(super) recent_until: Option<u64>,
     /// The output of the connection is full; it calls [`SharedSession::send_more`] when there is room.
     pub(super) awaits_room: bool,
+    pub(super) proxy: Option<Proxy>,
+}
+
+/// What only the session of a proxy has.
+#[derive(Debug)]
+pub(super) struct Proxy {
+    pub(super) order: Arc<Order>,
+    /// Its opening and its predicted changes, oldest first.
+    pub(super) changes: VecDeque<Unconfirmed>,
+    pub(super) end: Option<Unconfirmed>,
+    pub(super) reservation: Option<Box<Reservation>>,
+    /// It has had no command yet.
+    pub(super) is_new: bool,
 }
 
 /// Where a session is carried.

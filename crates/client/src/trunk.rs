@@ -11,7 +11,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
 
 use beanpole_protocol::trunk::{
-    ChannelNumber, ClientFrame, ClusterView, FrameError, MemberFrame, MemberFrameDecoder,
+    ChannelNumber, ClientFrame, ClusterView, FrameError, Incoming, MemberFrame, MemberFrameDecoder,
+    Offer,
 };
 use beanpole_protocol::{LINE_BYTES_MAX, REPLY_BODY_BYTES_MAX};
 use bytes::{Buf, BytesMut};
@@ -28,6 +29,9 @@ const OUTPUT_BYTES_MAX: usize = 1 << 20;
 
 /// An empty output buffer with more capacity than this, bytes, is freed.
 const OUTPUT_BYTES_KEPT_MAX: usize = 64 << 10;
+
+/// With this much output, bytes, even frames that can wait are sent.
+const LAZY_BYTES_MAX: usize = 1 << 10;
 
 /// How much is read at once, bytes.
 const READ_BYTES: usize = 64 << 10;
@@ -56,9 +60,12 @@ impl Trunk {
     /// A connection to a member that has said that it carries sessions.
     /// Also returns the input that has arrived already.
     pub(super) fn new(member: usize, dialled: Dialled, members: &Members) -> (Arc<Self>, BytesMut) {
-        let Dialled { stream, member: id, job_size_max, answers_early, rest, view } = dialled;
+        let Dialled { stream, member: id, job_size_max, answers_early, rest, view, offer } =
+            dialled;
         let trunk = Arc::new(Self {
             id,
+            serial: members.connections.fetch_add(1, Ordering::Relaxed),
+            offer: Mutex::new(offer.map(Arc::new)),
             crowd: AtomicU32::new(0),
             member,
             job_size_max,
@@ -81,6 +88,15 @@ impl Trunk {
 
     pub(super) fn member(&self) -> usize {
         self.member
+    }
+
+    pub(super) fn offer(&self) -> Option<Arc<Offer>> {
+        self.offer.lock().clone()
+    }
+
+    /// The Raft term in which the member says that it leads.
+    pub(super) fn leading_term(&self) -> Option<u64> {
+        self.offer.lock().as_ref().map(|offer| offer.term).filter(|term| *term > 0)
     }
 
     pub(super) fn crowd(&self) -> u32 {
@@ -172,7 +188,17 @@ impl Trunk {
 
     /// Appends a frame to the output; [`Self::flush`] sends it.
     pub(super) fn push(&self, frame: &ClientFrame) {
-        frame.encode(&mut self.output.lock().buffer);
+        let mut output = self.output.lock();
+        output.is_lazy = false;
+        frame.encode(&mut output.buffer);
+    }
+
+    /// Appends a frame that is not worth a packet of its own. It leaves with the next other one, at the latest a ping.
+    pub(super) fn push_lazily(&self, frame: &ClientFrame) {
+        let mut output = self.output.lock();
+        let bytes = output.buffer.len();
+        output.is_lazy = (output.is_lazy || bytes == 0) && bytes < LAZY_BYTES_MAX;
+        frame.encode(&mut output.buffer);
     }
 
     /// Sends what there is, as far as the socket takes it; the connection's task sends the rest,
@@ -231,8 +257,16 @@ impl Trunk {
         decoder: &mut MemberFrameDecoder,
         input: &mut BytesMut,
     ) -> Result<(), FrameError> {
-        while let Some(frame) = decoder.next_frame(input)? {
-            self.take(members, frame);
+        while let Some(incoming) = decoder.next_incoming(input)? {
+            match incoming {
+                Incoming::Frame(frame) => self.take(members, frame),
+                Incoming::Offer(offer) => *self.offer.lock() = Some(Arc::new(offer)),
+                Incoming::Stats(stats) => {
+                    let Some(session) = self.session(stats.channel) else { continue };
+                    session.keep_stats(stats);
+                }
+                _ => {}
+            }
         }
         self.take_view(members, decoder.take_view());
         self.flush();
@@ -257,11 +291,14 @@ impl Trunk {
             | MemberFrame::Reply { channel, .. }
             | MemberFrame::Later { channel, .. } => *channel,
         };
-        let session = self.channels.lock().by_number.get(&channel).cloned();
-        // The session may have moved away before the frame came.
-        if let Some(session) = session {
+        if let Some(session) = self.session(channel) {
             session.receive(members, self, channel, frame);
         }
+    }
+
+    /// The session on a channel; `None` if it has moved away before a frame about it came.
+    fn session(&self, channel: ChannelNumber) -> Option<Arc<SharedSession>> {
+        self.channels.lock().by_number.get(&channel).cloned()
     }
 
     async fn write(&self) -> TrunkEnd {
@@ -293,7 +330,7 @@ impl Trunk {
     fn write_some(&self) -> io::Result<bool> {
         let mut output = self.output.lock();
         let mut is_taken = false;
-        while !output.buffer.is_empty() {
+        while !output.buffer.is_empty() && !output.is_lazy {
             match self.stream.try_write(&output.buffer) {
                 Ok(bytes) => {
                     output.buffer.advance(bytes);
@@ -308,7 +345,7 @@ impl Trunk {
                 Err(error) => return Err(error),
             }
         }
-        if output.buffer.capacity() > OUTPUT_BYTES_KEPT_MAX {
+        if output.buffer.is_empty() && output.buffer.capacity() > OUTPUT_BYTES_KEPT_MAX {
             output.buffer = BytesMut::new();
         }
         Ok(!self.stream.has_unsent())
@@ -343,7 +380,7 @@ mod tests {
     fn channel_numbers_start_over_and_skip_those_in_use() {
         let mut channels = Channels { last: u32::MAX - 1, ..Channels::default() };
         for number in [1, 3] {
-            let (session, _) = SharedSession::new(Token::new([0; 16]), 1000);
+            let (session, _) = SharedSession::new(Token::new([0; 16]), 1000, None);
             channels.by_number.insert(ChannelNumber(number), session);
         }
         assert_eq!([(); 3].map(|()| channels.next_number().0), [u32::MAX, 2, 4]);

@@ -74,7 +74,7 @@ fn ends_with_session(op: &Op) -> bool {
         | Action::Scoped { .. }
         | Action::PauseTube { .. }
         | Action::Attach { .. }
-        | Action::Early(EarlyAction::Open { .. })
+        | Action::Early(EarlyAction::Open { .. } | EarlyAction::OpenInEpoch { .. })
         | Action::Rescope { .. }
         | Action::CancelledOpen
         | Action::Detach => false,

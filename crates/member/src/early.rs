@@ -39,7 +39,9 @@ impl Scope {
     fn affected_by(action: &EarlyAction) -> Self {
         match action {
             EarlyAction::Watch { tube } | EarlyAction::Ignore { tube } => Self::slot_of(tube),
-            EarlyAction::Open { .. } => Self::slot_of(&TubeName::default_tube()),
+            EarlyAction::Open { .. } | EarlyAction::OpenInEpoch { .. } => {
+                Self::slot_of(&TubeName::default_tube())
+            }
             // These also release tubes that they do not name.
             EarlyAction::Use { .. } | EarlyAction::Close => Self::ALL,
         }

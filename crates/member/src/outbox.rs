@@ -15,9 +15,7 @@ use tokio::sync::Notify;
 use super::ends::{End, is_end};
 use super::incarnation::{OwnIncarnation, Signature};
 use beanpole_planted::{self as planted, Bug};
-use beanpole_queue::{
-    Action, ConnectionNumber, EarlyAction, Incarnation, Level, Op, OpNumber, Part,
-};
+use beanpole_queue::{Action, ConnectionNumber, Incarnation, Level, Op, OpNumber, Part};
 use beanpole_system::memory::Memory;
 
 /// The most ops of one entry.
@@ -371,7 +369,7 @@ impl Ops {
 /// queue ignores this copy of the op as a repeat.
 fn cancel_openings(part: &mut Part) -> usize {
     let Part::Ops { ops, .. } = part else { return 0 };
-    let opens = |op: &Op| matches!(op.action, Action::Early(EarlyAction::Open { .. }));
+    let opens = |op: &Op| matches!(&op.action, Action::Early(early) if early.opens().is_some());
     let count = ops.iter().filter(|op| opens(op)).count();
     if count > 0 {
         let openings = Arc::make_mut(ops).iter_mut().filter(|op| opens(op));

@@ -130,6 +130,10 @@ bugs! {
         "the jobs of a dead member are released after 100 ms";
     SilenceIsDeath, "silence-is-death", "Q3",
         "a silent member counts as dead";
+    WrongLocalAnswer, "wrong-local-answer", "Q15",
+        "an agent answers `use` itself, and does not forward it";
+    OpeningUnfenced, "opening-unfenced", "Q8",
+        "a delayed opening of a session is applied with its commands, although they were repeated elsewhere";
     ServesWithoutQuorum, "serves-without-quorum", "Q14",
         "a member without a quorum keeps its clients";
 

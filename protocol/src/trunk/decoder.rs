@@ -10,6 +10,8 @@ use bytes::{Buf, Bytes, BytesMut};
 use self::head::{ClientHead, Head, MemberHead};
 use super::error::FrameError;
 use super::frame::{ChannelNumber, ClientFrame, KEPT_REPLIES_MAX, MemberFrame};
+use super::offer::Offer;
+use super::reserved_stats::ReservedStats;
 use super::view::{ClusterView, VIEW_BYTES_MAX};
 use crate::body::IncomingBytes;
 use crate::line::{CRLF, LineScanner, Scan};
@@ -30,6 +32,18 @@ pub struct MemberFrameDecoder {
     accepts_views: bool,
     /// The newest view that was not taken yet.
     view: Option<ClusterView>,
+}
+
+/// What a member sends, in the order of the stream.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Incoming {
+    /// A frame that every release knows.
+    Frame(MemberFrame),
+    /// The frame `offer`.
+    Offer(Offer),
+    /// The frame `stats`.
+    Stats(ReservedStats),
 }
 
 /// A command whose payload was dropped.
@@ -124,7 +138,8 @@ impl MemberFrameDecoder {
     }
 
     /// For a client that has sent [`PING_FOR_VIEWS`](super::PING_FOR_VIEWS). [`Self::next_frame`] keeps the views
-    /// that it passes for [`Self::take_view`].
+    /// that it passes for [`Self::take_view`]. It also accepts the frames that
+    /// [`PING_FOR_OFFERS`](super::PING_FOR_OFFERS) asks for, which only [`Self::next_incoming`] returns.
     #[must_use]
     pub fn with_views(payload_bytes_max: usize) -> Self {
         Self { accepts_views: true, ..Self::new(payload_bytes_max) }
@@ -147,6 +162,20 @@ impl MemberFrameDecoder {
     ///
     /// [`FrameError`], if the input is no frame.
     pub fn next_frame(&mut self, input: &mut BytesMut) -> Result<Option<MemberFrame>, FrameError> {
+        while let Some(incoming) = self.next_incoming(input)? {
+            if let Incoming::Frame(frame) = incoming {
+                return Ok(Some(frame));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Like [`Self::next_frame`], but skips neither offers nor statistics.
+    ///
+    /// # Errors
+    ///
+    /// [`FrameError`], if the input is no frame.
+    pub fn next_incoming(&mut self, input: &mut BytesMut) -> Result<Option<Incoming>, FrameError> {
         while let Some((head, payload)) = self.reader.next(input)? {
             match self.add(head, payload) {
                 Ok(None) => {}
@@ -164,7 +193,7 @@ impl MemberFrameDecoder {
         self.reader.held_bytes()
     }
 
-    fn add(&mut self, head: MemberHead, payload: Bytes) -> Result<Option<MemberFrame>, FrameError> {
+    fn add(&mut self, head: MemberHead, payload: Bytes) -> Result<Option<Incoming>, FrameError> {
         if let Some(resumed) = &mut self.resumed {
             let MemberHead::Was { number, bytes: _ } = head else {
                 return Err(FrameError::MissingKept { missing: resumed.missing });
@@ -174,9 +203,9 @@ impl MemberFrameDecoder {
             return Ok(self.finish_resumed());
         }
         match head {
-            MemberHead::Whole(frame) => Ok(Some(frame)),
+            MemberHead::Whole(frame) => Ok(Some(Incoming::Frame(frame))),
             MemberHead::Reply { channel, number, bytes: _ } => {
-                Ok(Some(MemberFrame::Reply { channel, number, payload }))
+                Ok(Some(Incoming::Frame(MemberFrame::Reply { channel, number, payload })))
             }
             MemberHead::Resumed { count, .. } if count > KEPT_REPLIES_MAX => {
                 Err(FrameError::TooManyKept { count })
@@ -186,7 +215,20 @@ impl MemberFrameDecoder {
                 self.resumed = Some(Resumed { channel, last, waiting, kept, missing: count });
                 Ok(self.finish_resumed())
             }
-            MemberHead::View { .. } if !self.accepts_views => Err(FrameError::UnknownWord),
+            MemberHead::View { .. } | MemberHead::Offer { .. } | MemberHead::Stats { .. }
+                if !self.accepts_views =>
+            {
+                Err(FrameError::UnknownWord)
+            }
+            MemberHead::Offer { .. } => {
+                let offer =
+                    Offer::decode(&payload).ok_or(FrameError::Malformed { word: "offer" })?;
+                Ok(Some(Incoming::Offer(offer)))
+            }
+            MemberHead::Stats { channel, .. } => {
+                let stats = ReservedStats::decode(channel, &payload);
+                Ok(Some(Incoming::Stats(stats.ok_or(FrameError::Malformed { word: "stats" })?)))
+            }
             MemberHead::View { .. } => {
                 let view = Some(&payload[..])
                     .filter(|it| it.len() <= VIEW_BYTES_MAX)
@@ -198,10 +240,10 @@ impl MemberFrameDecoder {
         }
     }
 
-    fn finish_resumed(&mut self) -> Option<MemberFrame> {
+    fn finish_resumed(&mut self) -> Option<Incoming> {
         let Resumed { channel, last, waiting, kept, .. } =
             self.resumed.take_if(|resumed| resumed.missing == 0)?;
-        Some(MemberFrame::Resumed { channel, last, waiting, kept })
+        Some(Incoming::Frame(MemberFrame::Resumed { channel, last, waiting, kept }))
     }
 }
 

@@ -12,11 +12,14 @@ mod decoder;
 mod encode;
 mod error;
 mod frame;
+mod local_answer;
+mod offer;
+mod reserved_stats;
 mod token;
 mod unreceived;
 mod view;
 
-pub use decoder::{ClientFrameDecoder, MemberFrameDecoder, RefusedDo};
+pub use decoder::{ClientFrameDecoder, Incoming, MemberFrameDecoder, RefusedDo};
 pub use encode::encode_reply_head;
 pub use error::FrameError;
 pub use frame::{
@@ -24,6 +27,9 @@ pub use frame::{
     KEPT_REPLIES_MAX, LEASE_MILLIS_MAX, LEASE_MILLIS_MIN, MemberFrame, TRUNK_VERSION,
     TRUNK_VERSION_EARLY,
 };
+pub use local_answer::LocalAnswer;
+pub use offer::{ANSWERED_OPEN_IN_EPOCH, OFFER_BYTES_MAX, Offer, PING_FOR_OFFERS};
+pub use reserved_stats::ReservedStats;
 pub use token::Token;
 pub use unreceived::{UNRECEIVED_JOBS_MAX, UnreceivedReport};
 pub use view::{ClusterView, MemberView, PING_FOR_VIEWS, VIEW_BYTES_MAX};

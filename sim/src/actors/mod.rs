@@ -12,6 +12,7 @@ mod retry;
 mod rules;
 mod tenant;
 mod tokens;
+mod visitors;
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -30,13 +31,19 @@ pub use self::retry::{fail_jobs, retry_once};
 pub use self::rules::set_rules;
 pub use self::tenant::TokensFile;
 pub use self::tokens::{accepts, create_token, revocation};
+pub use self::visitors::{Worker, web_request};
 use crate::client::is_interruption;
 use crate::cluster::Cluster;
 use crate::plan::Plan;
 use crate::world::{observer, sleep, within};
 
 pub fn need_agent(plan: &Plan) -> bool {
-    plan.has_bulk || plan.has_rules || plan.has_tokens || plan.has_quitters || plan.has_pools
+    plan.has_bulk
+        || plan.has_rules
+        || plan.has_tokens
+        || plan.has_quitters
+        || plan.has_pools
+        || plan.has_visitors
 }
 
 pub struct Actors {
@@ -69,6 +76,9 @@ impl Actors {
             let is_calm = plan.faults.is_empty() && !plan.grows;
             let round = async move |it: &Cluster, round| quitters::round(it, round, is_calm).await;
             actors.repeat("quitters round", round);
+        }
+        if plan.has_visitors {
+            actors.repeat("visitors round", visitors::round);
         }
         if plan.has_pipeliner {
             actors.repeat("pipelined round", pipeliner::round);

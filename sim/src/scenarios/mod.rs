@@ -1,6 +1,7 @@
 //! Scripts for known cases. Any change of the code gives a seed another meaning, so a bug is kept here, not as a seed.
 //! The seed of a scenario chooses only its timing.
 
+mod agents;
 mod clients;
 mod cuts;
 mod deaths;
@@ -31,6 +32,11 @@ macro_rules! scenarios {
 
 pub fn all() -> Vec<Scenario> {
     scenarios! {
+        agents:
+            each_habit_takes_the_fewest_round_trips_whichever_member_leads,
+            a_delayed_web_request_is_not_applied_again,
+            no_job_takes_the_wrong_tube_after_a_refused_local_answer,
+            connections_of_one_agent_see_each_other_across_members;
         cuts:
             an_isolated_member_closes_its_clients_until_it_is_back,
             clients_of_others_do_not_notice_a_one_way_cut,

@@ -7,7 +7,7 @@
 //! A cut is a rule there, which drops packets from one address to another without an error, or has the middle
 //! answer them itself: it resets and refuses connections, because no process listens there. If the network is
 //! slow or lossy, all packets go through a device in the middle, see `switch`. The test itself is connected
-//! to all members, and that connection is never disturbed.
+//! to all members, and that connection is disturbed only on request.
 
 use std::fs::File;
 use std::io;
@@ -86,6 +86,16 @@ impl Hosts {
     /// What this machine or this user lacks.
     pub fn new(count: u8) -> Result<Self, String> {
         Network::cables(count).map(Self)
+    }
+
+    /// Delays all packets, also those from and to the test.
+    ///
+    /// # Errors
+    ///
+    /// What this machine or this user lacks.
+    pub fn set_distance(&mut self, way: Way) -> Result<(), String> {
+        self.0.set_distance(way)?;
+        self.0.include_test()
     }
 
     /// The address of a host.
@@ -209,6 +219,17 @@ impl Network {
         let cables = self.as_cables()?;
         cables.distance = way;
         cables.route()
+    }
+
+    /// Gives the connections of the test the same distance as those between members, which must be set.
+    ///
+    /// # Errors
+    ///
+    /// There are no cables, or no distance.
+    pub(super) fn include_test(&mut self) -> Result<(), String> {
+        let middle = self.as_cables()?.middle();
+        // There is one rule for each direction.
+        (0..2).try_for_each(|_| in_namespace(&middle, &["rule", "del", "priority", TEST_PRIORITY]))
     }
 
     /// Makes the connections of these members worse.

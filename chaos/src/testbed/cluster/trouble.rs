@@ -68,6 +68,15 @@ impl Cluster {
         self.network.worsen(&members, way)
     }
 
+    /// Puts clients and agents as far from the members as these are from each other.
+    ///
+    /// # Errors
+    ///
+    /// The cluster has no distance.
+    pub fn move_clients_away(&mut self) -> Result<(), String> {
+        self.network.include_test()
+    }
+
     /// Whether [`worsen`](Self::worsen) is in effect.
     pub fn is_worsened(&self) -> bool {
         self.network.is_worsened()

@@ -1,12 +1,16 @@
 //! One command of a session, from its request to its reply.
 
+use beanpole_protocol::trunk::LocalAnswer;
 use beanpole_protocol::{Command, PutKey, RESERVE_TIMEOUT_MAX, Refusal, Reply, Request, TubeName};
 use bytes::{Bytes, BytesMut};
+
+use super::topic::Topic;
 
 /// A command that a session can carry, or one whose answer is known.
 #[derive(Clone, Debug)]
 pub(crate) struct Ask {
     kind: Kind,
+    pub(crate) topic: Topic,
     payload: Bytes,
 }
 
@@ -18,7 +22,7 @@ enum Kind {
     },
     /// Brings a job, and may wait for it.
     Reserve,
-    Use(TubeName),
+    Use,
     Read,
     Kick,
     /// Changes the job that it names.
@@ -40,8 +44,18 @@ pub(super) struct Entry {
     pub(super) place: u64,
     /// A reserve that is known to have got a job, whose body has to be asked for.
     fetch: Option<Fetch>,
-    /// It repeats a command that was answered and then lost. Nobody waits for its reply.
+    /// It is a change of tubes whose reply the user has got already: it was predicted, or answered and then lost.
     pub(super) is_replay: bool,
+    prediction: Option<Box<Prediction>>,
+    /// The changes that it depends on were repeated for it.
+    pub(super) has_tried_repair: bool,
+}
+
+#[derive(Debug)]
+struct Prediction {
+    reply: Bytes,
+    /// The member is asked to guarantee the reply, so that other commands can follow at once.
+    is_binding: bool,
 }
 
 /// How far a command is.
@@ -84,7 +98,7 @@ impl Ask {
             Command::Reserve | Command::ReserveWithTimeout(_) | Command::ReserveJob(_) => {
                 Kind::Reserve
             }
-            Command::Use(tube) => Kind::Use(tube.clone()),
+            Command::Use(_) => Kind::Use,
             Command::Kick(_) => Kind::Kick,
             Command::Delete(_)
             | Command::Release { .. }
@@ -94,12 +108,17 @@ impl Ask {
             other if other.is_read() => Kind::Read,
             _ => Kind::Other,
         };
-        Some(Self { kind, payload: encoded(&command) })
+        Some(Self { kind, topic: Topic::of(&command), payload: encoded(&command) })
     }
 
     /// How much it takes up, in bytes.
     pub(crate) fn bytes(&self) -> usize {
         self.payload.len()
+    }
+
+    /// Whether it changes nothing.
+    pub(crate) fn is_read(&self) -> bool {
+        self.kind == Kind::Read
     }
 
     /// The key that it gives to the next put.
@@ -124,7 +143,7 @@ impl Ask {
     }
 
     fn known(reply: &Reply) -> Self {
-        Self { kind: Kind::Known, payload: written(reply) }
+        Self { kind: Kind::Known, topic: Topic::Other, payload: written(reply) }
     }
 }
 
@@ -135,11 +154,51 @@ impl Entry {
             Kind::Key(_) => Progress::Answered(written(&Reply::Keyed)),
             _ => Progress::Unsent(None),
         };
-        Self { ask, progress, place: 0, fetch: None, is_replay: false }
+        Self {
+            ask,
+            progress,
+            place: 0,
+            fetch: None,
+            is_replay: false,
+            prediction: None,
+            has_tried_repair: false,
+        }
     }
 
     pub(super) fn replay(ask: Ask) -> Self {
         Self { is_replay: true, ..Self::new(ask) }
+    }
+
+    /// A change of tubes to which the user has got this `reply`.
+    pub(super) fn predicted(ask: Ask, reply: Bytes) -> Self {
+        let prediction = Some(Box::new(Prediction { reply, is_binding: true }));
+        Self { prediction, ..Self::replay(ask) }
+    }
+
+    /// A command that the session has answered itself.
+    pub(super) fn local(reply: Bytes) -> Self {
+        Self::new(Ask { kind: Kind::Known, topic: Topic::Other, payload: reply })
+    }
+
+    /// The reply that the user has got.
+    pub(super) fn prediction(&self) -> Option<&Bytes> {
+        self.prediction.as_ref().map(|prediction| &prediction.reply)
+    }
+
+    /// Makes a predicted change an ordinary command, whose reply has to be awaited.
+    pub(super) fn unbind(&mut self) {
+        self.prediction.iter_mut().for_each(|prediction| prediction.is_binding = false);
+    }
+
+    /// Whether no command may be sent behind it before it is answered.
+    pub(super) fn is_barrier(&self) -> bool {
+        self.is_read()
+            || self.is_replay && !self.prediction.as_ref().is_some_and(|it| it.is_binding)
+    }
+
+    /// Whether it is to be sent, and has had no effect so far.
+    pub(super) fn is_unapplied(&self) -> bool {
+        matches!(self.progress, Progress::Unsent(_)) && self.fetch.is_none()
     }
 
     pub(super) fn ask(&self) -> &Ask {
@@ -186,19 +245,18 @@ impl Entry {
 
     /// Whether it is to ask for a job.
     pub(super) fn is_reserve_to_send(&self) -> bool {
-        let is_unsent = matches!(self.progress, Progress::Unsent(_));
-        is_unsent && self.ask.kind == Kind::Reserve && self.fetch.is_none()
+        self.is_unapplied() && self.ask.kind == Kind::Reserve
     }
 
     /// Whether what is sent, or to be sent, changes nothing.
     pub(super) fn is_read(&self) -> bool {
-        self.ask.kind == Kind::Read || self.fetch.is_some()
+        self.ask.is_read() || self.fetch.is_some()
     }
 
     /// The tube of a `use` that has succeeded.
     pub(super) fn used_tube(&self) -> Option<&TubeName> {
-        match (&self.ask.kind, &self.progress) {
-            (Kind::Use(tube), Progress::Answered(reply)) if reply.starts_with(b"USING ") => {
+        match (&self.ask.topic, &self.progress) {
+            (Topic::Use(tube), Progress::Answered(reply)) if reply.starts_with(b"USING ") => {
                 Some(tube)
             }
             _ => None,
@@ -208,10 +266,14 @@ impl Entry {
     /// The lost reply to a command that a member answered without the log, while the session used the tube
     /// `used`. `None` if the command has to be sent again.
     pub(super) fn unlogged_reply(&self, used: Option<&TubeName>) -> Option<Reply> {
+        if let Topic::Use(tube) = &self.ask.topic
+            && used == Some(tube)
+        {
+            return Some(Reply::Using(tube.clone()));
+        }
         match &self.ask.kind {
             Kind::Put { .. } => Some(Reply::OutOfMemory),
-            Kind::Use(tube) if used == Some(tube) => Some(Reply::Using(tube.clone())),
-            Kind::Use(_) | Kind::Kick => Some(Reply::UnknownCommand),
+            Kind::Use | Kind::Kick => Some(Reply::UnknownCommand),
             Kind::Job => Some(Reply::NotFound),
             // An empty poll. Sent again, it would take a job from the tubes of a later `watch`.
             Kind::Reserve if self.ask.payload == "reserve-with-timeout 0\r\n" => {
@@ -227,9 +289,13 @@ impl Entry {
 
     /// What is to be sent.
     pub(super) fn payload(&self) -> Bytes {
-        match self.fetch {
-            None => self.ask.payload.clone(),
-            Some(fetch) => encoded(&Command::Peek(fetch.job)),
+        let command = self.ask.payload.clone();
+        match (self.fetch, self.prediction.as_deref()) {
+            (Some(fetch), _) => encoded(&Command::Peek(fetch.job)),
+            (None, Some(Prediction { reply, is_binding: true })) => {
+                LocalAnswer::Predicted { reply: reply.clone(), command }.payload()
+            }
+            (None, _) => command,
         }
     }
 
@@ -325,7 +391,7 @@ impl Entry {
                 self.progress = Progress::Unsent(Some(number));
                 self.fetch = Some(Fetch { reserve: number, job });
             }
-            (Some(b"USING"), Kind::Use(tube)) => {
+            (Some(b"USING"), _) if let Topic::Use(tube) = &self.ask.topic => {
                 let reply = Reply::Using(tube.clone());
                 self.answer_with(&reply);
             }
@@ -347,7 +413,7 @@ fn encoded(command: &Command) -> Bytes {
     payload.freeze()
 }
 
-fn written(reply: &Reply) -> Bytes {
+pub(super) fn written(reply: &Reply) -> Bytes {
     let mut payload = BytesMut::new();
     reply.encode(&mut payload);
     payload.freeze()

@@ -4,7 +4,7 @@
 //! Pure: no I/O, no clock. Frames go in by [`SessionCore::receive`] and come out by
 //! [`SessionCore::next_frame`]; replies come out in the order of their commands by
 //! [`SessionCore::take_reply`]. What a command is, is in `entry`; what a member says of the commands
-//! before a move is read in `resumption`.
+//! before a move is read in `resumption`. `prediction` has what only the session of a proxy does.
 //!
 //! The promise: each command is carried out once, whatever becomes of connections and members, as
 //! long as the session does not lapse. It rests on the numbers: a member tells the greatest that
@@ -13,9 +13,12 @@
 mod closing;
 mod entry;
 mod journal;
+mod prediction;
 mod resumption;
 #[cfg(test)]
 mod tests;
+mod topic;
+mod tubes;
 
 use std::collections::VecDeque;
 
@@ -28,6 +31,8 @@ use bytes::Bytes;
 pub(super) use self::entry::Ask;
 use self::entry::{Entry, Progress};
 use self::journal::Journal;
+pub(super) use self::topic::Topic;
+use self::tubes::Tubes;
 
 /// The most commands of a session that are sent and not answered: a member keeps what came of as many.
 pub(super) const UNDER_WAY_MAX: usize = 32;
@@ -41,8 +46,13 @@ pub(super) struct SessionCore {
     token: Token,
     lease_millis: u32,
     stage: Stage,
-    /// A member has said that the session is there.
+    /// A member has said that the session is there, or has got commands with its opening.
     is_begun: bool,
+    /// It was opened with its commands, and the member has not replied to that yet.
+    is_opening: bool,
+    was_attached: bool,
+    /// Its tubes, if it predicts replies.
+    tubes: Option<Box<Tubes>>,
     /// Commands whose replies were not taken, in order.
     entries: VecDeque<Entry>,
     journal: Journal,
@@ -165,6 +175,9 @@ impl SessionCore {
             lease_millis,
             stage: Stage::Detached,
             is_begun: false,
+            is_opening: false,
+            was_attached: false,
+            tubes: None,
             entries: VecDeque::new(),
             journal: Journal::default(),
             key: None,
@@ -216,7 +229,7 @@ impl SessionCore {
     pub(super) fn attach(&mut self, channel: ChannelNumber, job_size_max: u32) -> ClientFrame {
         assert_eq!(self.stage, Stage::Detached, "who has a member asks for none");
         self.stage = Stage::Asking(channel);
-        self.job_size_max = job_size_max;
+        (self.job_size_max, self.was_attached) = (job_size_max, true);
         let (token, lease_millis) = (self.token, self.lease_millis);
         if self.is_begun {
             let answered = if self.is_inquiring { ANSWERED_OPEN_IF_LOST } else { self.answered() };
@@ -234,7 +247,9 @@ impl SessionCore {
         // One that has done nothing may as well end with its lease, if it has begun at all.
         let is_done = self.is_closing && !self.is_begun;
         self.stage = if is_done { Stage::Over } else { Stage::Detached };
-        self.is_put_off = false;
+        (self.is_put_off, self.is_opening) = (false, false);
+        // The next member may make no offer.
+        self.entries.iter_mut().for_each(Entry::unbind);
         if let Some(unreceived) = &mut self.unreceived {
             unreceived.frames_sent = 0;
         }
@@ -267,6 +282,15 @@ impl SessionCore {
                 Ok(Event::Closed)
             }
             (_, Stage::Leaving(_)) => Ok(Event::None),
+            (MemberFrame::Opened { .. }, _) if self.is_opening => {
+                self.is_opening = false;
+                Ok(Event::Attached)
+            }
+            (MemberFrame::Refused { .. }, _) if self.is_opening => {
+                self.forget_opening();
+                self.detach();
+                Ok(Event::Refused)
+            }
             // Its end could not be sent yet.
             (MemberFrame::Reply { .. } | MemberFrame::Later { .. }, Stage::Attached(_))
                 if self.is_closing =>
@@ -330,8 +354,11 @@ impl SessionCore {
 
     /// The next reply in the order of the commands, as a plain connection carries it.
     pub(super) fn take_reply(&mut self) -> Option<Bytes> {
-        let Progress::Answered(_) = self.entries.front()?.progress else { return None };
-        let entry = self.entries.pop_front()?;
+        let first = self.entries.iter().position(|entry| !entry.is_replay)?;
+        let Progress::Answered(reply) = &self.entries[first].progress else { return None };
+        let mut reply = reply.clone();
+        let entry = self.entries.remove(first)?;
+        self.tubes.take_if(|tubes| !tubes.observe(&entry.ask().topic, &mut reply));
         if let Some(tube) = entry.used_tube() {
             self.used = Some(tube.clone());
         }
@@ -339,10 +366,11 @@ impl SessionCore {
             // Most sessions do nothing most of the time.
             self.entries.shrink_to(1);
         }
-        match entry.progress {
-            Progress::Answered(reply) => Some(reply),
-            Progress::Unsent(_) | Progress::Sent(_) | Progress::Waiting(_) => None,
-        }
+        Some(reply)
+    }
+
+    pub(super) fn lease_millis(&self) -> u32 {
+        self.lease_millis
     }
 
     /// Whether the session has ended.
@@ -355,9 +383,16 @@ impl SessionCore {
         self.stage == Stage::Detached
     }
 
+    /// Whether its frames are sent as they come.
+    pub(super) fn is_sending(&self) -> bool {
+        matches!(self.stage, Stage::Attached(_) | Stage::Leaving(_)) && !self.is_put_off
+    }
+
     /// Whether all unanswered commands wait for jobs.
     pub(super) fn is_quiet(&self) -> bool {
-        matches!(self.stage, Stage::Attached(_)) && self.entries.iter().all(Entry::is_reserving)
+        matches!(self.stage, Stage::Attached(_))
+            && !self.is_opening
+            && self.entries.iter().all(Entry::is_reserving)
     }
 
     /// Whether the first command whose reply was not taken is with a member, and one that waits for a
@@ -379,6 +414,7 @@ impl SessionCore {
 
     fn next_command(&mut self, channel: ChannelNumber) -> Option<ClientFrame> {
         self.refuse_too_big();
+        self.repair_tubes();
         let (at, payload) = self.next_to_send()?;
         let number = match self.entries[at].progress {
             Progress::Unsent(Some(number)) => number,
@@ -398,7 +434,8 @@ impl SessionCore {
         for (at, entry) in self.entries.iter().take(UNDER_WAY_MAX).enumerate() {
             match entry.progress {
                 Progress::Answered(_) => {}
-                Progress::Sent(_) if entry.is_read() || entry.is_replay => return None,
+                Progress::Sent(_) if entry.is_barrier() => return None,
+                Progress::Unsent(_) if at > 0 && self.has_other_tubes() => return None,
                 Progress::Sent(_) | Progress::Waiting(_) => {
                     bytes_beside_first =
                         Some(bytes_beside_first.map_or(0, |bytes| bytes + entry.bytes()));
@@ -435,13 +472,15 @@ impl SessionCore {
         let entry = entry.ok_or(Breach::UnknownNumber { number })?;
         entry.answer(payload);
         self.journal.record(number, entry);
-        Ok(self.finish_replay().unwrap_or(Event::None))
+        Ok(self.finish_replays().unwrap_or(Event::None))
     }
 
     fn put_off(&mut self, number: u64, millis: u32) -> Result<Event, Breach> {
-        let mut under_way = self.entries.iter().take(UNDER_WAY_MAX);
+        let mut under_way = self.entries.iter_mut().take(UNDER_WAY_MAX);
         let entry = under_way.find(|entry| entry.is_sent_as(number));
-        let place = entry.ok_or(Breach::UnknownNumber { number })?.place;
+        let entry = entry.ok_or(Breach::UnknownNumber { number })?;
+        entry.unbind();
+        let place = entry.place;
         for entry in self.entries.iter_mut().take(UNDER_WAY_MAX) {
             entry.put_off_from(place);
         }

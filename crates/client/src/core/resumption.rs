@@ -21,7 +21,7 @@ impl SessionCore {
         self.journal.confirm_open();
         self.replay_after(last);
         self.stage = Stage::Attached(channel);
-        Ok(self.finish_replay().unwrap_or(Event::Attached))
+        Ok(self.finish_replays().unwrap_or(Event::Attached))
     }
 
     /// Takes in which commands were carried out, `last` the latest, and what they came to.
@@ -85,11 +85,16 @@ impl SessionCore {
             self.is_inquiring = true;
             return true;
         }
-        let unanswered = self.entries.iter_mut().filter(|it| it.unanswered_number().is_some());
-        unanswered.for_each(Entry::ask_anew);
+        self.ask_all_anew();
         self.replay_after(0);
         self.is_begun = false;
         true
+    }
+
+    /// Sends all unanswered commands again, because none was applied.
+    pub(super) fn ask_all_anew(&mut self) {
+        let unanswered = self.entries.iter_mut().filter(|it| it.unanswered_number().is_some());
+        unanswered.for_each(Entry::ask_anew);
     }
 
     /// Whether the cluster is being asked to open the session if its opening was lost.
@@ -104,16 +109,6 @@ impl SessionCore {
                 .take_lost(last)
                 .for_each(|ask| self.entries.push_front(Entry::replay(ask)));
         }
-    }
-
-    /// Removes an answered replay. If it was refused, later commands would act on the wrong tubes.
-    pub(super) fn finish_replay(&mut self) -> Option<Event> {
-        let is_done = |it: &mut Entry| it.is_replay && matches!(it.progress, Progress::Answered(_));
-        if self.entries.pop_front_if(is_done)?.has_changed_tubes() {
-            return None;
-        }
-        self.stage = Stage::Over;
-        Some(Event::TubesLost)
     }
 
     /// A reserve whose job is gone would be sent again behind a later one that waits, and its client would

@@ -6,8 +6,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use beanpole_protocol::trunk::{
-    ClientFrame, ClusterView, FrameError, MemberFrame, MemberFrameDecoder, PING_FOR_VIEWS,
-    TRUNK_VERSION, TRUNK_VERSION_EARLY, VIEW_BYTES_MAX,
+    ClientFrame, ClusterView, FrameError, Incoming, MemberFrame, MemberFrameDecoder,
+    OFFER_BYTES_MAX, Offer, PING_FOR_OFFERS, PING_FOR_VIEWS, TRUNK_VERSION, TRUNK_VERSION_EARLY,
+    VIEW_BYTES_MAX,
 };
 use beanpole_protocol::{
     AUTHORIZED, Command, Credentials, DENIED, Reply, ReplyDecodeError, ReplyDecoder,
@@ -44,6 +45,8 @@ pub(crate) struct Dialled {
     pub rest: BytesMut,
     /// `None` from a member before 0.4.0.
     pub view: Option<ClusterView>,
+    /// Likewise.
+    pub offer: Option<Offer>,
 }
 
 /// Where another member has reached the one that is dialled. DNS caches may not know that address yet.
@@ -205,9 +208,17 @@ async fn introduce(mut stream: Stream, version: u32) -> Result<Dialled, DialErro
     loop {
         match decoder.next_reply(&mut rest)? {
             Some(Reply::Trunk { member, job_size_max }) => {
-                let view = wait_until_it_keeps_up(&mut stream, &mut rest).await?;
+                let (view, offer) = wait_until_it_keeps_up(&mut stream, &mut rest).await?;
                 let answers_early = version == TRUNK_VERSION_EARLY;
-                return Ok(Dialled { stream, member, job_size_max, answers_early, rest, view });
+                return Ok(Dialled {
+                    stream,
+                    member,
+                    job_size_max,
+                    answers_early,
+                    rest,
+                    view,
+                    offer,
+                });
             }
             Some(reply) => return Err(DialError::NoTrunks { reply }),
             None => {}
@@ -217,20 +228,28 @@ async fn introduce(mut stream: Stream, version: u32) -> Result<Dialled, DialErro
 }
 
 /// A member that takes connections and does not answer this one could do nothing for a session. Returns its view
-/// of the cluster.
+/// of the cluster, and its offer.
 async fn wait_until_it_keeps_up(
     stream: &mut Stream,
     rest: &mut BytesMut,
-) -> Result<Option<ClusterView>, DialError> {
+) -> Result<(Option<ClusterView>, Option<Offer>), DialError> {
     let mut line = BytesMut::new();
+    ClientFrame::Ping(PING_FOR_OFFERS).encode(&mut line);
     ClientFrame::Ping(PING_FOR_VIEWS).encode(&mut line);
     stream.write_all(&line).await?;
     // There is no session yet, and so no other frame with a payload.
-    let mut decoder = MemberFrameDecoder::with_views(VIEW_BYTES_MAX);
-    while !matches!(decoder.next_frame(rest)?, Some(MemberFrame::Pong(_))) {
-        read_more(stream, rest).await?;
+    let mut decoder = MemberFrameDecoder::with_views(VIEW_BYTES_MAX.max(OFFER_BYTES_MAX));
+    let mut offer = None;
+    loop {
+        match decoder.next_incoming(rest)? {
+            Some(Incoming::Frame(MemberFrame::Pong(PING_FOR_VIEWS))) => {
+                return Ok((decoder.take_view(), offer));
+            }
+            Some(Incoming::Offer(newest)) => offer = Some(newest),
+            Some(_) => {}
+            None => read_more(stream, rest).await?,
+        }
     }
-    Ok(decoder.take_view())
 }
 
 async fn read_first_reply(stream: &mut Stream, reply: &mut BytesMut) -> Result<(), DialError> {

@@ -4,6 +4,7 @@
 use beanpole_protocol::{Reply, TubeName};
 
 use crate::ids::SessionId;
+use crate::level::Level;
 use crate::log::{Action, EarlyAction, Limits, Op, TokenHash};
 use crate::state::Queue;
 use crate::state::outcome::Outcome;
@@ -95,6 +96,15 @@ impl Queue {
         self.leases.by_token.contains_key(token)
     }
 
+    /// The number of resumes that have found no session, or `None` if the level is too low.
+    ///
+    /// A client can send commands right behind the opening of a session. If it then fails over and finds no session,
+    /// it repeats them, although the originals may only be delayed. The opening therefore names the epoch that the
+    /// client knew, which that failed resume has ended.
+    pub fn session_epoch(&self) -> Option<u64> {
+        (self.level >= Level::SESSION_EPOCHS).then_some(self.session_epoch)
+    }
+
     /// Applies an early op like its ordinary form. Limits are suspended, because an op that has
     /// been answered cannot be refused.
     pub(super) fn apply_early(
@@ -104,8 +114,10 @@ impl Queue {
         early: &EarlyAction,
         work: &mut Work,
     ) {
-        if matches!(early, EarlyAction::Open { token, .. } if self.has_leased_session(token)) {
-            // The client was promised a new session, so its commands must not reach an existing one.
+        let is_fenced =
+            matches!(early, EarlyAction::OpenInEpoch { epoch, .. } if *epoch != self.session_epoch);
+        // The client was promised a new session, so its commands must not reach an existing one.
+        if is_fenced || early.opens().is_some_and(|token| self.has_leased_session(token)) {
             return work.outcomes.push((connection, Outcome::Detached));
         }
         let limits = self.limits;

@@ -126,6 +126,7 @@ impl Queue {
 
     fn open_leased(&mut self, connection: SessionId, attach: &Attach) -> Outcome {
         if !attach.opens {
+            self.session_epoch += u64::from(self.level >= Level::SESSION_EPOCHS);
             return Reply::NotFound.into();
         }
         if !self.has_room_for_leased() {

@@ -41,7 +41,7 @@ impl Queue {
             header.lengths.jobs -= self.job_counts.reserved;
         }
         let head = [Record::Header(header)].into_iter().chain(self.level_record());
-        let head = head.chain(self.expiry_record());
+        let head = head.chain(self.lease_records());
         let failed =
             self.failure_counts.0.iter().map(|(group, jobs)| Record::Failed(group.clone(), *jobs));
         let head = head.chain(self.rule_records()).chain(failed).collect();
@@ -144,7 +144,7 @@ impl Queue {
         let jobs = jobs.into_iter().map(|(id, job)| Record::Job(id, job));
         std::iter::once(header)
             .chain(self.level_record())
-            .chain(self.expiry_record())
+            .chain(self.lease_records())
             .chain(self.rule_records())
             .chain(members)
             .chain(tubes)
@@ -161,9 +161,11 @@ impl Queue {
         (self.level > Level::FIRST).then_some(Record::Level(self.level))
     }
 
-    fn expiry_record(&self) -> Option<Record> {
+    fn lease_records(&self) -> impl Iterator<Item = Record> {
         let is_recorded = self.level >= Level::EXPIRED_SESSIONS;
-        is_recorded.then(|| Record::ExpiredSessions(self.expired_sessions.clone()))
+        let expired = is_recorded.then(|| Record::ExpiredSessions(self.expired_sessions.clone()));
+        let epoch = (self.session_epoch > 0).then_some(Record::SessionEpoch(self.session_epoch));
+        expired.into_iter().chain(epoch)
     }
 
     fn rule_records(&self) -> impl Iterator<Item = Record> {

@@ -133,6 +133,10 @@ impl Queue {
                 let is_valid = self.expired_sessions.is_within_limit();
                 return require(is_valid, Item::Header, "remembers too many sessions");
             }
+            Record::SessionEpoch(epoch) => {
+                require(epoch > 0 && is_plausible(&epoch), Item::Header, "has an invalid epoch")?;
+                (Item::Header, std::mem::replace(&mut self.session_epoch, epoch) == 0)
+            }
             Record::Failed(group, jobs) => {
                 let item = Item::Tube(group.tube);
                 require(

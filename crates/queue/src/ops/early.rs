@@ -29,4 +29,20 @@ pub enum EarlyAction {
     },
     /// Ends a session that holds no job and does not wait.
     Close,
+    /// Like `Open`, but only while the queue is in this [epoch](crate::Queue::session_epoch).
+    OpenInEpoch {
+        token: TokenHash,
+        lease_millis: u32,
+        epoch: u64,
+    },
+}
+
+impl EarlyAction {
+    /// The token of the session that it opens.
+    pub fn opens(&self) -> Option<&TokenHash> {
+        match self {
+            Self::Open { token, .. } | Self::OpenInEpoch { token, .. } => Some(token),
+            Self::Use { .. } | Self::Watch { .. } | Self::Ignore { .. } | Self::Close => None,
+        }
+    }
 }

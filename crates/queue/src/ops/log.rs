@@ -308,6 +308,7 @@ impl Action {
             | Self::Attach { .. }
             | Self::Detach => Level::FIRST,
             Self::Leave => Level(2),
+            Self::Early(EarlyAction::OpenInEpoch { .. }) => Level::SESSION_EPOCHS,
             Self::Early(_) | Self::CancelledOpen | Self::Identify(_) => Level(3),
             Self::Scoped { .. } | Self::ReserveIgnoringDefault { .. } => Level(3),
             Self::End { .. } => Level::UNRECEIVED_JOBS,
@@ -398,7 +399,8 @@ impl From<&EarlyAction> for Action {
             EarlyAction::Use { tube } => Self::Use { tube },
             EarlyAction::Watch { tube } => Self::Watch { tube },
             EarlyAction::Ignore { tube } => Self::Ignore { tube },
-            EarlyAction::Open { token, lease_millis } => {
+            EarlyAction::Open { token, lease_millis }
+            | EarlyAction::OpenInEpoch { token, lease_millis, .. } => {
                 Self::Attach { token, lease_millis, answered: 0, opens: true }
             }
             EarlyAction::Close => Self::Close,

@@ -100,6 +100,18 @@ impl Queue {
         Some(self.stats_of_job(id, &*self.find_job(id)?, now))
     }
 
+    /// The statistics of a job that the session of `connection` holds, with its exact age and the rest of its TTR.
+    pub fn reserved_job_stats(
+        &self,
+        connection: SessionId,
+        id: JobId,
+    ) -> Option<(JobStats, (Duration, Duration))> {
+        let (job, now) = (self.jobs.get(&id)?, self.clock);
+        let JobState::Reserved { by, deadline, .. } = job.state else { return None };
+        let times = (now.since(job.created), deadline.since(now));
+        (by == self.session_of(connection)).then(|| (self.stats_of_job(id, job, now), times))
+    }
+
     /// Like [`Self::job_stats`], for a job that the caller has already found.
     pub fn stats_of_job(&self, id: JobId, job: &Job, now: LogicalTime) -> JobStats {
         let (state, end) = match job.state {

@@ -62,6 +62,7 @@ impl Backup {
             | Record::WaitScope(..)
             | Record::Failed(..)
             | Record::ExpiredSessions(_)
+            | Record::SessionEpoch(_)
             | Record::Level(_) => {}
         }
     }

@@ -89,6 +89,8 @@ pub struct Queue {
     /// The scopes of waiting reserves that have one.
     pub(crate) wait_scopes: Table<SessionId, WorkScope>,
     pub(crate) expired_sessions: Arc<ExpiredSessions>,
+    /// See [`Queue::session_epoch`].
+    pub(crate) session_epoch: u64,
     /// Hot jobs only.
     pub(crate) jobs: Table<JobId, Job>,
     pub(crate) cold: Box<dyn ColdJobs>,
@@ -181,6 +183,7 @@ impl Queue {
             wait_scopes: Table::new(),
             shaped: Shaped::default(),
             expired_sessions: Arc::default(),
+            session_epoch: 0,
             jobs: Table::new(),
             cold: Box::new(ColdInMemory::default()),
             continuations: Table::new(),

@@ -68,6 +68,8 @@ pub enum Record {
     Shaping(TubeId, PersistedShaping),
     /// The scope of a session's waiting reserve.
     WaitScope(SessionId, WorkScope),
+    /// The [session epoch](crate::Queue::session_epoch), unless it is 0.
+    SessionEpoch(u64),
 }
 
 /// The continuation in a record.

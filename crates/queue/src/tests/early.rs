@@ -48,3 +48,18 @@ fn an_early_opening_never_takes_over_an_existing_session() {
         |connection| player.queue.session_of(player.session_id(connection)).is_leased();
     assert_eq!([1, 2].map(is_attached), [true, false]);
 }
+
+#[test]
+fn a_failed_resume_fences_a_delayed_opening() {
+    let mut player = Player::new();
+    player.apply((2..=4).map(|level| Part::Level { level: Level(level) }).collect());
+    let token = TokenHash([7; 32]);
+    let open = |epoch| Action::Early(EarlyAction::OpenInEpoch { token, lease_millis: 1000, epoch });
+    assert_eq!(player.queue.session_epoch(), Some(0));
+    player.ask(1, Action::Attach { token, lease_millis: 1000, answered: 0, opens: false });
+    assert_eq!(player.ask(2, open(0)), player.ask(2, Action::CancelledOpen));
+    assert!(!player.queue.has_leased_session(&token));
+    player.ask(3, open(1));
+    assert!(player.queue.has_leased_session(&token));
+    assert!(player.queue.records().any(|record| record == Record::SessionEpoch(1)));
+}

@@ -393,6 +393,7 @@ fn records_are_those_that_releases_wrote() {
     expired.add(&TokenHash([7; 32]), LogicalTime(1_000));
     records.push(("expired sessions", Record::ExpiredSessions(expired.into())));
     records.extend(shaping());
+    records.push(("session epoch", Record::SessionEpoch(300)));
     golden::check(
         RECORDS,
         &records,

@@ -187,11 +187,14 @@ fn deliveries() -> Vec<(&'static str, Payload)> {
         scope: scope(),
     };
     let rescope = Action::Rescope { token: Box::new(TokenHash([7; 32])), scope: scope() };
-    assert_eq!([rules.level(), reserve.level(), rescope.level()], [Level(4); 3]);
+    let token = TokenHash([7; 32]);
+    let open = Action::Early(EarlyAction::OpenInEpoch { token, lease_millis: 60_000, epoch: 300 });
+    assert_eq!([rules.level(), reserve.level(), rescope.level(), open.level()], [Level(4); 4]);
     vec![
         ("delivery rules", batch(vec![rules])),
         ("reserve within a scope", does(reserve)),
         ("rescope", does(rescope)),
+        ("early open in an epoch", does(open)),
     ]
 }
 

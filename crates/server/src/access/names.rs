@@ -306,6 +306,14 @@ impl Access {
         self.work_scope.read().clone()
     }
 
+    /// The patterns of all tubes for which it has any of `rights`, each once.
+    pub(crate) fn patterns(&self, rights: &[Right]) -> Vec<TubePattern> {
+        let mut patterns: Vec<_> = self.rights.read().patterns(rights).cloned().collect();
+        patterns.sort();
+        patterns.dedup();
+        patterns
+    }
+
     pub(crate) fn is_admin(&self) -> bool {
         self.rights.read().is_admin()
     }

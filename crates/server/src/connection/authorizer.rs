@@ -7,6 +7,7 @@
 use std::fmt;
 use std::sync::Arc;
 
+use beanpole_protocol::trunk::Offer;
 use beanpole_protocol::{Command, CommandName, MOVER_TUBE, Reply, TUBE_NAME_LENGTH_MAX, TubeName};
 
 use crate::access::{Access, Right};
@@ -147,6 +148,16 @@ impl Authorizer {
     /// An authorizer with the same permissions, for another session.
     pub(super) fn for_another(&self) -> Self {
         Self::new(Arc::clone(&self.access))
+    }
+
+    /// Limits an offer to the tubes that the client may use and work on.
+    pub(super) fn restrict_offer(&self, offer: &mut Offer) {
+        (offer.usable, offer.workable) = (self.access.patterns(ALL), self.access.patterns(WORK));
+    }
+
+    /// Records that the session is new, so that a put into `default` needs no read index.
+    pub(super) fn begin_session(&mut self) {
+        self.may_put = self.access.allows(PUT, &TubeName::default_tube());
     }
 
     /// Authorizes a command without the replicated state. `used` is the session's current tube, if that is known.

@@ -67,6 +67,28 @@ pub(super) fn dispatch(
     }
 }
 
+/// Handles a change of tubes that the client has answered with the line `predicted`. Returns false, and changes
+/// nothing, if that reply cannot be guaranteed.
+pub(super) fn dispatch_predicted(
+    server: &ServerContext,
+    pipeline: &mut Pipeline,
+    command: Command,
+    predicted: &[u8],
+) -> bool {
+    let name = command.name();
+    if !pipeline.may_answer_early()
+        || !matches!(pipeline.authorize(&command, server.local()), Decision::Allowed)
+    {
+        return false;
+    }
+    let Ok(action) = Action::try_from(command) else { return false };
+    let session = server.session(pipeline.connection());
+    let op = server.if_early(|queue| {
+        pipeline.predicted_op((name, &action), predicted, (queue, session), server.local())
+    });
+    op.map(|op| server.submit(op)).is_some()
+}
+
 /// Refuses a put that was read completely. Its connection still counts as a producer.
 pub(super) fn refuse_put(server: &ServerContext, pipeline: &mut Pipeline, reply: Reply) {
     pipeline.refused_put(reply, server.local());

@@ -132,6 +132,13 @@ impl Clients {
         bytes <= self.memory.connections.limit / 2 && !self.is_short()
     }
 
+    /// Whether clients should prefer this member. That ends at half of the channels that it can have, which leaves the
+    /// rest for a failover.
+    pub(crate) fn invites_channels(&self) -> bool {
+        let bytes = self.channels.load(Ordering::Relaxed) * CHANNEL_BYTES;
+        bytes <= self.memory.connections.limit / 4 && !self.is_short()
+    }
+
     /// Changes the number of replies with bodies that a channel expects, from `before` to `bodies`.
     pub(crate) fn await_bodies(&self, before: usize, bodies: usize) {
         match bodies > before {

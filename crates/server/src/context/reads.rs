@@ -235,7 +235,8 @@ fn member_lines(yaml: &mut Yaml, context: &ReadContext<'_>) {
         .name("platform", &facts.host.platform, facts);
 }
 
-fn job_stats(stats: &JobStats, context: &ReadContext<'_>) -> Bytes {
+/// The YAML of `stats-job`.
+pub(crate) fn job_stats(stats: &JobStats, context: &ReadContext<'_>) -> Bytes {
     let mut yaml = Yaml::new();
     yaml.line("id", stats.id.0)
         .name("tube", &stats.tube, context.facts)

@@ -4,7 +4,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use beanpole_protocol::{CommandName, Reply};
+use beanpole_protocol::trunk::Offer;
+use beanpole_protocol::{CommandName, Reply, TubePattern};
 
 use super::admission::{Admission, PutVerdict};
 use super::authenticator::Authenticator;
@@ -23,8 +24,8 @@ use beanpole_queue::{
     Action, ConnectionNumber, Counters, CredentialBook, LogicalTime, Op, Outcome, Queue, SessionId,
 };
 use beanpole_raft::{
-    Lease, LeaseState, Opened, Outbox, OwnIncarnation, ReadId, ReadRequests, Scope, SessionHost,
-    Signature,
+    Administration, Lease, LeaseState, Opened, Outbox, OwnIncarnation, ReadId, ReadRequests, Scope,
+    SessionHost, Signature,
 };
 use beanpole_system::memory::Memory;
 
@@ -34,6 +35,9 @@ const SHORT_LIVES_MAX: u32 = 3;
 
 /// How often it then checks the free memory.
 const RECOVERY_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// How often the view and the offer are compared with the cluster. That is once for all trunks.
+const VIEW_INTERVAL: Duration = Duration::from_millis(100);
 
 /// What all connections of a member share.
 pub(crate) struct ServerContext {
@@ -137,6 +141,27 @@ impl ServerContext {
         let unapplied = self.outbox.early_ops() as u64;
         let accepts = |queue: &Queue| !self.is_stopping() && queue.accepts_early_ops(unapplied);
         self.try_read_local(|queue| accepts(queue).then(|| read(queue))?)
+    }
+
+    /// Keeps [`Self::views`] up to date. Never completes.
+    pub(crate) async fn follow_cluster(&self, member: Administration) {
+        let all = vec![TubePattern::new("*").expect("it is a pattern")];
+        loop {
+            let mut offer = Offer::default();
+            (offer.usable, offer.workable) = (all.clone(), all.clone());
+            if let Some(term) = member.leading_term().filter(|_| !self.is_stopping()) {
+                let accepts_puts = !self.is_draining() && self.facts.storage.has_room();
+                offer.term = term;
+                offer.has_room = accepts_puts && self.clients.invites_channels();
+                offer.epoch = self.state.upgrade().and_then(|state| {
+                    let queue = &state.lock().queue;
+                    let unapplied = self.outbox.early_ops() as u64;
+                    queue.session_epoch().filter(|_| queue.accepts_early_ops(unapplied))
+                });
+            }
+            self.views.update(member.view(), offer);
+            tokio::time::sleep(VIEW_INTERVAL).await;
+        }
     }
 
     /// Submits an op for replication.

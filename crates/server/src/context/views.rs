@@ -1,39 +1,39 @@
-//! The member's view of its cluster, which is pushed to the trunks that have asked for it.
+//! What the member tells the trunks that have asked for it: its view of the cluster, and its offer.
 
-use std::time::Duration;
-
-use beanpole_protocol::trunk::ClusterView;
-use beanpole_raft::Administration;
+use beanpole_protocol::trunk::{ClusterView, Offer};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
-/// How often the view is compared with the cluster. That is once for all trunks.
-const INTERVAL: Duration = Duration::from_millis(100);
-
-/// The current view. Each trunk holds one receiver.
+/// The current view and offer. Each trunk holds one receiver, which is notified when either changes.
 #[derive(Debug, Default)]
-pub(crate) struct Views(watch::Sender<ClusterView>);
+pub(crate) struct Views {
+    view: watch::Sender<ClusterView>,
+    offer: Mutex<Offer>,
+}
 
 impl Views {
-    /// Counts a trunk for as long as the receiver lives, which is notified when the members change.
+    /// Counts a trunk for as long as the receiver lives.
     pub(crate) fn add_trunk(&self) -> watch::Receiver<ClusterView> {
-        self.0.subscribe()
+        self.view.subscribe()
     }
 
     /// The view to send now. The number of trunks notifies nobody, or each new trunk would wake all others.
     pub(crate) fn current(&self) -> ClusterView {
-        let mut view = self.0.borrow().clone();
-        view.trunks = u32::try_from(self.0.receiver_count()).unwrap_or(u32::MAX);
+        let mut view = self.view.borrow().clone();
+        view.trunks = u32::try_from(self.view.receiver_count()).unwrap_or(u32::MAX);
         view
     }
 
-    /// Keeps the view up to date. Never completes.
-    pub(crate) async fn follow(&self, member: Administration) {
-        loop {
-            let view = member.view();
-            if *self.0.borrow() != view {
-                self.0.send_replace(view);
-            }
-            tokio::time::sleep(INTERVAL).await;
+    /// The offer for a client that may do everything.
+    pub(crate) fn offer(&self) -> Offer {
+        self.offer.lock().clone()
+    }
+
+    /// Replaces both, and notifies the trunks if either has changed.
+    pub(super) fn update(&self, view: ClusterView, offer: Offer) {
+        let previous = std::mem::replace(&mut *self.offer.lock(), offer.clone());
+        if previous != offer || *self.view.borrow() != view {
+            self.view.send_replace(view);
         }
     }
 }

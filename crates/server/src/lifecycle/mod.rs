@@ -97,7 +97,7 @@ impl Lifecycle {
         };
         let (member, disk) = (node.administration(), Arc::clone(&self.machine.disk));
         let (viewer, viewed) = (Arc::clone(&server), member.clone());
-        task::spawn_in(&mut self.tasks, async move { viewer.views.follow(viewed).await });
+        task::spawn_in(&mut self.tasks, async move { viewer.follow_cluster(viewed).await });
         let operator = Operator::new(
             Arc::clone(&server),
             member,

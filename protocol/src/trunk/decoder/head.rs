@@ -32,6 +32,8 @@ pub(super) enum MemberHead {
     Was { number: u64, bytes: u64 },
     Reply { channel: ChannelNumber, number: u64, bytes: u64 },
     View { bytes: u64 },
+    Offer { bytes: u64 },
+    Stats { channel: ChannelNumber, bytes: u64 },
 }
 
 /// Reads the words of a line from the left. A word that is missing or out of its range makes the frame
@@ -76,7 +78,7 @@ impl Head for MemberHead {
     fn parse(line: &[u8]) -> Result<Self, FrameError> {
         let known = [
             "opened", "resumed", "was", "lapsed", "refused", "moved", "closed", "re", "later",
-            "pong", "view",
+            "pong", "view", "offer", "stats",
         ];
         let mut words = Words::new(line, &known)?;
         let head = match words.word {
@@ -104,6 +106,8 @@ impl Head for MemberHead {
             }),
             "pong" => Self::Whole(MemberFrame::Pong(words.number()?)),
             "view" => Self::View { bytes: words.number()? },
+            "offer" => Self::Offer { bytes: words.number()? },
+            "stats" => Self::Stats { channel: words.channel()?, bytes: words.number()? },
             _ => return Err(FrameError::UnknownWord),
         };
         words.end(head)
@@ -112,7 +116,11 @@ impl Head for MemberHead {
     fn payload_bytes(&self) -> u64 {
         match self {
             Self::Whole(_) | Self::Resumed { .. } => 0,
-            Self::Was { bytes, .. } | Self::Reply { bytes, .. } | Self::View { bytes } => *bytes,
+            Self::Was { bytes, .. }
+            | Self::Reply { bytes, .. }
+            | Self::View { bytes }
+            | Self::Offer { bytes }
+            | Self::Stats { bytes, .. } => *bytes,
         }
     }
 }

@@ -16,6 +16,7 @@ use crate::cluster::rpc::messages::kind;
 use crate::cluster::rpc::queries::ask_frame;
 use crate::reads::confirmed;
 use crate::tube_times::TubeTimes;
+use crate::types::leading;
 use beanpole_member::early::Scope;
 use beanpole_planted::{self as planted, Bug};
 use beanpole_protocol::admin::{Reply, Request};
@@ -55,6 +56,11 @@ impl Administration {
     /// [`Self::read`].
     pub fn tube_times<R>(&self, read: impl FnOnce(&TubeTimes) -> R) -> R {
         read(&self.cluster.replica.tube_times().lock())
+    }
+
+    /// The Raft term in which this member leads, if it does.
+    pub fn leading_term(&self) -> Option<u64> {
+        leading(&self.cluster.raft).map(|leader| leader.term)
     }
 
     /// What trunks are told about the members, from local state only.

@@ -5,10 +5,11 @@
 
 use std::sync::Arc;
 
-use beanpole_protocol::CommandName;
 use beanpole_protocol::trunk::EARLY_REPLIES_MAX;
+use beanpole_protocol::{CommandName, Reply};
 use beanpole_queue::{Action, EarlyAction, Op, Queue, SessionId, SessionTubes, Wait};
 use beanpole_system::simulated::reached;
+use bytes::BytesMut;
 
 use super::pending::{Pending, PendingOp, Stage};
 use super::{Flow, Pipeline};
@@ -33,14 +34,47 @@ impl Pipeline {
         action: &Action,
         (queue, session): (&Queue, SessionId),
     ) -> Option<Op> {
-        if self.early.unapplied >= EARLY_REPLIES_MAX || queue.takes_paused_tube(action) {
+        if queue.takes_paused_tube(action) {
+            return None;
+        }
+        self.accept_early(name, action, (queue, session), |_| true)
+    }
+
+    /// Accepts a `use`, `watch` or `ignore` that the client has answered with the line `predicted`, and confirms that
+    /// at once. The queue never refuses an early op, and applies it before all later ones. Returns `None`, and changes
+    /// nothing, if that reply cannot be guaranteed.
+    pub(crate) fn predicted_op(
+        &mut self,
+        (name, action): (CommandName, &Action),
+        predicted: &[u8],
+        state: (&Queue, SessionId),
+        local: &LocalCounters,
+    ) -> Option<Op> {
+        let op = self.accept_early(name, action, state, |reply| {
+            let mut line = BytesMut::new();
+            reply.encode(&mut line);
+            line == predicted
+        })?;
+        self.early.unsequenced += 1;
+        self.answer_early(local);
+        Some(op)
+    }
+
+    fn accept_early(
+        &mut self,
+        name: CommandName,
+        action: &Action,
+        (queue, session): (&Queue, SessionId),
+        is_expected: impl FnOnce(&Reply) -> bool,
+    ) -> Option<Op> {
+        if self.early.unapplied >= EARLY_REPLIES_MAX {
             return None;
         }
         let mut tubes = match &self.early.tubes {
             Some(tubes) => SessionTubes::clone(tubes),
             None => queue.session_tubes(session)?,
         };
-        let (early, reply) = tubes.predict(action)?;
+        let (early, reply) = tubes.predict(action).filter(|(_, reply)| is_expected(reply))?;
         self.early.predicted = Some(Box::new((tubes, reply)));
         self.accept(action);
         let number = self.wire.number();
@@ -50,18 +84,27 @@ impl Pipeline {
 
     /// Answers the pending early op, which the leader has sequenced. Returns the ops that waited for it.
     pub(crate) fn sequenced(&mut self, local: &LocalCounters) -> Vec<Op> {
-        let Some(predicted) = self.early.predicted.take() else { return Vec::new() };
+        if self.early.unsequenced > 0 {
+            self.early.unsequenced -= 1;
+            return Vec::new();
+        }
+        self.answer_early(local);
+        self.send_deferred()
+    }
+
+    fn answer_early(&mut self, local: &LocalCounters) {
+        let Some(predicted) = self.early.predicted.take() else { return };
         let (tubes, reply) = *predicted;
         self.early.tubes = Some(Arc::new(tubes));
         reached("early reply");
         self.early.unapplied += 1;
         self.answered(&reply, local);
-        self.send_deferred()
     }
 
     /// Records that the session was opened by an early op, whose outcome is still to come.
-    pub(crate) fn opened_early(&mut self) {
-        self.early.unapplied = 1;
+    pub(crate) fn opened_early(&mut self, is_sequenced: bool) {
+        (self.early.unapplied, self.early.unsequenced) = (1, usize::from(!is_sequenced));
+        self.authorizer.iter_mut().for_each(|authorizer| authorizer.begin_session());
     }
 
     /// True if `action` is a poll that finds nothing in the local queue, so that a read will probably answer it.

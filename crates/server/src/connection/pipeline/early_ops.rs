@@ -14,6 +14,8 @@ pub(super) struct EarlyOps {
     pub(super) predicted: Option<Box<(SessionTubes, Reply)>>,
     /// How many ops are answered and not applied. Their outcomes come before those of all pending ops.
     pub(super) unapplied: usize,
+    /// How many of them were answered before the leader sequenced them, because the client had predicted the reply.
+    pub(super) unsequenced: usize,
     /// The session's tubes after those ops. `None` if the applied state is up to date.
     pub(super) tubes: Option<Arc<SessionTubes>>,
 }
@@ -31,6 +33,7 @@ impl EarlyOps {
             return false;
         }
         self.unapplied -= 1;
+        self.unsequenced = self.unsequenced.min(self.unapplied);
         if self.unapplied == 0 {
             self.tubes = None;
         }

@@ -14,6 +14,7 @@ use crate::context::{SLOWDOWN, ServerContext};
 use beanpole_queue::{
     Action, ConnectionNumber, JobId, Numbered, Op, Outcome, TokenHash, UNRECEIVED_MAX, Unreceived,
 };
+use beanpole_system::simulated::reached;
 
 /// The most commands that a client may send before its session is attached.
 const EARLY_MAX: usize = 32;
@@ -73,6 +74,8 @@ pub(super) struct Early {
     pub(super) is_forbidden: bool,
     /// The client wants a new session.
     pub(super) opens: bool,
+    /// See [`Attached::needs_retry`].
+    pub(super) needs_retry: bool,
     /// Its commands. `None` if one was dropped for lack of memory, in which case a new session is refused.
     pub(super) commands: Option<VecDeque<RawCommand>>,
     /// The client will send no more commands.
@@ -86,6 +89,9 @@ pub(super) struct Early {
 pub(super) struct Attached {
     pub(super) pipeline: Pipeline,
     pub(super) sequence: Sequence,
+    /// The client has sent commands with an opening that could not be fenced. It may have repeated them at another
+    /// member since, so the first is postponed: only a client that is still here sends it again.
+    pub(super) needs_retry: bool,
     /// The reservations to withdraw when the session is closed.
     unreceived: Option<Box<Unreceived>>,
 }
@@ -96,12 +102,14 @@ impl Channel {
         channel: ChannelNumber,
         token: TokenHash,
         opens: bool,
+        needs_retry: bool,
     ) -> Self {
         let commands = Some(VecDeque::new());
         let early = Early {
             token,
             is_forbidden: false,
             opens,
+            needs_retry,
             commands,
             has_stopped: false,
             closes: false,
@@ -156,16 +164,21 @@ impl Early {
 
     /// Buffers a command, unless an earlier one was dropped.
     pub(super) fn keep(&mut self, raw: RawCommand) {
-        if let Some(commands) = &mut self.commands {
-            commands.push_back(raw);
+        match &mut self.commands {
+            Some(commands) if !self.needs_retry => commands.push_back(raw),
+            // Only the number of the first one is needed, to postpone it.
+            Some(commands) if commands.is_empty() => {
+                commands.push_back(RawCommand { payload: Bytes::new(), ..raw });
+            }
+            _ => {}
         }
     }
 }
 
 impl Attached {
     /// A channel whose session's last command had the number `last`.
-    pub(super) fn new(pipeline: Pipeline, last: u64) -> Self {
-        Self { pipeline, sequence: Sequence::after(last), unreceived: None }
+    pub(super) fn new(pipeline: Pipeline, last: u64, needs_retry: bool) -> Self {
+        Self { pipeline, sequence: Sequence::after(last), needs_retry, unreceived: None }
     }
 
     /// Handles the outcome of an op. Returns the ops that follow from it.
@@ -213,6 +226,27 @@ impl Attached {
     pub(super) fn begin(&mut self, numbered: Numbered) -> Option<PutOff> {
         self.pipeline.begin_command(numbered);
         self.sequence.begin(numbered.number)
+    }
+
+    /// Like [`Self::accept`], for a change of tubes that the client has answered with the line `predicted`. If that reply
+    /// cannot be guaranteed, the change is postponed. That drops the commands behind it, which rely on it.
+    pub(super) fn accept_predicted(
+        &mut self,
+        server: &ServerContext,
+        numbered: Numbered,
+        request: Request,
+        predicted: &[u8],
+    ) -> Result<Option<Duration>, ()> {
+        let Request::Command(command @ (Command::Use(_) | Command::Watch(_) | Command::Ignore(_))) =
+            request
+        else {
+            return Err(());
+        };
+        self.begin(numbered);
+        let is_accepted =
+            dispatch::dispatch_predicted(server, &mut self.pipeline, command, predicted);
+        reached(if is_accepted { "prediction confirmed" } else { "prediction postponed" });
+        Ok((!is_accepted).then_some(Duration::ZERO))
     }
 
     /// Accepts a command. If it is a put that has to wait for memory, returns the pause after which the client must

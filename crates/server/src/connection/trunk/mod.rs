@@ -5,7 +5,7 @@
 //! retry it (`later`).
 //!
 //! `state` has the channels and the output, `channel` one channel, `sequence` the order of its commands, `silence`
-//! detects an unresponsive client, and `subscription` tells the client about the other members.
+//! detects an unresponsive client, and `subscription` tells the client what it needs to route and predict.
 
 mod channel;
 mod sequence;
@@ -287,6 +287,7 @@ impl Client for Trunk {
     fn flush(&self) {
         let mut state = self.state.lock();
         state.touched = false;
+        state.push_reserved_stats();
         if !self.transport.is_broken() {
             state.send(&self.transport);
         }

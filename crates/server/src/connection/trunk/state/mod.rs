@@ -1,30 +1,28 @@
 //! The state of a trunk under its lock: the channels, and the output.
 
+mod commands;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use beanpole_protocol::Reply;
 use beanpole_protocol::trunk::{
-    ChannelNumber, ClientFrame, FrameError, MemberFrame, RefusedDo, Token, UnreceivedReport,
+    ANSWERED_OPEN_IN_EPOCH, ChannelNumber, ClientFrame, FrameError, MemberFrame, Token,
 };
-use beanpole_protocol::{Command, Reply, Request};
 use bytes::{Buf, BytesMut};
 use sha2::{Digest, Sha256};
 
-use super::channel::{
-    Attached, Channel, Early, ROOM_PAUSE, RawCommand, Stage, asks_for_body, request_of,
-};
-use super::sequence::{PutOff, Sequence};
+use super::channel::{Attached, Channel, Early, ROOM_PAUSE, RawCommand, Stage};
+use super::sequence::PutOff;
 use super::subscription::Subscription;
 use crate::connection::Connection;
 use crate::connection::authorizer::Authorizer;
 use crate::connection::buffer::give_up_empty;
-use crate::connection::dispatch;
 use crate::connection::pipeline::Pipeline;
-use crate::context::{
-    CHANNEL_BYTES, Client, ListPass, ReadContext, ServerContext, TRUNK_OUTPUT_BYTES_MAX,
-};
+use crate::context::{CHANNEL_BYTES, Client, ListPass, ReadContext, ServerContext};
 use beanpole_metrics::Cause;
+use beanpole_planted::{self as planted, Bug};
 use beanpole_queue::{
     Action, Attachment, ConnectionNumber, EarlyAction, KeptOutcome, Numbered, Op, Outcome, Queue,
     TokenHash, Turn,
@@ -58,6 +56,15 @@ pub(super) enum Breach {
     /// A payload is not exactly one command, or the command is not allowed on a channel.
     #[error("the payload of command {number} on channel {channel} is not exactly one command")]
     Payload { channel: u32, number: u64 },
+}
+
+/// How far the op that attaches a session has come.
+enum Opening {
+    /// It is an early op in the outbox, which the session epoch fences.
+    Submitted,
+    /// It is an early op that the leader has sequenced.
+    Sequenced,
+    Applied(Attachment),
 }
 
 /// What a trunk's task shares with the apply path.
@@ -139,9 +146,14 @@ impl TrunkState {
         self.server.clients.count(&mut self.counted_bytes, bytes);
     }
 
-    /// Tells the client that the members have changed.
+    /// Tells the client that the members or this member's offer have changed.
     pub(super) fn update_view(&mut self) {
-        self.subscription.update(&self.server.views, &mut self.output);
+        self.subscription.update(&self.server.views, self.authorizer.as_ref(), &mut self.output);
+    }
+
+    /// Appends the statistics of the jobs that were reserved in the last batch.
+    pub(super) fn push_reserved_stats(&mut self) {
+        self.subscription.push_stats(&self.server, &mut self.output);
     }
 
     /// Accepts one frame.
@@ -152,10 +164,16 @@ impl TrunkState {
     ) -> Result<(), Breach> {
         match frame {
             ClientFrame::Open { channel, token, lease_millis } => {
-                self.begin(trunk, channel, attach(token, lease_millis, 0, true))
+                self.begin(trunk, channel, attach(token, lease_millis, 0, true), None)
+            }
+            ClientFrame::Resume { channel, token, lease_millis, answered }
+                if answered >= ANSWERED_OPEN_IN_EPOCH =>
+            {
+                let epoch = Some(answered - ANSWERED_OPEN_IN_EPOCH);
+                self.begin(trunk, channel, attach(token, lease_millis, 0, true), epoch)
             }
             ClientFrame::Resume { channel, token, lease_millis, answered } => {
-                self.begin(trunk, channel, attach(token, lease_millis, answered, false))
+                self.begin(trunk, channel, attach(token, lease_millis, answered, false), None)
             }
             ClientFrame::Do { channel, number, answered, payload } => self.accept_command(
                 channel,
@@ -170,7 +188,8 @@ impl TrunkState {
                 Ok(())
             }
             ClientFrame::Ping(number) => {
-                self.subscription.ping(number, &self.server.views, &mut self.output);
+                self.subscription.ping(number);
+                self.update_view();
                 // A member that cannot commit sends no pong, so that the client fails over.
                 if self.server.keeps_up() {
                     self.push(&MemberFrame::Pong(number));
@@ -180,11 +199,13 @@ impl TrunkState {
         }
     }
 
+    /// Begins a channel. With an `epoch`, the client sends commands without waiting for the reply.
     fn begin(
         &mut self,
         trunk: &Arc<dyn Client>,
         channel: ChannelNumber,
         attach: Action,
+        epoch: Option<u64>,
     ) -> Result<(), Breach> {
         if self.numbers.contains_key(&channel) {
             return Err(Breach::InUse(channel.0));
@@ -203,13 +224,20 @@ impl TrunkState {
         }
         let number = self.server.clients.add_channel(trunk);
         self.numbers.insert(channel, number);
-        let mut begun = Channel::new(number, channel, token, opens);
+        let early = self.server.if_early(|queue| {
+            let open = match epoch {
+                None => EarlyAction::Open { token, lease_millis },
+                Some(_) if queue.session_epoch() != epoch => return None,
+                Some(epoch) => EarlyAction::OpenInEpoch { token, lease_millis, epoch },
+            };
+            (opens && self.allows_early && !queue.has_leased_session(&token))
+                .then_some(Action::Early(open))
+        });
+        let is_fenced = epoch.is_some() && early.is_some();
+        let needs_retry = epoch.is_some() && !is_fenced && !planted::is(Bug::OpeningUnfenced);
+        let mut begun = Channel::new(number, channel, token, opens, needs_retry);
         self.server.clients.count(&mut begun.counted_bytes, CHANNEL_BYTES);
         self.channels.insert(number, begun);
-        let early = self.server.if_early(|queue| {
-            (opens && self.allows_early && !queue.has_leased_session(&token))
-                .then_some(Action::Early(EarlyAction::Open { token, lease_millis }))
-        });
         let resuming = self.authorizer.as_ref().filter(|_| early.is_none());
         if let Some(rescope) =
             resuming.map(|it| it.rescope(token)).filter(|it| self.server.admits(it))
@@ -217,6 +245,10 @@ impl TrunkState {
             self.server.submit(Op::plain(number, Turn(0), rescope));
         }
         self.server.submit(Op::plain(number, Turn(0), early.unwrap_or(attach)));
+        if is_fenced {
+            reached("session opened with its commands");
+            return self.attached(number, Opening::Submitted);
+        }
         Ok(())
     }
 
@@ -274,83 +306,6 @@ impl TrunkState {
         }
     }
 
-    fn accept_command(&mut self, channel: ChannelNumber, raw: RawCommand) -> Result<(), Breach> {
-        let is_short = self.server.clients.is_short();
-        // The channel may have ended before the command arrived.
-        let Some(found) = self.find(channel) else { return Ok(()) };
-        let number = found.number;
-        match &mut found.stage {
-            Stage::Attaching(early) if early.is_full() => return Err(Breach::Early(channel.0)),
-            Stage::Attaching(early) if is_short => early.commands = None,
-            Stage::Attaching(early) => early.keep(raw),
-            Stage::Attached(attached) => match UnreceivedReport::parse(&raw.payload) {
-                Some(report) => attached.report(&report, raw.numbered.answered),
-                None => return self.command(number, raw),
-            },
-            Stage::Closing { .. } => return Ok(()),
-        }
-        self.channel_changed(number);
-        Ok(())
-    }
-
-    /// Refuses a command whose payload was dropped for lack of memory. It must have been a put, because no other
-    /// command is that long.
-    pub(super) fn refuse(&mut self, refused: RefusedDo) -> Result<(), Breach> {
-        let RefusedDo { channel, number: place, answered } = refused;
-        let server = Arc::clone(&self.server);
-        let Some(found) = self.find(channel) else { return Ok(()) };
-        let number = found.number;
-        match &mut found.stage {
-            Stage::Attaching(early) => early.commands = None,
-            Stage::Attached(attached) if attached.sequence.drops(place) => {}
-            Stage::Attached(attached) => {
-                check_number(channel, place, &attached.sequence)?;
-                if attached.pipeline.is_full(false) {
-                    self.put_off(number, place, ROOM_PAUSE);
-                } else {
-                    attached.begin(Numbered { number: place, answered });
-                    server.admission().refuse_for_connections(server.uptime());
-                    dispatch::refuse_put(&server, &mut attached.pipeline, Reply::OutOfMemory);
-                }
-            }
-            Stage::Closing { .. } => {}
-        }
-        self.channel_changed(number);
-        Ok(())
-    }
-
-    /// Accepts or postpones a command of an attached channel.
-    fn command(&mut self, number: ConnectionNumber, raw: RawCommand) -> Result<(), Breach> {
-        let has_room_for_body = self.has_room_for_body();
-        let server = &self.server;
-        let found = self.channels.get_mut(&number).expect("the caller has found the channel");
-        let channel = found.channel;
-        let attached = found.attached().expect("the caller has found its session");
-        let RawCommand { numbered, payload } = raw;
-        let place = numbered.number;
-        if attached.sequence.drops(place) {
-            return Ok(());
-        }
-        let breach = || Breach::Payload { channel: channel.0, number: place };
-        let (key, request) = request_of(payload, server.job_size_max()).ok_or_else(breach)?;
-        if !matches!(request, Request::Command(Command::Peek(_))) {
-            check_number(channel, place, &attached.sequence)?;
-        }
-        let is_short = server.clients.is_short() && !attached.pipeline.is_idle();
-        let has_room = !is_short
-            && !attached.pipeline.is_full(false)
-            && (has_room_for_body || !asks_for_body(&request));
-        let pause = match has_room {
-            true => attached.accept(server, numbered, (key, request)).map_err(|()| breach())?,
-            false => Some(ROOM_PAUSE),
-        };
-        if let Some(pause) = pause {
-            self.put_off(number, place, pause);
-        }
-        self.channel_changed(number);
-        Ok(())
-    }
-
     /// Handles the outcome of an op of a channel.
     pub(super) fn outcome(
         &mut self,
@@ -368,7 +323,7 @@ impl TrunkState {
                 self.forbidden(channel)
             }
             (Stage::Attaching(_), Outcome::Attached(attachment)) => {
-                return self.attached(number, Some(*attachment));
+                return self.attached(number, Opening::Applied(*attachment));
             }
             (Stage::Attaching(_), Outcome::Reply(Reply::OutOfMemory)) => {
                 self.server.local().refusals.report(Cause::SessionsLimit, None, None);
@@ -380,6 +335,9 @@ impl TrunkState {
             // The client expects no replies for a session that it has closed.
             (Stage::Closing { .. }, _) => return Ok(()),
             (Stage::Attached(attached), outcome) => {
+                if let Outcome::Reserved { job, .. } = &outcome {
+                    self.subscription.reserved(number, channel, *job);
+                }
                 let ops = attached.outcome(&self.server, outcome);
                 ops.into_iter().for_each(|op| self.server.submit(op));
                 self.channel_changed(number);
@@ -396,7 +354,7 @@ impl TrunkState {
         let Some(found) = self.channels.get_mut(&number) else { return Ok(()) };
         let channel = found.channel;
         match &mut found.stage {
-            Stage::Attaching(_) => return self.attached(number, None),
+            Stage::Attaching(_) => return self.attached(number, Opening::Sequenced),
             Stage::Attached(attached) => {
                 let ops = attached.pipeline.sequenced(self.server.local());
                 ops.into_iter().for_each(|op| self.server.submit(op));
@@ -411,23 +369,23 @@ impl TrunkState {
         Ok(())
     }
 
-    /// Moves a channel to the stage `Attached`. Without an `attachment`, an early op opens its session.
-    fn attached(
-        &mut self,
-        number: ConnectionNumber,
-        attachment: Option<Attachment>,
-    ) -> Result<(), Breach> {
+    /// Moves a channel to the stage `Attached`.
+    fn attached(&mut self, number: ConnectionNumber, opening: Opening) -> Result<(), Breach> {
         let found = self.channels.get_mut(&number).expect("the caller has found the channel");
         let channel = found.channel;
-        let is_early = attachment.is_none();
-        let Attachment { is_resumed, turn, last, waiting, kept } = attachment.unwrap_or_default();
+        let is_sequenced = matches!(opening, Opening::Sequenced);
+        let (is_early, Attachment { is_resumed, turn, last, waiting, kept }) = match opening {
+            Opening::Applied(attachment) => (false, attachment),
+            Opening::Submitted | Opening::Sequenced => (true, Attachment::default()),
+        };
         let authorizer = self.authorizer.as_ref().map(Authorizer::for_another);
         let mut pipeline = Pipeline::of_channel(number, channel, turn, waiting, self.allows_early)
             .with_authorizer(authorizer);
         if is_early {
-            pipeline.opened_early();
+            pipeline.opened_early(is_sequenced);
         }
-        let attached = Box::new(Attached::new(pipeline, last));
+        let needs_retry = matches!(&found.stage, Stage::Attaching(early) if early.needs_retry);
+        let attached = Box::new(Attached::new(pipeline, last, needs_retry));
         let before = std::mem::replace(&mut found.stage, Stage::Attached(attached));
         let Stage::Attaching(Early { opens, commands, has_stopped, closes, .. }) = before else {
             unreachable!("a channel is attached once")
@@ -551,12 +509,6 @@ impl TrunkState {
         self.server.clients.remove_channel(number);
     }
 
-    /// Whether a command whose reply has a body may be accepted. The memory limit always allows one per trunk.
-    fn has_room_for_body(&self) -> bool {
-        let has_room = self.output.len() < TRUNK_OUTPUT_BYTES_MAX;
-        has_room && (self.bodies == 0 || self.server.clients.has_room_for_body())
-    }
-
     /// Postpones a command, and asks the client to retry it after `pause`.
     fn put_off(&mut self, number: ConnectionNumber, place: u64, pause: Duration) {
         let Some(found) = self.channels.get_mut(&number) else { return };
@@ -569,14 +521,6 @@ impl TrunkState {
 
     fn push(&mut self, frame: &MemberFrame) {
         frame.encode(&mut self.output);
-    }
-}
-
-/// Checks that the next command may have this number.
-fn check_number(channel: ChannelNumber, number: u64, sequence: &Sequence) -> Result<(), Breach> {
-    match sequence.admits(number) {
-        true => Ok(()),
-        false => Err(Breach::Number { channel: channel.0, number, last: sequence.last() }),
     }
 }
 

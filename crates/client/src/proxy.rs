@@ -1,0 +1,106 @@
+//! What the session of a proxy adds around its core: the clock, its member's offer, and the order among sessions.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use beanpole_protocol::trunk::ReservedStats;
+use beanpole_system::clock::since_boot;
+
+use super::core::{Ask, Topic};
+use super::order::{Act, Order, Route};
+use super::reservation::Reservation;
+use super::state::{Proxy, SessionState, SharedSession};
+
+impl Proxy {
+    pub(super) fn new(order: Arc<Order>) -> Self {
+        let changes = VecDeque::new();
+        Self { order, changes, end: None, reservation: None, is_new: true }
+    }
+}
+
+impl SharedSession {
+    /// Waits for what the proxy's other sessions have done before, as far as `ask` could overtake it. Cancel-safe.
+    pub(super) async fn wait_for_others(&self, ask: &Ask) {
+        let (order, own, is_new) = {
+            let state = self.state.lock();
+            let Some(proxy) = &state.proxy else { return };
+            (Arc::clone(&proxy.order), state.route(), proxy.is_new)
+        };
+        let matters = |act, route: Route| {
+            let is_behind = route.is_some() && route == own;
+            match act {
+                // Its member can postpone a predicted change, so those who would notice wait on the same trunk too.
+                Act::Change => !is_behind || ask.topic == Topic::OtherSessions,
+                Act::End => !is_behind && (is_new || ask.is_read()),
+            }
+        };
+        order.settled(matters).await;
+    }
+
+    /// Keeps the statistics of the job that the session has just reserved.
+    pub(super) fn keep_stats(&self, stats: ReservedStats) {
+        let state = &mut *self.state.lock();
+        // With another command under way, they may be those of an earlier reservation.
+        if state.core.awaits_nothing()
+            && let Some(reservation) = state.proxy.as_mut().and_then(|it| it.reservation.as_mut())
+        {
+            reservation.set_stats(stats, since_boot());
+        }
+    }
+}
+
+impl SessionState {
+    /// Takes on a command. A proxy's session answers it if it can.
+    pub(super) fn push(&mut self, ask: Ask) {
+        let Some(proxy) = &mut self.proxy else { return self.core.push(ask) };
+        proxy.is_new = false;
+        let is_alone = self.core.awaits_nothing();
+        if !ask.topic.keeps_reservations() {
+            let reserves = is_alone && ask.topic == Topic::WatchedTubes;
+            proxy.reservation = reserves.then(|| Box::new(Reservation::new(since_boot())));
+        }
+        let stats = match (&ask.topic, &proxy.reservation) {
+            (Topic::StatsJob(job), Some(reservation)) if is_alone => {
+                let lease = Duration::from_millis(self.core.lease_millis().into());
+                reservation.reply(*job, lease, since_boot())
+            }
+            _ => None,
+        };
+        let trunk = self.attachment.as_ref().map(|attachment| &attachment.trunk);
+        let counted = match stats {
+            Some(reply) => self.core.answer_stats_job(&reply),
+            None => self.core.push_or_answer(ask, trunk.and_then(|it| it.offer()).as_deref()),
+        };
+        if let (Some(frame), Some(trunk)) = (counted, trunk) {
+            trunk.push_lazily(&frame);
+        }
+    }
+
+    /// Tells the proxy's other sessions how many of this one's changes are unconfirmed.
+    pub(super) fn track_changes(&mut self) {
+        let route = self.route();
+        let Some(proxy) = &mut self.proxy else { return };
+        let count = self.core.unconfirmed();
+        proxy.changes.drain(..proxy.changes.len().saturating_sub(count));
+        proxy.changes.resize_with(count, || proxy.order.begin(Act::Change, route));
+        if count == 0 {
+            // Most sessions do nothing most of the time.
+            proxy.changes.shrink_to_fit();
+        }
+    }
+
+    /// Tells them that it is being closed.
+    pub(super) fn track_end(&mut self) {
+        let route = self.route();
+        if let Some(proxy) = &mut self.proxy {
+            proxy.end.get_or_insert_with(|| proxy.order.begin(Act::End, route));
+        }
+    }
+
+    /// The trunk on which the session's frames leave without delay.
+    fn route(&self) -> Route {
+        let attachment = self.attachment.as_ref()?;
+        (self.core.is_sending() && !self.awaits_room).then_some(attachment.trunk.serial)
+    }
+}

@@ -1,0 +1,55 @@
+//! Answers `stats-job` for the job that a session has just reserved. Laravel asks for that before each job.
+
+use std::time::Duration;
+
+use beanpole_protocol::Reply;
+use beanpole_protocol::trunk::ReservedStats;
+
+/// The last `reserve` of a session, while no other command can have ended or extended the reservation.
+#[derive(Debug)]
+pub(super) struct Reservation {
+    /// The boot time before the command was sent. Neither the TTR nor the lease can have started earlier.
+    asked_at: Duration,
+    /// The member's statistics, and the boot time when they arrived.
+    stats: Option<(ReservedStats, Duration)>,
+}
+
+impl Reservation {
+    pub(super) fn new(asked_at: Duration) -> Self {
+        Self { asked_at, stats: None }
+    }
+
+    pub(super) fn set_stats(&mut self, stats: ReservedStats, now: Duration) {
+        self.stats = Some((stats, now));
+    }
+
+    /// The reply to `stats-job`, if the session certainly holds `job` at the boot time `now`.
+    pub(super) fn reply(&self, job: u64, lease: Duration, now: Duration) -> Option<Reply> {
+        let (stats, arrived_at) = self.stats.as_ref().filter(|(stats, _)| stats.job == job)?;
+        // Half of the time leaves a wide margin for clocks that run at different rates.
+        let is_held = now < self.asked_at + stats.time_left.min(lease) / 2;
+        is_held.then(|| Reply::Ok(stats.yaml(now.saturating_sub(*arrived_at))))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use beanpole_protocol::trunk::ChannelNumber;
+
+    use super::*;
+
+    #[test]
+    fn only_the_reserved_job_is_answered_and_only_well_within_its_ttr_and_the_lease() {
+        let seconds = Duration::from_secs;
+        let mut reservation = Reservation::new(seconds(100));
+        assert_eq!(reservation.reply(7, seconds(10), seconds(100)), None);
+        let times = (seconds(0), seconds(8));
+        let stats = ReservedStats::new(ChannelNumber(1), 7, times, "time-left: 8\n".into());
+        reservation.set_stats(stats, seconds(101));
+        let reply = Reply::Ok("time-left: 6\n".into());
+        assert_eq!(reservation.reply(7, seconds(10), seconds(103)), Some(reply));
+        assert_eq!(reservation.reply(8, seconds(10), seconds(103)), None);
+        assert_eq!(reservation.reply(7, seconds(10), seconds(104)), None);
+        assert_eq!(reservation.reply(7, seconds(6), seconds(103)), None);
+    }
+}
