@@ -224,6 +224,7 @@ impl Opened {
             rolled_back: Notify::new(),
             disk_health: Mutex::default(),
             want_catch_up: Notify::new(),
+            heartbeat_tick: Default::default(),
             failure: Mutex::new(None),
             failed: Notify::new(),
             changing: tokio::sync::Mutex::default(),

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock, Weak};
 
 use openraft::async_runtime::WatchReceiver as _;
@@ -82,6 +83,9 @@ pub(crate) struct Cluster {
     /// Notified when the lease is suspect, so that this member must catch up before it replies
     /// again.
     pub(crate) want_catch_up: Notify,
+    /// The tick of the leader's last heartbeat, which may be the one that confirms a read. A follower has only one in
+    /// flight, so a needless periodic one would delay the next read by up to a round trip.
+    pub(crate) heartbeat_tick: AtomicU64,
     /// Why the process must exit, once [`Self::fail`] has been called.
     pub(crate) failure: Mutex<Option<String>>,
     pub(crate) failed: Notify,

@@ -5,6 +5,7 @@
 //! unresponsive.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::time::MissedTickBehavior;
@@ -103,7 +104,9 @@ impl Ticker {
 
     async fn lead(&mut self, tick: u64) {
         let cluster = Arc::clone(&self.cluster);
-        if tick.is_multiple_of(ticks(cluster.timing.heartbeat)) {
+        if tick >= cluster.heartbeat_tick.load(Ordering::Relaxed) + ticks(cluster.timing.heartbeat)
+        {
+            cluster.heartbeat_tick.store(tick, Ordering::Relaxed);
             // An error means that openraft has ended, which `Node::failed` notices.
             cluster.raft.trigger().heartbeat().await.ok();
         }

@@ -1,6 +1,7 @@
 //! Serves inbound links from other members. A link's [`Purpose`] selects its handler.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::{Stream, StreamExt};
@@ -408,6 +409,9 @@ impl Cluster {
             tokio::task::yield_now().await;
             ends.extend(self.replica.with_state(|state| self.inbox.require(scope, &state.queue)));
             self.outbox.wake();
+        }
+        if self.leads() {
+            self.heartbeat_tick.store(self.lease.tick(), Ordering::Relaxed);
         }
         let (confirmed, ()) = tokio::join!(
             self.raft.get_read_linearizer(ReadPolicy::ReadIndex),
