@@ -6,6 +6,7 @@ mod bounds_tests;
 mod figures;
 mod frames;
 mod key_tests;
+mod prediction_tests;
 mod refusal_tests;
 mod resumption_tests;
 mod session_tests;

@@ -84,6 +84,9 @@ pub(super) async fn serve(
     let end = match connection.serve().await {
         Ok(end) | Err(end) => end,
     };
+    if matches!(end, End::Socket(_)) {
+        connection.complete_changes().await;
+    }
     connection.report_unreceived(&end);
     match end {
         End::Stopped => connection.session.hand_back().await,
@@ -110,6 +113,8 @@ struct Unanswered {
     reply: Pending,
     /// The reply is a list of tubes, which may take long.
     brings_list: bool,
+    /// Its effect outlasts the session.
+    is_lasting: bool,
 }
 
 /// How much of the input was accepted.
@@ -158,6 +163,17 @@ impl Connection<'_> {
         }
     }
 
+    /// Lets the accepted changes of a library that has gone take effect, because closing the session would drop those
+    /// that a member has postponed. A library may send `use` and `put`, and close without reading.
+    async fn complete_changes(&mut self) {
+        let Some(last) = self.pending.iter().rposition(|it| it.is_lasting) else { return };
+        self.session.end_input();
+        for _ in 0..=last {
+            let Ok(reply) = next_reply(&mut self.pending).await else { return };
+            self.library.note(&reply);
+        }
+    }
+
     /// Tells the session, which is about to be closed, which jobs have not reached the library.
     fn report_unreceived(&mut self, end: &End) {
         while let Ok(Some(_)) = self.take_ready() {}
@@ -193,11 +209,12 @@ impl Connection<'_> {
         let Self { session, library, pending, .. } = self;
         let brings_list =
             matches!(request, Request::Command(Command::ListTubes | Command::ListTubesWatched));
+        let is_lasting = matches!(&request, Request::Command(command) if is_lasting(command));
         let mut asked = pin!(session.request(request));
         loop {
             tokio::select! {
                 biased;
-                reply = &mut asked => return Ok(Unanswered { reply: reply?, brings_list }),
+                reply = &mut asked => return Ok(Unanswered { reply: reply?, brings_list, is_lasting }),
                 reply = next_reply(pending) => library.answer(&reply?).await?,
                 more = library.more(session) => more?,
             }
@@ -223,13 +240,13 @@ impl Connection<'_> {
 
     /// Takes and notes the next reply, if it has arrived.
     fn take_ready(&mut self) -> Result<Option<Bytes>, End> {
-        let Some(Unanswered { reply, brings_list }) = self.pending.pop_front() else {
+        let Some(Unanswered { reply, brings_list, is_lasting }) = self.pending.pop_front() else {
             return Ok(None);
         };
         match reply.take() {
             Ok(reply) => Ok(Some(reply.inspect(|reply| self.library.note(reply))?)),
             Err(reply) => {
-                self.pending.push_front(Unanswered { reply, brings_list });
+                self.pending.push_front(Unanswered { reply, brings_list, is_lasting });
                 Ok(None)
             }
         }
@@ -274,6 +291,20 @@ impl Connection<'_> {
             }
         }
     }
+}
+
+fn is_lasting(command: &Command) -> bool {
+    use Command::{Bury, Delete, Kick, KickJob, PauseTube, Put, Release};
+    matches!(
+        command,
+        Put { .. }
+            | Delete(_)
+            | Release { .. }
+            | Bury { .. }
+            | Kick(_)
+            | KickJob(_)
+            | PauseTube { .. }
+    )
 }
 
 /// The next reply. Never completes if no command is unanswered. Cancel-safe.

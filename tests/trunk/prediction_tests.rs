@@ -1,0 +1,68 @@
+//! Commands that a client sends before the member has confirmed their session or their tubes.
+
+use super::frames::{Trunk, token};
+use crate::support::{Cluster, PATIENCE, agent_before, cluster_of};
+
+const OPEN_IN_EPOCH: u64 = 1 << 63;
+const PUT: &str = "put 0 0 60 1\r\nx";
+
+fn member() -> Cluster {
+    let mut cluster = cluster_of(1);
+    cluster.wait_for("level 4", PATIENCE, |it| it.status(0).is_ok_and(|it| it.level >= Some(4)));
+    cluster
+}
+
+fn trunk_to(cluster: &Cluster) -> Trunk {
+    let mut trunk = Trunk { client: cluster.client(0) };
+    trunk.send("trunk 2\r\n");
+    assert!(trunk.frame().starts_with("TRUNK "));
+    trunk
+}
+
+/// Resumes a session that does not exist, as a client does whose opening was lost.
+fn end_epoch(trunk: &mut Trunk) {
+    trunk.send(&format!("resume 9 {} 10000 0\r\n", token(9)));
+    assert_eq!(trunk.frame(), "lapsed 9");
+}
+
+#[test]
+fn commands_behind_an_opening_of_an_old_epoch_wait_for_their_repetition() {
+    let cluster = member();
+    let mut trunk = trunk_to(&cluster);
+    end_epoch(&mut trunk);
+    trunk.send(&format!("resume 1 {} 10000 {OPEN_IN_EPOCH}\r\n", token(1)));
+    (1..=2).for_each(|number| trunk.ask_behind((1, number), 0, PUT));
+    assert_eq!([trunk.frame(), trunk.frame()], ["opened 1", "later 1 1 0"]);
+    cluster.client(0).expect("peek-ready", "NOT_FOUND");
+    trunk.ask(1, 1, PUT);
+    assert_eq!(trunk.frame(), "re 1 1 INSERTED 1|");
+}
+
+#[test]
+fn a_wrong_prediction_drops_the_commands_behind_it() {
+    let cluster = member();
+    cluster.client(0).expect(PUT, "INSERTED 1");
+    let mut trunk = trunk_to(&cluster);
+    trunk.open(1, 1);
+    trunk.ask(1, 1, "predicted WATCHING 1\r\nignore default");
+    trunk.ask_behind((1, 2), 0, "reserve");
+    assert_eq!(trunk.frame(), "later 1 1 0");
+    trunk.ask(1, 1, "ignore default");
+    assert_eq!(trunk.frame(), "re 1 1 NOT_IGNORED|");
+    cluster.client(0).expect_prefix("peek-ready", "FOUND 1 ");
+}
+
+/// The agent's own `USING` provokes a reset, while the member postpones the put.
+#[test]
+fn a_library_that_closes_without_reading_still_puts_its_job() {
+    let cluster = member();
+    let agent = agent_before(&cluster);
+    let (mut trunk, mut worker) = (trunk_to(&cluster), cluster.client(0));
+    worker.expect("watch mail", "WATCHING 2");
+    agent.client().expect("peek-ready", "NOT_FOUND");
+    for job in 1..=10 {
+        end_epoch(&mut trunk);
+        agent.client().send(format!("use mail\r\n{PUT}\r\n").as_bytes()).expect("it reads");
+        worker.expect_prefix("reserve-with-timeout 10", &format!("RESERVED {job} "));
+    }
+}
