@@ -66,3 +66,19 @@ fn a_library_that_closes_without_reading_still_puts_its_job() {
         worker.expect_prefix("reserve-with-timeout 10", &format!("RESERVED {job} "));
     }
 }
+
+#[test]
+fn a_producer_leaves_a_draining_leader() {
+    let mut cluster = cluster_of(3);
+    let (agent, leader) = (agent_before(&cluster), cluster.leader());
+    let mut producer = agent.client();
+    let mut puts_until = |cluster: &mut Cluster, wanted: &str| {
+        cluster.wait_for(wanted, PATIENCE, |_| producer.expect_prefix(PUT, "").starts_with(wanted));
+    };
+    puts_until(&mut cluster, "INSERTED 5");
+    cluster.signal(leader, rustix::process::Signal::USR1);
+    cluster.wait_for("drain mode", PATIENCE, |it| {
+        it.client(leader).expect_prefix(PUT, "") == "DRAINING"
+    });
+    puts_until(&mut cluster, "INSERTED ");
+}

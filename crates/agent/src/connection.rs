@@ -80,7 +80,16 @@ pub(super) async fn serve(
     };
     let decoder = CommandDecoder::new(size_max);
     let pending = VecDeque::new();
-    let mut connection = Connection { session, resets, decoder, library, stops, pending, refusals };
+    let mut connection = Connection {
+        session,
+        resets,
+        decoder,
+        library,
+        stops,
+        pending,
+        refusals,
+        unaccepted: None,
+    };
     let end = match connection.serve().await {
         Ok(end) | Err(end) => end,
     };
@@ -106,6 +115,8 @@ struct Connection<'a> {
     stops: watch::Receiver<bool>,
     /// Unanswered commands, in order.
     pending: VecDeque<Unanswered>,
+    /// The decoded command that waits for the session. If the connection fails meanwhile, no later one may overtake it.
+    unaccepted: Option<Request>,
 }
 
 /// A command that was passed to the session.
@@ -126,6 +137,16 @@ enum Accepted {
     Some,
     /// Up to `quit`.
     Quit,
+}
+
+impl Unanswered {
+    /// Passes a command to the session.
+    async fn of(session: &Session, request: Request) -> Result<Self, ClientError> {
+        let brings_list =
+            matches!(request, Request::Command(Command::ListTubes | Command::ListTubesWatched));
+        let is_lasting = matches!(&request, Request::Command(command) if is_lasting(command));
+        Ok(Self { reply: session.request(request).await?, brings_list, is_lasting })
+    }
 }
 
 impl Connection<'_> {
@@ -166,11 +187,31 @@ impl Connection<'_> {
     /// Lets the accepted changes of a library that has gone take effect, because closing the session would drop those
     /// that a member has postponed. A library may send `use` and `put`, and close without reading.
     async fn complete_changes(&mut self) {
-        let Some(last) = self.pending.iter().rposition(|it| it.is_lasting) else { return };
         self.session.end_input();
+        self.accept_rest().await;
+        let Some(last) = self.pending.iter().rposition(|it| it.is_lasting) else { return };
         for _ in 0..=last {
             let Ok(reply) = next_reply(&mut self.pending).await else { return };
             self.library.note(&reply);
+        }
+    }
+
+    /// Accepts the commands that arrived before the connection failed, up to one that would reserve a job.
+    async fn accept_rest(&mut self) {
+        use Command::{Quit, Reserve, ReserveJob, ReserveWithTimeout};
+        while self.pending.len() < PENDING_MAX && !self.library.is_over {
+            let next = self.unaccepted.take();
+            let request = match next.or_else(|| self.decoder.next_request(&mut self.library.bytes))
+            {
+                Some(Request::Command(Quit | Reserve | ReserveJob(_) | ReserveWithTimeout(_))) => {
+                    return;
+                }
+                Some(request) => request,
+                None if self.library.read_rest() => continue,
+                None => return,
+            };
+            let Ok(unanswered) = Unanswered::of(&self.session, request).await else { return };
+            self.pending.push_back(unanswered);
         }
     }
 
@@ -206,15 +247,16 @@ impl Connection<'_> {
 
     /// Passes a command to the session. While the session has no room for it, sends replies to the library.
     async fn ask(&mut self, request: Request) -> Result<Unanswered, End> {
-        let Self { session, library, pending, .. } = self;
-        let brings_list =
-            matches!(request, Request::Command(Command::ListTubes | Command::ListTubesWatched));
-        let is_lasting = matches!(&request, Request::Command(command) if is_lasting(command));
-        let mut asked = pin!(session.request(request));
+        let Self { session, library, pending, unaccepted, .. } = self;
+        *unaccepted = Some(request.clone());
+        let mut asked = pin!(Unanswered::of(session, request));
         loop {
             tokio::select! {
                 biased;
-                reply = &mut asked => return Ok(Unanswered { reply: reply?, brings_list, is_lasting }),
+                unanswered = &mut asked => {
+                    *unaccepted = None;
+                    return Ok(unanswered?);
+                }
                 reply = next_reply(pending) => library.answer(&reply?).await?,
                 more = library.more(session) => more?,
             }

@@ -97,6 +97,12 @@ impl<'a> Library<'a> {
         Ok(())
     }
 
+    /// Reads input that the kernel still has of a failed connection. Returns false if there is none.
+    pub(super) fn read_rest(&mut self) -> bool {
+        let read = append_read(&mut self.bytes, READ_BYTES_MAX, |it| self.socket.try_read(it));
+        read.is_ok_and(|bytes| bytes > 0)
+    }
+
     /// Completes when the library will send no more, unless that is known already.
     ///
     /// # Errors

@@ -166,11 +166,16 @@ impl Members {
         }
     }
 
-    /// Moves a session that is between two commands from `trunk` to the leader.
-    pub(super) fn move_to_leader(&self, session: &Arc<SharedSession>, trunk: &Arc<Trunk>) {
-        let leader =
-            self.roster.lock().inviting_leader().filter(|it| !Arc::ptr_eq(it, trunk)).cloned();
-        leader.inspect(|leader| self.move_session(session, trunk, leader));
+    /// Moves a session that is between two commands to the leader, or else away from a member that refuses puts.
+    pub(super) fn move_to_better(&self, session: &Arc<SharedSession>, trunk: &Arc<Trunk>) {
+        let roster = self.roster.lock();
+        let accepts_puts = |other: &Trunk| other.asking() < ASKING_MAX && !other.refuses_puts();
+        let refuge = || trunk.refuses_puts().then(|| roster.least_loaded(accepts_puts))?;
+        let better = roster.inviting_leader().cloned().or_else(refuge);
+        drop(roster);
+        if let Some(better) = better.filter(|it| !Arc::ptr_eq(it, trunk)) {
+            self.move_session(session, trunk, &better);
+        }
     }
 
     fn move_session(&self, session: &Arc<SharedSession>, from: &Arc<Trunk>, to: &Arc<Trunk>) {
@@ -363,6 +368,7 @@ impl Members {
             trunk.next_round() >= ROUNDS_BEFORE_MOVES
                 && !is_in_trouble
                 && trunk.leading_term().is_none()
+                && !trunk.refuses_puts()
         });
         let most = settled.iter().max_by_key(|trunk| trunk.sessions());
         let least = settled.iter().min_by_key(|trunk| trunk.sessions());
@@ -391,8 +397,9 @@ impl Roster {
         let all = || from.iter().chain(behind);
         let is_any_good = all().any(|trunk| !trunk.is_in_trouble());
         let is_good = |trunk: &&Arc<Trunk>| trunk.is_in_trouble() != is_any_good && will_do(trunk);
-        // A leader without room may have other clients' sessions, or refuse puts.
-        let load = |trunk: &&Arc<Trunk>| (trunk.leading_term().is_some(), trunk.sessions());
+        // A leader without room has the sessions of other clients too.
+        let load =
+            |it: &&Arc<Trunk>| (it.refuses_puts(), it.leading_term().is_some(), it.sessions());
         all().filter(is_good).min_by_key(load).cloned()
     }
 }

@@ -5,6 +5,9 @@ use std::time::Duration;
 use beanpole_protocol::Reply;
 use beanpole_protocol::trunk::ReservedStats;
 
+/// The statistics are used only if they arrive within this time, which bounds the error of the times in them.
+const DELAY_MAX: Duration = Duration::from_millis(500);
+
 /// The last `reserve` of a session, while no other command can have ended or extended the reservation.
 #[derive(Debug)]
 pub(super) struct Reservation {
@@ -20,7 +23,7 @@ impl Reservation {
     }
 
     pub(super) fn set_stats(&mut self, stats: ReservedStats, now: Duration) {
-        self.stats = Some((stats, now));
+        self.stats = (now <= self.asked_at + DELAY_MAX).then_some((stats, now));
     }
 
     /// The reply to `stats-job`, if the session certainly holds `job` at the boot time `now`.
@@ -45,8 +48,10 @@ mod tests {
         assert_eq!(reservation.reply(7, seconds(10), seconds(100)), None);
         let times = (seconds(0), seconds(8));
         let stats = ReservedStats::new(ChannelNumber(1), 7, times, "time-left: 8\n".into());
-        reservation.set_stats(stats, seconds(101));
-        let reply = Reply::Ok("time-left: 6\n".into());
+        reservation.set_stats(stats.clone(), seconds(101));
+        assert_eq!(reservation.reply(7, seconds(10), seconds(101)), None);
+        reservation.set_stats(stats, seconds(100));
+        let reply = Reply::Ok("time-left: 5\n".into());
         assert_eq!(reservation.reply(7, seconds(10), seconds(103)), Some(reply));
         assert_eq!(reservation.reply(8, seconds(10), seconds(103)), None);
         assert_eq!(reservation.reply(7, seconds(10), seconds(104)), None);

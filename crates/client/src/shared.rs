@@ -240,7 +240,7 @@ impl SharedSession {
                 let is_between_commands = state.core.awaits_nothing() && state.core.is_quiet();
                 drop(state);
                 if is_between_commands {
-                    members.move_to_leader(self, trunk);
+                    members.move_to_better(self, trunk);
                 }
             }
             Ok(Event::Attached) => {
@@ -269,7 +269,11 @@ impl SharedSession {
                 trunk.push(&ClientFrame::Close { channel });
                 self.end_with(&mut state, End::Lapsed);
             }
-            Ok(Event::Closed) => self.end_with(&mut state, End::Closed),
+            Ok(Event::Closed) => {
+                self.end_with(&mut state, End::Closed);
+                drop(state);
+                members.settle();
+            }
             Err(breach) => {
                 trunk.push(&ClientFrame::Close { channel });
                 self.end_with(&mut state, End::Breach(breach));

@@ -99,6 +99,10 @@ impl Trunk {
         self.offer.lock().as_ref().map(|offer| offer.term).filter(|term| *term > 0)
     }
 
+    pub(super) fn refuses_puts(&self) -> bool {
+        self.offer.lock().as_ref().is_some_and(|offer| offer.refuses_puts)
+    }
+
     pub(super) fn crowd(&self) -> u32 {
         self.crowd.load(Ordering::Relaxed)
     }

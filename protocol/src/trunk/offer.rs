@@ -24,8 +24,10 @@ pub const ANSWERED_OPEN_IN_EPOCH: u64 = 1 << 63;
 pub struct Offer {
     /// The Raft term in which the member leads; 0 if it does not.
     pub term: u64,
-    /// It can take more sessions, and accepts puts.
+    /// It leads, and wants more sessions.
     pub has_room: bool,
+    /// It is draining, or its disk is full.
+    pub refuses_puts: bool,
     /// The cluster's epoch for new sessions. It is `None`, and the client must predict nothing, unless the member
     /// leads and no limit is near.
     pub epoch: Option<u64>,
@@ -57,7 +59,8 @@ impl Offer {
     /// Appends the frame to `output`.
     pub fn encode(&self, output: &mut BytesMut) {
         let epoch = self.epoch.map_or("-".to_owned(), |epoch| epoch.to_string());
-        let mut payload = format!("{} {} {epoch}\r\n", self.term, u8::from(self.has_room));
+        let [has_room, refuses_puts] = [self.has_room, self.refuses_puts].map(u8::from);
+        let mut payload = format!("{} {has_room} {refuses_puts} {epoch}\r\n", self.term);
         let workable = self.workable.iter().map(|pattern| ("work", pattern));
         for (word, pattern) in workable.chain(self.usable.iter().map(|pattern| ("use", pattern))) {
             let line = format!("{word} {}\r\n", pattern.as_str());
@@ -73,12 +76,13 @@ impl Offer {
         let payload = Some(payload).filter(|it| it.len() <= OFFER_BYTES_MAX)?;
         let mut lines = str::from_utf8(payload).ok()?.lines();
         let mut words = lines.next()?.split(' ');
-        let (term, has_room) = (words.next()?.parse().ok()?, words.next()? == "1");
+        let term = words.next()?.parse().ok()?;
+        let (has_room, refuses_puts) = (words.next()? == "1", words.next()? == "1");
         let epoch = match words.next()? {
             "-" => None,
             epoch => Some(epoch.parse().ok().filter(|it| *it < ANSWERED_OPEN_IN_EPOCH)?),
         };
-        let mut offer = Self { term, has_room, epoch, ..Self::default() };
+        let mut offer = Self { term, has_room, refuses_puts, epoch, ..Self::default() };
         for mut words in lines.map(|line| line.split(' ')) {
             let patterns = match words.next()? {
                 "use" => &mut offer.usable,
@@ -100,7 +104,7 @@ mod tests {
     use super::*;
     use crate::trunk::{FrameError, Incoming, MemberFrameDecoder};
 
-    const FRAME: &str = "offer 33\r\n7 1 2\r\nwork mail.*\r\nuse reports\r\n";
+    const FRAME: &str = "offer 35\r\n7 1 0 2\r\nwork mail.*\r\nuse reports\r\n";
 
     fn read(frame: &[u8]) -> Result<Option<Incoming>, FrameError> {
         MemberFrameDecoder::with_views(OFFER_BYTES_MAX).next_incoming(&mut frame.into())

@@ -50,6 +50,8 @@ pub(super) struct SessionCore {
     is_begun: bool,
     /// It was opened with its commands, and the member has not replied to that yet.
     is_opening: bool,
+    /// It is still at the member that has got its opening with its commands.
+    is_at_first_member: bool,
     was_attached: bool,
     /// Its tubes, if it predicts replies.
     tubes: Option<Box<Tubes>>,
@@ -176,6 +178,7 @@ impl SessionCore {
             stage: Stage::Detached,
             is_begun: false,
             is_opening: false,
+            is_at_first_member: false,
             was_attached: false,
             tubes: None,
             entries: VecDeque::new(),
@@ -247,7 +250,7 @@ impl SessionCore {
         // One that has done nothing may as well end with its lease, if it has begun at all.
         let is_done = self.is_closing && !self.is_begun;
         self.stage = if is_done { Stage::Over } else { Stage::Detached };
-        (self.is_put_off, self.is_opening) = (false, false);
+        (self.is_put_off, self.is_opening, self.is_at_first_member) = (false, false, false);
         // The next member may make no offer.
         self.entries.iter_mut().for_each(Entry::unbind);
         if let Some(unreceived) = &mut self.unreceived {
@@ -274,10 +277,15 @@ impl SessionCore {
                 MemberFrame::Moved { .. },
                 Stage::Asking(_) | Stage::Attached(_) | Stage::Leaving(_),
             ) => {
+                // Nobody else has asked for the session, so its opening was void. A `resume` would end the next epoch
+                // too, which voids further openings.
+                if self.is_at_first_member {
+                    self.forget_opening();
+                }
                 self.detach();
                 Ok(Event::Moved)
             }
-            (MemberFrame::Closed { .. }, Stage::Leaving(_)) => {
+            (MemberFrame::Closed { .. } | MemberFrame::Refused { .. }, Stage::Leaving(_)) => {
                 self.stage = Stage::Over;
                 Ok(Event::Closed)
             }

@@ -41,6 +41,7 @@ impl SessionCore {
         }
         self.attach(channel, job_size_max);
         (self.stage, self.is_begun, self.is_opening) = (Stage::Attached(channel), true, true);
+        self.is_at_first_member = true;
         let (token, lease_millis) = (self.token, self.lease_millis);
         let answered = ANSWERED_OPEN_IN_EPOCH + epoch;
         Some(ClientFrame::Resume { channel, token, lease_millis, answered })
@@ -90,12 +91,6 @@ impl SessionCore {
     pub(crate) fn unconfirmed(&self) -> usize {
         let replays = self.entries.iter().take_while(|entry| entry.is_replay);
         usize::from(self.is_opening) + replays.filter(|entry| entry.prediction().is_some()).count()
-    }
-
-    /// The member had no room for a session that was opened with its commands, and has dropped them.
-    pub(super) fn forget_opening(&mut self) {
-        self.is_begun = false;
-        self.ask_all_anew();
     }
 
     /// Removes the answered replays. Returns an event if one was refused, and the session cannot repair its tubes.

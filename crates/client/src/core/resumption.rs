@@ -85,16 +85,16 @@ impl SessionCore {
             self.is_inquiring = true;
             return true;
         }
-        self.ask_all_anew();
-        self.replay_after(0);
-        self.is_begun = false;
+        self.forget_opening();
         true
     }
 
-    /// Sends all unanswered commands again, because none was applied.
-    pub(super) fn ask_all_anew(&mut self) {
+    /// The session was not opened after all, so none of the commands behind its opening has had an effect.
+    pub(super) fn forget_opening(&mut self) {
+        self.is_begun = false;
         let unanswered = self.entries.iter_mut().filter(|it| it.unanswered_number().is_some());
         unanswered.for_each(Entry::ask_anew);
+        self.replay_after(0);
     }
 
     /// Whether the cluster is being asked to open the session if its opening was lost.

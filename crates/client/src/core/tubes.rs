@@ -86,7 +86,10 @@ impl Tubes {
                 self.correct(topic, reply);
             }
             Topic::Watch(_) | Topic::Ignore(_) if is_counted => {
-                return self.follow_count(topic, reply) && self.watched.len() <= WATCHED_MAX;
+                let is_tracked =
+                    self.follow_count(topic, reply) && self.watched.len() <= WATCHED_MAX;
+                // A refused `use` must not be forgotten.
+                return is_tracked || self.differ();
             }
             Topic::ListUsed if self.use_refusal.is_some() => self.correct(topic, reply),
             Topic::ListWatched if self.watch_refusal.is_some() => self.correct(topic, reply),
@@ -144,9 +147,13 @@ impl Tubes {
             .collect()
     }
 
-    /// Applies a change whose reply was a count. Returns false if that count is inexplicable.
+    /// Applies a change whose reply was a count. Returns false if that does not show which tubes are watched.
     fn follow_count(&mut self, topic: &Topic, reply: &Bytes) -> bool {
-        self.is_default_in_doubt = false;
+        let was_in_doubt = std::mem::take(&mut self.is_default_in_doubt);
+        if was_in_doubt && *topic == Topic::Watch(TubeName::default_tube()) {
+            // The count is the same either way, but the order is not.
+            return false;
+        }
         let before = self.watched.clone();
         if self.apply(topic).as_ref() == Some(reply) {
             return true;

@@ -149,10 +149,10 @@ impl ServerContext {
         loop {
             let mut offer = Offer::default();
             (offer.usable, offer.workable) = (all.clone(), all.clone());
+            offer.refuses_puts = self.is_draining() || !self.facts.storage.has_room();
             if let Some(term) = member.leading_term().filter(|_| !self.is_stopping()) {
-                let accepts_puts = !self.is_draining() && self.facts.storage.has_room();
                 offer.term = term;
-                offer.has_room = accepts_puts && self.clients.invites_channels();
+                offer.has_room = !offer.refuses_puts && self.clients.invites_channels();
                 offer.epoch = self.state.upgrade().and_then(|state| {
                     let queue = &state.lock().queue;
                     let unapplied = self.outbox.early_ops() as u64;

@@ -159,3 +159,40 @@ fn a_forbidden_default_that_a_reserve_has_dropped_is_noticed() {
     assert_eq!(replies(&mut core), ["WATCHING 2"]);
     assert_eq!(say(&mut core, &offer, &["list-tubes-watched"]), ["OK 12\r\n---\n- a\n- b\n"]);
 }
+
+#[test]
+fn a_refused_use_is_remembered_when_the_session_watches_many_tubes() {
+    let (mut core, mut offer) = (opened(), offer("*"));
+    say(&mut core, &offer, &["use a"]);
+    assert_eq!(sent(&mut core).len(), 1);
+    reply(&mut core, 1, "OUT_OF_MEMORY");
+    offer.epoch = None;
+    for number in 2..=70 {
+        say(&mut core, &offer, &[&format!("watch w{number}")]);
+        assert_eq!(sent(&mut core).len(), 1);
+        reply(&mut core, number, &format!("WATCHING {number}"));
+        assert_eq!(replies(&mut core).len(), 1);
+    }
+    say(&mut core, &offer, &[PUT]);
+    assert_eq!(sent(&mut core), ["71 70 use a"]);
+}
+
+#[test]
+fn a_session_that_is_refused_after_it_was_closed_is_over() {
+    let mut core = opening();
+    core.close();
+    assert_eq!(sent(&mut core), ["close"]);
+    assert_eq!(core.receive(MemberFrame::Refused { channel: CHANNEL }), Ok(Event::Closed));
+}
+
+#[test]
+fn a_void_opening_is_repeated_without_a_resume() {
+    let mut core = opened();
+    say(&mut core, &offer("*"), &["use a", PUT]);
+    assert_eq!(sent(&mut core).len(), 2);
+    reply(&mut core, 1, "USING a");
+    assert_eq!(core.receive(MemberFrame::Moved { channel: CHANNEL }), Ok(Event::Moved));
+    assert!(matches!(core.attach(CHANNEL, SIZE_MAX), ClientFrame::Open { .. }));
+    assert_eq!(core.receive(MemberFrame::Opened { channel: CHANNEL }), Ok(Event::Attached));
+    assert_eq!(sent(&mut core), ["3 2 use a"]);
+}
