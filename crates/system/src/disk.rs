@@ -15,13 +15,16 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-use rustix::fs::{Advice, FallocateFlags, FlockOperation};
+use rustix::fs::{Advice, FallocateFlags, FlockOperation, Mode, OFlags};
 use rustix::io::Errno;
 
 /// How often to try a lock, and the pause in between: two seconds in all. The kernel releases the
 /// locks of a killed process only after it has freed its memory.
 const LOCK_ATTEMPTS: usize = 100;
 const LOCK_RETRY: Duration = Duration::from_millis(20);
+
+/// The alignment of [direct](DiskFile::open_direct) writes, bytes.
+pub const BLOCK_BYTES: usize = 4096;
 
 /// An open file. All offsets and lengths are in bytes.
 ///
@@ -80,6 +83,16 @@ pub trait DiskFile: Send + Sync {
 
     /// Drops the range from the system's cache, except pages that are not yet written to disk.
     fn forget_cached(&self, range: Range<u64>);
+
+    /// Opens this file, which is at `path`, again for writes that bypass the cache. Their offset,
+    /// length and address must be multiples of [`BLOCK_BYTES`], or they fail with `InvalidInput`.
+    /// A sync of the new handle covers only its own writes.
+    ///
+    /// # Errors
+    /// The file system has no direct I/O, another file is at `path`, or an error of the system.
+    fn open_direct(&self, _path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        Err(ErrorKind::Unsupported.into())
+    }
 
     /// Fills `buffer` from `offset`.
     ///
@@ -448,6 +461,14 @@ impl DiskFile for RealFile {
     fn forget_cached(&self, range: Range<u64>) {
         self.advise(&range, Advice::DontNeed);
     }
+
+    fn open_direct(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        let flags = OFlags::WRONLY | OFlags::DIRECT | OFlags::CLOEXEC;
+        let file = File::from(rustix::fs::open(path, flags, Mode::empty())?);
+        let inode = |file: &File| file.metadata().map(|found| (found.dev(), found.ino()));
+        let is_same = inode(&file)? == inode(&self.0)?;
+        if is_same { Ok(Arc::new(Self(file))) } else { Err(ErrorKind::NotFound.into()) }
+    }
 }
 
 impl RealFile {
@@ -470,99 +491,4 @@ fn retry_interrupted(mut call: impl FnMut() -> io::Result<usize>) -> io::Result<
 }
 
 #[cfg(test)]
-mod tests {
-    use std::os::unix::fs::PermissionsExt;
-
-    use super::*;
-
-    #[test]
-    fn a_second_lock_is_refused_until_the_first_is_dropped() {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("lock");
-        let first = RealDisk.lock(&path).unwrap();
-        let refused = RealDisk.lock(&path).err().expect("the lock is held");
-        assert_eq!(refused.kind(), ErrorKind::WouldBlock);
-        drop(first);
-        RealDisk.lock(&path).unwrap();
-    }
-
-    #[test]
-    fn files_are_written_read_listed_renamed_and_removed() {
-        let dir = tempfile::tempdir().unwrap();
-        let deep = dir.path().join("a/b");
-        RealDisk.create_dir(&deep).unwrap();
-        RealDisk.create_dir(&deep).unwrap();
-        let file = RealDisk.create(&deep.join("one")).unwrap();
-        file.allocate(8192).unwrap();
-        file.write_all_at(b"hello", 4000).unwrap();
-        file.sync_all().unwrap();
-        file.forget_cached(0..8192);
-        let mut read = [0; 5];
-        file.read_exact_at(&mut read, 4000).unwrap();
-        assert_eq!((&read, file.length().unwrap()), (b"hello", 8192));
-        assert_eq!(
-            file.read_exact_at(&mut read, 8190).unwrap_err().kind(),
-            ErrorKind::UnexpectedEof
-        );
-        RealDisk.rename(&deep.join("one"), &deep.join("two")).unwrap();
-        RealDisk.sync_dir(&deep).unwrap();
-        assert_eq!(RealDisk.list(&deep).unwrap(), ["two"]);
-        assert!(RealDisk.free_bytes(&deep).unwrap() > 0);
-        RealDisk.remove(&deep.join("two")).unwrap();
-        assert!(RealDisk.list(&deep).unwrap().is_empty());
-        RealDisk.remove_dir_all(&deep).unwrap();
-        RealDisk.remove_dir_all(&deep).unwrap();
-    }
-
-    #[test]
-    fn a_lock_is_waited_for_that_is_let_go_soon() {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("lock");
-        let held = RealDisk.lock(&path).unwrap();
-        let ending = thread::spawn(move || {
-            thread::sleep(5 * LOCK_RETRY);
-            drop(held);
-        });
-        drop(RealDisk.lock(&path).unwrap());
-        ending.join().unwrap();
-    }
-
-    #[test]
-    fn a_file_system_without_a_size_is_not_a_full_one() {
-        // Like ramfs, which only an administrator can mount, /proc reports the size 0.
-        let error = RealDisk.free_bytes(Path::new("/proc")).unwrap_err();
-        assert_eq!(error.kind(), ErrorKind::Unsupported);
-    }
-
-    #[test]
-    fn a_small_file_need_not_be_writable_and_has_its_limit() {
-        let dir = tempfile::tempdir().unwrap();
-        replace_file(&RealDisk, dir.path(), "name", b"12345").unwrap();
-        let path = dir.path().join("name");
-        fs::set_permissions(&path, fs::Permissions::from_mode(0o400)).unwrap();
-        let read = read_small_file(&path, 5).unwrap();
-        assert_eq!((read.bytes.as_slice(), read.mode), (&b"12345"[..], 0o400));
-        assert_eq!(read_small_file(&path, 4).unwrap_err().kind(), ErrorKind::FileTooLarge);
-    }
-
-    #[test]
-    fn a_private_file_is_its_owners_alone_and_replaces_none() {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("name");
-        create_private_file(&path, b"12345").unwrap();
-        let read = read_small_file(&path, 5).unwrap();
-        assert_eq!((read.bytes.as_slice(), read.mode), (&b"12345"[..], 0o600));
-        let refused = create_private_file(&path, b"x").unwrap_err();
-        assert_eq!(refused.kind(), ErrorKind::AlreadyExists);
-    }
-
-    #[test]
-    fn replaced_file_has_the_new_contents_and_leaves_no_draft() {
-        let dir = tempfile::tempdir().unwrap();
-        replace_file(&RealDisk, dir.path(), "name", b"first").unwrap();
-        replace_file(&RealDisk, dir.path(), "name", b"2").unwrap();
-        let file = RealDisk.open(&dir.path().join("name")).unwrap();
-        assert_eq!(file.length().unwrap(), 1);
-        assert_eq!(RealDisk.list(dir.path()).unwrap(), ["name"]);
-    }
-}
+mod tests;

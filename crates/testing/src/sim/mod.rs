@@ -14,9 +14,11 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
+use self::direct::DirectFile;
 use self::state::{DirChange, DirState, Faults, FileChange, FileState, State, Syncing, split};
 use beanpole_system::disk::{Disk, DiskFile, DiskLock};
 
+mod direct;
 mod state;
 
 pub use self::state::{Crash, SECTOR_BYTES};
@@ -116,6 +118,11 @@ impl SimDisk {
     /// What is written over is copied first, as on btrfs and ZFS: there has to be room for it.
     pub fn copy_on_write(&self) {
         self.state.lock().faults.copies_on_write = true;
+    }
+
+    /// Direct writes fail with `InvalidInput`, as on a device whose blocks are larger.
+    pub fn refuse_direct_writes(&self) {
+        self.state.lock().faults.refuses_direct = true;
     }
 
     /// Syncs of this file fail as with [`Self::fail_sync`], and those of others go on.
@@ -370,6 +377,13 @@ impl DiskFile for SimFile {
     }
 
     fn forget_cached(&self, _range: Range<u64>) {}
+
+    fn open_direct(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        match self.state.lock().find(path)? == self.id {
+            true => Ok(Arc::new(DirectFile::new(self.state.clone(), self.id))),
+            false => Err(ErrorKind::NotFound.into()),
+        }
+    }
 }
 
 #[cfg(test)]
@@ -404,6 +418,23 @@ mod tests {
         let torn = disk.crash(Crash::Torn { write: 0, sectors: 2 }).bytes(&path).unwrap();
         assert_eq!((torn.len(), torn[499], torn[500], torn[1023]), (1024, 0, 1, 1));
         assert!(disk.crash(Crash::Missing { write: 0 }).bytes(&path).unwrap().is_empty());
+    }
+
+    #[test]
+    fn a_later_direct_write_can_be_durable_while_an_earlier_one_is_torn() {
+        const BLOCK: usize = beanpole_system::disk::BLOCK_BYTES;
+        let (disk, file, path) = disk_with_file();
+        file.write_all_at(&[0; 2 * BLOCK], 0).unwrap();
+        file.sync_data().unwrap();
+        let [earlier, later] = [(); 2].map(|()| file.open_direct(&path).unwrap());
+        let memory = [1; 2 * BLOCK];
+        let block = &memory[memory.as_ptr().align_offset(BLOCK)..][..BLOCK];
+        assert_eq!(earlier.write_at(block, 8).unwrap_err().kind(), ErrorKind::InvalidInput);
+        earlier.write_all_at(block, 0).unwrap();
+        later.write_all_at(block, BLOCK as u64).unwrap();
+        later.sync_data().unwrap();
+        let torn = disk.crash(Crash::Torn { write: 0, sectors: 1 }).bytes(&path).unwrap();
+        assert_eq!((torn[0], torn[SECTOR_BYTES], torn[2 * BLOCK - 1]), (1, 0, 1));
     }
 
     #[test]

@@ -84,6 +84,7 @@ pub(super) struct Faults {
     pub(super) copy: Option<Box<State>>,
     pub(super) capacity_bytes: Option<u64>,
     pub(super) copies_on_write: bool,
+    pub(super) refuses_direct: bool,
     pub(super) unreadable: BTreeSet<PathBuf>,
     pub(super) unsyncable: BTreeSet<PathBuf>,
 }
