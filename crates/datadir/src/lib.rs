@@ -23,6 +23,7 @@ mod history;
 mod host;
 mod listed;
 mod loaded_snapshot;
+mod log_format;
 mod open;
 mod restore;
 mod salvage;

@@ -34,6 +34,7 @@ use crate::cold::{ColdRuns, Evictor};
 use crate::compaction::Compaction;
 use crate::error::OpenError;
 use crate::history::{History, Start};
+use crate::log_format::follow_format;
 use crate::restore::{FoundState, Restored};
 use crate::snapshot::{Receiver, ReceiverContext, align_log};
 use crate::snapshot_source::Transfers;
@@ -247,6 +248,7 @@ impl Store {
         if let Some(files) = &self.files {
             files.directory.lock().raise_format(level.0)?;
         }
+        self.log.wal.iter().for_each(|wal| follow_format(wal, level.0));
         self.level.fetch_max(level.0, Ordering::Relaxed);
         Ok(self.files.is_some())
     }
@@ -315,12 +317,12 @@ impl Opening {
         let found = FoundState::find(&checkpoints, runs.clone())?;
         let (wal, recovered, restored) =
             self.recover(&log_leaves, &background, found, &checkpoints, &transfers)?;
-        let context = self.receiver_context(&restored, runs, &checkpoints, &transfers);
+        let wal = Arc::new(wal);
+        let context = self.receiver_context(&restored, runs, &checkpoints, &transfers, &wal);
         let Restored { mut state, chosen, cold, listed } = restored;
         let incarnation = self.directory.lock().raise_incarnation()?;
         self.directory.lock().set_complete()?;
         let history = Arc::new(self.history(incarnation, &recovered, chosen.as_ref()));
-        let wal = Arc::new(wal);
         state.evictor = self.evictor(&cold);
         let compaction =
             Compaction::new(&cold, cold_changed, &self.memory, &background, self.now());
@@ -344,6 +346,7 @@ impl Opening {
         };
         let state = Arc::new(SharedState::new(state, self.memory));
         let level = self.directory.lock().identity().format;
+        follow_format(&wal, level);
         let store = Store {
             owner: identity.owner,
             state: Arc::clone(&state),
@@ -461,8 +464,10 @@ impl Opening {
         runs: RunOptions,
         checkpoints: &Checkpoints,
         transfers: &Arc<Transfers>,
+        wal: &Arc<Wal>,
     ) -> ReceiverContext {
         ReceiverContext {
+            wal: Arc::downgrade(wal),
             directory: Arc::clone(&self.directory),
             checkpoints: checkpoints.clone(),
             cluster: runs.cluster,

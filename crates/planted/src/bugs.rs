@@ -142,4 +142,8 @@ bugs! {
         "a queue that is loaded from a checkpoint starts its rate limits afresh";
     RescopeIgnored, "rescope-ignored", "Q19",
         "a resumed wait keeps its old permissions for the tubes of a pool";
+
+    // Overlapping log writes.
+    AckOutOfOrder, "ack-out-of-order", "Q1",
+        "the log acknowledges a write while an earlier one is still in flight";
 }

@@ -13,6 +13,7 @@ use std::io;
 use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::Stream;
@@ -164,6 +165,11 @@ impl LogStore {
         let state = self.shared.state.lock();
         let first = state.recent.front().map(|recent| recent.entry.log_id.index);
         first.or(state.last.map(|last| last.index + 1)).is_none_or(|first| first <= index)
+    }
+
+    /// See [`Wal::overlap_gap`].
+    pub(super) fn overlap_gap(&self) -> Option<Duration> {
+        self.shared.wal.as_ref()?.overlap_gap()
     }
 
     pub(super) fn waits_for_room(&self) -> bool {

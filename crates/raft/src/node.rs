@@ -291,6 +291,7 @@ impl Node {
         let member = Arc::clone(&cluster);
         let proposer = Proposer {
             raft: cluster.raft.clone(),
+            log: cluster.log.clone(),
             replica: Arc::clone(&cluster.replica),
             outbox: Arc::clone(&cluster.outbox),
             inbox: Arc::clone(&cluster.inbox),

@@ -16,6 +16,7 @@ use openraft::raft::ClientWriteResult;
 use openraft::{Raft, ReadPolicy};
 use tokio::sync::oneshot;
 
+use super::log_store::LogStore;
 use super::replica::Replica;
 use super::state_machine::StateMachine;
 use super::types::{Command, LeaderId, ServerMetrics, TypeConfig, leading};
@@ -27,6 +28,7 @@ use beanpole_member::outbox::Outbox;
 use beanpole_member::prechecked::Prechecked;
 use beanpole_member::reachability::Reachability;
 use beanpole_queue::{Batch, LogicalTime, MemberId, Part};
+use beanpole_storage::wal::WRITES_IN_FLIGHT_MAX;
 
 /// Up to this many proposals may be in flight regardless of their size. More would make entries
 /// smaller, and each entry wakes threads on every member.
@@ -43,6 +45,13 @@ const PROPOSALS_MAX: usize = 64;
 /// still in flight. Commits are slow then, because of distance or disks, and an op that just missed
 /// an entry would otherwise wait for two round trips.
 const NEXT_AFTER: Duration = Duration::from_millis(5);
+
+/// While the log's writes overlap, up to this many proposals follow each other at the log's pace
+/// instead of [`NEXT_AFTER`]: one for each write in flight, and as many for the way to the followers.
+const PROPOSALS_OVERLAPPING: usize = 2 * WRITES_IN_FLIGHT_MAX;
+
+/// The least gap between those. It bounds the CPU time that goes to small entries.
+const NEXT_AFTER_MIN: Duration = Duration::from_millis(1);
 
 /// The number of ops at which an entry counts as well filled.
 const FILLED_OPS: usize = 128;
@@ -71,6 +80,7 @@ pub(super) type Estimates =
 
 pub(super) struct Proposer {
     pub(super) raft: Raft<TypeConfig, StateMachine>,
+    pub(super) log: LogStore,
     pub(super) replica: Arc<Replica>,
     pub(super) outbox: Arc<Outbox>,
     pub(super) inbox: Arc<Inbox>,
@@ -279,7 +289,10 @@ impl<'a> Term<'a> {
 
     /// The time from which another proposal is allowed regardless of its size.
     fn next_at(&self) -> LogicalTime {
-        self.proposed_at.after(NEXT_AFTER)
+        let has_place = self.in_flight.len() < PROPOSALS_OVERLAPPING;
+        // Slightly slower than the log, so that no member's log makes an entry wait a second time.
+        let gap = self.proposer.log.overlap_gap().filter(|_| has_place).map(|gap| gap * 9 / 8);
+        self.proposed_at.after(gap.unwrap_or(NEXT_AFTER).clamp(NEXT_AFTER_MIN, NEXT_AFTER))
     }
 
     /// Moves pending parts into the next entry, and acknowledges this member's early ops among

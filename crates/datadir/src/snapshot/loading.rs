@@ -2,8 +2,8 @@
 //! and builds the state. All functions here block.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 
@@ -13,17 +13,21 @@ use crate::cold::{ColdRuns, ReplacementRuns};
 use crate::error::OpenError;
 use crate::listed::ListedRuns;
 use crate::loaded_snapshot::LoadedSnapshot;
+use crate::log_format::follow_format;
 use crate::restore::{HotShare, Records, read_runs, restore_queue};
 use crate::snapshot_source::{RunsToSend, SnapshotSource, Transfers};
 use beanpole_runs::{Arriving, Exchange, Held, RunId, RunOptions, RunSet, RunState, RunUid};
 use beanpole_storage::checkpoint::{CheckpointInfo, Checkpoints, Incoming};
 use beanpole_storage::error::{Fault, Part};
 use beanpole_storage::identity::DataDirectory;
+use beanpole_storage::wal::Wal;
 
 /// What receiving needs of the store.
 #[derive(Clone)]
 pub(crate) struct ReceiverContext {
     pub directory: Arc<Mutex<DataDirectory>>,
+    /// Weak, so that a transfer does not keep the log open.
+    pub wal: Weak<Wal>,
     pub checkpoints: Checkpoints,
     pub cluster: u128,
     pub transfers: Arc<Transfers>,
@@ -144,6 +148,7 @@ pub(super) fn load(
     };
     // First, because an older version could not read the files that become this member's now.
     context.directory.lock().raise_format(queue.level().0).map_err(OpenError::from)?;
+    context.wal.upgrade().inspect(|wal| follow_format(wal, queue.level().0));
     queue.set_cold(Box::new(context.cold.clone()));
     cold.cold().with(|set| set.name_arrived())?;
     context.listed.add(offer.index, held.uids().clone());

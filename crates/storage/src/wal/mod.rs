@@ -5,6 +5,8 @@
 //! segments. These are files of a fixed size that are filled with zeros in advance and recycled,
 //! because a sync of a growing file takes two to ten times as long.
 //!
+//! On a slow disk, several groups are written at once, and still acknowledged in order (`overlap`).
+//!
 //! The log never looks into an entry, never retries a failed sync, and acknowledges nothing after
 //! one.
 //!
@@ -15,6 +17,7 @@
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use bytes::Bytes;
 
@@ -26,8 +29,12 @@ use beanpole_system::disk::Disk;
 use beanpole_system::histogram::HistogramFigures;
 use beanpole_system::worker::Worker;
 
+mod blocks;
 mod hard;
 mod index;
+mod lanes;
+mod overlap;
+mod pace;
 mod queue;
 mod reader;
 mod record;
@@ -46,7 +53,7 @@ mod tests;
 
 pub use self::types::{
     Done, ENTRY_BYTES_MAX, EntryId, Fatal, Payload, QUEUE_OPS_MAX, Recovered, SEGMENT_BYTES_FLOOR,
-    SMALL_BYTES_MAX, SyncPolicy, WalOptions, WalState,
+    SMALL_BYTES_MAX, SyncPolicy, WRITES_IN_FLIGHT_MAX, WalOptions, WalState,
 };
 
 /// The log. Dropping it writes and syncs what is waiting, unless the disk is full.
@@ -77,6 +84,30 @@ impl Wal {
         let (writer, recovered) = recovery::recover(&shared)?;
         let thread = thread::start(shared.clone(), writer)?;
         Ok((Self { shared, thread: Some(thread) }, recovered))
+    }
+
+    /// Lets writes overlap from now on, whenever that is faster. That adds records which only format
+    /// 4 has, so the directory must have that format. Has an effect only with [`SyncPolicy::Always`].
+    pub fn allow_overlap(&self) {
+        if self.shared.options.sync != SyncPolicy::Always {
+            return;
+        }
+        let shared = Arc::clone(&self.shared);
+        let ended = move || {
+            shared.write_ended.notify();
+            shared.queue.nudge();
+        };
+        match self.shared.lanes.start(&self.shared.options.now, ended) {
+            Ok(()) => self.shared.may_overlap.store(true, Ordering::Relaxed),
+            Err(error) => tracing::warn!(%error, "cannot start threads for overlapping log writes"),
+        }
+    }
+
+    /// While writes overlap, the time after which another can begin. Appends that follow each other
+    /// more closely share a write.
+    pub fn overlap_gap(&self) -> Option<Duration> {
+        let nanos = self.shared.overlap_gap_nanos.load(Ordering::Relaxed);
+        (nanos > 0).then(|| Duration::from_nanos(nanos))
     }
 
     /// Appends entries, which must follow the last one without a gap, and calls `done` when they
@@ -184,6 +215,9 @@ impl Wal {
 
 impl Drop for Wal {
     fn drop(&mut self) {
+        // The lanes end first, because the log thread may be waiting for them.
+        self.shared.may_overlap.store(false, Ordering::Relaxed);
+        self.shared.lanes.stop();
         self.shared.queue.stop();
         if let Some(thread) = self.thread.take() {
             thread.join();

@@ -116,6 +116,10 @@ impl Queue {
         drop(dropped);
     }
 
+    pub(super) fn has_ops(&self) -> bool {
+        !self.state.lock().ops.is_empty()
+    }
+
     pub(super) fn is_stopped(&self) -> bool {
         self.state.lock().stopped
     }

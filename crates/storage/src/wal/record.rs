@@ -52,6 +52,8 @@ pub(super) enum Kind {
     Mark,
     /// The last record of its segment.
     Seal,
+    /// The payload is zeros, so that the next group begins in a block of its own. From format 4.
+    Padding,
 }
 
 /// A record without its payload.
@@ -172,7 +174,7 @@ impl Frame {
 }
 
 impl Kind {
-    const ALL: [Self; 8] = [
+    const ALL: [Self; 9] = [
         Self::Entry,
         Self::Vote,
         Self::Truncate,
@@ -181,6 +183,7 @@ impl Kind {
         Self::Note,
         Self::Mark,
         Self::Seal,
+        Self::Padding,
     ];
 
     fn code(self) -> u32 {
@@ -193,6 +196,7 @@ impl Kind {
             Self::Note => 6,
             Self::Mark => 7,
             Self::Seal => 8,
+            Self::Padding => 9,
         }
     }
 

@@ -2,7 +2,8 @@
 //!
 //! The durable sequence and the valid records, also those after the first invalid one, prove that records up
 //! to some sequence were synced. If that includes the first invalid record, the log is damaged. If
-//! not, its write was incomplete, and the log ends before it.
+//! not, its write was incomplete, and the log ends before it. Overlapping writes reach the disk in any
+//! order, so whole groups may follow. They were not acknowledged, and are part of the torn tail.
 
 use bytes::Bytes;
 
@@ -15,6 +16,8 @@ use super::survey::SegmentFile;
 use super::types::next_after;
 use crate::error::{Context, Part, StorageError};
 use beanpole_planted::{self as planted, Bug};
+use beanpole_system::disk::BLOCK_BYTES;
+use beanpole_system::simulated::reached;
 
 /// The state of the log after the records that were read.
 pub(super) struct Replay {
@@ -129,7 +132,7 @@ impl Replay {
             Kind::Purge => self.purge(header.id),
             Kind::Vote => self.vote = Some(Bytes::copy_from_slice(payload)),
             Kind::Note => self.note = Some(Bytes::copy_from_slice(payload)),
-            Kind::Mark => {}
+            Kind::Mark | Kind::Padding => {}
             Kind::Seal => self.end.is_sealed = true,
         }
         self.sequence += 1;
@@ -193,6 +196,9 @@ impl Replay {
             if let Ok(record) = scanner.record(place).context(Part::Log, "read", &found.path)? {
                 // A valid record after the invalid one proves what was synced before it.
                 self.synced_upto = self.synced_upto.max(record.header.synced_upto);
+                if place.is_multiple_of(BLOCK_BYTES as u64) && self.synced_upto < self.sequence {
+                    reached("log group durable behind a torn one");
+                }
                 offset = place + record.bytes;
                 tail_end = offset;
             }

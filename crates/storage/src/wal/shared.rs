@@ -12,6 +12,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use super::index::Index;
+use super::lanes::Lanes;
 use super::queue::Queue;
 use super::segment::{self, Segment};
 use super::{Fatal, WalOptions};
@@ -21,6 +22,7 @@ use crate::reserve::Reserve;
 use beanpole_system::disk::{Disk, DiskFile, is_full};
 use beanpole_system::draft::DraftFile;
 use beanpole_system::histogram::{Histogram, REPLY_TIMES};
+use beanpole_system::worker::Signal;
 
 /// The interval of checks for free space on a full disk.
 pub(super) const ROOM_RETRY_EVERY: Duration = Duration::from_millis(100);
@@ -45,6 +47,13 @@ pub(super) struct Shared {
     pub(super) sync_times: Histogram,
     /// Whether the log thread waits for free space.
     pub(super) stalled: AtomicBool,
+    pub(super) lanes: Lanes,
+    /// Notified when a lane has ended a write.
+    pub(super) write_ended: Signal,
+    /// Whether the lanes run, and the format allows padding.
+    pub(super) may_overlap: AtomicBool,
+    /// See [`Wal::overlap_gap`](super::Wal::overlap_gap). Nanoseconds; 0 for `None`.
+    pub(super) overlap_gap_nanos: AtomicU64,
     /// True once overwriting a part of a file has failed because the disk is full. Then the file
     /// system is copy-on-write, and spares do not help.
     copies_on_write: AtomicBool,
@@ -88,6 +97,10 @@ impl Shared {
             full: AtomicBool::new(false),
             sync_times: Histogram::new(REPLY_TIMES),
             stalled: AtomicBool::new(false),
+            lanes: Lanes::default(),
+            write_ended: Signal::default(),
+            may_overlap: AtomicBool::new(false),
+            overlap_gap_nanos: AtomicU64::new(0),
             copies_on_write: AtomicBool::new(false),
             spares: Mutex::default(),
             serial: AtomicU64::new(1),

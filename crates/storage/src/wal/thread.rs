@@ -1,4 +1,6 @@
 //! The log thread: writes and syncs all waiting operations as one group, then calls the callbacks.
+//!
+//! While writes overlap, it hands the group to `overlap` instead, and goes on with the next one.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -6,6 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use super::overlap::Overlap;
 use super::queue::{Op, Wake};
 use super::shared::{ROOM_RETRY_EVERY, Shared};
 use super::writer::{Room, Writer};
@@ -65,6 +68,7 @@ impl Drop for PanicGuard<'_> {
 struct Log {
     shared: Arc<Shared>,
     writer: Writer,
+    overlap: Overlap,
     /// The callbacks of the group that is being written.
     dones: Vec<Done>,
     group: Group,
@@ -82,6 +86,8 @@ struct Log {
 /// because waiting for room finishes the group before it.
 #[derive(Clone, Copy, Default)]
 struct Group {
+    /// Whether it has operations. It stays open for more while it waits for its turn to overlap.
+    is_open: bool,
     has_vote: bool,
     has_purge: bool,
     /// Whether a part of it must be synced before it is acknowledged.
@@ -94,6 +100,7 @@ impl Log {
     fn new(shared: Arc<Shared>, writer: Writer) -> Self {
         let now = (shared.options.now)();
         Self {
+            overlap: Overlap::new(Arc::clone(&shared)),
             shared,
             writer,
             dones: Vec::new(),
@@ -109,14 +116,19 @@ impl Log {
     async fn run(&mut self) -> Result<(), StorageError> {
         let (mut ops, mut note) = (Vec::new(), None);
         loop {
-            match self.shared.queue.take(&mut ops, &mut note, self.wait_max()).await {
+            let wake = self.shared.queue.take(&mut ops, &mut note, self.wait_max()).await;
+            self.acknowledge_overlapping()?;
+            match wake {
                 Wake::Ops => {
-                    if !self.write_group(&mut ops, note.take()).await? {
+                    if !self.add_to_group(&mut ops, note.take()).await? {
                         return Ok(());
                     }
                 }
                 Wake::Nothing => {}
-                Wake::Stop => return self.finish(),
+                Wake::Stop => return self.finish().await,
+            }
+            if self.group.is_open && !self.try_overlap() {
+                self.finish_group(self.ticket).await?;
             }
             self.catch_up().await?;
         }
@@ -130,11 +142,14 @@ impl Log {
         if self.shared.full.load(Ordering::Relaxed) {
             at_most(ROOM_RETRY_EVERY);
         }
+        if let Some(due) = self.group.is_lasting.then(|| self.overlap.next_at()).flatten() {
+            at_most(due.saturating_sub(now()));
+        }
         if !self.writer.is_synced() {
             if let Some(due) = self.sync_due_at() {
                 at_most(due.saturating_sub(now()));
             }
-        } else if !self.is_marked {
+        } else if !self.is_marked && self.overlap.is_idle() {
             at_most(IDLE_MARK_AFTER);
         } else if self.writer.is_durable_sequence_behind() {
             at_most((self.durable_sequence_at + DURABLE_SEQUENCE_EVERY).saturating_sub(now()));
@@ -143,7 +158,7 @@ impl Log {
     }
 
     /// Returns false if the log was closed while it waited for free space.
-    async fn write_group(
+    async fn add_to_group(
         &mut self,
         ops: &mut Vec<Op>,
         note: Option<Bytes>,
@@ -160,8 +175,47 @@ impl Log {
                 return Ok(false);
             }
         }
-        self.finish_group(self.ticket).await?;
+        self.group.is_open = true;
         Ok(true)
+    }
+
+    /// Begins an overlapping write of the group, or leaves it open until its turn. Returns false if
+    /// this thread has to write it.
+    fn try_overlap(&mut self) -> bool {
+        let Group { has_vote, has_purge, must_sync, is_lasting, .. } = self.group;
+        let is_plain = !(has_vote || has_purge || must_sync);
+        if !is_plain || self.overlap.gap().is_none() || !self.writer.can_detach() {
+            return false;
+        }
+        if !is_lasting {
+            // It needs no sync, so the page cache is faster, as soon as that may be used.
+            return !self.overlap.is_idle();
+        }
+        if self.overlap.next_at().is_none_or(|due| due > (self.shared.options.now)()) {
+            return true;
+        }
+        let is_begun = self.overlap.begin(&mut self.writer, self.ticket, &mut self.dones);
+        if is_begun {
+            self.group = Group::default();
+        }
+        is_begun
+    }
+
+    fn acknowledge_overlapping(&mut self) -> Result<(), StorageError> {
+        if !self.overlap.is_idle() && self.overlap.acknowledge(&mut self.writer)? {
+            self.synced_at = (self.shared.options.now)();
+        }
+        Ok(())
+    }
+
+    /// Waits until all overlapping writes are acknowledged.
+    async fn drain(&mut self) -> Result<(), StorageError> {
+        self.acknowledge_overlapping()?;
+        while !self.overlap.is_idle() {
+            self.shared.write_ended.wait(None).await;
+            self.acknowledge_overlapping()?;
+        }
+        Ok(())
     }
 
     async fn write_op(&mut self, op: Op) -> Result<bool, StorageError> {
@@ -208,7 +262,15 @@ impl Log {
         &mut self,
         mut push: impl FnMut(&mut Writer) -> Result<Room, StorageError>,
     ) -> Result<bool, StorageError> {
-        while push(&mut self.writer)? == Room::Missing {
+        loop {
+            match push(&mut self.writer)? {
+                Room::Taken => break,
+                Room::Busy => {
+                    self.drain().await?;
+                    continue;
+                }
+                Room::Missing => {}
+            }
             // The operations before this one need not wait.
             self.finish_group(self.ticket.saturating_sub(1)).await?;
             if self.shared.queue.is_stopped() {
@@ -231,9 +293,13 @@ impl Log {
             self.dones.drain(..).for_each(|done| done());
             Signal::default().wait(Some(Duration::from_millis(50))).await;
         }
+        self.drain().await?;
+        let group = std::mem::take(&mut self.group);
+        if group.is_lasting && self.overlap.gap().is_some() {
+            self.writer.pad();
+        }
         self.writer.write()?;
         self.writer.update_index(ticket);
-        let group = std::mem::take(&mut self.group);
         if !self.writer.is_synced() {
             self.unsynced_since.get_or_insert_with(|| (self.shared.options.now)());
         }
@@ -278,6 +344,8 @@ impl Log {
     /// Does other work that is due.
     async fn catch_up(&mut self) -> Result<(), StorageError> {
         self.writer.prepare_next();
+        let gap_nanos = self.overlap.gap().map_or(0, |gap| gap.as_nanos() as u64);
+        self.shared.overlap_gap_nanos.store(gap_nanos, Ordering::Relaxed);
         if !self.writer.is_synced() {
             if self.is_sync_due() {
                 self.sync().await?;
@@ -285,7 +353,7 @@ impl Log {
             return Ok(());
         }
         let now = (self.shared.options.now)();
-        if !self.is_marked && now >= self.synced_at + IDLE_MARK_AFTER {
+        if !self.is_marked && self.overlap.is_idle() && now >= self.synced_at + IDLE_MARK_AFTER {
             self.mark().await?;
         }
         if self.writer.is_durable_sequence_behind()
@@ -299,6 +367,14 @@ impl Log {
     async fn mark(&mut self) -> Result<(), StorageError> {
         self.is_marked = true;
         self.writer.push_mark()?;
+        if self.overlap.gap().is_some() {
+            if self.writer.can_detach()
+                && self.overlap.begin(&mut self.writer, self.ticket, &mut self.dones)
+            {
+                return Ok(());
+            }
+            self.writer.pad();
+        }
         self.writer.write()?;
         self.writer.update_index(self.ticket);
         self.sync().await
@@ -306,12 +382,17 @@ impl Log {
 
     async fn sync(&mut self) -> Result<(), StorageError> {
         let begun = (self.shared.options.now)();
-        if !self.writer.is_synced() {
+        let is_needed = !self.writer.is_synced();
+        if is_needed {
             disk_time().await;
         }
         self.writer.sync()?;
         (self.synced_at, self.unsynced_since) = ((self.shared.options.now)(), None);
-        self.shared.sync_times.add(self.synced_at.saturating_sub(begun));
+        let time = self.synced_at.saturating_sub(begun);
+        self.shared.sync_times.add(time);
+        if is_needed {
+            self.overlap.synced_alone(time);
+        }
         Ok(())
     }
 
@@ -322,7 +403,11 @@ impl Log {
     }
 
     /// Syncs the log before it is closed.
-    fn finish(&mut self) -> Result<(), StorageError> {
+    async fn finish(&mut self) -> Result<(), StorageError> {
+        self.drain().await?;
+        if self.group.is_open {
+            self.finish_group(self.ticket).await?;
+        }
         let noted = match self.shared.queue.take_note() {
             Some(note) if self.writer.push_note(&note)? == Room::Taken => self.writer.write(),
             _ => Ok(()),

@@ -22,6 +22,9 @@ pub const SMALL_BYTES_MAX: usize = 4096;
 /// The most calls that may wait for the log thread. The next one blocks.
 pub const QUEUE_OPS_MAX: usize = 16_384;
 
+/// The most groups that are written at the same time, if writes [overlap](super::Wal::allow_overlap).
+pub const WRITES_IN_FLIGHT_MAX: usize = 12;
+
 /// The log id of an entry, as plain numbers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct EntryId {

@@ -8,9 +8,10 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 
+use super::blocks::{Blocks, DIRECT_BYTES_MAX};
 use super::hard::{Hard, Manifest};
 use super::index::{Event, Point, PointRule, Written};
-use super::record::{self, Frame, HEADER_BYTES, Header, Kind};
+use super::record::{self, ALIGNMENT, Frame, HEADER_BYTES, Header, Kind};
 use super::segment::{self, HEAD_BYTES, Head, Segment};
 use super::shared::{Shared, Spare};
 use super::types::next_after;
@@ -18,7 +19,7 @@ use super::types::outcome;
 use super::{ENTRY_BYTES_MAX, EntryId, Payload};
 use crate::error::{Context, Fault, Part, StorageError};
 use beanpole_planted::{self as planted, Bug};
-use beanpole_system::disk::is_full;
+use beanpole_system::disk::{BLOCK_BYTES, is_full};
 
 /// The buffer is written when it has so many bytes, even if the group is incomplete.
 const WRITE_BYTES_MAX: usize = 4 << 20;
@@ -70,6 +71,17 @@ pub(super) struct Writer {
     events: Vec<Event>,
     records: u64,
     points: PointRule,
+    /// The number of groups that are [detached](Self::detach) and not yet confirmed. Until it is 0,
+    /// nothing else may be written: the page cache must not be mixed with direct writes in flight.
+    detached: usize,
+}
+
+/// What a detached group changes once it and all earlier ones are durable.
+pub(super) struct Receipt {
+    /// The sequence of its last record.
+    sequence: u64,
+    events: Vec<Event>,
+    written: Written,
 }
 
 /// The contents of a record. `fill` appends the payload.
@@ -87,6 +99,8 @@ pub(super) enum Room {
     Taken,
     /// The segment and the disk are full. The records before can still be written.
     Missing,
+    /// The buffer has to be written first, which must wait for the detached groups.
+    Busy,
 }
 
 impl Writer {
@@ -107,6 +121,7 @@ impl Writer {
             events: Vec::new(),
             records: 0,
             points: PointRule::default(),
+            detached: 0,
         }
     }
 
@@ -176,8 +191,82 @@ impl Writer {
         Ok(())
     }
 
+    /// Ends the buffer at the end of a block, so that the next group can be detached. In the last
+    /// block of a segment, it leaves room only for a mark, so that the next group begins a new one.
+    pub(super) fn pad(&mut self) {
+        let end = self.at.offset + self.buffer.len() as u64;
+        let limit = self.at.segment.bytes.saturating_sub(SEAL_BYTES + HEADER_BYTES as u64);
+        let padded_end = self.padded_end().min(limit - limit % ALIGNMENT as u64);
+        if let Some(length) = padded_end.checked_sub(end + HEADER_BYTES as u64)
+            && !self.buffer.is_empty()
+            && self.at.segment.is_filled()
+        {
+            let fill = &|out: &mut Vec<u8>| out.resize(out.len() + length as usize, 0);
+            self.append(&Content { kind: Kind::Padding, id: EntryId::default(), fill });
+        }
+    }
+
+    /// The first end of a block that the buffer reaches by itself, or with a padding record.
+    fn padded_end(&self) -> u64 {
+        let (end, block) = (self.at.offset + self.buffer.len() as u64, BLOCK_BYTES as u64);
+        if end.is_multiple_of(block) {
+            end
+        } else {
+            (end + HEADER_BYTES as u64).next_multiple_of(block)
+        }
+    }
+
+    /// Whether the buffer can be written directly, into blocks that no other group touches.
+    ///
+    /// The segment must be filled: otherwise the write would change the file system's journal.
+    pub(super) fn can_detach(&self) -> bool {
+        (1..=DIRECT_BYTES_MAX).contains(&self.buffer.len())
+            && self.at.offset.is_multiple_of(BLOCK_BYTES as u64)
+            && self.padded_end() + SEAL_BYTES + HEADER_BYTES as u64 <= self.at.segment.bytes
+            && self.at.segment.is_filled()
+            && self.is_synced()
+    }
+
+    /// Pads and takes the buffer, which the caller writes and syncs. `ticket` is that of the last
+    /// operation.
+    pub(super) fn detach(&mut self, ticket: u64) -> (Blocks, Receipt) {
+        assert!(self.can_detach(), "{} bytes at {}", self.buffer.len(), self.at.offset);
+        self.pad();
+        let blocks = Blocks::new(self.at.offset, &self.buffer);
+        self.at.offset += self.buffer.len() as u64;
+        self.buffer.clear();
+        self.detached += 1;
+        let (events, written) = (std::mem::take(&mut self.events), self.written(ticket));
+        (blocks, Receipt { sequence: self.at.sequence - 1, events, written })
+    }
+
+    /// Notes that the oldest detached group is durable, and makes it visible to readers.
+    pub(super) fn confirm(&mut self, receipt: Receipt) {
+        let Receipt { sequence, events, written } = receipt;
+        assert!(sequence > self.synced_upto, "{sequence} after {}", self.synced_upto);
+        self.detached -= 1;
+        (self.written_upto, self.synced_upto) = (sequence, sequence);
+        self.shared.index.lock().update(events, written);
+    }
+
+    /// Writes and syncs a detached group through the page cache. No direct write may be in flight.
+    pub(super) fn rewrite(&mut self, blocks: &Blocks) -> Result<(), StorageError> {
+        let segment = Arc::clone(&self.at.segment);
+        self.retry_while_full(|_| {
+            let written = outcome(blocks.write_to(&*segment.file));
+            written.context_of_change(Part::Log, "write", &segment.path)
+        })?;
+        outcome(segment.sync()).context(Part::Log, "sync", &segment.path)
+    }
+
+    /// The segment that is written to.
+    pub(super) fn segment(&self) -> &Segment {
+        &self.at.segment
+    }
+
     /// Writes the buffer.
     pub(super) fn write(&mut self) -> Result<(), StorageError> {
+        assert!(self.detached == 0, "{} groups are in flight", self.detached);
         if self.buffer.is_empty() {
             return Ok(());
         }
@@ -215,13 +304,17 @@ impl Writer {
 
     /// Makes the written records visible to readers. `ticket` is that of the last operation.
     pub(super) fn update_index(&mut self, ticket: u64) {
-        let written = Written {
+        let written = self.written(ticket);
+        self.shared.index.lock().update(self.events.drain(..), written);
+    }
+
+    fn written(&self, ticket: u64) -> Written {
+        Written {
             ticket,
             next_index: next_after(self.at.last),
             position: self.at.position,
             records: self.records,
-        };
-        self.shared.index.lock().update(self.events.drain(..), written);
+        }
     }
 
     /// Whether the durable sequence is below the last synced record.
@@ -309,6 +402,9 @@ impl Writer {
     /// Encodes a record at the end of the buffer. Begins the next segment if this one is full.
     fn push(&mut self, content: &Content<'_>) -> Result<Room, StorageError> {
         let start = self.buffer.len();
+        if self.detached > 0 && start >= WRITE_BYTES_MAX {
+            return Ok(Room::Busy);
+        }
         self.buffer.resize(start + HEADER_BYTES, 0);
         (content.fill)(&mut self.buffer);
         let length = self.buffer.len() - start - HEADER_BYTES;
@@ -317,6 +413,9 @@ impl Writer {
         let end = self.at.offset + self.buffer.len() as u64;
         if self.at.is_sealed || end + SEAL_BYTES > self.at.segment.bytes {
             let record = self.buffer.split_off(start);
+            if self.detached > 0 {
+                return Ok(Room::Busy);
+            }
             if self.next_segment(record.len())? == Room::Missing {
                 let is_dropped = planted::is(Bug::FullDiskIgnored);
                 return Ok(if is_dropped { Room::Taken } else { Room::Missing });
@@ -326,7 +425,7 @@ impl Writer {
         } else {
             self.finish(start, length, content);
         }
-        if self.buffer.len() >= WRITE_BYTES_MAX {
+        if self.buffer.len() >= WRITE_BYTES_MAX && self.detached == 0 {
             self.write()?;
         }
         Ok(Room::Taken)
@@ -443,15 +542,16 @@ impl Writer {
         for (kind, payload) in small {
             if let Some(payload) = payload {
                 let fill = &|out: &mut Vec<u8>| out.extend_from_slice(&payload);
-                self.repeat_one(&Content { kind, id: EntryId::default(), fill });
+                self.append(&Content { kind, id: EntryId::default(), fill });
             }
         }
         if let Some(id) = self.at.purged {
-            self.repeat_one(&Content { kind: Kind::Purge, id, fill: &|_| {} });
+            self.append(&Content { kind: Kind::Purge, id, fill: &|_| {} });
         }
     }
 
-    fn repeat_one(&mut self, content: &Content<'_>) {
+    /// Encodes a record that is known to fit into the segment.
+    fn append(&mut self, content: &Content<'_>) {
         let start = self.buffer.len();
         self.buffer.resize(start + HEADER_BYTES, 0);
         (content.fill)(&mut self.buffer);

@@ -18,7 +18,7 @@ fn run_until_failure(changes: &[Change], seed: u64, power: u64) -> (SimDisk, Opt
 }
 
 /// All crashes in which a single pending write is lost or torn, and a few random ones.
-fn crashes(disk: &SimDisk, seed: u64) -> Vec<Crash> {
+pub(super) fn crashes(disk: &SimDisk, seed: u64) -> Vec<Crash> {
     let mut crashes = vec![Crash::LoseAll, Crash::KeepAll];
     crashes.extend((0..4).map(|more| Crash::Random { seed: seed * 4 + more }));
     for (write, bytes) in disk.pending_writes().into_iter().enumerate() {
@@ -29,7 +29,7 @@ fn crashes(disk: &SimDisk, seed: u64) -> Vec<Crash> {
     crashes
 }
 
-fn check_survivor(
+pub(super) fn check_survivor(
     disk: &SimDisk,
     changes: &[Change],
     acknowledged: usize,

@@ -72,6 +72,7 @@ fn records_are_those_that_releases_wrote() {
         "note": Kind::Note => Kind::Note,
         "mark": Kind::Mark => Kind::Mark,
         "seal": Kind::Seal => Kind::Seal,
+        "padding": Kind::Padding => Kind::Padding,
     });
     let records: Vec<_> = kinds.into_iter().map(|(name, kind)| (name, header(kind, 5))).collect();
     golden::check(

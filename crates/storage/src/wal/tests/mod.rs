@@ -13,6 +13,8 @@ mod crash;
 mod damage;
 mod full;
 mod golden;
+mod overlap;
+mod overlap_crash;
 mod stepper;
 
 use crate::Owner;

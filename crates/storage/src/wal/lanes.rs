@@ -1,0 +1,135 @@
+//! The threads that make overlapping writes. Each, a *lane*, writes and syncs one group at a time.
+//!
+//! A lane knows nothing of order: it stores the result, and the log thread acknowledges.
+
+use std::io::{self, ErrorKind};
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+
+use super::blocks::Blocks;
+use super::types::{WRITES_IN_FLIGHT_MAX, outcome};
+use crate::Now;
+use beanpole_system::disk::{DiskFile, is_full};
+use beanpole_system::worker::{Signal, Worker, disk_time};
+
+#[derive(Default)]
+pub(super) struct Lanes {
+    lanes: [Arc<Lane>; WRITES_IN_FLIGHT_MAX],
+    /// Empty before [`Self::start`] and after [`Self::stop`].
+    workers: Mutex<Vec<Worker>>,
+}
+
+#[derive(Default)]
+struct Lane {
+    slot: Mutex<Slot>,
+    changed: Signal,
+}
+
+#[derive(Default)]
+struct Slot {
+    write: Option<Arc<Write>>,
+    is_running: bool,
+}
+
+/// The direct write of one group.
+pub(super) struct Write {
+    /// A handle of its own, because Linux reports a failed writeback only once to each handle.
+    file: Arc<dyn DiskFile>,
+    pub(super) blocks: Blocks,
+    /// `None` while it is in progress.
+    pub(super) ending: Mutex<Option<Ending>>,
+}
+
+/// How a write has ended.
+pub(super) enum Ending {
+    /// It is durable, after this time.
+    Synced(Duration),
+    /// It is not possible as a direct write, or not now. Any part of it may have been written.
+    Refused,
+    /// This action has failed, so the log must end.
+    Failed(&'static str, io::Error),
+}
+
+impl Lanes {
+    /// Starts the threads, unless they run. They call `ended` after each write.
+    pub(super) fn start(
+        &self,
+        now: &Now,
+        ended: impl Fn() + Clone + Send + Sync + 'static,
+    ) -> io::Result<()> {
+        let mut workers = self.workers.lock();
+        for (number, lane) in (1..).zip(&self.lanes).skip(workers.len()) {
+            lane.slot.lock().is_running = true;
+            let work = Arc::clone(lane).run(Arc::clone(now), ended.clone());
+            let started = Worker::start(&format!("log-{number}"), work);
+            workers.push(started.inspect_err(|_| lane.slot.lock().is_running = false)?);
+        }
+        Ok(())
+    }
+
+    /// Ends the threads, after their writes.
+    pub(super) fn stop(&self) {
+        for lane in &self.lanes {
+            lane.slot.lock().is_running = false;
+            lane.changed.notify();
+        }
+        let workers = std::mem::take(&mut *self.workers.lock());
+        workers.into_iter().for_each(Worker::join);
+    }
+
+    /// Hands a write to a lane, whose previous one must have ended. A stopped lane refuses it at once.
+    pub(super) fn begin(&self, lane: usize, file: Arc<dyn DiskFile>, blocks: Blocks) -> Arc<Write> {
+        let write = Arc::new(Write { file, blocks, ending: Mutex::new(None) });
+        let mut slot = self.lanes[lane].slot.lock();
+        assert!(slot.write.is_none(), "lane {lane} has a write");
+        match slot.is_running {
+            true => slot.write = Some(Arc::clone(&write)),
+            false => *write.ending.lock() = Some(Ending::Refused),
+        }
+        drop(slot);
+        self.lanes[lane].changed.notify();
+        write
+    }
+}
+
+impl Lane {
+    async fn run(self: Arc<Self>, now: Now, ended: impl Fn()) {
+        loop {
+            let (write, is_running) = {
+                let mut slot = self.slot.lock();
+                (slot.write.take(), slot.is_running)
+            };
+            match write {
+                Some(write) => {
+                    let ending = write.make(&now).await;
+                    *write.ending.lock() = Some(ending);
+                    ended();
+                }
+                None if is_running => _ = self.changed.wait(None).await,
+                None => return,
+            }
+        }
+    }
+}
+
+impl Write {
+    /// A separate sync costs no more than `O_DSYNC` on a device without a volatile cache, and keeps
+    /// errors that can be retried apart from those that must not be.
+    async fn make(&self, now: &Now) -> Ending {
+        let begun = now();
+        match outcome(self.blocks.write_to(&*self.file)) {
+            Err(error) if is_full(&error) || error.kind() == ErrorKind::InvalidInput => {
+                return Ending::Refused;
+            }
+            Err(error) => return Ending::Failed("write", error),
+            Ok(()) => {}
+        }
+        disk_time().await;
+        match outcome(self.file.sync_data()) {
+            Ok(()) => Ending::Synced(now().saturating_sub(begun)),
+            Err(error) => Ending::Failed("sync", error),
+        }
+    }
+}
