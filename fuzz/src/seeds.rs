@@ -8,7 +8,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use beanpole_fuzz::log_image::{OpenLog, first_segment, open};
+use beanpole_fuzz::log_image::{OpenLog, Repair, first_segment, open, repair};
 use beanpole_link::write_frame;
 use beanpole_protocol::TubeName;
 use beanpole_queue::{
@@ -155,7 +155,24 @@ fn segments() -> Vec<(&'static str, Vec<u8>)> {
                 append(log, 1, 4..5);
             }),
         ),
+        ("padded", overlapping(false)),
+        ("overtaken", overlapping(true)),
     ]
+}
+
+/// An entry, two that were in flight together, and padding. With `is_torn`, the first of the two is missing.
+fn overlapping(is_torn: bool) -> Vec<u8> {
+    const PADDING: u8 = 9;
+    let record = |number: usize| 128 + 80 * number;
+    let mut bytes = segment(|log| append(log, 1, 0..4));
+    bytes[record(3) + 8] = PADDING;
+    // Only the first record was synced when the others were encoded.
+    (1..4).for_each(|number| bytes[record(number) + 32] = 1);
+    repair(&mut bytes, Repair::Chain);
+    if is_torn {
+        bytes[record(1)..record(2)].fill(0);
+    }
+    bytes
 }
 
 fn segment(fill: impl FnOnce(&OpenLog)) -> Vec<u8> {

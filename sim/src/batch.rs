@@ -15,7 +15,7 @@ use crate::single::Outcome;
 /// A batch of at least this many seeds must take every path of [`COVERAGE`].
 const COVERAGE_SEEDS_MIN: usize = 200;
 
-const COVERAGE: [&str; 29] = [
+const COVERAGE: [&str; 30] = [
     "backup restored",
     "bulk round",
     "checkpoint written",
@@ -29,6 +29,7 @@ const COVERAGE: [&str; 29] = [
     "joint configuration",
     "link timed out",
     "log waited for disk space",
+    "log write overtook an earlier one",
     "lookup failed",
     "member replaced",
     "op deferred",
@@ -51,7 +52,7 @@ const COVERAGE: [&str; 29] = [
 const LEFT_OUT: [Bug; 2] = [Bug::MemoryUnbounded, Bug::RunCrcIgnored];
 
 /// A scenario must catch these, because random seeds allow what they do, or rarely provoke it.
-const SCRIPTED: [Bug; 9] = [
+const SCRIPTED: [Bug; 10] = [
     Bug::DeadAtOnce,
     Bug::DeposedSelects,
     Bug::NoPreVote,
@@ -61,6 +62,7 @@ const SCRIPTED: [Bug; 9] = [
     Bug::ServesWithoutQuorum,
     Bug::SilenceIsDeath,
     Bug::UnreceivedCounts,
+    Bug::AckOutOfOrder,
 ];
 
 /// A run that takes longer in real time hangs, seconds.

@@ -4,6 +4,7 @@
 mod clients;
 mod cuts;
 mod deaths;
+mod disks;
 mod freezes;
 mod membership;
 mod operators;
@@ -48,6 +49,9 @@ pub fn all() -> Vec<Scenario> {
             five_members_replace_each_dead_leader_within_a_second,
             two_members_that_start_without_dns_outlive_the_third,
             a_member_with_a_hung_disk_does_not_confirm_a_snapshot;
+        disks:
+            overlapping_writes_lose_no_acknowledged_job_in_a_power_failure,
+            a_put_waits_for_little_more_than_one_slow_write;
         freezes:
             jobs_of_a_frozen_member_are_ready_after_their_ttr,
             waiters_of_a_frozen_member_get_no_jobs_but_keep_their_place,
