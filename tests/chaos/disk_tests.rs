@@ -1,5 +1,6 @@
 //! Disks that lose power, fail, hang, are slow or full, and bits that change.
 
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
@@ -37,6 +38,33 @@ fn acknowledged_jobs_survive_a_power_failure_of_all_members() {
     });
     let found = cluster.client(1).ask(&format!("peek {id}"));
     assert_eq!(found.ok(), Some(format!("FOUND {id} 4\r\nkept")));
+}
+
+#[test]
+fn acknowledged_jobs_survive_a_torn_write_that_later_ones_have_overtaken() {
+    let _alone = alone();
+    let options = ClusterOptions { members: 1, ..with_disks() };
+    let Some(mut cluster) = cluster_for(Kind::TornWrite, options) else { return };
+    let clients: Vec<_> = (0..16).map(|_| cluster.client(0)).collect();
+    let ids = Mutex::new(Vec::new());
+    thread::scope(|scope| {
+        for (pause, mut client) in (1..).zip(clients) {
+            let (ids, end) = (&ids, now() + PATIENCE);
+            scope.spawn(move || {
+                while let Some(put) = client.put("0 0 60", b"x").ok().filter(|_| now() < end) {
+                    ids.lock().unwrap().extend(put.strip_prefix("INSERTED ").map(str::to_owned));
+                    // Different pauses keep the clients from sharing one write.
+                    thread::sleep(Duration::from_millis(5 * pause));
+                }
+            });
+        }
+        suffer_in(&mut cluster, Plan { kind: Kind::TornWrite, target: Target::Leader }, |_, _| {});
+    });
+    assert!(cluster.log(0).contains("discarded a torn"), "{}", cluster.log(0));
+    let mut client = cluster.client(0);
+    for id in ids.into_inner().unwrap() {
+        assert_eq!(client.ask(&format!("peek {id}")).ok(), Some(format!("FOUND {id} 1\r\nx")));
+    }
 }
 
 #[test]

@@ -20,6 +20,7 @@ pub enum Kind {
     Loss,
     Reset,
     PowerLoss,
+    TornWrite,
     FailedSync,
     HungDisk,
     SlowDisk,
@@ -50,7 +51,7 @@ const ANY: &[Target] = &[Target::Leader, Target::Follower, Target::Two, Target::
 
 impl Kind {
     /// All of them.
-    pub const ALL: [Self; 35] = [
+    pub const ALL: [Self; 36] = [
         Self::Kill,
         Self::Restart,
         Self::Terminate,
@@ -65,6 +66,7 @@ impl Kind {
         Self::Loss,
         Self::Reset,
         Self::PowerLoss,
+        Self::TornWrite,
         Self::FailedSync,
         Self::HungDisk,
         Self::SlowDisk,
@@ -105,6 +107,7 @@ impl Kind {
             Self::Loss => "loss",
             Self::Reset => "reset",
             Self::PowerLoss => "power-loss",
+            Self::TornWrite => "torn-write",
             Self::FailedSync => "failed-sync",
             Self::HungDisk => "hung-disk",
             Self::SlowDisk => "slow-disk",
@@ -148,6 +151,7 @@ impl Kind {
             Self::Loss => "a part of what members send to each other is lost",
             Self::Reset => "all TCP connections of a member are reset, three times",
             Self::PowerLoss => "the file system goes down with all that was not synced, SIGKILL",
+            Self::TornWrite => "the power fails after later writes of the log have overtaken one",
             Self::FailedSync => "syncs of the log fail with EIO, which ends the member",
             Self::HungDisk => "syncs of the log do not end",
             Self::SlowDisk => "syncs of the log take longer",
@@ -186,6 +190,7 @@ impl Kind {
             Self::FlipLog | Self::FlipRun | Self::FlipCheckpoint | Self::Replace => ONE,
             Self::CutOneWay | Self::CutTwoWays | Self::Refuse | Self::Isolate => ONE,
             Self::FailedSync | Self::HungDisk | Self::SlowDisk | Self::OomKill => ONE,
+            Self::TornWrite => ONE,
             Self::DnsSlow => &[Target::Leader, Target::All],
             Self::DnsDown | Self::DnsError | Self::DnsStale => &[Target::All],
             Self::Renewal | Self::BadRenewal | Self::Revocation => &[Target::All],
@@ -228,7 +233,7 @@ impl Kind {
     fn needs_working_members(self) -> bool {
         let takes_part =
             matches!(self, Self::Terminate | Self::Transfer | Self::Grow | Self::FailedSync);
-        takes_part || self.loses_what_was_kept()
+        takes_part || self == Self::TornWrite || self.loses_what_was_kept()
     }
 
     /// The kind of this name.

@@ -68,6 +68,7 @@ pub fn install(
         Kind::Loss => slow_way::install_loss,
         Kind::Reset => reset::install,
         Kind::PowerLoss => power_loss::install,
+        Kind::TornWrite => power_loss::install_torn_write,
         Kind::FailedSync => spoilt_sync::install_failure,
         Kind::HungDisk => spoilt_sync::install_hang,
         Kind::SlowDisk => spoilt_sync::install_delay,

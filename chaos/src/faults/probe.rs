@@ -31,6 +31,7 @@ pub fn probe(kind: Kind) -> Result<(), String> {
         Kind::Delay | Kind::SlowLine | Kind::Loss => can_worsen(),
         Kind::Reset => can_reset(),
         Kind::PowerLoss => can_lose_power(),
+        Kind::TornWrite => can_lose_power().and_then(|()| can_trace()),
         Kind::FullDisk => LoopDisk::mount(DISK_BYTES).map(drop),
         Kind::FailedSync | Kind::HungDisk | Kind::SlowDisk => can_trace(),
         Kind::OomKill => MemoryGroup::create(GROUP_BYTES).map(drop),

@@ -28,7 +28,7 @@ const CHANGES_MANY: u64 = 10;
 const ENDS_MANY: u64 = 3;
 
 /// Faults that end a process before it has answered all commands.
-const ENDINGS: [&str; 4] = ["kill", "restart", "power-loss", "oom-kill"];
+const ENDINGS: [&str; 5] = ["kill", "restart", "power-loss", "torn-write", "oom-kill"];
 /// The fault that counts as installed only when another member leads.
 const TRANSFER: &str = "transfer";
 

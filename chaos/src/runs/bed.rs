@@ -43,7 +43,7 @@ pub(super) fn options(live: &Live) -> ClusterOptions {
         members,
         flags: flags.map(str::to_owned).to_vec(),
         environment: planted.chain(live.setup.is_created().then_some(budget)).collect(),
-        disk_size: any(&[Kind::PowerLoss, Kind::FullDisk]).then_some(DISK_BYTES),
+        disk_size: any(&[Kind::PowerLoss, Kind::TornWrite, Kind::FullDisk]).then_some(DISK_BYTES),
         settings: live.settings.clone(),
         has_cables: is_production || any(&of_ways) || !live.distance.is_zero(),
         distance: Way::of_round_trip(live.distance),

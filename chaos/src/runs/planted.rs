@@ -103,6 +103,7 @@ const PLANTS: &[Plant] = &[
     plant("close-forgotten", 1, CALM, &[]),
     plant("silent-served", 3, SHORT, &[Kind::Freeze]),
     plant("lease-forgotten", 3, SHORT, &[Kind::Kill]).via_agent(),
+    plant("ack-out-of-order", 1, SHORT, &[Kind::TornWrite]),
 ];
 
 /// Runs a server with each of the named bugs, or with all, and prints which promises each has broken. If
