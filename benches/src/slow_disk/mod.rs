@@ -52,7 +52,7 @@ struct Options {
     #[arg(long, value_delimiter = ',', default_value = "1,3", value_parser = clap::value_parser!(u8).range(1..=3))]
     members: Vec<u8>,
     /// Seconds of each measurement.
-    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..=60))]
+    #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u8).range(1..=60))]
     seconds: u8,
     /// The absolute path of the released server [default: built from its commit].
     #[arg(long)]
