@@ -15,7 +15,7 @@ use crate::single::Outcome;
 /// A batch of at least this many seeds must take every path of [`COVERAGE`].
 const COVERAGE_SEEDS_MIN: usize = 200;
 
-const COVERAGE: [&str; 32] = [
+const COVERAGE: [&str; 34] = [
     "backup restored",
     "bulk round",
     "checkpoint written",
@@ -29,6 +29,7 @@ const COVERAGE: [&str; 32] = [
     "joint configuration",
     "link timed out",
     "log waited for disk space",
+    "log write overtook an earlier one",
     "lookup failed",
     "member replaced",
     "op deferred",
@@ -65,6 +66,7 @@ const SCRIPTED: [Bug; 10] = [
     Bug::ServesWithoutQuorum,
     Bug::SilenceIsDeath,
     Bug::UnreceivedCounts,
+    Bug::AckOutOfOrder,
 ];
 
 /// A run that takes longer in real time hangs, seconds.
