@@ -181,10 +181,10 @@ impl Queue {
             self.serve_shaped(0, work);
         }
         self.watch_heads();
-        for (time, tube, pool) in self.times.drain(..) {
+        self.times.drain(&self.tubes, |time, tube, pool| {
             observer.time(time);
-            observer.tube_time(&tube, pool.as_ref(), time);
-        }
+            observer.tube_time(tube, pool, time);
+        });
         for (session, outcome) in work.outcomes.drain(..) {
             self.running_digest.add_outcome(session, &outcome);
             if session.is_leased() {

@@ -60,6 +60,7 @@ impl Queue {
         if let Some(moved) = self.tube_order.get(place).copied() {
             self.tube_mut(moved).persisted.place = tube.persisted.place;
         }
+        self.times.keep_name(id, tube.persisted.name);
     }
 
     pub(super) fn pause_tube(&mut self, name: &TubeName, delay: u32, work: &mut Work) -> Reply {

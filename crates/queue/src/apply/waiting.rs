@@ -191,9 +191,8 @@ impl Queue {
     }
 
     pub(super) fn note_time(&mut self, tube: TubeId, time: JobTime) {
-        let tube = self.tube(tube);
-        let pool = tube.pool().map(|own| self.tube(own).persisted.name.clone());
-        self.times.push((time, tube.persisted.name.clone(), pool));
+        let pool = if self.tables.shaped_tubes > 0 { self.tube(tube).pool() } else { None };
+        self.times.push(time, tube, pool);
     }
 
     /// Reserves a job for a session. The job must not be reserved already.

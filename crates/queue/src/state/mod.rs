@@ -24,6 +24,7 @@ mod running_digest;
 mod session;
 mod shaping;
 mod table;
+mod times;
 mod tube;
 pub(crate) mod validation;
 pub(crate) mod work;
@@ -68,6 +69,7 @@ pub use self::session::KEPT_OUTCOMES_MAX;
 pub(crate) use self::session::{BlockedBy, Lease, Leases, PersistedSession, Session, SessionState};
 pub(crate) use self::shaping::{Pace, PersistedShaping};
 pub(crate) use self::table::{Recorded, Table};
+use self::times::PendingTimes;
 pub(crate) use self::tube::{Contended, PersistedTube, Tube, Waiter, firsts_of_incarnations};
 
 /// The state of all tubes, jobs and sessions.
@@ -117,8 +119,7 @@ pub struct Queue {
     pub(crate) release_order: ReleaseOrder,
     /// Tubes with rules about age whose next ready job may have changed, until the end of the op.
     pub(crate) heads_changed: BTreeSet<TubeId>,
-    /// How long jobs have taken, with their tubes and pools, until the observer is told. A tube may be dropped by then.
-    pub(crate) times: Vec<(JobTime, TubeName, Option<TubeName>)>,
+    pub(crate) times: PendingTimes,
     /// The failures of the entry that is being applied, until the observer is told.
     pub(crate) failure_events: Vec<FailureEvent>,
     pub(crate) checkpoint: Option<Checkpoint>,
@@ -201,7 +202,7 @@ impl Queue {
             serving: false,
             release_order: ReleaseOrder::default(),
             heads_changed: BTreeSet::new(),
-            times: Vec::new(),
+            times: PendingTimes::default(),
             failure_events: Vec::new(),
             checkpoint: None,
             hot_tubes: BTreeSet::new(),

@@ -245,6 +245,19 @@ fn times_of_jobs_count_from_ready_to_reserved_and_on_to_deleted() {
 }
 
 #[test]
+fn a_time_names_the_tube_that_its_delete_has_dropped() {
+    let player = play(
+        "1 use mail = 1 USING mail
+         1 put 0 0 60 a = 1 INSERTED 1
+         1 use default = 1 USING default
+         1 reserve-job 1 = 1 RESERVED 1 a
+         1 delete 1 = 1 DELETED",
+    );
+    assert_eq!(player.queue.tubes.len(), 1);
+    assert_eq!(player.timed_tubes, ["mail", "mail"]);
+}
+
+#[test]
 fn times_of_jobs_take_no_memory() {
     // The tag, and the holder, deadline and sequence number of a reservation.
     assert_eq!(size_of::<JobState>(), size_of::<(u64, SessionId, LogicalTime, u64)>());

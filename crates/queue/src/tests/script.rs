@@ -18,11 +18,13 @@ pub(super) struct Player {
     others: BTreeMap<MemberId, (Incarnation, OpNumber)>,
     /// How long jobs have taken.
     pub(super) times: Vec<JobTime>,
+    /// The tube of each of those times.
+    pub(super) timed_tubes: Vec<String>,
 }
 
-/// Keeps all outcomes as words, and the times of jobs.
+/// Keeps all outcomes as words, and the times of jobs and their tubes.
 #[derive(Default)]
-pub(super) struct Words(pub(super) Vec<String>, Vec<JobTime>);
+pub(super) struct Words(pub(super) Vec<String>, Vec<JobTime>, Vec<String>);
 
 impl Observer for Words {
     fn before_op(&mut self, _queue: &Queue, _session: SessionId) {}
@@ -33,6 +35,10 @@ impl Observer for Words {
 
     fn time(&mut self, time: JobTime) {
         self.1.push(time);
+    }
+
+    fn tube_time(&mut self, tube: &TubeName, _pool: Option<&TubeName>, _: JobTime) {
+        self.2.push(tube.to_string());
     }
 
     fn operated(&mut self, _: u64, outcome: OperatorOutcome) {
@@ -54,6 +60,7 @@ impl Player {
             now: LogicalTime(5_000_000_000),
             others: BTreeMap::new(),
             times: Vec::new(),
+            timed_tubes: Vec::new(),
         };
         player.open();
         player
@@ -201,6 +208,7 @@ impl Player {
         let mut words = Words::default();
         self.queue.apply(&Batch { now: self.now, parts }, &mut words);
         self.times.append(&mut words.1);
+        self.timed_tubes.append(&mut words.2);
         words.0.join(", ")
     }
 
