@@ -190,6 +190,11 @@ impl ColdJobs for ColdRuns {
         self.0.lock().set.expect(&ids);
     }
 
+    fn expect_first(&self, shelf: Shelf) {
+        // This leaves a hint for `take`. Errors are left to the calls that need the data.
+        drop(self.0.lock().set.first(group(shelf)));
+    }
+
     fn take(&mut self, id: JobId) -> Option<Job> {
         let mut runs = self.0.lock();
         let found = match runs.found.take() {

@@ -120,8 +120,12 @@ impl RunSet {
             }
         }
         moved.keys().for_each(|uid| self.drop_unneeded(*uid));
-        self.forget_cursors();
+        self.files.excerpts.lock().retain(|uid| self.has_records_in(uid));
         Ok(())
+    }
+
+    fn has_records_in(&self, uid: RunUid) -> bool {
+        self.needed.get(&uid).is_some_and(|file| file.serial.is_some())
     }
 }
 

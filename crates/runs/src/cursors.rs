@@ -6,11 +6,12 @@ use std::collections::{BTreeMap, BinaryHeap};
 use parking_lot::Mutex;
 
 use super::active::{ActiveRun, Handle};
+use super::excerpts::Advance;
 use super::lru::Lru;
 use super::{Group, Place};
 use beanpole_storage::error::StorageError;
 
-/// The cursors of recently used groups.
+/// The cursors of recently used groups that have records.
 pub(super) struct Cursors {
     groups: Mutex<Lru<Group, GroupCursors>>,
 }
@@ -48,21 +49,17 @@ impl Cursors {
         // The lock is not held while runs are read. Two threads may build the same cursors, which
         // does no harm.
         let mut cursors = self.groups.lock().remove(&group).unwrap_or_default();
+        let groups = self.groups() + 1;
         let capacity = cursors.cursors.capacity();
         cursors.add_new_runs(runs, group);
-        let first = cursors.first(runs, group)?;
+        let Some(first) = cursors.first(runs, group, groups)? else { return Ok(None) };
         if cursors.cursors.capacity() != capacity {
             cursors.cursors.shrink_to_fit();
         }
         let bytes = cursors.cursors.capacity() * size_of::<Cursor>()
             + Lru::<Group, GroupCursors>::entry_bytes();
         self.groups.lock().insert(group, cursors, bytes);
-        Ok(first)
-    }
-
-    /// Removes all cursors, because runs were replaced.
-    pub(super) fn clear(&self) {
-        self.groups.lock().clear();
+        Ok(Some(first))
     }
 
     /// The number of groups that have cursors.
@@ -77,8 +74,13 @@ impl Cursors {
 }
 
 impl GroupCursors {
-    /// Adds cursors for new runs.
+    /// Adds cursors for new runs, and removes those of the runs that they have replaced. The others
+    /// outlast a compaction, because finding them again reads a block of each run for each group.
     fn add_new_runs(&mut self, runs: &BTreeMap<u64, ActiveRun>, group: Group) {
+        if runs.last_key_value().is_none_or(|(last, _)| *last <= self.last_serial) {
+            return;
+        }
+        self.cursors.retain(|Reverse(cursor)| runs.contains_key(&cursor.serial));
         for (&serial, active) in runs.range(self.last_serial + 1..) {
             if active.may_have(group) {
                 let Place { order, id, .. } = active.run.first.max(group.start());
@@ -88,11 +90,12 @@ impl GroupCursors {
         }
     }
 
-    /// Advances the lowest cursor until it is at an untaken record.
+    /// Advances the lowest cursor until it is at an untaken record. `groups` share the cache of excerpts.
     fn first(
         &mut self,
         runs: &BTreeMap<u64, ActiveRun>,
         group: Group,
+        groups: usize,
     ) -> Result<Option<(Place, Handle)>, StorageError> {
         while let Some(&Reverse(Cursor { order, id, serial, ordinal })) = self.cursors.peek() {
             let active = runs.get(&serial);
@@ -102,7 +105,7 @@ impl GroupCursors {
                 return Ok(Some((Place { group, order, id }, Handle { serial, ordinal })));
             }
             let next = match active {
-                Some(active) => active.first_of(group, ordinal)?,
+                Some(active) => active.first_of(group, ordinal, groups)?,
                 None => None,
             };
             self.cursors.pop();
@@ -120,13 +123,17 @@ impl ActiveRun {
         &self,
         group: Group,
         from: Option<u32>,
+        groups: usize,
     ) -> Result<Option<(Place, u32)>, StorageError> {
-        let from = match from {
+        let start = match from {
             Some(ordinal) => ordinal,
             None => self.run.partition(|place| *place < group.start())?,
         };
-        let Some(ordinal) = self.tombstones.next_untaken(from) else { return Ok(None) };
-        let place = self.run.place(ordinal)?;
+        let Some(ordinal) = self.tombstones.next_untaken(start) else { return Ok(None) };
+        let place = match from {
+            Some(from) => self.run.advance(Advance { group, from, to: ordinal, groups })?,
+            None => self.run.place(ordinal)?,
+        };
         Ok((place.group == group).then_some((place, ordinal)))
     }
 }

@@ -9,18 +9,23 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use parking_lot::Mutex;
 
+use super::excerpts::{Excerpts, RecordKey};
 use super::format;
 use super::lru::Lru;
-use super::pages::{Block, BlockEntry};
+use super::pages::{Block, BlockEntry, Excerpt};
+use super::read_range::ReadRange;
 use super::record::{BodyPointer, RunUid};
 use beanpole_planted::{self as planted, Bug};
-use beanpole_storage::background::{BackgroundHandle, PIECE_BYTES_MAX};
+use beanpole_storage::background::BackgroundHandle;
 use beanpole_storage::error::{Context, Fault, Part, StorageError};
 use beanpole_system::disk::remove_if_there;
 use beanpole_system::disk::{Disk, DiskFile};
 
 /// The most run files that are open at once.
 pub const OPEN_FILES_MAX: usize = 256;
+
+/// Excerpts leave at least this part of the cache to pages.
+const PAGES_PART: usize = 4;
 
 /// Called on the background thread when a sealed run is durable or could not be written, and when a
 /// compaction has ended.
@@ -41,7 +46,7 @@ pub struct RunOptions {
     pub life: u64,
     /// The background writer.
     pub background: BackgroundHandle,
-    /// The most memory for the cache of pages, bytes.
+    /// The most memory for the cache of pages and records, bytes.
     pub cache_bytes_max: usize,
     /// The most memory for the cursors of the groups, bytes.
     pub cursor_bytes_max: usize,
@@ -61,13 +66,17 @@ pub(super) struct Files {
     pub(super) page_reads: AtomicU64,
     open: Mutex<Lru<RunUid, Arc<OpenFile>>>,
     pages: Mutex<Lru<PageKey, Page>>,
+    /// Apart from the pages, because the blocks that they are copied from would displace them.
+    pub(super) excerpts: Mutex<Excerpts>,
+    /// The bound of pages and excerpts together.
+    cache_bytes_max: usize,
 }
 
 /// An open run.
 pub(super) struct OpenFile {
     pub(super) file: Arc<dyn DiskFile>,
-    /// The bodies before this offset were read and dropped from the system's cache.
-    forgotten: AtomicU64,
+    /// The bodies that were read lately, and are still in the system's cache.
+    bodies_read: Mutex<ReadRange>,
 }
 
 /// A page by its file and offset.
@@ -113,6 +122,7 @@ impl Removals {
 
 impl Files {
     pub(super) fn new(options: &RunOptions) -> Self {
+        let cache_bytes_max = options.cache_bytes_max;
         Self {
             disk: options.disk.clone(),
             dir: options.dir.clone(),
@@ -121,7 +131,9 @@ impl Files {
             removals: Removals::default(),
             page_reads: AtomicU64::new(0),
             open: Mutex::new(Lru::new(OPEN_FILES_MAX)),
-            pages: Mutex::new(Lru::new(options.cache_bytes_max)),
+            pages: Mutex::new(Lru::new(cache_bytes_max)),
+            excerpts: Mutex::new(Excerpts::new(cache_bytes_max - cache_bytes_max / PAGES_PART)),
+            cache_bytes_max,
         }
     }
 
@@ -147,7 +159,7 @@ impl Files {
             ErrorKind::NotFound => Part::Run.fault(&path, Fault::Missing),
             _ => Part::Run.fault(&path, Fault::Io { action: "open", source: error }),
         })?;
-        let open = Arc::new(OpenFile { file, forgotten: AtomicU64::new(0) });
+        let open = Arc::new(OpenFile { file, bodies_read: Mutex::default() });
         self.open.lock().insert(uid, open.clone(), 1);
         Ok(open)
     }
@@ -159,8 +171,17 @@ impl Files {
         offset: u64,
         length: usize,
     ) -> Result<Vec<u8>, StorageError> {
+        self.read_from(&*self.open(uid)?, uid, offset, length)
+    }
+
+    fn read_from(
+        &self,
+        open: &OpenFile,
+        uid: RunUid,
+        offset: u64,
+        length: usize,
+    ) -> Result<Vec<u8>, StorageError> {
         let mut bytes = vec![0; length];
-        let open = self.open(uid)?;
         open.file.read_exact_at(&mut bytes, offset).map_err(|error| match error.kind() {
             ErrorKind::UnexpectedEof => self.damaged(uid, offset, "the file is truncated"),
             _ => Part::Run.fault(self.path(uid), Fault::Io { action: "read", source: error }),
@@ -175,11 +196,15 @@ impl Files {
         if end.is_none_or(|end| end > bodies_end) {
             return Err(damaged());
         }
-        let bytes = self.read(at.file, at.offset, at.length as usize)?;
+        let open = self.open(at.file)?;
+        let bytes = self.read_from(&open, at.file, at.offset, at.length as usize)?;
         if crc32fast::hash(&bytes) != at.crc && !planted::is(Bug::RunCrcIgnored) {
             return Err(damaged());
         }
-        self.open(at.file)?.forget_behind(at.offset);
+        let used_up = open.bodies_read.lock().add(at.offset, at.length);
+        if let Some(range) = used_up {
+            open.file.forget_cached(range);
+        }
         Ok(Bytes::from(bytes))
     }
 
@@ -201,11 +226,18 @@ impl Files {
         self.page_reads.fetch_add(1, Ordering::Relaxed);
         let bytes = page.resident_bytes() + Lru::<PageKey, Page>::entry_bytes();
         self.pages.lock().insert(key, page, bytes);
+        self.trim_pages();
     }
 
-    /// The memory of the cached pages, bytes.
+    pub(super) fn cache_excerpt(&self, key: RecordKey, excerpt: Excerpt) {
+        self.excerpts.lock().insert(key, excerpt);
+        self.trim_pages();
+    }
+
+    /// The memory of the cached pages and excerpts, bytes.
     pub(super) fn cached_bytes(&self) -> usize {
-        self.pages.lock().cost()
+        let excerpts = self.excerpts.lock().resident_bytes();
+        self.pages.lock().cost() + excerpts
     }
 
     /// Closes the file of a run; the next read opens it again.
@@ -219,18 +251,10 @@ impl Files {
         let path = self.path(uid);
         remove_if_there(&*self.disk, &path).context(Part::Run, "remove", &path)
     }
-}
 
-impl OpenFile {
-    /// Drops what was read before this offset from the system's cache, in large pieces.
-    fn forget_behind(&self, offset: u64) {
-        let forgotten = self.forgotten.load(Ordering::Relaxed);
-        if offset < forgotten {
-            self.forgotten.store(offset, Ordering::Relaxed);
-        } else if offset - forgotten >= PIECE_BYTES_MAX as u64 {
-            self.file.forget_cached(forgotten..offset);
-            self.forgotten.store(offset, Ordering::Relaxed);
-        }
+    fn trim_pages(&self) {
+        let excerpts = self.excerpts.lock().resident_bytes();
+        self.pages.lock().trim_to(self.cache_bytes_max.saturating_sub(excerpts));
     }
 }
 

@@ -34,7 +34,12 @@ impl<K: Eq + Hash, V> Lru<K, V> {
     pub(super) fn insert(&mut self, key: K, value: V, cost: usize) {
         let replaced = self.entries.insert(key, (value, cost));
         self.cost = self.cost + cost - replaced.map_or(0, |(_, cost)| cost);
-        while self.cost > self.cost_max && self.entries.len() > 1 {
+        self.trim_to(self.cost_max);
+    }
+
+    /// Removes old entries until the costs are at most `cost_max`, or one entry is left.
+    pub(super) fn trim_to(&mut self, cost_max: usize) {
+        while self.cost > cost_max && self.entries.len() > 1 {
             let (_, (_, cost)) = self.entries.remove_lru().expect("there are two entries");
             self.cost -= cost;
         }
@@ -46,9 +51,12 @@ impl<K: Eq + Hash, V> Lru<K, V> {
         Some(value)
     }
 
-    pub(super) fn clear(&mut self) {
-        self.entries.clear();
-        self.cost = 0;
+    pub(super) fn retain(&mut self, is_kept: impl Fn(&K) -> bool) {
+        self.entries.retain(|key, (_, cost)| {
+            let is_kept = is_kept(key);
+            self.cost -= if is_kept { 0 } else { *cost };
+            is_kept
+        });
     }
 
     pub(super) fn len(&self) -> usize {
@@ -82,6 +90,8 @@ mod tests {
         assert_eq!(lru.cost(), 9);
         lru.insert(4, 41, 2);
         assert_eq!(lru.cost(), 2);
+        lru.insert(5, 50, 1);
+        lru.retain(|key| *key == 4);
         assert_eq!(lru.remove(&4), Some(41));
         assert_eq!((lru.cost(), lru.entries.len()), (0, 0));
     }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use crc32fast::Hasher;
 
 use super::format::{PAGE_BYTES, PLACE_BYTES, place_at, put_place};
-use super::{FACTS_BYTES_MAX, Place, RunUid};
+use super::{FACTS_BYTES_MAX, Group, Place, RunUid};
 use beanpole_system::bytes_at::{u32_at, u64_at};
 
 pub(super) const FRAME_BYTES: usize = 24;
@@ -56,6 +56,13 @@ pub(super) struct Block {
     pub(super) first: u32,
     /// The offsets of its records in the payload.
     starts: Vec<u16>,
+}
+
+/// Consecutive records of a verified block, in their encoding, and a position among them.
+pub(super) struct Excerpt {
+    bytes: Box<[u8]>,
+    /// The offset of the current record.
+    start: usize,
 }
 
 /// A block in an index page.
@@ -230,21 +237,25 @@ impl Block {
     }
 
     pub(super) fn place(&self, position: usize) -> Place {
-        place_at(&self.bytes, FRAME_BYTES + usize::from(self.starts[position]))
+        place_at(&self.bytes, self.start(position))
     }
 
     pub(super) fn record(&self, position: usize) -> BlockRecord {
-        let start = FRAME_BYTES + usize::from(self.starts[position]);
-        let rest = start + PLACE_BYTES;
-        let facts = facts_at(&self.bytes, start).expect("`decode` has checked the lengths");
-        BlockRecord {
-            place: place_at(&self.bytes, start),
-            offset: u64_at(&self.bytes, rest),
-            length: u32_at(&self.bytes, rest + 8),
-            crc: u32_at(&self.bytes, rest + 12),
-            file: u32_at(&self.bytes, rest + 16),
-            facts: Bytes::copy_from_slice(&self.bytes[facts]),
-        }
+        record_at(&self.bytes, self.start(position))
+    }
+
+    /// Copies the records of a group from `position` on, up to `bytes_max`. `None` if that is no record.
+    pub(super) fn excerpt(
+        &self,
+        position: usize,
+        group: Group,
+        bytes_max: usize,
+    ) -> Option<Excerpt> {
+        let start = self.start(position);
+        let in_group = (position..self.count()).take_while(|it| self.place(*it).group == group);
+        let ends = in_group.map(|it| checked_facts_at(&self.bytes, self.start(it)).end);
+        let end = ends.take_while(|end| end - start <= bytes_max).last()?;
+        Some(Excerpt { bytes: self.bytes[start..end].into(), start: 0 })
     }
 
     /// The number of records for which `is_before` is true. These must be the first ones.
@@ -265,4 +276,50 @@ impl Block {
     pub(super) fn resident_bytes(&self) -> usize {
         self.bytes.capacity() + self.starts.capacity() * size_of::<u16>()
     }
+
+    fn start(&self, position: usize) -> usize {
+        FRAME_BYTES + usize::from(self.starts[position])
+    }
+}
+
+impl Excerpt {
+    pub(super) fn place(&self) -> Place {
+        place_at(&self.bytes, self.start)
+    }
+
+    pub(super) fn record(&self) -> BlockRecord {
+        record_at(&self.bytes, self.start)
+    }
+
+    /// Moves on by so many records. `None` if it ends earlier.
+    pub(super) fn skip(mut self, records: u32) -> Option<Self> {
+        for _ in 0..records {
+            self.start = checked_facts_at(&self.bytes, self.start).end;
+            if self.start == self.bytes.len() {
+                return None;
+            }
+        }
+        Some(self)
+    }
+
+    /// Its memory, bytes.
+    pub(super) fn resident_bytes(&self) -> usize {
+        self.bytes.len()
+    }
+}
+
+fn record_at(bytes: &[u8], start: usize) -> BlockRecord {
+    let rest = start + PLACE_BYTES;
+    BlockRecord {
+        place: place_at(bytes, start),
+        offset: u64_at(bytes, rest),
+        length: u32_at(bytes, rest + 8),
+        crc: u32_at(bytes, rest + 12),
+        file: u32_at(bytes, rest + 16),
+        facts: Bytes::copy_from_slice(&bytes[checked_facts_at(bytes, start)]),
+    }
+}
+
+fn checked_facts_at(bytes: &[u8], start: usize) -> Range<usize> {
+    facts_at(bytes, start).expect("`Block::decode` has checked the lengths")
 }

@@ -6,9 +6,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use crc32fast::Hasher;
 
+use super::excerpts::Advance;
 use super::files::{Files, Page};
 use super::format::{self, FOOTER_BYTES, Footer, HEAD_BYTES, PAGE_BYTES, Summary, VERSION};
-use super::pages::{self, BLOCK_BYTES_MAX, Block, BlockEntry};
+use super::pages::{self, BLOCK_BYTES_MAX, Block, BlockEntry, BlockRecord};
 use super::{BodyPointer, Place, RunUid, Stored};
 use beanpole_storage::background::PIECE_BYTES_MAX;
 use beanpole_storage::error::{Context, Fault, Part, StorageError};
@@ -99,6 +100,10 @@ impl RunFile {
 
     /// The record with this ordinal, which must exist.
     pub(super) fn record(&self, ordinal: u32) -> Result<Stored, StorageError> {
+        let cached = self.files.excerpts.lock().record((self.uid(), ordinal));
+        if let Some(record) = cached {
+            return self.resolve(record);
+        }
         let block = self.block(&self.entry_of(ordinal)?)?;
         self.record_in(&block, ordinal)
     }
@@ -108,6 +113,21 @@ impl RunFile {
         let entry = self.entry_of(ordinal)?;
         let block = self.block(&entry)?;
         Ok(block.place(self.position(&block, ordinal)?))
+    }
+
+    /// The place of the record that a cursor moves to. Caches the records that it will reach next.
+    pub(super) fn advance(&self, step: Advance) -> Result<Place, StorageError> {
+        let Advance { group, from, to, groups } = step;
+        if let Some(place) = self.files.excerpts.lock().advance((self.uid(), from), to) {
+            return Ok(place);
+        }
+        let block = self.block(&self.entry_of(to)?)?;
+        let position = self.position(&block, to)?;
+        let bytes_max = self.files.excerpts.lock().share(groups);
+        if let Some(excerpt) = block.excerpt(position, group, bytes_max) {
+            self.files.cache_excerpt((self.uid(), to), excerpt);
+        }
+        Ok(block.place(position))
     }
 
     /// The lowest and the highest id.
@@ -206,7 +226,11 @@ impl RunFile {
     }
 
     pub(super) fn record_in(&self, block: &Block, ordinal: u32) -> Result<Stored, StorageError> {
-        let record = block.record(self.position(block, ordinal)?);
+        self.resolve(block.record(self.position(block, ordinal)?))
+    }
+
+    /// Names the file of a record's body.
+    fn resolve(&self, record: BlockRecord) -> Result<Stored, StorageError> {
         let file = match record.file.checked_sub(1) {
             None => Some(self.uid()),
             Some(position) => self.summary.references.get(position as usize).copied(),

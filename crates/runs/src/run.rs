@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 
+use super::excerpts::Advance;
 use super::files::Files;
 use super::reader::RunFile;
 use super::sealed::{Sealed, SealedSource};
@@ -114,6 +115,14 @@ impl Run {
         match self.data() {
             Data::Sealed(sealed) => Ok(sealed.records()[ordinal as usize].place),
             Data::File(file) => file.place(ordinal),
+        }
+    }
+
+    /// The place of the record that a cursor moves to.
+    pub(super) fn advance(&self, step: Advance) -> Result<Place, StorageError> {
+        match self.data() {
+            Data::Sealed(sealed) => Ok(sealed.records()[step.to as usize].place),
+            Data::File(file) => file.advance(step),
         }
     }
 

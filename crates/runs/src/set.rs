@@ -289,11 +289,6 @@ impl RunSet {
         self.dropped.insert(uid, None);
     }
 
-    /// To be called when runs were replaced.
-    pub(super) fn forget_cursors(&self) {
-        self.cursors.clear();
-    }
-
     pub(super) fn next_uid(&mut self) -> RunUid {
         self.uids += 1;
         let member = u128::from(self.options.member & u64::from(u32::MAX));

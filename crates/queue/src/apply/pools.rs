@@ -83,7 +83,7 @@ impl Queue {
         match tube.pool() {
             Some(own) if !self.shaped.pools[&own].is_open() => None,
             Some(own) if own == id => {
-                self.tube(self.next_in_pool(own, scope().as_ref())?).first(Order::Ready)
+                self.expect_first_ready(self.next_in_pool(own, scope().as_ref())?)
             }
             _ if tube.hands_out() => tube.first(Order::Ready),
             _ => None,

@@ -8,8 +8,8 @@ use std::ops::Bound::{Excluded, Unbounded};
 
 use bytes::Bytes;
 
-use crate::ids::JobId;
-use crate::state::{Body, ColdJobs, Job, Queue, Tube};
+use crate::ids::{JobId, TubeId};
+use crate::state::{Body, ColdJobs, Job, Order, Place, Queue, Shelf, Tube};
 
 /// The most jobs that one call evicts. It runs between two entries, and takes 45 ms in a debug
 /// build.
@@ -149,6 +149,16 @@ impl Queue {
             self.cold_heads.extend(job.ready_since().map(|since| (job.tube, since)));
         }
         job
+    }
+
+    /// The place of a tube's first ready job, which is about to be delivered.
+    pub(crate) fn expect_first_ready(&self, id: TubeId) -> Option<Place> {
+        let tube = self.tube(id);
+        let first = tube.first(Order::Ready)?;
+        if tube.cold[Order::Ready].first == Some(first) {
+            self.cold.expect_first(Shelf { tube: id, order: Order::Ready });
+        }
+        Some(first)
     }
 
     /// Makes a job hot, if it is cold. Its body may stay cold.

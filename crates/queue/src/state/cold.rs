@@ -56,6 +56,9 @@ pub trait ColdJobs: Debug + Send + Sync {
     /// Announces jobs that will be asked for one after the other, so that they can be read together.
     fn expect(&self, _ids: &[JobId]) {}
 
+    /// Announces that the first job of a shelf will be asked for, so that it need not be searched by its id.
+    fn expect_first(&self, _shelf: Shelf) {}
+
     /// Hands a job out. Its body may stay here, and can be read as long as the job exists.
     fn take(&mut self, id: JobId) -> Option<Job>;
 

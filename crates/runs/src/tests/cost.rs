@@ -1,4 +1,4 @@
-//! The pages that lookups read when the id ranges of all runs overlap.
+//! The pages that lookups read when the id ranges of all runs overlap, and when many groups take turns.
 
 use super::*;
 
@@ -11,14 +11,18 @@ fn ids_of(run: u64) -> impl Iterator<Item = u64> {
     (0..RUN_RECORDS).map(move |number| number * RUNS + run)
 }
 
-/// One run per priority, with a cache that is too small for a page of each run.
-fn evicted_by_priority() -> Bench {
+fn with_cache(cache_bytes_max: usize) -> Bench {
     let background = background();
     let (options, heard) = options(&SimDisk::new(), &background);
-    let options = RunOptions { cache_bytes_max: 64 << 10, ..options };
+    let options = RunOptions { cache_bytes_max, ..options };
     let mut set = RunSet::open(options, Vec::new()).unwrap();
     set.claim(&BTreeSet::new()).unwrap();
-    let mut bench = Bench { set, heard, _background: background };
+    Bench { set, heard, _background: background }
+}
+
+/// One run per priority, with a cache that is too small for a page of each run.
+fn evicted_by_priority() -> Bench {
+    let mut bench = with_cache(64 << 10);
     for run in 0..RUNS {
         bench.set.seal(ids_of(run).map(|id| record(place(0, run, id))).collect());
         bench.settle();
@@ -63,4 +67,49 @@ fn a_follower_takes_records_in_sort_order_without_a_search() {
     take_all(&mut bench, first_entry);
     let reads = take_all(&mut bench, second_entry);
     assert!(reads < 30, "{reads} pages for {} records", second_entry.len());
+}
+
+#[test]
+fn groups_that_take_turns_do_not_read_a_block_for_each_record() {
+    const GROUPS: u64 = 100;
+    const ROUNDS: u64 = 200;
+    const CACHE_BYTES: usize = 256 << 10;
+    let mut bench = with_cache(CACHE_BYTES);
+    let places = (0..GROUPS * ROUNDS).map(|id| place(id % GROUPS, 0, id));
+    bench.set.seal(places.clone().map(record).collect());
+    bench.settle();
+    // Cursors must skip the records that were taken out of turn.
+    let (skipped, places): (Vec<_>, Vec<_>) = places.partition(|place| place.id % 17 == 0);
+    skipped.iter().for_each(|place| _ = bench.take(place.id));
+    let before = bench.set.page_reads();
+    for &place in &places {
+        assert_eq!(bench.set.first(place.group).unwrap(), Some(place));
+        let found = bench.set.find(place.id).unwrap().unwrap();
+        assert_eq!((found.place, &found.facts), (place, &facts_of(place.id)));
+        assert_eq!(bench.set.body(&found.body).unwrap(), body_of(place.id));
+        bench.set.take(&found).unwrap();
+        assert!(bench.set.files.cached_bytes() <= CACHE_BYTES);
+    }
+    let reads = bench.set.page_reads() - before;
+    assert!(reads < GROUPS * ROUNDS / 10, "{reads} pages for {} records", places.len());
+}
+
+#[test]
+fn cursors_outlast_the_compaction_of_other_runs() {
+    const GROUPS: u64 = 100;
+    let mut bench = with_cache(0);
+    bench.set.seal((0..GROUPS * 100).map(|id| record(place(id % GROUPS, 0, id))).collect());
+    for id in [1 << 20, 1 << 21] {
+        bench.set.seal(vec![record(place(GROUPS, 0, id))]);
+    }
+    bench.settle();
+    let firsts = |set: &RunSet| -> Vec<_> {
+        (0..GROUPS).map(|tube| set.first(Group { tube, kind: 0 }).unwrap()).collect()
+    };
+    let expected = firsts(&bench.set);
+    bench.compact(&[1, 2], &[]);
+    bench.publish();
+    let before = bench.set.page_reads();
+    assert_eq!(firsts(&bench.set), expected);
+    assert_eq!(bench.set.page_reads(), before);
 }
