@@ -64,8 +64,10 @@ fn a_pool_of_many_tubes_costs_little_more_than_one_tube() {
         cases.iter().zip(&figures).all(|((_, mib), it)| it.peak_mib <= *mib),
         "over the budget"
     );
-    let [one, few, many, _] = figures.map(|it| it.of_workers);
-    assert!(many <= RATIO_MAX * one && many < RATIO_MAX * few, "reserves cost too much");
+    let [one, few, many, _] = figures;
+    assert!(many.of_workers <= RATIO_MAX * one.of_workers, "a pool costs too much");
+    assert!(many.of_workers < RATIO_MAX * few.of_workers, "more tubes cost too much");
+    assert!(many.pipelined < RATIO_MAX * few.pipelined, "more tubes cost too much when pipelined");
 }
 
 impl Backlog {
