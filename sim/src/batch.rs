@@ -15,7 +15,7 @@ use crate::single::Outcome;
 /// A batch of at least this many seeds must take every path of [`COVERAGE`].
 const COVERAGE_SEEDS_MIN: usize = 200;
 
-const COVERAGE: [&str; 34] = [
+const COVERAGE: [&str; 33] = [
     "backup restored",
     "bulk round",
     "checkpoint written",
@@ -55,7 +55,7 @@ const COVERAGE: [&str; 34] = [
 const LEFT_OUT: [Bug; 2] = [Bug::MemoryUnbounded, Bug::RunCrcIgnored];
 
 /// A scenario must catch these, because random seeds allow what they do, or rarely provoke it.
-const SCRIPTED: [Bug; 10] = [
+const SCRIPTED: [Bug; 11] = [
     Bug::DeadAtOnce,
     Bug::DeposedSelects,
     Bug::NoPreVote,
