@@ -124,8 +124,17 @@ struct Unanswered {
     reply: Pending,
     /// The reply is a list of tubes, which may take long.
     brings_list: bool,
-    /// Its effect outlasts the session.
-    is_lasting: bool,
+    effect: Effect,
+}
+
+/// What a command does, as far as that matters when its library has gone.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Effect {
+    /// It makes a change that outlasts the session.
+    Lasting,
+    /// It needs its library, and so does everything behind it.
+    Interactive,
+    Passing,
 }
 
 /// How much of the input was accepted.
@@ -139,13 +148,27 @@ enum Accepted {
     Quit,
 }
 
+impl Effect {
+    fn of(request: &Request) -> Self {
+        use Command::{Bury, Delete, Kick, KickJob, PauseTube, Put, Release};
+        use Command::{Quit, Reserve, ReserveJob, ReserveWithTimeout};
+        let Request::Command(command) = request else { return Self::Passing };
+        match command {
+            Put { .. } | Delete(_) | Release { .. } | Bury { .. } => Self::Lasting,
+            Kick(_) | KickJob(_) | PauseTube { .. } => Self::Lasting,
+            Reserve | ReserveWithTimeout(_) | ReserveJob(_) | Quit => Self::Interactive,
+            _ => Self::Passing,
+        }
+    }
+}
+
 impl Unanswered {
     /// Passes a command to the session.
     async fn of(session: &Session, request: Request) -> Result<Self, ClientError> {
         let brings_list =
             matches!(request, Request::Command(Command::ListTubes | Command::ListTubesWatched));
-        let is_lasting = matches!(&request, Request::Command(command) if is_lasting(command));
-        Ok(Self { reply: session.request(request).await?, brings_list, is_lasting })
+        let effect = Effect::of(&request);
+        Ok(Self { reply: session.request(request).await?, brings_list, effect })
     }
 }
 
@@ -187,25 +210,27 @@ impl Connection<'_> {
     /// Lets the accepted changes of a library that has gone take effect, because closing the session would drop those
     /// that a member has postponed. A library may send `use` and `put`, and close without reading.
     async fn complete_changes(&mut self) {
-        self.session.end_input();
-        self.accept_rest().await;
-        let Some(last) = self.pending.iter().rposition(|it| it.is_lasting) else { return };
+        let is_interactive = |it: &Unanswered| it.effect == Effect::Interactive;
+        if !self.pending.iter().any(is_interactive) {
+            self.accept_rest().await;
+        }
+        let before_reserve = self.pending.iter().take_while(|it| !is_interactive(it)).enumerate();
+        let lasting = before_reserve.filter(|(_, it)| it.effect == Effect::Lasting);
+        let Some((last, _)) = lasting.last() else { return };
         for _ in 0..=last {
-            let Ok(reply) = next_reply(&mut self.pending).await else { return };
-            self.library.note(&reply);
+            if next_reply(&mut self.pending).await.is_err() {
+                return;
+            }
         }
     }
 
     /// Accepts the commands that arrived before the connection failed, up to one that would reserve a job.
     async fn accept_rest(&mut self) {
-        use Command::{Quit, Reserve, ReserveJob, ReserveWithTimeout};
         while self.pending.len() < PENDING_MAX && !self.library.is_over {
             let next = self.unaccepted.take();
             let request = match next.or_else(|| self.decoder.next_request(&mut self.library.bytes))
             {
-                Some(Request::Command(Quit | Reserve | ReserveJob(_) | ReserveWithTimeout(_))) => {
-                    return;
-                }
+                Some(request) if Effect::of(&request) == Effect::Interactive => return,
                 Some(request) => request,
                 None if self.library.read_rest() => continue,
                 None => return,
@@ -282,13 +307,13 @@ impl Connection<'_> {
 
     /// Takes and notes the next reply, if it has arrived.
     fn take_ready(&mut self) -> Result<Option<Bytes>, End> {
-        let Some(Unanswered { reply, brings_list, is_lasting }) = self.pending.pop_front() else {
+        let Some(Unanswered { reply, brings_list, effect }) = self.pending.pop_front() else {
             return Ok(None);
         };
         match reply.take() {
             Ok(reply) => Ok(Some(reply.inspect(|reply| self.library.note(reply))?)),
             Err(reply) => {
-                self.pending.push_front(Unanswered { reply, brings_list, is_lasting });
+                self.pending.push_front(Unanswered { reply, brings_list, effect });
                 Ok(None)
             }
         }
@@ -333,20 +358,6 @@ impl Connection<'_> {
             }
         }
     }
-}
-
-fn is_lasting(command: &Command) -> bool {
-    use Command::{Bury, Delete, Kick, KickJob, PauseTube, Put, Release};
-    matches!(
-        command,
-        Put { .. }
-            | Delete(_)
-            | Release { .. }
-            | Bury { .. }
-            | Kick(_)
-            | KickJob(_)
-            | PauseTube { .. }
-    )
 }
 
 /// The next reply. Never completes if no command is unanswered. Cancel-safe.

@@ -4,6 +4,7 @@
 
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -38,6 +39,8 @@ pub(super) struct Write {
     /// A handle of its own, because Linux reports a failed writeback only once to each handle.
     file: Arc<dyn DiskFile>,
     pub(super) blocks: Blocks,
+    /// Set before its sync begins.
+    pub(super) has_begun_sync: AtomicBool,
     /// `None` while it is in progress.
     pub(super) ending: Mutex<Option<Ending>>,
 }
@@ -81,7 +84,12 @@ impl Lanes {
 
     /// Hands a write to a lane, whose previous one must have ended. A stopped lane refuses it at once.
     pub(super) fn begin(&self, lane: usize, file: Arc<dyn DiskFile>, blocks: Blocks) -> Arc<Write> {
-        let write = Arc::new(Write { file, blocks, ending: Mutex::new(None) });
+        let write = Arc::new(Write {
+            file,
+            blocks,
+            has_begun_sync: AtomicBool::new(false),
+            ending: Mutex::new(None),
+        });
         let mut slot = self.lanes[lane].slot.lock();
         assert!(slot.write.is_none(), "lane {lane} has a write");
         match slot.is_running {
@@ -127,6 +135,7 @@ impl Write {
             Ok(()) => {}
         }
         disk_time().await;
+        self.has_begun_sync.store(true, Ordering::SeqCst);
         match outcome(self.file.sync_data()) {
             Ok(()) => Ending::Synced(now().saturating_sub(begun)),
             Err(error) => Ending::Failed("sync", error),

@@ -35,6 +35,9 @@ struct Flight {
     dones: Vec<Done>,
     /// Whether no other group was in flight at any time beside it.
     is_alone: bool,
+    /// The lanes whose syncs were in progress when this one succeeded. If one fails, the device may have dropped this
+    /// group from its cache before.
+    awaited_lanes: Vec<usize>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -117,6 +120,7 @@ impl Overlap {
             receipt,
             dones,
             is_alone,
+            awaited_lanes: Vec::new(),
         });
         true
     }
@@ -131,11 +135,13 @@ impl Overlap {
             }
         }
         let before = self.flights.len();
-        while let Some(flight) = self.flights.pop_front_if(|it| it.stage == Stage::Durable) {
+        let is_safe = |it: &mut Flight| it.stage == Stage::Durable && it.awaited_lanes.is_empty();
+        while let Some(flight) = self.flights.pop_front_if(is_safe) {
             writer.confirm(flight.receipt);
             flight.dones.into_iter().for_each(|done| done());
         }
-        for overtaker in self.flights.iter_mut().filter(|it| it.stage == Stage::Durable) {
+        let behind_a_write = self.flights.iter_mut().skip_while(|it| it.stage == Stage::Durable);
+        for overtaker in behind_a_write.filter(|it| it.stage == Stage::Durable) {
             reached("log write overtook an earlier one");
             if planted::is(Bug::AckOutOfOrder) {
                 overtaker.dones.drain(..).for_each(|done| done());
@@ -147,8 +153,10 @@ impl Overlap {
     /// Takes the results from the lanes. A failure of any write ends the log at once: a device
     /// whose flush has failed may have dropped the other writes too.
     fn collect(&mut self, writer: &Writer) -> Result<(), StorageError> {
-        for flight in &mut self.flights {
-            let Some(ending) = flight.write.ending.lock().take() else { continue };
+        for at in 0..self.flights.len() {
+            let Some(ending) = self.flights[at].write.ending.lock().take() else { continue };
+            self.order_syncs(at);
+            let flight = &mut self.flights[at];
             let now = (self.shared.options.now)();
             flight.stage = match ending {
                 Ending::Failed(action, error) => {
@@ -169,5 +177,16 @@ impl Overlap {
             };
         }
         Ok(())
+    }
+
+    /// Lets the flight at this position, whose write has ended, wait for the syncs in progress. No other one waits for it
+    /// any more.
+    fn order_syncs(&mut self, at: usize) {
+        let lane = self.flights[at].lane;
+        self.flights.iter_mut().for_each(|it| it.awaited_lanes.retain(|other| *other != lane));
+        let writing =
+            self.flights.iter().filter(|it| it.stage == Stage::Writing && it.lane != lane);
+        let syncing = writing.filter(|it| it.write.has_begun_sync.load(Ordering::SeqCst));
+        self.flights[at].awaited_lanes = syncing.map(|it| it.lane).collect();
     }
 }

@@ -38,6 +38,8 @@ struct File {
     path: PathBuf,
     file: Arc<dyn DiskFile>,
     bytes: u64,
+    /// The number of the segment that this one is a copy of, or 0.
+    replaces: u64,
 }
 
 /// Entries from `next` on that were written before the record `sequence` are invalid.
@@ -102,7 +104,9 @@ impl LogRemains {
             let path = dir.join(name);
             let file = disk.open(&path).context(Part::Log, "open", &path)?;
             let bytes = file.length().context(Part::Log, "measure", &path)?;
-            segments.push(File { number, path, file, bytes });
+            let head = read_head(&*file, &path).filter(|head| head.owner == owner);
+            let replaces = head.map_or(0, |head| head.replaces);
+            segments.push(File { number, path, file, bytes, replaces });
         }
         segments.sort_by_key(|segment| segment.number);
         let mut log = Self { owner, segments, cuts: Vec::new(), damage: Vec::new(), end: u64::MAX };
@@ -215,6 +219,13 @@ impl Remnants<'_> {
         self.synced_upto = self.synced_upto.max(header.synced_upto);
         if header.sequence < expected || header.sequence >= self.log.end {
             // An older copy of a segment, or the torn tail.
+            return Ok(None);
+        }
+        if header.sequence > expected
+            && self.log.segments.iter().any(|it| it.replaces == file.number)
+        {
+            // Groups that overtook a torn one. The copy of this segment has other records with their sequences.
+            self.open = None;
             return Ok(None);
         }
         if header.sequence > expected {

@@ -289,6 +289,7 @@ fn job_troubles(figures: &Figures) -> Vec<String> {
     if let [first, others @ ..] = &unwatched[..] {
         let others = match others.len() {
             0 => String::new(),
+            count if figures.left_out > 0 => format!(" and at least {count} other tubes"),
             count => format!(" and {count} other tubes"),
         };
         troubles.push(format!("nobody watches {first}{others}, where jobs are ready"));

@@ -177,6 +177,36 @@ fn nothing_is_acknowledged_behind_a_failed_overlapping_sync() {
 }
 
 #[test]
+fn a_group_is_not_acknowledged_while_a_concurrent_sync_can_still_fail() {
+    let log = Slow::open(true);
+    let earlier = log.hold(NEXT);
+    log.control.millis.fetch_add(1, Ordering::SeqCst);
+    let later = log.hold(NEXT + 1);
+    let syncs = log.bench.wal.sync_times().count();
+    drop(earlier);
+    until(|| log.bench.wal.sync_times().count() > syncs);
+    log.disk.fail_syncs_of(&dir().join("log-1"));
+    drop(later);
+    until(|| log.bench.failed.lock().is_some());
+    assert_eq!(*log.acknowledged.lock(), [0; 0]);
+}
+
+#[test]
+fn salvage_ignores_the_torn_tail_of_a_segment_that_has_a_copy() {
+    let log = Slow::open(true);
+    let _held = log.hold(NEXT);
+    log.overtake(NEXT + 1..NEXT + 3);
+    let (crashed, first) = (log.disk.crash(Crash::LoseAll), dir().join("log-1"));
+    let torn = crashed.bytes(&first).unwrap();
+    let disk: Arc<dyn Disk> = Arc::new(crashed.clone());
+    let restarted = try_open(&disk, &dir(), small_options()).unwrap();
+    (NEXT..NEXT + 8).for_each(|index| restarted.append(2, index..index + 1, 100));
+    let survived = crashed.crash(Crash::LoseAll);
+    survived.create(&first).unwrap().write_all_at(&torn, 0).unwrap();
+    assert_eq!(salvaged(&survived), ((0..NEXT + 8).collect(), 0));
+}
+
+#[test]
 fn a_refused_direct_write_goes_through_the_cache() {
     let log = Slow::open(true);
     let held = log.hold(NEXT);
