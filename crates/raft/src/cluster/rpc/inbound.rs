@@ -411,7 +411,8 @@ impl Cluster {
             self.outbox.wake();
         }
         if self.leads() {
-            self.heartbeat_tick.store(self.lease.tick(), Ordering::Relaxed);
+            // The current tick is partly over. Counting it would let the periodic heartbeat come up to a tick early.
+            self.heartbeat_tick.store(self.lease.tick() + 1, Ordering::Relaxed);
         }
         let (confirmed, ()) = tokio::join!(
             self.raft.get_read_linearizer(ReadPolicy::ReadIndex),
