@@ -15,7 +15,8 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use beanpole_system::disk::{Disk, DiskFile};
+use crate::blocks::Blocks;
+use beanpole_system::disk::{BLOCK_BYTES, Disk, DiskFile};
 use beanpole_system::draft::DraftFile;
 use beanpole_system::worker::{Signal, Worker, disk_time};
 
@@ -60,7 +61,7 @@ impl BackgroundOptions {
 
 /// Bulk work that is done in steps.
 pub trait Job: Send {
-    /// Writes at most [`PIECE_BYTES_MAX`] bytes and syncs them.
+    /// Writes at most [`PIECE_BYTES_MAX`] bytes, and leaves none of them in the page cache.
     fn step(&mut self) -> Step;
 }
 
@@ -272,6 +273,9 @@ pub struct ZeroFill {
     path: PathBuf,
     length: u64,
     draft: Option<DraftFile>,
+    bypasses_cache: bool,
+    /// The handle for direct writes, and how many bytes it has written.
+    direct: Option<(Arc<dyn DiskFile>, u64)>,
     filled: Option<Filled>,
 }
 
@@ -279,7 +283,22 @@ impl ZeroFill {
     /// A job that writes `length` zeros to a draft at `path`, and then calls `filled` on the
     /// background thread. If the thread ends before, `filled` is not called.
     pub fn new(disk: Arc<dyn Disk>, path: PathBuf, length: u64, filled: Filled) -> Self {
-        Self { disk, path, length, draft: None, filled: Some(filled) }
+        Self {
+            disk,
+            path,
+            length,
+            draft: None,
+            bypasses_cache: false,
+            direct: None,
+            filled: Some(filled),
+        }
+    }
+
+    /// Whether to write with direct I/O where that is possible, and to sync only at the end. Each sync of new blocks
+    /// commits the file system's journal, which stalls the log's overlapping writes.
+    #[must_use]
+    pub(crate) fn bypassing_cache(self, is_wanted: bool) -> Self {
+        Self { bypasses_cache: is_wanted && self.length.is_multiple_of(BLOCK_BYTES as u64), ..self }
     }
 
     /// Does all steps at once, on this thread, without calling `filled`.
@@ -302,6 +321,21 @@ impl ZeroFill {
         if is_new {
             // If the disk is too full, this fails before anything is written.
             draft.file().allocate(self.length)?;
+            let direct = self.bypasses_cache.then(|| draft.file().open_direct(&self.path).ok());
+            self.direct = direct.flatten().map(|file| (file, 0));
+        }
+        if let Some((file, offset)) = self.direct.take() {
+            let bytes = (self.length - offset).min(PIECE_BYTES_MAX as u64);
+            match Blocks::new(offset, &ZEROS[..bytes as usize]).write_to(&*file) {
+                // The file system refuses direct writes after all, so the next step starts again without them.
+                Err(error) if error.kind() == io::ErrorKind::InvalidInput => {}
+                Err(error) => return Err(error),
+                Ok(()) if offset + bytes < self.length => {
+                    self.direct = Some((file, offset + bytes))
+                }
+                Ok(()) => file.sync_data().and_then(|()| draft.cut(self.length))?,
+            }
+            return Ok(bytes);
         }
         let bytes = (self.length - draft.length()).min(PIECE_BYTES_MAX as u64);
         draft.append(&ZEROS[..bytes as usize])?;
@@ -421,6 +455,25 @@ mod tests {
         assert!(heard.recv().unwrap());
         let after = disk.crash(beanpole_testing::sim::Crash::LoseAll);
         assert_eq!(after.bytes(&path).unwrap().len() as u64, length);
+    }
+
+    #[test]
+    fn a_direct_fill_is_durable_when_it_ends_even_if_direct_writes_are_refused() {
+        for is_refused in [false, true] {
+            let (disk, length) = (SimDisk::new(), 2 * PIECE_BYTES_MAX + BLOCK_BYTES);
+            if is_refused {
+                disk.refuse_direct_writes();
+            }
+            let filled: Filled =
+                Box::new(|draft| draft.unwrap().publish(Path::new("/spare")).unwrap());
+            let job = ZeroFill::new(Arc::new(disk.clone()), "/blank".into(), length as u64, filled);
+            let mut job = job.bypassing_cache(true);
+            while matches!(job.step(), Step::More { .. }) {
+                assert_eq!(job.direct.is_none(), is_refused);
+            }
+            let after = disk.crash(beanpole_testing::sim::Crash::LoseAll);
+            assert!(after.bytes(Path::new("/spare")) == Some(vec![0; length]));
+        }
     }
 
     #[test]

@@ -5,6 +5,7 @@
 //! in, so that tests can simulate power failures. Start reading at [`wal`].
 
 pub mod background;
+mod blocks;
 pub mod checkpoint;
 pub mod error;
 pub mod founding;

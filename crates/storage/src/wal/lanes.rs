@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use super::blocks::Blocks;
 use super::types::{WRITES_IN_FLIGHT_MAX, outcome};
 use crate::Now;
+use crate::blocks::Blocks;
 use beanpole_system::disk::{DiskFile, is_full};
 use beanpole_system::worker::{Signal, Worker, disk_time};
 

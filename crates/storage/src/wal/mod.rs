@@ -29,7 +29,6 @@ use beanpole_system::disk::Disk;
 use beanpole_system::histogram::HistogramFigures;
 use beanpole_system::worker::Worker;
 
-mod blocks;
 mod hard;
 mod index;
 mod lanes;

@@ -297,7 +297,9 @@ impl Shared {
         self.spares.lock().is_filling = true;
         let shared = self.clone();
         let filled = Box::new(move |draft| shared.spare_filled(bytes, draft));
-        let job = ZeroFill::new(self.disk.clone(), self.blank_path(), bytes, filled);
+        let is_overlapping = self.overlap_gap_nanos.load(Ordering::Relaxed) > 0;
+        let job = ZeroFill::new(self.disk.clone(), self.blank_path(), bytes, filled)
+            .bypassing_cache(is_overlapping);
         if self.background.try_submit(Lane::Log, Box::new(job)).is_err() {
             self.spares.lock().is_filling = false;
         }

@@ -8,7 +8,6 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 
-use super::blocks::{Blocks, DIRECT_BYTES_MAX};
 use super::hard::{Hard, Manifest};
 use super::index::{Event, Point, PointRule, Written};
 use super::record::{self, ALIGNMENT, Frame, HEADER_BYTES, Header, Kind};
@@ -17,6 +16,7 @@ use super::shared::{Shared, Spare};
 use super::types::next_after;
 use super::types::outcome;
 use super::{ENTRY_BYTES_MAX, EntryId, Payload};
+use crate::blocks::{Blocks, DIRECT_BYTES_MAX};
 use crate::error::{Context, Fault, Part, StorageError};
 use beanpole_planted::{self as planted, Bug};
 use beanpole_system::disk::{BLOCK_BYTES, is_full};

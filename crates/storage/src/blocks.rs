@@ -1,4 +1,4 @@
-//! The bytes of a group, aligned for a direct write.
+//! Bytes that are aligned for a direct write.
 
 use std::io;
 use std::ops::Range;
@@ -7,10 +7,10 @@ use beanpole_system::disk::{BLOCK_BYTES, DiskFile};
 
 /// The largest group that is written directly. Bandwidth limits larger ones, not latency. It bounds
 /// the memory of the writes in flight.
-pub(super) const DIRECT_BYTES_MAX: usize = 512 << 10;
+pub(crate) const DIRECT_BYTES_MAX: usize = 512 << 10;
 
 /// Whole blocks of a segment.
-pub(super) struct Blocks {
+pub(crate) struct Blocks {
     /// Their offset in the segment.
     offset: u64,
     memory: Vec<u8>,
@@ -19,7 +19,7 @@ pub(super) struct Blocks {
 }
 
 impl Blocks {
-    pub(super) fn new(offset: u64, bytes: &[u8]) -> Self {
+    pub(crate) fn new(offset: u64, bytes: &[u8]) -> Self {
         assert!(bytes.len().is_multiple_of(BLOCK_BYTES), "blocks of {} bytes", bytes.len());
         let mut memory = Vec::<u8>::with_capacity(bytes.len() + BLOCK_BYTES);
         let start = memory.as_ptr().addr().wrapping_neg() % BLOCK_BYTES;
@@ -28,7 +28,7 @@ impl Blocks {
         Self { offset, used: start..memory.len(), memory }
     }
 
-    pub(super) fn write_to(&self, file: &dyn DiskFile) -> io::Result<()> {
+    pub(crate) fn write_to(&self, file: &dyn DiskFile) -> io::Result<()> {
         file.write_all_at(&self.memory[self.used.clone()], self.offset)
     }
 }
