@@ -55,7 +55,8 @@ const COVERAGE: [&str; 33] = [
 const LEFT_OUT: [Bug; 2] = [Bug::MemoryUnbounded, Bug::RunCrcIgnored];
 
 /// A scenario must catch these, because random seeds allow what they do, or rarely provoke it.
-const SCRIPTED: [Bug; 11] = [
+const SCRIPTED: [Bug; 12] = [
+    Bug::FormsWithoutAll,
     Bug::DeadAtOnce,
     Bug::DeposedSelects,
     Bug::NoPreVote,

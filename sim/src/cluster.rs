@@ -10,12 +10,13 @@ use std::sync::Arc;
 use anyhow::{Context, Result, bail};
 use beanpole_client::{Credentials, Security};
 use beanpole_link::Secret;
+use beanpole_peers::Peers;
 use beanpole_protocol::admin::{
     Administrator, ClusterStatus, PHASE_SERVING, PHASE_WAITING, Reply, Request,
 };
 use beanpole_raft::{CheckpointLimits, SyncPolicy, Timing};
 use beanpole_server::access::Names;
-use beanpole_server::{Address, ClusterConfig, Options, Ports, Server};
+use beanpole_server::{Address, ClusterConfig, Options, Ports, Server, ServerError};
 use beanpole_system::clock::SystemClock;
 use beanpole_system::listener::Listener;
 use beanpole_testing::sim::SimDisk;
@@ -24,6 +25,8 @@ use tokio::sync::Notify;
 use tokio::time::timeout;
 
 use crate::client::{Client, PATIENCE};
+use crate::declared;
+pub use crate::declared::DATA_DIR;
 use crate::world::{self, Ending, Machine, OUTSIDE, Process, dns, network, observer, sleep};
 
 /// The machines beside those of members.
@@ -32,7 +35,6 @@ pub const AGENT: usize = 8;
 pub const TENANT_AGENT: usize = 9;
 pub const RESTORED: usize = 10;
 
-pub const DATA_DIR: &str = "/data";
 pub const MEMORY_BUDGET: u64 = 96 << 20;
 const CLIENT_PORT: u16 = 11_300;
 const MEMBER_PORT: u16 = 11_400;
@@ -76,6 +78,8 @@ pub struct Host {
     pub machine: Arc<Machine>,
     /// A fault allows its process to end by itself.
     pub may_exit: Cell<bool>,
+    /// Its peer list, if it is a declared member.
+    list: RefCell<Option<Vec<String>>>,
     running: RefCell<Option<Rc<Running>>>,
 }
 
@@ -84,18 +88,29 @@ struct Running {
     administrator: Arc<Mutex<Option<Arc<dyn Administrator>>>>,
     stop: Arc<Notify>,
     names: Option<Arc<Names>>,
+    peers: Option<Arc<Peers>>,
 }
 
 impl Cluster {
-    /// Starts the first member, and adds others until there are `voters`.
-    pub async fn start(setup: Setup, voters: usize) -> Result<Rc<Self>> {
+    /// Machines on which nothing runs yet.
+    pub fn new(setup: Setup) -> Rc<Self> {
         network::change(|_, _| true, |way| way.millis = setup.latency_millis);
         let host = |index| {
             let machine = Machine::new(index);
             machine.state.lock().fsync_millis = setup.fsync_millis.clone();
-            Host { machine, may_exit: Cell::new(false), running: RefCell::default() }
+            Host {
+                machine,
+                may_exit: Cell::new(false),
+                list: RefCell::default(),
+                running: RefCell::default(),
+            }
         };
-        let cluster = Rc::new(Self { hosts: (0..OUTSIDE).map(host).collect(), setup });
+        Rc::new(Self { hosts: (0..OUTSIDE).map(host).collect(), setup })
+    }
+
+    /// Starts the first member, and adds others until there are `voters`.
+    pub async fn start(setup: Setup, voters: usize) -> Result<Rc<Self>> {
+        let cluster = Self::new(setup);
         cluster.spawn(0);
         if cluster.setup.members > 1 {
             cluster.until_waiting(0).await?;
@@ -141,6 +156,15 @@ impl Cluster {
         self.process(machine).is_some_and(|it| it.is_alive())
     }
 
+    /// Gives a machine this peer list, at once if it is running.
+    pub fn declare(&self, machine: usize, members: &[usize]) {
+        let list: Vec<_> = members.iter().map(|it| self.member_address(*it)).collect();
+        if let Some(peers) = self.running(machine).and_then(|it| it.peers.clone()) {
+            peers.declare(Ok(declared::declaration(list.clone())));
+        }
+        self.hosts[machine].list.replace(Some(list));
+    }
+
     /// Starts the server on a machine, unless it is running.
     pub fn spawn(&self, machine: usize) {
         if self.is_running(machine) {
@@ -149,7 +173,11 @@ impl Cluster {
         self.check_exit(machine);
         let host = &self.hosts[machine];
         let options = self.options(machine);
-        let running = Running::new(&host.machine, options.names.clone());
+        let list = host.list.borrow().clone();
+        let peers =
+            list.map(|list| Peers::new(self.member_address(machine), declared::declaration(list)));
+        let running =
+            Running { peers: peers.clone(), ..Running::new(&host.machine, options.names.clone()) };
         let boot_id = format!("{:x}", host.machine.state.lock().boot_id);
         let parts = beanpole_server::Machine {
             disk: Arc::new(host.machine.disk()),
@@ -157,17 +185,33 @@ impl Cluster {
         };
         let (administrator, stop) = (running.administrator.clone(), running.stop.clone());
         running.process.spawn(async move {
-            let ports =
-                Ports::bind(&options, None).await.expect("the machine has no other process");
-            let mut server = Server::start(options, parts, ports);
+            let disk = Arc::clone(&parts.disk);
+            let started = match &peers {
+                Some(peers) => declared::start(peers, options, parts).await,
+                None => {
+                    let ports = Ports::bind(&options, None)
+                        .await
+                        .expect("the machine has no other process");
+                    Ok(Server::start(options, parts, ports))
+                }
+            };
+            let mut server = match started {
+                Ok(server) => server,
+                Err(error) => return Process::current().exit(format!("{error:#}")),
+            };
             *administrator.lock() = Some(server.administrator());
             let ended = tokio::select! {
                 error = server.failed() => Err(error),
                 () = stop.notified() => server.stop().await,
             };
-            match ended {
-                Ok(()) => Process::current().end(Ending::Kill),
-                Err(error) => Process::current().exit(format!("{:#}", anyhow::Error::new(error))),
+            match (ended, peers) {
+                (Ok(()), _) => Process::current().end(Ending::Kill),
+                (Err(ServerError::Expelled(why)), Some(peers)) => {
+                    declared::exit(&peers, &*disk, why).await
+                }
+                (Err(error), _) => {
+                    Process::current().exit(format!("{:#}", anyhow::Error::new(error)))
+                }
             }
         });
         host.running.replace(Some(Rc::new(running)));
@@ -369,7 +413,7 @@ impl Cluster {
 impl Running {
     fn new(machine: &Arc<Machine>, names: Option<Arc<Names>>) -> Self {
         let (administrator, stop) = Default::default();
-        Self { process: Process::new(machine), administrator, stop, names }
+        Self { process: Process::new(machine), administrator, stop, names, peers: None }
     }
 }
 

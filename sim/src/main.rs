@@ -12,6 +12,7 @@ mod actors;
 mod batch;
 mod client;
 mod cluster;
+mod declared;
 mod failover;
 mod faults;
 mod plan;

@@ -2,14 +2,15 @@
 
 use std::ffi::OsString;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use clap::Args;
+use clap::{ArgGroup, Args};
 use tokio::signal::unix::SignalKind;
 
 use super::connection::{block_on, read_token};
+use super::declared::{self, DeclaredArguments};
 use super::demo::end_with_parent;
 use super::error::UsageError;
 use super::exit::{EXIT_ADDRESS, Step, end, failed, print, setup_failed, usage};
@@ -24,7 +25,7 @@ use beanpole_config::{
     tls_of_agent,
 };
 use beanpole_metrics::Board;
-use beanpole_setup::{JoinToken, Profile, Role, Service, SetupError, state_dir};
+use beanpole_setup::{DeclaredAccess, JoinToken, Profile, Role, Service, SetupError, state_dir};
 use beanpole_system::clock::SystemClock;
 use beanpole_system::listener::Listener;
 use beanpole_system::open_files;
@@ -40,7 +41,10 @@ const MANUAL: [&str; 6] =
 
 /// Run a local proxy that keeps client sessions alive during failover
 #[derive(Debug, Default, Args)]
-#[command(next_display_order = 1)]
+#[command(
+    next_display_order = 1,
+    group = ArgGroup::new("by_secret").args(["peers"]).conflicts_with_all(MANUAL).conflicts_with("join")
+)]
 pub(crate) struct Arguments {
     /// The address that client libraries connect to
     #[arg(long, value_name = "ADDRESS:PORT", default_value = LISTEN_DEFAULT,
@@ -87,6 +91,9 @@ pub(crate) struct Arguments {
 
     #[arg(long, value_name = "TOKEN", help = TOKEN_HELP, conflicts_with_all = MANUAL)]
     pub join: Option<String>,
+
+    #[command(flatten)]
+    pub declared: DeclaredArguments,
 
     /// Where --join saves the credentials and the members, for later starts without it (default: that of the package,
     /// or ~/.local/state/beanpole/agent)
@@ -148,6 +155,8 @@ enum Start {
     Service,
     /// An agent that is already running, and follows the changed profile.
     Running,
+    /// Nobody: a signal has ended the wait for the cluster.
+    Stopped,
 }
 
 impl Arguments {
@@ -162,6 +171,7 @@ impl Arguments {
                 print("The agent is running as the systemd unit beanpole-agent.\n");
                 return Ok(());
             }
+            Start::Stopped => return Ok(()),
             Start::Running => {
                 print("The running agent takes the new credentials within seconds.\n");
                 return Ok(());
@@ -216,13 +226,16 @@ impl Arguments {
                 "no cluster specified: pass --join TOKEN or --members HOST:PORT,..".to_owned(),
             )
         };
+        let homeless =
+            || SetupError::Invalid("there is no home directory: pass --state-dir DIR".to_owned());
+        if let Some(access) = self.declared.access()? {
+            return block_on(join_declared(&dir.ok_or_else(homeless)?, &access));
+        }
         let Some(token) = &self.join else {
             let dir = dir.filter(|dir| Profile::exists(dir)).ok_or_else(missing)?;
             return Ok(Start::Here(Some(Profile::open(dir)?)));
         };
-        let dir = dir.ok_or_else(|| {
-            SetupError::Invalid("there is no home directory: pass --state-dir DIR".to_owned())
-        })?;
+        let dir = dir.ok_or_else(homeless)?;
         let token = JoinToken::read(token, Role::Agent)?;
         let is_new = !Profile::has_used(&dir, &token);
         let profile = block_on(Profile::join(dir.clone(), &token))?;
@@ -311,5 +324,17 @@ impl Arguments {
             authority: self.tls_authority.clone(),
             revoked: self.tls_revoked.clone(),
         })
+    }
+}
+
+/// The first process of a container ignores the signals that it does not handle, and this wait can be long.
+async fn join_declared(dir: &Path, access: &DeclaredAccess) -> Result<Start, SetupError> {
+    let signals = Signals::new(&[SignalKind::terminate(), SignalKind::interrupt()]);
+    let mut signals = signals
+        .map_err(|error| SetupError::Refused(format!("cannot install signal handlers: {error}")))?;
+    tokio::select! {
+        biased;
+        () = signals.next() => Ok(Start::Stopped),
+        profile = declared::join(dir, access, true) => Ok(Start::Here(Some(profile?))),
     }
 }

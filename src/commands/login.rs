@@ -1,20 +1,24 @@
 //! `beanpole login`.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use serde_json::json;
 
 use super::connection::{DEFAULT_PROFILE, block_on, profile_dir, read_server};
+use super::declared::{self, DeclaredArguments};
 use super::exit::{Step, print, setup_failed, usage};
 use super::values::TOKEN_HELP;
-use beanpole_setup::{JoinToken, Profile, Role};
+use beanpole_setup::{JoinToken, Profile, Role, SetupError};
 
 /// Save an operator's credentials, so that commands work from this host
 #[derive(Debug, Args)]
 pub(super) struct Arguments {
-    #[arg(value_name = "TOKEN", help = TOKEN_HELP)]
-    token: String,
+    #[arg(value_name = "TOKEN", help = TOKEN_HELP, required_unless_present = "peers", conflicts_with = "peers")]
+    token: Option<String>,
+
+    #[command(flatten)]
+    declared: DeclaredArguments,
 
     /// The name of the profile, or a directory
     #[arg(long, value_name = "NAME", default_value = DEFAULT_PROFILE)]
@@ -32,9 +36,7 @@ pub(super) struct Arguments {
 impl Arguments {
     pub(super) fn run(self) -> Step {
         let dir = profile_dir(&self.profile).map_err(usage)?;
-        let token = JoinToken::read(&self.token, Role::Admin).map_err(setup_failed)?;
-        let token = token.through(&self.server);
-        let mut profile = block_on(Profile::join(dir.clone(), &token)).map_err(setup_failed)?;
+        let mut profile = block_on(self.join(&dir)).map_err(setup_failed)?;
         profile.keep_addresses(&self.server).map_err(setup_failed)?;
         let (name, dir) = (profile.credentials.name(), dir.display().to_string());
         print(&match self.json {
@@ -42,5 +44,14 @@ impl Arguments {
             false => format!("Logged in as {name}. The profile is in {dir}.\n"),
         });
         Ok(())
+    }
+
+    async fn join(&self, dir: &Path) -> Result<Profile, SetupError> {
+        if let Some(access) = self.declared.access()? {
+            return declared::join(dir, &access, false).await;
+        }
+        let token = self.token.as_deref().expect("clap requires it without --peers");
+        Profile::join(dir.to_owned(), &JoinToken::read(token, Role::Admin)?.through(&self.server))
+            .await
     }
 }

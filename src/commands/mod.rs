@@ -14,6 +14,7 @@ pub(crate) mod cluster;
 mod conflicts;
 mod connection;
 mod console;
+mod declared;
 pub(crate) mod demo;
 pub(crate) mod error;
 pub(crate) mod exit;
@@ -22,6 +23,7 @@ pub(crate) mod health;
 mod import;
 mod join;
 mod login;
+mod member;
 mod monitor;
 mod mover;
 mod new_member;
@@ -53,6 +55,7 @@ use beanpole_system::stderr;
 #[derive(Debug, Subcommand)]
 enum Command {
     Join(join::Arguments),
+    Member(member::Arguments),
     Login(login::Arguments),
     Point(point::Arguments),
     Agent(agent::Arguments),
@@ -122,6 +125,7 @@ impl Command {
     fn run(self, bug: Option<Bug>) -> Step {
         match self {
             Self::Join(it) => it.run(bug),
+            Self::Member(it) => it.run(),
             Self::Login(it) => it.run(),
             Self::Point(it) => it.run(),
             Self::Agent(it) => it.run(),

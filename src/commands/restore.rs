@@ -4,7 +4,9 @@ use std::path::{Path, PathBuf};
 
 use clap::{ArgGroup, Args};
 
-use super::exit::{Step, backup_failed, failed, keep_files_private, report, setup_failed, usage};
+use super::exit::{
+    Step, backup_failed, failed, keep_files_private, report, say, setup_failed, usage,
+};
 use super::new_member::configure;
 use super::successor::{Successor, with_start};
 use beanpole_config::{
@@ -31,6 +33,10 @@ pub(super) struct Arguments {
     /// The backup: a directory, a tar file, or - for standard input
     #[arg(long, value_name = "DIR", value_parser = path_parser())]
     from: PathBuf,
+
+    /// --from is a directory of backups, as `backup --keep` fills it: restore the newest
+    #[arg(long)]
+    newest: bool,
 
     /// The DNS name or IP address by which other hosts reach this one
     #[arg(long, value_name = "HOST")]
@@ -64,6 +70,10 @@ pub(super) struct Arguments {
     #[arg(long, requires = "in_place")]
     foreground: bool,
 
+    /// Only write the member's files, for `beanpole member` to start
+    #[arg(long, requires = "address", conflicts_with_all = ["foreground", "trial"])]
+    no_start: bool,
+
     /// Print the result as one line of JSON
     #[arg(long)]
     json: bool,
@@ -73,8 +83,12 @@ pub(super) struct Arguments {
 }
 
 impl Arguments {
-    pub(super) fn run(self, bug: Option<Bug>) -> Step {
+    pub(super) fn run(mut self, bug: Option<Bug>) -> Step {
         keep_files_private();
+        if self.newest {
+            self.from = backup::newest_in(&self.from).map_err(backup_failed)?;
+            say(&format!("The newest backup is {}.", self.from.display()));
+        }
         if self.address.is_none() && !self.flags.values().is_empty() {
             return Err(usage("server settings need --address"));
         }
@@ -92,6 +106,7 @@ impl Arguments {
             None => self.replace_data(layout)?,
         };
         match self.trial {
+            _ if self.no_start => successor.leave_stopped(self.json),
             true => successor.start_trial(self.json, bug),
             false => successor.start(self.foreground, self.json, bug),
         }

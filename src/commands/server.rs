@@ -39,6 +39,7 @@ const OTHER_COMMANDS: &str = "Other commands, described by `beanpole help COMMAN
   beanpole agent     Run a local proxy that keeps client sessions alive during failover
   beanpole cluster   Create, inspect and change a cluster
   beanpole join      Make this host a member of a cluster
+  beanpole member    Run a member of a cluster that forms and repairs itself from a peer list
   beanpole login     Save credentials to manage a cluster from this host
   beanpole point     Point the agent or the credentials on this host at new members
   beanpole tube      Inspect and edit tubes and jobs, and set rules
@@ -177,13 +178,13 @@ fn serve(arguments: &Arguments, bug: Option<Bug>) -> Step {
     logging::start(loaded.config.verbosity, loaded.config.log_format);
     notice.iter().for_each(|notice| tracing::warn!(target: "beanpole", "{notice}"));
     loaded.warnings.iter().for_each(|warning| tracing::warn!(target: "beanpole", "{warning}"));
-    match server::run_with(loaded.config, &added) {
-        Ok(()) => Ok(()),
-        Err(error) => {
-            tracing::error!(target: "beanpole", "{}", Chain(&error));
-            Err(ExitCode::from(exit_status(&error)))
-        }
-    }
+    server::run_with(loaded.config, &added).map_err(|error| server_failed(&error))
+}
+
+/// Logs why the server has ended, and returns the status.
+pub(super) fn server_failed(error: &RunError) -> ExitCode {
+    tracing::error!(target: "beanpole", "{}", Chain(error));
+    ExitCode::from(exit_status(error))
 }
 
 /// Fails for a certificate that would keep a member out of its cluster. A start only warns of that.

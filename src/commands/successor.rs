@@ -43,6 +43,20 @@ impl Successor {
         start(layout, true, settle).map_err(setup_failed)?.run(bug)
     }
 
+    /// Reports the result, and starts nothing.
+    pub(super) fn leave_stopped(self, is_json: bool) -> Step {
+        let Self { layout, mut outcome, previous } = self;
+        if layout.is_service {
+            layout.hand_over().map_err(setup_failed)?;
+        }
+        if let Some(previous) = &previous {
+            outcome.text +=
+                &format!("\nThe previous data is in {}. Never start it again.", previous.display());
+        }
+        outcome.json["previous"] = json!(previous.map(|it| it.display().to_string()));
+        report(Ok(outcome), is_json)
+    }
+
     /// Starts the server. Without `must_run`, one that was set up by hand and has no unit is left to its operator.
     pub(super) fn start(self, must_run: bool, is_json: bool, bug: Option<Bug>) -> Step {
         let Self { layout, outcome: Outcome { text, mut json }, previous } = self;

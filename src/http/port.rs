@@ -44,6 +44,7 @@ struct Shown {
     tls: Option<TlsConfig>,
     console: Option<Arc<Console>>,
     names: Option<Arc<Names>>,
+    allows_plaintext: bool,
     denials: Throttle,
 }
 
@@ -53,6 +54,7 @@ pub struct MetricsPort {
     listener: TcpListener,
     address: SocketAddr,
     names: Option<Arc<Names>>,
+    allows_plaintext: bool,
 }
 
 impl MetricsPort {
@@ -65,12 +67,25 @@ impl MetricsPort {
         let listener = TcpListener::bind(address)?;
         listener.set_nonblocking(true)?;
         let address = listener.local_addr()?;
-        Ok(Self { listener, address, names: None })
+        Ok(Self { listener, address, names: None, allows_plaintext: false })
     }
 
     /// Accepts the certificate of an invited client only while its token is among `names`.
     pub(crate) fn with_tokens(self, names: Option<Arc<Names>>) -> Self {
         Self { names, ..self }
+    }
+
+    /// Answers other hosts without TLS, whatever the TLS settings say.
+    pub(crate) fn allowing_plaintext(self, allows_plaintext: bool) -> Self {
+        Self { allows_plaintext, ..self }
+    }
+
+    /// Shows `board` in the current runtime, until the result is dropped. It is for a process that has no server yet.
+    pub(crate) async fn show(self, board: Arc<Board>) -> io::Result<()> {
+        let (tls, console, names, denials) = Default::default();
+        let shown = Shown { board, tls, console, names, allows_plaintext: true, denials };
+        accept(&tokio::net::TcpListener::from_std(self.listener)?, &Arc::new(shown)).await;
+        Ok(())
     }
 
     /// The address that is bound, with the real port.
@@ -99,8 +114,9 @@ impl MetricsPort {
         let scheme = if tls.is_some() { "https" } else { "http" };
         include_file_metrics(&board, tls.clone());
         let has_console = console.is_some();
-        let (names, denials) = (self.names, Throttle::default());
-        let shown = Arc::new(Shown { board, tls, console, names, denials });
+        let (names, allows_plaintext, denials) =
+            (self.names, self.allows_plaintext, Throttle::default());
+        let shown = Arc::new(Shown { board, tls, console, names, allows_plaintext, denials });
         let work = move || task::block_on(&runtime, accept(&listener, &shown));
         thread::Builder::new().name("metrics".to_owned()).spawn(work)?;
         tracing::info!(target: "beanpole", "metrics are at {scheme}://{address}/metrics");
@@ -124,13 +140,14 @@ async fn accept(listener: &tokio::net::TcpListener, shown: &Arc<Shown>) {
 
 /// Answers one request. hyper itself refuses those that are too long or no HTTP.
 async fn serve(mut stream: Stream, peer: SocketAddr, shown: &Shown, slot: &Slot) {
-    let Shown { board, tls, console, names, denials } = shown;
+    let Shown { board, tls, console, names, allows_plaintext, denials } = shown;
     if let Some(config) = tls
         && let Err(error) = encrypt_if_asked(&mut stream, config).await
     {
         return config.tls.tell("TLS handshake failed on the HTTP port", peer, &error);
     }
-    let denial = tls.as_ref().and_then(|config| denial(&stream, config));
+    let denial =
+        tls.as_ref().filter(|_| !allows_plaintext).and_then(|config| denial(&stream, config));
     let certified = names.as_ref().map_or(Ok(None), |names| names.of_certificate(&stream));
     let is_encrypted = stream.is_encrypted();
     let answering = service_fn(async |request: Request<Incoming>| {

@@ -5,5 +5,6 @@ mod run;
 
 pub use beanpole_server::BindError;
 pub use process::RunError;
+pub(crate) use process::{Declared, stop_signals};
 pub use run::run;
-pub(crate) use run::run_with;
+pub(crate) use run::{run_with, serve};

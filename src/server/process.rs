@@ -1,12 +1,15 @@
 //! The errors and signals of the server process.
 
 use std::io;
+use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::signal::unix::SignalKind;
 
 use crate::reload;
 use crate::signals::Signals;
 use beanpole_config::{AddedSettings, Config};
+use beanpole_peers::Peers;
 use beanpole_raft::StartError;
 use beanpole_server::{BindError, BuildError, Server, ServerError};
 
@@ -73,28 +76,67 @@ impl RunError {
     }
 }
 
+/// What the process of a declared member has before its server starts.
+pub(crate) struct Declared {
+    pub(crate) peers: Arc<Peers>,
+    /// From [`stop_signals`]. They may have arrived already.
+    pub(crate) stop: Signals,
+    /// The longest delay of a stop, and the part of it in which a new peer list may remove the member.
+    pub(crate) stop_wait: Duration,
+    pub(crate) leave_wait: Duration,
+}
+
+/// Handles SIGTERM and SIGINT from now on.
+pub(crate) fn stop_signals() -> io::Result<Signals> {
+    Signals::new(&[SignalKind::terminate(), SignalKind::interrupt()])
+}
+
 /// The signals that the server handles. Rust ignores SIGPIPE by itself.
 pub(super) struct ServerSignals {
     stop: Signals,
     drain: Signals,
+    /// With the two times of [`Declared`].
+    delay: Option<(Arc<Peers>, Duration, Duration)>,
 }
 
 impl ServerSignals {
     /// Also lets SIGHUP read certificates and tokens again.
-    pub(super) fn new(config: &Config, added: &AddedSettings) -> io::Result<Self> {
+    pub(super) fn new(
+        config: &Config,
+        added: &AddedSettings,
+        declared: Option<Declared>,
+    ) -> io::Result<Self> {
         reload::start(config.tls.as_ref().map(|config| &config.tls), config.names.as_ref(), added)?;
-        let stop = Signals::new(&[SignalKind::terminate(), SignalKind::interrupt()])?;
-        Ok(Self { stop, drain: Signals::new(&[SignalKind::user_defined1()])? })
+        let (stop, delay) = match declared {
+            Some(it) => (
+                it.stop,
+                (!it.stop_wait.is_zero()).then_some((it.peers, it.stop_wait, it.leave_wait)),
+            ),
+            None => (stop_signals()?, None),
+        };
+        Ok(Self { stop, drain: Signals::new(&[SignalKind::user_defined1()])?, delay })
     }
 
-    /// Passes signals on to `server`, until it has stopped or failed.
+    /// Passes signals on to `server`, until it has stopped or failed. A second one ends the delay of a stop.
     pub(super) async fn control(mut self, mut server: Server) -> Result<(), ServerError> {
         loop {
             tokio::select! {
                 error = server.failed() => return Err(error),
-                () = self.stop.next() => return server.stop().await,
+                () = self.stop.next() => break,
                 () = self.drain.next() => server.drain(),
             }
         }
+        if let Some((peers, limit, leave_wait)) = &self.delay {
+            let administrator = server.administrator();
+            tokio::select! {
+                error = server.failed() => return Err(error),
+                () = self.stop.next() => {}
+                () = peers.until_dispensable(&*administrator, *leave_wait) => {}
+                () = tokio::time::sleep(*limit) => {
+                    tracing::warn!(target: "beanpole", "--stop-wait is over: stopping, although the quorum may be lost");
+                }
+            }
+        }
+        server.stop().await
     }
 }

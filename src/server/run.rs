@@ -6,7 +6,7 @@ use listenfd::ListenFd;
 use nix::unistd::{Gid, Uid, User};
 use socket2::Socket;
 
-use super::process::{RunError, ServerSignals};
+use super::process::{Declared, RunError, ServerSignals};
 use crate::http::{CONNECTIONS_MAX, MetricsPort, include_file_metrics};
 use beanpole_config::{AddedSettings, Config, StatsFormat};
 use beanpole_console::Console;
@@ -38,15 +38,21 @@ pub fn run(config: Config) -> Result<(), RunError> {
 pub(crate) fn run_with(config: Config, added: &AddedSettings) -> Result<(), RunError> {
     open_files::raise_limit();
     let runtime = task::runtime().map_err(RunError::cannot("start the runtime"))?;
-    task::block_on(&runtime, serve(config, added))
+    task::block_on(&runtime, serve(config, added, None))
 }
 
-async fn serve(config: Config, added: &AddedSettings) -> Result<(), RunError> {
-    let signals =
-        ServerSignals::new(&config, added).map_err(RunError::cannot("install signal handlers"))?;
+/// Like [`run_with`], in the current runtime.
+pub(crate) async fn serve(
+    config: Config,
+    added: &AddedSettings,
+    declared: Option<Declared>,
+) -> Result<(), RunError> {
+    let peers = declared.as_ref().map(|it| Arc::clone(&it.peers));
+    let signals = ServerSignals::new(&config, added, declared)
+        .map_err(RunError::cannot("install signal handlers"))?;
     let machine = Machine::default();
     let clock = Arc::clone(&machine.clock);
-    let mut builder = builder(&config, added).machine(machine);
+    let mut builder = builder(&config, added).peers(peers).machine(machine);
     if let Some(socket) = inherited()? {
         builder = builder.inherited_socket(socket);
     }
@@ -60,6 +66,7 @@ async fn serve(config: Config, added: &AddedSettings) -> Result<(), RunError> {
     if let Some(port) = metrics {
         let console = config.console.then(|| console(&config, &server, clock));
         port.with_tokens(config.names)
+            .allowing_plaintext(added.metrics_plaintext)
             .start(server.board(), config.tls, console)
             .map_err(RunError::cannot("serve metrics"))?;
     } else {

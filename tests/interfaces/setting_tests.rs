@@ -19,7 +19,7 @@ const TLS: &[&str] = &["--tls-certificate SCRATCH/tls/a.pem --tls-key SCRATCH/tl
 const CONSOLE: &[&str] =
     &["--metrics 127.0.0.1:11380 --console --console-password SCRATCH/password"];
 
-const SETTINGS: [Setting; 41] = [
+const SETTINGS: [Setting; 42] = [
     (
         "data_dir",
         "\"SCRATCH/data\"",
@@ -29,6 +29,7 @@ const SETTINGS: [Setting; 41] = [
     ("listen", "\"127.0.0.2\"", &["-l 127.0.0.2", "--listen=127.0.0.2"]),
     ("port", "11399", &["-p 11399", "-p11399", "--port 11399"]),
     ("metrics", "\"127.0.0.1:11380\"", &["--metrics 127.0.0.1:11380"]),
+    ("metrics_plaintext", "true", &["--metrics-plaintext"]),
     ("console", "true", CONSOLE),
     ("console_password", "\"SCRATCH/password\"", CONSOLE),
     ("tls_certificate", "\"SCRATCH/tls/a.pem\"", TLS),

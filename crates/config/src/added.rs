@@ -13,7 +13,7 @@ use serde::{Deserialize, Deserializer, Serialize, forward_to_deserialize_any};
 use super::issuing::Issuing;
 use super::keyring::MemberKeyring;
 use super::path::path_parser;
-use super::settings::lossy;
+use super::settings::{is_default, lossy};
 
 /// The settings that were added after 0.2.0, from one source or from all of them.
 #[derive(Clone, Debug, Default, Args, Deserialize, Serialize)]
@@ -22,6 +22,11 @@ pub struct AddedSettings {
     /// Format statistics like this beanstalkd version (default 1.13); 1.12 does not quote names
     #[arg(long, value_name = "VERSION")]
     pub stats_format: Option<StatsFormat>,
+
+    /// Serve metrics and the console to other hosts without TLS, even with --tls-only or --tls-verify-clients
+    #[arg(long, help_heading = "Security")]
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub metrics_plaintext: bool,
 
     /// The private key of --tls-ca, with which a member renews its certificate and invites other hosts
     #[arg(long, value_name = "FILE", value_parser = path_parser(), help_heading = "Security")]

@@ -3,11 +3,13 @@
 //!
 //! `settings` lists every key with its kind and default, and a new setting goes into `added`. `layer` merges the
 //! sources, `file` reads the configuration file, and `cluster` checks the table `[cluster]`. `value`, `number`, `path`
-//! and `word` read and write single values. `member_flags` has the flags for a new member's file.
+//! and `word` read and write single values. `member_flags` has the flags for a new member's file, and
+//! `declaration` reads the file of `beanpole member`.
 
 mod added;
 mod cluster;
 mod compat;
+mod declaration;
 mod error;
 mod file;
 mod issuing;
@@ -33,6 +35,7 @@ pub use beanpole_server::limits::{JOB_SIZE_MAX_LIMIT, PORT_DEFAULT};
 pub use beanpole_server::{Address, ClusterConfig, TlsConfig};
 #[doc(hidden)]
 pub use compat::Extras;
+pub use declaration::{open_secret_files, read_declaration};
 pub use error::ConfigError;
 pub use issuing::{Issuing, certificate_seconds};
 pub use keyring::MemberKeyring;

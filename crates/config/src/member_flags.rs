@@ -1,6 +1,7 @@
 //! The server's flags as the commands that set up a member take them: they go into its configuration file.
 
 use std::collections::BTreeMap;
+use std::ffi::OsString;
 use std::path::Path;
 
 use clap::error::ErrorKind;
@@ -9,7 +10,8 @@ use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
 use toml::Value;
 
 use super::added::AddedSettings;
-use super::layer::{Layer, Source};
+use super::error::ConfigError;
+use super::layer::{Layer, Source, variable};
 use super::settings::{KEYS, Settings};
 use super::value::{Kind, read_value};
 
@@ -68,6 +70,27 @@ impl MemberFlags {
     /// The keys and values. A key of the table `[cluster]` begins with `cluster.`.
     pub fn values(&self) -> &BTreeMap<&'static str, Value> {
         &self.0
+    }
+
+    /// The `variables` that no flag overrides. The flags reach the server in a file, which the others would override.
+    pub fn remaining(
+        &self,
+        variables: impl Iterator<Item = (OsString, OsString)>,
+    ) -> Vec<(OsString, OsString)> {
+        variables.filter(|(name, _)| self.0.keys().all(|key| *name != *variable(key))).collect()
+    }
+
+    /// The settings that these flags and `variables` give a process whose configuration file does not exist yet.
+    ///
+    /// # Errors
+    ///
+    /// A variable is invalid.
+    pub fn before_file(
+        &self,
+        variables: impl Iterator<Item = (OsString, OsString)>,
+    ) -> Result<Settings, ConfigError> {
+        let (of_variables, _) = Layer::of_variables(variables)?;
+        Ok(self.over(&Layer::default()).over(of_variables).settings())
     }
 
     /// These values over those of `file` that the command keeps.

@@ -51,6 +51,7 @@ pub(super) const KEYS: &[(&str, Kind, Preset)] = &[
     ("listen", Kind::Text, Typed("0.0.0.0")),
     ("port", Kind::Number { most: u16::MAX as u64 }, Shared(|| limits::PORT_DEFAULT.into())),
     ("metrics", Kind::Address, Unset),
+    ("metrics_plaintext", Kind::Switch, Typed("false")),
     ("console", Kind::Switch, Typed("false")),
     ("console_password", Kind::Path, Unset),
     ("tls_certificate", Kind::Path, Unset),

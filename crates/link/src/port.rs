@@ -164,6 +164,8 @@ impl MemberPort {
             match done {
                 Ok(Ok(Some(accepted))) => return accepted,
                 Ok(Ok(None)) => {}
+                // This is how a leader learns the id of a process that has got one before it is added.
+                Ok(Err((_, Rejection::WrongMember { asked: 0, .. }))) => {}
                 Ok(Err((address, rejection))) => {
                     match rejection {
                         Rejection::NotAMemberYet { asked, .. } => self.expected.note(asked),

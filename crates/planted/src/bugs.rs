@@ -137,6 +137,9 @@ bugs! {
     ServesWithoutQuorum, "serves-without-quorum", "Q14",
         "a member without a quorum keeps its clients";
 
+    FormsWithoutAll, "forms-without-all", "Q1",
+        "empty peers form a cluster although a listed peer is unreachable";
+
     // Memory.
     MemoryUnbounded, "memory-unbounded", "Q10",
         "the budget for memory counts 64-fold";

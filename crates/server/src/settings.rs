@@ -10,6 +10,7 @@ use super::limits::{
     DISK_FREE_MIN_FLOOR, JOB_SIZE_MAX_DEFAULT, PORT_DEFAULT, SEGMENT_SIZE_MAX_DEFAULT,
 };
 use super::options::{Address, ClusterConfig, Enrolment, Options, TlsConfig};
+use beanpole_peers::Peers;
 use beanpole_raft::{CheckpointLimits, SyncPolicy};
 use beanpole_system::memory;
 
@@ -38,6 +39,7 @@ pub(crate) struct Settings {
     pub(crate) posts_metrics: bool,
     pub(crate) other_files: u64,
     pub(crate) cluster: Option<ClusterConfig>,
+    pub(crate) peers: Option<Arc<Peers>>,
 }
 
 impl Settings {
@@ -72,6 +74,7 @@ impl Default for Settings {
             posts_metrics: false,
             other_files: 0,
             cluster: None,
+            peers: None,
         }
     }
 }

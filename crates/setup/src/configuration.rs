@@ -77,6 +77,35 @@ impl MemberAddress {
         self.with_port(&self.host, MEMBER_PORT_OFFSET)
     }
 
+    /// The address that its member port binds.
+    pub fn member_listen(&self) -> String {
+        self.with_port(&self.listened(), MEMBER_PORT_OFFSET)
+    }
+
+    /// The address of its HTTP port, unless the settings have another.
+    pub fn default_metrics(&self) -> String {
+        self.with_port("127.0.0.1", METRICS_PORT_OFFSET)
+    }
+
+    /// Reads HOST or HOST:PORT, with the member port, as peer lists have it. `default_port` is the base port.
+    ///
+    /// # Errors
+    ///
+    /// It is no such address.
+    pub fn of_peer(text: &str, default_port: u16) -> Result<Self, SetupError> {
+        let text = text.trim();
+        let has_port = text.parse::<IpAddr>().is_err() && !text.ends_with(']');
+        let address = match text.rsplit_once(':').filter(|_| has_port) {
+            Some((host, _)) => base_port(text).and_then(|port| Self::new(host, port).ok()),
+            None => Self::new(text, default_port).ok(),
+        };
+        address.ok_or_else(|| {
+            SetupError::Invalid(format!(
+                "invalid peer {text:?}: expected HOST, or HOST:PORT with the member port"
+            ))
+        })
+    }
+
     fn with_port(&self, host: &str, offset: u16) -> String {
         let port = self.base_port + offset;
         if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
@@ -185,10 +214,10 @@ pub(crate) fn write(
         ("tokens", file(TOKENS)),
     ];
     if !table.contains_key("metrics") {
-        settings.push(("metrics", address.with_port("127.0.0.1", METRICS_PORT_OFFSET).into()));
+        settings.push(("metrics", address.default_metrics().into()));
     }
     let cluster = vec![
-        ("listen", address.with_port(&listened, MEMBER_PORT_OFFSET).into()),
+        ("listen", address.member_listen().into()),
         ("address", address.member().into()),
         ("client_address", address.with_port(&address.host, TLS_PORT_OFFSET).into()),
         ("secret_file", file(SECRET)),

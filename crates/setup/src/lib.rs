@@ -7,8 +7,11 @@
 //! After a disaster, a `replacement` exchanges the contents of a data directory, and `inheritance` gives them the keys.
 //! `rejoin` decides what `join` does with a directory that has data.
 //! A key rotation changes a member's `rotation_files`, and `succession` moves a profile to the new CA.
+//! `declared_member` and `declared_client` take a declared secret in place of a join token.
 
 mod configuration;
+mod declared_client;
+mod declared_member;
 mod error;
 mod files;
 mod inheritance;
@@ -28,6 +31,8 @@ mod token;
 mod toml_editor;
 
 pub use configuration::{CLIENT_SOCKET, MEMBER_PORT_OFFSET, MemberAddress};
+pub use declared_client::DeclaredAccess;
+pub use declared_member::DeclaredMember;
 pub use error::SetupError;
 pub use files::replace_private;
 pub use inheritance::{Keys, Restore, inherit_credentials, read_recovery_key};

@@ -60,6 +60,12 @@ pub fn prepare_restored(
     address: &MemberAddress,
     certificate_seconds: u32,
 ) -> Result<(), SetupError> {
+    create_keys(layout)?;
+    finish(layout, address, certificate_seconds)
+}
+
+/// Gives the first member of a cluster the keys that it lacks.
+pub(crate) fn create_keys(layout: &Layout) -> Result<(), SetupError> {
     let dir = layout.credentials();
     create_private_dir(&layout.data_dir)?;
     dir.write(ORIGIN, CREATE)?;
@@ -68,8 +74,7 @@ pub fn prepare_restored(
     }
     let key = dir.keep(CA_KEY, || Ok(new_key()))?;
     dir.keep(CA, || Ok(Issuer::self_signed(&key)?))?;
-    dir.keep(SECRET, || Ok(Secret::random(32).0))?;
-    finish(layout, address, certificate_seconds)
+    dir.keep(SECRET, || Ok(Secret::random(32).0)).map(drop)
 }
 
 /// Prepares a member with the keys of the cluster that has invited it.
@@ -93,18 +98,34 @@ pub async fn prepare_joining(
     }
     let cluster = Pinned::find(token).await?;
     let (reply, _) = cluster.redeem(&dir, None).await?;
-    let AccessReply::Member { ca_key, secret, certificate_seconds, .. } = reply else {
-        return Err(SetupError::of_reply(Reply::Access(reply)));
+    let certificate_seconds =
+        save_keys(layout, (&cluster.ca, cluster.generation()), Reply::Access(reply))?;
+    dir.write(INVITATION, &token.name())?;
+    finish(layout, address, certificate_seconds)
+}
+
+/// Saves the keys in the `reply` of a cluster with this CA and generation. Returns its lifetime of certificates.
+pub(crate) fn save_keys(
+    layout: &Layout,
+    (ca, generation): (&str, u64),
+    reply: Reply,
+) -> Result<u32, SetupError> {
+    let Reply::Access(AccessReply::Member { ca_key, secret, certificate_seconds, .. }) = reply
+    else {
+        return Err(SetupError::of_reply(reply));
     };
     create_private_dir(&layout.data_dir)?;
-    for (name, text) in
-        [(ORIGIN, JOIN), (CA, &cluster.ca), (CA_KEY, &ca_key.0), (SECRET, &secret.0)]
-    {
+    let (dir, generation) = (layout.credentials(), format!("{generation}\n"));
+    for (name, text) in [
+        (ORIGIN, JOIN),
+        (CA, ca),
+        (CA_KEY, &ca_key.0),
+        (SECRET, &secret.0),
+        (KeyFiles::GENERATION, &generation),
+    ] {
         dir.write(name, text)?;
     }
-    dir.write(INVITATION, &token.name())?;
-    dir.write(KeyFiles::GENERATION, &format!("{}\n", cluster.generation()))?;
-    finish(layout, address, u32::try_from(certificate_seconds).unwrap_or(u32::MAX))
+    Ok(u32::try_from(certificate_seconds).unwrap_or(u32::MAX))
 }
 
 fn check(layout: &Layout, address: &MemberAddress) -> Result<(), SetupError> {
@@ -122,7 +143,7 @@ fn check(layout: &Layout, address: &MemberAddress) -> Result<(), SetupError> {
     }
 }
 
-fn finish(
+pub(crate) fn finish(
     layout: &Layout,
     address: &MemberAddress,
     certificate_seconds: u32,

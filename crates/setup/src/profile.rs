@@ -10,6 +10,7 @@ use std::time::Duration;
 use rustix::fs::FlockOperation;
 use tokio::time::{sleep, timeout};
 
+use super::declared_client::{DeclaredAccess, MEMBERS, TOKEN};
 use super::error::SetupError;
 use super::files::{Directory, lock_dir};
 use super::member_list::MemberList;
@@ -25,12 +26,12 @@ use beanpole_protocol::admin::{
 use beanpole_system::random;
 use beanpole_tls::{Files, Generations, KeyFiles, Tls, new_key, signing_request};
 
-const TOKEN: &str = "token";
-const MEMBERS: &str = "members";
 /// Member addresses that the user has given and the cluster does not list, such as public ones.
 const OTHER_ADDRESSES: &str = "other-addresses";
 /// The name of the invitation. It is written last, so a profile with it is complete.
 const JOINED: &str = "joined";
+/// Stands for that name in a profile from a declared secret.
+const DECLARED: &str = "declared";
 /// An agent's join token, for when its own token has expired or was lost in a restore.
 const JOIN_TOKEN: &str = "join-token";
 
@@ -58,6 +59,8 @@ pub struct Profile {
     pub credentials: Credentials,
     members: MemberList,
     other_addresses: Vec<String>,
+    /// Takes the place of a saved join token.
+    declared: Option<DeclaredAccess>,
 }
 
 impl Profile {
@@ -82,7 +85,14 @@ impl Profile {
         let tls = Arc::new(tls.remembering(Arc::new(generations)));
         let members = MemberList::parse(&dir.read(MEMBERS)?);
         let other_addresses = read_other_addresses(&dir)?;
-        Ok(Self { credentials: read_token(&dir)?, dir, tls, members, other_addresses })
+        Ok(Self {
+            credentials: read_token(&dir)?,
+            dir,
+            tls,
+            members,
+            other_addresses,
+            declared: None,
+        })
     }
 
     /// Whether the profile in `dir` comes from this join token.
@@ -114,6 +124,32 @@ impl Profile {
         Self::enrol(Directory(dir), Pinned::find(token).await?, token).await
     }
 
+    /// Creates a profile with a declared secret. If `dir` has one from such a secret and no member answers, an agent
+    /// may `reuse` it.
+    ///
+    /// # Errors
+    ///
+    /// No member accepts the secret, or a file cannot be written.
+    pub async fn declare(
+        dir: PathBuf,
+        access: &DeclaredAccess,
+        reuse: bool,
+    ) -> Result<Self, SetupError> {
+        let dir = Directory(dir);
+        let is_reusable = reuse && dir.find(JOINED)?.as_deref() == Some(DECLARED);
+        let enrolled = access.enrol(&dir).await;
+        let mut profile = match enrolled {
+            Err(error) if !is_reusable => return Err(error),
+            _ => Self { declared: Some(access.clone()), ..Self::open(dir.0)? },
+        };
+        if enrolled.is_ok() {
+            // The client addresses follow from the member addresses, if this fails.
+            drop(timeout(ASK_LIMIT, profile.update(profile.shuffled_addresses())).await);
+            profile.dir.write(JOINED, DECLARED)?;
+        }
+        Ok(profile)
+    }
+
     /// A service starts even if it is refused, because a restore or a new invitation can end that.
     async fn resume(mut self, token: &JoinToken) -> Result<Self, SetupError> {
         // A fleet's invitation keeps its name when it gets a new secret. The directory may be read-only.
@@ -124,8 +160,14 @@ impl Profile {
         }
     }
 
-    /// Gets a new token with the saved join token. Asks `addresses`, because the members in that may be gone.
+    /// Gets a new token with the declared secret, or with the saved join token. For the latter it asks `addresses`,
+    /// because the members in that may be gone.
     async fn rejoin(&mut self, addresses: Vec<String>) -> Result<(), SetupError> {
+        if let Some(access) = &self.declared {
+            access.enrol(&self.dir).await?;
+            self.tls.reload()?;
+            return self.reread();
+        }
         let refused = |why: &str| SetupError::Refused(why.to_owned());
         let saved = self.dir.find(JOIN_TOKEN)?.ok_or_else(|| refused("there is no join token"))?;
         let token = JoinToken::read(&saved, Role::Agent)?;
@@ -355,11 +397,18 @@ impl Profile {
         loop {
             let credentials = self.credentials.clone();
             let refreshed = self.refresh_agent().await;
-            refusals =
-                if matches!(refreshed, Err(SetupError::Refused(_))) { refusals + 1 } else { 0 };
+            // A declared agent also follows a cluster with a new CA, whose members it cannot verify yet.
+            let is_refused = matches!(refreshed, Err(SetupError::Refused(_)))
+                || self.declared.is_some() && refreshed.is_err();
+            refusals = if is_refused { refusals + 1 } else { 0 };
             warn_once(&mut logged, "cannot update the members and the certificate", refreshed);
             if refusals % REJOIN_ROUNDS == 1 {
-                let what = "cannot join again, so this host may need `beanpole agent --join` with a new invitation";
+                let what = match self.declared {
+                    Some(_) => "cannot join again with the declared secret",
+                    None => {
+                        "cannot join again, so this host may need `beanpole agent --join` with a new invitation"
+                    }
+                };
                 warn_once(&mut logged_rejoin, what, self.rejoin(self.shuffled_addresses()).await);
             }
             if self.credentials != credentials {

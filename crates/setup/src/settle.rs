@@ -176,7 +176,7 @@ pub async fn wait_until_serving(layout: &Layout) -> Result<(), SetupError> {
 }
 
 /// Frees their names. Their tokens must also end because a token is enough to get a certificate from the new CA.
-async fn revoke_hosts_of_old_ca(layout: &Layout) -> Result<(), SetupError> {
+pub(crate) async fn revoke_hosts_of_old_ca(layout: &Layout) -> Result<(), SetupError> {
     let mark = layout.credentials().path(NEW_CA);
     if !mark.exists() {
         return Ok(());

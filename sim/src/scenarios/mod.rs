@@ -5,6 +5,7 @@ mod agents;
 mod clients;
 mod cuts;
 mod deaths;
+mod declared;
 mod disks;
 mod freezes;
 mod membership;
@@ -55,6 +56,11 @@ pub fn all() -> Vec<Scenario> {
             five_members_replace_each_dead_leader_within_a_second,
             two_members_that_start_without_dns_outlive_the_third,
             a_member_with_a_hung_disk_does_not_confirm_a_snapshot;
+        declared:
+            declared_peers_form_one_cluster_under_crashes_and_partitions,
+            an_empty_peer_replaces_its_former_self_under_crashes_and_partitions,
+            two_empty_peers_form_no_second_cluster,
+            the_membership_follows_lists_that_change_at_different_times;
         disks:
             overlapping_writes_lose_no_acknowledged_job_in_a_power_failure,
             a_put_waits_for_little_more_than_one_slow_write;

@@ -1,4 +1,5 @@
-//! The names of clients, the hashes of their tokens, and their rights: from a file, and from the replicated state.
+//! The names of clients, the hashes of their tokens, and their rights: from a file, from a declaration, and from
+//! the replicated state.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -49,6 +50,8 @@ pub struct NamesError {
 pub struct Names {
     path: PathBuf,
     entries: RwLock<BTreeMap<String, Entry>>,
+    /// The clients in the member's declaration. Their names hide the same ones elsewhere.
+    declared: RwLock<BTreeMap<String, Entry>>,
     /// The tokens in `book`.
     replicated: RwLock<BTreeMap<String, Entry>>,
     /// The tokens and invitations as of the end of the member's log; `None` until it has been read.
@@ -116,6 +119,7 @@ impl Names {
         Ok(Self {
             path: path.to_owned(),
             entries: RwLock::new(entries.collect()),
+            declared: RwLock::default(),
             replicated: RwLock::default(),
             book: watch::Sender::new(None),
             is_issuing: AtomicBool::new(false),
@@ -161,9 +165,22 @@ impl Names {
         self.book.send_replace(Some(Arc::clone(book)));
     }
 
-    /// Whether the file has this name.
+    /// Replaces the declared clients. Each has a name, the hash of its token, and its permissions.
+    pub(crate) fn declare(&self, clients: impl Iterator<Item = (String, [u8; 32], Rights)>) {
+        let entries = clients.map(|(name, hash, rights)| (name, (Proof::Token(hash), rights)));
+        update(&mut self.declared.write(), entries.collect());
+    }
+
+    pub(crate) fn declared_hash(&self, name: &str) -> Option<[u8; 32]> {
+        match self.declared.read().get(name)?.proof {
+            Proof::Token(hash) => Some(hash),
+            Proof::Nothing | Proof::Socket => None,
+        }
+    }
+
+    /// Whether the file or the declaration has this name.
     pub(crate) fn is_in_file(&self, name: &str) -> bool {
-        self.entries.read().contains_key(name)
+        self.entries.read().contains_key(name) || self.declared.read().contains_key(name)
     }
 
     pub(crate) fn path(&self) -> &Path {
@@ -181,7 +198,11 @@ impl Names {
     /// What the owner of a token may do; `None` if the token is wrong.
     pub fn of_token(&self, credentials: &Credentials) -> Option<Arc<Access>> {
         let hash = hash(credentials.token());
-        [&self.entries, &self.replicated].into_iter().find_map(|entries| {
+        let sources: &[_] = match self.declared_hash(credentials.name()) {
+            Some(_) => &[&self.declared],
+            None => &[&self.entries, &self.replicated],
+        };
+        sources.iter().find_map(|entries| {
             let entries = entries.read();
             let found = entries.get(credentials.name());
             let Some(Entry { proof: Proof::Token(right), access }) = found else { return None };
@@ -213,6 +234,14 @@ impl Names {
         if !holder.is_marked() && !self.is_issuing.load(Ordering::Relaxed) {
             return Ok(None);
         }
+        if let Some(Entry { proof: Proof::Token(hash), access }) =
+            self.declared.read().get(holder.name())
+        {
+            let is_its_token = holder.has_token(hash) == Some(true);
+            return is_its_token
+                .then(|| Some(Arc::clone(access)))
+                .ok_or(CertificateRefusal::Revoked);
+        }
         let book = self.book().ok_or(CertificateRefusal::Unknown)?;
         // Without a mark it is from 0.3.0, and so older than any token of a later level.
         let is_its_token = |token: &&Credential| {
@@ -235,7 +264,8 @@ impl Names {
     /// How many commands were refused, by name.
     pub fn refused(&self) -> Vec<(String, u64)> {
         let mut refused = BTreeMap::<String, u64>::new();
-        for (name, entry) in self.entries.read().iter().chain(self.replicated.read().iter()) {
+        let sources = [&self.entries, &self.declared, &self.replicated].map(RwLock::read);
+        for (name, entry) in sources.iter().flat_map(|entries| entries.iter()) {
             *refused.entry(name.clone()).or_default() +=
                 entry.access.refused.load(Ordering::Relaxed);
         }

@@ -44,6 +44,9 @@ pub(super) fn settings(settings: &Settings) -> Result<(), BuildError> {
         None if settings.cluster.is_some() => return Err(needs("cluster", "data_dir")),
         _ => {}
     }
+    if settings.peers.is_some() && settings.cluster.is_none() {
+        return Err(needs("peers", "cluster"));
+    }
     if settings.cluster.is_some() && settings.sync != SyncPolicy::Always {
         return Err(needs("cluster", "SyncPolicy::Always"));
     }

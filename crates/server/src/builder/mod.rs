@@ -18,6 +18,7 @@ use crate::listener::Ports;
 use crate::options::{Address, ClusterConfig, Enrolment, Machine, Options, TlsConfig};
 use crate::server::Server;
 use crate::settings::Settings;
+use beanpole_peers::Peers;
 use beanpole_raft::SyncPolicy;
 
 /// The settings of a server that has not started yet. See [`Server::builder`].
@@ -191,6 +192,13 @@ impl ServerBuilder {
     /// directory, it waits until it is told to create a cluster or is added to one. Default: a single server.
     pub fn cluster(mut self, cluster: impl Into<Option<ClusterConfig>>) -> Self {
         self.settings.cluster = cluster.into();
+        self
+    }
+
+    /// Makes a member follow a declaration. [`Peers::bootstrap`] must have prepared its data directory. Default: only
+    /// operators change the membership.
+    pub fn peers(mut self, peers: impl Into<Option<Arc<Peers>>>) -> Self {
+        self.settings.peers = peers.into();
         self
     }
 

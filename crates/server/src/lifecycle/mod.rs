@@ -17,11 +17,11 @@ use crate::context::{MemberFacts, ServerContext, Slots};
 use crate::error::{OPEN_SOCKET, ServerError};
 use crate::listener::{Listeners, Port, Ports};
 use crate::metrics::{keep_copied, keep_posted};
-use crate::operator::{Operator, Remote};
+use crate::operator::{Operator, Probes, Remote};
 use crate::options::Machine;
 use crate::settings::Settings;
 use beanpole_admin::AdminSocket;
-use beanpole_link::MemberPort;
+use beanpole_link::{Guests, MemberPort};
 use beanpole_metrics::{Board, PHASE_ENDING};
 use beanpole_planted::{self as planted, Bug};
 use beanpole_protocol::admin::{PHASE_REPLAYING, PHASE_WAITING};
@@ -73,8 +73,10 @@ impl Lifecycle {
         self.board.enter(PHASE_REPLAYING);
         let Ports { plain, with_tls, members } = ports;
         let remote = Remote::of(&self.settings);
-        let members = members.map(|port| match &remote {
-            Some(remote) => port.with_guests(Arc::clone(remote) as _),
+        let guests = remote.clone().map(|remote| remote as Arc<dyn Guests>);
+        let probes = self.settings.peers.clone().map(|peers| Probes::new(peers, guests.clone()));
+        let members = members.map(|port| match probes.clone().map(|it| it as _).or(guests) {
+            Some(guests) => port.with_guests(guests),
             None => port,
         });
         let cluster = members.map(|port| self.cluster_options(&plain, port));
@@ -106,11 +108,7 @@ impl Lifecycle {
             plain.name(),
             Arc::clone(&self.board),
         );
-        if let Some(remote) = remote {
-            remote.answer_with(&operator);
-            task::spawn_in(&mut self.tasks, node.administration().read_logged_credentials());
-            task::spawn_in(&mut self.tasks, Arc::clone(&operator).watch_fleets());
-        }
+        self.serve_guests(&operator, remote, probes);
         self.control.answer_with(Some(Arc::clone(&operator) as _));
         if let Some(admin) = admin {
             task::spawn_in(&mut self.tasks, admin.run(Arc::clone(&operator) as _));
@@ -130,6 +128,23 @@ impl Lifecycle {
             && !planted::is(Bug::ServesWithoutQuorum);
         let ports = [plain].into_iter().chain(with_tls).collect();
         self.serve_clients(Listeners { closes, server, lease, ports }, node, operator).await
+    }
+
+    /// Starts to answer the connections to the member port that are no links.
+    fn serve_guests(
+        &mut self,
+        operator: &Arc<Operator>,
+        remote: Option<Arc<Remote>>,
+        probes: Option<Arc<Probes>>,
+    ) {
+        if let Some(probes) = probes {
+            task::spawn_in(&mut self.tasks, probes.answer_with(operator));
+        }
+        if let Some(remote) = remote {
+            remote.answer_with(operator);
+            task::spawn_in(&mut self.tasks, operator.member.clone().read_logged_credentials());
+            task::spawn_in(&mut self.tasks, Arc::clone(operator).watch_fleets());
+        }
     }
 
     /// The identity to give the data directory if it is new. A future member waits here until it creates or joins a

@@ -61,7 +61,9 @@ impl Operator {
             AccessRequest::Tokens { after } => self.tokens(after.as_deref()).await,
             AccessRequest::Renew { name, signing_request } => {
                 let book = self.names().and_then(Names::book).unwrap_or_default();
-                self.certify(name, book.entries.get(name).map(|it| it.hash), signing_request)?
+                let declared = self.names().and_then(|names| names.declared_hash(name));
+                let hash = declared.or_else(|| book.entries.get(name).map(|it| it.hash));
+                self.certify(name, hash, signing_request)?
             }
             AccessRequest::NewToken { name, .. } => {
                 self.require_free_name(name)?;
@@ -200,7 +202,7 @@ impl Operator {
         signing_request: Option<&str>,
         request: &AccessRequest,
     ) -> Result<Reply, Refusal> {
-        let enrolment = self.enrolment()?;
+        self.enrolment()?;
         self.require_newest_generation()?;
         let book = self.current_credentials().await;
         let record = book.entries.get(invitation).and_then(Credential::invitation);
@@ -225,13 +227,20 @@ impl Operator {
         };
         Ok(Reply::Access(match signing_request {
             Some(signing_request) => self.certify(&name, hash_of(claim), signing_request)?,
-            None => AccessReply::Member {
-                ca_key: SecretText(enrolment.issuer.key().to_owned()),
-                secret: enrolment.secret.clone(),
-                certificate_seconds: enrolment.issuer.life().as_secs(),
-                settings: self.settings.clone(),
-            },
+            None => self.member_keys()?,
         }))
+    }
+
+    /// What a new member needs. The caller must have authorized it.
+    pub(super) fn member_keys(&self) -> Result<AccessReply, Refusal> {
+        self.require_newest_generation().and(self.require_settled_keys("add a member"))?;
+        let enrolment = self.enrolment()?;
+        Ok(AccessReply::Member {
+            ca_key: SecretText(enrolment.issuer.key().to_owned()),
+            secret: enrolment.secret.clone(),
+            certificate_seconds: enrolment.issuer.life().as_secs(),
+            settings: self.settings.clone(),
+        })
     }
 
     /// Issues a certificate for the token with this name and hash.
@@ -257,7 +266,7 @@ impl Operator {
             None => "this server does not check tokens: set `tokens` to a file, which may be empty"
                 .to_owned(),
             Some(it) if it.names.is_in_file(name) => {
-                format!("the name {name} is already in the tokens file")
+                format!("the name {name} is already in the tokens file or the declaration")
             }
             Some(_) => return Ok(()),
         }))

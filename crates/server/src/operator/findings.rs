@@ -19,6 +19,7 @@ impl Operator {
             .into_iter()
             .chain(self.rotation_problem(member))
             .chain(self.generation_problem(member))
+            .chain(self.declaration_problems(member))
             .collect();
         Findings { settings: self.settings.clone(), problems, ..Findings::default() }
     }

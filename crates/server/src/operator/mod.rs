@@ -4,11 +4,13 @@
 //! leader, and arrive there through [`Delegate`]. `rule_checks` validates new rules, `files` serves remote backups, and
 //! `findings` looks for problems. `remote` authenticates callers on the member port, who may see only `visible` tubes.
 //! `access`, `revoking` and `fleets` change tokens as `credentials` decides.
-//! `rotation` replaces the cluster's keys, and `followers` remembers which hosts have the new CA.
+//! `rotation` replaces the cluster's keys, and `followers` remembers which hosts have the new CA. `declared`
+//! connects the member to its peer list.
 
 mod access;
 mod changes;
 mod credentials;
+mod declared;
 mod failed;
 mod files;
 mod findings;
@@ -45,6 +47,7 @@ use beanpole_protocol::admin::{Administrator, Findings, RefusedPuts, Reply, Requ
 use beanpole_raft::{Administration, Delegate, Refusal, Scope};
 use beanpole_system::disk::Disk;
 
+pub(crate) use declared::Probes;
 pub(crate) use remote::Remote;
 pub(crate) use state::{Operator, SLICE_PAUSE};
 
@@ -99,6 +102,7 @@ impl Operator {
             board,
             first_enrolment: settings.enrolment.clone(),
             keyring: settings.keyring.clone(),
+            peers: settings.peers.clone(),
             followers: followers::Followers::default(),
             rotating: tokio::sync::Mutex::default(),
             tls: settings.tls.as_ref().map(|config| Arc::clone(&config.tls)),

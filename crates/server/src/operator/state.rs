@@ -13,6 +13,7 @@ use crate::context::ServerContext;
 use crate::keyring::Keyring;
 use crate::options::Enrolment;
 use beanpole_metrics::Board;
+use beanpole_peers::Peers;
 use beanpole_protocol::admin::PAGE_MAX;
 use beanpole_queue::LogicalTime;
 use beanpole_raft::Administration;
@@ -34,6 +35,7 @@ pub(crate) struct Operator {
     /// The keys at the start. Use [`Self::current_enrolment`].
     pub(super) first_enrolment: Option<Arc<Enrolment>>,
     pub(super) keyring: Option<Arc<dyn Keyring>>,
+    pub(super) peers: Option<Arc<Peers>>,
     pub(super) followers: Followers,
     /// Held while the leader takes a step of a key rotation.
     pub(super) rotating: tokio::sync::Mutex<()>,

@@ -30,4 +30,5 @@ pub use command::{
 pub use error::BackupError;
 pub use restore::Restoration;
 pub use restored::{Outcome, Restored};
+pub use retention::newest_in;
 pub use salvage::confirmation;

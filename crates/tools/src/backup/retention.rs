@@ -53,6 +53,20 @@ pub(super) fn prune(
     removed.map(|(_, path)| remove(&path).map_err(failed("remove", &path)).map(|()| path)).collect()
 }
 
+/// The backup in `dir` that is complete to the latest time.
+///
+/// # Errors
+///
+/// There is none, or the directory cannot be read.
+pub fn newest_in(dir: &Path) -> Result<PathBuf, BackupError> {
+    let paths =
+        RealDisk.list(dir).map_err(failed("list", dir))?.into_iter().map(|name| dir.join(name));
+    let dated =
+        paths.filter_map(|path| note_of(&path).map(|it| (it.complete_to_ms, it.entry, path)));
+    let none = || failed("find a backup in", dir)(io::Error::other("it has no complete one"));
+    dated.max().map(|(.., path)| path).ok_or_else(none)
+}
+
 /// `None` for anything but a complete backup. A link, such as `latest`, is not one.
 fn note_of(path: &Path) -> Option<BackupNote> {
     let kind = path.symlink_metadata().ok()?.file_type();

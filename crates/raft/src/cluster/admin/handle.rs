@@ -19,7 +19,7 @@ use crate::tube_times::TubeTimes;
 use crate::types::leading;
 use beanpole_member::early::Scope;
 use beanpole_planted::{self as planted, Bug};
-use beanpole_protocol::admin::{Reply, Request};
+use beanpole_protocol::admin::{ClusterStatus, Reply, Request};
 use beanpole_protocol::trunk::{ClusterView, MemberView};
 use beanpole_queue::{
     Level, LogicalTime, MemberId, OperatorAction, OperatorOutcome, Part, Precondition, Queue,
@@ -172,6 +172,31 @@ impl Administration {
     /// On the leader, keeps members from being added or removed until the result is dropped.
     pub async fn hold_membership(&self) -> Result<tokio::sync::MutexGuard<'_, ()>, Refusal> {
         self.cluster.lock_changes().await
+    }
+
+    /// On the leader, commits a member id for a process that is going to start with it, and is then added.
+    pub async fn enrol(&self) -> Result<u64, Refusal> {
+        let _no_other_change = self.cluster.lock_changes().await?;
+        self.require_applied().await?;
+        let term = self.leading_term().ok_or(Refusal::Moved)?;
+        let member = self.cluster.enrol().await?;
+        // Another leader may have committed the same id for another process.
+        (self.leading_term() == Some(term)).then_some(member.0).ok_or(Refusal::Moved)
+    }
+
+    /// This member's own view of the cluster.
+    pub fn local_status(&self) -> ClusterStatus {
+        self.cluster.own_status()
+    }
+
+    /// Whether the removal of `member` is applied here.
+    pub fn is_removed(&self, member: u64) -> bool {
+        self.cluster.is_removed(MemberId(member))
+    }
+
+    /// Ends this member as if it had been removed.
+    pub fn expel(&self, reason: &str) {
+        self.cluster.fail(reason);
     }
 
     /// Sends a request to a member over a new link to its registered address. `None` if there is

@@ -57,11 +57,7 @@ impl Cluster {
     async fn welcome(&self, link: Link, address: &str) -> Result<u64, Refusal> {
         let mut caller = Caller::new(link);
         self.check_newcomer(&mut caller, address).await?;
-        let member = self.next_member();
-        self.propose_until(Part::Enrol { member }, "assigning the member id", || {
-            self.replica.with_state(|state| state.queue.member(member).is_some())
-        })
-        .await?;
+        let member = self.enrol().await?;
         let welcome = messages::bytes(&WelcomeMessage { member: member.0 });
         caller
             .call(kind::WELCOME, &welcome, JOIN_TIMEOUT)
@@ -69,6 +65,16 @@ impl Cluster {
             .map_err(|source| Refusal::Welcome { address: address.to_owned(), source })?;
         tracing::info!(target: "beanpole", member = member.0, address, "a member is joining");
         Ok(member.0)
+    }
+
+    /// Commits a new member id. The caller holds the lock for membership changes.
+    pub(in crate::cluster) async fn enrol(&self) -> Result<MemberId, Refusal> {
+        let member = self.next_member();
+        self.propose_until(Part::Enrol { member }, "assigning the member id", || {
+            self.replica.with_state(|state| state.queue.member(member).is_some())
+        })
+        .await?;
+        Ok(member)
     }
 
     /// Waits until `member` is fit to vote. Gives up early if it dies or is removed, or if this

@@ -127,7 +127,9 @@ impl Remote {
             Some(Standing::Token { power: Power::Admin, .. }) => &self.administrators,
             Some(Standing::Token { power: Power::Read(_), .. }) => &self.readers,
             Some(Standing::Token { .. }) => &self.others,
-            Some(Standing::Invitation | Standing::JoiningMember) => &self.joiners,
+            Some(Standing::Invitation | Standing::JoiningMember | Standing::DeclaredPeer) => {
+                &self.joiners
+            }
             None if !is_known => {
                 let reason = CertificateRefusal::Unknown.to_string();
                 let reply = Reply::Refused { reason, is_under_way: true };
@@ -178,6 +180,9 @@ impl fmt::Debug for Remote {
 impl Caller {
     /// Evaluated for each request, so that a revocation also affects open connections.
     fn standing(&self, operator: &Operator) -> Option<Standing> {
+        if operator.is_declared_peer(&self.credentials) {
+            return Some(Standing::DeclaredPeer);
+        }
         let names = &self.remote.names;
         let book = names.book().unwrap_or_default();
         let entry = book.entries.get(self.credentials.name());
@@ -188,7 +193,8 @@ impl Caller {
                 None if access.is_admin() => Power::Admin,
                 None => Power::Nothing,
             };
-            let is_invited = entry.is_some_and(|it| it.is_invited());
+            let is_invited = entry.is_some_and(|it| it.is_invited())
+                || names.declared_hash(self.credentials.name()).is_some();
             let is_certified =
                 self.is_certified && self.holder.iter().all(|it| names.of_holder(it).is_ok());
             let reads_metrics = access.reads_metrics();
@@ -214,7 +220,12 @@ impl Caller {
         let operator = self.remote.operator().ok_or("the server has stopped")?;
         let standing = self.standing(&operator).ok_or(INVALID)?;
         let is_admin = matches!(standing, Standing::Token { power: Power::Admin, .. });
+        let is_peer = standing == Standing::DeclaredPeer;
         let visible = permission::check(standing, &request)?;
+        if is_peer {
+            tracing::info!(target: "beanpole", "a declared peer has asked for the cluster's keys");
+            return Ok(operator.member_keys().map_or_else(Reply::from, Reply::Access));
+        }
         permission::sign(&mut request, self.credentials.name());
         let _answering = self.answering.lock().await;
         let is_revocable =

@@ -10,7 +10,7 @@ pub(super) enum Standing {
         power: Power,
         /// It has the permission `metrics`.
         reads_metrics: bool,
-        /// An invitation has created the token.
+        /// An invitation has created the token, or it is declared.
         is_invited: bool,
         /// The caller has a client certificate that is not revoked, or the member requires none.
         is_certified: bool,
@@ -19,6 +19,8 @@ pub(super) enum Standing {
     Invitation,
     /// With the secret of a member invitation, of which it has also claimed a use on this connection.
     JoiningMember,
+    /// With the bootstrap secret, which it may only redeem for the cluster's keys.
+    DeclaredPeer,
 }
 
 /// What a token may do as an operator.

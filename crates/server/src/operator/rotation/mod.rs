@@ -112,7 +112,8 @@ impl Operator {
     /// Hosts before 0.4.0 know no rotation, but renew a certificate that has less than half of the reported lifetime
     /// left. This makes them renew once under a new CA, so that they stay connected. `reply` is for the host `name`.
     pub(super) fn urge_renewal(&self, name: &str, mut reply: Reply) -> Reply {
-        let Some(keys) = self.current_enrolment() else { return reply };
+        let is_declared = self.names().is_some_and(|names| names.declared_hash(name).is_some());
+        let Some(keys) = self.current_enrolment().filter(|_| !is_declared) else { return reply };
         let (host, ca) =
             (self.followers.host(name), || Some(fingerprint(keys.issuer.certificate())));
         match &mut reply {

@@ -1,0 +1,219 @@
+//! Reads the file that declares a cluster, and the secrets that it names.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+
+use serde::Deserialize;
+use toml::Value;
+
+use beanpole_peers::{Declaration, DeclaredClient};
+use beanpole_protocol::{Credentials, TubePattern, canonical_rule};
+use beanpole_server::access::Rights;
+use beanpole_server::limits::PORT_DEFAULT;
+use beanpole_setup::{DeclaredAccess, MemberAddress};
+use beanpole_system::disk::read_small_file;
+use beanpole_system::text::decode;
+
+const FILE_BYTES_MAX: u64 = 256 << 10;
+const PEERS_MAX: usize = 9;
+
+/// A member tries each client's secret on a question.
+const CLIENTS_MAX: usize = 64;
+
+/// The permissions of an operator whose table has none.
+const OPERATOR_DEFAULT: &str = "put=* work=* look=* manage=* admin";
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct File {
+    peers: Vec<String>,
+    secret_file: PathBuf,
+    form: Option<bool>,
+    recover: Option<String>,
+    #[serde(default)]
+    agents: BTreeMap<String, Client>,
+    #[serde(default)]
+    operators: BTreeMap<String, Client>,
+    #[serde(default)]
+    tubes: BTreeMap<String, BTreeMap<String, Value>>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Client {
+    secret_file: PathBuf,
+    #[serde(default)]
+    allow: Vec<String>,
+}
+
+/// Reads a declaration. Relative paths in it start at its directory.
+///
+/// # Errors
+///
+/// A text for people, which begins with the path.
+pub fn read_declaration(path: &Path) -> Result<Declaration, String> {
+    read(path).and_then(|file| file.check(path)).map_err(|why| format!("{}: {why}", path.display()))
+}
+
+/// The secret files of a declaration that every user can read.
+pub fn open_secret_files(path: &Path) -> Vec<PathBuf> {
+    let Ok(File { secret_file, agents, operators, .. }) = read(path) else { return Vec::new() };
+    let of_clients = agents.into_values().chain(operators.into_values()).map(|it| it.secret_file);
+    let files = of_clients.chain([secret_file]).map(|file| path.with_file_name("").join(file));
+    files
+        .filter(|it| read_small_file(it, FILE_BYTES_MAX).is_ok_and(|it| it.mode & 0o004 != 0))
+        .collect()
+}
+
+fn read(path: &Path) -> Result<File, String> {
+    let bytes = read_small_file(path, FILE_BYTES_MAX).map_err(|error| error.to_string())?.bytes;
+    let text = decode(&bytes).map_err(|_| "not valid UTF-8")?;
+    toml::from_str(&text).map_err(|error: toml::de::Error| {
+        // Its own text quotes the line, where somebody may have put a secret.
+        let line = text[..error.span().map_or(0, |it| it.start)].matches('\n').count() + 1;
+        format!("line {line}: {}", error.message())
+    })
+}
+
+impl File {
+    fn check(self, path: &Path) -> Result<Declaration, String> {
+        let secret = |file: &Path| {
+            DeclaredAccess::read_secret(&path.with_file_name("").join(file))
+                .map_err(|it| it.to_string())
+        };
+        let mut declaration = Declaration::new(peers(&self.peers)?, secret(&self.secret_file)?);
+        declaration.may_form = self.form.unwrap_or(true);
+        declaration.recover = self.recover.map(|it| it.trim().to_owned());
+        if self.agents.len() + self.operators.len() > CLIENTS_MAX {
+            return Err(format!("too many agents and operators: the maximum is {CLIENTS_MAX}"));
+        }
+        let agents = self.agents.iter().map(|it| ("agents", it));
+        for (table, (name, client)) in
+            agents.chain(self.operators.iter().map(|it| ("operators", it)))
+        {
+            let located = |why: String| format!("[{table}.{name}]: {why}");
+            let allow = permissions(table == "agents", &client.allow).map_err(located)?;
+            let client =
+                DeclaredClient::new(name, secret(&client.secret_file).map_err(located)?, allow);
+            check_client(&client, &declaration).map_err(|why| located(why.to_owned()))?;
+            declaration.clients.push(client);
+        }
+        for (pattern, rules) in &self.tubes {
+            let located = |why: String| format!("[tubes.{pattern:?}]: {why}");
+            let canonical = TubePattern::new(pattern).map_err(|it| located(it.to_string()))?;
+            declaration.tubes.insert(canonical.to_string(), tube_rules(rules).map_err(located)?);
+        }
+        Ok(declaration)
+    }
+}
+
+fn peers(typed: &[String]) -> Result<Vec<String>, String> {
+    let read = |text: &String| MemberAddress::of_peer(text, PORT_DEFAULT).map(|it| it.member());
+    let peers: Vec<_> =
+        typed.iter().map(read).collect::<Result<_, _>>().map_err(|it| it.to_string())?;
+    let mut seen = BTreeSet::new();
+    match peers.iter().find(|it| !seen.insert(*it)) {
+        Some(twice) => Err(format!("the peer {twice} is listed twice")),
+        None if (1..=PEERS_MAX).contains(&peers.len()) => Ok(peers),
+        None => Err(format!("invalid peers: expected 1 to {PEERS_MAX} addresses")),
+    }
+}
+
+fn permissions(is_agent: bool, words: &[String]) -> Result<String, String> {
+    let allow = match words.join(" ").trim() {
+        "" if is_agent => {
+            return Err(
+                "an agent needs permissions, such as allow = [\"put=*\", \"work=*\"]".to_owned()
+            );
+        }
+        "" => OPERATOR_DEFAULT.to_owned(),
+        typed => typed.to_owned(),
+    };
+    Rights::read(allow.split_whitespace()).map_err(|error| error.to_string())?;
+    match allow.split_whitespace().find(|word| !word.contains('=')) {
+        Some(word) if is_agent => {
+            Err(format!("an agent cannot have the permission {word}: declare an operator"))
+        }
+        _ => Ok(allow),
+    }
+}
+
+fn check_client(client: &DeclaredClient, earlier: &Declaration) -> Result<(), &'static str> {
+    let line = format!("{} {}", client.name, client.secret.token());
+    if !Credentials::new(line.as_bytes()).is_ok_and(|it| it.name() == client.name) {
+        return Err("invalid name: expected a short one of letters, digits and -+/;.$_()");
+    }
+    if earlier.clients.iter().any(|it| it.name == client.name) {
+        return Err("an agent has the same name");
+    }
+    match client.secret == earlier.secret
+        || earlier.clients.iter().any(|it| it.secret == client.secret)
+    {
+        true => Err("the members or another client have the same secret: give it its own"),
+        false => Ok(()),
+    }
+}
+
+fn tube_rules(typed: &BTreeMap<String, Value>) -> Result<BTreeMap<String, String>, String> {
+    let mut rules = BTreeMap::new();
+    for (key, value) in typed {
+        let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+        let (key, value) = canonical_rule(key, &text).map_err(|error| error.to_string())?;
+        if !value.is_empty() {
+            rules.insert(key.to_owned(), value);
+        }
+    }
+    Ok(rules)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn declared(text: &str) -> Result<Declaration, String> {
+        let dir = tempfile::tempdir().unwrap();
+        for (name, secret) in
+            [("s", "1".repeat(32)), ("t", "2".repeat(32) + "\r\n"), ("short", "3".into())]
+        {
+            std::fs::write(dir.path().join(name), secret).unwrap();
+        }
+        std::fs::write(dir.path().join("cluster.toml"), text).unwrap();
+        read_declaration(&dir.path().join("cluster.toml"))
+    }
+
+    #[test]
+    fn addresses_and_rules_become_canonical() {
+        let text = "\u{feff}peers = ['queue-1', '10.0.0.2:12390', '::1', '[::2]:12390']\r\nsecret_file = 's'\r\n\
+                    [operators.backup]\nsecret_file = 't'\n[tubes.'mail.*']\nmax_failures = 3\ncoalesce = true";
+        let read = declared(text).unwrap();
+        assert_eq!(read.peers, ["queue-1:11390", "10.0.0.2:12390", "[::1]:11390", "[::2]:12390"]);
+        assert_eq!(
+            (&*read.clients[0].name, &*read.clients[0].allow),
+            ("declared.backup", OPERATOR_DEFAULT)
+        );
+        assert_eq!(read.tubes["mail.*"]["max_failures"], "3");
+    }
+
+    #[test]
+    fn a_mistake_is_named_and_no_secret_is_shown() {
+        let start = "peers = ['a']\nsecret_file = 's'\n";
+        for (text, expected) in [
+            ("peers = []\nsecret_file = 's'".to_owned(), "expected 1 to 9"),
+            ("peers = ['a', 'a:11390']\nsecret_file = 's'".to_owned(), "listed twice"),
+            ("peers = ['a b']\nsecret_file = 's'".to_owned(), "invalid peer \"a b\""),
+            ("peers = ['a']\nsecret_file = 'short'".to_owned(), "at least 32"),
+            (format!("{start}secret = 'hunter2'"), "line 3: unknown field `secret`"),
+            (format!("{start}[agents.app]\nsecret_file = 't'"), "needs permissions"),
+            (
+                format!("{start}[agents.app]\nsecret_file = 't'\nallow = ['put=* ADMIN']"),
+                "cannot have",
+            ),
+            (format!("{start}[agents.app]\nsecret_file = 's'\nallow = ['put=*']"), "same secret"),
+            (format!("{start}[operators.'a b']\nsecret_file = 't'"), "invalid name"),
+            (format!("{start}[tubes.mail]\nmax_failures = 'many'"), "[tubes.\"mail\"]"),
+        ] {
+            let error = declared(&text).unwrap_err();
+            assert!(error.contains(expected) && !error.contains("hunter2"), "{text}: {error}");
+        }
+    }
+}

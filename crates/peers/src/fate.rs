@@ -1,0 +1,71 @@
+//! Decides whether a member's data can no longer serve its cluster.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use crate::declaration::Declaration;
+use crate::report::{MemberReport, Survey, members, report};
+
+/// Why a member has to give up its data directory as it is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Fate {
+    /// Its cluster has removed it, and so has all its jobs.
+    Removed,
+    /// It was started from an old copy of its directory, and the others have a quorum.
+    RolledBack,
+    /// Most peers belong to a cluster that was restored or recovered later.
+    Superseded,
+    /// The quorum is lost, and the operator has chosen this member to found the successor.
+    Recover,
+}
+
+impl fmt::Display for Fate {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Removed => "this member was removed from its cluster",
+            Self::RolledBack => "this member's data directory is an old copy",
+            Self::Superseded => {
+                "most peers belong to a cluster that was restored or recovered later"
+            }
+            Self::Recover => "the declaration tells this member to recover the cluster",
+        })
+    }
+}
+
+pub(crate) fn decide(
+    own: &MemberReport,
+    is_rolled_back: bool,
+    declaration: &Declaration,
+    survey: &Survey,
+) -> Option<Fate> {
+    let fellows = || members(survey).map(|(_, it)| it).filter(|it| it.cluster == own.cluster);
+    if fellows().any(|it| it.is_asker_removed) {
+        return Some(Fate::Removed);
+    }
+    if is_rolled_back {
+        return fellows().any(|it| it.leader.is_some()).then_some(Fate::RolledBack);
+    }
+    let mut successors = BTreeMap::<&str, usize>::new();
+    for (address, it) in members(survey) {
+        let is_newer = it.generation > own.generation && it.leader.is_some();
+        *successors.entry(&it.cluster).or_default() +=
+            usize::from(is_newer && declaration.peers.contains(address));
+    }
+    if successors.values().any(|count| 2 * count > declaration.peers.len()) {
+        return Some(Fate::Superseded);
+    }
+    let word = recovery_word(own, survey)?;
+    (declaration.recover.as_ref() == Some(&word)).then_some(Fate::Recover)
+}
+
+/// The word that makes this member recover; `None` unless too many voters are empty for a quorum. So a word that stays
+/// in a declaration does nothing in a later outage.
+pub(crate) fn recovery_word(own: &MemberReport, survey: &Survey) -> Option<String> {
+    let is_empty =
+        |address: &&String| report(survey, address).is_some_and(|it| it.member.is_none());
+    let empty = own.voters.iter().filter(is_empty).count();
+    let is_led = own.leader.is_some() || members(survey).any(|(_, it)| it.leader.is_some());
+    (!is_led && empty > 0 && 2 * empty >= own.voters.len())
+        .then(|| format!("lost-{:.8}-{}", own.cluster, own.id))
+}

@@ -1,0 +1,230 @@
+//! What a declared member does while its server runs: it answers questions, and as the leader, it makes the membership
+//! and the tube rules follow the declaration.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+use tokio::time::sleep;
+
+use crate::declaration::{Declaration, DeclaredClient};
+use crate::fate::{self, Fate};
+use crate::peers::{Peers, ROUND, SHORT_ROUND, Source};
+use crate::report::{Answer, Introduction, MemberReport, Question, Survey, members};
+use crate::{plan, wire};
+use beanpole_protocol::admin::{
+    Administrator, ClusterStatus, PHASE_SERVING, Reply, Request, Role, RulesChange,
+};
+use beanpole_tls::Stream;
+
+/// For how many rounds a member whose server has ended asks the others about its fate.
+const FATE_ROUNDS: u32 = 5;
+
+/// A running member.
+pub trait Member: Administrator {
+    /// Its own view of the cluster, without asking the leader.
+    fn local_status(&self) -> ClusterStatus;
+
+    /// Its CA certificate and its generation.
+    fn ca(&self) -> (String, u64);
+
+    /// Whether it has applied the removal of this member.
+    fn is_removed(&self, member: u64) -> bool;
+
+    /// As the leader, commits a new member id. The error is for people.
+    fn enrol(&self) -> BoxFuture<'_, Result<u64, String>>;
+
+    /// Accepts the tokens of these clients, in place of those that were declared before.
+    fn admit(&self, clients: &[DeclaredClient]);
+
+    /// Ends the server.
+    fn expel(&self, reason: &str);
+}
+
+impl Peers {
+    /// Answers a connection to the member port that begins with [`PROBE_BYTE`](crate::PROBE_BYTE).
+    pub async fn answer(&self, stream: Stream, member: &dyn Member) {
+        let declaration = &self.declaration();
+        let answer = async |asker: usize, question| match (asker.checked_sub(1), question) {
+            (None, Question::Report { asker }) => {
+                let mut own = self.member_report(member, &member.local_status());
+                own.is_asker_removed = asker
+                    .is_some_and(|(cluster, id)| cluster == own.cluster && member.is_removed(id));
+                Answer::Report(self.report(Some(own)))
+            }
+            (None, Question::Enrol { address }) => {
+                self.enrol(member, &address).await.unwrap_or_else(Answer::Refused)
+            }
+            (Some(client), Question::Introduction) => introduce(member, declaration, client),
+            (None, _) => Answer::Refused(
+                "this is the members' secret: declare an agent or an operator with its own"
+                    .to_owned(),
+            ),
+            (Some(_), _) => {
+                Answer::Refused("this is a client's secret, not the members'".to_owned())
+            }
+        };
+        drop(wire::serve(stream, &declaration.secrets(), answer).await);
+    }
+
+    async fn enrol(&self, member: &dyn Member, address: &str) -> Result<Answer, String> {
+        if !self.admitted.lock().contains(address) {
+            return Err(format!(
+                "the members do not list {address} yet, or their lists differ: see `beanpole cluster status`"
+            ));
+        }
+        let cluster = member.local_status().cluster;
+        Ok(Answer::Enrolled { cluster, member: member.enrol().await? })
+    }
+
+    fn member_report(&self, member: &dyn Member, status: &ClusterStatus) -> MemberReport {
+        let (ca, generation) = member.ca();
+        let leader = status.members.iter().find(|it| it.role == Role::Leader);
+        let voters = status.members.iter().filter(|it| it.role != Role::Learner);
+        MemberReport {
+            cluster: status.cluster.clone(),
+            id: status.this_member,
+            generation,
+            ca,
+            leader: leader.filter(|_| status.phase == PHASE_SERVING).map(|it| it.address.clone()),
+            voters: voters.map(|it| it.address.clone()).collect(),
+            is_asker_removed: false,
+            stop: *self.stop.lock(),
+        }
+    }
+
+    /// Follows the declaration. Never completes.
+    pub async fn follow(self: Arc<Self>, member: Arc<dyn Member>) {
+        let member = &*member;
+        // A change of the membership can take minutes, and must not delay a revocation.
+        let admit = async {
+            loop {
+                member.admit(&self.declaration().clients);
+                sleep(SHORT_ROUND).await;
+            }
+        };
+        let converge = async {
+            loop {
+                let is_busy = self.round(member).await;
+                sleep(if is_busy { SHORT_ROUND } else { ROUND }).await;
+            }
+        };
+        tokio::join!(admit, converge);
+    }
+
+    /// Returns whether it has changed the membership.
+    async fn round(&self, member: &dyn Member) -> bool {
+        let before = member.local_status();
+        *self.own.lock() = Some(self.member_report(member, &before));
+        let mut survey = self.survey(before.members.into_iter().map(|it| it.address)).await;
+        let status = member.local_status();
+        let own = self.member_report(member, &status);
+        if let Some(fate) = fate::decide(&own, false, &self.declaration(), &survey) {
+            *self.own.lock() = Some(own);
+            member.expel(&fate.to_string());
+            return false;
+        }
+        if own.leader.as_ref() != Some(&self.address) {
+            self.admitted.lock().clear();
+            self.note(Source::Rules, None);
+            self.note(Source::Membership, fate::recovery_word(&own, &survey).map(recovery_advice));
+            return false;
+        }
+        survey.insert(self.address.clone(), Ok(self.report(Some(own))));
+        // This leader may have an old list, without the peers that the others have added to theirs.
+        let listed = plan::agreed_list(&status, &survey).unwrap_or_default();
+        if listed.iter().any(|address| !survey.contains_key(address)) {
+            survey.extend(self.survey(listed).await);
+        }
+        self.note(Source::Rules, self.follow_rules(member, &survey).await.err());
+        let changed = self.follow_list(member, &status, &survey).await;
+        self.note(Source::Membership, changed.clone().err());
+        changed == Ok(true)
+    }
+
+    async fn follow_list(
+        &self,
+        member: &dyn Member,
+        status: &ClusterStatus,
+        survey: &Survey,
+    ) -> Result<bool, String> {
+        let agreed = plan::agreed_list(status, survey);
+        let known = || status.members.iter().map(|it| it.address.clone()).collect();
+        *self.admitted.lock() = agreed.clone().unwrap_or_else(|_| known());
+        let Some(request) = plan::next(status, agreed.as_ref(), survey)? else { return Ok(false) };
+        match member.execute(request).await {
+            Reply::Refused { reason, .. } => {
+                Err(format!("the membership cannot follow the peer list yet: {reason}"))
+            }
+            _ => Ok(true),
+        }
+    }
+
+    async fn follow_rules(&self, member: &dyn Member, survey: &Survey) -> Result<(), String> {
+        let declaration = self.declaration();
+        if declaration.tubes.is_empty() {
+            return Ok(());
+        }
+        let digest = declaration.rules_digest();
+        let differs =
+            |address: &&String| survey[*address].as_ref().is_ok_and(|it| it.rules_digest != digest);
+        if let Some(address) = members(survey).map(|(address, _)| address).find(differs) {
+            return Err(format!("the tube rules stay as they are while {address} declares others"));
+        }
+        let Reply::Rules { rules } = member.execute(Request::Rules).await else { return Ok(()) };
+        let mut outcome = Ok(());
+        for (pattern, declared) in &declaration.tubes {
+            let present = rules.iter().find(|it| it.pattern == *pattern).map(|it| &it.values);
+            if present.unwrap_or(&BTreeMap::new()) == declared {
+                continue;
+            }
+            let removed =
+                present.into_iter().flatten().map(|(key, _)| (key.clone(), String::new()));
+            let values = removed.chain(declared.clone()).collect();
+            let change = Request::ChangeRules(RulesChange { pattern: pattern.clone(), values });
+            if let Reply::Refused { reason, .. } = member.execute(change).await {
+                outcome = Err(format!("cannot set the declared rules of {pattern}: {reason}"));
+            }
+        }
+        outcome
+    }
+
+    /// After the server has been expelled: what is to become of its data. `None` if an operator has to decide.
+    pub async fn fate(&self, identity: (u128, u64), is_rolled_back: bool) -> Option<Fate> {
+        let (cluster, id) = (format!("{:032x}", identity.0), identity.1);
+        // A server that ends before its first round has no report. It cannot be superseded without knowing its generation.
+        let unknown = MemberReport { cluster, id, generation: u64::MAX, ..MemberReport::default() };
+        let own = self.own.lock().get_or_insert(unknown).clone();
+        for _ in 0..FATE_ROUNDS {
+            let survey = self.survey(own.voters.clone()).await;
+            if let Some(fate) = fate::decide(&own, is_rolled_back, &self.declaration(), &survey) {
+                return Some(fate);
+            }
+            sleep(ROUND).await;
+        }
+        None
+    }
+}
+
+/// A new client has to wait until its jobs would survive the loss of the first member.
+fn introduce(member: &dyn Member, declaration: &Declaration, client: usize) -> Answer {
+    let (status, (ca, generation)) = (member.local_status(), member.ca());
+    let voters = status.members.iter().filter(|it| it.role != Role::Learner).count();
+    if 2 * voters <= declaration.peers.len() {
+        let listed = declaration.peers.len();
+        return Answer::Refused(format!(
+            "only {voters} of {listed} listed peers have joined the cluster"
+        ));
+    }
+    let members = status.members.into_iter().map(|it| it.address).collect();
+    let name = declaration.clients[client].name.clone();
+    Answer::Introduction(Introduction { name, ca, generation, members })
+}
+
+fn recovery_advice(word: String) -> String {
+    format!(
+        "too many members have an empty data directory, so the cluster has no quorum. If their data still exists, put \
+         it back. Otherwise, set recover = \"{word}\" in the declaration: this member then founds a new cluster with \
+         its own jobs, which may lack the last acknowledged writes"
+    )
+}

@@ -1,0 +1,103 @@
+//! Delays the stop of a member until the others can do without it.
+//!
+//! `cluster check` alone would let two members stop at the same moment. So a member first announces its claim, and then
+//! looks for other claims: of two that overlap, at least one sees the other, and withdraws.
+
+use std::time::Duration;
+
+use tokio::time::{sleep, timeout};
+
+use crate::peers::{Peers, ROUND, SHORT_ROUND, Source};
+use crate::plan::is_up;
+use crate::report::{Stop, Survey, members};
+use beanpole_protocol::admin::{Administrator, ClusterStatus, Reply, Request, Role};
+
+/// After this many rounds without a leader, there is no quorum to protect.
+const LEADERLESS_ROUNDS_MAX: u32 = 8;
+
+/// Only peers after this many in the list wait for their removal: a smaller cluster survives no failure.
+const CORE_PEERS: usize = 3;
+
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Verdict {
+    /// This member does not vote, or the whole cluster is being stopped.
+    Go,
+    /// Another member stops first.
+    After(String),
+    Claim,
+}
+
+impl Peers {
+    /// Completes when this member can stop without costing the quorum, when there is none, or when all reachable voters
+    /// are stopping. A member after the third in the list first waits up to `leave_wait` for a new list to remove it.
+    pub async fn until_dispensable(&self, server: &dyn Administrator, leave_wait: Duration) {
+        *self.stop.lock() = Stop::Wanted;
+        let place = self.declaration().peers.iter().position(|it| *it == self.address);
+        if place.is_none_or(|place| place >= CORE_PEERS) && !leave_wait.is_zero() {
+            tracing::info!(target: "beanpole", "stopping: waiting for a new peer list to remove this member");
+            drop(timeout(leave_wait, self.take_turn(server, false)).await);
+        }
+        self.take_turn(server, true).await;
+    }
+
+    async fn take_turn(&self, server: &dyn Administrator, may_claim: bool) {
+        let mut leaderless = 0;
+        loop {
+            let Reply::Status(status) = server.execute(Request::Status).await else { return };
+            leaderless = if status.leader.is_some() { 0 } else { leaderless + 1 };
+            if status.members.is_empty() || leaderless > LEADERLESS_ROUNDS_MAX {
+                return;
+            }
+            let addresses = || status.members.iter().map(|it| it.address.clone());
+            let obstacle = match decide(&self.address, &status, &self.survey(addresses()).await) {
+                _ if leaderless > 0 => "no leader is elected".to_owned(),
+                Verdict::Go => return,
+                _ if !may_claim => {
+                    sleep(ROUND).await;
+                    continue;
+                }
+                Verdict::After(other) => format!("{other} is stopping"),
+                Verdict::Claim => match self.claim(server, addresses()).await {
+                    Ok(()) => return,
+                    Err(why) => why,
+                },
+            };
+            *self.stop.lock() = Stop::Wanted;
+            self.note(Source::Stop, Some(format!("not stopping yet: {obstacle}")));
+            sleep(2 * SHORT_ROUND).await;
+        }
+    }
+
+    async fn claim(
+        &self,
+        server: &dyn Administrator,
+        addresses: impl Iterator<Item = String>,
+    ) -> Result<(), String> {
+        *self.stop.lock() = Stop::Claimed;
+        let survey = self.survey(addresses).await;
+        if let Some((other, _)) = members(&survey).find(|(_, it)| it.stop == Stop::Claimed) {
+            return Err(format!("{other} is stopping"));
+        }
+        match server.execute(Request::Check).await {
+            Reply::Check { can_stop: false, reason } | Reply::Refused { reason, .. } => Err(reason),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// `status` is the leader's.
+pub(crate) fn decide(own: &str, status: &ClusterStatus, survey: &Survey) -> Verdict {
+    let voters = || status.members.iter().filter(|it| it.role != Role::Learner);
+    let stopping =
+        || members(survey).filter(|(_, it)| it.cluster == status.cluster && it.stop > Stop::No);
+    let mut others = voters().filter(|it| it.id != status.this_member && is_up(it));
+    if voters().all(|it| it.id != status.this_member)
+        || others.all(|voter| stopping().any(|(address, _)| *address == voter.address))
+    {
+        return Verdict::Go;
+    }
+    match stopping().find(|(address, it)| it.stop == Stop::Claimed || address.as_str() < own) {
+        Some((address, _)) => Verdict::After(address.clone()),
+        None => Verdict::Claim,
+    }
+}

@@ -1,0 +1,213 @@
+//! The files of a member that `beanpole member` runs. Its configuration file is generated at each start.
+
+use std::collections::BTreeMap;
+use std::io::ErrorKind;
+use std::os::fd::OwnedFd;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use rustix::fs::FlockOperation;
+
+use super::configuration::{CA_KEY, MemberAddress, SECRET};
+use super::error::{SetupError, cannot};
+use super::files::{Directory, create_private_dir, lock_dir, replace_private};
+use super::layout::Layout;
+use super::member::{NEW_CA, create_keys, finish, save_keys};
+use super::replacement::Replacement;
+use super::settle::{revoke_hosts_of_old_ca, wait_until_serving};
+use beanpole_admin::Remote;
+use beanpole_peers::{DeclaredSecret, Fate, MEMBER_TOKEN_NAME, Origin};
+use beanpole_protocol::Credentials;
+use beanpole_protocol::admin::{AccessRequest, Request};
+use beanpole_storage::identity;
+use beanpole_system::disk::{Disk, RealDisk, remove_if_there};
+use beanpole_tls::Tls;
+
+const CONFIG: &str = "declared.toml";
+const HEADING: &str =
+    "# `beanpole member` writes this file at each start. Change its flags or variables instead.\n";
+
+/// This file has the fate of the data, which the next start carries out: the server's threads may outlive it.
+const FATE: &str = "fate";
+const FATES: [(Fate, &str); 4] = [
+    (Fate::Removed, "removed"),
+    (Fate::RolledBack, "rolled-back"),
+    (Fate::Superseded, "superseded"),
+    (Fate::Recover, "recover"),
+];
+
+const ASK_LIMIT: Duration = Duration::from_secs(5);
+
+/// A member of a declared cluster.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct DeclaredMember {
+    /// Its files.
+    pub layout: Layout,
+    /// How others reach it.
+    pub address: MemberAddress,
+}
+
+impl DeclaredMember {
+    /// Completes an interrupted replacement of the data directory's contents.
+    ///
+    /// # Errors
+    ///
+    /// The directory has a queue without the keys of a cluster, or cannot be used.
+    pub fn open(data_dir: Option<PathBuf>, address: MemberAddress) -> Result<Self, SetupError> {
+        let mut layout = Layout::choose(None, data_dir, true)?;
+        layout.config = layout.data_dir.join(CONFIG);
+        layout.require_own_credentials()?;
+        if Replacement::is_interrupted(&layout.data_dir) {
+            drop(Replacement::begin(&layout)?);
+        }
+        if layout.has_data() && layout.credentials().find(CA_KEY)?.is_none() {
+            return Err(SetupError::Refused(format!(
+                "{} has a queue, but not the keys of a cluster. If it is a single server's, run `beanpole cluster \
+                 create` on it once. If it is a member's with a manual setup, use an empty directory, and `beanpole \
+                 move` the jobs",
+                layout.data_dir.display()
+            )));
+        }
+        Ok(Self { layout, address })
+    }
+
+    /// Creates the data directory, and keeps other peers and restores out of it until the result is dropped.
+    ///
+    /// # Errors
+    ///
+    /// It is in use, or cannot be written.
+    pub fn claim_directory(&self) -> Result<OwnedFd, SetupError> {
+        let dir = &self.layout.data_dir;
+        create_private_dir(dir)?;
+        lock_dir(dir, FlockOperation::NonBlockingLockExclusive).map_err(|error| {
+            match error.kind() {
+                ErrorKind::WouldBlock => {
+                    SetupError::Refused(format!("another process is using {}", dir.display()))
+                }
+                _ => cannot("lock", dir)(error),
+            }
+        })
+    }
+
+    /// Gives an empty member its keys. `secret` is the bootstrap secret.
+    ///
+    /// # Errors
+    ///
+    /// The leader does not hand them out, or a file cannot be written.
+    pub async fn take_keys(
+        &self,
+        origin: Origin,
+        secret: &DeclaredSecret,
+    ) -> Result<(), SetupError> {
+        let stale = self.layout.credentials().0;
+        RealDisk.remove_dir_all(&stale).map_err(cannot("remove", &stale))?;
+        let Origin::Leader(leader, ca) = &origin else { return create_keys(&self.layout) };
+        let tls = Arc::new(Tls::trusting(leader, ca)?);
+        let remote = Remote::new(
+            vec![leader.to_owned()],
+            Arc::clone(&tls),
+            credentials(MEMBER_TOKEN_NAME, secret)?,
+        );
+        let (invitation, claim) = Default::default();
+        let request =
+            Request::Access(AccessRequest::Redeem { invitation, claim, signing_request: None });
+        let reply = remote.ask(&request, Some(ASK_LIMIT)).await?;
+        save_keys(&self.layout, (ca, tls.generations().highest()), reply).map(drop)
+    }
+
+    /// Writes the certificate and the configuration file, with these `settings`, of a member that has its keys.
+    ///
+    /// # Errors
+    ///
+    /// A file cannot be written. The previous configuration file is then unchanged.
+    pub fn prepare(
+        &self,
+        certificate_seconds: u32,
+        settings: &BTreeMap<&str, toml::Value>,
+    ) -> Result<(), SetupError> {
+        let (config, keys) = (&self.layout.config, self.layout.credentials());
+        let draft = Layout { config: config.with_extension("draft"), ..self.layout.clone() };
+        // With this key, the file counts as generated, and no copy of it is kept.
+        replace_private(&draft.config, &format!("{HEADING}tls_ca_key = \"\"\n"))?;
+        finish(&draft, &self.address, certificate_seconds)
+            .and_then(|()| draft.configure(settings))?;
+        // A volume driver may have opened all files to the group, and the server refuses such a secret.
+        keys.write(SECRET, &keys.read(SECRET)?)?;
+        RealDisk.rename(&draft.config, config).map_err(cannot("write", config))
+    }
+
+    /// After a restore without the recovery key, waits for the server, and revokes the hosts of the old CA.
+    ///
+    /// # Errors
+    ///
+    /// The server does not come up. The next start tries again.
+    pub async fn finish_restore(&self) -> Result<(), SetupError> {
+        if self.layout.credentials().path(NEW_CA).exists() {
+            wait_until_serving(&self.layout).await?;
+        }
+        revoke_hosts_of_old_ca(&self.layout).await
+    }
+
+    /// The ids of its cluster and of itself, unless it is empty or corrupt.
+    pub fn identity(&self) -> Option<(u128, u64)> {
+        let owner = identity::read(&RealDisk, &self.layout.data_dir).ok()??.owner;
+        Some((owner.cluster, owner.member))
+    }
+
+    /// Whether its server has found that the directory is an old copy.
+    pub fn is_rolled_back(&self) -> bool {
+        self.layout.data_dir.join("rolled-back").exists()
+    }
+
+    /// Records what the next start has to do with the data.
+    ///
+    /// # Errors
+    ///
+    /// The file cannot be written.
+    pub fn record(&self, fate: Fate) -> Result<(), SetupError> {
+        let line = FATES.iter().find(|it| it.0 == fate).and_then(|(_, word)| self.fate_line(word));
+        replace_private(&self.layout.data_dir.join(FATE), &line.unwrap_or_default())
+    }
+
+    /// What [`Self::record`] has recorded for the data that is in the directory now.
+    ///
+    /// # Errors
+    ///
+    /// The file cannot be read or removed.
+    pub fn recorded(&self) -> Result<Option<Fate>, SetupError> {
+        let dir = Directory(self.layout.data_dir.clone());
+        let Some(line) = dir.find(FATE)? else { return Ok(None) };
+        let fate = FATES.iter().find(|(_, word)| self.fate_line(word).as_ref() == Some(&line));
+        if fate.is_none() {
+            remove_if_there(&RealDisk, &dir.path(FATE))
+                .map_err(cannot("remove", &dir.path(FATE)))?;
+        }
+        Ok(fate.map(|(fate, _)| *fate))
+    }
+
+    fn fate_line(&self, word: &str) -> Option<String> {
+        self.identity().map(|(cluster, member)| format!("{word} {cluster:032x} {member}\n"))
+    }
+
+    /// Empties the data directory. Returns where its contents are, if they `are_kept`.
+    ///
+    /// # Errors
+    ///
+    /// A server is running there, or an error of the disk.
+    pub fn start_over(&self, are_kept: bool) -> Result<Option<PathBuf>, SetupError> {
+        match Replacement::begin(&self.layout)?.commit()? {
+            Some(previous) if !are_kept => RealDisk
+                .remove_dir_all(&previous)
+                .map(|()| None)
+                .map_err(cannot("remove", &previous)),
+            previous => Ok(previous),
+        }
+    }
+}
+
+pub(crate) fn credentials(name: &str, secret: &DeclaredSecret) -> Result<Credentials, SetupError> {
+    Credentials::new(format!("{name} {}", secret.token()).as_bytes())
+        .map_err(|error| SetupError::Invalid(error.to_string()))
+}

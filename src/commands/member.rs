@@ -1,0 +1,260 @@
+//! `beanpole member`.
+
+use std::convert::Infallible;
+use std::fmt::Display;
+use std::path::{Path, PathBuf};
+use std::pin::Pin;
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::time::Duration;
+
+use clap::Args;
+use futures_util::future::BoxFuture;
+
+use super::connection::block_on;
+use super::exit::{
+    EXIT_ADDRESS, EXIT_DATA_DIR, Step, backup_failed, end, failed, keep_files_private,
+    setup_failed, usage,
+};
+use super::server::server_failed;
+use crate::http::MetricsPort;
+use crate::logging;
+use crate::server::{self, Declared, RunError};
+use beanpole_admin::AdminSocket;
+use beanpole_config::{
+    Loaded, LogFormat, MemberFlags, PORT_DEFAULT, Settings, check_new_member, metrics_of_server,
+    open_secret_files, path_parser, read_declaration,
+};
+use beanpole_metrics::Board;
+use beanpole_peers::{Fate, Origin, Peers};
+use beanpole_protocol::admin::{Administrator, ClusterStatus, PHASE_WAITING, Reply, Request};
+use beanpole_protocol::parse_seconds;
+use beanpole_setup::{DeclaredMember, MemberAddress, Replacement, inherit_credentials};
+use beanpole_system::clock::SystemClock;
+use beanpole_system::disk::RealDisk;
+use beanpole_system::{open_files, task};
+use beanpole_tools::backup;
+
+/// The process has to be started again (EX_TEMPFAIL of sysexits).
+const EXIT_RESTART: u8 = 75;
+
+/// How often the declaration is read again.
+const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Run a member of a cluster that forms and repairs itself from a peer list
+#[derive(Debug, Args)]
+#[command(
+    after_help = "Start each host with the same declaration, in any order. See docs/DECLARED.md.\n\
+                  Exit status: as the server's, and 75 if the member starts over and has to be restarted."
+)]
+pub(super) struct Arguments {
+    /// The file with the peers and their secret, which is read again when it changes
+    #[arg(long, value_name = "FILE", value_parser = path_parser())]
+    declaration: PathBuf,
+
+    /// This host, as the peer list has it
+    #[arg(long, value_name = "HOST[:PORT]")]
+    address: String,
+
+    /// The data directory (default: BEANPOLE_DATA_DIR, or ~/.local/state/beanpole/member)
+    #[arg(long, short = 'b', value_name = "DIR", value_parser = path_parser())]
+    data_dir: Option<PathBuf>,
+
+    /// Delay a stop for up to this time while it would cost the quorum. A second signal ends the delay
+    #[arg(long, value_name = "TIME", default_value = "0", value_parser = duration)]
+    stop_wait: Duration,
+
+    /// For a member after the third in the list, spend this much of that time waiting for a new list to remove it
+    #[arg(long, value_name = "TIME", default_value = "0", value_parser = duration)]
+    leave_wait: Duration,
+
+    #[command(flatten)]
+    flags: MemberFlags,
+}
+
+/// Answers the admin socket while the data directory is empty.
+struct Waiting(Arc<Peers>);
+
+impl Arguments {
+    pub(super) fn run(self) -> Step {
+        keep_files_private();
+        if self.leave_wait > self.stop_wait {
+            return Err(usage("--leave-wait is a part of --stop-wait, and cannot be longer"));
+        }
+        let address = MemberAddress::of_peer(&self.address, PORT_DEFAULT).map_err(usage)?;
+        let peers =
+            Peers::new(address.member(), read_declaration(&self.declaration).map_err(usage)?);
+        let early = self.flags.before_file(std::env::vars_os()).map_err(usage)?;
+        let metrics = metrics_of_server(early.metrics, std::iter::empty(), None).map_err(usage)?;
+        // Before a new member takes an id, with which it could not start.
+        let life = check_new_member(Path::new(""), &self.flags).map_err(usage)?;
+        logging::start(early.verbose, early.log_format.unwrap_or(LogFormat::Text));
+        for file in open_secret_files(&self.declaration) {
+            tracing::warn!(target: "beanpole", "every user can read the secret in {}", file.display());
+        }
+        open_files::raise_limit();
+        block_on(async {
+            let mut stop = server::stop_signals().map_err(failed)?;
+            let member = DeclaredMember::open(self.data_dir.clone(), address).map_err(unusable)?;
+            meet_fate(&member)?;
+            task::spawn(reload(Arc::clone(&peers), self.declaration.clone()));
+            tokio::select! {
+                () = stop.next() => return Ok(()),
+                ready = bootstrap(&member, &peers, metrics) => ready?,
+            }
+            match member.prepare(life, self.flags.values()) {
+                // A full disk must not keep a member from starting.
+                Err(error) if member.layout.config.exists() => {
+                    tracing::warn!(target: "beanpole", "starting with the flags of the last start: {error}");
+                }
+                prepared => prepared.map_err(unusable)?,
+            }
+            let (stop_wait, leave_wait) = (self.stop_wait, self.leave_wait);
+            self.serve(member, Declared { peers, stop, stop_wait, leave_wait }).await
+        })
+    }
+
+    async fn serve(&self, member: DeclaredMember, declared: Declared) -> Step {
+        let layout = &member.layout;
+        let flags = Settings { data_dir: Some(layout.data_dir.clone()), ..Settings::default() };
+        let variables = self.flags.remaining(std::env::vars_os()).into_iter();
+        let (loaded, added) =
+            Loaded::read_with(Some(&layout.config), &flags, &Default::default(), variables)
+                .map_err(usage)?;
+        loaded.warnings.iter().for_each(|warning| tracing::warn!(target: "beanpole", "{warning}"));
+        let (peers, restored) = (Arc::clone(&declared.peers), member.clone());
+        std::thread::spawn(move || {
+            if let Err(error) = block_on(restored.finish_restore()) {
+                tracing::warn!(target: "beanpole", "cannot revoke the hosts from before the restore: {error}");
+            }
+        });
+        let Err(error) = server::serve(loaded.config, &added, Some(declared)).await else {
+            return Ok(());
+        };
+        let fate = match (&error, member.identity()) {
+            (RunError::Expelled(_), Some(identity)) => {
+                peers.fate(identity, member.is_rolled_back()).await
+            }
+            _ => None,
+        };
+        let Some(fate) = fate else { return Err(server_failed(&error)) };
+        member.record(fate).map_err(unusable)?;
+        tracing::warn!(target: "beanpole", "{fate}: exiting, and starting over at the next start");
+        Err(ExitCode::from(EXIT_RESTART))
+    }
+}
+
+/// Does what the last process has recorded for the data.
+fn meet_fate(member: &DeclaredMember) -> Step {
+    let Some(fate) = member.recorded().map_err(unusable)? else { return Ok(()) };
+    let previous = match (fate, member.identity()) {
+        (Fate::Recover, Some((cluster, _))) => {
+            let replacement = Replacement::begin(&member.layout).map_err(setup_failed)?;
+            let (dir, draft) = (&member.layout.data_dir, replacement.draft());
+            let log = |text: &str| tracing::warn!(target: "beanpole", "{text}");
+            let made =
+                backup::recover_in_place(dir, &draft, Some(&backup::confirmation(cluster)), &log);
+            log(&made.map_err(backup_failed)?.text);
+            inherit_credentials(dir, &draft).and_then(|_| replacement.commit())
+        }
+        // A removed member has no job that its cluster lacks, and its data would take the space for the new copy.
+        _ => member.start_over(fate != Fate::Removed),
+    };
+    let place = previous.map_err(unusable)?.map(|it| format!("in {}", it.display()));
+    tracing::warn!(target: "beanpole", "{fate}: its previous data is {}", place.as_deref().unwrap_or("deleted"));
+    Ok(())
+}
+
+/// Never completes.
+async fn reload(peers: Arc<Peers>, path: PathBuf) {
+    loop {
+        tokio::time::sleep(RELOAD_INTERVAL).await;
+        let path = path.clone();
+        // The disk may hang.
+        if let Ok(read) = task::blocking(move || read_declaration(&path)).await {
+            peers.declare(read);
+        }
+    }
+}
+
+/// Waits until the data directory belongs to a cluster, and meanwhile answers health checks and `cluster status`.
+async fn bootstrap(member: &DeclaredMember, peers: &Arc<Peers>, metrics: Option<String>) -> Step {
+    let keys = {
+        let (member, peers) = (member.clone(), Arc::clone(peers));
+        move |origin| take_keys(member.clone(), Arc::clone(&peers), origin)
+    };
+    let (dir, listen) = (&member.layout.data_dir, member.address.member_listen());
+    let joined = async {
+        let joined = peers.bootstrap(&listen, (Arc::new(RealDisk), dir), &keys).await;
+        joined.map_err(|error| match error.kind() {
+            std::io::ErrorKind::AddrInUse | std::io::ErrorKind::AddrNotAvailable => {
+                cannot_listen(&listen, &error)
+            }
+            _ => unusable(format!("cannot use {}: {error}", dir.display())),
+        })
+    };
+    if member.layout.has_data() {
+        return joined.await;
+    }
+    let _alone = member.claim_directory().map_err(unusable)?;
+    let metrics = metrics.unwrap_or_else(|| member.address.default_metrics());
+    let port = MetricsPort::bind(&metrics).map_err(|error| cannot_listen(&metrics, &error))?;
+    let board = Arc::new(Board::new(Arc::new(SystemClock::new(None))));
+    board.enter(PHASE_WAITING);
+    let socket = AdminSocket::bind(dir).map_err(unusable)?;
+    let answering = async {
+        drop(tokio::join!(port.show(board), socket.run(Arc::new(Waiting(Arc::clone(peers))))));
+        std::future::pending::<Infallible>().await
+    };
+    tokio::select! {
+        joined = joined => joined,
+        never = answering => match never {},
+    }
+}
+
+fn take_keys(
+    member: DeclaredMember,
+    peers: Arc<Peers>,
+    origin: Origin,
+) -> BoxFuture<'static, Result<(), String>> {
+    Box::pin(async move {
+        member
+            .take_keys(origin, &peers.declaration().secret)
+            .await
+            .map_err(|error| error.to_string())
+    })
+}
+
+impl Administrator for Waiting {
+    fn execute(&self, request: Request) -> Pin<Box<dyn Future<Output = Reply> + Send + '_>> {
+        let problems = self.0.problems();
+        let advice = if problems.is_empty() {
+            "asking the other peers".to_owned()
+        } else {
+            problems.join("; ")
+        };
+        let reply = match request {
+            Request::Status => Reply::Status(ClusterStatus {
+                phase: PHASE_WAITING.to_owned(),
+                advice: Some(advice),
+                ..ClusterStatus::default()
+            }),
+            _ => Reply::refused(format!("this peer is not a member yet: {advice}")),
+        };
+        Box::pin(async move { reply })
+    }
+}
+
+fn duration(text: &str) -> Result<Duration, String> {
+    parse_seconds(text)
+        .map(|seconds| Duration::from_secs(seconds.into()))
+        .map_err(|error| error.to_string())
+}
+
+fn unusable(error: impl Display) -> ExitCode {
+    end(EXIT_DATA_DIR, error)
+}
+
+fn cannot_listen(address: &str, error: &std::io::Error) -> ExitCode {
+    end(EXIT_ADDRESS, format!("cannot listen on {address}: {error}"))
+}

@@ -1,0 +1,77 @@
+//! Declared agents, operators and tube rules.
+
+use super::scene::{APP, OPERATOR, Scene};
+use crate::support::{Machine, PATIENCE, wait_for_log, wait_until};
+
+const PUT: &str = "put 0 0 600 1\r\nx";
+
+#[test]
+fn an_agents_secret_makes_neither_a_member_nor_an_administrator() {
+    let scene = Scene::formed(4);
+    let intruder = Machine::new();
+    intruder.output(&format!("login {}", scene.access("app")));
+    for line in ["cluster status", "cluster invite", "cluster recovery-key"] {
+        let ended = intruder.run(line);
+        assert!(
+            ended.code == Some(1) && format!("{ended:?}").contains("permission denied"),
+            "{line}: {ended:?}"
+        );
+    }
+    scene.declare(4, APP);
+    let (peers, secret) =
+        ((0..4).map(|it| scene.address(it)).collect::<Vec<_>>(), scene.shared.path("app"));
+    std::fs::write(intruder.path("own"), format!("peers = {peers:?}\nsecret_file = {secret:?}"))
+        .expect("it is ours");
+    let _peer = intruder
+        .start(&format!("member --declaration own --address {}", peers[3]), "a client's secret");
+    assert!(!intruder.data().join("credentials").exists());
+    let other = Machine::new();
+    let _agent = other.start(
+        &format!("agent --listen 127.0.0.1:0 {}", scene.access("members")),
+        "the members' secret",
+    );
+}
+
+#[test]
+fn permissions_secrets_and_rules_follow_the_declaration() {
+    let scene = Scene::formed(3);
+    let agent = scene.agent();
+    agent.connect().expect(PUT, "INSERTED 1");
+    scene.declare(
+        3,
+        &format!("{}[tubes.mail]\nmax_jobs = 1\nexpire = '60m'", APP.replace("put=*", "put=mail")),
+    );
+    agent.until_reply(PUT, "UNKNOWN_COMMAND");
+    let rules = || scene.command(0, "tube show --json");
+    wait_until("the rules are set", PATIENCE, || rules().contains("max_jobs"));
+    scene.declare(3, &format!("{APP}[tubes.mail]\nmax_failures = 2"));
+    wait_until("they are replaced", PATIENCE, || {
+        !rules().contains("max_jobs") && rules().contains("max_failures")
+    });
+    let changes = (0..3).map(|host| scene.hosts[host].log().matches("rules changed").count());
+    assert_eq!(changes.sum::<usize>(), 2);
+
+    scene.set_secret("app", "another");
+    wait_for_log(|| agent.machine.log(), "using the token");
+    agent.until_reply(PUT, "INSERTED");
+    scene.declare(3, "");
+    wait_for_log(|| agent.machine.log(), "does not have this secret");
+}
+
+#[test]
+fn an_operator_rotates_the_keys_and_a_session_continues() {
+    let scene = Scene::new(3);
+    scene.declare(3, &format!("{APP}{OPERATOR}"));
+    scene.form();
+    let (agent, operator) = (scene.agent(), Machine::new());
+    let mut client = agent.connect();
+    client.expect(PUT, "INSERTED 1");
+    client.expect_prefix("reserve", "RESERVED 1");
+    operator.output(&format!("login {}", scene.access("alice")));
+    operator.output("cluster rotate");
+    scene.wipe(0);
+    scene.start(0);
+    scene.until_voting(3);
+    client.expect("delete 1", "DELETED");
+    operator.output("cluster status");
+}

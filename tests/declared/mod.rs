@@ -1,0 +1,6 @@
+//! Clusters that form and repair themselves from a declaration. `packaging/helm/test` runs one on Kubernetes.
+
+mod client_tests;
+mod disaster_tests;
+mod membership_tests;
+mod scene;
