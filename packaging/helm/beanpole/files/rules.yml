@@ -1,0 +1,1 @@
+../../../prometheus/beanpole.rules.yml

@@ -1,0 +1,101 @@
+"""The application of packaging/helm/test: puts and takes jobs, and prints its totals as JSON twice a second."""
+
+import json
+import socket
+import sys
+import threading
+import time
+from collections.abc import Callable
+from typing import BinaryIO
+
+PUT_INTERVAL = 0.02
+ERRORS_SHOWN = 3
+
+acknowledged: set[int] = set()
+received: set[int] = set()
+errors: list[str] = []
+# The longest wait for a reply, by the second in which it ended.
+waits: dict[int, float] = {}
+backlog = {"kept": -1}
+lock = threading.Lock()
+
+
+def ask(stream: BinaryIO, command: str, *expected: str) -> list[str]:
+    started = time.monotonic()
+    stream.write(f"{command}\r\n".encode())
+    stream.flush()
+    words = stream.readline().decode().split()
+    if not words or words[0] not in expected:
+        raise ConnectionError(f"{command.split()[0]} got {words}")
+    if words[0] in ("RESERVED", "OK"):
+        words.append(stream.read(int(words[-1]) + 2).decode().strip())
+    if words[0] != "TIMED_OUT":
+        with lock:
+            second = int(time.time())
+            waits[second] = max(waits.get(second, 0), time.monotonic() - started)
+    return words
+
+
+def connect() -> BinaryIO:
+    return socket.create_connection((sys.argv[1], 11300), timeout=120).makefile("rwb")
+
+
+def put(stream: BinaryIO) -> None:
+    number = time.time_ns()
+    ask(stream, f"put 0 0 30 {len(str(number))}\r\n{number}", "INSERTED")
+    with lock:
+        acknowledged.add(number)
+
+
+def produce() -> None:
+    with connect() as stream:
+        while True:
+            put(stream)
+            time.sleep(PUT_INTERVAL)
+
+
+def visit() -> None:
+    """Like a web request, and it counts the jobs that nobody takes."""
+    with connect() as stream:
+        put(stream)
+        stats = ask(stream, "stats-tube kept", "OK", "NOT_FOUND")[-1].split()
+        backlog["kept"] = int(stats[stats.index("current-jobs-ready:") + 1]) if len(stats) > 1 else 0
+    time.sleep(10 * PUT_INTERVAL)
+
+
+def work() -> None:
+    with connect() as stream:
+        while True:
+            words = ask(stream, "reserve-with-timeout 1", "RESERVED", "TIMED_OUT")
+            if words[0] == "RESERVED":
+                with lock:
+                    received.add(int(words[-1]))
+                ask(stream, f"delete {words[1]}", "DELETED")
+
+
+def repeat(habit: Callable[[], None]) -> None:
+    while True:
+        try:
+            habit()
+        except OSError as error:
+            errors.append(f"{habit.__name__}: {error}")
+            time.sleep(0.5)
+
+
+def main() -> None:
+    with connect() as stream:
+        ask(stream, "use kept", "USING")
+        for _ in range(int(sys.argv[2])):
+            ask(stream, "put 0 0 30 1\r\nx", "INSERTED")
+    for habit in (produce, visit, work, work):
+        threading.Thread(target=repeat, args=(habit,), daemon=True).start()
+    while True:
+        time.sleep(0.5)
+        with lock:
+            slow = {second: wait for second, wait in waits.items() if wait > 0.25}
+            totals = {"now": time.time_ns(), "acknowledged": len(acknowledged), "newest": max(acknowledged, default=0)}
+            totals |= {"missing": min(acknowledged - received, default=None), "slow": slow, **backlog}
+        print(json.dumps(totals | {"errors": len(errors), "last": errors[-ERRORS_SHOWN:]}), flush=True)
+
+
+main()
