@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use beanpole_protocol::{AUTHORIZED, Credentials, DENIED, GREETING};
 use bytes::{Buf, BytesMut};
+use tokio::io::Interest;
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
@@ -80,8 +81,7 @@ impl Authenticator {
         match (access, certified) {
             (Some(access), Ok(certified)) => {
                 if line.is_some() {
-                    // The send buffer of a new connection is empty, so this cannot block.
-                    let _ = stream.try_write(AUTHORIZED);
+                    reply(stream, AUTHORIZED).await.ok()?;
                 }
                 return Some((Admitted { access, certified }, input));
             }
@@ -93,7 +93,7 @@ impl Authenticator {
         refusals.count(Cause::Authentication, None);
         let _permit = self.denials.try_acquire().ok()?;
         sleep(DENIAL_PAUSE).await;
-        let _ = stream.try_write(DENIED);
+        drop(reply(stream, DENIED).await);
         None
     }
 
@@ -101,6 +101,20 @@ impl Authenticator {
         let Some(suppressed) = self.log.due() else { return };
         tracing::warn!(address = stream.peer(), suppressed, "client authentication failed: {why}");
     }
+}
+
+/// The send buffer of a new connection is empty, so this does not wait for the client. A write may still be partial.
+async fn reply(stream: &Stream, mut bytes: &[u8]) -> io::Result<()> {
+    while !bytes.is_empty() {
+        match stream.try_write(bytes) {
+            Ok(count) => bytes = &bytes[count..],
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                stream.ready(Interest::WRITABLE).await?;
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(())
 }
 
 /// Reads the `auth` line, and returns its arguments without the line ending. Returns `None` if the input starts with

@@ -38,11 +38,14 @@ impl DiskFile for DirectFile {
         let stamp = state.changes;
         let file = &mut state.files[self.id];
         let written_end = file.unwritten_from.unwrap_or(file.durable.len());
-        assert!(offset + bytes.len() <= written_end, "only overwriting is simulated");
+        assert!(offset + bytes.len() <= file.current.len(), "only allocated space is simulated");
         let change = FileChange::Write { offset, bytes: bytes.to_vec() };
         change.apply(&mut file.current);
         file.pending.push((stamp, change));
-        self.stamps.lock().push(stamp);
+        // A write to unwritten space also changes the journal, so only a sync of the whole file makes it durable.
+        if offset + bytes.len() <= written_end {
+            self.stamps.lock().push(stamp);
+        }
         Ok(bytes.len())
     }
 
