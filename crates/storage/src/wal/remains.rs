@@ -1,8 +1,10 @@
 //! Reads what is left of a damaged log, and changes nothing.
 //!
 //! A record says where it belongs, and its checksum covers that. So records are found again behind damage, and
-//! neither `hard` nor the head of a segment is needed. If `hard` can be read, it tells lost records from a torn
-//! write, behind which overlapping writes may have left whole groups.
+//! neither `hard` nor the head of a segment is needed.
+//!
+//! Every gap counts as damage, even one that a start takes for a torn write. Nothing on the disk proves that the last
+//! sync has succeeded, so the records behind such a gap may have been acknowledged.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -10,7 +12,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::hard::Hard;
 use super::reader::Scanner;
 use super::record::{ALIGNMENT, Kind};
 use super::segment::{self, HEAD_BYTES, Head};
@@ -29,8 +30,6 @@ pub struct LogRemains {
     segments: Vec<File>,
     cuts: Vec<Cut>,
     damage: Vec<StorageError>,
-    /// The sequence at which the torn tail begins.
-    end: u64,
 }
 
 struct File {
@@ -109,18 +108,11 @@ impl LogRemains {
             segments.push(File { number, path, file, bytes, replaces });
         }
         segments.sort_by_key(|segment| segment.number);
-        let mut log = Self { owner, segments, cuts: Vec::new(), damage: Vec::new(), end: u64::MAX };
+        let mut log = Self { owner, segments, cuts: Vec::new(), damage: Vec::new() };
         let mut remnants = log.remnants();
         while remnants.next().transpose()?.is_some() {}
-        let Remnants { cuts, gaps, synced_upto, .. } = remnants;
-        // Without `hard`, any record may have been acknowledged.
-        let durable =
-            Hard::open(disk, dir, owner).map_or(u64::MAX, |it| it.state().durable_sequence);
-        let (lost, torn): (Vec<_>, _) =
-            gaps.into_iter().partition(|(first, _)| *first <= synced_upto.max(durable));
-        log.end = torn.first().map_or(u64::MAX, |(first, _)| *first);
-        log.damage = lost.into_iter().map(|(_, damage)| damage).collect();
-        log.cuts = cuts.into_iter().filter(|cut| cut.sequence < log.end).collect();
+        let Remnants { cuts, damage, .. } = remnants;
+        (log.cuts, log.damage) = (cuts, damage);
         Ok(log)
     }
 
@@ -144,16 +136,8 @@ impl LogRemains {
 
     /// The valid entries and the notes, in order.
     pub fn remnants(&self) -> Remnants<'_> {
-        Remnants {
-            log: self,
-            segment: 0,
-            open: None,
-            sequence: None,
-            gap: false,
-            cuts: Vec::new(),
-            gaps: Vec::new(),
-            synced_upto: 0,
-        }
+        let (cuts, damage) = (Vec::new(), Vec::new());
+        Remnants { log: self, segment: 0, open: None, sequence: None, gap: false, cuts, damage }
     }
 }
 
@@ -169,10 +153,7 @@ pub struct Remnants<'a> {
     /// Records are missing since the last entry.
     gap: bool,
     cuts: Vec<Cut>,
-    /// The first missing sequence of each gap, and its description.
-    gaps: Vec<(u64, StorageError)>,
-    /// The records so far prove that all up to this sequence were synced.
-    synced_upto: u64,
+    damage: Vec<StorageError>,
 }
 
 impl Iterator for Remnants<'_> {
@@ -216,9 +197,8 @@ impl Remnants<'_> {
         let payload = Bytes::copy_from_slice(scanner.payload(&record));
         *offset += record.bytes;
         let expected = self.sequence.unwrap_or(header.sequence);
-        self.synced_upto = self.synced_upto.max(header.synced_upto);
-        if header.sequence < expected || header.sequence >= self.log.end {
-            // An older copy of a segment, or the torn tail.
+        if header.sequence < expected {
+            // An older copy of a segment.
             return Ok(None);
         }
         if header.sequence > expected
@@ -232,7 +212,7 @@ impl Remnants<'_> {
             self.gap = true;
             let last = header.sequence - 1;
             let why = format!("the preceding records {expected} to {last} are lost");
-            self.gaps.push((expected, Part::Log.damaged(&file.path, at, why)));
+            self.damage.push(Part::Log.damaged(&file.path, at, why));
         }
         self.sequence = Some(header.sequence + 1);
         let (sequence, id) = (header.sequence, header.id);

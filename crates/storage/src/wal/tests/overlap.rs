@@ -119,14 +119,25 @@ fn a_group_that_overtakes_is_acknowledged_and_readable_only_after_the_earlier_on
 }
 
 #[test]
-fn durable_groups_behind_a_torn_one_are_no_damage_for_a_start_or_for_salvage() {
+fn durable_groups_behind_a_torn_one_are_no_damage_for_a_start() {
     let log = Slow::open(true);
     let _held = log.hold(NEXT);
     log.overtake(NEXT + 1..NEXT + 3);
     let crashed = log.disk.crash(Crash::LoseAll);
-    assert_eq!(salvaged(&crashed), ((0..NEXT).collect(), 0));
     let after = recover_all(&crashed).unwrap().recovered;
     assert_eq!((after.last, after.torn_bytes), (Some(id(1, NEXT - 1)), 3 * BLOCK_BYTES as u64));
+}
+
+#[test]
+fn salvage_keeps_acknowledged_groups_behind_damage_that_looks_like_a_torn_write() {
+    let log = Slow::open(true);
+    let held = log.hold(NEXT);
+    log.overtake(NEXT + 1..NEXT + 3);
+    drop(held);
+    log.until_acknowledged(3);
+    let damaged = log.disk.crash(Crash::LoseAll);
+    damaged.edit(&dir().join("log-1"), |bytes| bytes[BLOCK_BYTES..][..BLOCK_BYTES].fill(0));
+    assert_eq!(salvaged(&damaged), ((0..NEXT).chain(NEXT + 1..NEXT + 3).collect(), 1));
 }
 
 #[test]
