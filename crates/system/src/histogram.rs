@@ -68,7 +68,9 @@ impl Histogram {
     pub fn add(&self, time: Duration) {
         let longer = self.bounds.iter().position(|bound| time <= *bound);
         self.counts[longer.unwrap_or(self.bounds.len())].fetch_add(1, Ordering::Relaxed);
-        let add = |bits| (f64::from_bits(bits) + time.as_nanos() as f64).to_bits();
+        // Converting the 128 bits of `as_nanos` takes a call into the runtime.
+        let nanos = time.as_secs() as f64 * 1e9 + f64::from(time.subsec_nanos());
+        let add = |bits| (f64::from_bits(bits) + nanos).to_bits();
         self.sum_nanos.update(Ordering::Relaxed, Ordering::Relaxed, add);
     }
 

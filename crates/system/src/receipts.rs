@@ -86,6 +86,7 @@ impl Receipts {
 
     /// Records that the socket has accepted some output. One byte is enough, because a job can crash its worker
     /// by its size alone.
+    #[inline]
     pub fn written(&mut self) {
         if self.input == Input::Open
             && let Some(last) = self.unsent.last().copied()
@@ -97,6 +98,7 @@ impl Receipts {
     }
 
     /// Records that the worker has sent something, so it has outlived the earlier replies.
+    #[inline]
     pub fn heard(&mut self) {
         self.unconfirmed = None;
     }

@@ -279,6 +279,7 @@ impl Action {
     }
 
     /// The size of a put's body or of a scope, bytes; 0 for other actions.
+    #[inline]
     pub fn body_bytes(&self) -> usize {
         match self {
             Self::Put { body, .. } => body.len(),
