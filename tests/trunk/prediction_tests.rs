@@ -82,3 +82,22 @@ fn a_producer_leaves_a_draining_leader() {
     });
     puts_until(&mut cluster, "INSERTED ");
 }
+
+#[test]
+fn idle_producers_leave_a_draining_leader_before_their_next_put() {
+    let mut cluster = cluster_of(3);
+    let (agent, leader) = (agent_before(&cluster), cluster.leader());
+    let mut producers: Vec<_> = (0..20).map(|_| agent.client()).collect();
+    for _ in 0..3 {
+        producers.iter_mut().for_each(|it| drop(it.expect_prefix(PUT, "INSERTED ")));
+    }
+    cluster.signal(leader, rustix::process::Signal::USR1);
+    cluster.wait_for("drain mode", PATIENCE, |it| {
+        it.client(leader).expect_prefix(PUT, "") == "DRAINING"
+    });
+    // Any command moves a session, so each is asked only once.
+    assert!(producers.iter_mut().any(|producer| {
+        std::thread::sleep(PATIENCE / 20);
+        producer.expect_prefix(PUT, "").starts_with("INSERTED ")
+    }));
+}

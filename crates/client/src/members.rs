@@ -298,6 +298,7 @@ impl Members {
                 session.end(End::Unavailable);
             }
             self.settle();
+            self.evacuate();
             self.spread();
         }
     }
@@ -357,6 +358,14 @@ impl Members {
         waiting.append(&mut roster.detached);
         roster.detached = waiting;
         expired
+    }
+
+    /// Moves idle sessions away from members that refuse puts, before their next put fails.
+    fn evacuate(&self) {
+        let trunks = self.roster.lock().trunks.clone();
+        for trunk in trunks.iter().filter(|trunk| trunk.refuses_puts()) {
+            trunk.some_sessions(ASKING_MAX).iter().for_each(|it| self.move_to_better(it, trunk));
+        }
     }
 
     /// Moves some sessions from the member that carries most to the one that carries fewest. The leader takes no part,

@@ -198,11 +198,14 @@ impl Trunk {
     }
 
     /// Appends a frame that is not worth a packet of its own. It leaves with the next other one, at the latest a ping.
+    /// It is dropped if the output is full.
     pub(super) fn push_lazily(&self, frame: &ClientFrame) {
         let mut output = self.output.lock();
         let bytes = output.buffer.len();
         output.is_lazy = (output.is_lazy || bytes == 0) && bytes < LAZY_BYTES_MAX;
-        frame.encode(&mut output.buffer);
+        if bytes < OUTPUT_BYTES_MAX {
+            frame.encode(&mut output.buffer);
+        }
     }
 
     /// Sends what there is, as far as the socket takes it; the connection's task sends the rest,

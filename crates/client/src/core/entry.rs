@@ -196,6 +196,16 @@ impl Entry {
             || self.is_replay && !self.prediction.as_ref().is_some_and(|it| it.is_binding)
     }
 
+    /// Whether it has to wait for the reply to `earlier`. A `watch` that is refused or changes nothing is not in the
+    /// log, so its lost reply could not be recovered once the watch list has changed.
+    pub(super) fn awaits(&self, earlier: &Self) -> bool {
+        matches!(
+            (&earlier.ask.topic, &self.ask.topic),
+            (Topic::Watch(_), Topic::Watch(_) | Topic::Ignore(_))
+        ) && !earlier.is_replay
+            && earlier.unanswered_number().is_some()
+    }
+
     /// Whether it is to be sent, and has had no effect so far.
     pub(super) fn is_unapplied(&self) -> bool {
         matches!(self.progress, Progress::Unsent(_)) && self.fetch.is_none()

@@ -444,6 +444,9 @@ impl SessionCore {
                 Progress::Answered(_) => {}
                 Progress::Sent(_) if entry.is_barrier() => return None,
                 Progress::Unsent(_) if at > 0 && self.has_other_tubes() => return None,
+                Progress::Unsent(_) if self.entries.range(..at).any(|it| entry.awaits(it)) => {
+                    return None;
+                }
                 Progress::Sent(_) | Progress::Waiting(_) => {
                     bytes_beside_first =
                         Some(bytes_beside_first.map_or(0, |bytes| bytes + entry.bytes()));

@@ -45,7 +45,10 @@ impl SessionCore {
                 return Err(Breach::UnknownNumber { number });
             }
         }
-        let ignores = self.entries.iter().any(|entry| entry.payload().starts_with(b"ignore "));
+        let last_ignore = self
+            .entries
+            .iter()
+            .rposition(|entry| entry.payload().starts_with(b"ignore ") && !entry.is_unapplied());
         for at in 0..self.entries.len() {
             let (before, rest) = self.entries.make_contiguous().split_at_mut(at);
             let entry = &mut rest[0];
@@ -61,7 +64,7 @@ impl SessionCore {
                 entry.ask_anew();
             } else {
                 let used = before.iter().rev().find_map(Entry::used_tube).or(self.used.as_ref());
-                settle_untold(entry, number, used, ignores)?;
+                settle_untold(entry, number, used, last_ignore > Some(at))?;
             }
         }
         self.wait_in_order();
@@ -139,11 +142,11 @@ fn settle_untold(
     entry: &mut Entry,
     number: u64,
     used: Option<&TubeName>,
-    ignores: bool,
+    precedes_ignore: bool,
 ) -> Result<(), Breach> {
     if let Some(reply) = entry.unlogged_reply(used) {
         entry.answer_with(&reply);
-    } else if ignores && entry.payload().starts_with(b"watch ") {
+    } else if precedes_ignore && entry.payload().starts_with(b"watch ") {
         return Err(Breach::Untold { number });
     } else {
         entry.ask_anew();

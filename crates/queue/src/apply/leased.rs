@@ -87,7 +87,8 @@ impl Queue {
         }
         self.detach(connection);
         let attach = &self.resolve_reopening(attach);
-        let Some(id) = self.leases.by_token.get(&attach.token).copied() else {
+        let found = self.leases.by_token.get(&attach.token).copied();
+        let Some(id) = found.filter(|id| attach.opens || !self.is_revived(*id)) else {
             return self.open_leased(connection, attach);
         };
         if let Some(former) = self.connection_of(id) {
@@ -105,6 +106,13 @@ impl Queue {
         self.join(id, connection);
         self.serve_attached(id, connection, work);
         Outcome::Attached(Box::new(Attachment { is_resumed: true, turn, last, waiting, kept }))
+    }
+
+    /// True if a delayed `open` may have created this session after the real one expired. It lacks the tubes and the
+    /// outcomes that a resuming client relies on.
+    fn is_revived(&self, id: SessionId) -> bool {
+        let lease = self.session(id).persisted.lease.as_ref();
+        lease.is_some_and(|it| it.last == 0 && self.expired_sessions.contains(&it.token))
     }
 
     /// Turns a request to open a session if its early opening was lost into an ordinary `open` or `resume`.

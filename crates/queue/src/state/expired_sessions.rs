@@ -46,9 +46,13 @@ impl ExpiredSessions {
 
     /// False only if no session with this token has expired within [`EXPIRY_HORIZON`].
     pub(crate) fn may_contain(&self, token: &TokenHash, now: LogicalTime) -> bool {
-        let start = start_of(token);
         self.incomplete_until.is_some_and(|until| now.since(until) < EXPIRY_HORIZON)
-            || self.sessions.iter().any(|(expired, _)| *expired == start)
+            || self.contains(token)
+    }
+
+    pub(crate) fn contains(&self, token: &TokenHash) -> bool {
+        let start = start_of(token);
+        self.sessions.iter().any(|(expired, _)| *expired == start)
     }
 }
 

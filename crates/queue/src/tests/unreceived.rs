@@ -157,6 +157,14 @@ fn a_lost_session_is_opened_on_request_but_an_expired_one_is_not() {
 }
 
 #[test]
+fn a_delayed_opening_does_not_make_an_expired_session_resumable() {
+    let mut player = play(&format!("! level 4\n{EXPIRY}"));
+    player.play("2 open expired 1000 = 2 opened turn 0 last 0 waiting -");
+    player.play("9 resume expired 1000 1 = 9 NOT_FOUND");
+    player.play(&inquiry("expired", false));
+}
+
+#[test]
 fn no_session_is_opened_on_request_while_expiries_may_be_unrecorded() {
     let mut player = play(&format!("! level 3\n{EXPIRY}"));
     player.play(&inquiry("lost", false));

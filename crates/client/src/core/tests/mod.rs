@@ -452,15 +452,17 @@ fn a_command_that_was_refused_before_the_log_does_not_end_the_session() {
     assert_eq!(sent(&mut core), [""; 0]);
     assert_eq!(replies(&mut core), ["UNKNOWN_COMMAND", "UNKNOWN_COMMAND", "DELETED"]);
 
+    // The `ignore` stays behind, so the `watch` can be sent again.
     let mut core = attached();
-    for command in [Command::Watch(tube("a")), Command::Ignore(tube("a"))] {
+    for command in [Command::Watch(tube("a")), Command::Delete(1), Command::Ignore(tube("a"))] {
         core.push(ask(command));
     }
-    sent(&mut core);
+    assert_eq!(sent(&mut core).len(), 2);
     core.detach();
     core.attach(CHANNEL, SIZE_MAX);
-    let told = core.receive(resumed(2, None, &[(2, "WATCHING 1")]));
-    assert_eq!(told, Err(Breach::Untold { number: 1 }));
+    core.receive(resumed(2, None, &[(2, "DELETED")])).expect("the first was not in the log");
+    let again = sent(&mut core);
+    assert!(matches!(&again[..], [only] if only.contains("watch a")), "{again:?}");
 }
 
 #[test]
