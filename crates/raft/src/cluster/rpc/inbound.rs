@@ -410,7 +410,8 @@ impl Cluster {
             ends.extend(self.replica.with_state(|state| self.inbox.require(scope, &state.queue)));
             self.outbox.wake();
         }
-        if self.leads() {
+        // A sole voter confirms a read without a heartbeat, which its learners still need.
+        if self.leads() && self.with_metrics(|it| it.membership_config.voter_ids().count() > 1) {
             // The current tick is partly over. Counting it would let the periodic heartbeat come up to a tick early.
             self.heartbeat_tick.store(self.lease.tick() + 1, Ordering::Relaxed);
         }
