@@ -82,8 +82,9 @@ impl Arguments {
             return Err(usage("--leave-wait is a part of --stop-wait, and cannot be longer"));
         }
         let address = MemberAddress::of_peer(&self.address, PORT_DEFAULT).map_err(usage)?;
-        let peers =
-            Peers::new(address.member(), read_declaration(&self.declaration).map_err(usage)?);
+        let declaration = read_declaration(&self.declaration, &[]).map_err(usage)?;
+        let invalid_table = declaration.invalid_table.clone();
+        let peers = Peers::new(address.member(), declaration);
         let early = self.flags.before_file(std::env::vars_os()).map_err(usage)?;
         let metrics = metrics_of_server(early.metrics, std::iter::empty(), None).map_err(usage)?;
         // Before a new member takes an id, with which it could not start.
@@ -96,7 +97,11 @@ impl Arguments {
         block_on(async {
             let mut stop = server::stop_signals().map_err(failed)?;
             let member = DeclaredMember::open(self.data_dir.clone(), address).map_err(unusable)?;
-            meet_fate(&member)?;
+            // All hosts have the same mistake, so refusing to restart would end in an outage. `reload` reports it.
+            if let Some(why) = invalid_table.filter(|_| !member.layout.has_data()) {
+                return Err(usage(why));
+            }
+            meet_fate(&member, &peers).await?;
             task::spawn(reload(Arc::clone(&peers), self.declaration.clone()));
             tokio::select! {
                 () = stop.next() => return Ok(()),
@@ -145,9 +150,13 @@ impl Arguments {
 }
 
 /// Does what the last process has recorded for the data.
-fn meet_fate(member: &DeclaredMember) -> Step {
+async fn meet_fate(member: &DeclaredMember, peers: &Peers) -> Step {
     let Some(fate) = member.recorded().map_err(unusable)? else { return Ok(()) };
     let previous = match (fate, member.identity()) {
+        (Fate::Recover, Some(identity)) if !peers.may_still_recover(identity).await => {
+            tracing::warn!(target: "beanpole", "not recovering: the word was removed, or the other peers have a quorum");
+            return member.forget_fate().map_err(unusable);
+        }
         (Fate::Recover, Some((cluster, _))) => {
             let replacement = Replacement::begin(&member.layout).map_err(setup_failed)?;
             let (dir, draft) = (&member.layout.data_dir, replacement.draft());
@@ -169,9 +178,9 @@ fn meet_fate(member: &DeclaredMember) -> Step {
 async fn reload(peers: Arc<Peers>, path: PathBuf) {
     loop {
         tokio::time::sleep(RELOAD_INTERVAL).await;
-        let path = path.clone();
+        let (path, before) = (path.clone(), peers.declaration());
         // The disk may hang.
-        if let Ok(read) = task::blocking(move || read_declaration(&path)).await {
+        if let Ok(read) = task::blocking(move || read_declaration(&path, &before.clients)).await {
             peers.declare(read);
         }
     }
@@ -231,7 +240,7 @@ impl Administrator for Waiting {
         let advice = if problems.is_empty() {
             "asking the other peers".to_owned()
         } else {
-            problems.join("; ")
+            problems.join("; ").replace("waiting: ", "")
         };
         let reply = match request {
             Request::Status => Reply::Status(ClusterStatus {

@@ -185,6 +185,13 @@ impl Arguments {
                         back to the backup, pass --again.";
             return Ok(Successor::unchanged(layout, text));
         }
+        // Its peers would then have data too, and go on as a second cluster.
+        if self.no_start && !self.again && layout.has_data() {
+            return Err(usage(format!(
+                "{} has a queue: stop all peers and empty their data directories before a restore, or pass --again",
+                layout.data_dir.display()
+            )));
+        }
         let keeps_hosts = matches!(keys, Keys::Unsealed(_) | Keys::Local);
         let mut outcome =
             restoration.finish().map_err(backup_failed)?.outcome(&layout.data_dir, keeps_hosts);

@@ -54,8 +54,13 @@ fn permissions_secrets_and_rules_follow_the_declaration() {
     scene.set_secret("app", "another");
     wait_for_log(|| agent.machine.log(), "using the token");
     agent.until_reply(PUT, "INSERTED");
-    scene.declare(3, "");
+    // A mistake in its own table leaves the agent as it is, and one in another does not delay its revocation.
+    scene.declare(3, &APP.replace("put=*", "putt=*"));
+    (0..3).for_each(|host| drop(scene.until_logged(host, "ignoring an invalid table")));
+    scene.agent().until_reply(PUT, "INSERTED");
+    scene.declare(3, "[tubes.mail]\nmax_failure = 3");
     wait_for_log(|| agent.machine.log(), "does not have this secret");
+    wait_until("the agent is refused", PATIENCE, || agent.connect().ask(PUT).is_err());
 }
 
 #[test]
@@ -74,4 +79,40 @@ fn an_operator_rotates_the_keys_and_a_session_continues() {
     scene.until_voting(3);
     client.expect("delete 1", "DELETED");
     operator.output("cluster status");
+}
+
+#[test]
+fn an_operators_invitation_ends_with_its_permission_and_with_its_secret() {
+    let scene = Scene::new(3);
+    scene.declare(1, OPERATOR);
+    scene.start(0);
+    scene.until_voting(1);
+    let operator = Machine::new();
+    let secret = scene.shared.path("alice");
+    operator.output(&format!(
+        "login --peers {} --secret-file {}",
+        scene.address(0),
+        secret.display()
+    ));
+    let printed = operator.output("cluster invite --admin bob");
+    let login =
+        printed.lines().find_map(|it| it.strip_prefix("beanpole ")).expect("it prints a command");
+    let until_administrator = |is_one: bool| {
+        wait_until("the change applies", PATIENCE, || {
+            (operator.run("cluster recovery-key").code == Some(0)) == is_one
+        });
+    };
+    let is_refused = || Machine::new().run(login).stderr.contains("revoked");
+
+    scene.declare(1, &format!("{OPERATOR}allow = ['inspect']"));
+    until_administrator(false);
+    assert!(is_refused());
+    scene.declare(1, OPERATOR);
+    until_administrator(true);
+    scene.set_secret("alice", "another");
+    until_administrator(false);
+    assert!(is_refused());
+    scene.set_secret("alice", "alice");
+    until_administrator(true);
+    Machine::new().output(login);
 }

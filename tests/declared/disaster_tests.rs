@@ -3,8 +3,44 @@
 use std::fs;
 
 use super::scene::{APP, Scene};
+use crate::support::{PATIENCE, wait_until};
 
 const PUT: &str = "put 0 0 600 1\r\nx";
+
+/// Declares the word that the last host logs.
+fn order_recovery(scene: &Scene) {
+    let log = scene.until_logged(2, "set recover = ");
+    let word = log.split("set recover = ").nth(1).and_then(|it| it.split(' ').next());
+    scene.declare(3, &format!("recover = {}\n{APP}", word.expect("it is there")));
+}
+
+#[test]
+fn a_recovery_is_dropped_if_the_quorum_returns_before_it_begins() {
+    let scene = Scene::formed(3);
+    let cluster = scene.status(2)["cluster"].clone();
+    let unmounted = |host: usize| scene.hosts[host].path("unmounted");
+    (0..2).for_each(|host| scene.kill(host));
+    for host in 0..2 {
+        fs::rename(scene.hosts[host].data(), unmounted(host)).expect("it has run");
+        scene.start(host);
+    }
+    order_recovery(&scene);
+    assert_eq!(scene.end_within(2, PATIENCE), Some(75));
+    let by_hand =
+        scene.hosts[2].run(&format!("cluster recover -b {}", scene.hosts[2].data().display()));
+    assert!(by_hand.stderr.contains("this is a declared member"), "{by_hand:?}");
+    for host in 0..2 {
+        scene.wipe(host);
+        fs::rename(unmounted(host), scene.hosts[host].data()).expect("it was moved");
+        scene.start(host);
+    }
+    wait_until("they have a quorum", PATIENCE, || {
+        (0..2).all(|host| scene.status(host)["phase"] == "serving")
+    });
+    scene.start(2);
+    scene.until_voting(3);
+    assert_eq!(scene.status(2)["cluster"], cluster);
+}
 
 #[test]
 fn two_empty_peers_wait_until_the_survivor_is_told_to_recover() {
@@ -18,13 +54,7 @@ fn two_empty_peers_wait_until_the_survivor_is_told_to_recover() {
     fs::rename(scene.hosts[1].data(), &returning).expect("they are on one file system");
     [0, 1].into_iter().for_each(|host| scene.start(host));
     scene.until_logged(0, "no second cluster is formed");
-    let log = scene.until_logged(2, "set recover = ");
-    let word = log
-        .split("set recover = ")
-        .nth(1)
-        .and_then(|it| it.split(' ').next())
-        .expect("it is there");
-    scene.declare(3, &format!("recover = {word}\n{APP}"));
+    order_recovery(&scene);
     scene.until_voting(3);
     assert_ne!(scene.status(0)["cluster"], lost);
     agent.until_reply("peek 1", "FOUND 1");
@@ -45,15 +75,21 @@ fn without_formation_empty_peers_wait_for_a_restore_which_running_agents_follow(
         scene.command(0, &format!("backup --keep 5 --to {}/", backups.display()));
     }
     scene.declare(3, &format!("form = false\n{APP}"));
+    let (from, port, data) = (backups.display(), scene.hosts[1].port, scene.hosts[1].data());
+    let restore = format!(
+        "restore --from {from} --newest --no-start --address 127.0.0.1 --port {port} -b {}",
+        data.display()
+    );
+    scene.kill(1);
+    let refused = scene.hosts[1].run(&restore);
+    assert!(refused.stderr.contains("has a queue"), "{refused:?}");
+    scene.start(1);
+    scene.until_voting(3);
     (0..3).for_each(|host| scene.wipe(host));
     (0..3).for_each(|host| scene.start(host));
     scene.until_logged(0, "`form` is false");
     scene.kill(1);
-    let (from, port) = (backups.display(), scene.hosts[1].port);
-    scene.command(
-        1,
-        &format!("restore --from {from} --newest --no-start --address 127.0.0.1 --port {port}"),
-    );
+    scene.hosts[1].output(&restore);
     scene.start(1);
     scene.until_voting(3);
     agent.until_reply("peek 2", "FOUND 2");

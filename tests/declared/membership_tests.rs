@@ -58,6 +58,14 @@ fn the_membership_follows_the_list_and_leftover_data_does_not_block_it() {
 }
 
 #[test]
+fn listed_peers_that_do_not_start_keep_no_new_agent_out() {
+    let scene = Scene::formed(7);
+    scene.declare(7, APP);
+    (0..3).for_each(|host| drop(scene.until_logged(host, "reloaded the declaration")));
+    scene.agent().connect().expect(PUT, "INSERTED 1");
+}
+
+#[test]
 fn a_stop_waits_while_it_would_cost_the_quorum_but_not_if_all_stop() {
     let mut scene = Scene::new(3);
     scene.options = "--stop-wait 5m".to_owned();
@@ -92,4 +100,15 @@ fn an_invalid_declaration_changes_nothing_and_is_reported() {
     scene.kill(0);
     scene.start(0);
     assert_eq!(scene.end_within(0, PATIENCE), Some(5));
+}
+
+#[test]
+fn members_restart_without_the_invalid_tables_of_their_declaration() {
+    let scene = Scene::formed(3);
+    (0..3).for_each(|host| scene.kill(host));
+    scene.declare(3, &format!("{APP}[agents.new]\nsecret_file = 'missing'\nallow = ['put=*']\n[tubes.mail]\nmax_failure = 3"));
+    (0..3).for_each(|host| scene.start(host));
+    scene.until_voting(3);
+    scene.until_logged(0, "[agents.new]");
+    scene.agent().connect().expect(PUT, "INSERTED 1");
 }

@@ -3,8 +3,10 @@
 use std::cell::RefCell;
 use std::fs::{self, File};
 use std::os::unix::fs::PermissionsExt;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use serde_json::Value;
 
 use crate::support::{Client, Machine, PATIENCE, Process, wait_for_log, wait_until};
@@ -17,12 +19,17 @@ pub(super) const APP: &str =
     "[agents.app]\nsecret_file = 'app'\nallow = ['put=*', 'work=*', 'look=*']\n";
 pub(super) const OPERATOR: &str = "[operators.alice]\nsecret_file = 'alice'\n";
 
+/// Unoptimized members time out in their TLS handshakes if more clusters than this form at once on two cores.
+static SLOTS: [Mutex<()>; 2] = [Mutex::new(()), Mutex::new(())];
+static SCENES: AtomicUsize = AtomicUsize::new(0);
+
 pub(super) struct Scene {
     /// It has the declaration and the secrets.
     pub(super) shared: Machine,
     pub(super) hosts: Vec<Machine>,
     pub(super) options: String,
     running: RefCell<Vec<Option<Process>>>,
+    _slot: MutexGuard<'static, ()>,
 }
 
 pub(super) struct Agent {
@@ -35,6 +42,7 @@ impl Scene {
     /// Nothing runs yet. The declaration lists the first three hosts.
     pub(super) fn new(hosts: usize) -> Self {
         let scene = Self {
+            _slot: SLOTS[SCENES.fetch_add(1, Ordering::Relaxed) % SLOTS.len()].lock(),
             shared: Machine::new(),
             hosts: (0..hosts).map(|_| Machine::new()).collect(),
             options: String::new(),
@@ -142,6 +150,8 @@ impl Scene {
     #[track_caller]
     pub(super) fn until_voting(&self, count: usize) {
         wait_until("the membership matches the list", 2 * PATIENCE, || {
+            // Each look starts a process for each host.
+            std::thread::sleep(Duration::from_millis(100));
             for host in 0..count {
                 let ended = self.running.borrow_mut()[host].as_mut().and_then(Process::ended);
                 if let Some(status) = ended {

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use serde::Deserialize;
 use toml::Value;
 
-use beanpole_peers::{Declaration, DeclaredClient};
+use beanpole_peers::{Declaration, DeclaredClient, MEMBER_TOKEN_NAME};
 use beanpole_protocol::{Credentials, TubePattern, canonical_rule};
 use beanpole_server::access::Rights;
 use beanpole_server::limits::PORT_DEFAULT;
@@ -20,7 +20,7 @@ const PEERS_MAX: usize = 9;
 /// A member tries each client's secret on a question.
 const CLIENTS_MAX: usize = 64;
 
-/// The permissions of an operator whose table has none.
+/// The permissions of an operator whose table has no `allow`.
 const OPERATOR_DEFAULT: &str = "put=* work=* look=* manage=* admin";
 
 #[derive(Deserialize)]
@@ -42,17 +42,22 @@ struct File {
 #[serde(deny_unknown_fields)]
 struct Client {
     secret_file: PathBuf,
-    #[serde(default)]
-    allow: Vec<String>,
+    allow: Option<Vec<String>>,
 }
 
 /// Reads a declaration. Relative paths in it start at its directory.
 ///
+/// A mistake in one table must not hold up a revocation in another. So invalid tube rules are omitted, and an invalid
+/// client stays as it was `before`.
+///
 /// # Errors
 ///
 /// A text for people, which begins with the path.
-pub fn read_declaration(path: &Path) -> Result<Declaration, String> {
-    read(path).and_then(|file| file.check(path)).map_err(|why| format!("{}: {why}", path.display()))
+pub fn read_declaration(path: &Path, before: &[DeclaredClient]) -> Result<Declaration, String> {
+    let located = |why: String| format!("{}: {why}", path.display());
+    let mut declaration = read(path).and_then(|file| file.check(path, before)).map_err(located)?;
+    declaration.invalid_table = declaration.invalid_table.map(located);
+    Ok(declaration)
 }
 
 /// The secret files of a declaration that every user can read.
@@ -76,7 +81,7 @@ fn read(path: &Path) -> Result<File, String> {
 }
 
 impl File {
-    fn check(self, path: &Path) -> Result<Declaration, String> {
+    fn check(self, path: &Path, before: &[DeclaredClient]) -> Result<Declaration, String> {
         let secret = |file: &Path| {
             DeclaredAccess::read_secret(&path.with_file_name("").join(file))
                 .map_err(|it| it.to_string())
@@ -87,22 +92,39 @@ impl File {
         if self.agents.len() + self.operators.len() > CLIENTS_MAX {
             return Err(format!("too many agents and operators: the maximum is {CLIENTS_MAX}"));
         }
+        let mut invalid = None;
         let agents = self.agents.iter().map(|it| ("agents", it));
         for (table, (name, client)) in
             agents.chain(self.operators.iter().map(|it| ("operators", it)))
         {
-            let located = |why: String| format!("[{table}.{name}]: {why}");
-            let allow = permissions(table == "agents", &client.allow).map_err(located)?;
-            let client =
-                DeclaredClient::new(name, secret(&client.secret_file).map_err(located)?, allow);
-            check_client(&client, &declaration).map_err(|why| located(why.to_owned()))?;
-            declaration.clients.push(client);
+            let checked =
+                permissions(table == "agents", client.allow.as_deref()).and_then(|allow| {
+                    let client = DeclaredClient::new(name, secret(&client.secret_file)?, allow);
+                    check_client(&client, &declaration)?;
+                    Ok(client)
+                });
+            match checked {
+                Ok(client) => declaration.clients.push(client),
+                Err(why) => {
+                    invalid = invalid.or(Some(format!("[{table}.{name}]: {why}")));
+                    let kept =
+                        before.iter().find(|it| it.name == format!("{MEMBER_TOKEN_NAME}.{name}"));
+                    let kept = kept.filter(|it| check_client(it, &declaration).is_ok());
+                    declaration.clients.extend(kept.cloned());
+                }
+            }
         }
         for (pattern, rules) in &self.tubes {
-            let located = |why: String| format!("[tubes.{pattern:?}]: {why}");
-            let canonical = TubePattern::new(pattern).map_err(|it| located(it.to_string()))?;
-            declaration.tubes.insert(canonical.to_string(), tube_rules(rules).map_err(located)?);
+            match (TubePattern::new(pattern).map_err(|it| it.to_string()), tube_rules(rules)) {
+                (Ok(pattern), Ok(rules)) => {
+                    drop(declaration.tubes.insert(pattern.to_string(), rules))
+                }
+                (Err(why), _) | (_, Err(why)) => {
+                    invalid = invalid.or(Some(format!("[tubes.{pattern:?}]: {why}")))
+                }
+            }
         }
+        declaration.invalid_table = invalid;
         Ok(declaration)
     }
 }
@@ -119,16 +141,14 @@ fn peers(typed: &[String]) -> Result<Vec<String>, String> {
     }
 }
 
-fn permissions(is_agent: bool, words: &[String]) -> Result<String, String> {
-    let allow = match words.join(" ").trim() {
-        "" if is_agent => {
-            return Err(
-                "an agent needs permissions, such as allow = [\"put=*\", \"work=*\"]".to_owned()
-            );
-        }
-        "" => OPERATOR_DEFAULT.to_owned(),
-        typed => typed.to_owned(),
+fn permissions(is_agent: bool, words: Option<&[String]>) -> Result<String, String> {
+    let allow = match words {
+        None if !is_agent => OPERATOR_DEFAULT.to_owned(),
+        _ => words.unwrap_or_default().join(" ").trim().to_owned(),
     };
+    if allow.is_empty() {
+        return Err("a client needs permissions, such as allow = [\"put=*\", \"work=*\"]. To revoke it, remove its table".to_owned());
+    }
     Rights::read(allow.split_whitespace()).map_err(|error| error.to_string())?;
     match allow.split_whitespace().find(|word| !word.contains('=')) {
         Some(word) if is_agent => {
@@ -178,7 +198,8 @@ mod tests {
             std::fs::write(dir.path().join(name), secret).unwrap();
         }
         std::fs::write(dir.path().join("cluster.toml"), text).unwrap();
-        read_declaration(&dir.path().join("cluster.toml"))
+        let read = read_declaration(&dir.path().join("cluster.toml"), &[])?;
+        read.invalid_table.clone().map_or(Ok(read), Err)
     }
 
     #[test]
@@ -204,6 +225,7 @@ mod tests {
             ("peers = ['a']\nsecret_file = 'short'".to_owned(), "at least 32"),
             (format!("{start}secret = 'hunter2'"), "line 3: unknown field `secret`"),
             (format!("{start}[agents.app]\nsecret_file = 't'"), "needs permissions"),
+            (format!("{start}[operators.a]\nsecret_file = 't'\nallow = []"), "needs permissions"),
             (
                 format!("{start}[agents.app]\nsecret_file = 't'\nallow = ['put=* ADMIN']"),
                 "cannot have",

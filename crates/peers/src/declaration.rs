@@ -8,6 +8,9 @@ use sha2::{Digest, Sha256};
 
 use beanpole_system::text::hex;
 
+/// The smallest cluster that survives a failure.
+pub(crate) const CORE_PEERS: usize = 3;
+
 /// The name under which a peer asks for the cluster's keys. A client's token name is this, a dot, and its own name.
 pub const MEMBER_TOKEN_NAME: &str = "declared";
 
@@ -30,6 +33,8 @@ pub struct Declaration {
     pub clients: Vec<DeclaredClient>,
     /// All rules of these patterns, with canonical keys and values.
     pub tubes: BTreeMap<String, BTreeMap<String, String>>,
+    /// What is wrong with the first client or pattern whose table was ignored.
+    pub invalid_table: Option<String>,
 }
 
 /// An agent or an operator. Any number of hosts can be the same one.
@@ -52,7 +57,7 @@ impl Declaration {
     /// Without clients and rules.
     pub fn new(peers: Vec<String>, secret: DeclaredSecret) -> Self {
         let (clients, tubes) = Default::default();
-        Self { peers, secret, may_form: true, recover: None, clients, tubes }
+        Self { peers, secret, may_form: true, recover: None, clients, tubes, invalid_table: None }
     }
 
     /// Lists with the same peers are equal, whatever their order.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use crate::declaration::Declaration;
-use crate::report::{MemberReport, Survey, members, report};
+use crate::report::{MemberReport, Survey, members};
 
 /// Why a member has to give up its data directory as it is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,17 +55,33 @@ pub(crate) fn decide(
     if successors.values().any(|count| 2 * count > declaration.peers.len()) {
         return Some(Fate::Superseded);
     }
-    let word = recovery_word(own, survey)?;
+    let word = recovery_word(own, declaration, survey)?;
     (declaration.recover.as_ref() == Some(&word)).then_some(Fate::Recover)
 }
 
-/// The word that makes this member recover; `None` unless too many voters are empty for a quorum. So a word that stays
-/// in a declaration does nothing in a later outage.
-pub(crate) fn recovery_word(own: &MemberReport, survey: &Survey) -> Option<String> {
-    let is_empty =
-        |address: &&String| report(survey, address).is_some_and(|it| it.member.is_none());
-    let empty = own.voters.iter().filter(is_empty).count();
+/// The word that makes this voter recover; `None` unless too many are lost for a quorum. So a word that stays in a
+/// declaration does nothing in a later outage. Only the reachable survivors with the newest log have one.
+pub(crate) fn recovery_word(
+    own: &MemberReport,
+    declaration: &Declaration,
+    survey: &Survey,
+) -> Option<String> {
+    // A successor that is still a learner cannot vote in its place.
+    let is_lost = |(id, address): &(&u64, &String)| match survey.get(*address) {
+        Some(Ok(report)) => {
+            report.member.as_ref().is_none_or(|it| it.cluster != own.cluster || it.id != **id)
+        }
+        Some(Err(_)) => !declaration.peers.contains(address),
+        None => **id != own.id && own.voters.get(&own.id) == Some(address),
+    };
+    let lost = own.voters.iter().filter(is_lost).count();
     let is_led = own.leader.is_some() || members(survey).any(|(_, it)| it.leader.is_some());
-    (!is_led && empty > 0 && 2 * empty >= own.voters.len())
-        .then(|| format!("lost-{:.8}-{}", own.cluster, own.id))
+    let votes = |it: &MemberReport| it.cluster == own.cluster && it.voters.contains_key(&it.id);
+    let is_behind = members(survey).any(|(_, it)| votes(it) && it.log_end > own.log_end);
+    (!is_led && votes(own) && !is_behind && 2 * lost >= own.voters.len())
+        .then(|| word_of(&own.cluster, own.id))
+}
+
+pub(crate) fn word_of(cluster: &str, member: u64) -> String {
+    format!("lost-{cluster:.8}-{member}")
 }

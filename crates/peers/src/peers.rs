@@ -67,8 +67,12 @@ impl Peers {
 
     /// Replaces the declaration. After an error, the previous one stays in force.
     pub fn declare(&self, read: Result<Declaration, String>) {
-        let error =
-            read.as_ref().err().map(|why| format!("keeping the last valid declaration: {why}"));
+        let error = match &read {
+            Ok(new) => {
+                new.invalid_table.as_ref().map(|why| format!("ignoring an invalid table: {why}"))
+            }
+            Err(why) => Some(format!("keeping the last valid declaration: {why}")),
+        };
         self.note(Source::File, error);
         if let Some(new) = read.ok().filter(|new| *new != *self.declaration()) {
             tracing::info!(target: "beanpole", peers = new.peers.join(","), "reloaded the declaration");

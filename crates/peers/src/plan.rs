@@ -6,7 +6,8 @@
 
 use std::collections::BTreeSet;
 
-use crate::report::{Survey, joined, report};
+use crate::declaration::CORE_PEERS;
+use crate::report::{Stop, Survey, joined, members, report};
 use beanpole_protocol::admin::{ClusterStatus, Contact, MemberStatus, Request, Role};
 
 type List = BTreeSet<String>;
@@ -17,9 +18,15 @@ pub(crate) fn agreed_list(status: &ClusterStatus, survey: &Survey) -> Result<Lis
     let list_of = |address: &String| report(survey, address).map(|it| &it.peers);
     let lists: BTreeSet<&List> = voters.iter().filter_map(|it| list_of(&it.address)).collect();
     let is_agreed = |list: &&&List| {
+        // A supervisor may give no new list to the members that it is stopping, and those can be the majority.
+        let keeps_core =
+            voters.iter().filter(|it| list_of(&it.address) == Some(list)).count() >= CORE_PEERS;
+        let is_leaving = |address: &String| {
+            keeps_core && members(survey).any(|(at, it)| at == address && it.stop > Stop::No)
+        };
         // A running voter that does not answer has another secret, or is not declared yet: its list is unknown.
         let supports = |voter: &&&MemberStatus| match list_of(&voter.address) {
-            Some(own) => own == **list,
+            Some(own) => own == **list || is_leaving(&voter.address),
             None => !is_up(voter) && list.contains(&voter.address),
         };
         2 * voters.iter().filter(supports).count() > voters.len()
@@ -85,8 +92,16 @@ fn needs_adding(status: &ClusterStatus, address: &str, survey: &Survey) -> Resul
     };
     let Some(peer) = peer else { return Ok(false) };
     if peer.cluster != status.cluster {
+        let is_newer = members(survey)
+            .any(|(_, it)| it.cluster == status.cluster && it.generation < peer.generation);
+        let advice = match is_newer {
+            true => {
+                "that was restored or recovered later. To keep it, empty the other peers, and restart them"
+            }
+            false => "if its jobs are not needed, empty its data directory, and restart it",
+        };
         return Err(format!(
-            "the listed peer {address} has the data of another cluster, {}: empty its data directory, and restart it",
+            "the listed peer {address} has the data of another cluster, {}: {advice}",
             peer.cluster
         ));
     }

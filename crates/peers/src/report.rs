@@ -68,8 +68,10 @@ pub(crate) struct MemberReport {
     pub(crate) ca: String,
     /// The leader's address, while this member is part of a quorum.
     pub(crate) leader: Option<String>,
-    /// The addresses of the voters.
-    pub(crate) voters: BTreeSet<String>,
+    /// The addresses of the voters, by id.
+    pub(crate) voters: BTreeMap<u64, String>,
+    /// The term and the index of its last log entry.
+    pub(crate) log_end: (u64, u64),
     /// The removal of the member that has asked is committed.
     pub(crate) is_asker_removed: bool,
     pub(crate) stop: Stop,

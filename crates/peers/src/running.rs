@@ -7,7 +7,7 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use tokio::time::sleep;
 
-use crate::declaration::{Declaration, DeclaredClient};
+use crate::declaration::{CORE_PEERS, Declaration, DeclaredClient};
 use crate::fate::{self, Fate};
 use crate::peers::{Peers, ROUND, SHORT_ROUND, Source};
 use crate::report::{Answer, Introduction, MemberReport, Question, Survey, members};
@@ -27,6 +27,9 @@ pub trait Member: Administrator {
 
     /// Its CA certificate and its generation.
     fn ca(&self) -> (String, u64);
+
+    /// The term and the index of its last log entry.
+    fn log_end(&self) -> (u64, u64);
 
     /// Whether it has applied the removal of this member.
     fn is_removed(&self, member: u64) -> bool;
@@ -87,7 +90,8 @@ impl Peers {
             generation,
             ca,
             leader: leader.filter(|_| status.phase == PHASE_SERVING).map(|it| it.address.clone()),
-            voters: voters.map(|it| it.address.clone()).collect(),
+            voters: voters.map(|it| (it.id, it.address.clone())).collect(),
+            log_end: member.log_end(),
             is_asker_removed: false,
             stop: *self.stop.lock(),
         }
@@ -127,7 +131,8 @@ impl Peers {
         if own.leader.as_ref() != Some(&self.address) {
             self.admitted.lock().clear();
             self.note(Source::Rules, None);
-            self.note(Source::Membership, fate::recovery_word(&own, &survey).map(recovery_advice));
+            let word = fate::recovery_word(&own, &self.declaration(), &survey);
+            self.note(Source::Membership, word.map(recovery_advice));
             return false;
         }
         survey.insert(self.address.clone(), Ok(self.report(Some(own))));
@@ -189,6 +194,12 @@ impl Peers {
         outcome
     }
 
+    /// Whether a [`Fate::Recover`] of an earlier process still holds. The lost data may have returned since.
+    pub async fn may_still_recover(&self, (cluster, id): (u128, u64)) -> bool {
+        self.declaration().recover == Some(fate::word_of(&format!("{cluster:032x}"), id))
+            && members(&self.survey(None).await).all(|(_, it)| it.leader.is_none())
+    }
+
     /// After the server has been expelled: what is to become of its data. `None` if an operator has to decide.
     pub async fn fate(&self, identity: (u128, u64), is_rolled_back: bool) -> Option<Fate> {
         let (cluster, id) = (format!("{:032x}", identity.0), identity.1);
@@ -196,7 +207,7 @@ impl Peers {
         let unknown = MemberReport { cluster, id, generation: u64::MAX, ..MemberReport::default() };
         let own = self.own.lock().get_or_insert(unknown).clone();
         for _ in 0..FATE_ROUNDS {
-            let survey = self.survey(own.voters.clone()).await;
+            let survey = self.survey(own.voters.values().cloned()).await;
             if let Some(fate) = fate::decide(&own, is_rolled_back, &self.declaration(), &survey) {
                 return Some(fate);
             }
@@ -210,7 +221,7 @@ impl Peers {
 fn introduce(member: &dyn Member, declaration: &Declaration, client: usize) -> Answer {
     let (status, (ca, generation)) = (member.local_status(), member.ca());
     let voters = status.members.iter().filter(|it| it.role != Role::Learner).count();
-    if 2 * voters <= declaration.peers.len() {
+    if 2 * voters <= declaration.peers.len().min(CORE_PEERS) {
         let listed = declaration.peers.len();
         return Answer::Refused(format!(
             "only {voters} of {listed} listed peers have joined the cluster"
@@ -223,7 +234,7 @@ fn introduce(member: &dyn Member, declaration: &Declaration, client: usize) -> A
 
 fn recovery_advice(word: String) -> String {
     format!(
-        "too many members have an empty data directory, so the cluster has no quorum. If their data still exists, put \
+        "too many members have lost their data, so the cluster has no quorum. If their data still exists, put \
          it back. Otherwise, set recover = \"{word}\" in the declaration: this member then founds a new cluster with \
          its own jobs, which may lack the last acknowledged writes"
     )

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
 
+use crate::declaration::CORE_PEERS;
 use crate::peers::{Peers, ROUND, SHORT_ROUND, Source};
 use crate::plan::is_up;
 use crate::report::{Stop, Survey, members};
@@ -14,9 +15,6 @@ use beanpole_protocol::admin::{Administrator, ClusterStatus, Reply, Request, Rol
 
 /// After this many rounds without a leader, there is no quorum to protect.
 const LEADERLESS_ROUNDS_MAX: u32 = 8;
-
-/// Only peers after this many in the list wait for their removal: a smaller cluster survives no failure.
-const CORE_PEERS: usize = 3;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {

@@ -31,8 +31,13 @@ fn empty(address: &str, peers: &str, promise: Option<Promise>) -> Report {
 /// A member of the cluster `x` of a, b and c, which `a` leads.
 fn member(address: &str, peers: &str, id: u64, change: impl FnOnce(&mut MemberReport)) -> Report {
     let (cluster, leader) = ("x".to_owned(), Some("a".to_owned()));
-    let mut member =
-        MemberReport { cluster, id, leader, voters: list("abc"), ..Default::default() };
+    let mut member = MemberReport {
+        cluster,
+        id,
+        leader,
+        voters: (1..).zip(list("abc")).collect(),
+        ..Default::default()
+    };
     change(&mut member);
     Report { member: Some(member), ..empty(address, peers, None) }
 }
@@ -146,6 +151,51 @@ fn the_membership_shrinks_when_those_who_stay_agree() {
 }
 
 #[test]
+fn a_stopping_majority_with_the_old_list_leaves_if_three_voters_stay() {
+    let shrink = |old: &str, new: &str, stop| {
+        let report = |(address, id): (String, u64)| match new.contains(&address) {
+            true => member(&address, new, id, |_| {}),
+            false => member(&address, old, id, |it| it.stop = stop),
+        };
+        next(&status(old, ""), &survey(list(old).into_iter().zip(1..).map(report), ""))
+    };
+    assert_eq!(shrink("abcdefg", "abc", Stop::Wanted), Ok(Some(Request::Remove { member: 4 })));
+    assert!(shrink("abcdefg", "abc", Stop::No).is_err());
+    assert!(shrink("abc", "a", Stop::Wanted).is_err());
+}
+
+#[test]
+fn a_voter_is_lost_if_a_learner_has_its_address_or_if_it_is_down_and_unlisted() {
+    let leaderless = |address, id| member(address, "abc", id, |it| it.leader = None);
+    let has_word = |own: Report, peers, survey| {
+        fate::recovery_word(&own.member.unwrap(), &declared(peers), &survey).is_some()
+    };
+    let (survivor, learner, wiped) =
+        (leaderless("a", 1), leaderless("b", 4), empty("c", "abc", None));
+    assert!(has_word(survivor.clone(), "abc", survey([learner.clone(), wiped.clone()], "")));
+    assert!(!has_word(learner, "abc", survey([empty("a", "abc", None), wiped], "")));
+    assert!(has_word(survivor.clone(), "ade", survey([], "bc")));
+    assert!(!has_word(survivor, "abe", survey([], "bc")));
+}
+
+#[test]
+fn only_the_survivor_with_the_newest_log_has_a_recovery_word() {
+    let survivor = |address, id, log_end| {
+        member(address, "abcde", id, |it| {
+            (it.leader, it.voters, it.log_end) =
+                (None, (1..).zip(list("abcde")).collect(), log_end);
+        })
+    };
+    let has_word = |own: &Report, other: &Report| {
+        let wiped = ["a", "b", "c"].map(|it| empty(it, "abcde", None));
+        let survey = survey(wiped.into_iter().chain([other.clone()]), "");
+        fate::recovery_word(own.member.as_ref().unwrap(), &declared("abcde"), &survey).is_some()
+    };
+    let (stale, newest) = (survivor("d", 4, (1, 90)), survivor("e", 5, (2, 80)));
+    assert!(has_word(&newest, &stale) && !has_word(&stale, &newest));
+}
+
+#[test]
 fn a_member_stays_until_its_successor_votes() {
     assert!(next(&status("abc", ""), &holding(&["abd", "abd", "abc", ""], "d")).is_err());
     let all = holding(&["abd", "abd", "abc", "abd"], "");
@@ -192,12 +242,20 @@ fn data_in_the_wrong_place_is_reported_and_not_added() {
 }
 
 #[test]
+fn nobody_is_told_to_empty_a_restored_peer() {
+    let mut survey = holding(&["abc", "abc"], "");
+    let restored = member("c", "abc", 1, |it| (it.cluster, it.generation) = ("y".into(), 1));
+    survey.insert("c".to_owned(), Ok(restored));
+    assert!(next(&status("abc", "c"), &survey).unwrap_err().contains("empty the other peers"));
+}
+
+#[test]
 fn the_recovery_word_acts_only_on_its_member_and_only_while_the_others_are_empty() {
     let own = member("a", "abc", 1, |it| it.leader = None).member.unwrap();
     let lost = survey([empty("b", "abc", None), empty("c", "abc", None)], "");
     let mut declaration = declared("abc");
     assert_eq!(fate::decide(&own, false, &declaration, &lost), None);
-    declaration.recover = fate::recovery_word(&own, &lost);
+    declaration.recover = fate::recovery_word(&own, &declaration, &lost);
     assert_eq!(fate::decide(&own, false, &declaration, &lost), Some(Fate::Recover));
     assert_eq!(
         fate::decide(&own, false, &declaration, &survey([empty("b", "abc", None)], "c")),

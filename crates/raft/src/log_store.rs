@@ -160,6 +160,17 @@ impl LogStore {
         self.shared.state.lock().last.map_or(0, |last| last.index)
     }
 
+    /// The term and the index of the last entry.
+    pub(super) fn end(&self) -> (u64, u64) {
+        let state = self.shared.state.lock();
+        state
+            .last
+            .or(state.purged)
+            .as_ref()
+            .map(encoding::entry_id)
+            .map_or((0, 0), |id| (id.term, id.index))
+    }
+
     /// True if the entry `index` and all after it are in memory.
     pub(super) fn is_recent(&self, index: u64) -> bool {
         let state = self.shared.state.lock();

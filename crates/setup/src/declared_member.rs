@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::os::fd::OwnedFd;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -71,6 +71,11 @@ impl DeclaredMember {
             )));
         }
         Ok(Self { layout, address })
+    }
+
+    /// Whether `beanpole member` has run in this data directory.
+    pub fn has_run_in(dir: &Path) -> bool {
+        dir.join(CONFIG).exists()
     }
 
     /// Creates the data directory, and keeps other peers and restores out of it until the result is dropped.
@@ -181,10 +186,19 @@ impl DeclaredMember {
         let Some(line) = dir.find(FATE)? else { return Ok(None) };
         let fate = FATES.iter().find(|(_, word)| self.fate_line(word).as_ref() == Some(&line));
         if fate.is_none() {
-            remove_if_there(&RealDisk, &dir.path(FATE))
-                .map_err(cannot("remove", &dir.path(FATE)))?;
+            self.forget_fate()?;
         }
         Ok(fate.map(|(fate, _)| *fate))
+    }
+
+    /// Undoes [`Self::record`].
+    ///
+    /// # Errors
+    ///
+    /// The file cannot be removed.
+    pub fn forget_fate(&self) -> Result<(), SetupError> {
+        let path = self.layout.data_dir.join(FATE);
+        remove_if_there(&RealDisk, &path).map_err(cannot("remove", &path))
     }
 
     fn fate_line(&self, word: &str) -> Option<String> {

@@ -9,7 +9,7 @@ use crate::commands::exit::{Step, backup_failed, keep_files_private, say, setup_
 use crate::commands::successor::{Successor, report_copy};
 use beanpole_config::{data_dir_of_server, path_parser};
 use beanpole_planted::Bug;
-use beanpole_setup::{Layout, Replacement, inherit_credentials};
+use beanpole_setup::{DeclaredMember, Layout, Replacement, inherit_credentials};
 use beanpole_tools::backup::{self, BackupError};
 
 /// Create a new cluster from a surviving member after permanent loss of quorum
@@ -60,6 +60,12 @@ impl Arguments {
                 "there is no member in {}: pass --config FILE or --data-dir DIR",
                 dir.display()
             )));
+        }
+        if DeclaredMember::has_run_in(dir) && !layout.is_created() {
+            return Err(usage(
+                "this is a declared member: start it, and start the lost peers empty or remove them from its peer list. \
+                 It then logs the word for `recover` in its declaration",
+            ));
         }
         if Layout::has_credentials(dir) && !layout.config.exists() {
             return Err(usage(format!(

@@ -183,6 +183,17 @@ impl Names {
         self.entries.read().contains_key(name) || self.declared.read().contains_key(name)
     }
 
+    /// What is recorded as the issuer for an administrator of the file or the declaration. No request revokes those, so
+    /// it has the start of the token's hash, and a later token of the same name does not revive its invitations.
+    pub(crate) fn issuer_in_file(&self, name: &str) -> Option<String> {
+        let entry =
+            [&self.declared, &self.entries].into_iter().find_map(|it| it.read().get(name).cloned());
+        match entry.filter(|it| it.access.is_admin())?.proof {
+            Proof::Token(hash) => Some(format!("{name} ({})", hex(&hash[..4]))),
+            Proof::Nothing | Proof::Socket => None,
+        }
+    }
+
     pub(crate) fn path(&self) -> &Path {
         &self.path
     }

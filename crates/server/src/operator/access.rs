@@ -137,6 +137,7 @@ impl Operator {
             logical_seconds: self.logical_seconds(),
             level: self.member.level(),
             is_in_file: &|name| self.names().is_some_and(|it| it.is_in_file(name)),
+            issuer_in_file: &|name| self.names()?.issuer_in_file(name),
             derived_hash: &|name| self.derived_secret(name).ok().map(|it| hash(&it.0)),
         };
         decide(book, request, &facts).map_err(Refusal::Request)

@@ -14,7 +14,7 @@ use beanpole_protocol::Credentials;
 use beanpole_protocol::admin::{ClusterStatus, Problem};
 use beanpole_tls::Stream;
 
-const FIX: &str = "give all peers the same declaration, and see their logs";
+const FIX: &str = "give all peers the same, valid declaration, and see their logs";
 
 /// Takes the questions of peers on the member port, and passes other guests on.
 pub(crate) struct Probes {
@@ -69,6 +69,10 @@ impl Member for Operator {
         let keys = self.current_enrolment();
         keys.map(|it| (it.issuer.certificate().to_owned(), it.issuer.generation()))
             .unwrap_or_default()
+    }
+
+    fn log_end(&self) -> (u64, u64) {
+        self.member.log_end()
     }
 
     fn is_removed(&self, member: u64) -> bool {

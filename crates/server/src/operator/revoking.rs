@@ -20,6 +20,11 @@ impl Operator {
         let book = self.credentials();
         let Some(mut report) = revocation(&book, (name, all), self.wall_seconds()) else {
             return Ok(Reply::refused(match self.names().is_some_and(|it| it.is_in_file(name)) {
+                true if name.split('.').next() == Some(beanpole_peers::MEMBER_TOKEN_NAME) => {
+                    format!(
+                        "{name} is declared: remove its table from the declaration on every member"
+                    )
+                }
                 true => format!("{name} is in the tokens file: remove its line on every member"),
                 false => nothing_to_revoke(&book, name),
             }));

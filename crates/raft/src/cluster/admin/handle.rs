@@ -189,6 +189,11 @@ impl Administration {
         self.cluster.own_status()
     }
 
+    /// The term and the index of the last entry in this member's log.
+    pub fn log_end(&self) -> (u64, u64) {
+        self.cluster.log.end()
+    }
+
     /// Whether the removal of `member` is applied here.
     pub fn is_removed(&self, member: u64) -> bool {
         self.cluster.is_removed(MemberId(member))

@@ -32,6 +32,8 @@ pub(in crate::operator) struct Facts<'a> {
     pub level: Level,
     /// Whether the tokens file has a name.
     pub is_in_file: &'a dyn Fn(&str) -> bool,
+    /// The issuer to record for an administrator in that file: its name, and more after a space.
+    pub issuer_in_file: &'a dyn Fn(&str) -> Option<String>,
     /// The hash of the secret that a renewable invitation with this name has; `None` if the member cannot derive it.
     pub derived_hash: &'a dyn Fn(&str) -> Option<[u8; 32]>,
 }
@@ -77,17 +79,17 @@ impl<'a> Draft<'a> {
 
     /// The issuer to record for a caller, who may have been revoked since the request was authorized.
     pub(super) fn issuer(&self, caller: Option<&str>) -> Result<String, String> {
-        let name = caller.unwrap_or(LOCAL_ISSUER);
-        match self.is_issuer(name) {
-            true => Ok(name.to_owned()),
-            false => {
-                Err(format!("the token {name} was revoked, or the leader's tokens file lacks it"))
-            }
-        }
+        let Some(name) = caller else { return Ok(LOCAL_ISSUER.to_owned()) };
+        let replicated = self.entries.contains_key(name).then(|| name.to_owned());
+        replicated.or_else(|| (self.facts.issuer_in_file)(name)).ok_or_else(|| {
+            format!("the token {name} was revoked, or the leader's tokens file lacks it")
+        })
     }
 
-    pub(super) fn is_issuer(&self, name: &str) -> bool {
-        name == LOCAL_ISSUER || self.is_taken(name)
+    /// Whether a recorded issuer is still an administrator.
+    pub(super) fn is_issuer(&self, recorded: &str) -> bool {
+        recorded == LOCAL_ISSUER
+            || self.issuer(recorded.split(' ').next()).is_ok_and(|it| it == recorded)
     }
 
     pub(super) fn is_taken(&self, name: &str) -> bool {

@@ -31,6 +31,7 @@ pub(super) fn invite(
             && it.is_renewable
             && (&it.client, it.idle_seconds.is_some()) == (client, is_fleet)
             && (is_fleet || is_open(it, facts.now))
+            && it.issuers.iter().all(|issuer| draft.is_issuer(issuer))
     };
     let earlier = invitations(&draft.entries).find(|(_, it)| is_earlier(it));
     let is_renewal = earlier.is_some();

@@ -20,7 +20,9 @@ impl Leader {
     fn ask(&mut self, request: AccessRequest) -> Result<String, String> {
         let derived_hash = &|name: &str| Some(hash(&format!("{} {name}", self.secret)));
         let (now, level, is_in_file) = (self.now, self.level, &|name: &str| name == "filed");
-        let facts = Facts { now, logical_seconds: now, level, is_in_file, derived_hash };
+        let issuer_in_file = &|name: &str| is_in_file(name).then(|| name.to_owned());
+        let facts =
+            Facts { now, logical_seconds: now, level, is_in_file, issuer_in_file, derived_hash };
         let (change, name) = decide(&self.book, &request, &facts)?;
         assert!(Part::Credentials(change.clone()).level() <= level);
         self.book = self.book.after(&change).expect("the queue accepts it");
