@@ -22,7 +22,7 @@ form: true
 # After the loss of a majority of the volumes, the word from the survivor's log.
 recover: ""
 
-# Rules by tube pattern, as for `beanpole tube set`. A pattern that is removed here keeps its rules: set it to {} first.
+# Rules by tube pattern, as for `beanpole tube set`. A pattern that is removed here keeps its rules: remove those first.
 #   mail: {max_failures: 3, backoff: "10s,1m", dead_letter: failed}
 tubes: {}
 

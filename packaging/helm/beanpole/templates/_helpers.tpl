@@ -13,7 +13,7 @@ app.kubernetes.io/component: {{ index . 1 }}
 {{/* Takes the root context, a component, and the suffix of the name. */}}
 {{- define "beanpole.metadata" -}}
 name: {{ include "beanpole.name" (index . 0) }}{{ index . 2 }}
-namespace: {{ (index . 0).Release.Namespace }}
+namespace: {{ (index . 0).Release.Namespace | quote }}
 labels:
   {{- include "beanpole.labels" . | nindent 2 }}
 {{- end }}
@@ -25,7 +25,7 @@ labels:
 {{/* The keys of the Secret that these values need, separated by spaces. */}}
 {{- define "beanpole.secretKeys" -}}
 members{{ if .Values.agent.enabled }} agent{{ end }}{{ if .Values.backup.enabled }} backup{{ end }}
-{{- range $name, $_ := .Values.sidecars }} sidecar-{{ $name }}{{ end }}
+{{- range $name, $allow := .Values.sidecars }}{{ if $allow }} sidecar-{{ $name }}{{ end }}{{ end }}
 {{- end }}
 
 {{- define "beanpole.domain" -}}
@@ -71,7 +71,7 @@ priorityClassName: {{ . | quote }}
 {{- end }}
 
 {{- define "beanpole.container" -}}
-image: "{{ required "Set image.repository to where you have pushed the image of packaging/image" .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
+image: "{{ required "Set image.repository to where you have pushed the image of packaging/image" .Values.image.repository }}:{{ include "beanpole.text" (.Values.image.tag | default .Chart.AppVersion) | trimAll "\"" }}"
 imagePullPolicy: {{ .Values.image.pullPolicy }}
 securityContext:
   allowPrivilegeEscalation: false

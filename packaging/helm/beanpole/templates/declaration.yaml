@@ -22,9 +22,11 @@ data:
     allow = {{ toJson .Values.agent.allow }}
     {{- end }}
     {{- range $sidecar, $allow := .Values.sidecars }}
+    {{- if $allow }}
     [agents.sidecar-{{ $sidecar }}]
     secret_file = "sidecar-{{ $sidecar }}"
     allow = {{ toJson $allow }}
+    {{- end }}
     {{- end }}
     {{- if .Values.backup.enabled }}
     [operators.backup]
@@ -34,7 +36,9 @@ data:
     {{- range $pattern, $rules := .Values.tubes }}
     [tubes.{{ toJson $pattern }}]
     {{- range $key, $value := $rules }}
+    {{- if not (kindIs "invalid" $value) }}
     {{ toJson $key }} = {{ include "beanpole.text" $value }}
+    {{- end }}
     {{- end }}
     {{- end }}
 {{- if not .Values.existingSecret }}
@@ -44,6 +48,9 @@ apiVersion: v1
 kind: Secret
 metadata:
   {{- include "beanpole.metadata" (list . "member" "") | nindent 2 }}
+  annotations:
+    # A restore installs the release again, and other namespaces may have copies of its keys.
+    helm.sh/resource-policy: keep
 data:
   {{- range include "beanpole.secretKeys" . | splitList " " }}
   {{ . }}: {{ get $known . | default (randAlphaNum 48 | b64enc) | quote }}

@@ -129,7 +129,9 @@ spec:
             - {name: BEANPOLE_METRICS_PLAINTEXT, value: "true"}
             {{- end }}
             {{- range $key, $value := $member.settings }}
+            {{- if not (kindIs "invalid" $value) }}
             - {name: BEANPOLE_{{ $key | replace "." "_" | upper }}, value: {{ include "beanpole.text" $value }}}
+            {{- end }}
             {{- end }}
           ports:
             - {name: members, containerPort: 11390}
