@@ -1,5 +1,6 @@
 //! Rules of tubes on real members. What each rule does is tested in `crates/queue`.
 
+mod note_tests;
 mod schedule_tests;
 mod unreceived_tests;
 

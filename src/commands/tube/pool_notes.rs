@@ -19,10 +19,9 @@ pub(super) async fn of_jobs(member: &Member, tubes: &TubePattern) {
     }
 }
 
-/// Explains the rules that apply to each pool which `tubes` matches or feeds.
-pub(super) fn of_rules(all: &[PatternRules], tubes: &TubePattern) {
-    let fed =
-        all.iter().find(|it| it.pattern == tubes.as_str()).and_then(|it| it.values.get("pool"));
+/// Explains the rules that apply to each pool which `tubes` matches, or feeds through the `applying` rules.
+pub(super) fn of_rules(all: &[PatternRules], tubes: &TubePattern, applying: Option<&PatternRules>) {
+    let fed = applying.and_then(|it| it.values.get("pool"));
     let pools: BTreeSet<_> = all.iter().filter_map(|it| it.values.get("pool")).collect();
     for pool in pools.into_iter().filter(|pool| fed == Some(pool) || tubes.matches(pool)) {
         if let Some(own) =

@@ -8,6 +8,7 @@ use serde::Serialize;
 use beanpole_admin::{RequestError, inheritance};
 use beanpole_protocol::admin::{PatternRules, Reply, RulesChange, ScheduleStatus};
 use beanpole_protocol::{TubePattern, canonical_rule, rule_name};
+use beanpole_tools::progress::say;
 
 use super::member::Member;
 use super::{pool_notes, table};
@@ -105,7 +106,23 @@ impl Set {
         }
         let dropped = inheritance::dropped(&change, &before);
         let after = member.client.change_rules(change).await?;
+        self.warn_of_remaining(&after);
         Ok(RulesReport { dropped, ..report(member, after, Some(tubes)).await })
+    }
+
+    /// A pattern without rules does not exist, so it cannot take a rule of a less specific one away.
+    fn warn_of_remaining(&self, all: &[PatternRules]) {
+        let tubes = &self.tubes;
+        if all.iter().all(|it| it.pattern != tubes.as_str())
+            && let Some(parent) = inheritance::parent(all, tubes)
+            && let Some((key, _)) = self.rules.iter().find(|it| parent.values.contains_key(it.0))
+        {
+            say(&format!(
+                "warning: {} of '{}' applies to {tubes}, which has no rules of its own. To exempt it, give it another rule\n",
+                rule_name(key),
+                parent.pattern
+            ));
+        }
     }
 }
 
@@ -134,8 +151,9 @@ fn once_each(rules: &[(&'static str, String)]) -> Result<BTreeMap<String, String
 async fn report(member: &Member, all: Vec<PatternRules>, of: Option<&TubePattern>) -> RulesReport {
     let rules = match of {
         Some(of) => {
-            pool_notes::of_rules(&all, of);
-            chosen(all, of)
+            let applying = chosen(all.clone(), of);
+            pool_notes::of_rules(&all, of, applying.first());
+            applying
         }
         None => all,
     };
