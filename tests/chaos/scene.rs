@@ -84,7 +84,11 @@ fn put_when_there_is_room(putter: &mut Client) -> String {
 /// Checks that all members serve: puts a job at each, and reserves and deletes it at the next.
 pub(super) fn expect_service(cluster: &mut Cluster) {
     cluster.wait_for("all members to serve", PATIENCE, |it| {
-        (0..it.member_count()).all(|member| it.serves(member))
+        // A read waits until the member has caught up. One that was declared dead drops its clients on the way.
+        (0..it.member_count()).all(|member| {
+            it.serves(member)
+                && it.try_client(member).is_ok_and(|mut client| client.ask("list-tubes").is_ok())
+        })
     });
     let count = cluster.member_count();
     for member in 0..count {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::scene::{APP, Scene};
-use crate::support::PATIENCE;
+use crate::support::{PATIENCE, wait_until};
 
 const PUT: &str = "put 0 0 600 1\r\nx";
 
@@ -12,8 +12,9 @@ fn a_cluster_forms_when_all_peers_run_and_an_empty_peer_replaces_itself() {
     let scene = Scene::new(3);
     [2, 0].into_iter().for_each(|host| scene.start(host));
     scene.until_logged(0, "forms only when all peers are running");
-    let status = scene.status(0);
-    assert!(status["advice"].as_str().is_some_and(|it| it.contains(&scene.address(1))), "{status}");
+    wait_until("only the missing peer is unreachable", PATIENCE, || {
+        scene.status(0)["advice"].as_str().is_some_and(|it| it.contains(&scene.address(1)))
+    });
     let health = format!("health --metrics {}", scene.hosts[0].port + 80);
     assert_eq!(scene.hosts[0].run(&health).code, Some(0));
     assert_eq!(scene.hosts[0].run(&format!("{health} --ready")).code, Some(1));
