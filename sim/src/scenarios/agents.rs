@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use beanpole_protocol::admin::{LimitsRequest, Request};
 
 use super::clients::{lead, put, roles, three};
@@ -13,17 +13,20 @@ use crate::world::{millis, network, pick, sleep, within};
 /// The time of a round trip on every link, milliseconds.
 const ROUND_TRIP: u64 = 20;
 
-/// Checks that the median of five runs waits for `expected` round trips in a row, and not one more.
+/// The first run may move the session, and any poll may have to wait for a heartbeat that is in flight.
+const RUNS: usize = 21;
+
+/// Checks that the median run waits for `expected` round trips in a row, and not one more.
 async fn count(habit: &str, expected: u64, mut run: impl AsyncFnMut() -> Result<()>) -> Result<()> {
     let mut times = Vec::new();
-    for _ in 0..5 {
+    for _ in 0..RUNS {
         let began = millis();
         run().await?;
         times.push(millis() - began);
     }
     times.sort_unstable();
     ensure!(
-        times[2] / ROUND_TRIP == expected,
+        times[RUNS / 2] / ROUND_TRIP == expected,
         "{habit} took {times:?} ms, not {expected} round trips"
     );
     Ok(())
@@ -55,11 +58,14 @@ pub(super) async fn each_habit_takes_the_fewest_round_trips_whichever_member_lea
         count("a web request", 2, request).await?;
         for (habit, expected, has_job) in [("a Laravel job", 8, true), ("an idle round", 6, false)]
         {
-            let round = async || Ok(ensure!(laravel.round(&queues).await?.is_some() == has_job));
+            let round = async || {
+                ensure!(laravel.round(&queues).await?.is_some() == has_job);
+                Ok(())
+            };
             count(habit, expected, round).await?;
         }
-        count("a Symfony job", 4, async || Ok(ensure!(symfony.round(&own).await?.is_some())))
-            .await?;
+        let job = async || symfony.round(&own).await?.map(drop).context("a job is missing");
+        count("a Symfony job", 4, job).await?;
     }
     Ok(())
 }
