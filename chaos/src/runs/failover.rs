@@ -83,8 +83,12 @@ impl Stage<'_, Cluster> {
 
     pub(super) fn wait_in_step(&mut self) -> Result<()> {
         let all = self.subject.member_count();
-        let waited =
-            self.subject.wait_until("all members to catch up", UP_WITHIN, |it| it.in_step(all));
+        let waited = self.subject.wait_until("all members to catch up", UP_WITHIN, |cluster| {
+            // A new leader knows no lag of a member that is receiving its snapshot, and cannot be part of a quorum.
+            let status = cluster.leader_now().and_then(|leader| cluster.status(leader).ok());
+            status.is_some_and(|it| it.members.iter().all(|member| member.lag_entries.is_some()))
+                && cluster.in_step(all)
+        });
         waited.map_err(|why| anyhow!(why))
     }
 }
