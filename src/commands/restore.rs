@@ -203,7 +203,7 @@ impl Arguments {
         if keeps_hosts && !old.is_empty() {
             outcome.text += &format!(
                 "\nThe old members were at {}. This one is at {}. Hosts that joined after the backup, or followed a \
-                 later key rotation, must join again: see Restore in docs/OPERATIONS.md.",
+                 later key rotation, must join again: see Restore in docs/RECOVERY.md.",
                 old.join(", "),
                 address.member()
             );

@@ -40,7 +40,10 @@ impl Deployment {
         let tokens = dir.path().join("tokens");
         // For the checks of the test itself.
         fs::write(&tokens, "anonymous: look=*\n").expect("it is writable");
-        succeed(&mut shell(dir.path(), &snippet("# Create the application's token")));
+        let invitation = snippet("# Invite the application's host");
+        let (_, permissions) = invitation.trim().split_once("--allow").expect("it has some");
+        let line = format!("beanpole token new app-1 --allow{permissions} --tokens tokens");
+        succeed(&mut shell(dir.path(), &format!("{line} > app-1.token")));
         let flags = vec![format!("--tokens={}", tokens.display())];
         let options = ClusterOptions { has_tls: true, flags, ..cluster_options() };
         let cluster = Cluster::start_with(options).expect("it needs no privileges");

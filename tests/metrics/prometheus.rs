@@ -45,7 +45,7 @@ impl Prometheus {
     pub(super) fn watching(
         jobs: impl IntoIterator<Item = (String, Vec<SocketAddr>)>,
     ) -> Option<Self> {
-        // As in docs/METRICS.md.
+        // As in docs/MANUAL-SETUP.md.
         let jobs = jobs.into_iter().map(|(name, targets)| {
             let targets = json!([{"targets": targets}]);
             let path = if name.ends_with(TUBES) { "/metrics/tubes" } else { "/metrics" };

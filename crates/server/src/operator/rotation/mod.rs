@@ -38,7 +38,7 @@ const RETIRE_PAUSE: Duration = Duration::from_millis(500);
 const ENDLESS_SECONDS: u64 = u32::MAX as u64;
 
 const NOT_CREATED: &str = "was not set up by `beanpole cluster create` or `beanpole join`, or its settings name other \
-                           key files, so its keys must be replaced by hand: see docs/SECURITY.md. If only `secret_file` \
+                           key files, so its keys must be replaced by hand: see docs/MANUAL-SETUP.md. If only `secret_file` \
                            was changed, copy that file to credentials/secret, name it there, and restart";
 
 impl Operator {
