@@ -5,7 +5,9 @@ use std::path::Path;
 
 use rcgen::{CertificateParams, Issuer, KeyPair, date_time_ymd};
 
-use super::scene::{App, MEMBER, STARTED, address, back_up, create, log_in, remote_status, start};
+use super::scene::{
+    App, FOUNDED, MEMBER, STARTED, address, back_up, create, log_in, remote_status, serve, start,
+};
 use crate::support::{Machine, PATIENCE, wait_until};
 
 /// Gives a profile a certificate of the member's CA that is valid for that year only.
@@ -75,4 +77,18 @@ fn an_agent_repairs_a_list_of_members_with_an_empty_address() {
     app.put();
     let is_repaired = || fs::read_to_string(app.file("members")).unwrap() == intact;
     wait_until("the file is repaired", PATIENCE, is_repaired);
+}
+
+#[test]
+fn an_operator_logs_in_although_each_lookup_takes_five_seconds() {
+    let (member, mut operator) = (Machine::new(), Machine::new());
+    let line = format!("cluster create --address localhost --port {} --foreground", member.port);
+    let _server = serve(&member, &line, FOUNDED);
+    let library = operator.path("slow_lookup.so");
+    let mut compiler = operator.program("cc".as_ref());
+    compiler.args(["-shared", "-fPIC", "-o"]).arg(&library);
+    compiler.args([concat!(env!("CARGO_MANIFEST_DIR"), "/tests/disaster/slow_lookup.c"), "-ldl"]);
+    assert!(compiler.status().unwrap().success());
+    operator.wrapper = vec!["env".into(), format!("LD_PRELOAD={}", library.display()).into()];
+    operator.output(&format!("login {}", member.invite(&format!("--admin ops {MEMBER}"))));
 }

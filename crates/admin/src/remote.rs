@@ -158,15 +158,15 @@ pub(super) async fn dial<T, F: Future<Output = io::Result<T>>>(
 ) -> io::Result<T> {
     let greet = &greet;
     let attempt = |socket| async move { greet(Socket::connect(socket).await?.into()).await };
-    Endpoint::new(address).dial(STAGGER, CONNECT_LIMIT, attempt).await.map_err(|unreached| {
-        match unreached {
-            Unreached::Unresolved(cause) => {
-                io::Error::other(format!("cannot resolve the name: {cause}"))
-            }
-            Unreached::Failed(errors) | Unreached::TimedOut(errors) => {
-                let error = errors.into_iter().min_by_key(vagueness);
-                error.unwrap_or_else(|| io::ErrorKind::TimedOut.into())
-            }
+    let endpoint = Endpoint::shared(address);
+    endpoint.looked_up().await;
+    endpoint.dial(STAGGER, CONNECT_LIMIT, attempt).await.map_err(|unreached| match unreached {
+        Unreached::Unresolved(cause) => {
+            io::Error::other(format!("cannot resolve the name: {cause}"))
+        }
+        Unreached::Failed(errors) | Unreached::TimedOut(errors) => {
+            let error = errors.into_iter().min_by_key(vagueness);
+            error.unwrap_or_else(|| io::ErrorKind::TimedOut.into())
         }
     })
 }

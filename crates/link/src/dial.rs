@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
 
 use super::error::{DialError, RejectReason};
@@ -16,11 +15,7 @@ use super::stream::{Link, prepare};
 use beanpole_system::connect_error::is_unroutable;
 use beanpole_system::endpoint::{Endpoint, Unreached};
 use beanpole_system::net::Socket;
-use beanpole_system::process::PerProcess;
 use beanpole_tls::Stream;
-
-/// The most names whose addresses are cached. The least recently dialled is dropped first.
-const ENDPOINTS_MAX: usize = 256;
 
 /// The head start of each address of a name. Short, because a failover may be waiting.
 const STAGGER: Duration = Duration::from_millis(20);
@@ -32,9 +27,6 @@ const ROUNDS: u32 = 5;
 
 /// The wait after TLS was refused: callers dial again at once, and each handshake costs processor time.
 const REFUSED_PAUSE: Duration = Duration::from_millis(200);
-
-/// The most recently dialled is last.
-static ENDPOINTS: PerProcess<Mutex<Vec<Endpoint>>> = PerProcess::new(Mutex::default);
 
 /// Connects to `address` (host and port), authenticates both sides, and checks that the other is
 /// `target` of our cluster; 0 stands for a process that is to join it.
@@ -52,7 +44,7 @@ pub async fn dial(
     purpose: Purpose,
     limit: Duration,
 ) -> Result<Link, DialError> {
-    let endpoint = endpoint(address);
+    let endpoint = Endpoint::shared(address);
     let mut stagger = STAGGER;
     if purpose == Purpose::Join {
         // An operator may just have changed the name, and a waiting process takes only one link.
@@ -98,18 +90,6 @@ fn verdict(
         None if is_current => DialError::Refused,
         None => DialError::RefusedAtCachedAddress,
     }
-}
-
-/// The cached addresses of `address`.
-pub(super) fn endpoint(address: &str) -> Endpoint {
-    let mut endpoints = ENDPOINTS.get().lock();
-    let known = endpoints.iter().rposition(|endpoint| endpoint.name() == address);
-    let endpoint = known.map_or_else(|| Endpoint::new(address), |index| endpoints.remove(index));
-    if endpoints.len() == ENDPOINTS_MAX {
-        endpoints.remove(0);
-    }
-    endpoints.push(endpoint.clone());
-    endpoint
 }
 
 /// Like [`dial`], at one `socket`. The certificate must be valid for `address`.

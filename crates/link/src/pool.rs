@@ -14,12 +14,13 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::sleep;
 
-use super::dial::{dial, dial_socket, endpoint};
+use super::dial::{dial, dial_socket};
 use super::error::{DialError, LinkError};
 use super::failures::Failures;
 use super::frame::Frame;
 use super::identity::{LocalIdentity, Purpose};
 use super::stream::Link;
+use beanpole_system::endpoint::Endpoint;
 use beanpole_system::task;
 
 /// The most requests without an answer on one link; as many more may wait to be sent.
@@ -124,7 +125,7 @@ impl LinkPool {
     /// Tries `socket` in the background if the name `address` does not lead to `member`. If the member
     /// authenticates there, later dials fall back to it.
     pub fn suggest(&self, member: u64, address: &str, socket: SocketAddr) {
-        let (endpoint, dialer) = (endpoint(address), Arc::clone(&self.0.dialer));
+        let (endpoint, dialer) = (Endpoint::shared(address), Arc::clone(&self.0.dialer));
         if !endpoint.needs_address() {
             return;
         }
@@ -138,7 +139,7 @@ impl LinkPool {
 
     /// Where the last dial of the DNS name `address` has succeeded, if it has.
     pub fn working_socket(&self, address: &str) -> Option<SocketAddr> {
-        endpoint(address).working_address()
+        Endpoint::shared(address).working_address()
     }
 
     /// Counts and logs a failure to reach a process that is to join, which is not dialled through the pool.

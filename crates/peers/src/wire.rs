@@ -16,7 +16,6 @@ use std::time::Duration;
 
 use hmac::Mac;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::time::timeout;
 
 use crate::declaration::DeclaredSecret;
 use crate::report::{Answer, Introduction, Question};
@@ -71,8 +70,8 @@ pub(crate) async fn ask(
 ///
 /// A text for people.
 pub async fn introduction(address: &str, secret: &DeclaredSecret) -> Result<Introduction, String> {
-    let endpoint = Endpoint::new(address);
-    drop(timeout(TIME_LIMIT, endpoint.refreshed()).await);
+    let endpoint = Endpoint::shared(address);
+    endpoint.looked_up().await;
     match ask(&endpoint, secret, &Question::Introduction).await? {
         Answer::Introduction(introduction) => Ok(introduction),
         other => Err(refusal(other)),

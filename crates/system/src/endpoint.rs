@@ -17,10 +17,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::Poll;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
 use super::clock::{Clock, SystemClock};
+use super::process::PerProcess;
 use beanpole_planted::{self as planted, Bug};
 
 /// The most addresses of one name that are kept.
@@ -34,6 +36,15 @@ const CURRENT_FOR: Duration = Duration::from_secs(1);
 
 /// The minimum time between warnings about one name.
 const WARNING_PAUSE: Duration = Duration::from_secs(60);
+
+/// How long the first lookup of a name may take. The system's resolver gives each silent name server 5 s.
+const FIRST_LOOKUP_LIMIT: Duration = Duration::from_secs(30);
+
+/// The most names that [`Endpoint::shared`] caches.
+const SHARED_MAX: usize = 256;
+
+/// The most recently used is last.
+static SHARED: PerProcess<Mutex<Vec<Endpoint>>> = PerProcess::new(Mutex::default);
 
 static FAILED_LOOKUPS: AtomicU64 = AtomicU64::new(0);
 
@@ -85,6 +96,18 @@ impl Endpoint {
     /// An endpoint for `HOST:PORT`. Nothing is resolved yet.
     pub fn new(name: &str) -> Self {
         Self::with_resolver(name, Box::new(|name| Ok(name.to_socket_addrs()?.collect())))
+    }
+
+    /// Like [`Self::new`], with the addresses that this process has found before.
+    pub fn shared(name: &str) -> Self {
+        let mut endpoints = SHARED.get().lock();
+        let known = endpoints.iter().rposition(|endpoint| endpoint.name() == name);
+        let endpoint = known.map_or_else(|| Self::new(name), |index| endpoints.remove(index));
+        if endpoints.len() == SHARED_MAX {
+            endpoints.remove(0);
+        }
+        endpoints.push(endpoint.clone());
+        endpoint
     }
 
     fn with_resolver(name: &str, resolver: Resolver) -> Self {
@@ -190,6 +213,13 @@ impl Endpoint {
     pub async fn refreshed(&self) {
         self.refresh();
         drop(self.0.state.subscribe().wait_for(|state| !state.is_resolving).await);
+    }
+
+    /// Waits for the first lookup, so that a slow resolver does not use up the time limit of a dial. Cancel-safe.
+    pub async fn looked_up(&self) {
+        if self.0.state.borrow().lookup_ended_at.is_none() {
+            drop(tokio::time::timeout(FIRST_LOOKUP_LIMIT, self.refreshed()).await);
+        }
     }
 
     /// True for an IP address, or a name that was resolved within the last second. Otherwise the peer

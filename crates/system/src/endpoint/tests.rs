@@ -2,8 +2,6 @@
 
 use std::sync::mpsc;
 
-use parking_lot::Mutex;
-
 use super::*;
 
 const LONG: Duration = Duration::from_secs(20);
