@@ -62,6 +62,7 @@ impl SharedSession {
             end: None,
             refusals: 0,
             recent_until: None,
+            opened_in: None,
             awaits_room: false,
         };
         let room = Arc::new(Semaphore::new(ROOM_UNITS));
@@ -144,6 +145,7 @@ impl SharedSession {
             // Half of the lease, which leaves a wide margin for clocks that run at different rates.
             let until = boot_nanos() + u64::from(state.core.lease_millis()) * 1_000_000 / 2;
             state.recent_until = trunk.answers_early.then_some(until);
+            state.opened_in = trunk.cluster;
         }
         state.attachment = Some(Attachment { trunk: Arc::clone(trunk), channel, is_asking: true });
         trunk.push(&frame);
@@ -222,9 +224,12 @@ impl SharedSession {
         if !state.attachment.as_ref().is_some_and(is_here) {
             return;
         }
+        // A recovered cluster has the jobs of its predecessor, but none of its sessions.
+        let is_same_cluster =
+            state.opened_in.zip(trunk.cluster).is_none_or(|(old, new)| old == new);
         if matches!(frame, MemberFrame::Lapsed { .. })
             && let Some(until) = state.recent_until
-            && state.core.reopen(boot_nanos() < until)
+            && state.core.reopen(is_same_cluster && boot_nanos() < until)
         {
             return self.find_another(&mut state, members);
         }

@@ -71,6 +71,8 @@ pub(super) struct Trunk {
     pub(super) member: usize,
     /// The member's id in its cluster.
     pub(super) id: u64,
+    /// The id of that cluster; `None` if the member is older than 0.4.0.
+    pub(super) cluster: Option<u128>,
     /// Unique among the client's connections.
     pub(super) serial: u64,
     /// The member's last offer; `None` if it is older than 0.4.0.
@@ -143,6 +145,8 @@ pub(super) struct SessionState {
     /// Until this boot time, in nanoseconds, the lease of the last `open` cannot have run out. `None` if that
     /// went to a member that commits before it replies.
     pub(super) recent_until: Option<u64>,
+    /// The cluster that got the last `open`, if it is known.
+    pub(super) opened_in: Option<u128>,
     /// The output of the connection is full; it calls [`SharedSession::send_more`] when there is room.
     pub(super) awaits_room: bool,
     pub(super) proxy: Option<Proxy>,

@@ -64,6 +64,7 @@ impl Trunk {
             dialled;
         let trunk = Arc::new(Self {
             id,
+            cluster: view.as_ref().map(|view| view.cluster),
             serial: members.connections.fetch_add(1, Ordering::Relaxed),
             offer: Mutex::new(offer.map(Arc::new)),
             crowd: AtomicU32::new(0),
