@@ -98,3 +98,26 @@ fn a_backup_reads_through_a_read_only_mount() {
     }
     assert!(run_well(&["backup"], &[("check", &backup)]).contains("Jobs: 1,"));
 }
+
+#[test]
+fn keep_spares_a_later_backup_of_the_same_entry_and_sweeps_old_leftovers() {
+    let scratch = tempfile::tempdir().unwrap();
+    let [data, all] = ["data", "backups"].map(|name| scratch.path().join(name));
+    let _server = server(Target::Beanpole, &data, &[]);
+    for name in ["concurrent", "killed", "running", "beanpole-unpacked-1"] {
+        run_well(&["backup"], &[("-b", &data), ("--to", &all.join(name))]);
+    }
+    let note = |name: &str| all.join(name).join("backup.json");
+    let text = fs::read_to_string(note("beanpole-unpacked-1")).unwrap();
+    fs::write(note("concurrent"), text.replace("now_at_ms\": ", "now_at_ms\": 1")).unwrap();
+    for name in ["killed", "running"] {
+        fs::rename(note(name), note(name).with_extension("new")).unwrap();
+    }
+    fs::File::open(all.join("killed")).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
+    run_well(&["backup", "--keep", "1"], &[("-b", &data), ("--to", &all.join("new"))]);
+    assert_eq!(names(&all), ["beanpole-unpacked-1", "concurrent", "new", "running"]);
+
+    fs::write(all.join("truncated.tar"), "").unwrap();
+    let refused = run(&["restore", "--newest"], &[("--from", &all), ("-b", &all.join("data"))]);
+    assert!(refused.stderr.contains("truncated.tar may be newer"), "{refused:?}");
+}

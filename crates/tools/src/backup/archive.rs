@@ -16,6 +16,8 @@ pub const STANDARD_STREAM: &str = "-";
 /// The subdirectories of a backup.
 pub(super) const PARTS: [&str; 2] = ["checkpoints", "runs"];
 
+const UNPACKED_PREFIX: &str = "beanpole-unpacked-";
+
 /// The most padding that is read after the end of an archive, bytes.
 const PADDING_BYTES_MAX: u64 = 16 << 20;
 
@@ -56,6 +58,11 @@ impl<'a> ArchiveWriter<'a> {
 }
 
 impl Unpacked {
+    /// Whether `path` has the name of such a directory.
+    pub(super) fn is_named(path: &Path) -> bool {
+        path.file_name().and_then(OsStr::to_str).is_some_and(|it| it.starts_with(UNPACKED_PREFIX))
+    }
+
     /// Unpacks the archive `from` into a new directory in `parent`.
     pub(super) fn new(from: &Path, parent: &Path) -> Result<Self, BackupError> {
         let input: Box<dyn Read> = match from == Path::new(STANDARD_STREAM) {
@@ -66,7 +73,8 @@ impl Unpacked {
             true => Box::new(io::stdin().lock()),
             false => Box::new(open_stream(from).map_err(failed("open", from))?),
         };
-        let unpacked = Self { dir: parent.join(format!("beanpole-{:016x}", random::number())) };
+        let unpacked =
+            Self { dir: parent.join(format!("{UNPACKED_PREFIX}{:016x}", random::number())) };
         for dir in PARTS.map(|part| unpacked.dir.join(part)) {
             RealDisk.create_dir(&dir).map_err(failed("create", &dir))?;
         }

@@ -76,7 +76,7 @@ fn missing(dir: &Path, source: io::Error) -> BackupError {
     match inner.filter(|it| it.join(NOTE).exists()).max() {
         None => BackupError::NoNote { dir: dir.to_owned(), source },
         Some(last) => failed("use", dir)(io::Error::other(format!(
-            "it contains backups. Name one of them, such as {}",
+            "it contains backups. Name one of them, such as {}, or restore with --newest",
             last.display()
         ))),
     }

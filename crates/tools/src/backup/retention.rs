@@ -1,20 +1,28 @@
 //! `backup --keep`: names a new backup among others, and removes the oldest of its cluster.
 
 use std::cmp::Reverse;
-use std::io::{self, Read};
+use std::ffi::OsStr;
+use std::io::{self, ErrorKind, Read};
 use std::num::NonZeroUsize;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use super::archive::PARTS;
+use rustix::fs::Mode;
+use rustix::io::Errno;
+
+use super::archive::{PARTS, Unpacked};
 use super::error::{BackupError, NOTE, failed};
 use super::make::wall_ms;
 use super::note::{self, BackupNote};
 use super::saving::{is_tar_name, parent};
 use beanpole_admin::table::utc;
-use beanpole_system::disk::{Disk, RealDisk, open_seekable};
+use beanpole_system::disk::{Disk, RealDisk, open_seekable, remove_if_there};
 
 /// How many names are tried for backups that begin within one second.
 const NAMES_MAX: u32 = 100;
+
+/// No backup takes this long.
+const ABANDONED_SECONDS: u64 = 24 * 3600;
 
 /// The path of the new backup. A directory that exists, or ends in a slash, receives it under the current time in UTC.
 pub(super) fn destination(to: &Path) -> Result<PathBuf, BackupError> {
@@ -26,9 +34,17 @@ pub(super) fn destination(to: &Path) -> Result<PathBuf, BackupError> {
         return Ok(to.to_owned());
     }
     let time = utc(wall_ms()).replace(':', "").replace(' ', "-");
-    let mut later = (2..NAMES_MAX).map(|number| to.join(format!("{time}-{number}")));
-    let first = to.join(&time);
-    Ok(if first.exists() { later.find(|it| !it.exists()).unwrap_or(first) } else { first })
+    let later = (2..NAMES_MAX).map(|number| to.join(format!("{time}-{number}")));
+    RealDisk.create_dir(to).map_err(failed("create", to))?;
+    for path in [to.join(&time)].into_iter().chain(later) {
+        // This claims the name against other hosts with the same schedule.
+        match rustix::fs::mkdir(&path, Mode::RWXU) {
+            Ok(()) => return RealDisk.sync_dir(to).map(|()| path).map_err(failed("write", to)),
+            Err(Errno::EXIST) => {}
+            Err(error) => return Err(failed("create", &path)(error.into())),
+        }
+    }
+    Err(failed("name a backup in", to)(ErrorKind::AlreadyExists.into()))
 }
 
 /// Removes backups of the same cluster beside the `new` one, so that `keep` remain. Returns their paths.
@@ -44,13 +60,39 @@ pub(super) fn prune(
         .map(|name| dir.join(name))
         .filter_map(|path| Some((note_of(&path)?, path)))
         // A backup without a quorum may lack jobs that an earlier one has.
-        .filter(|(it, _)| it.cluster == note.cluster && it.entry <= note.entry)
+        .filter(|(it, path)| it.cluster == note.cluster && rank(it, path) < rank(note, new))
         // Nor can one without keys, as from a member of 0.3.0, take the place of one with them.
         .filter(|(it, _)| it.keys.is_none() || note.keys.is_some())
         .collect();
-    older.sort_by_key(|(it, _)| Reverse((it.entry, it.now_at_ms)));
-    let removed = older.into_iter().skip(keep.get() - 1);
-    removed.map(|(_, path)| remove(&path).map_err(failed("remove", &path)).map(|()| path)).collect()
+    older.sort_by_key(|(it, path)| Reverse(rank(it, path)));
+    let abandoned = names.iter().map(|name| dir.join(name)).filter(|it| is_abandoned(it));
+    let removed = older.into_iter().skip(keep.get() - 1).map(|(_, path)| path).chain(abandoned);
+    let remove = |path: PathBuf| match remove(&path) {
+        // A concurrent command may be removing it too.
+        Err(error) if error.kind() != ErrorKind::NotFound => Err(failed("remove", &path)(error)),
+        _ => Ok(path),
+    };
+    removed.map(remove).collect()
+}
+
+/// A total order, so that concurrent commands cannot each take the other's backup for the older one.
+fn rank(note: &BackupNote, path: &Path) -> impl Ord + use<> {
+    (note.entry, note.now_at_ms, path.file_name().map(OsStr::to_owned))
+}
+
+/// Whether a command that was killed has left this directory.
+fn is_abandoned(path: &Path) -> bool {
+    let is_draft = Unpacked::is_named(path)
+        || path.join(NOTE).with_extension("new").exists()
+            && !path.join(NOTE).exists()
+            && PARTS.iter().any(|part| path.join(part).exists());
+    let is_old = modified(path).is_some_and(|it| it + ABANDONED_SECONDS < wall_ms() / 1000);
+    is_draft && is_old && !path.is_symlink()
+}
+
+/// Seconds since 1970.
+fn modified(path: &Path) -> Option<u64> {
+    path.symlink_metadata().ok()?.mtime().try_into().ok()
 }
 
 /// The backup in `dir` that is complete to the latest time.
@@ -59,19 +101,37 @@ pub(super) fn prune(
 ///
 /// There is none, or the directory cannot be read.
 pub fn newest_in(dir: &Path) -> Result<PathBuf, BackupError> {
-    let paths =
-        RealDisk.list(dir).map_err(failed("list", dir))?.into_iter().map(|name| dir.join(name));
-    let dated =
-        paths.filter_map(|path| note_of(&path).map(|it| (it.complete_to_ms, it.entry, path)));
-    let none = || failed("find a backup in", dir)(io::Error::other("it has no complete one"));
-    dated.max().map(|(.., path)| path).ok_or_else(none)
+    let names = RealDisk.list(dir).map_err(failed("list", dir))?;
+    let paths = names.iter().filter(|name| *name != "lost+found").map(|name| dir.join(name));
+    let dated = paths
+        .clone()
+        .filter_map(|path| note_of(&path).map(|it| (it.complete_to_ms, it.entry, path)));
+    let none = |why: String| failed("find the newest backup in", dir)(io::Error::other(why));
+    let (.., newest) = dated.max().ok_or_else(|| none("it has no complete one".to_owned()))?;
+    match paths.filter(|it| modified(it) >= modified(&newest)).find(|it| is_unreadable(it)) {
+        None => Ok(newest),
+        Some(later) => Err(none(format!(
+            "{} may be newer, but is damaged or unreadable. Check it, or restore {} by name",
+            later.display(),
+            newest.display()
+        ))),
+    }
+}
+
+/// Whether this looks like a finished backup, but has no note that can be read.
+fn is_unreadable(path: &Path) -> bool {
+    let is_finished = match path.is_dir() {
+        true => path.join(NOTE).try_exists().unwrap_or(true) && !Unpacked::is_named(path),
+        false => is_tar_name(path),
+    };
+    is_finished && !path.is_symlink() && note_of(path).is_none()
 }
 
 /// `None` for anything but a complete backup. A link, such as `latest`, is not one.
 fn note_of(path: &Path) -> Option<BackupNote> {
     let kind = path.symlink_metadata().ok()?.file_type();
     if kind.is_dir() {
-        return BackupNote::read(path).ok();
+        return BackupNote::read(path).ok().filter(|_| !Unpacked::is_named(path));
     }
     if !kind.is_file() || !is_tar_name(path) {
         return None;
@@ -89,12 +149,13 @@ fn remove(backup: &Path) -> io::Result<()> {
         return RealDisk.remove(backup);
     }
     // First, so that an interruption leaves nothing that looks complete.
-    RealDisk.remove(&backup.join(NOTE))?;
+    remove_if_there(&RealDisk, &backup.join(NOTE))?;
+    remove_if_there(&RealDisk, &backup.join(NOTE).with_extension("new"))?;
     for part in PARTS.map(|part| backup.join(part)).iter().filter(|it| it.exists()) {
         RealDisk.remove_dir_all(part)?;
     }
     match rustix::fs::rmdir(backup) {
-        Ok(()) | Err(rustix::io::Errno::NOTEMPTY) => Ok(()),
+        Ok(()) | Err(Errno::NOTEMPTY) => Ok(()),
         Err(error) => Err(error.into()),
     }
 }
