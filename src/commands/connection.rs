@@ -12,7 +12,7 @@ use beanpole_admin::{AtMember, Client, Remote, RequestError, Route};
 use beanpole_client::Credentials;
 use beanpole_config::{ConfigError, PORT_DEFAULT, data_dir_of_server, path_parser, read_dialled};
 use beanpole_protocol::admin::SOCKET_NAME;
-use beanpole_setup::{Layout, MEMBER_PORT_OFFSET, Profile, SetupError, state_dir};
+use beanpole_setup::{Layout, MEMBER_PORT_OFFSET, Profile, Service, SetupError, state_dir};
 use beanpole_system::disk::read_small_file;
 use beanpole_system::task;
 use beanpole_system::text::decode;
@@ -154,7 +154,7 @@ impl RemoteArguments {
         })
     }
 
-    /// Finds the target from the flags, then the variables, then a member that runs here with the default
+    /// Finds the target from the flags, then the variables, then a member with the default
     /// configuration, then the default profile. `None` if there is none of them.
     pub(super) fn find_target(
         &self,
@@ -168,14 +168,9 @@ impl RemoteArguments {
         if !is_local && variable("SERVER").or_else(|| variable("PROFILE")).is_some() {
             return self.remote().map(Some);
         }
-        let running = |config| {
-            let dir = data_dir_of_server(None, None, Some(config)).ok().flatten();
-            // Its socket is there, or this user may not look.
-            dir.filter(|dir| dir.join(SOCKET_NAME).try_exists().unwrap_or(!has_default_profile()))
-        };
         let LocalArguments { config, data_dir } = local.clone();
         let named = data_dir_of_server(data_dir, std::env::var_os("BEANPOLE_DATA_DIR"), config)?;
-        match named.or_else(|| Layout::default_configs().filter(|_| !is_local).find_map(running)) {
+        match named.or_else(|| default_member().filter(|_| !is_local)) {
             Some(data_dir) => Ok(Some(Target::Local { data_dir })),
             None if !is_local && has_default_profile() => self.remote().map(Some),
             None => Ok(None),
@@ -343,6 +338,19 @@ fn warn_of_ignored(flags: impl IntoIterator<Item = (&'static str, bool)>, why: &
     for (flag, _) in flags.into_iter().filter(|(_, is_given)| *is_given) {
         exit::say_now(&format!("warning: {flag} is ignored: {why}"));
     }
+}
+
+/// The data directory of a member with the default paths. One that is stopped yields to the default profile.
+fn default_member() -> Option<PathBuf> {
+    let configured = |config| data_dir_of_server(None, None, Some(config)).ok().flatten();
+    // The configuration file may have become invalid.
+    let packaged = Some(Service::MEMBER.dir()).filter(|dir| Layout::has_credentials(dir));
+    let dirs: Vec<_> = Layout::default_configs().filter_map(configured).chain(packaged).collect();
+    // Its socket is there, or this user may not look.
+    let is_running =
+        |dir: &&PathBuf| dir.join(SOCKET_NAME).try_exists().unwrap_or(!has_default_profile());
+    let is_set_up = |dir: &&PathBuf| Layout::has_credentials(dir) && !has_default_profile();
+    dirs.iter().find(is_running).or_else(|| dirs.iter().find(is_set_up)).cloned()
 }
 
 fn has_default_profile() -> bool {

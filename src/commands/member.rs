@@ -102,6 +102,9 @@ impl Arguments {
                 return Err(usage(why));
             }
             meet_fate(&member, &peers).await?;
+            if peers.declaration().peers.len() > 1 {
+                member.require_same_address().map_err(usage)?;
+            }
             task::spawn(reload(Arc::clone(&peers), self.declaration.clone()));
             tokio::select! {
                 () = stop.next() => return Ok(()),
@@ -127,12 +130,7 @@ impl Arguments {
             Loaded::read_with(Some(&layout.config), &flags, &Default::default(), variables)
                 .map_err(usage)?;
         loaded.warnings.iter().for_each(|warning| tracing::warn!(target: "beanpole", "{warning}"));
-        let (peers, restored) = (Arc::clone(&declared.peers), member.clone());
-        std::thread::spawn(move || {
-            if let Err(error) = block_on(restored.finish_restore()) {
-                tracing::warn!(target: "beanpole", "cannot revoke the hosts from before the restore: {error}");
-            }
-        });
+        let peers = Arc::clone(&declared.peers);
         let Err(error) = server::serve(loaded.config, &added, Some(declared)).await else {
             return Ok(());
         };

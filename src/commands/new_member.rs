@@ -12,8 +12,8 @@ use super::server;
 use beanpole_config::{MemberFlags, PORT_DEFAULT, check_new_member};
 use beanpole_planted::Bug;
 use beanpole_setup::{
-    Layout, MemberAddress, NewInvitation, Replacement, Role, SetupError, establish, has_peers,
-    is_running_as_member, recovery_key,
+    Layout, MemberAddress, NewInvitation, Replacement, Role, Service, SetupError, establish,
+    has_peers, is_running_as_member, recovery_key,
 };
 use beanpole_system::stderr;
 
@@ -106,6 +106,15 @@ pub(super) fn must_start(layout: &Layout) -> Result<bool, SetupError> {
             "a server is running in {}: stop it, and repeat this command",
             layout.data_dir.display()
         ))),
+        Some(_) if layout.is_service && !Service::MEMBER.is_active() => {
+            Err(SetupError::Refused(format!(
+                "a server other than the unit beanpole is running in {}: disable it, and repeat this command. If it has \
+             replaced beanstalkd, run `apt remove beanpole-beanstalkd`, which keeps the jobs",
+                layout.data_dir.display()
+            )))
+        }
+        // A server that has not joined may have the address of a failed attempt.
+        Some(true) if layout.is_service && !layout.has_data() => Ok(true),
         is_member => Ok(is_member != Some(true)),
     }
 }

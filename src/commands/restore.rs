@@ -14,7 +14,8 @@ use beanpole_config::{
 };
 use beanpole_planted::Bug;
 use beanpole_setup::{
-    Keys, Layout, MemberAddress, Replacement, Restore, prepare_restored, read_recovery_key,
+    DeclaredMember, Keys, Layout, MemberAddress, Replacement, Restore, prepare_restored,
+    read_recovery_key,
 };
 use beanpole_tls::{KeyFiles, RecoveryKey};
 use beanpole_tools::backup::{self, Restoration};
@@ -101,6 +102,12 @@ impl Arguments {
             self.foreground || self.trial,
         );
         let layout = layout.map_err(setup_failed)?;
+        if DeclaredMember::has_run_in(&layout.data_dir) && !self.no_start {
+            return Err(usage(
+                "this is a declared member: pass --address and --no-start, and see Lost disks in docs/DECLARED.md. If \
+                 it no longer is one, delete declared.toml in its data directory",
+            ));
+        }
         let successor = match &self.address {
             Some(host) => self.create_member(layout, host)?,
             None => self.replace_data(layout)?,
@@ -193,8 +200,10 @@ impl Arguments {
             )));
         }
         let keeps_hosts = matches!(keys, Keys::Unsealed(_) | Keys::Local);
-        let mut outcome =
-            restoration.finish().map_err(backup_failed)?.outcome(&layout.data_dir, keeps_hosts);
+        let mut outcome = restoration
+            .finish_member(keeps_hosts)
+            .map_err(backup_failed)?
+            .outcome(&layout.data_dir, keeps_hosts);
         if self.trial {
             // The lines after the first list tokens, on which a trial has no effect.
             outcome.text = outcome.text.lines().take(1).collect();
@@ -202,10 +211,15 @@ impl Arguments {
         outcome.text += &format!("\n{}", self.described(&keys).replace("HOST", &address.member()));
         if keeps_hosts && !old.is_empty() {
             outcome.text += &format!(
-                "\nThe old members were at {}. This one is at {}. Hosts that joined after the backup, or followed a \
-                 later key rotation, must join again: see Restore in docs/RECOVERY.md.",
+                "\nThe old members were at {}. This one is at {}. Hosts that joined after the backup{} must join \
+                 again: see Restore in docs/RECOVERY.md.",
                 old.join(", "),
-                address.member()
+                address.member(),
+                if matches!(keys, Keys::Local) {
+                    ""
+                } else {
+                    ", or followed a later key rotation,"
+                }
             );
         }
         restore.write_credentials(&keys, &replacement.draft()).map_err(setup_failed)?;
@@ -284,6 +298,10 @@ impl Arguments {
                 "The recovery key fits. This trial has a new CA, so no agent or operator connects to it."
             }
             Keys::Trial => "This trial has a new CA, so no agent or operator connects to it.",
+            _ if self.no_start => {
+                "Without the recovery key, the cluster has a new CA. Declared agents continue, and declared operators \
+                 repeat `beanpole login`. Invite other hosts again under their old names."
+            }
             _ => {
                 "Without the recovery key, the cluster has a new CA. Invite each agent, operator and monitor again \
                  with `beanpole cluster invite`, under its old name."

@@ -109,10 +109,34 @@ fn an_operators_invitation_ends_with_its_permission_and_with_its_secret() {
     assert!(is_refused());
     scene.declare(1, OPERATOR);
     until_administrator(true);
+    scene.declare(1, &format!("{OPERATOR}allow = []"));
+    until_administrator(false);
+    scene.declare(1, OPERATOR);
+    until_administrator(true);
     scene.set_secret("alice", "another");
     until_administrator(false);
     assert!(is_refused());
     scene.set_secret("alice", "alice");
     until_administrator(true);
     Machine::new().output(login);
+}
+
+#[test]
+fn a_wildcard_never_reaches_a_tube_that_has_an_exception() {
+    let scene = Scene::new(3);
+    scene.declare(1, "");
+    scene.start(0);
+    scene.until_voting(1);
+    for (wildcard, exception, logged) in [
+        ("coalesce = true", "coalesce = 'perhaps'", "wait for those of c.keep"),
+        ("coalesce = true", "weight = 2", "declared rules of c.keep"),
+        ("coalesce = true", "max_jobs = 9", "pattern=c.*"),
+        ("", "", "max_jobs=\"\""),
+    ] {
+        scene.declare(1, &format!("[tubes.'c.*']\n{wildcard}\n[tubes.'c.keep']\n{exception}"));
+        scene.until_logged(0, logged);
+    }
+    let log = scene.hosts[0].log();
+    let changed: Vec<_> = log.lines().filter_map(|it| Some(it.split_once("pattern=")?.1)).collect();
+    assert_eq!(changed, ["c.keep", "c.*", "c.*", "c.keep"]);
 }

@@ -3,7 +3,7 @@
 use std::fs;
 
 use super::scene::{APP, Scene};
-use crate::support::{PATIENCE, wait_until};
+use crate::support::{Machine, PATIENCE, wait_for_log, wait_until};
 
 const PUT: &str = "put 0 0 600 1\r\nx";
 
@@ -104,4 +104,51 @@ fn a_created_cluster_becomes_a_declared_one_and_keeps_its_jobs() {
     server.end();
     scene.form();
     scene.agent().until_reply("peek 1", "FOUND 1");
+}
+
+/// Restores the shared backup on a host that is stopped.
+fn restore(scene: &Scene, host: usize, options: &str) {
+    let (machine, from) = (&scene.hosts[host], scene.shared.path("backup"));
+    let place = format!("--address 127.0.0.1 --port {} --no-start", machine.port);
+    scene.command(host, &format!("restore --from {} {place}{options}", from.display()));
+}
+
+#[test]
+fn a_backup_that_is_restored_on_every_peer_becomes_one_cluster() {
+    let scene = Scene::formed(3);
+    scene.command(0, &format!("backup --to {}", scene.shared.path("backup").display()));
+    let key = scene.command(0, "cluster recovery-key");
+    (0..3).for_each(|host| scene.wipe(host));
+    (0..3).for_each(|host| restore(&scene, host, &format!(" --recovery-key {}", key.trim())));
+    scene.form();
+    assert_eq!(scene.id(2), 1);
+}
+
+#[test]
+fn an_agent_follows_a_restore_after_all_of_its_first_peers_are_gone() {
+    let scene = Scene::formed(3);
+    let (app, secret) = (Machine::new(), scene.shared.path("app"));
+    let access = format!("--peers {} --secret-file {}", scene.address(2), secret.display());
+    let _agent = app.start(&format!("agent --listen 127.0.0.1:0 {access}"), "listening on");
+    scene.command(0, &format!("backup --to {}", scene.shared.path("backup").display()));
+    (0..3).for_each(|host| scene.wipe(host));
+    scene.declare(1, APP);
+    restore(&scene, 0, "");
+    scene.start(0);
+    wait_for_log(|| app.log(), "the members have changed");
+}
+
+#[test]
+fn a_member_refuses_another_address_and_a_restore_that_would_start_it() {
+    let scene = Scene::formed(3);
+    scene.kill(0);
+    let (host, declaration) = (&scene.hosts[0], scene.shared.path("cluster.toml"));
+    let renamed = scene.address(0).replace("127.0.0.1", "localhost");
+    let ended =
+        host.run(&format!("member --declaration {} --address {renamed}", declaration.display()));
+    assert!(ended.code == Some(5) && ended.stderr.contains(&scene.address(0)), "{ended:?}");
+    let ended = host.run(&host.on_loopback("restore --from backup"));
+    assert!(ended.stderr.contains("--no-start"), "{ended:?}");
+    scene.start(0);
+    scene.until_voting(3);
 }

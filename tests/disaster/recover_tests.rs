@@ -3,10 +3,10 @@
 use std::fs;
 
 use super::scene::{
-    App, FOUNDED, JOINED, MEMBER, READY, STARTED, address, confirmed, create, expect_refusal, join,
-    joining, log_in, recovery, remote_status, serve, start, status,
+    AGENT_INVITATION, App, FOUNDED, JOINED, MEMBER, READY, STARTED, address, confirmed, create,
+    expect_refusal, join, joining, log_in, recovery, remote_status, serve, start, status,
 };
-use crate::support::{Client, Machine, PATIENCE, wait_for_log, wait_until};
+use crate::support::{Client, Machine, PATIENCE, free_port, wait_for_log, wait_until};
 
 #[test]
 fn agents_and_operators_leave_lost_members_that_return_with_a_quorum_of_their_own() {
@@ -159,4 +159,33 @@ fn fresh_sets_other_data_aside_once_and_a_restart_by_create_shows_no_secret() {
     assert!(
         !first.log().contains("beanpole-recovery-") && !first.log().contains("beanpole-member-")
     );
+}
+
+#[test]
+fn an_agent_does_not_repeat_a_put_that_the_recovery_has_kept() {
+    let (survivor, mut server) = create();
+    let (other, app, port) = (Machine::new(), Machine::new(), free_port());
+    let mut follower = join(&other, &survivor, "");
+    let token = survivor.invite(AGENT_INVITATION);
+    let line = format!("agent --join {token} --foreground --listen 127.0.0.1:{port} --lease 60");
+    let _agent = app.start(&line, READY);
+    Client::tcp(port).unwrap().expect_prefix("put 0 0 60 1\r\na", "INSERTED");
+    follower.kill();
+    let putting = std::thread::spawn(move || Client::tcp(port)?.put("0 0 60", b"b"));
+    wait_until("the quorum is lost", PATIENCE, || status(&survivor)["phase"] == "no-majority");
+    server.kill();
+    let _server = serve(&survivor, &recovery(&survivor), FOUNDED);
+    let reply = putting.join().unwrap();
+    assert!(status(&survivor)["jobs"].as_u64().unwrap() <= 2, "{reply:?}");
+}
+
+#[test]
+fn a_member_does_not_replace_a_running_one_and_a_stopped_one_is_unreachable() {
+    let (first, _server) = create();
+    let second = Machine::new();
+    let line = joining(&second, &first);
+    let mut joined = serve(&second, &line, JOINED);
+    expect_refusal(&second, &format!("{line} --replace 1"), "is already member 2");
+    joined.end();
+    assert_eq!(second.run("cluster status").code, Some(69));
 }

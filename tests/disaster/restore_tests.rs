@@ -267,3 +267,13 @@ fn a_backup_has_the_secret_and_the_tokens_that_the_settings_name() {
         assert_eq!(fs::read_to_string(heir.data().join("credentials").join(name)).unwrap(), text);
     }
 }
+
+#[test]
+fn the_hosts_of_the_old_ca_end_however_the_member_is_started() {
+    let (lost, _server) = create();
+    let (_operator, heir) = (log_in(&lost), Machine::new());
+    let place = format!("--address 127.0.0.1 --port {} {MEMBER}", heir.port);
+    heir.output(&format!("{} --no-start {place}", back_up(&lost)));
+    let _restored = start(&heir, READY);
+    assert_eq!(heir.json(&format!("token list {MEMBER}"))["tokens"], serde_json::json!([]));
+}

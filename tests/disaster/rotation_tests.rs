@@ -35,6 +35,9 @@ fn a_backup_after_a_rotation_needs_the_new_key_and_serves_hosts_of_both_cas() {
 fn restoring_an_earlier_backup_on_a_member_does_not_undo_the_rotation() {
     let (member, mut server) = create();
     let (operator, old_key) = (log_in(&member), recovery_key(&member));
+    let cancelled = member.invite(MEMBER);
+    let id = cancelled.split('-').nth(3).unwrap();
+    assert!(operator.output("token list --profile default").contains(id));
     let restore = back_up(&member);
     operator.output("cluster rotate --profile default");
     let key = recovery_key(&member);
@@ -43,6 +46,7 @@ fn restoring_an_earlier_backup_on_a_member_does_not_undo_the_rotation() {
     let line = member.on_loopback(&format!("{restore} --recovery-key {old_key}"));
     let mut server = serve(&member, &line, FOUNDED);
     assert_eq!(recovery_key(&member), key);
+    assert!(!operator.output("token list --profile default").contains(id));
     server.kill();
 
     // Only the CA's predecessors still connect this host with the backup.

@@ -109,7 +109,10 @@ impl File {
                     invalid = invalid.or(Some(format!("[{table}.{name}]: {why}")));
                     let kept =
                         before.iter().find(|it| it.name == format!("{MEMBER_TOKEN_NAME}.{name}"));
-                    let kept = kept.filter(|it| check_client(it, &declaration).is_ok());
+                    // Whoever empties `allow` means to take the access away.
+                    let is_emptied = client.allow.as_ref().is_some_and(Vec::is_empty);
+                    let kept =
+                        kept.filter(|it| !is_emptied && check_client(it, &declaration).is_ok());
                     declaration.clients.extend(kept.cloned());
                 }
             }
@@ -120,6 +123,7 @@ impl File {
                     drop(declaration.tubes.insert(pattern.to_string(), rules))
                 }
                 (Err(why), _) | (_, Err(why)) => {
+                    declaration.invalid_patterns.extend(TubePattern::new(pattern));
                     invalid = invalid.or(Some(format!("[tubes.{pattern:?}]: {why}")))
                 }
             }

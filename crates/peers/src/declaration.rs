@@ -6,6 +6,7 @@ use std::fmt;
 use hmac::{Hmac, Mac};
 use sha2::{Digest, Sha256};
 
+use beanpole_protocol::TubePattern;
 use beanpole_system::text::hex;
 
 /// The smallest cluster that survives a failure.
@@ -33,6 +34,8 @@ pub struct Declaration {
     pub clients: Vec<DeclaredClient>,
     /// All rules of these patterns, with canonical keys and values.
     pub tubes: BTreeMap<String, BTreeMap<String, String>>,
+    /// The patterns whose tables were ignored.
+    pub invalid_patterns: Vec<TubePattern>,
     /// What is wrong with the first client or pattern whose table was ignored.
     pub invalid_table: Option<String>,
 }
@@ -56,8 +59,17 @@ pub struct DeclaredSecret([u8; 32]);
 impl Declaration {
     /// Without clients and rules.
     pub fn new(peers: Vec<String>, secret: DeclaredSecret) -> Self {
-        let (clients, tubes) = Default::default();
-        Self { peers, secret, may_form: true, recover: None, clients, tubes, invalid_table: None }
+        let (clients, tubes, invalid_patterns) = Default::default();
+        Self {
+            peers,
+            secret,
+            may_form: true,
+            recover: None,
+            clients,
+            tubes,
+            invalid_patterns,
+            invalid_table: None,
+        }
     }
 
     /// Lists with the same peers are equal, whatever their order.

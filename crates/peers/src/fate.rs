@@ -14,7 +14,7 @@ pub enum Fate {
     Removed,
     /// It was started from an old copy of its directory, and the others have a quorum.
     RolledBack,
-    /// Most peers belong to a cluster that was restored or recovered later.
+    /// Other peers belong to a cluster that was restored or recovered later.
     Superseded,
     /// The quorum is lost, and the operator has chosen this member to found the successor.
     Recover,
@@ -26,7 +26,7 @@ impl fmt::Display for Fate {
             Self::Removed => "this member was removed from its cluster",
             Self::RolledBack => "this member's data directory is an old copy",
             Self::Superseded => {
-                "most peers belong to a cluster that was restored or recovered later"
+                "other peers belong to a cluster that was restored or recovered later"
             }
             Self::Recover => "the declaration tells this member to recover the cluster",
         })
@@ -52,7 +52,10 @@ pub(crate) fn decide(
         *successors.entry(&it.cluster).or_default() +=
             usize::from(is_newer && declaration.peers.contains(address));
     }
-    if successors.values().any(|count| 2 * count > declaration.peers.len()) {
+    // If a backup is restored on several peers, each is a cluster of one, and none would ever have most peers.
+    let is_restored_alone = own.generation > 0 && own.voters.len() == 1;
+    let needed = if is_restored_alone { 1 } else { declaration.peers.len() / 2 + 1 };
+    if successors.values().any(|count| *count >= needed) {
         return Some(Fate::Superseded);
     }
     let word = recovery_word(own, declaration, survey)?;

@@ -7,7 +7,7 @@
 //! |---|---|---|
 //! | Empty data directory | `formation` | `bootstrap` |
 //! | Any member | `fate`, and the rule in `stop` | `running`, `stop` |
-//! | The leader | `plan` | `running` |
+//! | The leader | `plan` | `running`, `rules` |
 //!
 //! [`Peers`] is the state that those share. It knows neither Raft nor the cluster's keys, which travel over TLS.
 
@@ -18,6 +18,7 @@ mod formation;
 mod peers;
 mod plan;
 mod report;
+mod rules;
 mod running;
 mod stop;
 #[cfg(test)]

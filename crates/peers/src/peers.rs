@@ -41,6 +41,7 @@ pub struct Peers {
 pub(crate) enum Source {
     File,
     Membership,
+    Change,
     Rules,
     Stop,
 }

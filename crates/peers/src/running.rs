@@ -1,7 +1,6 @@
 //! What a declared member does while its server runs: it answers questions, and as the leader, it makes the membership
 //! and the tube rules follow the declaration.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
@@ -11,10 +10,8 @@ use crate::declaration::{CORE_PEERS, Declaration, DeclaredClient};
 use crate::fate::{self, Fate};
 use crate::peers::{Peers, ROUND, SHORT_ROUND, Source};
 use crate::report::{Answer, Introduction, MemberReport, Question, Survey, members};
-use crate::{plan, wire};
-use beanpole_protocol::admin::{
-    Administrator, ClusterStatus, PHASE_SERVING, Reply, Request, Role, RulesChange,
-};
+use crate::{plan, rules, wire};
+use beanpole_protocol::admin::{Administrator, ClusterStatus, PHASE_SERVING, Reply, Request, Role};
 use beanpole_tls::Stream;
 
 /// For how many rounds a member whose server has ended asks the others about its fate.
@@ -131,6 +128,7 @@ impl Peers {
         if own.leader.as_ref() != Some(&self.address) {
             self.admitted.lock().clear();
             self.note(Source::Rules, None);
+            self.note(Source::Change, None);
             let word = fate::recovery_word(&own, &self.declaration(), &survey);
             self.note(Source::Membership, word.map(recovery_advice));
             return false;
@@ -141,57 +139,29 @@ impl Peers {
         if listed.iter().any(|address| !survey.contains_key(address)) {
             survey.extend(self.survey(listed).await);
         }
-        self.note(Source::Rules, self.follow_rules(member, &survey).await.err());
-        let changed = self.follow_list(member, &status, &survey).await;
-        self.note(Source::Membership, changed.clone().err());
-        changed == Ok(true)
+        self.note(Source::Rules, rules::follow(member, &self.declaration(), &survey).await.err());
+        let planned = self.plan(&status, &survey);
+        self.note(Source::Membership, planned.as_ref().err().cloned());
+        let reply = match planned {
+            Ok(Some(request)) => Some(member.execute(request).await),
+            _ => None,
+        };
+        let Some(Reply::Refused { reason, .. }) = reply else {
+            self.note(Source::Change, None);
+            return reply.is_some();
+        };
+        self.note(
+            Source::Change,
+            Some(format!("the membership cannot follow the peer list yet: {reason}")),
+        );
+        false
     }
 
-    async fn follow_list(
-        &self,
-        member: &dyn Member,
-        status: &ClusterStatus,
-        survey: &Survey,
-    ) -> Result<bool, String> {
+    fn plan(&self, status: &ClusterStatus, survey: &Survey) -> Result<Option<Request>, String> {
         let agreed = plan::agreed_list(status, survey);
         let known = || status.members.iter().map(|it| it.address.clone()).collect();
         *self.admitted.lock() = agreed.clone().unwrap_or_else(|_| known());
-        let Some(request) = plan::next(status, agreed.as_ref(), survey)? else { return Ok(false) };
-        match member.execute(request).await {
-            Reply::Refused { reason, .. } => {
-                Err(format!("the membership cannot follow the peer list yet: {reason}"))
-            }
-            _ => Ok(true),
-        }
-    }
-
-    async fn follow_rules(&self, member: &dyn Member, survey: &Survey) -> Result<(), String> {
-        let declaration = self.declaration();
-        if declaration.tubes.is_empty() {
-            return Ok(());
-        }
-        let digest = declaration.rules_digest();
-        let differs =
-            |address: &&String| survey[*address].as_ref().is_ok_and(|it| it.rules_digest != digest);
-        if let Some(address) = members(survey).map(|(address, _)| address).find(differs) {
-            return Err(format!("the tube rules stay as they are while {address} declares others"));
-        }
-        let Reply::Rules { rules } = member.execute(Request::Rules).await else { return Ok(()) };
-        let mut outcome = Ok(());
-        for (pattern, declared) in &declaration.tubes {
-            let present = rules.iter().find(|it| it.pattern == *pattern).map(|it| &it.values);
-            if present.unwrap_or(&BTreeMap::new()) == declared {
-                continue;
-            }
-            let removed =
-                present.into_iter().flatten().map(|(key, _)| (key.clone(), String::new()));
-            let values = removed.chain(declared.clone()).collect();
-            let change = Request::ChangeRules(RulesChange { pattern: pattern.clone(), values });
-            if let Reply::Refused { reason, .. } = member.execute(change).await {
-                outcome = Err(format!("cannot set the declared rules of {pattern}: {reason}"));
-            }
-        }
-        outcome
+        plan::next(status, agreed.as_ref(), survey)
     }
 
     /// Whether a [`Fate::Recover`] of an earlier process still holds. The lost data may have returned since.
@@ -236,6 +206,6 @@ fn recovery_advice(word: String) -> String {
     format!(
         "too many members have lost their data, so the cluster has no quorum. If their data still exists, put \
          it back. Otherwise, set recover = \"{word}\" in the declaration: this member then founds a new cluster with \
-         its own jobs, which may lack the last acknowledged writes"
+         its own jobs, which may lack the last acknowledged writes. That needs free space for two more copies of them"
     )
 }

@@ -55,6 +55,13 @@ impl DeclaredAccess {
         })
     }
 
+    /// Also asks the members at `addresses`, because all that were given at the start may have been replaced.
+    pub(crate) fn with_members(&self, addresses: Vec<String>) -> Self {
+        let mut access = self.clone();
+        access.peers.extend(addresses.into_iter().filter(|it| !self.peers.contains(it)));
+        access
+    }
+
     /// Writes the CA, a certificate, the members and the token into the profile in `dir`.
     pub(crate) async fn enrol(&self, dir: &Directory) -> Result<(), SetupError> {
         let secret = Self::read_secret(&self.secret_file)?;

@@ -9,13 +9,12 @@ use std::time::Duration;
 
 use rustix::fs::FlockOperation;
 
-use super::configuration::{CA_KEY, MemberAddress, SECRET};
+use super::configuration::{self, CA_KEY, MemberAddress, SECRET};
 use super::error::{SetupError, cannot};
 use super::files::{Directory, create_private_dir, lock_dir, replace_private};
 use super::layout::Layout;
-use super::member::{NEW_CA, create_keys, finish, save_keys};
+use super::member::{ADDRESS, create_keys, finish, save_keys};
 use super::replacement::Replacement;
-use super::settle::{revoke_hosts_of_old_ca, wait_until_serving};
 use beanpole_admin::Remote;
 use beanpole_peers::{DeclaredSecret, Fate, MEMBER_TOKEN_NAME, Origin};
 use beanpole_protocol::Credentials;
@@ -143,16 +142,29 @@ impl DeclaredMember {
         RealDisk.rename(&draft.config, config).map_err(cannot("write", config))
     }
 
-    /// After a restore without the recovery key, waits for the server, and revokes the hosts of the old CA.
+    /// Refuses data that belongs at another address. The other members would keep dialing that one.
     ///
     /// # Errors
     ///
-    /// The server does not come up. The next start tries again.
-    pub async fn finish_restore(&self) -> Result<(), SetupError> {
-        if self.layout.credentials().path(NEW_CA).exists() {
-            wait_until_serving(&self.layout).await?;
+    /// The address has changed.
+    pub fn require_same_address(&self) -> Result<(), SetupError> {
+        let (dir, keys) = (&self.layout.data_dir, self.layout.credentials());
+        let old = match keys.find(ADDRESS)? {
+            // 0.3.0 did not record it. A packaged configuration file may be unreadable.
+            None if !Self::has_run_in(dir) => Layout::of_member(None, Some(dir.clone()), true)
+                .and_then(|created| configuration::address(&created.config))
+                .unwrap_or_default(),
+            recorded => recorded,
+        };
+        match old.filter(|old| self.layout.has_data() && *old != self.address.member()) {
+            None => Ok(()),
+            Some(old) => Err(SetupError::Refused(format!(
+                "{} has the data of the member {old}: pass that address, and list it. To rename a member, list the \
+                 new name on all hosts and empty its directory. If all other members are lost, delete {} instead",
+                dir.display(),
+                keys.path(ADDRESS).display()
+            ))),
         }
-        revoke_hosts_of_old_ca(&self.layout).await
     }
 
     /// The ids of its cluster and of itself, unless it is empty or corrupt.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
 use nix::unistd::{Uid, User};
 
@@ -18,6 +19,10 @@ const CONFIG: &str = "config.toml";
 
 /// The directory of a member's keys, in its data directory: the service may write nowhere else.
 const CREDENTIALS: &str = KeyFiles::DIRECTORY;
+
+/// How long a started unit is watched. The pause is shorter than its `RestartSec`, so that no exit is missed.
+const START_LOOKS: u32 = 6;
+const START_LOOK_PAUSE: Duration = Duration::from_millis(250);
 
 /// A systemd unit of the Debian package. Its user and its directory in `/var/lib` have the same name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,7 +53,7 @@ impl Service {
     ///
     /// # Errors
     ///
-    /// The user is missing, or systemd fails.
+    /// The user is missing, systemd fails, or the process exits at once.
     pub fn start(self, dir: &Path) -> Result<(), SetupError> {
         self.hand_over(dir)?;
         for verb in ["enable", "restart"] {
@@ -60,7 +65,24 @@ impl Service {
                 )));
             }
         }
+        // systemd reports success as soon as the program has been executed.
+        for _ in 0..START_LOOKS {
+            std::thread::sleep(START_LOOK_PAUSE);
+            if !self.is_active() {
+                let unit = self.0;
+                return Err(SetupError::Refused(format!(
+                    "the unit {unit} has exited, for example because another program has its port: see `journalctl \
+                     -u {unit}`, and repeat this command"
+                )));
+            }
+        }
         Ok(())
+    }
+
+    /// Whether its process is running.
+    pub fn is_active(self) -> bool {
+        let status = Command::new("systemctl").args(["--quiet", "is-active", self.0]).status();
+        status.is_ok_and(|it| it.success())
     }
 
     /// The ids of its user and group.

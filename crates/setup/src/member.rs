@@ -22,6 +22,9 @@ pub(crate) const INVITATION: &str = "invitation";
 /// This file exists while the queue may have the tokens of hosts that were invited under another CA.
 pub(crate) const NEW_CA: &str = "new-ca";
 
+/// This file has the member address for which the certificate was issued.
+pub(crate) const ADDRESS: &str = "address";
+
 const TOKENS_FILE: &str = "\
 # Tokens from `beanpole token new` are stored in the cluster, not here.
 # Only root and the server's user can reach the Unix socket in the data directory.
@@ -46,6 +49,9 @@ pub fn prepare_first(
             layout.data_dir.display()
         )));
     }
+    if layout.has_data() && layout.credentials().find(CA_KEY)?.is_none() {
+        layout.credentials().write(NEW_CA, "")?;
+    }
     prepare_restored(layout, address, certificate_seconds)
 }
 
@@ -69,9 +75,6 @@ pub(crate) fn create_keys(layout: &Layout) -> Result<(), SetupError> {
     let dir = layout.credentials();
     create_private_dir(&layout.data_dir)?;
     dir.write(ORIGIN, CREATE)?;
-    if layout.has_data() && dir.find(CA_KEY)?.is_none() {
-        dir.write(NEW_CA, "")?;
-    }
     let key = dir.keep(CA_KEY, || Ok(new_key()))?;
     dir.keep(CA, || Ok(Issuer::self_signed(&key)?))?;
     dir.keep(SECRET, || Ok(Secret::random(32).0)).map(drop)
@@ -154,6 +157,7 @@ pub(crate) fn finish(
     let issuer = issuer.of_generation(KeyFiles::generation_in(&dir.0)?);
     let key = dir.keep(KEY, || Ok(new_key()))?;
     dir.write(CERTIFICATE, &issuer.member_certificate(std::slice::from_ref(&address.host), &key)?)?;
+    dir.write(ADDRESS, &address.member())?;
     dir.keep(TOKENS, || Ok(TOKENS_FILE.to_owned()))?;
     configuration::write(&layout.config, (&layout.data_dir, &dir), address, certificate_seconds)
 }

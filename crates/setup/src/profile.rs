@@ -160,11 +160,11 @@ impl Profile {
         }
     }
 
-    /// Gets a new token with the declared secret, or with the saved join token. For the latter it asks `addresses`,
-    /// because the members in that may be gone.
+    /// Gets a new token with the declared secret, or with the saved join token. It asks `addresses`, because
+    /// the members that those name may be gone.
     async fn rejoin(&mut self, addresses: Vec<String>) -> Result<(), SetupError> {
         if let Some(access) = &self.declared {
-            access.enrol(&self.dir).await?;
+            access.with_members(addresses).enrol(&self.dir).await?;
             self.tls.reload()?;
             return self.reread();
         }

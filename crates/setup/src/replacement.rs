@@ -15,6 +15,7 @@ use rustix::fs::FlockOperation;
 use super::error::{SetupError, cannot};
 use super::files::{create_private_dir, lock_dir};
 use super::layout::{Layout, Service};
+use super::open_dir::OpenDir;
 use beanpole_storage::identity;
 use beanpole_system::disk::{Disk, RealDisk, share_lock};
 
@@ -66,6 +67,7 @@ impl Replacement {
         }
         let created = dir.ancestors().take_while(|it| !it.exists()).map(Path::to_owned).collect();
         RealDisk.create_dir(dir).map_err(cannot("create", dir))?;
+        require_exchangeable(dir).map_err(cannot("replace the contents of", dir))?;
         let locked = lock_dir(dir, FlockOperation::NonBlockingLockExclusive);
         let _no_other = locked.map_err(|error| match error.kind() {
             ErrorKind::WouldBlock => {
@@ -147,11 +149,26 @@ pub(crate) fn is_in_use(dir: &Path) -> bool {
 }
 
 fn in_use(layout: &Layout) -> SetupError {
-    let how = if layout.is_service { " with `systemctl stop beanpole`" } else { "" };
+    let how =
+        if layout.is_service { " with `systemctl stop beanpole beanpole-member`" } else { "" };
     let dir = layout.data_dir.display();
     SetupError::Refused(format!(
         "a server is running in {dir}: stop it{how}, and repeat this command"
     ))
+}
+
+/// Refuses what would otherwise fail after the exchange has begun: another user's link, or a mount point inside.
+fn require_exchangeable(dir: &Path) -> io::Result<()> {
+    let device = OpenDir::open(dir).and_then(|_| dir.metadata())?.dev();
+    let is_mounted = |name: &&&str| {
+        dir.join(name).symlink_metadata().is_ok_and(|it| it.is_dir() && it.dev() != device)
+    };
+    match ENTRIES.iter().find(is_mounted) {
+        Some(name) => {
+            Err(io::Error::other(format!("{name} is on another file system: use a new directory")))
+        }
+        None => Ok(()),
+    }
 }
 
 /// Innermost first: until then, the new owner cannot put a link into a directory.

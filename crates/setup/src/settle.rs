@@ -13,8 +13,8 @@ use super::redeem::Pinned;
 use super::token::{JoinToken, NewInvitation};
 use beanpole_admin::{AskError, PEER_CONTACT_MAX, ask_to_the_end, ask_within, status_when};
 use beanpole_protocol::admin::{
-    AccessReply, AccessRequest, ClusterStatus, PHASE_REPLAYING, PHASE_SERVING, PHASE_WAITING,
-    REPEATED_MAX, Reply, Request,
+    AccessReply, AccessRequest, ClusterStatus, Contact, PHASE_REPLAYING, PHASE_SERVING,
+    PHASE_WAITING, REPEATED_MAX, Reply, Request,
 };
 use beanpole_system::disk::{RealDisk, remove_if_there};
 
@@ -142,6 +142,13 @@ pub async fn join(
             }
             (true, None) => return Ok(None),
             (true, Some(member)) if !has(&member) => return Ok(None),
+            (true, Some(member)) if is_needed(&own, member) => {
+                return Err(SetupError::Invalid(format!(
+                    "this host is already member {}, and member {member} is running: check the id with `beanpole \
+                     cluster status`. To shrink the cluster, use `beanpole cluster remove`",
+                    own.this_member
+                )));
+            }
             (true, Some(member)) => Request::Remove { member },
             (false, Some(member)) => Request::Replace { member, address: address.member() },
             (false, None) => Request::Add { address: address.member() },
@@ -176,7 +183,7 @@ pub async fn wait_until_serving(layout: &Layout) -> Result<(), SetupError> {
 }
 
 /// Frees their names. Their tokens must also end because a token is enough to get a certificate from the new CA.
-pub(crate) async fn revoke_hosts_of_old_ca(layout: &Layout) -> Result<(), SetupError> {
+async fn revoke_hosts_of_old_ca(layout: &Layout) -> Result<(), SetupError> {
     let mark = layout.credentials().path(NEW_CA);
     if !mark.exists() {
         return Ok(());
@@ -193,6 +200,13 @@ pub(crate) async fn revoke_hosts_of_old_ca(layout: &Layout) -> Result<(), SetupE
 /// False during a joint configuration.
 fn is_voter(own: &ClusterStatus) -> bool {
     matches!(&own.voters[..], [voters] if voters.contains(&own.this_member))
+}
+
+/// Whether `member` is a running voter without which the cluster would survive no failure.
+fn is_needed(own: &ClusterStatus, member: u64) -> bool {
+    let is_up = |contact| matches!(contact, Contact::Here | Contact::Heard);
+    own.voters.iter().any(|it| it.contains(&member) && it.len() <= 3)
+        && own.members.iter().any(|it| it.id == member && is_up(it.contact))
 }
 
 async fn patiently<T>(step: impl AsyncFn() -> Result<T, SetupError>) -> Result<T, SetupError> {

@@ -98,6 +98,9 @@ pub struct RotationStatus {
     pub hosts_behind_count: usize,
     /// The fleets whose join tokens were derived from a former secret, and admit no more hosts.
     pub fleets_to_renew: Vec<String>,
+    /// Whether the cluster has a declaration, whose clients are not among the hosts.
+    #[serde(default)]
+    pub is_declared: bool,
 }
 
 /// The keys of one member.

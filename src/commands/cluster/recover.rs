@@ -61,10 +61,11 @@ impl Arguments {
                 dir.display()
             )));
         }
-        if DeclaredMember::has_run_in(dir) && !layout.is_created() {
+        if DeclaredMember::has_run_in(dir) {
             return Err(usage(
                 "this is a declared member: start it, and start the lost peers empty or remove them from its peer list. \
-                 It then logs the word for `recover` in its declaration",
+                 It then logs the word for `recover` in its declaration. If it no longer is one, delete declared.toml \
+                 in its data directory",
             ));
         }
         if Layout::has_credentials(dir) && !layout.config.exists() {

@@ -165,6 +165,10 @@ fn laggards(status: &RotationStatus) -> String {
             status.hosts_behind.join(", ")
         );
     }
+    if status.is_declared {
+        text += "Declared clients are not tracked: each follows when it next connects. The bootstrap secret obtains \
+                 the current keys, so change it first if it has leaked.\n";
+    }
     for fleet in &status.fleets_to_renew {
         text += &format!(
             "The join token of the fleet {fleet} admits no more hosts: repeat its `beanpole cluster invite`, and \

@@ -33,7 +33,7 @@ pub(super) enum Refusal {
     Busy,
     #[error(
         "not enough free space: {free} bytes are free, the snapshot needs {needed} more and a \
-         reserve of {ROOM_LEFT_BYTES}"
+         reserve of {ROOM_LEFT_BYTES}. Enlarge the volume, or delete any previous-N in the data directory"
     )]
     NoRoom { needed: u64, free: u64 },
     #[error("this transfer was superseded by another one")]

@@ -14,7 +14,7 @@ use beanpole_protocol::Credentials;
 use beanpole_protocol::admin::{ClusterStatus, Problem};
 use beanpole_tls::Stream;
 
-const FIX: &str = "give all peers the same, valid declaration, and see their logs";
+const FIX: &str = "do what it says, or else compare the declarations and the logs of all peers";
 
 /// Takes the questions of peers on the member port, and passes other guests on.
 pub(crate) struct Probes {

@@ -23,6 +23,17 @@ pub struct Restoration {
     target: Founding,
 }
 
+/// Which credentials a new queue keeps.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Kept {
+    /// The directory has no keys. If it gets some, `cluster create` revokes the hosts.
+    All,
+    /// A member invitation, even a used one, would obtain keys that have been rotated since.
+    Clients,
+    /// An invited token is enough to get a certificate from a new CA.
+    Uninvited,
+}
+
 impl Restoration {
     /// Opens the backup `from`, and locks the directory `dir`.
     ///
@@ -61,6 +72,19 @@ impl Restoration {
     ///
     /// [`BackupError`]. The directory is as before.
     pub fn finish(self) -> Result<Restored, BackupError> {
+        self.write(Kept::All)
+    }
+
+    /// Like [`Self::finish`], for a member that gets keys. Without `keeps_hosts`, those are new.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::finish`].
+    pub fn finish_member(self, keeps_hosts: bool) -> Result<Restored, BackupError> {
+        self.write(if keeps_hosts { Kept::Clients } else { Kept::Uninvited })
+    }
+
+    fn write(self, kept: Kept) -> Result<Restored, BackupError> {
         let _lock = self.target.lock();
         let Self { source, target } = self;
         let Source { note, reader, .. } = &source;
@@ -72,17 +96,20 @@ impl Restoration {
             wall_nanos: note.now_at_ms.saturating_mul(1_000_000),
             logical: LogicalTime(note.now_nanos),
         };
-        let credentials = write_queue(target, &anchor, reader.records(&backup)?, backup.jobs())?;
+        let credentials =
+            write_queue(target, &anchor, reader.records(&backup)?, backup.jobs(), kept)?;
         Ok(Restored { jobs: backup.jobs(), complete_to_ms: note.complete_to_ms, credentials })
     }
 }
 
-/// Completes a new data directory with `records`, and shows how many of its `jobs` are written. Returns its tokens.
+/// Completes a new data directory with `records`, and shows how many of its `jobs` are written. Returns the
+/// credentials to report, including those that end with the old CA.
 pub(super) fn write_queue(
     target: Founding,
     anchor: &Anchor,
     records: impl Iterator<Item = Result<Record, OpenError>>,
     jobs: u64,
+    kept: Kept,
 ) -> Result<CredentialBook, OpenError> {
     let clock: Arc<dyn Clock> = Arc::new(SystemClock::new(None));
     let (progress, mut written) = (Progress::new(Arc::clone(&clock)), 0);
@@ -92,9 +119,14 @@ pub(super) fn write_queue(
             credentials = CredentialBook::clone(book);
             // The new cluster would renew and print the old one's first join token, even if that was revoked later.
             credentials.entries.retain(|_, it| {
-                !it.invitation().is_some_and(|it| it.is_renewable && it.client.is_none())
+                !it.invitation()
+                    .is_some_and(|it| it.client.is_none() && (it.is_renewable || kept != Kept::All))
             });
-            *book = credentials.clone().into();
+            let mut valid = credentials.clone();
+            if kept == Kept::Uninvited {
+                valid.entries.retain(|_, it| !it.is_invited() && !it.is_invitation());
+            }
+            *book = valid.into();
         }
         written += u64::from(matches!(record, Ok(Record::Job(..))));
         progress.tell(|| format!("{written} of {jobs} jobs written"));

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::error::BackupError;
 use super::report::{report, wall_time_ms};
-use super::restore::write_queue;
+use super::restore::{Kept, write_queue};
 use super::restored::Restored;
 use beanpole_admin::table::utc;
 use beanpole_datadir::{OpenError, Salvage, Salvaged, codec};
@@ -120,6 +120,7 @@ fn write(
     };
     let anchor = noted.map_or_else(now, |anchor| Anchor { boot_id: 0, ..anchor });
     look(salvage, &salvaged, &anchor)?;
-    let credentials = write_queue(target, &anchor, salvaged.records()?, salvaged.jobs())?;
+    let credentials =
+        write_queue(target, &anchor, salvaged.records()?, salvaged.jobs(), Kept::Clients)?;
     Ok(Restored { jobs: salvaged.jobs(), complete_to_ms: 0, credentials })
 }

@@ -1,5 +1,8 @@
 {{/* Short enough for the names of Jobs, which add a suffix of their own. */}}
 {{- define "beanpole.name" -}}
+{{- if not (regexMatch "^[a-z][a-z0-9-]{0,39}$" .Release.Name) }}
+{{- fail "The release name becomes that of a Service: begin it with a letter, and use at most 40 letters, digits and hyphens" }}
+{{- end }}
 {{- (contains "beanpole" .Release.Name) | ternary .Release.Name (printf "%s-beanpole" .Release.Name) | trunc 40 | trimSuffix "-" -}}
 {{- end }}
 

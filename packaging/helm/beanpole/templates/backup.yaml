@@ -1,5 +1,7 @@
 {{- define "beanpole.backupJob" -}}
 backoffLimit: 6
+# A pod that stays pending would block all later backups.
+activeDeadlineSeconds: 43200
 template:
   metadata:
     labels:

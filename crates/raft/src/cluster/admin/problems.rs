@@ -27,10 +27,11 @@ const SYNCS_MIN: u64 = 100;
 
 const UNREACHABLE_FIX: &str = "start that member, or check its log, the firewall and the certificates. If it is \
                                lost, run `beanpole cluster invite`, and `beanpole join --replace ID` on a new host \
-                               (manual setup: `beanpole cluster replace`)";
+                               (declared cluster: start it empty; manual setup: `beanpole cluster replace`)";
 const NO_QUORUM_FIX: &str = "start that member with its own data, or check its log, the firewall and the \
                              certificates. Without a quorum, no member can be invited. If a majority is lost for \
-                             good, stop this member and run `beanpole cluster recover`";
+                             good, stop this member and run `beanpole cluster recover` (declared cluster: start the \
+                             others empty, and see this member's log)";
 const DNS_FIX: &str = "restore the DNS record, or add the name to /etc/hosts";
 const SETTINGS_FIX: &str = "use one value on all members, and restart them one at a time";
 const FULL_FIX: &str = "free disk space, enlarge the volume, or delete jobs";

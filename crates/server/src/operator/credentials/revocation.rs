@@ -23,9 +23,10 @@ pub(super) fn revoke(draft: &mut Draft<'_>, name: &str, all: bool) -> String {
     draft.entries.retain(|name, _| !cancelled.contains(name));
     for (token, entry) in tokens {
         draft.entries.remove(&token);
-        let fleet = invitations(&draft.entries)
-            .find(|(_, it)| it.idle_seconds.is_some() && has_created(it, &token, &entry));
-        if let Some((fleet, mut record)) = fleet.map(|(name, it)| (name.clone(), it)) {
+        // A fleet has several if the issuer of one is no longer declared.
+        let fleets = invitations(&draft.entries)
+            .filter(|(_, it)| it.idle_seconds.is_some() && has_created(it, &token, &entry));
+        for (fleet, mut record) in Vec::from_iter(fleets.map(|(name, it)| (name.clone(), it))) {
             record.claims.push(entry.hash);
             record.claims.drain(..record.claims.len().saturating_sub(RETIRED_MAX));
             draft.update(&fleet, record);

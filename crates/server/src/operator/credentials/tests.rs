@@ -207,3 +207,14 @@ fn a_full_book_takes_members_and_a_fleet_leaves_room_for_operators() {
         leader.redeem(&name, "member").unwrap();
     }
 }
+
+#[test]
+fn a_revoked_host_cannot_use_any_invitation_of_its_fleet() {
+    let mut leader = Leader::at(4);
+    leader.fleet("join-b").unwrap();
+    let earlier = leader.book.entries["join-b"].clone();
+    leader.book.entries.insert("join-a".to_owned(), earlier);
+    assert_eq!(leader.redeem("join-b", "host").unwrap(), "web-1");
+    leader.revoke("web-1", false);
+    assert!(leader.redeem("join-b", "host").unwrap_err().contains("revoked"));
+}

@@ -223,7 +223,11 @@ impl Operator {
         let hosts = book.entries.iter().filter(|(_, it)| was_rotated && it.is_invited());
         let status = plan::status(&own, &reports, hosts.map(|(name, _)| name.clone()).collect());
         let fleets = book.entries.iter().filter_map(|(name, it)| self.outdated_fleet(name, it));
-        Ok(RotationStatus { fleets_to_renew: fleets.take(plan::NAMED_MAX).collect(), ..status })
+        Ok(RotationStatus {
+            fleets_to_renew: fleets.take(plan::NAMED_MAX).collect(),
+            is_declared: self.peers.is_some(),
+            ..status
+        })
     }
 
     /// The name of the fleet, if this is a fleet's invitation that was derived from a former secret.

@@ -1,0 +1,67 @@
+//! Makes the tube rules follow the declaration.
+//!
+//! Patterns change one at a time, in an order that gives each tube either its old or its new rules. Otherwise the
+//! `coalesce` or `expire` of a wildcard could reach a tube before the exception that is declared for it.
+
+use std::collections::BTreeMap;
+
+use crate::declaration::Declaration;
+use crate::report::{Survey, members};
+use beanpole_protocol::TubePattern;
+use beanpole_protocol::admin::{Administrator, Reply, Request, RulesChange};
+
+type Values = BTreeMap<String, String>;
+
+/// Runs on the leader. The error says which rules are not in force.
+pub(crate) async fn follow(
+    leader: &dyn Administrator,
+    declaration: &Declaration,
+    survey: &Survey,
+) -> Result<(), String> {
+    if declaration.tubes.is_empty() {
+        return Ok(());
+    }
+    let digest = declaration.rules_digest();
+    let differs =
+        |address: &&String| survey[*address].as_ref().is_ok_and(|it| it.rules_digest != digest);
+    if let Some(address) = members(survey).map(|(address, _)| address).find(differs) {
+        return Err(format!("the tube rules stay as they are while {address} declares others"));
+    }
+    let Reply::Rules { rules } = leader.execute(Request::Rules).await else { return Ok(()) };
+    let present: BTreeMap<_, _> = rules.into_iter().map(|it| (it.pattern, it.values)).collect();
+    let (mut pending, mut outcome) = (declaration.invalid_patterns.clone(), Ok(()));
+    for (pattern, declared) in in_order(&declaration.tubes) {
+        let old = present.get(pattern.as_str()).cloned().unwrap_or_default();
+        if old == *declared {
+            continue;
+        }
+        let is_needed = |other: &&TubePattern| match other.precedence() < pattern.precedence() {
+            true => !present.contains_key(other.as_str()),
+            false => declared.is_empty(),
+        };
+        let reply = match pending.iter().filter(|it| it.overlaps(&pattern)).find(is_needed) {
+            Some(other) => Reply::refused(format!("they wait for those of {other}")),
+            None => {
+                let removed = old.into_keys().map(|key| (key, String::new()));
+                let values = removed.chain(declared.clone()).collect();
+                let change = RulesChange { pattern: pattern.to_string(), values };
+                leader.execute(Request::ChangeRules(change)).await
+            }
+        };
+        if let Reply::Refused { reason, .. } = reply {
+            outcome =
+                outcome.and(Err(format!("cannot set the declared rules of {pattern}: {reason}")));
+            pending.push(pattern);
+        }
+    }
+    outcome
+}
+
+/// The most specific pattern first, and then the removals in the opposite order.
+fn in_order(tubes: &BTreeMap<String, Values>) -> Vec<(TubePattern, &Values)> {
+    let mut all: Vec<_> =
+        tubes.iter().filter_map(|(text, it)| Some((TubePattern::new(text).ok()?, it))).collect();
+    all.sort_by_cached_key(|(pattern, _)| pattern.precedence());
+    let (removed, set): (Vec<_>, Vec<_>) = all.into_iter().partition(|(_, it)| it.is_empty());
+    set.into_iter().chain(removed.into_iter().rev()).collect()
+}
