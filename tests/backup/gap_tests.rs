@@ -155,3 +155,30 @@ fn a_different_put_under_a_known_key_is_kept_because_the_key_may_have_expired() 
     scene.recover();
     assert_eq!(scene.stat("other", "current-jobs-ready"), 1);
 }
+
+/// As on a member that has installed a snapshot.
+#[test]
+fn a_log_that_lacks_the_entries_of_a_damaged_checkpoint_is_not_taken_for_complete() {
+    let mut scene = Scene::new();
+    let [log, backup, new] = ["log", "backup", "new"].map(|name| scene.scratch.path().join(name));
+    let wal = scene.data.join("wal");
+    scene.server.kill();
+    assert!(
+        std::process::Command::new("cp").arg("-r").args([&wal, &log]).status().unwrap().success()
+    );
+    scene.server = server(Target::Beanpole, &scene.data, &[]);
+    scene.client = scene.server.connect();
+    scene.put();
+    run_well(&["backup"], &[("-b", &scene.data), ("--to", &backup)]);
+    scene.server.kill();
+    fs::remove_dir_all(&wal).and_then(|()| fs::rename(log, wal)).unwrap();
+    for entry in fs::read_dir(scene.data.join("checkpoints")).unwrap() {
+        let path = entry.unwrap().path();
+        let mut bytes = fs::read(&path).unwrap();
+        *bytes.last_mut().unwrap() ^= 1;
+        fs::write(path, bytes).unwrap();
+    }
+    let said = run_well(&["recover"], &[("--from", &scene.data), ("--to", &new)]);
+    assert!(said.contains("other jobs in damaged parts"), "{said}");
+    server(Target::Beanpole, &new, &[]).connect().expect_prefix("peek 3", "FOUND 3");
+}

@@ -202,11 +202,26 @@ impl Salvage {
         }
         let gaps = self.log.damage();
         let is_best = gaps.is_empty() || self.checkpoints.is_empty();
-        if self.base == Base::Remains && is_best && self.log.has_beginning()? {
+        if self.base == Base::Remains
+            && is_best
+            && self.log.has_beginning()?
+            && self.has_no_snapshot()?
+        {
             self.base = Base::Nothing;
         }
         self.damage.extend(gaps.into_iter().map(OpenError::from));
         Ok(())
+    }
+
+    /// Whether the log has every entry of the newest checkpoint. An intact log skips those of a snapshot.
+    fn has_no_snapshot(&self) -> Result<bool, StorageError> {
+        let Some(newest) = self.checkpoints.first() else { return Ok(true) };
+        let mut next = 0;
+        for remnant in self.log.remnants() {
+            next +=
+                u64::from(matches!(remnant?.content, Content::Entry(id, _) if id.index == next));
+        }
+        Ok(next > *newest || self.is_excluded(next))
     }
 
     /// Notes damage, once. Other errors are returned.
