@@ -140,6 +140,11 @@ impl Opened {
         Arc::clone(&self.incarnation)
     }
 
+    /// The id of its cluster.
+    pub fn cluster(&self) -> u128 {
+        self.store.owner.cluster
+    }
+
     /// Takes the ops of connections.
     pub fn outbox(&self) -> Arc<Outbox> {
         Arc::clone(&self.outbox)

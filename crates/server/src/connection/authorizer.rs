@@ -145,6 +145,14 @@ impl Authorizer {
         self.access.name()
     }
 
+    /// The client to which an idempotency key belongs. Administrators share the keys of `move` and `import`, so that one
+    /// can repeat the command of another.
+    pub(super) fn owner_of(&self, key: &str) -> Option<&str> {
+        let is_shared =
+            key.starts_with(MOVER_TUBE) && self.access.allows_everywhere(&[Right::Manage]);
+        (!is_shared).then(|| self.name())
+    }
+
     /// An authorizer with the same permissions, for another session.
     pub(super) fn for_another(&self) -> Self {
         Self::new(Arc::clone(&self.access))

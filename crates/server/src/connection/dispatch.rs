@@ -178,8 +178,8 @@ impl Dispatcher<'_> {
     fn op(&mut self, name: CommandName, mut action: Action) {
         if let Action::Put { body, key, .. } = &mut action {
             let own = self.pipeline.take_key();
-            let client = self.pipeline.authorizer().map(Authorizer::name);
-            *key = own.map(|key| Box::new(hashes_of(&key, client, body)));
+            let owner = |key: &str| self.pipeline.authorizer()?.owner_of(key);
+            *key = own.map(|key| Box::new(hashes_of(&key, owner(key.as_str()), body)));
         }
         if matches!(action, Action::Reserve { .. } | Action::ReserveJob { .. })
             && matches!(self.pipeline.identity, Identity::Unasked)

@@ -6,7 +6,7 @@ use std::time::Duration;
 use nix::sys::resource::{UsageWho, getrusage};
 
 use crate::settings::Settings;
-use beanpole_raft::StorageGauges;
+use beanpole_raft::{Opened, StorageGauges};
 use beanpole_system::clock::Clock;
 use beanpole_system::random;
 use beanpole_system::simulated::world;
@@ -25,6 +25,8 @@ pub(crate) struct MemberFacts {
     /// Sixteen hexadecimal digits, different after each start. The first is a letter, because YAML reads
     /// digits alone, or digits around an `e`, as a number.
     pub id: String,
+    /// The id of the cluster.
+    pub cluster: u128,
     /// The machine, according to the kernel.
     pub host: Host,
     /// Gauges of the disk and the log.
@@ -60,7 +62,7 @@ impl Host {
 
 impl MemberFacts {
     /// The facts of a process that has just started.
-    pub(crate) fn new(settings: &Settings, storage: StorageGauges, clock: Arc<dyn Clock>) -> Self {
+    pub(crate) fn new(settings: &Settings, opened: &Opened, clock: Arc<dyn Clock>) -> Self {
         // The length of a reply must not differ between two simulations of one seed.
         let host = if world().is_none() { Host::of_process() } else { Host::default() };
         let started_boot_nanos = clock.boot_nanos();
@@ -74,7 +76,8 @@ impl MemberFacts {
             quotes_names,
             id,
             host,
-            storage,
+            cluster: opened.cluster(),
+            storage: opened.gauges(),
             clock,
             started_boot_nanos,
         }

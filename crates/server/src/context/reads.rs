@@ -43,6 +43,10 @@ impl ReadContext<'_> {
     pub(crate) fn watched(&self, queue: &Queue) -> Vec<TubeName> {
         self.tubes.map_or_else(|| queue.tubes_watched(self.session), |tubes| tubes.watched.clone())
     }
+
+    fn is_mover(&self, queue: &Queue) -> bool {
+        matches!(&self.watched(queue)[..], [only] if only.as_str() == MOVER_TUBE)
+    }
 }
 
 /// What a read can observe of other connections.
@@ -67,6 +71,11 @@ pub(crate) fn answer(
         Command::PeekReady => found(queue.peek_ready(&context.used(queue))),
         Command::PeekDelayed => found(queue.peek_delayed(&context.used(queue))),
         Command::PeekBuried => found(queue.peek_buried(&context.used(queue))),
+        // A mover's idempotency keys must be the same at every member, and after a restart.
+        Command::Stats if context.is_mover(queue) => {
+            let cluster = format!("cluster: {:032x}\n", context.facts.cluster);
+            Reply::Ok([&stats(queue, context)[..], cluster.as_bytes()].concat().into())
+        }
         Command::Stats => Reply::Ok(stats(queue, context)),
         Command::StatsJob(id) => queue
             .job_stats(JobId(*id), context.now)
@@ -83,8 +92,7 @@ pub(crate) fn answer(
 
 /// A mover visits each tube of a pool, so it gets the pool's name instead of its sums.
 fn stats_for_client(tube: &TubeName, queue: &Queue, context: &ReadContext<'_>) -> Option<Bytes> {
-    let is_mover = || matches!(&context.watched(queue)[..], [only] if only.as_str() == MOVER_TUBE);
-    let Some(pool) = queue.pool_of_name(tube).filter(|_| is_mover()) else {
+    let Some(pool) = queue.pool_of_name(tube).filter(|_| context.is_mover(queue)) else {
         return Some(tube_stats(&queue.tube_stats(tube, context.now)?, context));
     };
     let own = tube_stats(&queue.own_tube_stats(tube, context.now)?, context);

@@ -83,8 +83,7 @@ impl Lifecycle {
         let memory =
             Arc::new(Memory::new(self.settings.memory_budget(), self.settings.data_dir.is_some()));
         let opened = Opened::open(self.open_options(owner, &memory), cluster)?;
-        let facts =
-            MemberFacts::new(&self.settings, opened.gauges(), Arc::clone(&self.machine.clock));
+        let facts = MemberFacts::new(&self.settings, &opened, Arc::clone(&self.machine.clock));
         self.write_port_file(&plain);
         let admin = self.admin_socket()?;
         let (lease, short_lives) = (opened.lease(), opened.short_lives());

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use beanpole_binlog::{Job, Log, State, Survey};
 use beanpole_client::{Client, Command, Options, Pending, PutKey, Request, Session, TubeName};
+use beanpole_protocol::MOVER_TUBE;
 use beanpole_system::clock::Clock;
 use beanpole_system::task;
 
@@ -180,7 +181,7 @@ impl Target<'_> {
 
 /// No two jobs have the same id and the same time, even if they are of two servers.
 fn key(job: &Job) -> PutKey {
-    let key = format!("import-{}-{}", job.facts.id, job.facts.created);
+    let key = format!("{MOVER_TUBE}-import-{}-{}", job.facts.id, job.facts.created);
     PutKey::new(key.as_bytes()).expect("it has letters, digits and dashes")
 }
 

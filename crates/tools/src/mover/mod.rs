@@ -22,7 +22,7 @@ use self::oversized::SizeCheck;
 use self::same_queue::is_same_queue;
 use self::server::Server;
 use crate::plain::ClientPorts;
-use beanpole_protocol::{Command, PutKey, Reply, TubeName};
+use beanpole_protocol::{Command, MOVER_TUBE, PutKey, Reply, TubeName};
 use beanpole_system::clock::{Clock, SystemClock};
 use beanpole_system::stderr;
 
@@ -78,7 +78,8 @@ impl Order<'_> {
         let Self { tubes, is_dry_run, is_json, .. } = *self;
         let mut from = Server::connect(&self.from)?;
         let mut to = Server::connect(&self.to)?;
-        let origin = from.fields(&Command::Stats)?.text("id").to_owned();
+        // Fails for a client without `look`, before anything else does.
+        let process = from.fields(&Command::Stats)?.text("id").to_owned();
         if is_same_queue(&mut from, &mut to)? {
             return Err(MoveError::Same);
         }
@@ -87,6 +88,8 @@ impl Order<'_> {
         }
         // An older source at its tube limit refuses this, and must still be emptied.
         from.ask_all(&probe::declaration())?;
+        let cluster = from.fields(&Command::Stats)?.text("cluster").to_owned();
+        let origin = if cluster.is_empty() { process } else { cluster };
         // Only a beanpole knows keys, and has failure records. No put follows at the source.
         let key = Command::Key(PutKey::new(b"move").expect("it has letters"));
         let has_records = from.ask(&key)? == Reply::Keyed;
@@ -123,7 +126,7 @@ impl Order<'_> {
 struct Mover<'a> {
     from: Server,
     to: Server,
-    /// The id of the source.
+    /// The id of the source's cluster, or else of its process: beanstalkd can reuse job ids after a restart.
     origin: String,
     /// The source may have failure records, which the protocol cannot carry.
     has_records: bool,
@@ -354,9 +357,11 @@ impl Mover<'_> {
 
     /// The key of a put, so that it comes once if the command is repeated. A beanstalkd does not know keys.
     fn key(&self, job: &Taken) -> Command {
-        let letters = self.origin.bytes().filter(u8::is_ascii_alphanumeric).take(32);
-        let key: Vec<_> = letters.chain(format!("/{}", job.id).into_bytes()).collect();
-        Command::Key(PutKey::new(&key).expect("it has letters, digits and a slash"))
+        let letters = self.origin.chars().filter(char::is_ascii_alphanumeric).take(32);
+        let key = format!("{MOVER_TUBE}/{}/{}", String::from_iter(letters), job.id);
+        Command::Key(
+            PutKey::new(key.as_bytes()).expect("it has letters, digits, dashes and slashes"),
+        )
     }
 
     /// The sum of these statistics over the tubes of the source.
