@@ -31,6 +31,8 @@ pub use client::{AtMember, Client, Refused, RequestError, Route, Transport};
 pub use formation::{PEER_CONTACT_MAX, ask_to_the_end, status_when};
 pub use job_arguments::JobArguments;
 pub use job_class::job_class;
-pub use remote::{CA_REQUEST, FORMER_CAS_REQUEST, Remote, fetch_ca, fetch_former_cas};
+pub use remote::{
+    CA_REQUEST, FORMER_CAS_REQUEST, GREETING_WITHOUT_QUORUM, Remote, fetch_ca, fetch_former_cas,
+};
 pub use socket::AdminSocket;
 pub use survey::survey;

@@ -27,6 +27,9 @@ pub const CA_REQUEST: u8 = b'?';
 /// Like [`CA_REQUEST`], for the certificates of the CAs that rotations have replaced.
 pub const FORMER_CAS_REQUEST: u8 = b'<';
 
+/// The greeting of a member that accepts the token, but serves no clients.
+pub const GREETING_WITHOUT_QUORUM: &str = "authenticated, without a quorum";
+
 /// The longest CA certificate file, bytes.
 const CA_BYTES_MAX: u64 = 64 << 10;
 
@@ -87,16 +90,23 @@ impl Remote {
             Ok(Err(source)) => return Err(AskError::Broken { path, source }),
             Err(_) => return Err(AskError::TimedOut { path, limit }),
         };
-        *open = Some((address, stream));
-        reply_in(&line, path)
+        let reply = reply_in(&line, path)?;
+        // The caller retries, and this member may have lost its quorum.
+        if !matches!(reply, Reply::Refused { is_under_way: true, .. }) {
+            *open = Some((address, stream));
+        }
+        Ok(reply)
     }
 
     /// A connection with the reply to its token. A member that lags may not know a token yet, so one that accepts it
-    /// is preferred.
+    /// is preferred, and then one with a quorum.
     async fn connect(&self) -> Result<(String, Stream, Reply), AskError> {
-        let (mut refused, mut errors) = (None, Vec::new());
+        let (mut cut_off, mut refused, mut errors) = (None, None, Vec::new());
         for address in &self.addresses {
             match dial(address, |stream| self.authenticate(stream, address)).await {
+                Ok((stream, Reply::Done { text })) if text == GREETING_WITHOUT_QUORUM => {
+                    cut_off.get_or_insert((address.clone(), stream, Reply::Done { text }));
+                }
                 Ok((stream, reply @ Reply::Done { .. })) => {
                     return Ok((address.clone(), stream, reply));
                 }
@@ -106,7 +116,9 @@ impl Remote {
         }
         errors.dedup();
         let source = io::Error::other(errors.join("; "));
-        refused.ok_or_else(|| AskError::Nobody { path: self.addresses.join(", ").into(), source })
+        cut_off
+            .or(refused)
+            .ok_or_else(|| AskError::Nobody { path: self.addresses.join(", ").into(), source })
     }
 
     async fn authenticate(&self, mut stream: Stream, address: &str) -> io::Result<(Stream, Reply)> {

@@ -25,11 +25,15 @@ use crate::access::{CertificateRefusal, Names, hash};
 use crate::context::first_line;
 use crate::options::TlsConfig;
 use crate::settings::Settings;
-use beanpole_admin::{CA_REQUEST, FORMER_CAS_REQUEST, answer_all, write_reply};
+use beanpole_admin::{
+    CA_REQUEST, FORMER_CAS_REQUEST, GREETING_WITHOUT_QUORUM, answer_all, write_reply,
+};
 use beanpole_link::Guests;
 use beanpole_metrics::Cause;
 use beanpole_protocol::Credentials;
-use beanpole_protocol::admin::{AccessReply, Administrator, MetricsReply, Reply, Request};
+use beanpole_protocol::admin::{
+    AccessReply, Administrator, MetricsReply, PHASE_SERVING, Reply, Request,
+};
 use beanpole_system::task;
 use beanpole_system::throttle::Throttle;
 use beanpole_tls::{Clients, FIRST_BYTE, Holder, Stream};
@@ -148,7 +152,9 @@ impl Remote {
             }
         };
         let slot = Arc::clone(slots).acquire_owned().await.ok()?;
-        write_reply(&mut stream, &Reply::Done { text: "authenticated".to_owned() }).await.ok()?;
+        let is_serving = operator.member.local_status().phase == PHASE_SERVING;
+        let text = if is_serving { "authenticated" } else { GREETING_WITHOUT_QUORUM };
+        write_reply(&mut stream, &Reply::Done { text: text.to_owned() }).await.ok()?;
         task::spawn(async move {
             let name = format!("{} at {address}", caller.credentials.name());
             tokio::select! {
