@@ -6,9 +6,10 @@ use std::path::Path;
 use rcgen::{CertificateParams, Issuer, KeyPair, date_time_ymd};
 
 use super::scene::{
-    App, FOUNDED, MEMBER, STARTED, address, back_up, create, log_in, remote_status, serve, start,
+    App, FOUNDED, MEMBER, READY, STARTED, address, back_up, create, join, log_in, remote_status,
+    serve, start,
 };
-use crate::support::{Machine, PATIENCE, wait_until};
+use crate::support::{Machine, PATIENCE, wait_for_log, wait_until};
 
 /// Gives a profile a certificate of the member's CA that is valid for that year only.
 fn certify(profile: &Path, member: &Machine, name: &str, year: i32) {
@@ -91,4 +92,52 @@ fn an_operator_logs_in_although_each_lookup_takes_five_seconds() {
     assert!(compiler.status().unwrap().success());
     operator.wrapper = vec!["env".into(), format!("LD_PRELOAD={}", library.display()).into()];
     operator.output(&format!("login {}", member.invite(&format!("--admin ops {MEMBER}"))));
+}
+
+#[test]
+fn an_agent_that_cannot_write_its_files_follows_a_rotation() {
+    let (member, _server) = create();
+    let app = App::join(&member);
+    app.put();
+    fs::create_dir(app.file("client.pem.new")).unwrap();
+    member.output(&format!("cluster rotate --wait 0 {MEMBER}"));
+    wait_for_log(|| app.machine.log(), "cannot write");
+    app.put();
+}
+
+#[test]
+fn another_operator_repeats_a_move_whose_deletes_a_restarted_source_lacks() {
+    let ((member, _server), source) = (create(), Machine::new());
+    let operator = log_in(&member);
+    let serve_from = |dir| serve(&source, &format!("-l unix:socket -b {dir}"), READY);
+    let mut server = serve_from("first");
+    source.output("tube put mail x -b first");
+    server.end();
+    assert!(
+        source.program("cp".as_ref()).args(["-r", "first", "second"]).status().unwrap().success()
+    );
+    for (dir, host, options) in
+        [("first", &member, MEMBER), ("second", &operator, "--profile default")]
+    {
+        let _source = serve_from(dir);
+        let line = format!("move --from unix:{} {options}", source.path("socket").display());
+        assert_eq!(host.json(&line)["jobs"], 1);
+    }
+    assert_eq!(remote_status(&operator)["jobs"], 1);
+}
+
+#[test]
+fn an_operator_passes_over_a_member_without_a_quorum() {
+    let (first, _server) = create();
+    let (operator, second) = (log_in(&first), Machine::new());
+    join(&second, &first, "").kill();
+    // With another secret, it is cut off from the first.
+    first.output(&format!("cluster remove 2 {MEMBER}"));
+    fs::write(second.data().join("credentials/secret"), "x".repeat(64)).unwrap();
+    let _cut_off = start(&second, STARTED);
+    let at_second = format!("--profile default --server {}", address(&second));
+    wait_until("it answers", PATIENCE, || {
+        operator.run(&format!("cluster status {at_second}")).code == Some(0)
+    });
+    operator.output(&format!("tube put mail x {at_second},{}", address(&first)));
 }

@@ -16,7 +16,7 @@ use super::files::{Directory, lock_dir};
 use super::member_list::MemberList;
 use super::redeem::Pinned;
 use super::retries::Retries;
-use super::succession::{CA, CERTIFICATE, KEY, follow_ca};
+use super::succession::{CA, CERTIFICATE, KEY, follow_ca, renew};
 use super::token::{JoinToken, Role};
 use beanpole_admin::{Remote, survey};
 use beanpole_client::{Client, Credentials, Security};
@@ -152,7 +152,19 @@ impl Profile {
 
     /// A service starts even if it is refused, because a restore or a new invitation can end that.
     async fn resume(mut self, token: &JoinToken) -> Result<Self, SetupError> {
-        // A fleet's invitation keeps its name when it gets a new secret. The directory may be read-only.
+        // A fleet's invitation keeps its name when it gets a new secret, CA or addresses.
+        let is_changed = self.dir.find(JOIN_TOKEN)?.is_some_and(|saved| saved != token.reveal());
+        if is_changed && !self.reaches_cluster().await {
+            // The old join token stays until then, so that the next start tries again.
+            let Ok(Ok(cluster)) = timeout(ASK_LIMIT, Pinned::find_once(token)).await else {
+                return Ok(self);
+            };
+            if cluster.generation() < self.tls.generations().highest() {
+                return Ok(self);
+            }
+            return Self::enrol(self.dir, cluster, token).await;
+        }
+        // The directory may be read-only.
         drop(save_join_token(&self.dir, token));
         match timeout(ASK_LIMIT, self.refresh()).await {
             Ok(Err(refused @ SetupError::Refused(_))) if !token.is_for_service() => Err(refused),
@@ -160,11 +172,17 @@ impl Profile {
         }
     }
 
+    async fn reaches_cluster(&self) -> bool {
+        let Ok(tls) = self.anonymous() else { return false };
+        matches!(timeout(ASK_LIMIT, survey(&self.member_addresses(), &tls)).await, Ok(Ok(_)))
+    }
+
     /// Gets a new token with the declared secret, or with the saved join token. It asks `addresses`, because
     /// the members that those name may be gone.
     async fn rejoin(&mut self, addresses: Vec<String>) -> Result<(), SetupError> {
         if let Some(access) = &self.declared {
             access.with_members(addresses).enrol(&self.dir).await?;
+            self.tls.use_unsaved(None);
             self.tls.reload()?;
             return self.reread();
         }
@@ -325,6 +343,7 @@ impl Profile {
         let (token, generation) = (read_token(&self.dir)?, KeyFiles::generation_in(&self.dir.0)?);
         let is_invited_again = token != self.credentials;
         if is_invited_again {
+            self.tls.use_unsaved(None);
             self.tls.reload()?;
             self.credentials = token;
         }
@@ -343,31 +362,28 @@ impl Profile {
     /// Asks the first of `addresses` that answers for the members, and for a certificate if one is due.
     async fn update(&mut self, addresses: Vec<String>) -> Result<(), SetupError> {
         let remote = Remote::new(addresses, self.anonymous()?, self.credentials.clone());
-        follow_ca(&self.dir, &remote, &self.tls).await?;
-        let ask = async |request| remote.ask(&Request::Access(request), Some(ASK_LIMIT)).await;
-        let (members, life) = match ask(AccessRequest::Members).await? {
+        // A file that cannot be written must not hold up the later steps.
+        let followed = match follow_ca(&self.dir, &remote, &self.tls).await {
+            unsaved @ Err(SetupError::File { .. }) => unsaved,
+            other => other.map(Ok)?,
+        };
+        let request = Request::Access(AccessRequest::Members);
+        let (members, life) = match remote.ask(&request, Some(ASK_LIMIT)).await? {
             Reply::Access(AccessReply::Members { members, certificate_seconds }) => {
                 (members, certificate_seconds)
             }
             reply => return Err(SetupError::of_reply(reply)),
         };
-        self.remember(members)?;
+        let saved = followed.and(self.remember(members));
         let left = self.tls.seconds_left().unwrap_or_default();
         // A certificate from a member whose clock was ahead is not valid yet.
         let is_usable = self.tls.verify_chain().is_ok();
         if life.is_none_or(|life| is_usable && left > life.cast_signed() / 2) {
-            return Ok(());
+            return saved;
         }
-        let signing_request = signing_request(&self.dir.read(KEY)?)?;
-        match ask(AccessRequest::Renew { name: String::new(), signing_request }).await? {
-            Reply::Access(AccessReply::Client { certificate, .. }) => {
-                self.dir.write(CERTIFICATE, &certificate)?
-            }
-            reply => return Err(SetupError::of_reply(reply)),
-        }
-        self.tls.reload()?;
+        renew(&self.dir, &remote, &self.tls).await?;
         tracing::info!(target: "beanpole", "renewed the certificate");
-        Ok(())
+        saved
     }
 
     fn remember(&mut self, reported: Vec<MemberAddresses>) -> Result<(), SetupError> {

@@ -29,19 +29,26 @@ pub(crate) async fn follow_ca(
     // Another process may have moved this profile. The renewal deals with an unusable certificate.
     drop(tls.reload());
     let Some(ca) = successor(remote, &dir.read(CA)?).await? else { return Ok(()) };
-    let signing_request = signing_request(&dir.read(KEY)?)?;
-    let renew = Request::Access(AccessRequest::Renew { name: String::new(), signing_request });
     // The certificate comes first, because it is valid under both CAs.
-    match remote.ask(&renew, Some(ASK_LIMIT)).await? {
-        Reply::Access(AccessReply::Client { certificate, .. }) => {
-            dir.write(CERTIFICATE, &certificate)?
-        }
-        reply => return Err(SetupError::of_reply(reply)),
-    }
+    renew(dir, remote, tls).await?;
     dir.write(CA, &ca)?;
     tls.reload()?;
     tracing::info!(target: "beanpole", "the cluster's CA was rotated: now trusting only the new one");
     successor(remote, &ca).await.map(drop)
+}
+
+/// Gets a new certificate. It is used even if it cannot be saved, so that a full disk does not cut this host off.
+pub(crate) async fn renew(dir: &Directory, remote: &Remote, tls: &Tls) -> Result<(), SetupError> {
+    let signing_request = signing_request(&dir.read(KEY)?)?;
+    let renew = Request::Access(AccessRequest::Renew { name: String::new(), signing_request });
+    let certificate = match remote.ask(&renew, Some(ASK_LIMIT)).await? {
+        Reply::Access(AccessReply::Client { certificate, .. }) => certificate,
+        reply => return Err(SetupError::of_reply(reply)),
+    };
+    let saved = dir.write(CERTIFICATE, &certificate);
+    tls.use_unsaved(saved.is_err().then_some(&certificate));
+    tls.reload()?;
+    saved
 }
 
 /// A refusal is no error, because members before 0.4.0 do not know the request.

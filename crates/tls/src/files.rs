@@ -63,9 +63,13 @@ pub(super) struct Certificate {
 }
 
 impl Files {
-    pub(super) fn read_own(&self) -> Result<Option<Own>, FileError> {
+    /// `unsaved` takes the place of the certificate file.
+    pub(super) fn read_own(&self, unsaved: Option<String>) -> Result<Option<Own>, FileError> {
         let Some((path, key_path)) = self.own.clone() else { return Ok(None) };
-        let file = PemFile::read(&path)?;
+        let file = match unsaved {
+            Some(text) => PemFile { path: &path, bytes: text.into_bytes(), mode: 0 },
+            None => PemFile::read(&path)?,
+        };
         let chain = Certificate::all(&file)?;
         if chain[0].version != X509Version::V3 {
             return Err(file.error(format!(

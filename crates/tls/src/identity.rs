@@ -54,6 +54,8 @@ pub struct Tls {
     /// A CA that is trusted beside those in the file. Locked during a reload, so that a slow one cannot bring back
     /// older files.
     next_ca: Mutex<Option<String>>,
+    /// A certificate that could not be written to its file.
+    unsaved: Mutex<Option<String>>,
     /// For new connections. They take it before their configuration, which is replaced before it ends.
     tenure: Mutex<Tenure>,
 }
@@ -75,7 +77,7 @@ impl Tls {
     ///
     /// [`FileError`].
     pub fn open_as(files: Files, role: Role) -> Result<Self, FileError> {
-        let (own, trust) = (files.read_own()?, files.read_trust()?);
+        let (own, trust) = (files.read_own(None)?, files.read_trust()?);
         Self::with(files, own, trust, role)
     }
 
@@ -104,6 +106,7 @@ impl Tls {
             failures: Throttle::default(),
             generations: Arc::default(),
             next_ca: Mutex::default(),
+            unsaved: Mutex::default(),
             tenure: Mutex::default(),
         })
     }
@@ -146,7 +149,10 @@ impl Tls {
             *self.current.write() = Arc::new(next);
             Ok(true)
         };
-        let adopted = self.files.read_own().and_then(|own| adopt(own.map(Arc::new)));
+        let adopted = self
+            .files
+            .read_own(self.unsaved.lock().clone())
+            .and_then(|own| adopt(own.map(Arc::new)));
         if adopted.is_err() && matches!(adopt(current.own.clone()), Ok(true)) {
             tracing::info!(target: "beanpole", "reloaded only the CA and CRL files");
         }
@@ -156,6 +162,11 @@ impl Tls {
     /// From the next reload, trusts the CA in a PEM text beside those in the file. `None` ends that.
     pub fn trust_also(&self, ca: Option<&str>) {
         *self.next_ca.lock() = ca.map(str::to_owned);
+    }
+
+    /// From the next reload, presents the certificate in a PEM text instead of the file's. `None` ends that.
+    pub fn use_unsaved(&self, certificate: Option<&str>) {
+        *self.unsaved.lock() = certificate.map(str::to_owned);
     }
 
     /// Ends all connections, and the handshakes that have begun, after a reload has withdrawn a CA.

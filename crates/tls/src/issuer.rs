@@ -8,7 +8,7 @@ use beanpole_system::clock::{Clock, SystemClock};
 use beanpole_system::text::hex;
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateSigningRequestParams, DnType,
-    ExtendedKeyUsagePurpose, IsCa, KeyPair, PKCS_ECDSA_P256_SHA256,
+    ExtendedKeyUsagePurpose, IsCa, KeyPair, PKCS_ECDSA_P256_SHA256, date_time_ymd,
 };
 use sha2::{Digest, Sha256};
 
@@ -71,7 +71,7 @@ impl Issuer {
     ///
     /// The key is invalid.
     pub fn self_signed(key: &str) -> Result<String, IssueError> {
-        let signed = ca_params(DAY * CA_DAYS, now()).self_signed(&key_pair(key)?);
+        let signed = online_ca_params().self_signed(&key_pair(key)?);
         Ok(signed.map_err(failed("cannot create the CA"))?.pem())
     }
 
@@ -83,10 +83,8 @@ impl Issuer {
     /// A certificate cannot be signed.
     pub fn new_successor(&self) -> Result<(String, String), IssueError> {
         let (key, failed) = (new_key(), failed("cannot create the CA"));
-        let (pair, mut params) = (key_pair(&key)?, ca_params(DAY * CA_DAYS, now()));
+        let (pair, mut params) = (key_pair(&key)?, online_ca_params());
         let certificate = params.self_signed(&pair).map_err(&failed)?.pem();
-        // The certificates of later rotations come below it in a chain.
-        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.use_authority_key_identifier_extension = true;
         let cross_signed = params.signed_by(&pair, &self.signer).map_err(failed)?.pem();
         Ok((certificate, lineage::extended(&key, &cross_signed, &self.certificate, &self.key)))
@@ -202,6 +200,15 @@ pub fn fingerprint(certificate: &str) -> String {
     hex(&Sha256::digest(certificate))
 }
 
+fn online_ca_params() -> CertificateParams {
+    let mut params = ca_params(DAY * CA_DAYS, now());
+    // Nothing reissues it, so it must be valid even if this clock is ahead.
+    params.not_before = date_time_ymd(2000, 1, 1);
+    // The certificates of later rotations come below it in a chain.
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    params
+}
+
 fn key_pair(key: &str) -> Result<KeyPair, IssueError> {
     KeyPair::from_pem(key).map_err(failed("invalid private key"))
 }
@@ -212,4 +219,27 @@ fn now() -> Duration {
 
 fn failed(what: &'static str) -> impl Fn(rcgen::Error) -> IssueError {
     move |cause| IssueError { what, cause }
+}
+
+#[cfg(test)]
+mod tests {
+    use x509_parser::pem::Pem;
+
+    use super::*;
+
+    #[test]
+    fn no_ca_certificate_begins_with_the_clock_or_limits_the_chain() {
+        let key = new_key();
+        let first = Issuer::new(Issuer::self_signed(&key).unwrap(), key, DAY).unwrap();
+        let (second, key) = first.new_successor().unwrap();
+        for text in [first.certificate(), &second, &lineage::cross_signed(&key)] {
+            let pem = Pem::iter_from_buffer(text.as_bytes()).next().unwrap().unwrap();
+            let certificate = pem.parse_x509().unwrap();
+            assert_eq!(certificate.validity().not_before.to_datetime().year(), 2000);
+            assert_eq!(
+                certificate.basic_constraints().unwrap().unwrap().value.path_len_constraint,
+                None
+            );
+        }
+    }
 }
