@@ -68,6 +68,10 @@ pub(super) struct Arguments {
     #[arg(long, value_name = "TIME", default_value = "0", value_parser = duration)]
     leave_wait: Duration,
 
+    /// Check the declaration, its secrets and these options, and exit
+    #[arg(long)]
+    check_config: bool,
+
     #[command(flatten)]
     flags: MemberFlags,
 }
@@ -98,8 +102,14 @@ impl Arguments {
             let mut stop = server::stop_signals().map_err(failed)?;
             let member = DeclaredMember::open(self.data_dir.clone(), address).map_err(unusable)?;
             // All hosts have the same mistake, so refusing to restart would end in an outage. `reload` reports it.
-            if let Some(why) = invalid_table.filter(|_| !member.layout.has_data()) {
+            if let Some(why) =
+                invalid_table.filter(|_| self.check_config || !member.layout.has_data())
+            {
                 return Err(usage(why));
+            }
+            self.check_conversion(&member)?;
+            if self.check_config {
+                return Ok(());
             }
             meet_fate(&member, &peers).await?;
             if peers.declaration().peers.len() > 1 {
@@ -120,6 +130,19 @@ impl Arguments {
             let (stop_wait, leave_wait) = (self.stop_wait, self.leave_wait);
             self.serve(member, Declared { peers, stop, stop_wait, leave_wait }).await
         })
+    }
+
+    /// A created member must not silently lose its settings.
+    fn check_conversion(&self, member: &DeclaredMember) -> Step {
+        let Some(config) = member.converted_config().map_err(usage)? else { return Ok(()) };
+        match self.flags.lacking(&config, |name| std::env::var_os(name).is_some()).join(", ") {
+            keys if keys.is_empty() => Ok(()),
+            keys => Err(usage(format!(
+                "a declared member does not read {}, which sets {keys}: pass these as flags or BEANPOLE_* variables \
+                 (in /etc/beanpole/member.env for the unit), or remove them there",
+                config.display()
+            ))),
+        }
     }
 
     async fn serve(&self, member: DeclaredMember, declared: Declared) -> Step {

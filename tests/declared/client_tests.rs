@@ -48,6 +48,8 @@ fn permissions_secrets_and_rules_follow_the_declaration() {
     wait_until("they are replaced", PATIENCE, || {
         !rules().contains("max_jobs") && rules().contains("max_failures")
     });
+    let by_hand = scene.hosts[0].run("tube set mail max_failures=9 -b beanpole/member");
+    assert!(format!("{by_hand:?}").contains("are declared"), "{by_hand:?}");
     let changes = (0..3).map(|host| scene.hosts[host].log().matches("rules changed").count());
     assert_eq!(changes.sum::<usize>(), 2);
 

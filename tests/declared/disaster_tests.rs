@@ -97,11 +97,22 @@ fn without_formation_empty_peers_wait_for_a_restore_which_running_agents_follow(
 
 #[test]
 fn a_created_cluster_becomes_a_declared_one_and_keeps_its_jobs() {
-    let scene = Scene::new(3);
+    let mut scene = Scene::new(3);
     let first = &scene.hosts[0];
-    let mut server = first.start(&first.on_loopback("cluster create"), "beanpole join ");
+    let mut server = first.start(&first.on_loopback("cluster create -z 1M"), "beanpole join ");
     first.output("tube put mail x");
     server.end();
+    let declaration = scene.shared.path("cluster.toml");
+    let line =
+        format!("member --declaration {} --address {}", declaration.display(), scene.address(0));
+    for (options, words) in
+        [("-b elsewhere", "has its data in"), ("--check-config", "job_size_max")]
+    {
+        let ended = first.run(&format!("{line} {options}"));
+        assert!(ended.code == Some(5) && ended.stderr.contains(words), "{ended:?}");
+    }
+    first.output(&format!("{line} -z 1M --check-config"));
+    scene.options = "-z 1M".to_owned();
     scene.form();
     scene.agent().until_reply("peek 1", "FOUND 1");
 }
@@ -117,11 +128,15 @@ fn restore(scene: &Scene, host: usize, options: &str) {
 fn a_backup_that_is_restored_on_every_peer_becomes_one_cluster() {
     let scene = Scene::formed(3);
     scene.command(0, &format!("backup --to {}", scene.shared.path("backup").display()));
-    let key = scene.command(0, "cluster recovery-key");
+    let (agent, key) = (scene.agent(), scene.command(0, "cluster recovery-key"));
     (0..3).for_each(|host| scene.wipe(host));
     (0..3).for_each(|host| restore(&scene, host, &format!(" --recovery-key {}", key.trim())));
-    scene.form();
+    scene.start(0);
+    wait_for_log(|| agent.machine.log(), "the token is unknown to the member");
+    (1..3).for_each(|host| scene.start(host));
+    scene.until_voting(3);
     assert_eq!(scene.id(2), 1);
+    agent.until_reply(PUT, "INSERTED");
 }
 
 #[test]

@@ -97,7 +97,17 @@ fn hosts_join_the_restored_cluster_although_its_backup_lacks_them() {
     drop(server);
     early.output(&format!("point {address} --profile beanpole/agent"));
     put(&early);
-    assert_eq!(hosts(&new), ["web-1", "web-2"]);
+    assert_eq!(hosts(&new), ["web-100001", "web-100002"]);
+}
+
+#[test]
+fn a_host_that_has_lost_its_cluster_takes_the_renewed_join_token() {
+    let ((member, _server), host) = (first_member(""), Machine::new());
+    drop(agent(&host, &member.invite(FLEET)));
+    (0..5).for_each(|_| drop(member.output("cluster rotate --wait 0")));
+    let _agent = agent(&host, &member.invite(FLEET));
+    put(&host);
+    assert_eq!(hosts(&member), ["web-1"]);
 }
 
 #[test]

@@ -93,6 +93,15 @@ impl MemberFlags {
         Ok(self.over(&Layer::default()).over(of_variables).settings())
     }
 
+    /// The settings of `file` that neither these flags nor a variable replace. `metrics` is in every member's file.
+    pub fn lacking(&self, file: &Path, has_variable: impl Fn(&str) -> bool) -> Vec<&'static str> {
+        let in_file = super::file::read(file).unwrap_or_default();
+        let is_tuned = |key: &str| key.ends_with("_ms") || is_accepted(key) && key != "metrics";
+        let keys =
+            KEYS.iter().map(|it| it.0).filter(|key| in_file.get(key).is_some() && is_tuned(key));
+        keys.filter(|key| !self.0.contains_key(key) && !has_variable(&variable(key))).collect()
+    }
+
     /// These values over those of `file` that the command keeps.
     pub(super) fn over(&self, file: &Layer) -> Layer {
         let mut layer = file.only(is_accepted);

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -33,6 +34,8 @@ pub struct Peers {
     pub(crate) stop: Mutex<Stop>,
     /// The addresses that this leader gives a member id.
     pub(crate) admitted: Mutex<BTreeSet<String>>,
+    /// Stays set, so that growing a cluster of one interrupts no agent.
+    pub(crate) admits_agents: AtomicBool,
     /// The last report of this member, which is still needed when its server has ended.
     pub(crate) own: Mutex<Option<MemberReport>>,
 }
@@ -57,6 +60,7 @@ impl Peers {
             promise: Mutex::default(),
             stop: Mutex::default(),
             admitted: Mutex::default(),
+            admits_agents: AtomicBool::new(false),
             own: Mutex::default(),
         })
     }

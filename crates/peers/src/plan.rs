@@ -96,7 +96,8 @@ fn needs_adding(status: &ClusterStatus, address: &str, survey: &Survey) -> Resul
             .any(|(_, it)| it.cluster == status.cluster && it.generation < peer.generation);
         let advice = match is_newer {
             true => {
-                "that was restored or recovered later. To keep it, empty the other peers, and restart them"
+                "that was restored or recovered later. To keep it, empty the other peers, and restart them. To keep \
+                 the jobs of this cluster instead, empty that peer"
             }
             false => "if its jobs are not needed, empty its data directory, and restart it",
         };

@@ -7,10 +7,20 @@ use std::collections::BTreeMap;
 
 use crate::declaration::Declaration;
 use crate::report::{Survey, members};
-use beanpole_protocol::TubePattern;
 use beanpole_protocol::admin::{Administrator, Reply, Request, RulesChange};
+use beanpole_protocol::{TubePattern, canonical_rule};
 
 type Values = BTreeMap<String, String>;
+
+impl Declaration {
+    /// Whether the leader would undo this change.
+    pub fn contradicts(&self, change: &RulesChange) -> bool {
+        let Some(declared) = self.tubes.get(&change.pattern) else { return false };
+        let mut rules =
+            change.values.iter().filter_map(|(key, value)| canonical_rule(key, value).ok());
+        rules.any(|(key, value)| declared.get(key).map_or("", String::as_str) != value)
+    }
+}
 
 /// Runs on the leader. The error says which rules are not in force.
 pub(crate) async fn follow(

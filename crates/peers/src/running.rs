@@ -2,6 +2,7 @@
 //! and the tube rules follow the declaration.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use futures_util::future::BoxFuture;
 use tokio::time::sleep;
@@ -94,13 +95,28 @@ impl Peers {
         }
     }
 
+    /// Has the member accept the declared clients. If it starts alone after a restore, agents wait for a second voter:
+    /// another peer may have been restored too, and only the jobs of one remain.
+    pub fn admit_clients(&self, member: &dyn Member) {
+        let declaration = self.declaration();
+        if self.admits_agents.load(Ordering::Relaxed)
+            || member.ca().1 == 0
+            || require_voters(&member.local_status(), &declaration).is_ok()
+        {
+            self.admits_agents.store(true, Ordering::Relaxed);
+            return member.admit(&declaration.clients);
+        }
+        let operators = declaration.clients.iter().filter(|it| it.is_operator());
+        member.admit(&operators.cloned().collect::<Vec<_>>());
+    }
+
     /// Follows the declaration. Never completes.
     pub async fn follow(self: Arc<Self>, member: Arc<dyn Member>) {
         let member = &*member;
         // A change of the membership can take minutes, and must not delay a revocation.
         let admit = async {
             loop {
-                member.admit(&self.declaration().clients);
+                self.admit_clients(member);
                 sleep(SHORT_ROUND).await;
             }
         };
@@ -190,16 +206,21 @@ impl Peers {
 /// A new client has to wait until its jobs would survive the loss of the first member.
 fn introduce(member: &dyn Member, declaration: &Declaration, client: usize) -> Answer {
     let (status, (ca, generation)) = (member.local_status(), member.ca());
-    let voters = status.members.iter().filter(|it| it.role != Role::Learner).count();
-    if 2 * voters <= declaration.peers.len().min(CORE_PEERS) {
-        let listed = declaration.peers.len();
-        return Answer::Refused(format!(
-            "only {voters} of {listed} listed peers have joined the cluster"
-        ));
+    if let Err(why) = require_voters(&status, declaration) {
+        return Answer::Refused(why);
     }
     let members = status.members.into_iter().map(|it| it.address).collect();
     let name = declaration.clients[client].name.clone();
     Answer::Introduction(Introduction { name, ca, generation, members })
+}
+
+fn require_voters(status: &ClusterStatus, declaration: &Declaration) -> Result<(), String> {
+    let voters = status.members.iter().filter(|it| it.role != Role::Learner).count();
+    let listed = declaration.peers.len();
+    match 2 * voters > listed.min(CORE_PEERS) {
+        true => Ok(()),
+        false => Err(format!("only {voters} of {listed} listed peers have joined the cluster")),
+    }
 }
 
 fn recovery_advice(word: String) -> String {

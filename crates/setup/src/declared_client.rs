@@ -71,8 +71,9 @@ impl DeclaredAccess {
         if generation < known {
             return Err(SetupError::Refused(format!(
                 "{address} belongs to a cluster that a restore or recovery has superseded. If it is the right one, \
-                 delete {} and start again",
-                dir.0.display()
+                 delete all files in {}/, and start again",
+                // systemd makes the state directory a link.
+                dir.0.canonicalize().as_ref().unwrap_or(&dir.0).display()
             )));
         }
         let tls = Arc::new(Tls::trusting(address, &ca)?);

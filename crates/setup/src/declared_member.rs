@@ -12,6 +12,7 @@ use rustix::fs::FlockOperation;
 use super::configuration::{self, CA_KEY, MemberAddress, SECRET};
 use super::error::{SetupError, cannot};
 use super::files::{Directory, create_private_dir, lock_dir, replace_private};
+use super::inheritance::RESTORED_FROM;
 use super::layout::Layout;
 use super::member::{ADDRESS, create_keys, finish, save_keys};
 use super::replacement::Replacement;
@@ -140,6 +141,38 @@ impl DeclaredMember {
         // A volume driver may have opened all files to the group, and the server refuses such a secret.
         keys.write(SECRET, &keys.read(SECRET)?)?;
         RealDisk.rename(&draft.config, config).map_err(cannot("write", config))
+    }
+
+    /// The configuration file of a created member that is about to start as a declared one for the first time.
+    ///
+    /// # Errors
+    ///
+    /// The created member at this address has another data directory, whose jobs would be left behind.
+    pub fn converted_config(&self) -> Result<Option<PathBuf>, SetupError> {
+        let dir = &self.layout.data_dir;
+        if Self::has_run_in(dir) || self.layout.credentials().path(RESTORED_FROM).exists() {
+            return Ok(None);
+        }
+        let is_here = |config: &PathBuf| {
+            configuration::is_created(config)
+                && configuration::address(config).is_ok_and(|it| it == Some(self.address.member()))
+        };
+        let own = Layout::choose(None, Some(dir.clone()), true)?.config;
+        let Some(config) = [own].into_iter().chain(Layout::default_configs()).find(is_here) else {
+            return Ok(None);
+        };
+        match configuration::data_dir(&config)? {
+            _ if self.layout.has_data() => Ok(Some(config)),
+            Some(old) if old.join("identity").try_exists().unwrap_or(true) => {
+                Err(SetupError::Refused(format!(
+                    "the member of {} has its data in {}: pass that as --data-dir (DATA_DIR= for the unit), or delete \
+                 that file",
+                    config.display(),
+                    old.display()
+                )))
+            }
+            _ => Ok(None),
+        }
     }
 
     /// Refuses data that belongs at another address. The other members would keep dialing that one.

@@ -253,7 +253,10 @@ impl Layout {
     ///
     /// As [`Service::start`].
     pub fn start_service(&self) -> Result<(), SetupError> {
-        self.hand_over()?;
+        // A single server or a manual setup has none.
+        if Self::has_credentials(&self.data_dir) {
+            self.hand_over()?;
+        }
         Service::MEMBER.start(&self.data_dir)
     }
 

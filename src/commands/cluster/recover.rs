@@ -64,7 +64,8 @@ impl Arguments {
         if DeclaredMember::has_run_in(dir) {
             return Err(usage(
                 "this is a declared member: start it, and start the lost peers empty or remove them from its peer list. \
-                 It then logs the word for `recover` in its declaration. If it no longer is one, delete declared.toml \
+                 It then logs the word for `recover` in its declaration. If it is too damaged to start, use --to DIR. \
+                 If it no longer is one, delete declared.toml \
                  in its data directory",
             ));
         }

@@ -91,6 +91,15 @@ pub struct InvitationRecord {
 }
 
 impl Credential {
+    /// If this is a fleet's invitation, leaves the next `count` numbers of its hosts unused.
+    pub fn skip_hosts(&mut self, count: u32) {
+        if let CredentialKind::IssuedInvitation(fleet) = &mut self.kind
+            && fleet.idle_seconds.is_some()
+        {
+            fleet.uses = fleet.uses.wrapping_add(count);
+        }
+    }
+
     /// The record of an invitation of any level; `None` for a token.
     pub fn invitation(&self) -> Option<InvitationRecord> {
         match self.kind.clone() {

@@ -31,7 +31,7 @@ impl Probes {
 
     /// The result follows the declaration, and never completes.
     pub(crate) fn answer_with(&self, operator: &Arc<Operator>) -> impl Future<Output = ()> + use<> {
-        operator.admit(&self.peers.declaration().clients);
+        self.peers.admit_clients(&**operator);
         self.operator.get_or_init(|| Arc::downgrade(operator));
         Arc::clone(&self.peers).follow(Arc::clone(operator) as _)
     }

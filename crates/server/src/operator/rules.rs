@@ -43,6 +43,13 @@ impl Operator {
 
     /// Changes the rules of a pattern, as the leader, and waits until that is applied.
     pub(super) async fn change_rules(&self, change: &RulesChange) -> Result<Reply, Refusal> {
+        if self.peers.as_ref().is_some_and(|peers| peers.declaration().contradicts(change)) {
+            let why = format!(
+                "the rules of {} are declared: change them in the declaration",
+                change.pattern
+            );
+            return Err(Refusal::Request(why));
+        }
         let _no_other_change = self.changing_rules.lock().await;
         self.member.require_applied().await?;
         self.rolled_out().await?;

@@ -16,6 +16,9 @@ use beanpole_storage::founding::Founding;
 use beanpole_system::clock::{Clock, SystemClock};
 use beanpole_system::disk::{Disk, RealDisk};
 
+/// More hosts than join a fleet between a backup and its restore.
+const HOST_NUMBER_GAP: u32 = 100_000;
+
 /// An open backup, and the new data directory for it. Dropping this removes what it has written there.
 pub struct Restoration {
     // In this order: no server may start in the directory before an unpacked archive is removed.
@@ -122,6 +125,8 @@ pub(super) fn write_queue(
                 !it.invitation()
                     .is_some_and(|it| it.client.is_none() && (it.is_renewable || kept != Kept::All))
             });
+            // Otherwise, repeating the revocation of a fleet's host could hit another one that has got its name.
+            credentials.entries.values_mut().for_each(|it| it.skip_hosts(HOST_NUMBER_GAP));
             let mut valid = credentials.clone();
             if kept == Kept::Uninvited {
                 valid.entries.retain(|_, it| !it.is_invited() && !it.is_invitation());

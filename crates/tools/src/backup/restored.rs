@@ -59,6 +59,10 @@ impl Restored {
                 text += format!("\n  {name}{kind} {}", credential.allow).trim_end();
             }
         }
+        if valid.iter().any(|(_, it)| it.invitation().is_some_and(|it| it.idle_seconds.is_some())) {
+            text += "\nRepeat each fleet's `beanpole cluster invite`. If one of its hosts was revoked later, revoke \
+                     its invitation first.";
+        }
         let [valid, revoked] =
             [valid, revoked].map(|it| Vec::from_iter(it.into_iter().map(|it| it.0)));
         Outcome { text, json: json!({"jobs": jobs, "credentials": valid, "revoked": revoked}) }

@@ -32,7 +32,8 @@ const NO_QUORUM_FIX: &str = "start that member with its own data, or check its l
                              certificates. Without a quorum, no member can be invited. If a majority is lost for \
                              good, stop this member and run `beanpole cluster recover` (declared cluster: start the \
                              others empty, and see this member's log)";
-const DNS_FIX: &str = "restore the DNS record, or add the name to /etc/hosts";
+const DNS_FIX: &str =
+    "check the DNS record and for a slow name server, or add the name to /etc/hosts";
 const SETTINGS_FIX: &str = "use one value on all members, and restart them one at a time";
 const FULL_FIX: &str = "free disk space, enlarge the volume, or delete jobs";
 const SLOW_FIX: &str =
