@@ -36,6 +36,10 @@ pub struct State {
 
 /// The state, shared by the task that applies entries and the upkeep.
 pub struct SharedState {
+    /// Why the last checkpoint has failed, until the next attempt.
+    pub(crate) checkpoint_failure: Mutex<Option<String>>,
+    /// Why a snapshot did not fit, and the entry that was applied then.
+    pub(crate) snapshot_shortage: Mutex<Option<(String, Option<EntryId>)>>,
     state: Mutex<State>,
     memory: Arc<Memory>,
     /// See [`want_checkpoint`](Self::want_checkpoint).
@@ -100,7 +104,24 @@ impl SharedState {
     pub(crate) fn new(state: State, memory: Arc<Memory>) -> Self {
         memory.hot.set(state.queue.hot_bytes() + state.queue.table_bytes());
         memory.set_tables(state.queue.table_bytes());
-        Self { state: Mutex::new(state), memory, wanted_checkpoint: AtomicU64::new(0) }
+        Self {
+            checkpoint_failure: Mutex::default(),
+            snapshot_shortage: Mutex::default(),
+            state: Mutex::new(state),
+            memory,
+            wanted_checkpoint: AtomicU64::new(0),
+        }
+    }
+
+    /// Why the last checkpoint has failed, unless another has begun.
+    pub fn checkpoint_failure(&self) -> Option<String> {
+        self.checkpoint_failure.lock().clone()
+    }
+
+    /// Why a snapshot did not fit on the disk, unless the state has advanced since.
+    pub fn snapshot_shortage(&self) -> Option<String> {
+        let (why, applied) = self.snapshot_shortage.lock().clone()?;
+        (applied == self.lock().applied).then_some(why)
     }
 
     /// Has the upkeep make a checkpoint with the entry `index`, which must have been applied, unless there

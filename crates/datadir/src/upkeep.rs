@@ -105,6 +105,7 @@ async fn keep_log_short<H: Host>(
         if !due.checkpoint {
             continue;
         }
+        *state.checkpoint_failure.lock() = None;
         match checkpointer.make(state, &space, host).await {
             Ok(()) => {
                 let purge = newest.map(|older| checkpointer.purge_limit(older, &space));
@@ -112,6 +113,7 @@ async fn keep_log_short<H: Host>(
             }
             Err(error) => {
                 tracing::error!("no checkpoint could be made: {}", Chain(&error));
+                *state.checkpoint_failure.lock() = Some(Chain(&error).to_string());
                 tokio::time::sleep(PAUSE).await;
             }
         }

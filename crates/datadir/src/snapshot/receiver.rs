@@ -70,6 +70,10 @@ impl Receiver {
         };
         response.unwrap_or_else(|refusal| {
             tracing::warn!("rejected a snapshot: {}", Chain(&refusal));
+            if matches!(refusal, Refusal::NoRoom { .. }) {
+                let applied = self.state.lock().applied;
+                *self.state.snapshot_shortage.lock() = Some((refusal.to_string(), applied));
+            }
             Response::Answer(messages::refused(&Chain(&refusal)))
         })
     }

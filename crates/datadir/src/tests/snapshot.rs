@@ -392,6 +392,7 @@ async fn a_full_disk_refuses_the_snapshot_and_keeps_nothing_of_it() {
     before.set_capacity(Some(before.used_bytes() + (16 << 20)));
     let refused = to.link().transfer(&from.source()).await.unwrap_err().to_string();
     assert!(refused.contains("bytes are free"), "{refused}");
+    assert!(to.store.state.snapshot_shortage().is_some_and(|it| refused.contains(&it)));
     assert_eq!(incoming(&before), [""; 0]);
     before.set_capacity(None);
     // Another program fills the disk during the transfer.

@@ -10,7 +10,7 @@ use super::error::{BackupError, NOTE, failed};
 use super::make::{make, wall_ms};
 use super::note::BackupNote;
 use super::reading::open;
-use beanpole_admin::AtMember;
+use beanpole_admin::{AtMember, Route};
 use beanpole_protocol::admin::Request;
 use beanpole_storage::background::PIECE_BYTES_MAX;
 use beanpole_system::disk::{Disk, RealDisk};
@@ -27,6 +27,27 @@ pub(super) struct Saved {
 
 /// Backs up a member to `to`: `-` for an archive that is written to `out`, a new `.tar` file, or a new directory.
 pub(super) fn save(
+    member: &AtMember,
+    to: &Path,
+    is_stale: bool,
+    out: &mut dyn Write,
+) -> Result<Saved, BackupError> {
+    let first = save_from(member, to, is_stale, out);
+    // One member may refuse for a reason of its own, such as a full disk. A stream cannot start over.
+    if let (Err(BackupError::Refused(_)), Route::Remote(remote)) = (&first, &member.route)
+        && to != Path::new(STANDARD_STREAM)
+    {
+        for other in remote.addresses().iter().skip(1).filter_map(|it| remote.only(it)) {
+            let other = AtMember { route: Route::Remote(Box::new(other)), limit: member.limit };
+            if let Ok(saved) = save_from(&other, to, is_stale, out) {
+                return Ok(saved);
+            }
+        }
+    }
+    first
+}
+
+fn save_from(
     member: &AtMember,
     to: &Path,
     is_stale: bool,

@@ -8,6 +8,7 @@ use tokio::time::timeout;
 use crate::cluster::Cluster;
 use crate::cluster::refusal::{LEADER_TIMEOUT, Refusal, until};
 use crate::reads::confirmed;
+use beanpole_member::disk_health::DiskHealth;
 use beanpole_protocol::admin::{CheckpointRequest, NewestCheckpoint, Reply};
 
 /// How long one request waits for the checkpoint. For a large one, the caller repeats the request.
@@ -37,6 +38,15 @@ impl Cluster {
             until(CHECKPOINT_TIMEOUT, || newest() >= Some(needed)).await
         })
         .await;
+        let is_full = *self.disk_health.lock() == DiskHealth::Full;
+        let failure = self
+            .store
+            .state
+            .checkpoint_failure()
+            .or(is_full.then(|| "its disk is full".to_owned()));
+        if let Some(why) = failure.filter(|_| newest() < Some(needed)) {
+            return Err(Refusal::Request(format!("it cannot write a checkpoint: {why}")));
+        }
         Ok(Reply::Checkpoint(NewestCheckpoint {
             cluster: format!("{:032x}", self.identity.cluster),
             needed,

@@ -36,6 +36,8 @@ const DNS_FIX: &str =
     "check the DNS record and for a slow name server, or add the name to /etc/hosts";
 const SETTINGS_FIX: &str = "use one value on all members, and restart them one at a time";
 const FULL_FIX: &str = "free disk space, enlarge the volume, or delete jobs";
+const SNAPSHOT_FIX: &str =
+    "free disk space, or empty its data directory and replace it while the others have a quorum";
 const SLOW_FIX: &str =
     "check the disk for errors and other load, or move the data directory to a faster one";
 
@@ -120,6 +122,10 @@ impl Cluster {
 
     fn disk_problem(&self) -> Option<Problem> {
         let (member, health) = (self.member(), *self.disk_health.lock());
+        if let Some(why) = self.store.state.snapshot_shortage() {
+            let text = format!("member {member} cannot catch up: {why}");
+            return Some(Problem::new("disk-full", text, SNAPSHOT_FIX));
+        }
         if health == DiskHealth::Full || !self.store.gauges.has_room() {
             let text = format!("the disk of member {member} is full, so it refuses puts");
             return Some(Problem::new("disk-full", text, FULL_FIX));
