@@ -329,8 +329,7 @@ impl Arguments {
 
 /// The first process of a container ignores the signals that it does not handle, and this wait can be long.
 async fn join_declared(dir: &Path, access: &DeclaredAccess) -> Result<Start, SetupError> {
-    let signals = Signals::new(&[SignalKind::terminate(), SignalKind::interrupt()]);
-    let mut signals = signals
+    let mut signals = crate::server::stop_signals()
         .map_err(|error| SetupError::Refused(format!("cannot install signal handlers: {error}")))?;
     tokio::select! {
         biased;

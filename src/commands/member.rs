@@ -38,8 +38,8 @@ use beanpole_tools::backup;
 /// The process has to be started again (EX_TEMPFAIL of sysexits).
 const EXIT_RESTART: u8 = 75;
 
-/// How often the declaration is read again.
-const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
+/// How often the declaration is read again. A change applies when two reads agree.
+const RELOAD_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Run a member of a cluster that forms and repairs itself from a peer list
 #[derive(Debug, Args)]
@@ -108,12 +108,14 @@ impl Arguments {
                 return Err(usage(why));
             }
             self.check_conversion(&member)?;
-            if self.check_config {
-                return Ok(());
+            if !self.check_config {
+                meet_fate(&member, &peers).await?;
             }
-            meet_fate(&member, &peers).await?;
             if peers.declaration().peers.len() > 1 {
                 member.require_same_address().map_err(usage)?;
+            }
+            if self.check_config {
+                return Ok(());
             }
             task::spawn(reload(Arc::clone(&peers), self.declaration.clone()));
             tokio::select! {
@@ -197,12 +199,16 @@ async fn meet_fate(member: &DeclaredMember, peers: &Peers) -> Step {
 
 /// Never completes.
 async fn reload(peers: Arc<Peers>, path: PathBuf) {
+    let mut last = None;
     loop {
         tokio::time::sleep(RELOAD_INTERVAL).await;
         let (path, before) = (path.clone(), peers.declaration());
         // The disk may hang.
         if let Ok(read) = task::blocking(move || read_declaration(&path, &before.clients)).await {
-            peers.declare(read);
+            // A file that is being written can be valid without its last tables.
+            if last.replace(read.clone()).as_ref() == Some(&read) {
+                peers.declare(read);
+            }
         }
     }
 }

@@ -106,12 +106,12 @@ fn an_operators_invitation_ends_with_its_permission_and_with_its_secret() {
     };
     let is_refused = || Machine::new().run(login).stderr.contains("revoked");
 
-    scene.declare(1, &format!("{OPERATOR}allow = ['inspect']"));
+    scene.declare(1, &OPERATOR.replace("admin", "inspect"));
     until_administrator(false);
     assert!(is_refused());
     scene.declare(1, OPERATOR);
     until_administrator(true);
-    scene.declare(1, &format!("{OPERATOR}allow = []"));
+    scene.declare(1, &OPERATOR.replace("'admin'", ""));
     until_administrator(false);
     scene.declare(1, OPERATOR);
     until_administrator(true);

@@ -132,7 +132,8 @@ fn a_backup_that_is_restored_on_every_peer_becomes_one_cluster() {
     (0..3).for_each(|host| scene.wipe(host));
     (0..3).for_each(|host| restore(&scene, host, &format!(" --recovery-key {}", key.trim())));
     scene.start(0);
-    wait_for_log(|| agent.machine.log(), "the token is unknown to the member");
+    agent.until_reply("peek 1", "NOT_FOUND");
+    agent.connect().expect(PUT, "DRAINING");
     (1..3).for_each(|host| scene.start(host));
     scene.until_voting(3);
     assert_eq!(scene.id(2), 1);

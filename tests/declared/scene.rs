@@ -17,7 +17,7 @@ const RESTART: i32 = 75;
 
 pub(super) const APP: &str =
     "[agents.app]\nsecret_file = 'app'\nallow = ['put=*', 'work=*', 'look=*']\n";
-pub(super) const OPERATOR: &str = "[operators.alice]\nsecret_file = 'alice'\n";
+pub(super) const OPERATOR: &str = "[operators.alice]\nsecret_file = 'alice'\nallow = ['admin']\n";
 
 /// Unoptimized members time out in their TLS handshakes if more clusters than this form at once on two cores.
 static SLOTS: [Mutex<()>; 2] = [Mutex::new(()), Mutex::new(())];

@@ -105,25 +105,35 @@ fn an_agent_that_cannot_write_its_files_follows_a_rotation() {
     app.put();
 }
 
-#[test]
-fn another_operator_repeats_a_move_whose_deletes_a_restarted_source_lacks() {
-    let ((member, _server), source) = (create(), Machine::new());
-    let operator = log_in(&member);
-    let serve_from = |dir| serve(&source, &format!("-l unix:socket -b {dir}"), READY);
-    let mut server = serve_from("first");
-    source.output("tube put mail x -b first");
+/// Moves a job, and then has another operator move it from a copy of the source's directory. Returns the target's jobs.
+fn move_twice(source: &Machine, line: &str, words: &str) -> u64 {
+    let (member, _server) = create();
+    let (operator, mut server) = (log_in(&member), serve(source, line, words));
+    source.output(&format!("tube put mail x {MEMBER}"));
     server.end();
-    assert!(
-        source.program("cp".as_ref()).args(["-r", "first", "second"]).status().unwrap().success()
+    let copied = source.program("cp".as_ref()).args(["-a", "beanpole/member", "copy"]).status();
+    assert!(copied.is_ok_and(|it| it.success()));
+    let moving = format!("move --from unix:{}", source.data().join("client.sock").display());
+    server = serve(source, line, words);
+    assert_eq!(member.json(&format!("{moving} {MEMBER}"))["jobs"], 1);
+    server.end();
+    fs::remove_dir_all(source.data())
+        .and_then(|()| fs::rename(source.path("copy"), source.data()))
+        .expect("they are ours");
+    let _server = serve(source, line, words);
+    assert_eq!(operator.json(&format!("{moving} --profile default"))["jobs"], 1);
+    remote_status(&operator)["jobs"].as_u64().expect("a number")
+}
+
+#[test]
+fn a_repeated_move_recognizes_the_jobs_of_a_cluster_but_not_of_a_copied_server() {
+    let (member, single) = (Machine::new(), Machine::new());
+    assert_eq!(move_twice(&member, &member.on_loopback("cluster create"), FOUNDED), 1);
+    fs::create_dir_all(single.data()).unwrap();
+    assert_eq!(
+        move_twice(&single, &format!("-l unix:beanpole/member/client.sock {MEMBER}"), READY),
+        2
     );
-    for (dir, host, options) in
-        [("first", &member, MEMBER), ("second", &operator, "--profile default")]
-    {
-        let _source = serve_from(dir);
-        let line = format!("move --from unix:{} {options}", source.path("socket").display());
-        assert_eq!(host.json(&line)["jobs"], 1);
-    }
-    assert_eq!(remote_status(&operator)["jobs"], 1);
 }
 
 #[test]
@@ -140,4 +150,15 @@ fn an_operator_passes_over_a_member_without_a_quorum() {
         operator.run(&format!("cluster status {at_second}")).code == Some(0)
     });
     operator.output(&format!("tube put mail x {at_second},{}", address(&first)));
+}
+
+#[test]
+fn a_backup_passes_over_a_member_that_cannot_write_a_checkpoint() {
+    let ((first, _server), second) = (create(), Machine::new());
+    let (_other, operator) = (join(&second, &first, ""), log_in(&first));
+    let checkpoints = first.data().join("checkpoints");
+    fs::remove_dir_all(&checkpoints).and_then(|()| fs::write(&checkpoints, "")).unwrap();
+    let servers = format!("--server {},{}", address(&first), address(&second));
+    operator.output(&format!("backup --to copy --profile default {servers}"));
+    wait_for_log(|| first.log(), "no checkpoint could be made");
 }

@@ -157,3 +157,19 @@ fn an_agent_keeps_trying_to_join_while_the_cluster_is_down() {
     let _server = member.spawn(&mut member.command(&format!("--config {}", config.display())));
     wait_for_log(|| host.log(), AGENT_READY);
 }
+
+#[test]
+fn an_older_join_token_does_not_take_a_host_back_to_the_old_ca() {
+    let ((member, server), mut old, host) = (first_member(""), Machine::new(), Machine::new());
+    let (token, key) = (member.invite(FLEET), member.output("cluster recovery-key"));
+    member.output("backup --to copy");
+    member.output("cluster rotate");
+    drop((agent(&host, &member.invite(FLEET)), server));
+    let ca = || std::fs::read(host.path("beanpole/agent/ca.pem")).unwrap();
+    let (rotated, copy) = (ca(), member.path("copy"));
+    old.port = member.port;
+    let restore = format!("restore --from {} --recovery-key {}", copy.display(), key.trim());
+    let _old = old.start(&old.on_loopback(&restore), CREATED);
+    let _agent = agent(&host, &token);
+    assert_eq!(ca(), rotated);
+}

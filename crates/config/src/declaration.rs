@@ -20,9 +20,6 @@ const PEERS_MAX: usize = 9;
 /// A member tries each client's secret on a question.
 const CLIENTS_MAX: usize = 64;
 
-/// The permissions of an operator whose table has no `allow`.
-const OPERATOR_DEFAULT: &str = "put=* work=* look=* manage=* admin";
-
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct File {
@@ -31,9 +28,9 @@ struct File {
     form: Option<bool>,
     recover: Option<String>,
     #[serde(default)]
-    agents: BTreeMap<String, Client>,
+    agents: BTreeMap<String, Value>,
     #[serde(default)]
-    operators: BTreeMap<String, Client>,
+    operators: BTreeMap<String, Value>,
     #[serde(default)]
     tubes: BTreeMap<String, BTreeMap<String, Value>>,
 }
@@ -63,7 +60,10 @@ pub fn read_declaration(path: &Path, before: &[DeclaredClient]) -> Result<Declar
 /// The secret files of a declaration that every user can read.
 pub fn open_secret_files(path: &Path) -> Vec<PathBuf> {
     let Ok(File { secret_file, agents, operators, .. }) = read(path) else { return Vec::new() };
-    let of_clients = agents.into_values().chain(operators.into_values()).map(|it| it.secret_file);
+    let of_clients = agents
+        .into_values()
+        .chain(operators.into_values())
+        .filter_map(|it| Some(it.get("secret_file")?.as_str()?.into()));
     let files = of_clients.chain([secret_file]).map(|file| path.with_file_name("").join(file));
     files
         .filter(|it| read_small_file(it, FILE_BYTES_MAX).is_ok_and(|it| it.mode & 0o004 != 0))
@@ -98,11 +98,14 @@ impl File {
             agents.chain(self.operators.iter().map(|it| ("operators", it)))
         {
             let checked =
-                permissions(table == "agents", client.allow.as_deref()).and_then(|allow| {
-                    let client = DeclaredClient::new(name, secret(&client.secret_file)?, allow);
-                    check_client(&client, &declaration)?;
-                    Ok(client)
-                });
+                client.clone().try_into::<Client>().map_err(|it| it.message().to_owned()).and_then(
+                    |client| {
+                        let allow = permissions(table == "agents", client.allow.as_deref())?;
+                        let client = DeclaredClient::new(name, secret(&client.secret_file)?, allow);
+                        check_client(&client, &declaration)?;
+                        Ok(client)
+                    },
+                );
             match checked {
                 Ok(client) => declaration.clients.push(client),
                 Err(why) => {
@@ -110,7 +113,8 @@ impl File {
                     let kept =
                         before.iter().find(|it| it.name == format!("{MEMBER_TOKEN_NAME}.{name}"));
                     // Whoever empties `allow` means to take the access away.
-                    let is_emptied = client.allow.as_ref().is_some_and(Vec::is_empty);
+                    let is_emptied =
+                        client.get("allow").and_then(Value::as_array).is_some_and(Vec::is_empty);
                     let kept =
                         kept.filter(|it| !is_emptied && check_client(it, &declaration).is_ok());
                     declaration.clients.extend(kept.cloned());
@@ -146,10 +150,8 @@ fn peers(typed: &[String]) -> Result<Vec<String>, String> {
 }
 
 fn permissions(is_agent: bool, words: Option<&[String]>) -> Result<String, String> {
-    let allow = match words {
-        None if !is_agent => OPERATOR_DEFAULT.to_owned(),
-        _ => words.unwrap_or_default().join(" ").trim().to_owned(),
-    };
+    // There is no default, or a file that is cut off would widen them.
+    let allow = words.unwrap_or_default().join(" ").trim().to_owned();
     if allow.is_empty() {
         return Err("a client needs permissions, such as allow = [\"put=*\", \"work=*\"]. To revoke it, remove its table".to_owned());
     }
@@ -209,13 +211,10 @@ mod tests {
     #[test]
     fn addresses_and_rules_become_canonical() {
         let text = "\u{feff}peers = ['queue-1', '10.0.0.2:12390', '::1', '[::2]:12390']\r\nsecret_file = 's'\r\n\
-                    [operators.backup]\nsecret_file = 't'\n[tubes.'mail.*']\nmax_failures = 3\ncoalesce = true";
+                    [operators.backup]\nsecret_file = 't'\nallow = ['admin']\n[tubes.'mail.*']\nmax_failures = 3\ncoalesce = true";
         let read = declared(text).unwrap();
         assert_eq!(read.peers, ["queue-1:11390", "10.0.0.2:12390", "[::1]:11390", "[::2]:12390"]);
-        assert_eq!(
-            (&*read.clients[0].name, &*read.clients[0].allow),
-            ("declared.backup", OPERATOR_DEFAULT)
-        );
+        assert_eq!((&*read.clients[0].name, &*read.clients[0].allow), ("declared.backup", "admin"));
         assert_eq!(read.tubes["mail.*"]["max_failures"], "3");
     }
 
@@ -235,7 +234,12 @@ mod tests {
                 "cannot have",
             ),
             (format!("{start}[agents.app]\nsecret_file = 's'\nallow = ['put=*']"), "same secret"),
-            (format!("{start}[operators.'a b']\nsecret_file = 't'"), "invalid name"),
+            (
+                format!("{start}[operators.'a b']\nsecret_file = 't'\nallow = ['admin']"),
+                "invalid name",
+            ),
+            (format!("{start}[operators.a]\nsecret_file = 't'"), "needs permissions"),
+            (format!("{start}[operators.a]\nalow = []"), "[operators.a]: unknown field"),
             (format!("{start}[tubes.mail]\nmax_failures = 'many'"), "[tubes.\"mail\"]"),
         ] {
             let error = declared(&text).unwrap_err();

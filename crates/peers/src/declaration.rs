@@ -97,11 +97,6 @@ impl DeclaredClient {
     pub fn new(name: &str, secret: DeclaredSecret, allow: String) -> Self {
         Self { name: format!("{MEMBER_TOKEN_NAME}.{name}"), secret, allow }
     }
-
-    /// An agent has only permissions on tubes.
-    pub(crate) fn is_operator(&self) -> bool {
-        self.allow.split_whitespace().any(|word| !word.contains('='))
-    }
 }
 
 impl DeclaredSecret {

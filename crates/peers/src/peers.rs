@@ -34,8 +34,8 @@ pub struct Peers {
     pub(crate) stop: Mutex<Stop>,
     /// The addresses that this leader gives a member id.
     pub(crate) admitted: Mutex<BTreeSet<String>>,
-    /// Stays set, so that growing a cluster of one interrupts no agent.
-    pub(crate) admits_agents: AtomicBool,
+    /// Stays set, so that growing a cluster of one interrupts no producer.
+    pub(crate) takes_puts: AtomicBool,
     /// The last report of this member, which is still needed when its server has ended.
     pub(crate) own: Mutex<Option<MemberReport>>,
 }
@@ -45,6 +45,7 @@ pub(crate) enum Source {
     File,
     Membership,
     Change,
+    Restore,
     Rules,
     Stop,
 }
@@ -60,7 +61,7 @@ impl Peers {
             promise: Mutex::default(),
             stop: Mutex::default(),
             admitted: Mutex::default(),
-            admits_agents: AtomicBool::new(false),
+            takes_puts: AtomicBool::new(false),
             own: Mutex::default(),
         })
     }

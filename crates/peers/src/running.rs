@@ -38,6 +38,9 @@ pub trait Member: Administrator {
     /// Accepts the tokens of these clients, in place of those that were declared before.
     fn admit(&self, clients: &[DeclaredClient]);
 
+    /// Starts or stops answering puts with `DRAINING`.
+    fn refuse_puts(&self, refuses: bool);
+
     /// Ends the server.
     fn expel(&self, reason: &str);
 }
@@ -95,19 +98,20 @@ impl Peers {
         }
     }
 
-    /// Has the member accept the declared clients. If it starts alone after a restore, agents wait for a second voter:
-    /// another peer may have been restored too, and only the jobs of one remain.
+    /// Has the member accept the declared clients. If it starts alone after a restore, it refuses puts until a peer joins
+    /// it: another one may have been restored too, and only the jobs of one remain.
     pub fn admit_clients(&self, member: &dyn Member) {
         let declaration = self.declaration();
-        if self.admits_agents.load(Ordering::Relaxed)
-            || member.ca().1 == 0
-            || require_voters(&member.local_status(), &declaration).is_ok()
-        {
-            self.admits_agents.store(true, Ordering::Relaxed);
-            return member.admit(&declaration.clients);
+        member.admit(&declaration.clients);
+        if self.takes_puts.load(Ordering::Relaxed) {
+            return;
         }
-        let operators = declaration.clients.iter().filter(|it| it.is_operator());
-        member.admit(&operators.cloned().collect::<Vec<_>>());
+        let (members, (_, generation)) = (member.local_status().members.len(), member.ca());
+        let is_alone = generation > 0 && declaration.peers.len() > 1 && members <= 1;
+        self.takes_puts.store(!is_alone, Ordering::Relaxed);
+        member.refuse_puts(is_alone);
+        let why = "puts get DRAINING until a second peer joins this restored member: start the others empty";
+        self.note(Source::Restore, (is_alone && members == 1).then(|| why.to_owned()));
     }
 
     /// Follows the declaration. Never completes.
@@ -206,21 +210,16 @@ impl Peers {
 /// A new client has to wait until its jobs would survive the loss of the first member.
 fn introduce(member: &dyn Member, declaration: &Declaration, client: usize) -> Answer {
     let (status, (ca, generation)) = (member.local_status(), member.ca());
-    if let Err(why) = require_voters(&status, declaration) {
-        return Answer::Refused(why);
+    let voters = status.members.iter().filter(|it| it.role != Role::Learner).count();
+    if 2 * voters <= declaration.peers.len().min(CORE_PEERS) {
+        let listed = declaration.peers.len();
+        return Answer::Refused(format!(
+            "only {voters} of {listed} listed peers have joined the cluster"
+        ));
     }
     let members = status.members.into_iter().map(|it| it.address).collect();
     let name = declaration.clients[client].name.clone();
     Answer::Introduction(Introduction { name, ca, generation, members })
-}
-
-fn require_voters(status: &ClusterStatus, declaration: &Declaration) -> Result<(), String> {
-    let voters = status.members.iter().filter(|it| it.role != Role::Learner).count();
-    let listed = declaration.peers.len();
-    match 2 * voters > listed.min(CORE_PEERS) {
-        true => Ok(()),
-        false => Err(format!("only {voters} of {listed} listed peers have joined the cluster")),
-    }
 }
 
 fn recovery_advice(word: String) -> String {

@@ -22,6 +22,8 @@ pub(crate) enum Verdict {
     Go,
     /// Another member stops first.
     After(String),
+    /// This running voter does not say whether it is stopping.
+    Unknown(String),
     Claim,
 }
 
@@ -55,6 +57,9 @@ impl Peers {
                     continue;
                 }
                 Verdict::After(other) => format!("{other} is stopping"),
+                Verdict::Unknown(other) => {
+                    format!("{other} may be stopping too: does it have the same secret?")
+                }
                 Verdict::Claim => match self.claim(server, addresses()).await {
                     Ok(()) => return,
                     Err(why) => why,
@@ -93,6 +98,11 @@ pub(crate) fn decide(own: &str, status: &ClusterStatus, survey: &Survey) -> Verd
         || others.all(|voter| stopping().any(|(address, _)| *address == voter.address))
     {
         return Verdict::Go;
+    }
+    // With another secret, it could claim unseen.
+    let is_unasked = |address: &String| survey.get(address).is_some_and(Result::is_err);
+    if let Some(voter) = voters().find(|it| is_up(it) && is_unasked(&it.address)) {
+        return Verdict::Unknown(voter.address.clone());
     }
     match stopping().find(|(address, it)| it.stop == Stop::Claimed || address.as_str() < own) {
         Some((address, _)) => Verdict::After(address.clone()),

@@ -290,4 +290,9 @@ fn members_stop_one_at_a_time_unless_all_are_stopping() {
     assert_eq!(decide(Stop::Wanted, Stop::Wanted, ""), Verdict::Go);
     assert_eq!(decide(Stop::Wanted, Stop::No, "c"), Verdict::Go);
     assert_eq!(decide(Stop::No, Stop::No, "c"), Verdict::Claim);
+    let unanswered = survey([member("b", "abc", 2, |_| {})], "c");
+    assert_eq!(
+        stop::decide("a", &status("abc", ""), &unanswered),
+        Verdict::Unknown("c".to_owned())
+    );
 }

@@ -257,6 +257,11 @@ impl Layout {
         if Self::has_credentials(&self.data_dir) {
             self.hand_over()?;
         }
+        // Root may have written them with `import` or `recover`.
+        let parts = ["wal", "checkpoints", "runs"].map(|name| self.data_dir.join(name));
+        for part in parts.iter().filter(|it| it.is_dir() && !it.is_symlink()) {
+            Service::MEMBER.hand_over(part)?;
+        }
         Service::MEMBER.start(&self.data_dir)
     }
 

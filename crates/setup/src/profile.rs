@@ -24,7 +24,7 @@ use beanpole_protocol::admin::{
     AccessReply, AccessRequest, MemberAddresses, Reply, Request, Revocation,
 };
 use beanpole_system::random;
-use beanpole_tls::{Files, Generations, KeyFiles, Tls, new_key, signing_request};
+use beanpole_tls::{Files, Generations, KeyFiles, Tls, is_replaced, new_key, signing_request};
 
 /// Member addresses that the user has given and the cluster does not list, such as public ones.
 const OTHER_ADDRESSES: &str = "other-addresses";
@@ -159,7 +159,9 @@ impl Profile {
             let Ok(Ok(cluster)) = timeout(ASK_LIMIT, Pinned::find_once(token)).await else {
                 return Ok(self);
             };
-            if cluster.generation() < self.tls.generations().highest() {
+            if cluster.generation() < self.tls.generations().highest()
+                || is_replaced(&cluster.ca, &self.dir.read(CERTIFICATE)?)
+            {
                 return Ok(self);
             }
             return Self::enrol(self.dir, cluster, token).await;

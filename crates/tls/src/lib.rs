@@ -36,7 +36,7 @@ pub use generation::Generations;
 pub use holder::Holder;
 pub use identity::{Clients, Encryption, Tls};
 pub use issuer::{IssueError, Issuer, fingerprint, new_key, signing_request};
-pub use lineage::certificates;
+pub use lineage::{certificates, is_replaced};
 pub use recovery::{KeyFiles, RecoveryKey};
 pub use stream::Stream;
 pub use validation::Role;

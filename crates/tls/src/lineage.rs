@@ -31,3 +31,12 @@ pub fn certificates(text: &str) -> impl Iterator<Item = &str> {
     let sections = text.split_inclusive(END).filter(|section| section.ends_with(END));
     sections.filter_map(|section| Some(&section[section.find(BEGIN)?..]))
 }
+
+/// Whether a certificate's `chain` shows that a rotation has replaced `ca`.
+pub fn is_replaced(ca: &str, chain: &str) -> bool {
+    let issuer = |text: &str| {
+        let (_, pem) = x509_parser::pem::parse_x509_pem(text.as_bytes()).ok()?;
+        Some(pem.parse_x509().ok()?.issuer().as_raw().to_vec())
+    };
+    certificates(chain).skip(1).any(|cross_signed| issuer(cross_signed) == issuer(ca))
+}

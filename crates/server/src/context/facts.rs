@@ -25,8 +25,8 @@ pub(crate) struct MemberFacts {
     /// Sixteen hexadecimal digits, different after each start. The first is a letter, because YAML reads
     /// digits alone, or digits around an `e`, as a number.
     pub id: String,
-    /// The id of the cluster.
-    pub cluster: u128,
+    /// The id of the cluster. A single server's identifies no jobs, because its directory may be copied.
+    pub cluster: Option<u128>,
     /// The machine, according to the kernel.
     pub host: Host,
     /// Gauges of the disk and the log.
@@ -76,7 +76,7 @@ impl MemberFacts {
             quotes_names,
             id,
             host,
-            cluster: opened.cluster(),
+            cluster: settings.cluster.as_ref().map(|_| opened.cluster()),
             storage: opened.gauges(),
             clock,
             started_boot_nanos,

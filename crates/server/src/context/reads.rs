@@ -71,12 +71,7 @@ pub(crate) fn answer(
         Command::PeekReady => found(queue.peek_ready(&context.used(queue))),
         Command::PeekDelayed => found(queue.peek_delayed(&context.used(queue))),
         Command::PeekBuried => found(queue.peek_buried(&context.used(queue))),
-        // A mover's idempotency keys must be the same at every member, and after a restart.
-        Command::Stats if context.is_mover(queue) => {
-            let cluster = format!("cluster: {:032x}\n", context.facts.cluster);
-            Reply::Ok([&stats(queue, context)[..], cluster.as_bytes()].concat().into())
-        }
-        Command::Stats => Reply::Ok(stats(queue, context)),
+        Command::Stats => Reply::Ok(server_stats_for_client(queue, context)),
         Command::StatsJob(id) => queue
             .job_stats(JobId(*id), context.now)
             .map_or(Reply::NotFound, |stats| Reply::Ok(job_stats(&stats, context))),
@@ -87,6 +82,15 @@ pub(crate) fn answer(
         Command::ListTubeUsed => Reply::Using(context.used(queue)),
         Command::ListTubesWatched => Reply::Ok(list(context.watched(queue).iter())),
         other => unreachable!("`{}` is no read", other.name()),
+    }
+}
+
+/// A mover also gets the cluster id, so that its idempotency keys are the same at every member, and after a restart.
+fn server_stats_for_client(queue: &Queue, context: &ReadContext<'_>) -> Bytes {
+    let stats = stats(queue, context);
+    match context.facts.cluster.filter(|_| context.is_mover(queue)) {
+        Some(id) => [&stats[..], format!("cluster: {id:032x}\n").as_bytes()].concat().into(),
+        None => stats,
     }
 }
 

@@ -61,6 +61,7 @@ pub(crate) struct ServerContext {
     /// What trunks are told about the cluster.
     pub(crate) views: Views,
     draining: AtomicBool,
+    awaits_peers: AtomicBool,
     /// Puts are refused after crashes, until there is enough free memory.
     recovering: AtomicBool,
     /// New connections are closed at once.
@@ -93,6 +94,7 @@ impl ServerContext {
             local: LocalCounters::new(),
             views: Views::default(),
             draining: AtomicBool::new(false),
+            awaits_peers: AtomicBool::new(false),
             recovering: AtomicBool::new(false),
             turns_away: AtomicBool::new(false),
             stopping: AtomicBool::new(false),
@@ -252,7 +254,14 @@ impl ServerContext {
 
     /// Whether puts are refused on request, or because of a crash loop.
     pub(crate) fn is_draining(&self) -> bool {
-        self.draining.load(Ordering::Relaxed) || self.recovering.load(Ordering::Relaxed)
+        [&self.draining, &self.recovering, &self.awaits_peers]
+            .iter()
+            .any(|it| it.load(Ordering::Relaxed))
+    }
+
+    /// Refuses puts while a restored, declared member `is_alone`.
+    pub(crate) fn await_peers(&self, is_alone: bool) {
+        self.awaits_peers.store(is_alone, Ordering::Relaxed);
     }
 
     /// Starts refusing puts if `short_lives` indicates a crash loop and jobs use much memory. If it returns true, the

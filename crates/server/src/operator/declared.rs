@@ -91,6 +91,10 @@ impl Member for Operator {
         self.names().inspect(|names| names.declare(clients.iter().map(token)));
     }
 
+    fn refuse_puts(&self, refuses: bool) {
+        self.server.await_peers(refuses);
+    }
+
     fn expel(&self, reason: &str) {
         self.member.expel(reason);
     }

@@ -126,7 +126,7 @@ impl Order<'_> {
 struct Mover<'a> {
     from: Server,
     to: Server,
-    /// The id of the source's cluster, or else of its process: beanstalkd can reuse job ids after a restart.
+    /// The id of the source's cluster, or else of its process: a single server can reuse job ids after a restart.
     origin: String,
     /// The source may have failure records, which the protocol cannot carry.
     has_records: bool,
