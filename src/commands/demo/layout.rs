@@ -230,13 +230,16 @@ mod tests {
     use crate::commands::server::Arguments;
     use beanpole_config::Loaded;
 
+    /// A test could otherwise choose a port that another has just released, and expects to find free.
+    static PORTS: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
+
     fn prepare(dir: &Path, port: Option<u16>) -> Vec<Place> {
         Layout::prepare(dir, port).unwrap().places
     }
 
     #[test]
     fn a_member_accepts_the_written_configuration() {
-        let dir = tempfile::tempdir().unwrap();
+        let (dir, _alone) = (tempfile::tempdir().unwrap(), PORTS.lock());
         for place in prepare(dir.path(), Some(0)) {
             let line = ["beanpole".into(), "--config".into(), place.config.into_os_string()];
             let arguments = Arguments::read(line.into_iter()).unwrap();
@@ -251,7 +254,7 @@ mod tests {
 
     #[test]
     fn a_second_start_finds_the_ports_the_secret_and_what_was_added() {
-        let dir = tempfile::tempdir().unwrap();
+        let (dir, _alone) = (tempfile::tempdir().unwrap(), PORTS.lock());
         let first = prepare(dir.path(), Some(0));
         let secret = fs::read(dir.path().join("secret")).unwrap();
         let config = &first[0].config;
@@ -278,7 +281,7 @@ mod tests {
 
     #[test]
     fn a_port_in_use_is_named() {
-        let dir = tempfile::tempdir().unwrap();
+        let (dir, _alone) = (tempfile::tempdir().unwrap(), PORTS.lock());
         let place = prepare(dir.path(), Some(0)).remove(1);
         let _taken = TcpListener::bind(("127.0.0.1", place.client_port)).unwrap();
         let error = Layout::prepare(dir.path(), None).err().unwrap();
@@ -292,7 +295,7 @@ mod tests {
 
     #[test]
     fn a_directory_has_one_demo_at_a_time() {
-        let dir = tempfile::tempdir().unwrap();
+        let (dir, _alone) = (tempfile::tempdir().unwrap(), PORTS.lock());
         let _first = Layout::prepare(dir.path(), Some(0)).unwrap();
         let second = Layout::prepare(dir.path(), Some(0)).err().unwrap();
         assert!(matches!(second, DemoError::InUse(_)), "{second}");
