@@ -121,3 +121,31 @@ fn keep_spares_a_later_backup_of_the_same_entry_and_sweeps_old_leftovers() {
     let refused = run(&["restore", "--newest"], &[("--from", &all), ("-b", &all.join("data"))]);
     assert!(refused.stderr.contains("truncated.tar may be newer"), "{refused:?}");
 }
+
+#[test]
+fn of_concurrent_backups_to_one_archive_a_valid_one_remains() {
+    let scratch = tempfile::tempdir().unwrap();
+    let [data, all] = ["data", "backups"].map(|name| scratch.path().join(name));
+    let (_server, to) = (server(Target::Beanpole, &data, &[]), all.join("new.tar"));
+    for _ in 0..5 {
+        let back_up = || run(&["backup"], &[("-b", &data), ("--to", &to)]);
+        let ended = std::thread::scope(|scope| {
+            [(); 3].map(|()| scope.spawn(back_up)).map(|it| it.join().unwrap())
+        });
+        assert!(ended.iter().any(|it| it.code == Some(0)), "{ended:?}");
+        assert!(
+            ended.iter().all(|it| it.code == Some(0) || it.stderr.contains("exists")),
+            "{ended:?}"
+        );
+        run_well(&["backup"], &[("check", &to)]);
+        assert_eq!(names(&all), ["new.tar"]);
+        fs::remove_file(&to).unwrap();
+    }
+}
+
+#[test]
+fn a_failed_backup_leaves_no_directory_among_the_others() {
+    let [data, all] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let ended = run(&["backup", "--keep", "1"], &[("-b", data.path()), ("--to", all.path())]);
+    assert!(ended.code != Some(0) && names(all.path()).is_empty(), "{ended:?}");
+}

@@ -63,6 +63,13 @@ impl Unpacked {
         path.file_name().and_then(OsStr::to_str).is_some_and(|it| it.starts_with(UNPACKED_PREFIX))
     }
 
+    /// Creates an empty one in `parent`.
+    pub(super) fn empty(parent: &Path) -> Result<Self, BackupError> {
+        let dir = parent.join(format!("{UNPACKED_PREFIX}{:016x}", random::number()));
+        RealDisk.create_dir(&dir).map_err(failed("create", &dir))?;
+        Ok(Self { dir })
+    }
+
     /// Unpacks the archive `from` into a new directory in `parent`.
     pub(super) fn new(from: &Path, parent: &Path) -> Result<Self, BackupError> {
         let input: Box<dyn Read> = match from == Path::new(STANDARD_STREAM) {
@@ -73,8 +80,7 @@ impl Unpacked {
             true => Box::new(io::stdin().lock()),
             false => Box::new(open_stream(from).map_err(failed("open", from))?),
         };
-        let unpacked =
-            Self { dir: parent.join(format!("{UNPACKED_PREFIX}{:016x}", random::number())) };
+        let unpacked = Self::empty(parent)?;
         for dir in PARTS.map(|part| unpacked.dir.join(part)) {
             RealDisk.create_dir(&dir).map_err(failed("create", &dir))?;
         }
@@ -84,6 +90,10 @@ impl Unpacked {
         for entry in archive.entries().map_err(unreadable)? {
             let mut entry = entry.map_err(unreadable)?;
             let Some(name) = backup_file(&entry) else { continue };
+            if unpacked.dir.join(&name).exists() {
+                let why = "it has several backups. Unpack it, and name one of them";
+                return Err(failed("read the archive", from)(io::Error::other(why)));
+            }
             has_note |= name == Path::new(NOTE);
             write_file(&mut entry, &unpacked.dir.join(name), unreadable)?;
         }

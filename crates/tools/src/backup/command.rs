@@ -37,12 +37,17 @@ pub fn back_up(
 /// [`BackupError`]. Nothing is removed unless the new backup is valid.
 pub fn back_up_and_prune(
     member: &AtMember,
-    (to, keep): (&Path, Option<NonZeroUsize>),
+    (named, keep): (&Path, Option<NonZeroUsize>),
     is_stale: bool,
     out: &mut dyn Write,
 ) -> Result<Outcome, BackupError> {
-    let to = &if keep.is_some() { retention::destination(to)? } else { to.to_owned() };
-    let Saved { note, bytes, jobs } = save(member, to, is_stale, out)?;
+    let to = &if keep.is_some() { retention::destination(named)? } else { named.to_owned() };
+    let Saved { note, bytes, jobs } = save(member, to, is_stale, out).inspect_err(|_| {
+        if to != named {
+            // The empty directory that claimed the name would look like a backup.
+            let _ = rustix::fs::rmdir(to);
+        }
+    })?;
     let removed = keep.map(|keep| retention::prune(to, &note, keep)).transpose()?;
     let removed: Vec<_> = removed.iter().flatten().map(|it| it.display().to_string()).collect();
     let mut text = match jobs {

@@ -148,6 +148,9 @@ fn remove(backup: &Path) -> io::Result<()> {
     if !backup.is_dir() {
         return RealDisk.remove(backup);
     }
+    if Unpacked::is_named(backup) {
+        return RealDisk.remove_dir_all(backup);
+    }
     // First, so that an interruption leaves nothing that looks complete.
     remove_if_there(&RealDisk, &backup.join(NOTE))?;
     remove_if_there(&RealDisk, &backup.join(NOTE).with_extension("new"))?;

@@ -4,7 +4,7 @@ use std::io::{self, BufWriter, Write};
 use std::path::Path;
 use std::sync::Arc;
 
-use super::archive::{PARTS, STANDARD_STREAM};
+use super::archive::{PARTS, STANDARD_STREAM, Unpacked};
 use super::download::Asker;
 use super::error::{BackupError, NOTE, failed};
 use super::make::{make, wall_ms};
@@ -87,17 +87,22 @@ fn stream(asker: &Asker<'_>, is_stale: bool, out: &mut dyn Write) -> Result<Save
 
 /// The file gets its name only once it is verified.
 fn tar_file(asker: &Asker<'_>, to: &Path, is_stale: bool) -> Result<Saved, BackupError> {
-    if to.exists() {
-        return Err(failed("create", to)(io::ErrorKind::AlreadyExists.into()));
-    }
+    let require_new = || match to.exists() {
+        true => Err(failed("create", to)(io::ErrorKind::AlreadyExists.into())),
+        false => Ok(()),
+    };
+    require_new()?;
     let (disk, dir): (Arc<dyn Disk>, _) = (Arc::new(RealDisk), parent(to));
     disk.create_dir(dir).map_err(failed("create", dir))?;
-    let draft = DraftFile::create(&disk, to.with_added_extension("new"));
+    // Another command may be writing to the same name.
+    let own = Unpacked::empty(dir)?;
+    let draft = DraftFile::create(&disk, own.dir.join("draft"));
     let mut draft = draft.map_err(failed("create", to))?;
     let mut out = BufWriter::with_capacity(PIECE_BYTES_MAX, Appended(&mut draft));
     let saved = stream(asker, is_stale, &mut out)?;
     drop(out);
     let jobs = Some(verified_jobs(draft.path())?);
+    require_new()?;
     draft.publish(&dir.join(to.file_name().unwrap_or_default())).map_err(failed("write", to))?;
     Ok(Saved { jobs, ..saved })
 }
