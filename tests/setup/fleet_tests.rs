@@ -173,3 +173,21 @@ fn an_older_join_token_does_not_take_a_host_back_to_the_old_ca() {
     let _agent = agent(&host, &token);
     assert_eq!(ca(), rotated);
 }
+
+#[test]
+fn another_invitation_does_not_take_a_host_back_to_a_disk_from_before_a_rotation() {
+    let ((member, mut server), host) = (first_member(""), Machine::new());
+    let token = member.invite(FLEET);
+    let start = || member.start("--config beanpole/member/config.toml", "ready, listening");
+    server.end();
+    let copied = member.program("cp".as_ref()).args(["-a", "beanpole/member", "copy"]).status();
+    assert!(copied.unwrap().success());
+    server = start();
+    member.output("cluster rotate");
+    drop((agent(&host, &member.invite(&FLEET.replace("web", "other"))), server));
+    std::fs::remove_dir_all(member.data()).unwrap();
+    std::fs::rename(member.path("copy"), member.data()).unwrap();
+    let _old = start();
+    let ended = host.run(&agent_line(&host, &token));
+    assert!(ended.stderr.contains("a rotation has replaced"), "{ended:?}");
+}
