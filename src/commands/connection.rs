@@ -345,7 +345,8 @@ fn default_member() -> Option<PathBuf> {
     let configured = |config| data_dir_of_server(None, None, Some(config)).ok().flatten();
     // The configuration file may have become invalid.
     let packaged = Some(Service::MEMBER.dir()).filter(|dir| Layout::has_credentials(dir));
-    let dirs: Vec<_> = Layout::default_configs().filter_map(configured).chain(packaged).collect();
+    let defaults = Layout::default_configs().filter_map(configured).chain(packaged);
+    let dirs: Vec<_> = Layout::declared_dir().into_iter().chain(defaults).collect();
     // Its socket is there, or this user may not look.
     let is_running =
         |dir: &&PathBuf| dir.join(SOCKET_NAME).try_exists().unwrap_or(!has_default_profile());

@@ -57,6 +57,12 @@ impl MemberArguments {
         let address = MemberAddress::new(&self.address, self.port)?;
         let layout = Layout::choose(config, data_dir, self.foreground)?;
         self.check(&layout)?;
+        if !layout.is_service && !self.foreground && Service::MEMBER.is_available() {
+            say_now(
+                "warning: with these paths, the unit beanpole is not used, and the server ends with this command. For \
+                 the unit, set data_dir in /etc/beanpole/config.toml instead: see Files in docs/REFERENCE.md.",
+            );
+        }
         if Replacement::is_interrupted(&layout.data_dir) {
             drop(Replacement::begin(&layout)?);
         }

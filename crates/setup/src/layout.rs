@@ -17,6 +17,10 @@ use beanpole_tls::KeyFiles;
 const PACKAGED_CONFIG: &str = "/etc/beanpole/config.toml";
 const CONFIG: &str = "config.toml";
 
+/// The files of the unit `beanpole-member`.
+const PACKAGED_DECLARATION: &str = "/etc/beanpole/cluster.toml";
+const PACKAGED_VARIABLES: &str = "/etc/beanpole/member.env";
+
 /// The directory of a member's keys, in its data directory: the service may write nowhere else.
 const CREDENTIALS: &str = KeyFiles::DIRECTORY;
 
@@ -162,8 +166,11 @@ impl Layout {
         data_dir: Option<PathBuf>,
         is_foreground: bool,
     ) -> Result<Self, SetupError> {
-        let is_named = config.is_some();
+        let (is_named, is_default) = (config.is_some(), config.is_none() && data_dir.is_none());
         let layout = Self::choose(config, data_dir, is_foreground)?;
+        if let Some(data_dir) = Self::declared_dir().filter(|_| is_default && layout.is_service) {
+            return Ok(Self { data_dir, ..layout });
+        }
         let names_it = |config: &PathBuf| {
             configuration::data_dir(config).is_ok_and(|it| it.as_ref() == Some(&layout.data_dir))
         };
@@ -173,6 +180,15 @@ impl Layout {
             }
             _ => Ok(layout),
         }
+    }
+
+    /// The data directory of this host's declared member, if its unit has been given one.
+    pub fn declared_dir() -> Option<PathBuf> {
+        let text = find_text(PACKAGED_VARIABLES.as_ref()).ok()??;
+        let mut variables = text.lines().filter_map(|line| line.split_once('='));
+        let (_, value) = variables.rfind(|(name, _)| name.trim() == "DATA_DIR")?;
+        let dir = PathBuf::from(value.trim().trim_matches(['"', '\'']));
+        (dir.is_absolute() && Path::new(PACKAGED_DECLARATION).exists()).then_some(dir)
     }
 
     /// Whether `cluster create` or `join` has written its configuration file.
