@@ -101,11 +101,12 @@ impl Arguments {
         block_on(async {
             let mut stop = server::stop_signals().map_err(failed)?;
             let member = DeclaredMember::open(self.data_dir.clone(), address).map_err(unusable)?;
-            // All hosts have the same mistake, so refusing to restart would end in an outage. `reload` reports it.
-            if let Some(why) =
-                invalid_table.filter(|_| self.check_config || !member.layout.has_data())
-            {
-                return Err(usage(why));
+            // All hosts have the same mistake, so refusing to restart would end in an outage.
+            if let Some(why) = invalid_table {
+                if self.check_config || !member.layout.has_data() {
+                    return Err(usage(why));
+                }
+                peers.declare(read_declaration(&self.declaration, &member.saved_clients()));
             }
             self.check_conversion(&member)?;
             if !self.check_config {
@@ -129,6 +130,7 @@ impl Arguments {
                 }
                 prepared => prepared.map_err(unusable)?,
             }
+            task::spawn(save_clients(Arc::clone(&peers), member.clone()));
             let (stop_wait, leave_wait) = (self.stop_wait, self.leave_wait);
             self.serve(member, Declared { peers, stop, stop_wait, leave_wait }).await
         })
@@ -210,6 +212,16 @@ async fn reload(peers: Arc<Peers>, path: PathBuf) {
                 peers.declare(read);
             }
         }
+    }
+}
+
+/// Never completes. It is apart from `reload`, so that a hung data disk does not delay a revocation.
+async fn save_clients(peers: Arc<Peers>, member: DeclaredMember) {
+    loop {
+        let (member, declaration) = (member.clone(), peers.declaration());
+        // The server reports a full or failing disk, and the next round retries.
+        drop(task::blocking(move || member.save_clients(&declaration.clients)).await);
+        tokio::time::sleep(RELOAD_INTERVAL).await;
     }
 }
 

@@ -60,6 +60,9 @@ fn permissions_secrets_and_rules_follow_the_declaration() {
     scene.declare(3, &APP.replace("put=*", "putt=*"));
     (0..3).for_each(|host| drop(scene.until_logged(host, "ignoring an invalid table")));
     scene.agent().until_reply(PUT, "INSERTED");
+    (0..3).for_each(|host| scene.kill(host));
+    scene.form();
+    scene.agent().until_reply(PUT, "INSERTED");
     scene.declare(3, "[tubes.mail]\nmax_failure = 3");
     wait_for_log(|| agent.machine.log(), "does not have this secret");
     wait_until("the agent is refused", PATIENCE, || agent.connect().ask(PUT).is_err());

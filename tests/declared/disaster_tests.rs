@@ -134,6 +134,8 @@ fn a_backup_that_is_restored_on_every_peer_becomes_one_cluster() {
     scene.start(0);
     agent.until_reply("peek 1", "NOT_FOUND");
     agent.connect().expect(PUT, "DRAINING");
+    let by_hand = scene.hosts[0].run("tube put mail x -b beanpole/member");
+    assert!(format!("{by_hand:?}").contains("until a second peer joins"), "{by_hand:?}");
     (1..3).for_each(|host| scene.start(host));
     scene.until_voting(3);
     assert_eq!(scene.id(2), 1);

@@ -16,6 +16,7 @@ use beanpole_system::text::decode;
 
 const FILE_BYTES_MAX: u64 = 256 << 10;
 const PEERS_MAX: usize = 9;
+const REPORTED_TABLES_MAX: usize = 8;
 
 /// A member tries each client's secret on a question.
 const CLIENTS_MAX: usize = 64;
@@ -92,7 +93,7 @@ impl File {
         if self.agents.len() + self.operators.len() > CLIENTS_MAX {
             return Err(format!("too many agents and operators: the maximum is {CLIENTS_MAX}"));
         }
-        let mut invalid = None;
+        let mut invalid = Vec::new();
         let agents = self.agents.iter().map(|it| ("agents", it));
         for (table, (name, client)) in
             agents.chain(self.operators.iter().map(|it| ("operators", it)))
@@ -109,7 +110,7 @@ impl File {
             match checked {
                 Ok(client) => declaration.clients.push(client),
                 Err(why) => {
-                    invalid = invalid.or(Some(format!("[{table}.{name}]: {why}")));
+                    invalid.push(format!("[{table}.{name}]: {why}"));
                     let kept =
                         before.iter().find(|it| it.name == format!("{MEMBER_TOKEN_NAME}.{name}"));
                     // Whoever empties `allow` means to take the access away.
@@ -128,11 +129,12 @@ impl File {
                 }
                 (Err(why), _) | (_, Err(why)) => {
                     declaration.invalid_patterns.extend(TubePattern::new(pattern));
-                    invalid = invalid.or(Some(format!("[tubes.{pattern:?}]: {why}")))
+                    invalid.push(format!("[tubes.{pattern:?}]: {why}"))
                 }
             }
         }
-        declaration.invalid_table = invalid;
+        invalid.truncate(REPORTED_TABLES_MAX);
+        declaration.invalid_table = (!invalid.is_empty()).then(|| invalid.join("; "));
         Ok(declaration)
     }
 }
@@ -240,6 +242,7 @@ mod tests {
             ),
             (format!("{start}[operators.a]\nsecret_file = 't'"), "needs permissions"),
             (format!("{start}[operators.a]\nalow = []"), "[operators.a]: unknown field"),
+            (format!("{start}[agents.a]\n[agents.b]"), "; [agents.b]: missing"),
             (format!("{start}[tubes.mail]\nmax_failures = 'many'"), "[tubes.\"mail\"]"),
         ] {
             let error = declared(&text).unwrap_err();

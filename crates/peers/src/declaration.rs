@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use hmac::{Hmac, Mac};
+use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use beanpole_protocol::TubePattern;
@@ -36,12 +37,12 @@ pub struct Declaration {
     pub tubes: BTreeMap<String, BTreeMap<String, String>>,
     /// The patterns whose tables were ignored.
     pub invalid_patterns: Vec<TubePattern>,
-    /// What is wrong with the first client or pattern whose table was ignored.
+    /// What is wrong with the first clients and patterns whose tables were ignored.
     pub invalid_table: Option<String>,
 }
 
 /// An agent or an operator. Any number of hosts can be the same one.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[non_exhaustive]
 pub struct DeclaredClient {
     /// The name of its token.
@@ -53,7 +54,7 @@ pub struct DeclaredClient {
 }
 
 /// A secret in a declaration. Debug output does not show it.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, Deserialize, Serialize)]
 pub struct DeclaredSecret([u8; 32]);
 
 impl Declaration {

@@ -52,14 +52,18 @@ pub(crate) fn decide(
         *successors.entry(&it.cluster).or_default() +=
             usize::from(is_newer && declaration.peers.contains(address));
     }
-    // If a backup is restored on several peers, each is a cluster of one, and none would ever have most peers.
-    let is_restored_alone = own.generation > 0 && own.voters.len() == 1;
-    let needed = if is_restored_alone { 1 } else { declaration.peers.len() / 2 + 1 };
+    let needed = if is_restored_alone(own) { 1 } else { declaration.peers.len() / 2 + 1 };
     if successors.values().any(|count| *count >= needed) {
         return Some(Fate::Superseded);
     }
     let word = recovery_word(own, declaration, survey)?;
     (declaration.recover.as_ref() == Some(&word)).then_some(Fate::Recover)
+}
+
+/// Whether one newer peer supersedes this member. If a backup is restored on several peers, each is a cluster of one,
+/// and none would ever have most peers.
+pub(crate) fn is_restored_alone(own: &MemberReport) -> bool {
+    own.generation > 0 && own.voters.len() == 1
 }
 
 /// The word that makes this voter recover; `None` unless too many are lost for a quorum. So a word that stays in a

@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 
 use crate::declaration::Declaration;
 use crate::report::{Survey, members};
-use beanpole_protocol::admin::{Administrator, Reply, Request, RulesChange};
+use crate::running::Member;
+use beanpole_protocol::admin::{PHASE_SERVING, Reply, Request, RulesChange};
 use beanpole_protocol::{TubePattern, canonical_rule};
 
 type Values = BTreeMap<String, String>;
@@ -24,7 +25,7 @@ impl Declaration {
 
 /// Runs on the leader. The error says which rules are not in force.
 pub(crate) async fn follow(
-    leader: &dyn Administrator,
+    leader: &dyn Member,
     declaration: &Declaration,
     survey: &Survey,
 ) -> Result<(), String> {
@@ -61,6 +62,10 @@ pub(crate) async fn follow(
         if let Reply::Refused { reason, .. } = reply {
             outcome =
                 outcome.and(Err(format!("cannot set the declared rules of {pattern}: {reason}")));
+            // Without a quorum, each further pattern would wait for a timeout, and delay a recovery.
+            if leader.local_status().phase != PHASE_SERVING {
+                break;
+            }
             pending.push(pattern);
         }
     }

@@ -106,12 +106,15 @@ impl Peers {
         if self.takes_puts.load(Ordering::Relaxed) {
             return;
         }
-        let (members, (_, generation)) = (member.local_status().members.len(), member.ca());
-        let is_alone = generation > 0 && declaration.peers.len() > 1 && members <= 1;
+        let own = self.member_report(member, &member.local_status());
+        // There are no voters until the log is read.
+        let is_starting = own.generation > 0 && own.voters.is_empty();
+        let is_alone =
+            declaration.peers.len() > 1 && (is_starting || fate::is_restored_alone(&own));
         self.takes_puts.store(!is_alone, Ordering::Relaxed);
         member.refuse_puts(is_alone);
         let why = "puts get DRAINING until a second peer joins this restored member: start the others empty";
-        self.note(Source::Restore, (is_alone && members == 1).then(|| why.to_owned()));
+        self.note(Source::Restore, (is_alone && !is_starting).then(|| why.to_owned()));
     }
 
     /// Follows the declaration. Never completes.

@@ -58,7 +58,7 @@ impl Peers {
                 }
                 Verdict::After(other) => format!("{other} is stopping"),
                 Verdict::Unknown(other) => {
-                    format!("{other} may be stopping too: does it have the same secret?")
+                    format!("{other} may be stopping too: is it declared, with the same secret?")
                 }
                 Verdict::Claim => match self.claim(server, addresses()).await {
                     Ok(()) => return,

@@ -1,14 +1,20 @@
 //! The pure decisions. Peers are letters, and a list is a word.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
-use crate::declaration::{Declaration, DeclaredSecret};
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+
+use crate::declaration::{Declaration, DeclaredClient, DeclaredSecret};
 use crate::fate::{self, Fate};
 use crate::formation::{self, Step};
-use crate::plan;
 use crate::report::{MemberReport, Promise, Report, Stop, Survey};
 use crate::stop::{self, Verdict};
-use beanpole_protocol::admin::{ClusterStatus, Contact, MemberStatus, Request, Role};
+use crate::{Member, Peers, plan, rules};
+use beanpole_protocol::admin::{
+    Administrator, ClusterStatus, Contact, MemberStatus, Reply, Request, Role,
+};
 
 fn list(letters: &str) -> BTreeSet<String> {
     letters.chars().map(String::from).collect()
@@ -295,4 +301,67 @@ fn members_stop_one_at_a_time_unless_all_are_stopping() {
         stop::decide("a", &status("abc", ""), &unanswered),
         Verdict::Unknown("c".to_owned())
     );
+}
+
+/// A restored member that has no quorum.
+#[derive(Default)]
+struct Restored {
+    status: ClusterStatus,
+    refuses_puts: AtomicBool,
+    changes: AtomicUsize,
+}
+
+impl Administrator for Restored {
+    fn execute(&self, request: Request) -> BoxFuture<'_, Reply> {
+        Box::pin(async move {
+            if matches!(request, Request::Rules) {
+                return Reply::Rules { rules: Vec::new() };
+            }
+            self.changes.fetch_add(1, Ordering::Relaxed);
+            Reply::refused("no leader")
+        })
+    }
+}
+
+impl Member for Restored {
+    fn local_status(&self) -> ClusterStatus {
+        self.status.clone()
+    }
+    fn ca(&self) -> (String, u64) {
+        (String::new(), 1)
+    }
+    fn log_end(&self) -> (u64, u64) {
+        (1, 1)
+    }
+    fn is_removed(&self, _: u64) -> bool {
+        false
+    }
+    fn enrol(&self) -> BoxFuture<'_, Result<u64, String>> {
+        unreachable!()
+    }
+    fn admit(&self, _: &[DeclaredClient]) {}
+    fn refuse_puts(&self, refuses: bool) {
+        self.refuses_puts.store(refuses, Ordering::Relaxed);
+    }
+    fn expel(&self, _: &str) {}
+}
+
+#[test]
+fn a_restored_member_refuses_puts_until_its_learner_votes() {
+    let peers = Peers::new("a".to_owned(), declared("abc"));
+    let mut member = Restored { status: status("ab", ""), ..Restored::default() };
+    for (role, refuses) in [(Role::Learner, true), (Role::Follower, false)] {
+        member.status.members[1].role = role;
+        peers.admit_clients(&member);
+        assert_eq!(member.refuses_puts.load(Ordering::Relaxed), refuses);
+    }
+}
+
+#[test]
+fn without_a_quorum_only_one_pattern_is_tried() {
+    let (member, mut declaration) = (Restored::default(), declared("abc"));
+    let values = || [("max_jobs".to_owned(), "1".to_owned())].into();
+    declaration.tubes = list("xyz").into_iter().map(|pattern| (pattern, values())).collect();
+    assert!(rules::follow(&member, &declaration, &Survey::new()).now_or_never().unwrap().is_err());
+    assert_eq!(member.changes.into_inner(), 1);
 }

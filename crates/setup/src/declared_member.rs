@@ -17,7 +17,7 @@ use super::layout::Layout;
 use super::member::{ADDRESS, create_keys, finish, save_keys};
 use super::replacement::Replacement;
 use beanpole_admin::Remote;
-use beanpole_peers::{DeclaredSecret, Fate, MEMBER_TOKEN_NAME, Origin};
+use beanpole_peers::{DeclaredClient, DeclaredSecret, Fate, MEMBER_TOKEN_NAME, Origin};
 use beanpole_protocol::Credentials;
 use beanpole_protocol::admin::{AccessRequest, Request};
 use beanpole_storage::identity;
@@ -36,6 +36,9 @@ const FATES: [(Fate, &str); 4] = [
     (Fate::Superseded, "superseded"),
     (Fate::Recover, "recover"),
 ];
+
+/// Among the credentials: the last valid agents and operators, as JSON.
+const CLIENTS: &str = "declared-clients";
 
 const ASK_LIMIT: Duration = Duration::from_secs(5);
 
@@ -141,6 +144,25 @@ impl DeclaredMember {
         // A volume driver may have opened all files to the group, and the server refuses such a secret.
         keys.write(SECRET, &keys.read(SECRET)?)?;
         RealDisk.rename(&draft.config, config).map_err(cannot("write", config))
+    }
+
+    /// The clients of the last [`Self::save_clients`], if they can be read.
+    pub fn saved_clients(&self) -> Vec<DeclaredClient> {
+        serde_json::from_str(&self.layout.credentials().read(CLIENTS).unwrap_or_default())
+            .unwrap_or_default()
+    }
+
+    /// Saves the accepted clients, so that one whose table has a mistake keeps its access after a restart.
+    ///
+    /// # Errors
+    ///
+    /// The file cannot be written.
+    pub fn save_clients(&self, clients: &[DeclaredClient]) -> Result<(), SetupError> {
+        if !self.layout.has_data() || self.saved_clients() == clients {
+            return Ok(());
+        }
+        let json = serde_json::to_string(clients).expect("they have only strings and numbers");
+        self.layout.credentials().write(CLIENTS, &json)
     }
 
     /// The configuration file of a created member that is about to start as a declared one for the first time.

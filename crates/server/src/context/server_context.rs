@@ -259,6 +259,11 @@ impl ServerContext {
             .any(|it| it.load(Ordering::Relaxed))
     }
 
+    /// Whether new jobs could be lost to another restored peer.
+    pub(crate) fn awaits_peers(&self) -> bool {
+        self.awaits_peers.load(Ordering::Relaxed)
+    }
+
     /// Refuses puts while a restored, declared member `is_alone`.
     pub(crate) fn await_peers(&self, is_alone: bool) {
         self.awaits_peers.store(is_alone, Ordering::Relaxed);

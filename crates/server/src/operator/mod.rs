@@ -159,6 +159,11 @@ impl Operator {
                     "the body exceeds the maximum job size of {job_size_max} bytes (-z)"
                 ))
             }
+            Request::ChangeJobs(_) | Request::Put(_) if self.server.awaits_peers() => {
+                Reply::refused(
+                    "jobs cannot be changed until a second peer joins this restored member: start the others empty",
+                )
+            }
             Request::ChangeJobs(_)
             | Request::Put(_)
             | Request::Pause(_)
