@@ -12,7 +12,7 @@ use crate::testbed::{Client, PATIENCE};
 /// How long a put through an agent may take. One whose token is rejected keeps its clients waiting.
 const REPLY_WITHIN: Duration = Duration::from_secs(1);
 /// The application's permissions allow this tube, and no worker watches it.
-const PROBED_TUBE: &str = "mail.probe";
+pub(super) const PROBED_TUBE: &str = "mail.probe";
 
 /// A token or an invitation.
 pub(super) struct Credential {

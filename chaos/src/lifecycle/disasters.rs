@@ -2,8 +2,8 @@
 
 use anyhow::{Context, Result, ensure};
 
-use super::application::TUBES;
-use super::credential::names;
+use super::application::{TUBES, WORKED_TUBE};
+use super::credential::{PROBED_TUBE, names};
 use super::history::Event;
 use super::member::Member;
 use super::world::{MEMBERS, World};
@@ -24,7 +24,12 @@ pub(super) fn recover(world: &mut World) -> Result<()> {
     world.operator.wait_for_members(&[first.0.host.address()])?;
     world.inspect_applications(&[])?;
     lost.iter_mut().try_for_each(Member::restart)?;
-    let writes = lost[0].writes(TUBES).context("the lost members form no quorum")?;
+    // An empty tube disappears with its counters when the old sessions expire.
+    for tube in [WORKED_TUBE, PROBED_TUBE] {
+        let put = lost[0].run(&["tube", "put", tube, "x", "--delay", "1h"]);
+        put.context("the lost members form no quorum")?;
+    }
+    let writes = lost[0].writes(TUBES)?;
     lost.iter().try_for_each(|member| expect_refusal(world, member))?;
 
     world.form_cluster(first, |world| world.provider.host("queue"))?;
