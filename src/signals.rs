@@ -24,3 +24,10 @@ impl Signals {
         .await;
     }
 }
+
+/// Handles SIGTERM and SIGINT from now on.
+pub(crate) fn stop_signals() -> io::Result<Signals> {
+    // The handler stays, so that a reload does not end a process that is still waiting for its cluster.
+    Signals::new(&[SignalKind::hangup()])?;
+    Signals::new(&[SignalKind::terminate(), SignalKind::interrupt()])
+}

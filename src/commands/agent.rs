@@ -16,7 +16,7 @@ use super::error::UsageError;
 use super::exit::{EXIT_ADDRESS, Step, end, failed, print, setup_failed, usage};
 use super::values::{TOKEN_HELP, seconds_up_to};
 use crate::http::MetricsPort;
-use crate::signals::Signals;
+use crate::signals::{Signals, stop_signals};
 use crate::{logging, reload};
 use beanpole_agent::{Figures, Libraries};
 use beanpole_client::{Client, Options, OptionsError, Security};
@@ -329,7 +329,7 @@ impl Arguments {
 
 /// The first process of a container ignores the signals that it does not handle, and this wait can be long.
 async fn join_declared(dir: &Path, access: &DeclaredAccess) -> Result<Start, SetupError> {
-    let mut signals = crate::server::stop_signals()
+    let mut signals = stop_signals()
         .map_err(|error| SetupError::Refused(format!("cannot install signal handlers: {error}")))?;
     tokio::select! {
         biased;

@@ -20,6 +20,7 @@ use super::server::server_failed;
 use crate::http::MetricsPort;
 use crate::logging;
 use crate::server::{self, Declared, RunError};
+use crate::signals::stop_signals;
 use beanpole_admin::AdminSocket;
 use beanpole_config::{
     Loaded, LogFormat, MemberFlags, PORT_DEFAULT, Settings, check_new_member, metrics_of_server,
@@ -99,7 +100,7 @@ impl Arguments {
         }
         open_files::raise_limit();
         block_on(async {
-            let mut stop = server::stop_signals().map_err(failed)?;
+            let mut stop = stop_signals().map_err(failed)?;
             let member = DeclaredMember::open(self.data_dir.clone(), address).map_err(unusable)?;
             // All hosts have the same mistake, so refusing to restart would end in an outage.
             if let Some(why) = invalid_table {

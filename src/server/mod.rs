@@ -4,7 +4,7 @@ mod process;
 mod run;
 
 pub use beanpole_server::BindError;
+pub(crate) use process::Declared;
 pub use process::RunError;
-pub(crate) use process::{Declared, stop_signals};
 pub use run::run;
 pub(crate) use run::{run_with, serve};

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::signal::unix::SignalKind;
 
 use crate::reload;
-use crate::signals::Signals;
+use crate::signals::{Signals, stop_signals};
 use beanpole_config::{AddedSettings, Config};
 use beanpole_peers::Peers;
 use beanpole_raft::StartError;
@@ -84,13 +84,6 @@ pub(crate) struct Declared {
     /// The longest delay of a stop, and the part of it in which a new peer list may remove the member.
     pub(crate) stop_wait: Duration,
     pub(crate) leave_wait: Duration,
-}
-
-/// Handles SIGTERM and SIGINT from now on.
-pub(crate) fn stop_signals() -> io::Result<Signals> {
-    // The handler stays, so that a reload does not end a process that is still waiting for its cluster.
-    Signals::new(&[SignalKind::hangup()])?;
-    Signals::new(&[SignalKind::terminate(), SignalKind::interrupt()])
 }
 
 /// The signals that the server handles. Rust ignores SIGPIPE by itself.

@@ -15,6 +15,7 @@ mod bootstrap;
 mod declaration;
 mod fate;
 mod formation;
+mod member;
 mod peers;
 mod plan;
 mod report;
@@ -28,9 +29,9 @@ mod wire;
 pub use bootstrap::{Keys, Origin};
 pub use declaration::{Declaration, DeclaredClient, DeclaredSecret, MEMBER_TOKEN_NAME};
 pub use fate::Fate;
+pub use member::Member;
 pub use peers::Peers;
 pub use report::Introduction;
-pub use running::Member;
 #[doc(hidden)]
 pub use wire::decode_for_fuzzing;
 pub use wire::{PROBE_BYTE, introduction};

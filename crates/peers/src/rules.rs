@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 
 use crate::declaration::Declaration;
+use crate::member::Member;
 use crate::report::{Survey, members};
-use crate::running::Member;
 use beanpole_protocol::admin::{PHASE_SERVING, Reply, Request, RulesChange};
 use beanpole_protocol::{TubePattern, canonical_rule};
 

@@ -4,46 +4,19 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use futures_util::future::BoxFuture;
 use tokio::time::sleep;
 
-use crate::declaration::{CORE_PEERS, Declaration, DeclaredClient};
+use crate::declaration::{CORE_PEERS, Declaration};
 use crate::fate::{self, Fate};
+use crate::member::Member;
 use crate::peers::{Peers, ROUND, SHORT_ROUND, Source};
 use crate::report::{Answer, Introduction, MemberReport, Question, Survey, members};
 use crate::{plan, rules, wire};
-use beanpole_protocol::admin::{Administrator, ClusterStatus, PHASE_SERVING, Reply, Request, Role};
+use beanpole_protocol::admin::{ClusterStatus, PHASE_SERVING, Reply, Request, Role};
 use beanpole_tls::Stream;
 
 /// For how many rounds a member whose server has ended asks the others about its fate.
 const FATE_ROUNDS: u32 = 5;
-
-/// A running member.
-pub trait Member: Administrator {
-    /// Its own view of the cluster, without asking the leader.
-    fn local_status(&self) -> ClusterStatus;
-
-    /// Its CA certificate and its generation.
-    fn ca(&self) -> (String, u64);
-
-    /// The term and the index of its last log entry.
-    fn log_end(&self) -> (u64, u64);
-
-    /// Whether it has applied the removal of this member.
-    fn is_removed(&self, member: u64) -> bool;
-
-    /// As the leader, commits a new member id. The error is for people.
-    fn enrol(&self) -> BoxFuture<'_, Result<u64, String>>;
-
-    /// Accepts the tokens of these clients, in place of those that were declared before.
-    fn admit(&self, clients: &[DeclaredClient]);
-
-    /// Starts or stops answering puts with `DRAINING`.
-    fn refuse_puts(&self, refuses: bool);
-
-    /// Ends the server.
-    fn expel(&self, reason: &str);
-}
 
 impl Peers {
     /// Answers a connection to the member port that begins with [`PROBE_BYTE`](crate::PROBE_BYTE).
