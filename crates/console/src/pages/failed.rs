@@ -54,13 +54,16 @@ pub(crate) async fn show(visit: &Visit) -> Result<Answer, Failure> {
     let (filter, contains) = (Filter::read(fields)?, fields.raw("contains").to_owned());
     let summary = member.failed(FailedSelection::default()).await?;
     let group = summary.groups.iter().find(|group| Filter::of(group) == filter);
+    // Sorting a group reads all jobs of the tube that it is in.
+    let elsewhere = summary.groups.iter().filter(|it| group.is_some_and(|own| own.tube != it.tube));
+    let scanned = summary.jobs.saturating_sub(elsewhere.map(|it| it.jobs).sum());
     let searched = Some(contains.clone()).filter(|text| !text.is_empty());
     let mut request = JobsRequest {
         selection: JobSelection { contains: searched, ..filter.selection() },
         // A cursor belongs to one order.
         is_newest_first: match fields.filled("after") {
             Some(_) => fields.text("order") == "newest",
-            None => group.map_or(summary.jobs, |group| group.jobs) <= SORTED_JOBS_MAX,
+            None => scanned <= SORTED_JOBS_MAX,
         },
         after: fields.filled("after"),
         ..JobsRequest::default()
