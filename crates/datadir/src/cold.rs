@@ -163,7 +163,8 @@ impl ColdRuns {
 
 impl ColdJobs for ColdRuns {
     fn store(&mut self, jobs: Vec<(JobId, Job)>) {
-        let records = jobs.into_iter().map(|(id, job)| record(id, job)).collect();
+        let mut buffer = Vec::new();
+        let records = jobs.into_iter().map(|(id, job)| record(id, job, &mut buffer)).collect();
         self.with(|set| set.seal(records));
     }
 
@@ -244,16 +245,17 @@ fn group(Shelf { tube, order }: Shelf) -> Group {
     Group { tube: tube.number(), kind }
 }
 
-fn record(id: JobId, mut job: Job) -> runs::Record {
+/// Encoding into a reused `buffer` saves the allocations of a growing one.
+fn record(id: JobId, mut job: Job, buffer: &mut Vec<u8>) -> runs::Record {
     let (shelf, (order, _)) = job.shelf(id).expect("a reserved job is never cold");
     let body = match job.replace_body(Body::Here(Bytes::new())) {
         Body::Here(bytes) => runs::RecordBody::Given(bytes),
         Body::Cold(at) => runs::RecordBody::At(pointer(at)),
     };
-    let mut facts = Vec::new();
-    codec::append(&job, &mut facts);
+    buffer.clear();
+    codec::append(&job, buffer);
     let place = runs::Place { group: group(shelf), order, id: id.0 };
-    runs::Record { place, facts: facts.into(), body }
+    runs::Record { place, facts: Bytes::copy_from_slice(buffer), body }
 }
 
 pub(crate) fn job(found: &Found, body: BodyPointer) -> Job {

@@ -13,6 +13,7 @@ use super::excerpts::{Excerpts, RecordKey};
 use super::format;
 use super::lru::Lru;
 use super::pages::{Block, BlockEntry, Excerpt};
+use super::read_ahead::ReadAhead;
 use super::read_range::ReadRange;
 use super::record::{BodyPointer, RunUid};
 use beanpole_planted::{self as planted, Bug};
@@ -77,6 +78,7 @@ pub(super) struct OpenFile {
     pub(super) file: Arc<dyn DiskFile>,
     /// The bodies that were read lately, and are still in the system's cache.
     bodies_read: Mutex<ReadRange>,
+    ahead: Mutex<ReadAhead>,
 }
 
 /// A page by its file and offset.
@@ -159,7 +161,8 @@ impl Files {
             ErrorKind::NotFound => Part::Run.fault(&path, Fault::Missing),
             _ => Part::Run.fault(&path, Fault::Io { action: "open", source: error }),
         })?;
-        let open = Arc::new(OpenFile { file, bodies_read: Mutex::default() });
+        let open =
+            Arc::new(OpenFile { file, bodies_read: Mutex::default(), ahead: Mutex::default() });
         self.open.lock().insert(uid, open.clone(), 1);
         Ok(open)
     }
@@ -197,15 +200,19 @@ impl Files {
             return Err(damaged());
         }
         let open = self.open(at.file)?;
-        let bytes = self.read_from(&open, at.file, at.offset, at.length as usize)?;
+        // The lock is not held during a read, for which the main thread would have to wait.
+        let mut ahead = std::mem::take(&mut *open.ahead.lock());
+        let read = |offset, length| self.read_from(&open, at.file, offset, length);
+        let bytes = ahead.body(at.offset, at.length as usize, bodies_end, read)?;
         if crc32fast::hash(&bytes) != at.crc && !planted::is(Bug::RunCrcIgnored) {
             return Err(damaged());
         }
+        *open.ahead.lock() = ahead;
         let used_up = open.bodies_read.lock().add(at.offset, at.length);
         if let Some(range) = used_up {
             open.file.forget_cached(range);
         }
-        Ok(Bytes::from(bytes))
+        Ok(bytes)
     }
 
     /// Has the system begin to read a page of this length, unless it is in the cache here.

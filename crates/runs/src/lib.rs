@@ -28,6 +28,7 @@ mod lookup;
 mod lru;
 mod pages;
 mod plan;
+mod read_ahead;
 mod read_range;
 mod reader;
 mod record;

@@ -51,7 +51,7 @@ pub(super) struct BlockRecord {
 
 /// A block of records.
 pub(super) struct Block {
-    bytes: Vec<u8>,
+    bytes: Bytes,
     /// The ordinal of its first record.
     pub(super) first: u32,
     /// The offsets of its records in the payload.
@@ -223,7 +223,7 @@ impl Block {
             start = facts_at(payload, start)?.end;
         }
         let fits = start == payload.len() && starts.len() == count && count > 0;
-        fits.then_some(Self { bytes, first, starts })
+        fits.then_some(Self { bytes: bytes.into(), first, starts })
     }
 
     /// The number of records.
@@ -240,8 +240,9 @@ impl Block {
         place_at(&self.bytes, self.start(position))
     }
 
+    /// The record shares the block's memory, so that a scan allocates nothing for it.
     pub(super) fn record(&self, position: usize) -> BlockRecord {
-        record_at(&self.bytes, self.start(position))
+        record_at(&self.bytes, self.start(position), |facts| self.bytes.slice_ref(facts))
     }
 
     /// Copies the records of a group from `position` on, up to `bytes_max`. `None` if that is no record.
@@ -274,7 +275,7 @@ impl Block {
 
     /// Its memory, bytes.
     pub(super) fn resident_bytes(&self) -> usize {
-        self.bytes.capacity() + self.starts.capacity() * size_of::<u16>()
+        self.bytes.len() + self.starts.capacity() * size_of::<u16>()
     }
 
     fn start(&self, position: usize) -> usize {
@@ -288,7 +289,7 @@ impl Excerpt {
     }
 
     pub(super) fn record(&self) -> BlockRecord {
-        record_at(&self.bytes, self.start)
+        record_at(&self.bytes, self.start, Bytes::copy_from_slice)
     }
 
     /// Moves on by so many records. `None` if it ends earlier.
@@ -308,7 +309,7 @@ impl Excerpt {
     }
 }
 
-fn record_at(bytes: &[u8], start: usize) -> BlockRecord {
+fn record_at(bytes: &[u8], start: usize, own: impl Fn(&[u8]) -> Bytes) -> BlockRecord {
     let rest = start + PLACE_BYTES;
     BlockRecord {
         place: place_at(bytes, start),
@@ -316,7 +317,7 @@ fn record_at(bytes: &[u8], start: usize) -> BlockRecord {
         length: u32_at(bytes, rest + 8),
         crc: u32_at(bytes, rest + 12),
         file: u32_at(bytes, rest + 16),
-        facts: Bytes::copy_from_slice(&bytes[checked_facts_at(bytes, start)]),
+        facts: own(&bytes[checked_facts_at(bytes, start)]),
     }
 }
 
