@@ -73,6 +73,11 @@ const SLEEP_MAX: Duration = Duration::from_secs(1);
 /// jobs that become due in quick succession would each cost an entry and an fsync.
 const ADVANCE_GAP: Duration = Duration::from_millis(2);
 
+/// After such an entry has taken [`ADVANCE_LONG`], the next one waits this long. A read that arrived
+/// meanwhile could otherwise lose the race for its read index, and wait for that entry too.
+const ADVANCE_PAUSE: Duration = Duration::from_millis(1);
+const ADVANCE_LONG: Duration = Duration::from_millis(10);
+
 /// Estimates the logical time from the other members' clocks. Used if this process has had no
 /// leader since it started.
 pub(super) type Estimates =
@@ -202,6 +207,8 @@ struct Term<'a> {
     proposed_at: LogicalTime,
     /// An entry that only advances time is in flight.
     is_advancing: bool,
+    /// The end of the last [`ADVANCE_PAUSE`].
+    paused_until: LogicalTime,
     refusals: u32,
     metrics: ServerMetrics,
 }
@@ -228,6 +235,7 @@ impl<'a> Term<'a> {
             prechecked: Prechecked::default(),
             proposed_at: LogicalTime(0),
             is_advancing: false,
+            paused_until: LogicalTime(0),
             refusals: 0,
             metrics,
         }
@@ -321,7 +329,8 @@ impl<'a> Term<'a> {
         }
         self.gather(now);
         let is_advance = self.away_at.is_none() && !self.next.is_due(&self.proposer.inbox, now);
-        if is_advance && (self.is_advancing || !self.proposer.is_due(now)) {
+        let must_wait = self.is_advancing || now < self.paused_until;
+        if is_advance && (must_wait || !self.proposer.is_due(now)) {
             return None;
         }
         self.is_advancing |= is_advance;
@@ -417,6 +426,7 @@ impl<'a> Term<'a> {
         let must_wait = (PROPOSALS_ALWAYS..PROPOSALS_MAX).contains(&self.in_flight.len());
         let next_at = must_wait.then(|| self.next_at());
         let deadline = self.proposer.replica.deadline(ADVANCE_GAP).filter(|_| !self.is_advancing);
+        let deadline = deadline.map(|it| it.max(self.paused_until));
         let coming = [next_at, deadline, self.next.held_until()]
             .into_iter()
             .flatten()
@@ -431,6 +441,10 @@ impl<'a> Term<'a> {
             Ok(Ok(_)) => {
                 self.away_at.take_if(|at| *at <= proposal.at);
                 self.refusals = 0;
+                let now = proposal.is_advance.then(|| self.proposer.clock.now());
+                if let Some(now) = now.filter(|now| now.since(proposal.at) >= ADVANCE_LONG) {
+                    self.paused_until = now.after(ADVANCE_PAUSE);
+                }
                 return Ok(());
             }
             Ok(Err(
