@@ -120,6 +120,10 @@ impl Replacement {
             let given = give(&draft, owner).and_then(|()| give(&dir.join(LOCK), owner));
             given.map_err(cannot("change the owner of", &draft))?;
         }
+        // systemd does this only for the default directory.
+        if self.layout.is_service {
+            Service::MEMBER.hand_over(dir)?;
+        }
         let renamed = RealDisk.rename(&draft, &dir.join(COMPLETE));
         renamed.and_then(|()| exchange(dir)).map_err(cannot("replace the contents of", dir))
     }
