@@ -191,3 +191,16 @@ fn another_invitation_does_not_take_a_host_back_to_a_disk_from_before_a_rotation
     let ended = host.run(&agent_line(&host, &token));
     assert!(ended.stderr.contains("a rotation has replaced"), "{ended:?}");
 }
+
+#[test]
+fn an_invitation_from_before_a_rotation_works_on_a_host_that_has_the_new_ca() {
+    let ((member, _server), host) = (first_member(""), Machine::new());
+    let token = member.invite("--agent web --allow put=*");
+    member.output("cluster rotate");
+    drop(agent(&host, &member.invite(&FLEET.replace("web", "other"))));
+    let read = |file: &str| std::fs::read_to_string(host.path("beanpole/agent").join(file));
+    let rotated = read("ca.pem").unwrap();
+    let _agent = agent(&host, &token);
+    assert_eq!(read("ca.pem").unwrap(), rotated);
+    assert!(read("token").unwrap().starts_with("web"));
+}

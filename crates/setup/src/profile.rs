@@ -215,17 +215,7 @@ impl Profile {
         cluster: Pinned<'_>,
         token: &JoinToken,
     ) -> Result<Self, SetupError> {
-        // A restore from before the rotation also has the old CA, but a higher generation.
-        let generation = dir.find(KeyFiles::GENERATION)?.and_then(|it| it.trim().parse().ok());
-        if cluster.generation() <= generation.unwrap_or(0)
-            && dir.find(CERTIFICATE)?.is_some_and(|chain| is_replaced(&cluster.ca, &chain))
-        {
-            return Err(SetupError::Refused(format!(
-                "this join token leads to a CA that a rotation has replaced: use a current token. To trust that CA \
-                 again, empty {}",
-                dir.0.display()
-            )));
-        }
+        let cluster = cluster.without_replaced_ca(&dir).await?;
         let key = dir.find(KEY)?.unwrap_or_else(new_key);
         let (reply, secret) = cluster.redeem(&dir, Some(signing_request(&key)?)).await?;
         let AccessReply::Client { name, certificate } = reply else {

@@ -6,11 +6,12 @@ use std::sync::Arc;
 use super::error::SetupError;
 use super::files::Directory;
 use super::retries::Retries;
+use super::succession::{CA, CERTIFICATE};
 use super::token::{JoinToken, Secret};
 use beanpole_admin::{AskError, Remote, fetch_ca, fetch_former_cas, survey};
 use beanpole_protocol::admin::{AccessReply, AccessRequest, Reply, Request};
 use beanpole_system::disk::{RealDisk, remove_if_there};
-use beanpole_tls::{Tls, certificates, fingerprint};
+use beanpole_tls::{KeyFiles, Tls, certificates, fingerprint, is_replaced};
 
 /// A cluster whose CA is the one that a join token pins.
 pub(crate) struct Pinned<'a> {
@@ -69,6 +70,26 @@ impl<'a> Pinned<'a> {
         errors.dedup();
         let source = io::Error::other(errors.join("; "));
         Err(AskError::Nobody { path: token.addresses.join(", ").into(), source }.into())
+    }
+
+    /// If the profile in `dir` has followed a rotation that replaced the pinned CA, the members must prove that they
+    /// have the profile's CA. They could be disks from before the rotation.
+    pub(crate) async fn without_replaced_ca(self, dir: &Directory) -> Result<Self, SetupError> {
+        // A restore from before the rotation also has the old CA, but a higher generation.
+        if self.generation() > KeyFiles::generation_in(&dir.0).unwrap_or(0)
+            || !dir.find(CERTIFICATE)?.is_some_and(|chain| is_replaced(&self.ca, &chain))
+        {
+            return Ok(self);
+        }
+        let ca = dir.read(CA)?;
+        let tls = Arc::new(Tls::trusting(CA, &ca)?);
+        Self::at(self.token, (ca, tls), self.addresses).await.map_err(|_| {
+            SetupError::Refused(format!(
+                "this join token leads to a CA that a rotation has replaced: use a current token. To trust that CA \
+                 again, empty {}",
+                dir.0.display()
+            ))
+        })
     }
 
     /// Whether `ca` is its CA, or one that a rotation has replaced.
