@@ -78,6 +78,21 @@ fn an_archive_is_checked_and_restored_from_a_file_or_standard_input() {
 }
 
 #[test]
+fn an_archive_of_several_backups_is_refused() {
+    let scratch = tempfile::tempdir().expect("a temporary directory");
+    let [one, both, data] = ["one", "both.tar", "restored"].map(|it| scratch.path().join(it));
+    let single = File::open(archive(scratch.path())).expect("it exists");
+    tar::Archive::new(single).unpack(&one).expect("it is an archive");
+    let mut builder = tar::Builder::new(File::create(&both).expect("it can be written"));
+    for name in ["monday", "tuesday"] {
+        builder.append_dir_all(name, &one).expect("it can be written");
+    }
+    builder.finish().expect("it can be written");
+    let refused = run(&["restore"], &[("--from", &both), ("--data-dir", &data)]);
+    assert!(refused.code == Some(1) && refused.stderr.contains("several backups"), "{refused:?}");
+}
+
+#[test]
 fn a_truncated_or_foreign_archive_is_refused() {
     let scratch = tempfile::tempdir().expect("a temporary directory");
     let (archive, data) = (archive(scratch.path()), scratch.path().join("restored"));
