@@ -107,7 +107,8 @@ impl Arguments {
                 if self.check_config || !member.layout.has_data() {
                     return Err(usage(why));
                 }
-                peers.declare(read_declaration(&self.declaration, &member.saved_clients()));
+                let saved = member.saved_clients(&peers.declaration().secret);
+                peers.declare(read_declaration(&self.declaration, &saved));
             }
             self.check_conversion(&member)?;
             if !self.check_config {
@@ -218,10 +219,15 @@ async fn reload(peers: Arc<Peers>, path: PathBuf) {
 
 /// Never completes. It is apart from `reload`, so that a hung data disk does not delay a revocation.
 async fn save_clients(peers: Arc<Peers>, member: DeclaredMember) {
+    let mut saved = None;
     loop {
-        let (member, declaration) = (member.clone(), peers.declaration());
-        // The server reports a full or failing disk, and the next round retries.
-        drop(task::blocking(move || member.save_clients(&declaration.clients)).await);
+        let declaration = peers.declaration();
+        if !saved.as_ref().is_some_and(|it| Arc::ptr_eq(it, &declaration)) {
+            let (member, new) = (member.clone(), Arc::clone(&declaration));
+            // The server reports a full or failing disk, and the next round retries.
+            let result = task::blocking(move || member.save_clients(&new)).await;
+            saved = matches!(result, Ok(Ok(()))).then_some(declaration);
+        }
         tokio::time::sleep(RELOAD_INTERVAL).await;
     }
 }

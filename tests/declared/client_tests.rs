@@ -58,7 +58,7 @@ fn permissions_secrets_and_rules_follow_the_declaration() {
     agent.until_reply(PUT, "INSERTED");
     // A mistake in its own table leaves the agent as it is, and one in another does not delay its revocation.
     scene.declare(3, &APP.replace("put=*", "putt=*"));
-    (0..3).for_each(|host| drop(scene.until_logged(host, "ignoring an invalid table")));
+    (0..3).for_each(|host| drop(scene.until_logged(host, "last valid contents stay in force")));
     scene.agent().until_reply(PUT, "INSERTED");
     (0..3).for_each(|host| scene.kill(host));
     scene.form();

@@ -95,22 +95,25 @@ impl File {
         }
         let mut invalid = Vec::new();
         let agents = self.agents.iter().map(|it| ("agents", it));
-        for (table, (name, client)) in
-            agents.chain(self.operators.iter().map(|it| ("operators", it)))
-        {
-            let checked =
-                client.clone().try_into::<Client>().map_err(|it| it.message().to_owned()).and_then(
-                    |client| {
-                        let allow = permissions(table == "agents", client.allow.as_deref())?;
-                        let client = DeclaredClient::new(name, secret(&client.secret_file)?, allow);
-                        check_client(&client, &declaration)?;
-                        Ok(client)
-                    },
-                );
-            match checked {
+        let tables = agents.chain(self.operators.iter().map(|it| ("operators", it)));
+        let read = |table: &str, name: &str, client: &Value| {
+            let client: Client =
+                client.clone().try_into().map_err(|it: toml::de::Error| it.message().to_owned())?;
+            let allow = permissions(table == "agents", client.allow.as_deref())?;
+            Ok::<_, String>(DeclaredClient::new(name, secret(&client.secret_file)?, allow))
+        };
+        let mut tables: Vec<_> = tables
+            .map(|(table, (name, client))| (table, name, client, read(table, name, client)))
+            .collect();
+        // Of two tables with one secret or name, the one that has just taken it is invalid.
+        let is_new = |client: &DeclaredClient| {
+            !before.iter().any(|it| it.name == client.name && it.secret == client.secret)
+        };
+        tables.sort_by_key(|(.., read)| read.as_ref().is_ok_and(is_new));
+        for (table, name, client, read) in tables {
+            match read.and_then(|it| Ok(check_client(&it, &declaration).map(|()| it)?)) {
                 Ok(client) => declaration.clients.push(client),
                 Err(why) => {
-                    invalid.push(format!("[{table}.{name}]: {why}"));
                     let kept =
                         before.iter().find(|it| it.name == format!("{MEMBER_TOKEN_NAME}.{name}"));
                     // Whoever empties `allow` means to take the access away.
@@ -118,10 +121,13 @@ impl File {
                         client.get("allow").and_then(Value::as_array).is_some_and(Vec::is_empty);
                     let kept =
                         kept.filter(|it| !is_emptied && check_client(it, &declaration).is_ok());
+                    let note = kept.map_or("", |_| " (its last valid contents stay in force)");
+                    invalid.push(format!("[{table}.{name}]: {why}{note}"));
                     declaration.clients.extend(kept.cloned());
                 }
             }
         }
+        declaration.clients.sort_by(|one, other| one.name.cmp(&other.name));
         for (pattern, rules) in &self.tubes {
             match (TubePattern::new(pattern).map_err(|it| it.to_string()), tube_rules(rules)) {
                 (Ok(pattern), Ok(rules)) => {
@@ -172,7 +178,7 @@ fn check_client(client: &DeclaredClient, earlier: &Declaration) -> Result<(), &'
         return Err("invalid name: expected a short one of letters, digits and -+/;.$_()");
     }
     if earlier.clients.iter().any(|it| it.name == client.name) {
-        return Err("an agent has the same name");
+        return Err("another client has the same name");
     }
     match client.secret == earlier.secret
         || earlier.clients.iter().any(|it| it.secret == client.secret)
@@ -218,6 +224,25 @@ mod tests {
         assert_eq!(read.peers, ["queue-1:11390", "10.0.0.2:12390", "[::1]:11390", "[::2]:12390"]);
         assert_eq!((&*read.clients[0].name, &*read.clients[0].allow), ("declared.backup", "admin"));
         assert_eq!(read.tubes["mail.*"]["max_failures"], "3");
+    }
+
+    #[test]
+    fn a_copied_table_does_not_take_the_secret_of_a_running_client() {
+        let dir = tempfile::tempdir().unwrap();
+        let write = |name: &str, text: &str| std::fs::write(dir.path().join(name), text).unwrap();
+        ["s", "t", "u"].into_iter().for_each(|name| write(name, &name.repeat(32)));
+        let web = "peers = ['a']\nsecret_file = 's'\n[agents.web]\nsecret_file = 't'\nallow = ['put=mail']\n";
+        let billing =
+            |file: &str| format!("[agents.billing]\nsecret_file = '{file}'\nallow = ['work=*']");
+        let path = dir.path().join("cluster.toml");
+        for earlier in [String::new(), billing("u")] {
+            write("cluster.toml", &format!("{web}{earlier}"));
+            let before = read_declaration(&path, &[]).unwrap().clients;
+            write("cluster.toml", &format!("{web}{}", billing("t")));
+            let after = read_declaration(&path, &before).unwrap();
+            assert!(after.invalid_table.unwrap().contains("[agents.billing]: the members or"));
+            assert_eq!(after.clients, before);
+        }
     }
 
     #[test]

@@ -74,9 +74,9 @@ impl Peers {
     /// Replaces the declaration. After an error, the previous one stays in force.
     pub fn declare(&self, read: Result<Declaration, String>) {
         let error = match &read {
-            Ok(new) => new.invalid_table.as_ref().map(|why| {
-                format!("ignoring an invalid table, whose last valid contents stay in force: {why}")
-            }),
+            Ok(new) => {
+                new.invalid_table.as_ref().map(|why| format!("ignoring an invalid table: {why}"))
+            }
             Err(why) => Some(format!("keeping the last valid declaration: {why}")),
         };
         self.note(Source::File, error);

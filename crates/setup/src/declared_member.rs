@@ -17,11 +17,14 @@ use super::layout::Layout;
 use super::member::{ADDRESS, create_keys, finish, save_keys};
 use super::replacement::Replacement;
 use beanpole_admin::Remote;
-use beanpole_peers::{DeclaredClient, DeclaredSecret, Fate, MEMBER_TOKEN_NAME, Origin};
+use beanpole_peers::{
+    Declaration, DeclaredClient, DeclaredSecret, Fate, MEMBER_TOKEN_NAME, Origin,
+};
 use beanpole_protocol::Credentials;
 use beanpole_protocol::admin::{AccessRequest, Request};
 use beanpole_storage::identity;
 use beanpole_system::disk::{Disk, RealDisk, remove_if_there};
+use beanpole_tls::SealingKey;
 use beanpole_tls::Tls;
 
 const CONFIG: &str = "declared.toml";
@@ -146,23 +149,30 @@ impl DeclaredMember {
         RealDisk.rename(&draft.config, config).map_err(cannot("write", config))
     }
 
-    /// The clients of the last [`Self::save_clients`], if they can be read.
-    pub fn saved_clients(&self) -> Vec<DeclaredClient> {
-        serde_json::from_str(&self.layout.credentials().read(CLIENTS).unwrap_or_default())
-            .unwrap_or_default()
+    /// The clients of the last [`Self::save_clients`], if they can be read and the members' `secret` is the same.
+    pub fn saved_clients(&self, secret: &DeclaredSecret) -> Vec<DeclaredClient> {
+        let sealed = self.layout.credentials().read(CLIENTS).unwrap_or_default();
+        let json = clients_key(secret).open(&sealed, "").unwrap_or_default();
+        serde_json::from_str(&json).unwrap_or_default()
     }
 
     /// Saves the accepted clients, so that one whose table has a mistake keeps its access after a restart.
     ///
     /// # Errors
     ///
-    /// The file cannot be written.
-    pub fn save_clients(&self, clients: &[DeclaredClient]) -> Result<(), SetupError> {
-        if !self.layout.has_data() || self.saved_clients() == clients {
+    /// There is no queue yet, or the file cannot be written.
+    pub fn save_clients(&self, declaration: &Declaration) -> Result<(), SetupError> {
+        let Declaration { clients, secret, .. } = declaration;
+        if !self.layout.has_data() {
+            return Err(SetupError::Refused("the data directory has no queue yet".to_owned()));
+        }
+        if self.saved_clients(secret) == *clients {
             return Ok(());
         }
         let json = serde_json::to_string(clients).expect("they have only strings and numbers");
-        self.layout.credentials().write(CLIENTS, &json)
+        let (keys, sealed) = (self.layout.credentials(), clients_key(secret).seal(json, ""));
+        // The older file would bring back revoked secrets and permissions.
+        keys.write(CLIENTS, &sealed).inspect_err(|_| drop(keys.remove(CLIENTS)))
     }
 
     /// The configuration file of a created member that is about to start as a declared one for the first time.
@@ -288,7 +298,56 @@ impl DeclaredMember {
     }
 }
 
+/// A key rotation does not change the clients' secrets, so a discarded disk must not reveal them. The members' secret
+/// is not on it.
+fn clients_key(secret: &DeclaredSecret) -> SealingKey {
+    SealingKey::derive("beanpole", &secret.token(), CLIENTS)
+}
+
 pub(crate) fn credentials(name: &str, secret: &DeclaredSecret) -> Result<Credentials, SetupError> {
     Credentials::new(format!("{name} {}", secret.token()).as_bytes())
         .map_err(|error| SetupError::Invalid(error.to_string()))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    fn member() -> (tempfile::TempDir, DeclaredMember) {
+        let dir = tempfile::tempdir().unwrap();
+        let address = MemberAddress::of_peer("localhost", 11390).unwrap();
+        let member = DeclaredMember::open(Some(dir.path().to_owned()), address).unwrap();
+        fs::write(dir.path().join("identity"), "").unwrap();
+        (dir, member)
+    }
+
+    fn secret(letter: &str) -> DeclaredSecret {
+        DeclaredSecret::new(&letter.repeat(32)).unwrap()
+    }
+
+    fn with_client(letter: &str) -> Declaration {
+        let mut declaration = Declaration::new(Vec::new(), secret("m"));
+        declaration.clients.push(DeclaredClient::new("app", secret(letter), "put=*".to_owned()));
+        declaration
+    }
+
+    #[test]
+    fn saved_clients_cannot_be_read_without_the_members_secret() {
+        let ((_dir, member), declaration) = (member(), with_client("a"));
+        member.save_clients(&declaration).unwrap();
+        assert_eq!(member.saved_clients(&secret("m")), declaration.clients);
+        assert_eq!(member.saved_clients(&secret("a")), []);
+        assert!(!member.layout.credentials().read(CLIENTS).unwrap().contains("put=*"));
+    }
+
+    #[test]
+    fn a_secret_that_was_replaced_does_not_outlast_a_failed_save() {
+        let (_dir, member) = member();
+        member.save_clients(&with_client("a")).unwrap();
+        fs::create_dir(member.layout.credentials().path(CLIENTS).with_extension("new")).unwrap();
+        member.save_clients(&with_client("b")).unwrap_err();
+        assert_eq!(member.saved_clients(&secret("m")), []);
+    }
 }

@@ -22,6 +22,7 @@ mod loaded;
 mod pem;
 mod recovery;
 mod revocation;
+mod sealing;
 mod session;
 mod stream;
 mod tenure;
@@ -38,6 +39,7 @@ pub use identity::{Clients, Encryption, Tls};
 pub use issuer::{IssueError, Issuer, fingerprint, new_key, signing_request};
 pub use lineage::{certificates, is_replaced};
 pub use recovery::{KeyFiles, RecoveryKey};
+pub use sealing::SealingKey;
 pub use stream::Stream;
 pub use validation::Role;
 

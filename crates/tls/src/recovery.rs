@@ -8,14 +8,13 @@ use std::fmt;
 use std::io::ErrorKind;
 use std::path::Path;
 
-use aws_lc_rs::aead::{AES_256_GCM, Aad, NONCE_LEN, Nonce, RandomizedNonceKey};
-use aws_lc_rs::hkdf::{HKDF_SHA256, Salt};
 use beanpole_system::disk::read_small_file;
 use beanpole_system::text::hex;
 use sha2::{Digest, Sha256};
 
 use super::lineage;
 use super::pem::FileError;
+use super::sealing::{SealingKey, unhex};
 
 const CA: &str = "ca.pem";
 const CA_KEY: &str = "ca.key";
@@ -29,7 +28,6 @@ const SEALED: &[&str] = &[CA, CA_KEY, SECRET, KeyFiles::GENERATION, TOKENS];
 const BYTES_MAX: usize = 56 << 10;
 
 const PREFIX: &str = "beanpole-recovery-";
-const KEY_BYTES: usize = 32;
 const ID_BYTES: usize = 4;
 
 /// The shared files of a member's credentials directory.
@@ -38,7 +36,7 @@ pub struct KeyFiles(BTreeMap<&'static str, String>);
 
 /// Decrypts the [`KeyFiles`] in a backup.
 #[derive(Clone)]
-pub struct RecoveryKey([u8; KEY_BYTES]);
+pub struct RecoveryKey(SealingKey);
 
 impl KeyFiles {
     /// The directory of these files, in a data directory.
@@ -129,19 +127,13 @@ impl KeyFiles {
     /// Encrypts the files for a backup of `cluster`, in hexadecimal.
     pub fn seal(&self, cluster: &str) -> String {
         let file = |(name, text): (&str, &str)| format!("{name} {}\n{text}", text.len());
-        let mut bytes = self.files().map(file).collect::<String>().into_bytes();
-        let cipher = self.recovery_key().cipher();
-        let nonce = cipher.seal_in_place_append_tag(Aad::from(cluster), &mut bytes);
-        hex(nonce.expect("the system has random numbers").as_ref()) + &hex(&bytes)
+        self.recovery_key().0.seal(self.files().map(file).collect(), cluster)
     }
 
     /// Decrypts what [`Self::seal`] has returned; `None` if the key is wrong or anything was changed.
     pub fn unseal(sealed: &str, cluster: &str, key: &RecoveryKey) -> Option<Self> {
-        let mut bytes = unhex(sealed)?;
-        let (nonce, sealed) = bytes.split_at_mut_checked(NONCE_LEN)?;
-        let nonce = Nonce::try_assume_unique_for_key(nonce).ok()?;
-        let opened = key.cipher().open_in_place(nonce, Aad::from(cluster), sealed).ok()?;
-        let (mut rest, mut files) = (str::from_utf8(opened).ok()?, BTreeMap::new());
+        let opened = key.0.open(sealed, cluster)?;
+        let (mut rest, mut files) = (opened.as_str(), BTreeMap::new());
         while let Some((head, tail)) = rest.split_once('\n') {
             let (name, length) = head.split_once(' ')?;
             let (text, tail) = tail.split_at_checked(length.parse().ok()?)?;
@@ -160,17 +152,13 @@ impl RecoveryKey {
     /// The key of the cluster with this CA key and secret, as they are in their files.
     pub fn derive(ca_key: &str, secret: &str) -> Self {
         let input = format!("{}\n{}", ca_key.trim(), secret.trim());
-        let extracted = Salt::new(HKDF_SHA256, PREFIX.as_bytes()).extract(input.as_bytes());
-        let mut key = [0; KEY_BYTES];
-        let filled = extracted.expand(&[b"backup"], HKDF_SHA256).and_then(|it| it.fill(&mut key));
-        filled.expect("the key is as long as the hash");
-        Self(key)
+        Self(SealingKey::derive(PREFIX, &input, "backup"))
     }
 
     /// Reads what [`Self::reveal`] has returned; `None` if it is something else, or mistyped.
     pub fn parse(text: &str) -> Option<Self> {
         let (id, digits) = text.strip_prefix(PREFIX)?.split_once('-')?;
-        let key = Self(unhex(digits)?.try_into().ok()?);
+        let key = Self(SealingKey(unhex(digits)?.try_into().ok()?));
         key.id().eq_ignore_ascii_case(id).then_some(key)
     }
 
@@ -181,16 +169,12 @@ impl RecoveryKey {
 
     /// Names the key without revealing it, and is its checksum.
     pub fn id(&self) -> String {
-        hex(&Sha256::digest(self.0)[..ID_BYTES])
+        hex(&Sha256::digest(self.0.0)[..ID_BYTES])
     }
 
     /// The key as text, for its owner.
     pub fn reveal(&self) -> String {
-        format!("{PREFIX}{}-{}", self.id(), hex(&self.0))
-    }
-
-    fn cipher(&self) -> RandomizedNonceKey {
-        RandomizedNonceKey::new(&AES_256_GCM, &self.0).expect("the key has 256 bits")
+        format!("{PREFIX}{}-{}", self.id(), hex(&self.0.0))
     }
 }
 
@@ -212,12 +196,6 @@ fn find(path: &Path, bytes_max: usize) -> Result<Option<String>, FileError> {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         Err(error) => Err(FileError::new(path, error)),
     }
-}
-
-fn unhex(digits: &str) -> Option<Vec<u8>> {
-    let digit = |byte: &u8| char::from(*byte).to_digit(16);
-    let byte = |pair: &[u8]| Some((digit(&pair[0])? << 4 | digit(pair.get(1)?)?) as u8);
-    digits.as_bytes().chunks(2).map(byte).collect()
 }
 
 #[cfg(test)]
