@@ -1,5 +1,8 @@
 //! The state of members in a history.
 
+use std::thread;
+use std::time::Duration;
+
 use beanpole_chaos::clock::Clock;
 
 use super::scene::expect_service;
@@ -43,4 +46,31 @@ fn members_that_have_come_as_far_have_the_same_digest() {
     for file in ["1/log", "2/config.toml", "3/data/wal/hard"] {
         assert!(kept.path().join(file).is_file(), "{file}");
     }
+}
+
+#[test]
+fn the_restart_that_ends_a_join_does_not_look_like_a_crash() {
+    let _alone = alone();
+    let options = ClusterOptions { is_created: true, ..cluster_options() };
+    let program = options.program.clone();
+    let mut cluster =
+        crate::support::Cluster::start_with(options).expect("nothing special is asked for");
+    let token = cluster.invite(0, &[]).expect("it has a quorum");
+    let (watch, clock) = (cluster.watch(), Clock::start());
+    let mut running = Vec::new();
+    let mut look = || {
+        let sample = (watch.member_count() > 3).then(|| watch.sample(3, clock.now()));
+        running.extend(sample.map(|it| it.is_running));
+        running.dedup();
+    };
+    thread::scope(|scope| {
+        let joining = scope.spawn(|| cluster.join_new_host(&program, &token));
+        while !joining.is_finished() {
+            look();
+            thread::sleep(Duration::from_micros(200));
+        }
+        assert_eq!(joining.join().expect("it does not panic"), Ok(3));
+    });
+    look();
+    assert!(matches!(running[..], [true] | [false, true]), "{running:?}");
 }

@@ -53,10 +53,12 @@ impl Cluster {
     ///
     /// What this machine lacks, or the host does not become a member.
     pub fn join_new_host(&mut self, program: &Path, token: &str) -> Result<usize, String> {
-        let place = self.new_host()?;
+        let place = self.prepare_host()?;
         self.set_program(place, program);
-        self.set_up(place, &["join", token], "member")?;
-        Ok(place)
+        let joined = self.set_up(place, &["join", token], "member");
+        // In earlier samples, the restart would look like a crash. `set_up` reports a real one.
+        self.watch.add(self.members[place].watched());
+        joined.map(|_| place)
     }
 
     /// Kills a member, removes its data, and lets its host join in place of the member with the id `gone`.

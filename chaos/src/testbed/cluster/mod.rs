@@ -226,8 +226,13 @@ impl Cluster {
         Ok(place)
     }
 
-    /// Gives a future member its directory, disk, address, name and memory limit. Returns its index.
+    /// Prepares a host, and samples it from now on. Returns its index.
     fn new_host(&mut self) -> Result<usize, String> {
+        self.prepare_host().inspect(|&place| self.watch.add(self.members[place].watched()))
+    }
+
+    /// Gives a future member its directory, disk, address, name and memory limit. Returns its index.
+    fn prepare_host(&mut self) -> Result<usize, String> {
         let place = self.members.len();
         let home = self.home.path().join((place + 1).to_string());
         if let Some((_, elsewhere)) = self.options.apart.as_ref().filter(|(it, _)| *it == place) {
@@ -247,7 +252,6 @@ impl Cluster {
         if let Some(bytes) = self.options.memory_limit {
             member.limit_memory(bytes);
         }
-        self.watch.add(member.watched());
         self.members.push(member);
         Ok(place)
     }
