@@ -343,9 +343,10 @@ fn warn_of_ignored(flags: impl IntoIterator<Item = (&'static str, bool)>, why: &
 /// The data directory of a member with the default paths. One that is stopped yields to the default profile.
 fn default_member() -> Option<PathBuf> {
     let configured = |config| data_dir_of_server(None, None, Some(config)).ok().flatten();
-    // The configuration file may have become invalid.
-    let packaged = Some(Service::MEMBER.dir()).filter(|dir| Layout::has_credentials(dir));
-    let defaults = Layout::default_configs().filter_map(configured).chain(packaged);
+    // The configuration file may have become invalid, and a declared member has none.
+    let usual = [Some(Service::MEMBER.dir()), state_dir("member")].into_iter().flatten();
+    let usual = usual.filter(|dir| Layout::has_credentials(dir));
+    let defaults = Layout::default_configs().filter_map(configured).chain(usual);
     let dirs: Vec<_> = Layout::declared_dir().into_iter().chain(defaults).collect();
     // Its socket is there, or this user may not look.
     let is_running =

@@ -32,7 +32,8 @@ fn a_cluster_forms_when_all_peers_run_and_an_empty_peer_replaces_itself() {
         assert!(scene.id(host) > before.max(3));
     }
     client.expect("delete 1", "DELETED");
-    assert!(scene.command(0, "cluster recovery-key").contains("beanpole-recovery-"));
+    // Commands find the member without `-b`, although it has no configuration file.
+    assert!(scene.hosts[0].output("cluster recovery-key").contains("beanpole-recovery-"));
 }
 
 #[test]
