@@ -70,9 +70,10 @@ impl Replacement {
         require_exchangeable(dir).map_err(cannot("replace the contents of", dir))?;
         let locked = lock_dir(dir, FlockOperation::NonBlockingLockExclusive);
         let _no_other = locked.map_err(|error| match error.kind() {
-            ErrorKind::WouldBlock => {
-                SetupError::Refused(format!("another command is replacing {}", dir.display()))
-            }
+            ErrorKind::WouldBlock => SetupError::Refused(format!(
+                "another command is replacing {}, or an empty peer is waiting there: stop it",
+                dir.display()
+            )),
             _ => cannot("lock", dir)(error),
         })?;
         let replacement = Self { layout: layout.clone(), created, _no_other };
