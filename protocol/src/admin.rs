@@ -151,6 +151,16 @@ pub enum Request {
     Metrics(MetricsRequest),
     /// Replace the CA and the shared secret.
     Rotation(RotationRequest),
+    /// Like [`Self::Tubes`], with a view of the pools.
+    PooledTubes {
+        /// The tubes.
+        request: TubesRequest,
+        /// How pools are listed.
+        view: PoolView,
+    },
+    /// Like [`Self::Jobs`], but regardless of `sort`, the latest failure comes first. A job without a failure record
+    /// counts from its put. The request is refused if sorting takes more than 1.5 s.
+    NewestJobs(JobsRequest),
 }
 
 /// Which checkpoint is wanted.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use beanpole_admin::Remote;
-use beanpole_protocol::admin::{Reply, Request};
+use beanpole_protocol::admin::{AccessRequest, Reply, Request};
 use beanpole_setup::Profile;
 use beanpole_tls::{Issuer, Stream, signing_request};
 use serde_json::json;
@@ -86,6 +86,27 @@ async fn a_member_that_restarts_alone_enforces_the_revocations_in_its_log() {
     });
     alice.output("cluster remove 2");
     alice.output("cluster recovery-key");
+}
+
+#[tokio::test]
+async fn a_token_is_attributed_to_the_operator_who_created_it() {
+    let (member, _server) = first_member("");
+    let (bob, _alice) = (logged_in(&member, "--admin bob"), logged_in(&member, "--admin alice"));
+    member.output("token new billing --allow put=orders");
+    bob.output("token new shop --allow put=orders");
+    let forged = AccessRequest::NewTokenBy {
+        issuer: "alice".to_owned(),
+        name: "forged".to_owned(),
+        hash: format!("sha256:{}", "7".repeat(64)),
+        allow: vec!["put=orders".to_owned()],
+    };
+    let (bob, address) = (profile(&bob), format!("127.0.0.1:{}", member.port + 90));
+    let remote = Remote::new(vec![address], Arc::clone(&bob.tls), bob.credentials.clone());
+    let reply = remote.ask(&Request::Access(forged), Some(PATIENCE)).await.unwrap();
+    assert!(matches!(reply, Reply::Done { .. }), "{reply:?}");
+
+    let report = member.output("token revoke bob");
+    assert!(report.contains("\nstill valid: forged, shop ("), "{report}");
 }
 
 #[tokio::test]

@@ -69,7 +69,9 @@ fn is_logged(request: &Request) -> bool {
         | Request::Stats { .. }
         | Request::Refusals
         | Request::Tubes(_)
+        | Request::PooledTubes { .. }
         | Request::Jobs(_)
+        | Request::NewestJobs(_)
         | Request::Job(_)
         | Request::Workers
         | Request::Failed(_)

@@ -5,7 +5,7 @@ use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use super::ask::{AskError, ask_within, limit_of};
+use super::ask::{AskError, ask_within, is_unsupported, limit_of};
 use super::remote::Remote;
 use beanpole_protocol::admin::{
     AccessReply, AccessRequest, ClusterStatus, FailedSelection, FailedSummary, JobChangeRequest,
@@ -110,6 +110,10 @@ impl Transport for AtMember {
 #[derive(Debug)]
 pub struct Client<T>(pub T);
 
+fn unexpected() -> Refused {
+    Refused("unexpected response from the member".to_owned())
+}
+
 /// Methods that send one request, and accept one kind of reply.
 macro_rules! requests {
     ($($(#[$doc:meta])* $name:ident($($argument:ident: $kind:ty)?) -> $answer:ty:
@@ -118,7 +122,7 @@ macro_rules! requests {
         pub async fn $name(&self $(, $argument: $kind)?) -> Result<$answer, T::Error> {
             match self.ask($request).await? {
                 $reply => Ok($value),
-                _ => Err(Refused("unexpected response from the member".to_owned()).into()),
+                _ => Err(unexpected().into()),
             }
         })*
     };
@@ -147,6 +151,8 @@ impl<T: Transport> Client<T> {
         tubes(request: TubesRequest) -> TubesPage: Request::Tubes(request), Reply::Tubes(page) => page;
         /// One page of jobs.
         jobs(request: JobsRequest) -> JobsPage: Request::Jobs(request), Reply::Jobs(page) => page;
+        /// One page of jobs, with the latest failure first.
+        newest_jobs(request: JobsRequest) -> JobsPage: Request::NewestJobs(request), Reply::Jobs(page) => page;
         /// A job with one piece of its body.
         job_piece(request: JobRequest) -> JobDetails: Request::Job(request), Reply::Job(job) => *job;
         /// The workers that have held a job for the longest time.
@@ -193,6 +199,21 @@ impl<T: Transport> Client<T> {
             Request::ChangeRules(change), Reply::Rules { rules } => rules;
     }
 
+    /// One page of tubes, with this view of the pools. A member before 0.4.0 has no pools, and lists its tubes.
+    pub async fn pooled_tubes(
+        &self,
+        request: TubesRequest,
+        view: Option<PoolView>,
+    ) -> Result<TubesPage, T::Error> {
+        let Some(view) = view else { return self.tubes(request).await };
+        match self.0.send(Request::PooledTubes { request: request.clone(), view }).await? {
+            Reply::Tubes(page) => Ok(page),
+            reply if is_unsupported(&reply) => self.tubes(request).await,
+            Reply::Refused { reason, .. } => Err(Refused(reason).into()),
+            _ => Err(unexpected().into()),
+        }
+    }
+
     /// One tube. It is empty if it does not exist, as when its last job has left it.
     pub async fn tube(&self, name: &str) -> Result<TubeStatus, T::Error> {
         self.tube_in(name, None).await
@@ -204,21 +225,31 @@ impl<T: Transport> Client<T> {
     }
 
     async fn tube_in(&self, name: &str, pools: Option<PoolView>) -> Result<TubeStatus, T::Error> {
-        let request = TubesRequest { pattern: name.to_owned(), pools, ..TubesRequest::default() };
-        let found = self.tubes(request).await?.tubes.pop();
+        let request = TubesRequest { pattern: name.to_owned(), ..TubesRequest::default() };
+        let found = self.pooled_tubes(request, pools).await?.tubes.pop();
         Ok(found.unwrap_or_else(|| TubeStatus { name: name.to_owned(), ..TubeStatus::default() }))
     }
 
     /// The first tubes, up to a limit. `next` says that there are more.
     pub async fn first_tubes(
         &self,
+        request: TubesRequest,
+        limit: usize,
+    ) -> Result<TubesPage, T::Error> {
+        self.first_pooled_tubes(request, None, limit).await
+    }
+
+    /// The same, with this view of the pools.
+    pub async fn first_pooled_tubes(
+        &self,
         mut request: TubesRequest,
+        view: Option<PoolView>,
         limit: usize,
     ) -> Result<TubesPage, T::Error> {
         let mut all = TubesPage::default();
         loop {
             request.limit = NonZeroUsize::new(limit - all.tubes.len());
-            let page = self.tubes(request.clone()).await?;
+            let page = self.pooled_tubes(request.clone(), view.clone()).await?;
             all.matching = all.matching.max(page.matching);
             all.tubes.extend(page.tubes);
             request.after.clone_from(&page.next);
@@ -276,5 +307,33 @@ fn cut<I>(items: &mut Vec<I>, next: &mut Option<String>, limit: usize) {
     if items.len() > limit {
         items.truncate(limit);
         *next = Some(String::new());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ask::reply_in;
+
+    /// Answers as a member of 0.3.0 does.
+    struct Released;
+
+    impl Transport for Released {
+        type Error = RequestError;
+
+        async fn send(&self, request: Request) -> Result<Reply, RequestError> {
+            let line = match request {
+                Request::Tubes(_) => {
+                    r#"{"reply":"tubes","tubes":[{"name":"mail","ready":7}],"matching":1}"#
+                }
+                _ => r#"{"reply":"refused","reason":"invalid request: unknown variant `x`"}"#,
+            };
+            Ok(reply_in(line.as_bytes(), PathBuf::new())?)
+        }
+    }
+
+    #[tokio::test]
+    async fn a_member_without_pools_is_asked_for_its_tubes() {
+        assert_eq!(Client(Released).tube_or_pool("mail").await.unwrap().ready, 7);
     }
 }

@@ -138,12 +138,9 @@ impl Console {
             let mut tubes = Vec::new();
             // This goes through all tubes, so it ends when enough are tracked.
             if self.tube_histories.lock().has_room() {
-                let busiest = TubesRequest {
-                    sort: TubeSort::Ready,
-                    pools: Some(PoolView::Folded),
-                    ..TubesRequest::default()
-                };
-                tubes = self.member.tubes(busiest).await.unwrap_or_default().tubes;
+                let busiest = TubesRequest { sort: TubeSort::Ready, ..TubesRequest::default() };
+                let page = self.member.pooled_tubes(busiest, Some(PoolView::Folded)).await;
+                tubes = page.unwrap_or_default().tubes;
             }
             let mut others = self.tube_histories.lock().names();
             others.retain(|name| tubes.iter().all(|tube| tube.name != *name));

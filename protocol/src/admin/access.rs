@@ -17,9 +17,6 @@ pub enum AccessRequest {
         hash: String,
         /// Its permissions, as in a tokens file.
         allow: Vec<String>,
-        /// As [`Invitation::issuer`].
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        issuer: Option<String>,
     },
     /// List tokens and invitations, page by page.
     Tokens {
@@ -79,6 +76,17 @@ pub enum AccessRequest {
     RecoveryKey,
     /// Remove all invitations, and the tokens that invitations have created. Their hosts do not know a new CA.
     RevokeHosts,
+    /// [`Self::NewToken`] from a remote operator. The member that has authenticated the operator sends it to the leader.
+    NewTokenBy {
+        /// The name of the operator's token.
+        issuer: String,
+        /// The name of the new token's client.
+        name: String,
+        /// The hash of its secret.
+        hash: String,
+        /// Its permissions.
+        allow: Vec<String>,
+    },
 }
 
 /// An invitation to join the cluster.

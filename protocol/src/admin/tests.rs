@@ -37,11 +37,11 @@ fn requests_are_those_that_releases_send() {
         "backed-up": Request::BackedUp { .. } => Request::BackedUp { at_ms: 1_790_000_000_000 },
         "tubes": Request::Tubes(_) => {
             let after = Some("90:mail".into());
-            Request::Tubes(TubesRequest { pattern: "mail.*".into(), sort: TubeSort::Wait, after, ..TubesRequest::default() })
+            Request::Tubes(TubesRequest { pattern: "mail.*".into(), sort: TubeSort::Wait, after, limit: None })
         },
         "jobs": Request::Jobs(_) => {
             let after = Some("900:7".into());
-            Request::Jobs(JobsRequest { selection: selection(), sort: JobSort::Age, after, ..JobsRequest::default() })
+            Request::Jobs(JobsRequest { selection: selection(), sort: JobSort::Age, after, limit: None })
         },
         "job": Request::Job(_) => Request::Job(JobRequest { id: 7, offset: 32_768 }),
         "workers": Request::Workers => Request::Workers,
@@ -86,6 +86,10 @@ fn requests_are_those_that_releases_send() {
         "metrics": Request::Metrics(_) => Request::Metrics(MetricsRequest::Server),
         "stats": Request::Stats { .. } => Request::Stats { tubes: vec!["mail".into()] },
         "rotation": Request::Rotation(_) => Request::Rotation(RotationRequest::Report),
+        "pooled tubes": Request::PooledTubes { .. } => {
+            Request::PooledTubes { request: TubesRequest::default(), view: PoolView::TubesOf("shops".into()) }
+        },
+        "newest jobs": Request::NewestJobs(_) => Request::NewestJobs(JobsRequest::default()),
     });
     check(include_str!("golden/requests.txt"), requests);
 }

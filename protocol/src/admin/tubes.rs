@@ -35,9 +35,6 @@ pub struct TubesRequest {
     /// The most items in this page, if less than [`PAGE_MAX`]. Members before 0.3.0 ignore it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub limit: Option<NonZeroUsize>,
-    /// How pools are listed. Members before 0.4.0 ignore it.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub pools: Option<PoolView>,
 }
 
 /// How a list shows pools. Without one, every tube is listed with its own jobs.
@@ -220,10 +217,6 @@ pub struct JobsRequest {
     pub selection: JobSelection,
     /// Their order.
     pub sort: JobSort,
-    /// Replaces `sort`: the latest failure comes first, and a job without a failure record counts from its put. The
-    /// request is refused if sorting takes more than 1.5 s. Members before 0.4.0 ignore it.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub is_newest_first: bool,
     /// `next` of the page before.
     pub after: Option<String>,
     /// The most items in this page, if less than [`PAGE_MAX`]. Members before 0.3.0 ignore it.

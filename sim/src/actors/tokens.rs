@@ -16,7 +16,7 @@ const PROBES: usize = 8;
 
 pub async fn create_token(cluster: &Cluster, name: &str) -> Result<()> {
     let (name, hash, allow) = (name.to_owned(), shown_hash(SECRET), vec!["put=ops.*".to_owned()]);
-    let request = Request::Access(AccessRequest::NewToken { name, hash, allow, issuer: None });
+    let request = Request::Access(AccessRequest::NewToken { name, hash, allow });
     cluster.order_at(&cluster.members(), request).await.map(drop)
 }
 

@@ -84,7 +84,6 @@ impl Arguments {
             name: name.clone(),
             hash: secret.hash(),
             allow: allow.clone(),
-            issuer: None,
         };
         if let Reply::Refused { reason, .. } = member.ask(&Request::Access(request)).await? {
             return Ok(Err(reason));

@@ -99,7 +99,8 @@ impl Fake {
 
     fn answer(&self, request: Request) -> Reply {
         match request {
-            Request::Tubes(TubesRequest { after, .. }) => {
+            Request::Tubes(TubesRequest { after, .. })
+            | Request::PooledTubes { request: TubesRequest { after, .. }, .. } => {
                 let (tubes, is_first) = (self.tubes(), after.is_none());
                 let tubes = if is_first { tubes[..PAGE].to_vec() } else { tubes[PAGE..].to_vec() };
                 Reply::Tubes(TubesPage {

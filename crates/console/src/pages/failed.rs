@@ -60,17 +60,18 @@ pub(crate) async fn show(visit: &Visit) -> Result<Answer, Failure> {
     let searched = Some(contains.clone()).filter(|text| !text.is_empty());
     let mut request = JobsRequest {
         selection: JobSelection { contains: searched, ..filter.selection() },
-        // A cursor belongs to one order.
-        is_newest_first: match fields.filled("after") {
-            Some(_) => fields.text("order") == "newest",
-            None => scanned <= SORTED_JOBS_MAX,
-        },
         after: fields.filled("after"),
         ..JobsRequest::default()
     };
-    let found =
-        if summary.jobs > 0 { list(visit, &mut request).await? } else { JobsPage::default() };
-    let is_sorted = request.is_newest_first;
+    // A cursor belongs to one order.
+    let mut is_sorted = match request.after {
+        Some(_) => fields.text("order") == "newest",
+        None => scanned <= SORTED_JOBS_MAX,
+    };
+    let found = match summary.jobs {
+        0 => JobsPage::default(),
+        _ => list(visit, &mut request, &mut is_sorted).await?,
+    };
     let at = |after: &str| {
         let order = if is_sorted { "newest" } else { "" };
         let place = [("contains", &*contains), ("order", order), ("after", after)];
@@ -86,16 +87,20 @@ pub(crate) async fn show(visit: &Visit) -> Result<Answer, Failure> {
     ))
 }
 
-/// Starts again in queue order if the member cannot sort the jobs in time.
-async fn list(visit: &Visit, request: &mut JobsRequest) -> Result<JobsPage, Trouble> {
+/// Starts again in queue order if the member cannot sort the jobs in time, or is too old to.
+async fn list(
+    visit: &Visit,
+    request: &mut JobsRequest,
+    is_sorted: &mut bool,
+) -> Result<JobsPage, Trouble> {
     let member = &visit.console.member;
-    match member.jobs(request.clone()).await {
-        Err(Trouble::Refused(_)) if request.is_newest_first => {
-            (request.is_newest_first, request.after) = (false, None);
-            member.jobs(request.clone()).await
+    if *is_sorted {
+        match member.newest_jobs(request.clone()).await {
+            Err(Trouble::Refused(_)) => (*is_sorted, request.after) = (false, None),
+            answer => return answer,
         }
-        answer => answer,
     }
+    member.jobs(request.clone()).await
 }
 
 pub(crate) async fn ask(visit: &Visit) -> Result<Answer, Failure> {

@@ -124,12 +124,14 @@ async fn unattended<'a>(visit: &Visit, tubes: &'a [TubeStatus]) -> Vec<&'a TubeS
         .filter(|it| is_backlog(it) && it.wait >= WAIT_NOTICED && is_still(it))
         .collect();
     if tubes.iter().any(|tube| tube.pool.is_some() || tube.pool_tubes.is_some()) {
-        let request = TubesRequest {
-            sort: TubeSort::Ready,
-            pools: Some(PoolView::Folded),
-            ..TubesRequest::default()
-        };
-        let mut busy = visit.console.member.tubes(request).await.unwrap_or_default().tubes;
+        let request = TubesRequest { sort: TubeSort::Ready, ..TubesRequest::default() };
+        let mut busy = visit
+            .console
+            .member
+            .pooled_tubes(request, Some(PoolView::Folded))
+            .await
+            .unwrap_or_default()
+            .tubes;
         busy.retain(|pool| pool.watching > 0 && !is_still(pool));
         tubes.retain(|tube| {
             busy.iter().all(|it| it.name != *tube.pool.as_ref().unwrap_or(&tube.name))

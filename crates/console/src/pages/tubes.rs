@@ -61,12 +61,9 @@ pub(super) async fn preview(
     pool: &str,
     sort: TubeSort,
 ) -> Result<TubesPage, Failure> {
-    let (pools, limit) = (Some(PoolView::TubesOf(pool.to_owned())), NonZeroUsize::new(PREVIEW_MAX));
-    Ok(visit
-        .console
-        .member
-        .tubes(TubesRequest { sort, pools, limit, ..TubesRequest::default() })
-        .await?)
+    let (view, limit) = (PoolView::TubesOf(pool.to_owned()), NonZeroUsize::new(PREVIEW_MAX));
+    let request = TubesRequest { sort, limit, ..TubesRequest::default() };
+    Ok(visit.console.member.pooled_tubes(request, Some(view)).await?)
 }
 
 pub(crate) async fn show(visit: &Visit) -> Result<Answer, Failure> {
@@ -80,8 +77,8 @@ pub(crate) async fn show(visit: &Visit) -> Result<Answer, Failure> {
         PoolView::TubesOf(fields.tube("pool")?)
     });
     let request =
-        TubesRequest { pattern: pattern.clone(), sort, after: after.clone(), limit: None, pools };
-    let found = visit.console.member.tubes(request).await?;
+        TubesRequest { pattern: pattern.clone(), sort, after: after.clone(), limit: None };
+    let found = visit.console.member.pooled_tubes(request, pools).await?;
     let opened = match found.tubes.iter().any(|tube| tube.name == open && tube.pool_tubes.is_some())
     {
         true => {

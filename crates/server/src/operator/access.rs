@@ -65,8 +65,18 @@ impl Operator {
                 let hash = declared.or_else(|| book.entries.get(name).map(|it| it.hash));
                 self.certify(name, hash, signing_request)?
             }
-            AccessRequest::NewToken { name, .. } => {
+            AccessRequest::NewToken { name, hash, allow }
+            | AccessRequest::NewTokenBy { name, hash, allow, .. } => {
                 self.require_free_name(name)?;
+                // Below this level no issuer is recorded, and the leader may not know the request that names one.
+                self.member.observe(Scope::NOTHING).await;
+                let request = match self.member.level() >= Level::CREDENTIAL_ISSUERS {
+                    true => request.clone(),
+                    false => {
+                        let (name, hash, allow) = (name.clone(), hash.clone(), allow.clone());
+                        AccessRequest::NewToken { name, hash, allow }
+                    }
+                };
                 let text = format!("created the token {name}");
                 return Ok(self
                     .at_leader(&request)

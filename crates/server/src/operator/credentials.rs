@@ -24,9 +24,14 @@ pub(super) fn decide(
 ) -> Result<(CredentialsChange, String), String> {
     let mut draft = Draft::new(book, facts);
     let name = match request {
-        AccessRequest::NewToken { name, hash, allow, issuer } => {
+        AccessRequest::NewToken { name, hash, allow }
+        | AccessRequest::NewTokenBy { name, hash, allow, .. } => {
+            let issuer = match request {
+                AccessRequest::NewTokenBy { issuer, .. } => Some(issuer.as_str()),
+                _ => None,
+            };
             let mut record = TokenRecord::default();
-            record.issuers.push(draft.issuer(issuer.as_deref())?);
+            record.issuers.push(draft.issuer(issuer)?);
             let kind = draft.token_kind(record);
             draft.add(name, credential(hash, allow, kind, facts)?)?;
             name.clone()

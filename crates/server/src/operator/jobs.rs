@@ -45,9 +45,10 @@ impl Operator {
     pub(super) async fn jobs(
         &self,
         request: &JobsRequest,
+        is_newest_first: bool,
         visible: &Visible,
     ) -> Result<Reply, Refusal> {
-        let JobsRequest { selection, sort, is_newest_first, after, limit } = request;
+        let JobsRequest { selection, sort, after, limit } = request;
         let length = page_length(*limit);
         let (ids, looked_at, next) = match sort {
             JobSort::Queue if !is_newest_first => {
@@ -63,7 +64,7 @@ impl Operator {
                 self.walk_on(&mut walk, WALK_LIMIT, take).await;
                 (ids, walk.looked_at(), walk.next())
             }
-            _ => self.sorted_page(request, visible, length).await?,
+            _ => self.sorted_page(request, is_newest_first, visible, length).await?,
         };
         let mut jobs = self.statuses(&ids, selection.contains.as_deref()).await;
         // A job can move between the walk and the reading of its body.
@@ -121,14 +122,15 @@ impl Operator {
     async fn sorted_page(
         &self,
         request: &JobsRequest,
+        is_newest_first: bool,
         visible: &Visible,
         length: usize,
     ) -> Result<(Vec<JobId>, u64, Option<String>), Refusal> {
-        let JobsRequest { selection, sort, is_newest_first, after, .. } = request;
+        let JobsRequest { selection, sort, after, .. } = request;
         let after = after.as_deref().map(place_of).transpose()?;
         let mut first: BTreeMap<Place, JobId> = BTreeMap::new();
         let mut take = |queue: &Queue, id, job: &Job| {
-            let place = if *is_newest_first {
+            let place = if is_newest_first {
                 newest_first(queue, id, job)
             } else {
                 job.place_by(id, *sort)
@@ -142,7 +144,7 @@ impl Operator {
             }
             Take::Taken
         };
-        let limit = if *is_newest_first { NEWEST_TIMEOUT } else { SORT_TIMEOUT };
+        let limit = if is_newest_first { NEWEST_TIMEOUT } else { SORT_TIMEOUT };
         let (end, mut looked_at) = (self.member.now().after(limit), 0);
         for tubes in self.tubes_to_walk(selection, visible).await? {
             let part = JobSelection { tubes, ..selection.clone() };

@@ -121,10 +121,12 @@ impl Operator {
     /// The caller must have authorized the request.
     async fn answer(&self, request: Request, visible: &Visible) -> Result<Reply, Refusal> {
         match request {
-            Request::Tubes(_) | Request::Workers | Request::Pause(_) => {
-                self.member.observe(Scope::ALL).await
-            }
+            Request::Tubes(_)
+            | Request::PooledTubes { .. }
+            | Request::Workers
+            | Request::Pause(_) => self.member.observe(Scope::ALL).await,
             Request::Jobs(_)
+            | Request::NewestJobs(_)
             | Request::Job(_)
             | Request::Rules
             | Request::Failed(_)
@@ -147,8 +149,12 @@ impl Operator {
             }
             Request::Stats { tubes } => self.stats(&tubes, visible)?,
             Request::Waits => self.longest_waits(visible).await,
-            Request::Tubes(request) => self.tubes(&request, visible).await?,
-            Request::Jobs(request) => self.jobs(&request, visible).await?,
+            Request::Tubes(request) => self.tubes(&request, None, visible).await?,
+            Request::PooledTubes { request, view } => {
+                self.tubes(&request, Some(&view), visible).await?
+            }
+            Request::Jobs(request) => self.jobs(&request, false, visible).await?,
+            Request::NewestJobs(request) => self.jobs(&request, true, visible).await?,
             Request::Job(request) => self.job(request, visible),
             Request::Workers => self.workers(visible).await,
             Request::Rules => self.rules(visible),

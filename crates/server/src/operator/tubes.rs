@@ -40,6 +40,7 @@ impl Operator {
     pub(super) async fn tubes(
         &self,
         request: &TubesRequest,
+        pools: Option<&PoolView>,
         visible: &Visible,
     ) -> Result<Reply, Refusal> {
         let pattern = pattern_of(&request.pattern)?;
@@ -53,9 +54,8 @@ impl Operator {
         let mut matching = 0;
         // One more than a page tells whether there is another.
         let mut page: BTreeMap<Rank, TubeRow> = BTreeMap::new();
-        let mut listing = self
-            .member
-            .read(|queue, _| Listing::new(queue, &pattern, visible, request.pools.as_ref()));
+        let mut listing =
+            self.member.read(|queue, _| Listing::new(queue, &pattern, visible, pools));
         if self.member.read(|queue, _| listing.has_sums(queue)) {
             listing.pool_waits = self.pool_waits().await;
         }
@@ -78,7 +78,7 @@ impl Operator {
             self.member
                 .tube_times(|times| rows.map(|row| row.into_status(queue, times, now)).collect())
         });
-        if tubes.is_empty() && after.is_none() && request.pools == Some(PoolView::Folded) {
+        if tubes.is_empty() && after.is_none() && pools == Some(&PoolView::Folded) {
             tubes.extend(self.dropped_tube(&listing));
         }
         Ok(Reply::Tubes(TubesPage { tubes, matching, next }))

@@ -73,8 +73,8 @@ impl Details {
         for pools in
             [None, Some(PoolView::Folded)].into_iter().filter(|it| has_pools || it.is_none())
         {
-            let request = TubesRequest { sort: TubeSort::Ready, pools, ..TubesRequest::default() };
-            let tubes = member.tubes(request).await.unwrap_or_default().tubes;
+            let request = TubesRequest { sort: TubeSort::Ready, ..TubesRequest::default() };
+            let tubes = member.pooled_tubes(request, pools).await.unwrap_or_default().tubes;
             // A read-only operator may not see the rule that names the tube.
             dead_letter
                 .extend(tubes.iter().filter(|it| it.is_dead_letter).map(|it| it.name.clone()));
@@ -104,8 +104,9 @@ impl Figures {
         details: &Details,
     ) -> Result<Self, RequestError> {
         let (server, _) = member.stats(Vec::new()).await?;
-        let request = TubesRequest { pools: Some(PoolView::Folded), ..TubesRequest::default() };
-        let listed = member.first_tubes(request, TUBES_MAX).await?;
+        let listed = member
+            .first_pooled_tubes(TubesRequest::default(), Some(PoolView::Folded), TUBES_MAX)
+            .await?;
         let count =
             listed.matching + listed.tubes.iter().filter_map(|it| it.pool_tubes).sum::<u64>();
         let others = listed.tubes.into_iter().map(|tube| tube.name).filter(|it| !details.has(it));

@@ -44,7 +44,9 @@ impl Cluster {
             Request::Waits
             | Request::Stats { .. }
             | Request::Tubes(_)
+            | Request::PooledTubes { .. }
             | Request::Jobs(_)
+            | Request::NewestJobs(_)
             | Request::Job(_)
             | Request::Workers
             | Request::Rules

@@ -45,7 +45,7 @@ impl Leader {
 
     fn admin(&mut self, name: &str) -> Result<String, String> {
         let (hash, allow) = (shown_hash(name), vec!["admin".to_owned()]);
-        self.ask(AccessRequest::NewToken { name: name.to_owned(), hash, allow, issuer: None })
+        self.ask(AccessRequest::NewToken { name: name.to_owned(), hash, allow })
     }
 
     /// Returns the lists of the report: revoked, cancelled, remaining and open.

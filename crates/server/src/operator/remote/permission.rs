@@ -65,7 +65,9 @@ impl Need {
             | Request::Stats { .. }
             | Request::Refusals
             | Request::Tubes(_)
+            | Request::PooledTubes { .. }
             | Request::Jobs(_)
+            | Request::NewestJobs(_)
             | Request::Job(_)
             | Request::Workers
             | Request::Rules
@@ -103,6 +105,7 @@ impl Need {
             AccessRequest::Members => Self::Token,
             AccessRequest::Renew { .. } => Self::InvitedToken,
             AccessRequest::NewToken { .. }
+            | AccessRequest::NewTokenBy { .. }
             | AccessRequest::Tokens { .. }
             | AccessRequest::Revoke { .. }
             | AccessRequest::Retire { .. }
@@ -173,7 +176,11 @@ pub(super) fn sign(request: &mut Request, caller: &str) {
         AccessRequest::Redeem { invitation: name, .. } | AccessRequest::Renew { name, .. } => {
             caller.clone_into(name);
         }
-        AccessRequest::NewToken { issuer, .. } => *issuer = Some(caller.to_owned()),
+        AccessRequest::NewToken { name, hash, allow }
+        | AccessRequest::NewTokenBy { name, hash, allow, .. } => {
+            let (name, hash, allow) = (name.clone(), hash.clone(), allow.clone());
+            *request = AccessRequest::NewTokenBy { issuer: caller.to_owned(), name, hash, allow };
+        }
         AccessRequest::Invite(invitation) | AccessRequest::InviteFleet { invitation, .. } => {
             invitation.issuer = Some(caller.to_owned());
         }
