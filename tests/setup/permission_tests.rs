@@ -23,6 +23,7 @@ const GOLDEN: &str = include_str!("../../protocol/src/admin/golden/requests.txt"
 const READING: &[&str] = &[
     "members", "renew", "follow", "status", "check", "memory", "history", "waits", "refusals", "limits", "tubes", "jobs", "job",
     "workers", "rules", "failed", "schedules", "usage", "problems", "findings", "client-address", "server", "stats",
+    "pooled-tubes", "newest-jobs",
 ];
 
 /// What a caller may send.
@@ -39,6 +40,7 @@ fn requests() -> Vec<Value> {
     let hash = format!("sha256:{}", "0".repeat(64));
     let access = [
         json!({"what": "new-token", "name": "new", "hash": hash, "allow": ["admin"]}),
+        json!({"what": "new-token-by", "issuer": "root", "name": "new", "hash": hash, "allow": ["admin"]}),
         json!({"what": "tokens"}),
         json!({"what": "revoke", "name": "new"}),
         json!({"what": "invite", "name": "join-0", "hash": hash, "client": null, "allow": [], "seconds": 9, "uses": 1}),
