@@ -1,5 +1,6 @@
 //! Checks that the other members take over when a minority has failed.
 
+use std::io;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
@@ -14,6 +15,9 @@ pub const LIMIT: u64 = 1_500;
 
 /// By then, the log says that a frozen member is silent, even if it was the leader.
 const SILENT_AFTER: u64 = 1_300;
+
+/// By then, the leader has counted a snapshot that a member has installed, milliseconds.
+const INSTALLATION_KNOWN_AFTER: u64 = 50;
 
 const TUBE: &str = "ops.probe";
 
@@ -38,9 +42,7 @@ pub async fn check(cluster: &Cluster, failed: &[usize], waiter: Option<(Client, 
     }
     let began = millis();
     let work = async {
-        let mut client = cluster.client(pick(&others)).await?;
-        client.expect(&format!("use {TUBE}"), "USING").await?;
-        match client.put("0 0 60", "x").await {
+        let mut client = match first_put(cluster, pick(&others)).await {
             // A member refuses puts for a moment after its disk was full.
             Err(error) if error.root_cause().to_string() == "OUT_OF_MEMORY" => return Ok(()),
             put => put?,
@@ -57,5 +59,25 @@ pub async fn check(cluster: &Cluster, failed: &[usize], waiter: Option<(Client, 
         Ok(Ok(())) => observer::count("failover in time"),
         Ok(Err(error)) => observer::report(format!("after {failed:?} failed: {error:#}")),
         Err(_) => observer::report(format!("no put within {LIMIT} ms after {failed:?} failed")),
+    }
+}
+
+/// Puts a job at `member`. One that is in step may still lack a second of the log, and so need a snapshot, which
+/// disconnects its clients. Only then, the put is repeated.
+async fn first_put(cluster: &Cluster, member: usize) -> Result<Client> {
+    let put = async || {
+        let mut client = cluster.client(member).await?;
+        client.expect(&format!("use {TUBE}"), "USING").await?;
+        client.put("0 0 60", "x").await?;
+        anyhow::Ok(client)
+    };
+    let snapshots = || observer::counts().remove("snapshot installed");
+    let before = snapshots();
+    match put().await {
+        Err(error) if error.root_cause().is::<io::Error>() => {
+            sleep(INSTALLATION_KNOWN_AFTER).await;
+            if snapshots() == before { Err(error) } else { put().await }
+        }
+        put => put,
     }
 }
