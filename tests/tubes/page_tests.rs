@@ -8,7 +8,7 @@ use beanpole_protocol::admin::{
 };
 
 use super::{ask, jobs, of, page, put_all, reason};
-use crate::support::{Server, ServerOptions, Target};
+use crate::support::{PATIENCE, Server, ServerOptions, Target, wait_until};
 
 const JOBS: usize = 10_000;
 
@@ -65,7 +65,13 @@ fn tubes_come_by_name_or_with_the_largest_first() {
             &Request::Tubes(TubesRequest { pattern, sort, after, ..TubesRequest::default() }),
         )
     };
-    for (sort, expected) in [(TubeSort::Name, "mail.000"), (TubeSort::Ready, "mail.004")] {
+    let wait = || match tubes("mail.000", TubeSort::Name, None) {
+        Reply::Tubes(page) => page.tubes[0].wait,
+        other => panic!("{other:?}"),
+    };
+    for (sort, expected) in
+        [(TubeSort::Name, "mail.000"), (TubeSort::Ready, "mail.004"), (TubeSort::Wait, "mail.000")]
+    {
         let (mut names, mut after) = (Vec::new(), None);
         loop {
             let Reply::Tubes(page) = tubes("mail.*", sort, after) else { panic!("no tubes") };
@@ -75,6 +81,9 @@ fn tubes_come_by_name_or_with_the_largest_first() {
             if after.is_none() {
                 break;
             }
+            // Every wait grows between two pages.
+            let before = wait();
+            wait_until("a second passes", PATIENCE, || sort != TubeSort::Wait || wait() > before);
         }
         assert_eq!(names[0], expected);
         assert_eq!(names.iter().collect::<BTreeSet<_>>().len(), 250);

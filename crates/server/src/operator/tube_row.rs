@@ -1,7 +1,6 @@
 //! One row of a list of tubes: a tube, or a pool with the sums of its tubes.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use super::visible::Visible;
 use beanpole_protocol::admin::{PoolView, TubeHold, TubeSort, TubeStatus};
@@ -9,8 +8,8 @@ use beanpole_protocol::{TubeName, TubePattern};
 use beanpole_queue::{Hold, LogicalTime, Queue, TubeId, TubeStats};
 use beanpole_raft::TubeTimes;
 
-/// The longest wait among the tubes of each pool.
-pub(super) type PoolWaits = BTreeMap<TubeName, Duration>;
+/// When the longest wait among the tubes of each pool began.
+pub(super) type PoolWaits = BTreeMap<TubeName, LogicalTime>;
 
 /// Which rows a list has.
 pub(super) struct Listing<'a> {
@@ -24,6 +23,7 @@ pub(super) struct Listing<'a> {
 
 pub(super) struct TubeRow {
     pub(super) stats: TubeStats,
+    waits_since: Option<LogicalTime>,
     /// The statistics are those of a whole pool.
     is_sum: bool,
     pool: Option<TubeName>,
@@ -79,10 +79,12 @@ impl<'a> Listing<'a> {
         let is_sum = sums.is_some();
         let mut stats = sums.unwrap_or_else(|| queue.stats_of_tube(id, now));
         if is_sum && stats.current_jobs_ready > 0 {
-            stats.head_wait = stats.head_wait.max(self.pool_waits.get(name).copied());
+            let longest = self.pool_waits.get(name).map(|since| now.since(*since));
+            stats.head_wait = stats.head_wait.max(longest);
         }
+        let waits_since = stats.head_wait.map(|wait| now.before(wait));
         let hold = hold_of(queue, id, &stats);
-        Some(TubeRow { stats, is_sum, pool: pool.cloned(), pool_tubes, hold })
+        Some(TubeRow { stats, waits_since, is_sum, pool: pool.cloned(), pool_tubes, hold })
     }
 }
 
@@ -91,7 +93,8 @@ impl TubeRow {
     pub(super) fn value(&self, sort: TubeSort) -> u64 {
         match sort {
             TubeSort::Name => 0,
-            TubeSort::Wait => self.stats.head_wait.map_or(0, |wait| wait.as_secs()),
+            // Not the wait itself, which would grow past the cursor between two pages.
+            TubeSort::Wait => self.waits_since.map_or(0, |since| u64::MAX - since.0),
             TubeSort::Ready => self.stats.current_jobs_ready,
             TubeSort::Buried => self.stats.current_jobs_buried,
         }
@@ -103,8 +106,7 @@ impl TubeRow {
         times: &TubeTimes,
         now: LogicalTime,
     ) -> TubeStatus {
-        let wait = self.value(TubeSort::Wait);
-        let Self { stats, is_sum, pool, pool_tubes, hold } = self;
+        let Self { stats, is_sum, pool, pool_tubes, hold, .. } = self;
         let activity = if is_sum { TubeTimes::of_pool } else { TubeTimes::of_tube };
         TubeStatus {
             rules: queue.pattern_of(&stats.name).map(ToString::to_string),
@@ -116,7 +118,7 @@ impl TubeRow {
             }),
             pool: pool.map(String::from),
             pool_tubes,
-            wait,
+            wait: stats.head_wait.map_or(0, |wait| wait.as_secs()),
             name: stats.name.into(),
             ready: stats.current_jobs_ready,
             reserved: stats.current_jobs_reserved,

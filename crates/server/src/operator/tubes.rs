@@ -91,14 +91,14 @@ impl Operator {
             return cached;
         }
         let (mut waits, mut last) = (PoolWaits::new(), None);
-        let mut slice = |queue: &Queue, now| {
+        let mut slice = |queue: &Queue, now: LogicalTime| {
             let before = last;
             for (id, tube) in queue.tubes_behind(before, now).take(SLICE) {
                 last = Some(id);
                 if let Some((pool, wait)) = queue.pool_of(id).zip(tube.head_wait)
-                    && waits.get(pool) < Some(&wait)
+                    && waits.get(pool).is_none_or(|since| now.before(wait) < *since)
                 {
-                    waits.insert(pool.clone(), wait);
+                    waits.insert(pool.clone(), now.before(wait));
                 }
             }
             last != before
