@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use serde::Deserialize;
 use toml::Value;
 
-use beanpole_peers::{Declaration, DeclaredClient, MEMBER_TOKEN_NAME};
+use beanpole_peers::{Declaration, DeclaredClient, DeclaredSecret, MEMBER_TOKEN_NAME};
 use beanpole_protocol::{Credentials, TubePattern, canonical_rule};
 use beanpole_server::access::Rights;
 use beanpole_server::limits::PORT_DEFAULT;
@@ -17,6 +17,8 @@ use beanpole_system::text::decode;
 const FILE_BYTES_MAX: u64 = 256 << 10;
 const PEERS_MAX: usize = 9;
 const REPORTED_TABLES_MAX: usize = 8;
+
+const SAME_SECRET: &str = "the members or another client have the same secret: give it its own";
 
 /// A member tries each client's secret on a question.
 const CLIENTS_MAX: usize = 64;
@@ -89,45 +91,11 @@ impl File {
         };
         let mut declaration = Declaration::new(peers(&self.peers)?, secret(&self.secret_file)?);
         declaration.may_form = self.form.unwrap_or(true);
-        declaration.recover = self.recover.map(|it| it.trim().to_owned());
+        declaration.recover = self.recover.as_ref().map(|it| it.trim().to_owned());
         if self.agents.len() + self.operators.len() > CLIENTS_MAX {
             return Err(format!("too many agents and operators: the maximum is {CLIENTS_MAX}"));
         }
-        let mut invalid = Vec::new();
-        let agents = self.agents.iter().map(|it| ("agents", it));
-        let tables = agents.chain(self.operators.iter().map(|it| ("operators", it)));
-        let read = |table: &str, name: &str, client: &Value| {
-            let client: Client =
-                client.clone().try_into().map_err(|it: toml::de::Error| it.message().to_owned())?;
-            let allow = permissions(table == "agents", client.allow.as_deref())?;
-            Ok::<_, String>(DeclaredClient::new(name, secret(&client.secret_file)?, allow))
-        };
-        let mut tables: Vec<_> = tables
-            .map(|(table, (name, client))| (table, name, client, read(table, name, client)))
-            .collect();
-        // Of two tables with one secret or name, the one that has just taken it is invalid.
-        let is_new = |client: &DeclaredClient| {
-            !before.iter().any(|it| it.name == client.name && it.secret == client.secret)
-        };
-        tables.sort_by_key(|(.., read)| read.as_ref().is_ok_and(is_new));
-        for (table, name, client, read) in tables {
-            match read.and_then(|it| Ok(check_client(&it, &declaration).map(|()| it)?)) {
-                Ok(client) => declaration.clients.push(client),
-                Err(why) => {
-                    let kept =
-                        before.iter().find(|it| it.name == format!("{MEMBER_TOKEN_NAME}.{name}"));
-                    // Whoever empties `allow` means to take the access away.
-                    let is_emptied =
-                        client.get("allow").and_then(Value::as_array).is_some_and(Vec::is_empty);
-                    let kept =
-                        kept.filter(|it| !is_emptied && check_client(it, &declaration).is_ok());
-                    let note = kept.map_or("", |_| " (its last valid contents stay in force)");
-                    invalid.push(format!("[{table}.{name}]: {why}{note}"));
-                    declaration.clients.extend(kept.cloned());
-                }
-            }
-        }
-        declaration.clients.sort_by(|one, other| one.name.cmp(&other.name));
+        let mut invalid = self.add_clients(&mut declaration, before, secret);
         for (pattern, rules) in &self.tubes {
             match (TubePattern::new(pattern).map_err(|it| it.to_string()), tube_rules(rules)) {
                 (Ok(pattern), Ok(rules)) => {
@@ -142,6 +110,62 @@ impl File {
         invalid.truncate(REPORTED_TABLES_MAX);
         declaration.invalid_table = (!invalid.is_empty()).then(|| invalid.join("; "));
         Ok(declaration)
+    }
+
+    /// Returns what is wrong with each invalid table.
+    fn add_clients(
+        &self,
+        declaration: &mut Declaration,
+        before: &[DeclaredClient],
+        secret: impl Fn(&Path) -> Result<DeclaredSecret, String>,
+    ) -> Vec<String> {
+        let mut invalid = Vec::new();
+        let agents = self.agents.iter().map(|it| ("agents", it));
+        let tables = agents.chain(self.operators.iter().map(|it| ("operators", it)));
+        let read = |table: &str, name: &str, client: &Value| {
+            let client: Client =
+                client.clone().try_into().map_err(|it: toml::de::Error| it.message().to_owned())?;
+            let allow = permissions(table == "agents", client.allow.as_deref())?;
+            Ok::<_, String>(DeclaredClient::new(name, secret(&client.secret_file)?, allow))
+        };
+        let mut tables: Vec<_> = tables
+            .map(|(table, (name, client))| (table, name, read(table, name, client)))
+            .collect();
+        // Of two tables with one secret or name, the one that has just taken it is invalid.
+        let is_new = |client: &DeclaredClient| {
+            !before.iter().any(|it| it.name == client.name && it.secret == client.secret)
+        };
+        tables.sort_by_key(|(.., read)| read.as_ref().is_ok_and(is_new));
+        // If both have just taken a secret, or this member does not know which had it first, neither gets it.
+        let new: Vec<_> = tables.iter().filter_map(|it| it.2.clone().ok()).filter(is_new).collect();
+        let is_contested = |client: &DeclaredClient| {
+            is_new(client) && new.iter().filter(|it| it.secret == client.secret).count() > 1
+        };
+        // Whoever empties `allow` means to take the access away.
+        let is_emptied = |name: &str| {
+            let tables = [&self.agents, &self.operators].into_iter().filter_map(|it| it.get(name));
+            tables.filter_map(|it| it.get("allow")?.as_array()).any(Vec::is_empty)
+        };
+        for (table, name, read) in tables {
+            let checked = read.and_then(|client| match is_contested(&client) {
+                true => Err(SAME_SECRET.to_owned()),
+                false => Ok(check_client(&client, declaration).map(|()| client)?),
+            });
+            match checked {
+                Ok(client) => declaration.clients.push(client),
+                Err(why) => {
+                    let kept =
+                        before.iter().find(|it| it.name == format!("{MEMBER_TOKEN_NAME}.{name}"));
+                    let kept = kept
+                        .filter(|it| !is_emptied(name) && check_client(it, declaration).is_ok());
+                    let note = kept.map_or("", |_| " (its last valid contents stay in force)");
+                    invalid.push(format!("[{table}.{name}]: {why}{note}"));
+                    declaration.clients.extend(kept.cloned());
+                }
+            }
+        }
+        declaration.clients.sort_by(|one, other| one.name.cmp(&other.name));
+        invalid
     }
 }
 
@@ -183,7 +207,7 @@ fn check_client(client: &DeclaredClient, earlier: &Declaration) -> Result<(), &'
     match client.secret == earlier.secret
         || earlier.clients.iter().any(|it| it.secret == client.secret)
     {
-        true => Err("the members or another client have the same secret: give it its own"),
+        true => Err(SAME_SECRET),
         false => Ok(()),
     }
 }
@@ -243,6 +267,22 @@ mod tests {
             assert!(after.invalid_table.unwrap().contains("[agents.billing]: the members or"));
             assert_eq!(after.clients, before);
         }
+        // A member that has lost its saved clients cannot tell the copy from the original.
+        assert_eq!(read_declaration(&path, &[]).unwrap().clients, []);
+    }
+
+    #[test]
+    fn an_invalid_table_of_the_same_name_does_not_undo_an_emptied_one() {
+        let dir = tempfile::tempdir().unwrap();
+        let write = |name: &str, text: &str| std::fs::write(dir.path().join(name), text).unwrap();
+        ["s", "t"].into_iter().for_each(|name| write(name, &name.repeat(32)));
+        let start = "peers = ['a']\nsecret_file = 's'\n[operators.ro]\nsecret_file = 't'\n";
+        let path = dir.path().join("cluster.toml");
+        write("cluster.toml", &format!("{start}allow = ['inspect']"));
+        let before = read_declaration(&path, &[]).unwrap().clients;
+        assert_eq!(before.len(), 1);
+        write("cluster.toml", &format!("{start}allow = []\n[agents.ro]\nallow = ['inspect']"));
+        assert_eq!(read_declaration(&path, &before).unwrap().clients, []);
     }
 
     #[test]
