@@ -12,7 +12,7 @@ use toml::{Table, Value};
 use toml_edit::TomlError;
 
 use super::error::SetupError;
-use super::files::{Directory, find_text, replace};
+use super::files::{Directory, find_text, give_to_owner_of, replace};
 use super::open_dir::OpenDir;
 use super::toml_editor::Edit;
 use beanpole_protocol::format_seconds;
@@ -256,12 +256,27 @@ fn edit<'a>(
     replace_like(config, &target, &edited)
 }
 
-/// Writes `path` with the owner and mode of `model`, if that exists.
+/// Writes `path` with the owner and mode of `model`, or else for the owner of its directory.
 fn replace_like(model: &Path, path: &Path, text: &str) -> Result<(), SetupError> {
     let old = model.metadata().ok();
     replace(path, text, |draft| {
-        let Some(old) = &old else { return Ok(()) };
+        let Some(old) = &old else { return give_to_owner_of(path.parent().unwrap_or(path), draft) };
         fchown(draft, Some(old.uid()), Some(old.gid()))?;
         Ok(rustix::fs::fchmod(draft, Mode::from_raw_mode(old.mode()))?)
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_new_file_belongs_to_the_owner_of_its_directory() {
+        let dir = tempfile::tempdir().unwrap();
+        // Only root can make a directory for another user.
+        drop(std::os::unix::fs::chown(&dir, Some(1), Some(1)));
+        let config = dir.path().join("config.toml");
+        edit(&config, Vec::new(), Vec::new()).unwrap();
+        assert_eq!(config.metadata().unwrap().uid(), dir.path().metadata().unwrap().uid());
+    }
 }

@@ -36,11 +36,7 @@ impl Directory {
 
     pub(crate) fn write(&self, name: &str, text: &str) -> Result<(), SetupError> {
         create_private_dir(&self.0)?;
-        // Root may change the files of a service, which must still be able to read them.
-        replace(&self.path(name), text, |draft| match rustix::process::geteuid().is_root() {
-            true => self.0.metadata().and_then(|it| fchown(draft, Some(it.uid()), Some(it.gid()))),
-            false => Ok(()),
-        })
+        replace(&self.path(name), text, |draft| give_to_owner_of(&self.0, draft))
     }
 
     pub(crate) fn remove(&self, name: &str) -> Result<(), SetupError> {
@@ -111,4 +107,12 @@ pub(crate) fn replace(
     OpenDir::open(path.parent().unwrap_or(path))
         .and_then(|dir| dir.replace(name, text.as_bytes(), prepare))
         .map_err(cannot("write", path))
+}
+
+/// Root may write the files of a service, which must still be able to read them.
+pub(crate) fn give_to_owner_of(dir: &Path, file: BorrowedFd<'_>) -> io::Result<()> {
+    match rustix::process::geteuid().is_root() {
+        true => dir.metadata().and_then(|it| fchown(file, Some(it.uid()), Some(it.gid()))),
+        false => Ok(()),
+    }
 }
