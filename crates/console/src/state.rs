@@ -23,7 +23,7 @@ use super::trash::is_trash;
 use super::tube_histories::TubeHistories;
 use beanpole_admin::{Client, Remote, RequestError};
 use beanpole_metrics::Board;
-use beanpole_protocol::admin::{Administrator, PoolView, TubeSort, TubesRequest};
+use beanpole_protocol::admin::{Administrator, PoolView, TubeSort, TubeStatus, TubesRequest};
 use beanpole_system::clock::Clock;
 
 /// The most requests for pages at a time. The port has twice as many places, so the rest is for metrics.
@@ -130,6 +130,12 @@ impl Console {
         tokio::join!(self.watch_server(), self.watch_tubes());
     }
 
+    /// The tubes and pools with the most ready jobs, or none if the member does not answer.
+    pub(crate) async fn busiest_tubes(&self) -> Vec<TubeStatus> {
+        let request = TubesRequest { sort: TubeSort::Ready, ..TubesRequest::default() };
+        self.member.pooled_tubes(request, Some(PoolView::Folded)).await.unwrap_or_default().tubes
+    }
+
     async fn watch_tubes(&self) {
         let mut looks = interval(TUBE_LOOK_INTERVAL);
         looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -138,9 +144,7 @@ impl Console {
             let mut tubes = Vec::new();
             // This goes through all tubes, so it ends when enough are tracked.
             if self.tube_histories.lock().has_room() {
-                let busiest = TubesRequest { sort: TubeSort::Ready, ..TubesRequest::default() };
-                let page = self.member.pooled_tubes(busiest, Some(PoolView::Folded)).await;
-                tubes = page.unwrap_or_default().tubes;
+                tubes = self.busiest_tubes().await;
             }
             let mut others = self.tube_histories.lock().names();
             others.retain(|name| tubes.iter().all(|tube| tube.name != *name));

@@ -14,8 +14,8 @@ use crate::state::Visit;
 use crate::trash::is_trash;
 use crate::words;
 use beanpole_protocol::admin::{
-    ClusterStatus, Contact, FailedSelection, JobState, PoolView, TRASH_PREFIX, TubeSort,
-    TubeStatus, TubesPage, TubesRequest,
+    ClusterStatus, Contact, FailedSelection, JobState, TRASH_PREFIX, TubeSort, TubeStatus,
+    TubesPage, TubesRequest,
 };
 
 /// How many tubes are named for each trouble, and in the table.
@@ -124,14 +124,7 @@ async fn unattended<'a>(visit: &Visit, tubes: &'a [TubeStatus]) -> Vec<&'a TubeS
         .filter(|it| is_backlog(it) && it.wait >= WAIT_NOTICED && is_still(it))
         .collect();
     if tubes.iter().any(|tube| tube.pool.is_some() || tube.pool_tubes.is_some()) {
-        let request = TubesRequest { sort: TubeSort::Ready, ..TubesRequest::default() };
-        let mut busy = visit
-            .console
-            .member
-            .pooled_tubes(request, Some(PoolView::Folded))
-            .await
-            .unwrap_or_default()
-            .tubes;
+        let mut busy = visit.console.busiest_tubes().await;
         busy.retain(|pool| pool.watching > 0 && !is_still(pool));
         tubes.retain(|tube| {
             busy.iter().all(|it| it.name != *tube.pool.as_ref().unwrap_or(&tube.name))
