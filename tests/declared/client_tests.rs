@@ -87,6 +87,20 @@ fn an_operator_rotates_the_keys_and_a_session_continues() {
 }
 
 #[test]
+fn top_names_the_missing_quorum() {
+    let scene = Scene::new(3);
+    scene.declare(3, OPERATOR);
+    scene.form();
+    let operator = Machine::new();
+    operator.output(&format!("login {}", scene.access("alice")));
+    (1..3).for_each(|host| scene.kill(host));
+    wait_until("top names the cause", PATIENCE, || {
+        let ended = operator.run("top --once");
+        ended.code == Some(69) && ended.stderr.contains("without a quorum")
+    });
+}
+
+#[test]
 fn an_operators_invitation_ends_with_its_permission_and_with_its_secret() {
     let scene = Scene::new(3);
     scene.declare(1, OPERATOR);
@@ -112,8 +126,13 @@ fn an_operators_invitation_ends_with_its_permission_and_with_its_secret() {
     scene.declare(1, &OPERATOR.replace("admin", "inspect"));
     until_administrator(false);
     assert!(is_refused());
+    let uses_left = || scene.command(0, "token list --json").contains(r#""uses_left":1"#);
+    assert!(!uses_left());
     scene.declare(1, OPERATOR);
     until_administrator(true);
+    assert!(uses_left());
+    let taken = operator.run("token new declared.carol --allow admin");
+    assert!(taken.code == Some(1) && format!("{taken:?}").contains("reserved"), "{taken:?}");
     scene.declare(1, &OPERATOR.replace("'admin'", ""));
     until_administrator(false);
     scene.declare(1, OPERATOR);

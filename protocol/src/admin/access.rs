@@ -224,7 +224,7 @@ pub struct TokenStatus {
     pub allow: String,
     /// How long an invitation stays valid, or the token of a fleet's host if it is not used, seconds.
     pub seconds_left: Option<u64>,
-    /// How many more hosts may use an invitation.
+    /// How many more hosts may use an invitation. 0 while one of its issuers is no administrator.
     pub uses_left: Option<u32>,
     /// Those who created or renewed it, or its invitation. Empty if that was not recorded.
     #[serde(default)]

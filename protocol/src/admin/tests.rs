@@ -95,6 +95,18 @@ fn requests_are_those_that_releases_send() {
 }
 
 #[test]
+fn a_token_reaches_the_leader_with_its_issuer_as_releases_send_it() {
+    let request = AccessRequest::NewTokenBy {
+        issuer: "ops".into(),
+        name: "app".into(),
+        hash: "sha256:00".into(),
+        allow: vec!["put mail".into()],
+    };
+    let pinned = r#"{"what":"new-token-by","issuer":"ops","name":"app","hash":"sha256:00","allow":["put mail"]}"#;
+    check(pinned, vec![("new token by", request)]);
+}
+
+#[test]
 #[expect(clippy::too_many_lines, reason = "a table with an entry for each variant")]
 fn replies_are_those_that_releases_send() {
     let replies = one_of_each!(Reply {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use hmac::{Hmac, Mac};
 use sha2::Sha256;
 
-use super::credentials::{Facts, decide, idle_of, uses_left};
+use super::credentials::{Facts, decide, idle_of, is_issuer, uses_left};
 use super::state::Operator;
 use crate::access::{Names, hash, hash_of};
 use crate::options::Enrolment;
@@ -23,6 +23,9 @@ use beanpole_tls::fingerprint;
 
 /// The most tokens in a reply, so that it fits into a message with the longest permissions.
 const PAGE_TOKENS: usize = 48;
+
+/// The kind of every listed entry that is not an invitation.
+const TOKEN_KIND: &str = "token";
 
 /// The length of the secret in a join token, bytes.
 const SECRET_BYTES: usize = 16;
@@ -65,23 +68,16 @@ impl Operator {
                 let hash = declared.or_else(|| book.entries.get(name).map(|it| it.hash));
                 self.certify(name, hash, signing_request)?
             }
-            AccessRequest::NewToken { name, hash, allow }
-            | AccessRequest::NewTokenBy { name, hash, allow, .. } => {
-                self.require_free_name(name)?;
-                // Below this level no issuer is recorded, and the leader may not know the request that names one.
-                self.member.observe(Scope::NOTHING).await;
-                let request = match self.member.level() >= Level::CREDENTIAL_ISSUERS {
-                    true => request.clone(),
-                    false => {
-                        let (name, hash, allow) = (name.clone(), hash.clone(), allow.clone());
-                        AccessRequest::NewToken { name, hash, allow }
-                    }
-                };
-                let text = format!("created the token {name}");
-                return Ok(self
-                    .at_leader(&request)
-                    .await?
-                    .map_or_else(|it| it, |_| Reply::Done { text }));
+            // The leader may not know the request that names an issuer.
+            AccessRequest::NewTokenBy { name, hash, allow, .. }
+                if !self.records_issuers().await =>
+            {
+                let (hash, allow) = (hash.clone(), allow.clone());
+                let request = AccessRequest::NewToken { name: name.clone(), hash, allow };
+                return self.new_token(name, &request).await;
+            }
+            AccessRequest::NewToken { name, .. } | AccessRequest::NewTokenBy { name, .. } => {
+                return self.new_token(name, &request).await;
             }
             AccessRequest::RecoveryKey => self.recovery_key().await?,
             AccessRequest::RevokeHosts => {
@@ -112,6 +108,20 @@ impl Operator {
             }
         };
         Ok(Reply::Access(reply))
+    }
+
+    /// A level never falls, so only a low one needs a read barrier.
+    async fn records_issuers(&self) -> bool {
+        if self.member.level() < Level::CREDENTIAL_ISSUERS {
+            self.member.observe(Scope::NOTHING).await;
+        }
+        self.member.level() >= Level::CREDENTIAL_ISSUERS
+    }
+
+    async fn new_token(&self, name: &str, request: &AccessRequest) -> Result<Reply, Refusal> {
+        self.require_free_name(name)?;
+        let text = format!("created the token {name}");
+        Ok(self.at_leader(request).await?.map_or_else(|it| it, |_| Reply::Done { text }))
     }
 
     /// As the leader, carries out a change. The reply's text is the name of the entry.
@@ -279,6 +289,9 @@ impl Operator {
             Some(it) if it.names.is_in_file(name) => {
                 format!("the name {name} is already in the tokens file or the declaration")
             }
+            Some(_) if self.peers.is_some() && is_declared_name(name) => {
+                format!("the name {name} is reserved for the clients of the declaration")
+            }
             Some(_) => return Ok(()),
         }))
     }
@@ -300,9 +313,21 @@ impl Operator {
         let all = book.entries.range::<str, _>((from, Bound::Unbounded));
         // A spent invitation is only kept so that its hosts can repeat their commands. Those of 0.3.0 stay listed.
         let is_listed = |it: &TokenStatus| it.uses_left != Some(0) || it.issuers.is_empty();
-        let listed = all.map(|(name, it)| status(name, it, now)).filter(is_listed);
+        let in_file = |name: &str| self.names()?.issuer_in_file(name);
+        let is_open =
+            |it: &TokenStatus| it.issuers.iter().all(|it| is_issuer(&book.entries, &in_file, it));
+        // An invitation stays listed without its issuer, because it works again if that returns.
+        let listed = all.map(|(name, it)| status(name, it, now)).filter(is_listed).map(|mut it| {
+            it.uses_left =
+                if it.kind == TOKEN_KIND || is_open(&it) { it.uses_left } else { Some(0) };
+            it
+        });
         AccessReply::Tokens { tokens: listed.take(PAGE_TOKENS).collect() }
     }
+}
+
+pub(super) fn is_declared_name(name: &str) -> bool {
+    name.split('.').next() == Some(beanpole_peers::MEMBER_TOKEN_NAME)
 }
 
 /// The change may still be committed, so the host has to keep its claim.
@@ -317,7 +342,7 @@ fn status(name: &str, entry: &Credential, (wall, logical): (u64, u64)) -> TokenS
     let (kind, seconds_left, uses_left) = match entry.invitation() {
         None => {
             let left = idle_of(entry, logical).map(|(idle, limit)| limit.saturating_sub(idle));
-            ("token".to_owned(), left, None)
+            (TOKEN_KIND.to_owned(), left, None)
         }
         Some(it) => {
             let kind = match (&it.client, it.idle_seconds) {

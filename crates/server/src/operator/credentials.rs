@@ -12,7 +12,7 @@ use self::draft::{Draft, credential};
 use beanpole_protocol::admin::AccessRequest;
 use beanpole_queue::{CredentialBook, CredentialsChange, TokenRecord};
 
-pub(super) use self::draft::{Facts, idle_of, is_stale, uses_left};
+pub(super) use self::draft::{Facts, idle_of, is_issuer, is_stale, uses_left};
 pub(super) use self::revocation::{nothing_to_revoke, revocation};
 
 /// The change for a request, and the name of the entry that it is about. A request that has been carried out already
@@ -24,17 +24,11 @@ pub(super) fn decide(
 ) -> Result<(CredentialsChange, String), String> {
     let mut draft = Draft::new(book, facts);
     let name = match request {
-        AccessRequest::NewToken { name, hash, allow }
-        | AccessRequest::NewTokenBy { name, hash, allow, .. } => {
-            let issuer = match request {
-                AccessRequest::NewTokenBy { issuer, .. } => Some(issuer.as_str()),
-                _ => None,
-            };
-            let mut record = TokenRecord::default();
-            record.issuers.push(draft.issuer(issuer)?);
-            let kind = draft.token_kind(record);
-            draft.add(name, credential(hash, allow, kind, facts)?)?;
-            name.clone()
+        AccessRequest::NewToken { name, hash, allow } => {
+            new_token(&mut draft, name, (hash, allow), None)?
+        }
+        AccessRequest::NewTokenBy { issuer, name, hash, allow } => {
+            new_token(&mut draft, name, (hash, allow), Some(issuer))?
         }
         AccessRequest::Invite(invitation) => invitations::invite(&mut draft, invitation, None)?,
         AccessRequest::InviteFleet { invitation, idle_seconds } => {
@@ -56,4 +50,17 @@ pub(super) fn decide(
         _ => return Err("this request changes nothing".to_owned()),
     };
     Ok((draft.into_change(), name))
+}
+
+fn new_token(
+    draft: &mut Draft<'_>,
+    name: &str,
+    (hash, allow): (&str, &[String]),
+    issuer: Option<&str>,
+) -> Result<String, String> {
+    let mut record = TokenRecord::default();
+    record.issuers.push(draft.issuer(issuer)?);
+    let kind = draft.token_kind(record);
+    draft.add(name, credential(hash, allow, kind, draft.facts)?)?;
+    Ok(name.to_owned())
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::access::is_declared_name;
 use super::credentials::{nothing_to_revoke, revocation};
 use super::state::Operator;
 use beanpole_protocol::admin::{AccessReply, AccessRequest, Contact, Reply, Request};
@@ -20,7 +21,7 @@ impl Operator {
         let book = self.credentials();
         let Some(mut report) = revocation(&book, (name, all), self.wall_seconds()) else {
             return Ok(Reply::refused(match self.names().is_some_and(|it| it.is_in_file(name)) {
-                true if name.split('.').next() == Some(beanpole_peers::MEMBER_TOKEN_NAME) => {
+                true if is_declared_name(name) => {
                     format!(
                         "{name} is declared: remove its table from the declaration on every member"
                     )

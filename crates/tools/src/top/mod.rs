@@ -153,6 +153,12 @@ fn ask(ports: &ClientPorts, member: Option<AtMember>, every: Duration, looks: &S
         if let (Ok(figures), Some(member)) = (&mut figures, &member) {
             figures.refused = task::block_on(&runtime, refused(member));
         }
+        if let (Err(error), Some(Ok(_))) = (&mut figures, &status)
+            && error.kind() == io::ErrorKind::ConnectionRefused
+        {
+            let hint = "a member refuses clients without a quorum: see `beanpole cluster status`";
+            *error = io::Error::new(error.kind(), format!("{error}; {hint}"));
+        }
         if looks.send(Look { figures, status }).is_err() {
             return;
         }

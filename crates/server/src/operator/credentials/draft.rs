@@ -80,16 +80,13 @@ impl<'a> Draft<'a> {
     /// The issuer to record for a caller, who may have been revoked since the request was authorized.
     pub(super) fn issuer(&self, caller: Option<&str>) -> Result<String, String> {
         let Some(name) = caller else { return Ok(LOCAL_ISSUER.to_owned()) };
-        let replicated = self.entries.contains_key(name).then(|| name.to_owned());
-        replicated.or_else(|| (self.facts.issuer_in_file)(name)).ok_or_else(|| {
+        issuer_named(&self.entries, self.facts.issuer_in_file, name).ok_or_else(|| {
             format!("the token {name} was revoked, or the leader's tokens file lacks it")
         })
     }
 
-    /// Whether a recorded issuer is still an administrator.
     pub(super) fn is_issuer(&self, recorded: &str) -> bool {
-        recorded == LOCAL_ISSUER
-            || self.issuer(recorded.split(' ').next()).is_ok_and(|it| it == recorded)
+        is_issuer(&self.entries, self.facts.issuer_in_file, recorded)
     }
 
     pub(super) fn is_taken(&self, name: &str) -> bool {
@@ -190,6 +187,25 @@ pub(in crate::operator) fn uses_left(invitation: &InvitationRecord) -> Option<u3
 /// Whether a new host can use it.
 pub(super) fn is_open(invitation: &InvitationRecord, now: u64) -> bool {
     now < invitation.expires_at && uses_left(invitation) != Some(0)
+}
+
+fn issuer_named(
+    entries: &BTreeMap<String, Credential>,
+    in_file: &dyn Fn(&str) -> Option<String>,
+    name: &str,
+) -> Option<String> {
+    entries.contains_key(name).then(|| name.to_owned()).or_else(|| in_file(name))
+}
+
+/// Whether a recorded issuer is still an administrator. `in_file` is as in [`Facts`].
+pub(in crate::operator) fn is_issuer(
+    entries: &BTreeMap<String, Credential>,
+    in_file: &dyn Fn(&str) -> Option<String>,
+    recorded: &str,
+) -> bool {
+    let name = recorded.split_once(' ').map_or(recorded, |(name, _)| name);
+    recorded == LOCAL_ISSUER
+        || issuer_named(entries, in_file, name).is_some_and(|it| it == recorded)
 }
 
 /// True for an invitation that is of no use to anybody any more.
