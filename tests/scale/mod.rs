@@ -14,10 +14,14 @@ use std::io::Write;
 use std::time::Duration;
 
 use crate::support::{alone, number_from_environment};
+use measure::Cost;
 use scenario::BUDGET_MIB;
 
 /// Ten times the jobs may take this many times the CPU time.
 const RATIO_MAX: f64 = 15.0;
+
+/// The median ratio of so many rounds counts, and the highest memory use and longest wait of all.
+const ROUNDS: usize = 3;
 
 /// How long a client may wait for a read meanwhile.
 const WAIT_MAX: Duration = Duration::from_millis(50);
@@ -30,24 +34,31 @@ const CPU_MIN: Duration = Duration::from_millis(50);
 fn bulk_work_scales_linearly_within_the_memory_budget() {
     let _alone = alone();
     let jobs: u64 = number_from_environment("BEANPOLE_JOBS").unwrap_or(1_000_000);
-    // The smaller size runs before and after the larger one, because the machine's speed drifts.
-    let [small, large, again] = [jobs / 10, jobs, jobs / 10].map(scenario::run);
+    // The smaller size runs before and after each run of the larger one, because the machine's speed drifts.
+    let sizes = [jobs / 10, jobs].into_iter().cycle().take(2 * ROUNDS + 1);
+    let runs: Vec<_> = sizes.map(scenario::run).collect();
     let mut table = format!(
-        "| Step | CPU s, {} jobs | CPU s, {jobs} jobs | Ratio | Peak MiB of {BUDGET_MIB} | Longest wait, ms |\n\
-         |---|---|---|---|---|---|\n",
+        "| Step | CPU s, {} jobs | CPU s, {jobs} jobs | Ratio | Range | Peak MiB of {BUDGET_MIB} | Longest wait, ms |\n\
+         |---|---|---|---|---|---|---|\n",
         jobs / 10
     );
     let mut failed = Vec::new();
-    for (((step, small), (_, large)), (_, again)) in small.iter().zip(&large).zip(&again) {
-        let small_cpu = (small.cpu + again.cpu) / 2;
-        let ratio = large.cpu.div_duration_f64(small_cpu.max(CPU_MIN));
-        let peak = small.peak_bytes.max(large.peak_bytes).max(again.peak_bytes).div_ceil(1 << 20);
-        let wait = small.longest_wait.max(large.longest_wait).max(again.longest_wait);
+    for (index, (step, _)) in runs[0].iter().enumerate() {
+        let costs: Vec<_> = runs.iter().map(|run| run[index].1).collect();
+        let round = |it: &[Cost]| {
+            let (small, large) = ((it[0].cpu + it[2].cpu) / 2, it[1].cpu);
+            (large.div_duration_f64(small.max(CPU_MIN)), small.as_secs_f64(), large.as_secs_f64())
+        };
+        let mut rounds: Vec<_> = costs.windows(3).step_by(2).map(round).collect();
+        rounds.sort_by(|a, b| a.0.total_cmp(&b.0));
+        let (ratio, small, large) = rounds[ROUNDS / 2];
+        let range = format!("{:4.1} to {:4.1}", rounds[0].0, rounds[ROUNDS - 1].0);
+        let peak = costs.iter().map(|it| it.peak_bytes).fold(0, u64::max).div_ceil(1 << 20);
+        let wait = costs.iter().filter_map(|it| it.longest_wait).max();
         let is_slow = wait > Some(WAIT_MAX);
         let wait = wait.map_or("-".to_owned(), |wait| wait.as_millis().to_string());
-        let (small, large) = (small_cpu.as_secs_f64(), large.cpu.as_secs_f64());
         table += &format!(
-            "| {step:28} | {small:6.2} | {large:6.2} | {ratio:5.1} | {peak:4} | {wait:>5} |\n"
+            "| {step:28} | {small:6.2} | {large:6.2} | {ratio:5.1} | {range} | {peak:4} | {wait:>5} |\n"
         );
         if ratio > RATIO_MAX || peak > BUDGET_MIB || is_slow {
             failed.push(step);
