@@ -214,6 +214,8 @@ impl Kind {
             return None;
         }
         let is_in_order = self.needs_working_members() || !other.needs_working_members();
+        // A rolling restart would wait in vain for a member that refuses to start until it is replaced.
+        let is_in_order = is_in_order && !(self.loses_what_was_kept() && other == Self::Terminate);
         Some(if is_in_order { [self, other] } else { [other, self] })
     }
 
@@ -275,6 +277,9 @@ mod tests {
         let in_order = Some([Kind::Transfer, Kind::Kill]);
         assert_eq!(Kind::Transfer.beside(Kind::Kill), in_order);
         assert_eq!(Kind::Kill.beside(Kind::Transfer), in_order);
+        let restart_first = Some([Kind::Terminate, Kind::FlipLog]);
+        assert_eq!(Kind::FlipLog.beside(Kind::Terminate), restart_first);
+        assert_eq!(Kind::Terminate.beside(Kind::FlipLog), restart_first);
         for kind in Kind::ALL {
             assert!(Kind::ALL.into_iter().any(|other| kind.beside(other).is_some()), "{kind}");
         }
