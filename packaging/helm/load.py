@@ -82,6 +82,15 @@ def repeat(habit: Callable[[], None]) -> None:
             time.sleep(0.5)
 
 
+def longest_waits() -> dict[int, float]:
+    """The slow seconds that no slower one follows. All would make a line so long that the container's log splits it."""
+    slow, longest = {}, 0.25
+    for second in sorted(waits, reverse=True):
+        if waits[second] > longest:
+            slow[second] = longest = waits[second]
+    return slow
+
+
 def main() -> None:
     with connect() as stream:
         ask(stream, "use kept", "USING")
@@ -92,7 +101,7 @@ def main() -> None:
     while True:
         time.sleep(0.5)
         with lock:
-            slow = {second: wait for second, wait in waits.items() if wait > 0.25}
+            slow = longest_waits()
             totals = {"now": time.time_ns(), "acknowledged": len(acknowledged), "newest": max(acknowledged, default=0)}
             totals |= {"missing": min(acknowledged - received, default=None), "slow": slow, **backlog}
         print(json.dumps(totals | {"errors": len(errors), "last": errors[-ERRORS_SHOWN:]}), flush=True)
