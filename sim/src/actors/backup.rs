@@ -1,5 +1,6 @@
 //! Takes a backup during faults, restores it on another machine, and records its jobs for Q18.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -75,22 +76,30 @@ fn restore(files: CheckpointFiles, disk: SimDisk, anchor: &Anchor) -> Result<(),
 
 /// The workload's jobs in the restored server: their ids, and the keys in their bodies.
 async fn jobs(cluster: &Cluster) -> Result<Vec<(u64, u64)>> {
+    // A listing misses a job whose delay ends between two pages. That happens to a job only once.
+    let ids = &ids(cluster).await? | &ids(cluster).await?;
+    let (mut client, mut jobs) = (cluster.client(RESTORED).await?, Vec::new());
+    for id in ids {
+        client.send(&format!("peek {id}")).await?;
+        let body = read_body(&client.reply_with_body().await?.1);
+        jobs.push((id, if body.is_intact { body.key } else { 0 }));
+    }
+    Ok(jobs)
+}
+
+async fn ids(cluster: &Cluster) -> Result<BTreeSet<u64>> {
     let selection = JobSelection { tubes: "tube-*".to_owned(), ..JobSelection::default() };
     let mut request = JobsRequest { selection, ..JobsRequest::default() };
-    let (mut client, mut jobs) = (cluster.client(RESTORED).await?, Vec::new());
+    let mut ids = BTreeSet::new();
     loop {
         let Reply::Jobs(page) = cluster.order(RESTORED, Request::Jobs(request.clone())).await?
         else {
             bail!("the restored server does not list its jobs");
         };
-        for job in page.jobs {
-            client.send(&format!("peek {}", job.id)).await?;
-            let body = read_body(&client.reply_with_body().await?.1);
-            jobs.push((job.id, if body.is_intact { body.key } else { 0 }));
-        }
+        ids.extend(page.jobs.iter().map(|job| job.id));
         request.after = page.next;
         if request.after.is_none() {
-            return Ok(jobs);
+            return Ok(ids);
         }
     }
 }
