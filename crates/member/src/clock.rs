@@ -43,9 +43,11 @@ pub struct LogicalClock {
     clock: Arc<dyn Clock>,
     /// Logical time minus boot time, wrapping.
     offset: AtomicU64,
-    /// The greatest logical time that a leader is known to have reached, this member included; 0 if
-    /// none is known.
+    /// The greatest logical time that the latest leader is known to have reached, this member
+    /// included; 0 if none is known.
     reached: AtomicU64,
+    /// The Raft term of that leader.
+    term: AtomicU64,
     /// This member leads, so that its time is the cluster's.
     leads: AtomicBool,
     last_anchor_boot: AtomicU64,
@@ -63,6 +65,7 @@ impl LogicalClock {
             clock,
             offset,
             reached: AtomicU64::new(0),
+            term: AtomicU64::new(0),
             leads: AtomicBool::new(false),
             last_anchor_boot: AtomicU64::new(0),
             last_anchor_wall: AtomicU64::new(0),
@@ -96,12 +99,30 @@ impl LogicalClock {
         self.offset.fetch_add(behind, Ordering::Relaxed);
     }
 
-    /// Takes over a leader's time, unless an earlier message had a greater one.
+    /// Takes over the time of the same leader again, unless an earlier message had a greater one.
     pub fn follow(&self, leader: LogicalTime) {
         let before = self.reached.fetch_max(leader.0, Ordering::Relaxed);
         if leader.0 > before {
             self.set(leader);
         }
+    }
+
+    /// Takes over the time of the leader of `term`, if that knows one. It replaces the time of an earlier term even
+    /// if that is greater: a deposed leader counts the time of the election, and the next leader does not.
+    pub fn follow_in(&self, term: u64, leader: LogicalTime) {
+        if leader.0 == 0 || term < self.term() {
+            return;
+        }
+        if self.term.swap(term, Ordering::Relaxed) < term {
+            self.reached.store(leader.0, Ordering::Relaxed);
+            self.set(leader);
+        }
+        self.follow(leader);
+    }
+
+    /// The term that [`Self::cluster_time`] belongs to; 0 if none is known.
+    pub fn term(&self) -> u64 {
+        self.term.load(Ordering::Relaxed)
     }
 
     /// True if the cluster's time is known: since its start, the process has heard a leader or has
@@ -304,6 +325,20 @@ mod tests {
         logical.stop_leading();
         clock.boot.store(9_500, Ordering::Relaxed);
         assert_eq!(logical.cluster_time(), LogicalTime(50));
+    }
+
+    #[test]
+    fn the_time_of_a_deposed_leader_is_forgotten() {
+        let logical = LogicalClock::resume(fixed(10, 10, 7), None, LogicalTime(0));
+        logical.follow_in(1, LogicalTime(900));
+        // A restarted leader knows no time yet.
+        logical.follow_in(2, LogicalTime(0));
+        assert_eq!((logical.term(), logical.cluster_time()), (1, LogicalTime(900)));
+        logical.follow_in(2, LogicalTime(500));
+        logical.follow_in(1, LogicalTime(950));
+        logical.follow_in(2, LogicalTime(490));
+        logical.begin_leading(LogicalTime(0), None);
+        assert_eq!((logical.term(), logical.now()), (2, LogicalTime(500)));
     }
 
     #[test]

@@ -163,6 +163,7 @@ impl Proposer {
         };
         self.replica.with_state(|state| {
             self.clock.begin_leading(state.queue.now(), estimate);
+            self.clock.follow_in(leader.term, self.clock.now());
             self.inbox.open(&state.queue);
         });
         // A new leader's first entry also opens its own incarnation. If that number was used

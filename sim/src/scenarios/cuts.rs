@@ -111,6 +111,27 @@ pub(super) async fn the_clock_of_a_deposed_leader_is_not_followed() -> Result<()
     Ok(())
 }
 
+/// With a hung disk, the deposed leader cannot record the new term, so its clock keeps running.
+pub(super) async fn a_restarted_leader_does_not_resume_the_clock_of_a_deposed_one() -> Result<()> {
+    let cluster = three().await?;
+    let [deposed, other, third] = roles(&cluster).await?;
+    cut(|from, to| from == deposed || to == deposed);
+    cluster.hosts[deposed].machine.state.lock().is_disk_hung = true;
+    put(&cluster, other, "first", "0 0 60").await?;
+    network::heal();
+    let began = millis();
+    put(&cluster, other, "delayed", "0 4 60").await?;
+    for member in [other, third] {
+        cluster.kill(member);
+        cluster.spawn(member);
+    }
+    cluster.until_serving(other).await?;
+    cluster.waiter(other, "delayed").await?.reserved().await?;
+    let after = millis() - began;
+    ensure!((4_000..5_500).contains(&after), "a delay of 4 s ended after {after} ms");
+    Ok(())
+}
+
 pub(super) async fn members_60_ms_apart_keep_their_leader() -> Result<()> {
     let cluster = Cluster::start(Setup { latency_millis: (29, 32), ..Setup::of(3) }, 3).await?;
     let before = term(&cluster, 0).await?;

@@ -45,6 +45,7 @@ pub fn all() -> Vec<Scenario> {
             a_cut_between_two_members_causes_no_election,
             a_silent_member_that_becomes_leader_serves_its_waiting_clients,
             the_clock_of_a_deposed_leader_is_not_followed,
+            a_restarted_leader_does_not_resume_the_clock_of_a_deposed_one,
             members_60_ms_apart_keep_their_leader;
         deaths:
             reservations_of_a_dead_member_come_back_once_after_two_seconds,

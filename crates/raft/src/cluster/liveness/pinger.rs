@@ -42,7 +42,7 @@ pub(in crate::cluster) async fn run(cluster: Arc<Cluster>) {
             continue;
         };
         let ended = tokio::select! {
-            ended = ping_leader(&cluster, (leader, &address)) => ended,
+            ended = ping_leader(&cluster, (leader, &address), vote.leader_id.term) => ended,
             () = cluster.leader_changed(leader) => Ok(()),
         };
         cluster.replica.memory().set_pressed(false);
@@ -131,6 +131,7 @@ impl ContactError {
 async fn ping_leader(
     cluster: &Cluster,
     (leader, address): (u64, &str),
+    term: u64,
 ) -> Result<(), ContactError> {
     let (mut reader, mut writer) = cluster.dial(leader, address, Purpose::Control).await?.split();
     writer.feed(kind::HELLO, 0, &messages::bytes(&cluster.info));
@@ -143,7 +144,7 @@ async fn ping_leader(
     let mut silence = pin!(sleep(silence_max));
     let mut pings = tokio::time::interval(INTERVAL);
     pings.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut pinging = Pinging::default();
+    let mut pinging = Pinging { term, ..Pinging::default() };
     loop {
         tokio::select! {
             _ = pings.tick() => {
@@ -166,6 +167,8 @@ async fn ping_leader(
 /// The state that is kept between pings.
 #[derive(Default)]
 struct Pinging {
+    /// The leader's term when the link was opened.
+    term: u64,
     /// The applied index at the last ping.
     applied: u64,
     /// The tick of the last ping that declined the lease.
@@ -204,7 +207,7 @@ impl Pinging {
     fn pong(&mut self, cluster: &Cluster, pong: &Pong) -> bool {
         cluster.replica.memory().set_pressed(pong.leads && pong.slows);
         if pong.leads {
-            cluster.clock.follow(pong.now);
+            cluster.clock.follow_in(self.term, pong.now);
             cluster.elections.heard(cluster.lease.tick());
             if pong.sent > self.declined_at && cluster.lease.renew(pong.sent) {
                 cluster.want_catch_up.notify_one();

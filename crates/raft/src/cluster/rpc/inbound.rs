@@ -12,7 +12,7 @@ use tokio::sync::mpsc;
 
 use super::messages::{
     self, ClockMessage, LevelMessage, Ping, Pong, ReadIndexMessage, RemovedMessage,
-    SequencedMessage, kind,
+    SequencedMessage, TermClockMessage, kind,
 };
 use crate::cluster::Cluster;
 use crate::encoding;
@@ -307,11 +307,8 @@ async fn control(cluster: &Arc<Cluster>, member: u64, frame: &Frame) -> Result<V
             cluster.replica.awaited().note(member, answer.index);
             Ok(messages::bytes(&answer))
         }
-        kind::CLOCK => {
-            let is_running = cluster.clock.is_running();
-            let now = if is_running { cluster.clock.cluster_time() } else { cluster.clock.now() };
-            Ok(messages::bytes(&ClockMessage { now, is_running }))
-        }
+        kind::CLOCK => Ok(messages::bytes(&cluster.clock_for(member).clock)),
+        kind::TERM_CLOCK => Ok(messages::bytes(&cluster.clock_for(member))),
         kind::HELLO => {
             let info = messages::read(&frame.body).map_err(text)?;
             cluster.failure_detector.hello(member, info);
@@ -357,9 +354,19 @@ impl Cluster {
     /// kept running while the cluster had no leader.
     fn follow(&self, request: &Append, now: LogicalTime) {
         let term = self.with_metrics(|metrics| metrics.current_term);
-        if request.vote.leader_id.term >= term && !self.leads() {
-            self.clock.follow(now);
+        let leaders = request.vote.leader_id.term;
+        if leaders > term || (leaders == term && !self.leads()) {
+            self.clock.follow_in(leaders, now);
         }
+    }
+
+    /// This member's time for a new `leader`. It is only an estimate while this member leads or follows another, which
+    /// may have been deposed long ago.
+    fn clock_for(&self, leader: u64) -> TermClockMessage {
+        let follows = self.with_metrics(|metrics| metrics.current_leader == Some(leader));
+        let is_running = follows && self.clock.is_running();
+        let now = if is_running { self.clock.cluster_time() } else { self.clock.now() };
+        TermClockMessage { term: self.clock.term(), clock: ClockMessage { now, is_running } }
     }
 
     /// Records that `member` is alive, and tells it whether its lease is renewed. Only a leader

@@ -46,6 +46,8 @@ pub(in crate::cluster) mod kind {
     pub(crate) const EXPELLED: u8 = 19;
     /// Sent only to members that have sent an early op.
     pub(crate) const SEQUENCED: u8 = 20;
+    /// [`CLOCK`], whose response also has the term of that time. Refused by members before 0.4.0.
+    pub(crate) const TERM_CLOCK: u8 = 21;
     /// The response to a request that is unknown or has failed. The body is the reason.
     pub(crate) const REFUSED: u8 = 255;
 }
@@ -155,8 +157,15 @@ pub(super) struct ReadIndexMessage {
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct ClockMessage {
     pub(super) now: LogicalTime,
-    /// False if `now` is only an estimate, because the member has had no leader since it started.
+    /// False if `now` is only an estimate: the member knows no leader's time, or does not follow the requester.
     pub(super) is_running: bool,
+}
+
+/// The same, with the term of the leader whose time it is.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) struct TermClockMessage {
+    pub(super) term: u64,
+    pub(super) clock: ClockMessage,
 }
 
 /// Tells the requesting member whether it was removed.

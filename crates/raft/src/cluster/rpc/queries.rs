@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use tokio::time::timeout;
 
-use super::messages::{self, ClockMessage, ReadIndexMessage, kind};
+use super::messages::{self, ClockMessage, ReadIndexMessage, TermClockMessage, kind};
 use crate::cluster::Cluster;
 use crate::proposer::Estimates;
 use crate::reads::{ReadIndex, confirmed_for};
@@ -16,6 +16,7 @@ use beanpole_queue::LogicalTime;
 
 /// Gets the read index from the leader, which may be this member. `None` if the request fails.
 async fn read_index(cluster: &Cluster, scope: Scope) -> Option<u64> {
+    let term = cluster.with_metrics(|metrics| metrics.current_term);
     let Some((leader, address)) = cluster.other_leader() else {
         return cluster.own_read_index(scope).await.map(|answer| answer.index);
     };
@@ -24,26 +25,41 @@ async fn read_index(cluster: &Cluster, scope: Scope) -> Option<u64> {
         () = cluster.leader_changed(leader) => return None,
     };
     let answer: ReadIndexMessage = messages::read(&answer).ok()?;
-    cluster.clock.follow(answer.now);
+    cluster.clock.follow_in(term, answer.now);
     Some(answer.index)
 }
 
-/// Estimates the logical time from all members' clocks. Takes the latest among those that have
-/// followed a leader. If none has, takes the earliest estimate, including this member's own.
+/// A member's clock, with its term if it reports one.
+type Reading = (Option<u64>, ClockMessage);
+
+/// Estimates the logical time from all members' clocks.
 async fn estimate(cluster: Arc<Cluster>) -> Option<LogicalTime> {
+    let limit = cluster.timing.answer_limit();
     let asked = cluster.others().into_iter().map(|(member, address)| {
         let cluster = Arc::clone(&cluster);
-        async move { ask_clock(&cluster, member, &address).await }
+        async move { timeout(limit, ask_clock(&cluster, (member, &address))).await.ok()? }
     });
-    let answers: Vec<ClockMessage> =
+    let readings: Vec<Reading> =
         futures_util::future::join_all(asked).await.into_iter().flatten().collect();
-    let running = answers.iter().filter(|clock| clock.is_running).map(|clock| clock.now).max();
-    running.or_else(|| answers.iter().map(|clock| clock.now).chain([cluster.clock.now()]).min())
+    Some(choose_time(&readings, cluster.clock.now()))
 }
 
-async fn ask_clock(cluster: &Cluster, member: u64, address: &str) -> Option<ClockMessage> {
-    let answer = ask(cluster, (member, address), kind::CLOCK).await?;
-    messages::read(&answer).ok()
+/// Takes the latest time of the latest term, because a deposed leader and its followers can be ahead of it. If all
+/// members have only estimates, takes the earliest, including this member's `own`.
+fn choose_time(readings: &[Reading], own: LogicalTime) -> LogicalTime {
+    let running = || readings.iter().filter(|(_, clock)| clock.is_running);
+    let latest = running().filter_map(|(term, _)| *term).max();
+    let current = running().filter(|(term, _)| term.is_none() || *term == latest);
+    let earliest = || readings.iter().map(|(_, clock)| clock.now).fold(own, LogicalTime::min);
+    current.map(|(_, clock)| clock.now).max().unwrap_or_else(earliest)
+}
+
+async fn ask_clock(cluster: &Cluster, other: (u64, &str)) -> Option<Reading> {
+    if let Some(answer) = ask(cluster, other, kind::TERM_CLOCK).await {
+        let TermClockMessage { term, clock } = messages::read(&answer).ok()?;
+        return Some((Some(term), clock));
+    }
+    Some((None, messages::read(&ask(cluster, other, kind::CLOCK).await?).ok()?))
 }
 
 /// Sends a request without a body over a pooled link, so the peer must be able to respond
@@ -113,5 +129,23 @@ impl Cluster {
     pub(crate) async fn say_goodbye(&self) {
         let Some((leader, address)) = self.other_leader() else { return };
         ask(self, (leader, &address), kind::GOODBYE).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_restarted_leader_ignores_the_time_of_a_deposed_one() {
+        let reading =
+            |term, now, is_running| (term, ClockMessage { now: LogicalTime(now), is_running });
+        let chosen = |readings: &[Reading]| choose_time(readings, LogicalTime(700)).0;
+        let [deposed, behind, current] =
+            [(1, 820), (2, 380), (2, 391)].map(|(term, now)| reading(Some(term), now, true));
+        assert_eq!(chosen(&[deposed, behind, current, reading(Some(0), 5, false)]), 391);
+        assert_eq!(chosen(&[deposed, behind, reading(None, 390, true)]), 390);
+        assert_eq!(chosen(&[reading(Some(0), 900, false), reading(None, 600, false)]), 600);
+        assert_eq!(chosen(&[]), 700);
     }
 }

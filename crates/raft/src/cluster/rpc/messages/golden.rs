@@ -140,6 +140,11 @@ fn of_members() -> Vec<Message> {
             bytes(&LinkCheckResult { failure: Some("no".into()) }),
             plain::<LinkCheckResult>,
         ),
+        (
+            "clock with a term, answer",
+            bytes(&TermClockMessage { term: 3, clock: ClockMessage { now, is_running: true } }),
+            plain::<TermClockMessage>,
+        ),
     ]
 }
 
