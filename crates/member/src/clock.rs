@@ -24,6 +24,9 @@ const ANCHOR_AGE_NANOS: u64 = 1_000_000_000;
 /// nanoseconds. A restart would otherwise make up for the difference, and end delays early.
 const STEP_BACK_NANOS: i64 = 500_000;
 
+/// A message that moves the clock by more than this was delayed, or ends a series of delayed ones.
+const JUMP: Duration = Duration::from_secs(1);
+
 /// A note in the log from which a restarted member computes how long it was down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Anchor {
@@ -48,6 +51,8 @@ pub struct LogicalClock {
     reached: AtomicU64,
     /// The Raft term of that leader.
     term: AtomicU64,
+    /// `reached` comes from a message that waited for long, as when this process was frozen.
+    is_outdated: AtomicBool,
     /// This member leads, so that its time is the cluster's.
     leads: AtomicBool,
     last_anchor_boot: AtomicU64,
@@ -66,6 +71,7 @@ impl LogicalClock {
             offset,
             reached: AtomicU64::new(0),
             term: AtomicU64::new(0),
+            is_outdated: AtomicBool::new(false),
             leads: AtomicBool::new(false),
             last_anchor_boot: AtomicU64::new(0),
             last_anchor_wall: AtomicU64::new(0),
@@ -89,6 +95,7 @@ impl LogicalClock {
     pub fn cluster_time(&self) -> LogicalTime {
         match self.leads.load(Ordering::Relaxed) {
             true => self.now(),
+            false if self.is_outdated() => LogicalTime(0),
             false => LogicalTime(self.reached.load(Ordering::Relaxed)),
         }
     }
@@ -103,6 +110,10 @@ impl LogicalClock {
     pub fn follow(&self, leader: LogicalTime) {
         let before = self.reached.fetch_max(leader.0, Ordering::Relaxed);
         if leader.0 > before {
+            let own = self.now();
+            if before > 0 && own.since(leader).max(leader.since(own)) > JUMP {
+                self.is_outdated.store(own > leader, Ordering::Relaxed);
+            }
             self.set(leader);
         }
     }
@@ -115,9 +126,15 @@ impl LogicalClock {
         }
         if self.term.swap(term, Ordering::Relaxed) < term {
             self.reached.store(leader.0, Ordering::Relaxed);
+            self.is_outdated.store(false, Ordering::Relaxed);
             self.set(leader);
         }
         self.follow(leader);
+    }
+
+    /// True if other members probably know a much later time of the same leader.
+    pub fn is_outdated(&self) -> bool {
+        self.is_outdated.load(Ordering::Relaxed)
     }
 
     /// The term that [`Self::cluster_time`] belongs to; 0 if none is known.
@@ -132,11 +149,13 @@ impl LogicalClock {
     }
 
     /// Begins to lead. Time continues from the greatest that a leader is known to have reached, and
-    /// at least from `floor`: time without a leader does not count. If none is known, it continues
-    /// from `estimate`, or this member's own.
+    /// at least from `floor` and `estimate`: time without a leader does not count. If none is known,
+    /// it continues from `estimate`, or this member's own.
     pub fn begin_leading(&self, floor: LogicalTime, estimate: Option<LogicalTime>) {
         let start = match self.is_running() {
-            true => LogicalTime(self.reached.load(Ordering::Relaxed)),
+            true => {
+                LogicalTime(self.reached.load(Ordering::Relaxed)).max(estimate.unwrap_or(floor))
+            }
             false => estimate.unwrap_or_else(|| self.now()),
         };
         let ahead =
@@ -339,6 +358,22 @@ mod tests {
         logical.follow_in(2, LogicalTime(490));
         logical.begin_leading(LogicalTime(0), None);
         assert_eq!((logical.term(), logical.now()), (2, LogicalTime(500)));
+    }
+
+    #[test]
+    fn a_time_that_waited_in_a_buffer_is_told_to_nobody() {
+        let seconds = |count: u64| LogicalTime(count * 1_000_000_000);
+        let clock = fixed(0, 0, 7);
+        let logical = LogicalClock::resume(clock.clone(), None, LogicalTime(0));
+        logical.follow_in(1, seconds(10));
+        clock.boot.store(seconds(60).0, Ordering::Relaxed);
+        logical.follow_in(1, seconds(11));
+        logical.follow_in(1, seconds(12));
+        assert_eq!((logical.is_outdated(), logical.cluster_time()), (true, LogicalTime(0)));
+        logical.follow_in(1, seconds(70));
+        assert_eq!((logical.is_outdated(), logical.cluster_time()), (false, seconds(70)));
+        logical.begin_leading(LogicalTime(0), Some(seconds(80)));
+        assert_eq!(logical.now(), seconds(80));
     }
 
     #[test]

@@ -158,8 +158,8 @@ impl Proposer {
         }
         let time = if self.clock.is_running() { Time::Known } else { Time::Estimated };
         let estimate = match time {
-            Time::Known => None,
-            Time::Estimated => (self.estimates)().await,
+            Time::Known if !self.clock.is_outdated() => None,
+            _ => (self.estimates)().await,
         };
         self.replica.with_state(|state| {
             self.clock.begin_leading(state.queue.now(), estimate);

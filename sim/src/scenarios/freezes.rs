@@ -2,7 +2,7 @@
 
 use anyhow::{Result, ensure};
 
-use super::clients::{Keeper, holder, lead, roles, serve, three, work};
+use super::clients::{Keeper, holder, lead, put, roles, serve, three, work};
 use crate::world::{millis, sleep};
 
 /// Each member has been dead before, which must say nothing about its next process.
@@ -75,6 +75,29 @@ pub(super) async fn a_pause_of_all_members_keeps_connections_and_reservations() 
     work(&cluster, &cluster.members(), 3_000).await?;
     for keeper in keepers {
         keeper.check(&cluster).await?;
+    }
+    Ok(())
+}
+
+/// In an idle cluster, the entries in its socket make its log complete, but their time is old.
+pub(super) async fn a_thawed_member_that_becomes_leader_loses_no_time() -> Result<()> {
+    let cluster = three().await?;
+    for _ in 0..4 {
+        let [leader, thawed, other] = roles(&cluster).await?;
+        let began = millis();
+        let id = put(&cluster, other, "delayed", "0 25 60").await?;
+        cluster.set_frozen(thawed, true);
+        sleep(12_000).await;
+        cluster.kill(leader);
+        cluster.set_frozen(thawed, false);
+        sleep(5_000).await;
+        let mut waiter = cluster.waiter(other, "delayed").await?;
+        waiter.reserved().await?;
+        let after = millis() - began;
+        ensure!((25_000..28_000).contains(&after), "a delay of 25 s ended after {after} ms");
+        waiter.expect(&format!("delete {id}"), "DELETED").await?;
+        cluster.spawn(leader);
+        cluster.until_all_serve().await?;
     }
     Ok(())
 }

@@ -307,6 +307,9 @@ async fn control(cluster: &Arc<Cluster>, member: u64, frame: &Frame) -> Result<V
             cluster.replica.awaited().note(member, answer.index);
             Ok(messages::bytes(&answer))
         }
+        kind::CLOCK | kind::TERM_CLOCK if cluster.clock.is_outdated() => {
+            Err("this member's time is outdated".to_owned())
+        }
         kind::CLOCK => Ok(messages::bytes(&cluster.clock_for(member).clock)),
         kind::TERM_CLOCK => Ok(messages::bytes(&cluster.clock_for(member))),
         kind::HELLO => {

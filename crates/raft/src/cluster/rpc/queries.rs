@@ -118,7 +118,7 @@ impl Cluster {
     }
 
     /// The callback with which a new leader estimates the logical time, if it has had no leader
-    /// since it started.
+    /// since it started, or its time is outdated.
     pub(crate) fn estimates(self: &Arc<Self>) -> Estimates {
         let cluster = Arc::clone(self);
         Arc::new(move || estimate(Arc::clone(&cluster)).boxed())
