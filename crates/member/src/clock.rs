@@ -24,8 +24,8 @@ const ANCHOR_AGE_NANOS: u64 = 1_000_000_000;
 /// nanoseconds. A restart would otherwise make up for the difference, and end delays early.
 const STEP_BACK_NANOS: i64 = 500_000;
 
-/// A message that moves the clock by more than this was delayed, or ends a series of delayed ones.
-const JUMP: Duration = Duration::from_secs(1);
+/// A smaller setback of a follower's clock is put down to jitter or drift, nanoseconds.
+const SETBACK_MIN_NANOS: u64 = 1_000_000_000;
 
 /// A note in the log from which a restarted member computes how long it was down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,8 +51,8 @@ pub struct LogicalClock {
     reached: AtomicU64,
     /// The Raft term of that leader.
     term: AtomicU64,
-    /// `reached` comes from a message that waited for long, as when this process was frozen.
-    is_outdated: AtomicBool,
+    /// How long the message with `reached` waited, as when this process was frozen, nanoseconds; 0 if only briefly.
+    setback: AtomicU64,
     /// This member leads, so that its time is the cluster's.
     leads: AtomicBool,
     last_anchor_boot: AtomicU64,
@@ -71,7 +71,7 @@ impl LogicalClock {
             offset,
             reached: AtomicU64::new(0),
             term: AtomicU64::new(0),
-            is_outdated: AtomicBool::new(false),
+            setback: AtomicU64::new(0),
             leads: AtomicBool::new(false),
             last_anchor_boot: AtomicU64::new(0),
             last_anchor_wall: AtomicU64::new(0),
@@ -110,10 +110,10 @@ impl LogicalClock {
     pub fn follow(&self, leader: LogicalTime) {
         let before = self.reached.fetch_max(leader.0, Ordering::Relaxed);
         if leader.0 > before {
-            let own = self.now();
-            if before > 0 && own.since(leader).max(leader.since(own)) > JUMP {
-                self.is_outdated.store(own > leader, Ordering::Relaxed);
-            }
+            let expected = self.now().0.saturating_add(self.setback.load(Ordering::Relaxed));
+            let setback = expected.saturating_sub(leader.0);
+            let is_late = before > 0 && setback >= SETBACK_MIN_NANOS;
+            self.setback.store(if is_late { setback } else { 0 }, Ordering::Relaxed);
             self.set(leader);
         }
     }
@@ -126,7 +126,7 @@ impl LogicalClock {
         }
         if self.term.swap(term, Ordering::Relaxed) < term {
             self.reached.store(leader.0, Ordering::Relaxed);
-            self.is_outdated.store(false, Ordering::Relaxed);
+            self.setback.store(0, Ordering::Relaxed);
             self.set(leader);
         }
         self.follow(leader);
@@ -134,7 +134,7 @@ impl LogicalClock {
 
     /// True if other members probably know a much later time of the same leader.
     pub fn is_outdated(&self) -> bool {
-        self.is_outdated.load(Ordering::Relaxed)
+        self.setback.load(Ordering::Relaxed) > 0
     }
 
     /// The term that [`Self::cluster_time`] belongs to; 0 if none is known.
@@ -370,7 +370,8 @@ mod tests {
         logical.follow_in(1, seconds(11));
         logical.follow_in(1, seconds(12));
         assert_eq!((logical.is_outdated(), logical.cluster_time()), (true, LogicalTime(0)));
-        logical.follow_in(1, seconds(70));
+        // A backlog of messages catches up in small steps.
+        (121..=700).for_each(|tenths| logical.follow_in(1, LogicalTime(tenths * 100_000_000)));
         assert_eq!((logical.is_outdated(), logical.cluster_time()), (false, seconds(70)));
         logical.begin_leading(LogicalTime(0), Some(seconds(80)));
         assert_eq!(logical.now(), seconds(80));
