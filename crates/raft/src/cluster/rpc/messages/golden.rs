@@ -140,11 +140,6 @@ fn of_members() -> Vec<Message> {
             bytes(&LinkCheckResult { failure: Some("no".into()) }),
             plain::<LinkCheckResult>,
         ),
-        (
-            "clock with a term, answer",
-            bytes(&TermClockMessage { term: 3, clock: ClockMessage { now, is_running: true } }),
-            plain::<TermClockMessage>,
-        ),
     ]
 }
 
@@ -206,4 +201,12 @@ fn the_kinds_of_frames_are_those_of_releases() {
         |kind| vec![*kind],
         |bytes| bytes.first().copied().ok_or("no byte"),
     );
+}
+
+#[test]
+fn a_clock_with_its_term_keeps_its_bytes() {
+    let clock = ClockMessage { now: LogicalTime(1_000_000_000_000), is_running: true };
+    let values = [("clock with a term, answer", TermClockMessage { term: 3, clock })];
+    let again = |body: &[u8]| read::<TermClockMessage>(body);
+    golden::check("crates/raft/src/golden/term_clock.txt", &values, bytes, again);
 }
