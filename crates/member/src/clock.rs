@@ -89,7 +89,13 @@ impl LogicalClock {
         Duration::from_nanos(self.clock.wall_nanos())
     }
 
-    /// The time to tell other members: this member's own while it leads, else the greatest that a
+    /// The time to send as the leader; 0 until [`Self::begin_leading`]. Followers would take a time of an earlier term
+    /// for one of the current term.
+    pub fn leader_time(&self) -> LogicalTime {
+        if self.leads.load(Ordering::Relaxed) { self.now() } else { LogicalTime(0) }
+    }
+
+    /// The time to tell a new leader: this member's own while it leads, else the greatest that a
     /// leader is known to have reached, or 0. Not a follower's own time, which runs on without a
     /// leader: a member that took it over would be ahead of the next leader.
     pub fn cluster_time(&self) -> LogicalTime {
@@ -110,8 +116,7 @@ impl LogicalClock {
     pub fn follow(&self, leader: LogicalTime) {
         let before = self.reached.fetch_max(leader.0, Ordering::Relaxed);
         if leader.0 > before {
-            let expected = self.now().0.saturating_add(self.setback.load(Ordering::Relaxed));
-            let setback = expected.saturating_sub(leader.0);
+            let setback = self.expected().0.saturating_sub(leader.0);
             let is_late = before > 0 && setback >= SETBACK_MIN_NANOS;
             self.setback.store(if is_late { setback } else { 0 }, Ordering::Relaxed);
             self.set(leader);
@@ -132,6 +137,18 @@ impl LogicalClock {
         self.follow(leader);
     }
 
+    /// Forgets the time of a leader before `term`, so that this member's own is an estimate again.
+    pub fn forget_before(&self, term: u64) {
+        if self.term() < term {
+            self.reached.store(0, Ordering::Relaxed);
+        }
+    }
+
+    /// Logical time as it would be if no message from the leader had waited.
+    pub fn expected(&self) -> LogicalTime {
+        LogicalTime(self.now().0.saturating_add(self.setback.load(Ordering::Relaxed)))
+    }
+
     /// True if other members probably know a much later time of the same leader.
     pub fn is_outdated(&self) -> bool {
         self.setback.load(Ordering::Relaxed) > 0
@@ -143,7 +160,7 @@ impl LogicalClock {
     }
 
     /// True if the cluster's time is known: since its start, the process has heard a leader or has
-    /// led.
+    /// led, and has not forgotten that time.
     pub fn is_running(&self) -> bool {
         self.reached.load(Ordering::Relaxed) > 0
     }
@@ -370,11 +387,23 @@ mod tests {
         logical.follow_in(1, seconds(11));
         logical.follow_in(1, seconds(12));
         assert_eq!((logical.is_outdated(), logical.cluster_time()), (true, LogicalTime(0)));
+        assert_eq!((logical.now(), logical.expected()), (seconds(12), seconds(70)));
         // A backlog of messages catches up in small steps.
         (121..=700).for_each(|tenths| logical.follow_in(1, LogicalTime(tenths * 100_000_000)));
         assert_eq!((logical.is_outdated(), logical.cluster_time()), (false, seconds(70)));
         logical.begin_leading(LogicalTime(0), Some(seconds(80)));
         assert_eq!(logical.now(), seconds(80));
+    }
+
+    #[test]
+    fn a_leader_that_missed_a_term_neither_sends_nor_resumes_its_time() {
+        let logical = LogicalClock::resume(fixed(10, 10, 7), None, LogicalTime(0));
+        logical.follow_in(1, LogicalTime(900));
+        logical.forget_before(1);
+        assert_eq!((logical.is_running(), logical.leader_time()), (true, LogicalTime(0)));
+        logical.forget_before(2);
+        logical.begin_leading(LogicalTime(0), Some(LogicalTime(500)));
+        assert_eq!(logical.leader_time(), LogicalTime(500));
     }
 
     #[test]

@@ -78,10 +78,10 @@ const ADVANCE_GAP: Duration = Duration::from_millis(2);
 const ADVANCE_PAUSE: Duration = Duration::from_millis(1);
 const ADVANCE_LONG: Duration = Duration::from_millis(10);
 
-/// Estimates the logical time from the other members' clocks. Used if this process has had no
-/// leader since it started.
+/// Estimates the logical time from the other members' clocks. Used if this member's own time is unknown or
+/// outdated.
 pub(super) type Estimates =
-    Arc<dyn Fn() -> futures_util::future::BoxFuture<'static, Option<LogicalTime>> + Send + Sync>;
+    Arc<dyn Fn() -> futures_util::future::BoxFuture<'static, LogicalTime> + Send + Sync>;
 
 pub(super) struct Proposer {
     pub(super) raft: Raft<TypeConfig, StateMachine>,
@@ -156,10 +156,11 @@ impl Proposer {
             }
             tokio::time::sleep(RETRY).await;
         }
+        self.clock.forget_before(self.replica.timer_term());
         let time = if self.clock.is_running() { Time::Known } else { Time::Estimated };
         let estimate = match time {
             Time::Known if !self.clock.is_outdated() => None,
-            _ => (self.estimates)().await,
+            _ => Some((self.estimates)().await),
         };
         self.replica.with_state(|state| {
             self.clock.begin_leading(state.queue.now(), estimate);
@@ -180,8 +181,8 @@ impl Proposer {
 enum Time {
     /// The previous leader.
     Known,
-    /// An estimate. This process has had no leader since it started, so the whole cluster may have
-    /// been down.
+    /// An estimate. This process has restarted or missed a term, so the whole cluster may have been
+    /// down.
     Estimated,
 }
 

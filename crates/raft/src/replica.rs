@@ -65,6 +65,8 @@ pub(super) struct Replica {
     deadline: AtomicU64,
     /// Logical time of the last entry.
     entry_at: AtomicU64,
+    /// The term of that entry, or that of the checkpoint if no entry has followed it.
+    entry_term: AtomicU64,
     applied_index: AtomicU64,
     applied_more: Notify,
     awaited: Arc<AwaitedCommits>,
@@ -94,6 +96,7 @@ impl Replica {
         host: Arc<dyn SessionHost>,
         state: Arc<SharedState>,
     ) -> Self {
+        let entry_term = state.lock().applied.map_or(0, |id| id.term);
         let (deadline, entry_at, applied_index) = {
             let state = state.lock();
             let applied_index = state.applied.map_or(0, |id| id.index);
@@ -112,6 +115,7 @@ impl Replica {
             state,
             deadline: AtomicU64::new(deadline),
             entry_at: AtomicU64::new(entry_at),
+            entry_term: AtomicU64::new(entry_term),
             applied_index: AtomicU64::new(applied_index),
             applied_more: Notify::new(),
             awaited: Arc::default(),
@@ -163,6 +167,11 @@ impl Replica {
                 Some(LogicalTime(deadline).max(last.after(gap)))
             }
         }
+    }
+
+    /// The last term that can have started a timer. The time of an earlier term may be ahead, and would end it early.
+    pub(super) fn timer_term(&self) -> u64 {
+        self.entry_term.load(Ordering::Acquire)
     }
 
     pub(super) fn applied_index(&self) -> u64 {
@@ -360,6 +369,7 @@ impl Replica {
                 }
                 self.outbox.set_level(state.queue.level());
                 self.entry_at.store(state.queue.now().0, Ordering::Release);
+                self.entry_term.store(entry.log_id.leader_id.term, Ordering::Release);
                 self.deadline.store(deadline_of(&state.queue), Ordering::Release);
             }
         }
@@ -396,6 +406,7 @@ impl Replica {
         self.outbox.set_level(state.queue.level());
         self.deadline.store(deadline_of(&state.queue), Ordering::Release);
         self.entry_at.store(state.queue.now().0, Ordering::Release);
+        self.entry_term.store(applied.term, Ordering::Release);
         self.applied_index.store(applied.index, Ordering::Release);
         self.log.applied(applied.index);
         self.log.credentials().installed(applied.index, state.queue.credentials());

@@ -70,6 +70,8 @@ pub fn all() -> Vec<Scenario> {
             waiters_of_a_frozen_member_get_no_jobs_but_keep_their_place,
             a_member_that_was_frozen_for_long_keeps_its_clients,
             a_thawed_member_that_becomes_leader_loses_no_time,
+            a_thawed_leader_loses_no_time_beside_a_restarted_member,
+            a_new_leader_ignores_the_time_of_members_that_missed_a_term,
             a_pause_of_all_members_keeps_connections_and_reservations;
         membership:
             the_leader_loses_its_disk_while_two_voters_become_three,

@@ -24,9 +24,6 @@ use beanpole_tls::fingerprint;
 /// The most tokens in a reply, so that it fits into a message with the longest permissions.
 const PAGE_TOKENS: usize = 48;
 
-/// The kind of every listed entry that is not an invitation.
-const TOKEN_KIND: &str = "token";
-
 /// The length of the secret in a join token, bytes.
 const SECRET_BYTES: usize = 16;
 
@@ -317,10 +314,12 @@ impl Operator {
         let is_open =
             |it: &TokenStatus| it.issuers.iter().all(|it| is_issuer(&book.entries, &in_file, it));
         // An invitation stays listed without its issuer, because it works again if that returns.
-        let listed = all.map(|(name, it)| status(name, it, now)).filter(is_listed).map(|mut it| {
-            it.uses_left =
-                if it.kind == TOKEN_KIND || is_open(&it) { it.uses_left } else { Some(0) };
-            it
+        let listed = all.filter_map(|(name, entry)| {
+            let mut listed = Some(status(name, entry, now)).filter(is_listed)?;
+            if entry.invitation().is_some() && !is_open(&listed) {
+                listed.uses_left = Some(0);
+            }
+            Some(listed)
         });
         AccessReply::Tokens { tokens: listed.take(PAGE_TOKENS).collect() }
     }
@@ -342,7 +341,7 @@ fn status(name: &str, entry: &Credential, (wall, logical): (u64, u64)) -> TokenS
     let (kind, seconds_left, uses_left) = match entry.invitation() {
         None => {
             let left = idle_of(entry, logical).map(|(idle, limit)| limit.saturating_sub(idle));
-            (TOKEN_KIND.to_owned(), left, None)
+            ("token".to_owned(), left, None)
         }
         Some(it) => {
             let kind = match (&it.client, it.idle_seconds) {

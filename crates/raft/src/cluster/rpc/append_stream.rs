@@ -212,7 +212,7 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> AppendStream<'_
     }
 
     async fn send(&mut self, request: AppendEntriesRequest<TypeConfig>) -> Result<(), LinkError> {
-        let now = self.clock.cluster_time();
+        let now = self.clock.leader_time();
         let first = request.entries.first().map(|entry| entry.log_id.index);
         let size = request.entries.iter().map(entry_bytes).sum();
         self.progress.note(&request);

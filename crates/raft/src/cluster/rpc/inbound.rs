@@ -307,11 +307,8 @@ async fn control(cluster: &Arc<Cluster>, member: u64, frame: &Frame) -> Result<V
             cluster.replica.awaited().note(member, answer.index);
             Ok(messages::bytes(&answer))
         }
-        kind::CLOCK | kind::TERM_CLOCK if cluster.clock.is_outdated() => {
-            Err("this member's time is outdated".to_owned())
-        }
-        kind::CLOCK => Ok(messages::bytes(&cluster.clock_for(member).clock)),
-        kind::TERM_CLOCK => Ok(messages::bytes(&cluster.clock_for(member))),
+        kind::CLOCK => Ok(messages::bytes(&cluster.clock_for(member)?.clock)),
+        kind::TERM_CLOCK => Ok(messages::bytes(&cluster.clock_for(member)?)),
         kind::HELLO => {
             let info = messages::read(&frame.body).map_err(text)?;
             cluster.failure_detector.hello(member, info);
@@ -365,11 +362,14 @@ impl Cluster {
 
     /// This member's time for a new `leader`. It is only an estimate while this member leads or follows another, which
     /// may have been deposed long ago.
-    fn clock_for(&self, leader: u64) -> TermClockMessage {
+    fn clock_for(&self, leader: u64) -> Result<TermClockMessage, &'static str> {
+        if self.clock.is_outdated() {
+            return Err("this member's time is outdated");
+        }
         let follows = self.with_metrics(|metrics| metrics.current_leader == Some(leader));
         let is_running = follows && self.clock.is_running();
         let now = if is_running { self.clock.cluster_time() } else { self.clock.now() };
-        TermClockMessage { term: self.clock.term(), clock: ClockMessage { now, is_running } }
+        Ok(TermClockMessage { term: self.clock.term(), clock: ClockMessage { now, is_running } })
     }
 
     /// Records that `member` is alive, and tells it whether its lease is renewed. Only a leader
@@ -389,7 +389,7 @@ impl Cluster {
         let slows = self.replica.memory().is_overfull()
             || self.failure_detector.has_memory_full(self.lease.tick());
         let differs = leads && self.has_wrong_state(member);
-        Pong { sent: ping.sent, now: self.clock.cluster_time(), leads, slows, differs, removed }
+        Pong { sent: ping.sent, now: self.clock.leader_time(), leads, slows, differs, removed }
     }
 
     /// True if the applied state has an open incarnation of `member`.
@@ -407,9 +407,7 @@ impl Cluster {
             // loop.
             tokio::time::sleep(std::time::Duration::from_millis(1)).await;
             let index = self.replica.applied_index();
-            return self
-                .leads()
-                .then(|| ReadIndexMessage { index, now: self.clock.cluster_time() });
+            return self.leads().then(|| ReadIndexMessage { index, now: self.clock.leader_time() });
         }
         // A read must observe every disconnect that this leader has received, from any member.
         let mut ends = self.inbox.last_ends();
@@ -431,7 +429,7 @@ impl Cluster {
         );
         // The disconnects may have been applied after the index that the quorum confirmed.
         let index = confirmed.ok()?.read_log_id().index().max(self.replica.applied_index());
-        Some(ReadIndexMessage { index, now: self.clock.cluster_time() })
+        Some(ReadIndexMessage { index, now: self.clock.leader_time() })
     }
 }
 

@@ -135,7 +135,7 @@ impl RaftNetworkV2<TypeConfig> for MemberClient {
         _: RPCOption,
     ) -> Rpc<AppendEntriesResponse<TypeConfig>> {
         let mut body = Vec::new();
-        messages::append(&request, self.network.clock.cluster_time(), &mut body);
+        messages::append(&request, self.network.clock.leader_time(), &mut body);
         let answer = self.call(kind::APPEND, body).await?;
         Ok(match messages::read_appended(&answer.body).map_err(|error| failed(&error))? {
             Ok(_) => AppendEntriesResponse::Success,

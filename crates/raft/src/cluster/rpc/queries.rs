@@ -33,7 +33,7 @@ async fn read_index(cluster: &Cluster, scope: Scope) -> Option<u64> {
 type Reading = (Option<u64>, ClockMessage);
 
 /// Estimates the logical time from all members' clocks.
-async fn estimate(cluster: Arc<Cluster>) -> Option<LogicalTime> {
+async fn estimate(cluster: Arc<Cluster>) -> LogicalTime {
     let limit = cluster.timing.answer_limit();
     let asked = cluster.others().into_iter().map(|(member, address)| {
         let cluster = Arc::clone(&cluster);
@@ -41,17 +41,24 @@ async fn estimate(cluster: Arc<Cluster>) -> Option<LogicalTime> {
     });
     let readings: Vec<Reading> =
         futures_util::future::join_all(asked).await.into_iter().flatten().collect();
-    Some(choose_time(&readings, cluster.clock.now()))
+    let (clock, timer_term) = (&cluster.clock, cluster.replica.timer_term());
+    // Release 0.3.0 reports no term, so only a member that knows no time at all relies on it.
+    let known = known_time(&readings, timer_term, clock.term() == 0);
+    known.or_else(|| estimated_time(&readings, clock.expected())).unwrap_or_else(|| clock.now())
 }
 
-/// Takes the latest time of the latest term, because a deposed leader and its followers can be ahead of it. If all
-/// members have only estimates, takes the earliest, including this member's `own`.
-fn choose_time(readings: &[Reading], own: LogicalTime) -> LogicalTime {
+/// The latest time of the latest term, if that is at least `term_min`. A deposed leader and its followers can be ahead.
+fn known_time(readings: &[Reading], term_min: u64, trusts_termless: bool) -> Option<LogicalTime> {
     let running = || readings.iter().filter(|(_, clock)| clock.is_running);
-    let latest = running().filter_map(|(term, _)| *term).max();
-    let current = running().filter(|(term, _)| term.is_none() || *term == latest);
-    let earliest = || readings.iter().map(|(_, clock)| clock.now).fold(own, LogicalTime::min);
-    current.map(|(_, clock)| clock.now).max().unwrap_or_else(earliest)
+    let latest = running().filter_map(|(term, _)| *term).fold(term_min, u64::max);
+    let current = running().filter(|(term, _)| term.map_or(trusts_termless, |it| it == latest));
+    current.map(|(_, clock)| clock.now).max()
+}
+
+/// The earliest of the others' estimates and this member's `own`. `None` if no other member has one.
+fn estimated_time(readings: &[Reading], own: LogicalTime) -> Option<LogicalTime> {
+    let estimates = readings.iter().filter(|(_, clock)| !clock.is_running);
+    estimates.map(|(_, clock)| clock.now.min(own)).min()
 }
 
 async fn ask_clock(cluster: &Cluster, other: (u64, &str)) -> Option<Reading> {
@@ -117,8 +124,7 @@ impl Cluster {
         }
     }
 
-    /// The callback with which a new leader estimates the logical time, if it has had no leader
-    /// since it started, or its time is outdated.
+    /// The callback with which a new leader estimates the logical time, if its own is unknown or outdated.
     pub(crate) fn estimates(self: &Arc<Self>) -> Estimates {
         let cluster = Arc::clone(self);
         Arc::new(move || estimate(Arc::clone(&cluster)).boxed())
@@ -136,16 +142,37 @@ impl Cluster {
 mod tests {
     use super::*;
 
+    fn reading(term: Option<u64>, now: u64, is_running: bool) -> Reading {
+        (term, ClockMessage { now: LogicalTime(now), is_running })
+    }
+
     #[test]
-    fn a_restarted_leader_ignores_the_time_of_a_deposed_one() {
-        let reading =
-            |term, now, is_running| (term, ClockMessage { now: LogicalTime(now), is_running });
-        let chosen = |readings: &[Reading]| choose_time(readings, LogicalTime(700)).0;
+    fn a_new_leader_ignores_the_time_of_a_deposed_one() {
+        let known = |readings: &[Reading], is_restarted| {
+            known_time(readings, 2, is_restarted).map(|it| it.0)
+        };
         let [deposed, behind, current] =
             [(1, 820), (2, 380), (2, 391)].map(|(term, now)| reading(Some(term), now, true));
-        assert_eq!(chosen(&[deposed, behind, current, reading(Some(0), 5, false)]), 391);
-        assert_eq!(chosen(&[deposed, behind, reading(None, 390, true)]), 390);
-        assert_eq!(chosen(&[reading(Some(0), 900, false), reading(None, 600, false)]), 600);
-        assert_eq!(chosen(&[]), 700);
+        assert_eq!(known(&[deposed, behind, current, reading(Some(0), 5, false)], true), Some(391));
+        assert_eq!(known(&[current, reading(Some(3), 385, true)], false), Some(385));
+        assert_eq!(known(&[deposed, deposed], true), None);
+        let with_released = [deposed, behind, reading(None, 390, true)];
+        assert_eq!(known(&with_released, true), Some(390));
+        assert_eq!(known(&with_released, false), Some(380));
+    }
+
+    #[test]
+    fn the_earliest_estimate_counts() {
+        let estimated =
+            |readings: &[Reading]| estimated_time(readings, LogicalTime(700)).map(|it| it.0);
+        assert_eq!(
+            estimated(&[reading(Some(0), 900, false), reading(None, 600, false)]),
+            Some(600)
+        );
+        assert_eq!(
+            estimated(&[reading(Some(0), 900, false), reading(Some(1), 5, true)]),
+            Some(700)
+        );
+        assert_eq!(estimated(&[reading(Some(1), 5, true)]), None);
     }
 }
