@@ -22,8 +22,8 @@ pub(super) struct Arguments {
     #[arg(value_name = "HOST[:PORT]", required = true, value_delimiter = ',', value_parser = read_server)]
     members: Vec<String>,
 
-    /// Only this profile, by name or directory, such as an agent's --state-dir (default: BEANPOLE_PROFILE, or all
-    /// that are in their default places)
+    /// Only this profile, by name or directory, such as an agent's --state-dir (default: BEANPOLE_PROFILE, or the
+    /// profile `default` and those of the agent and the monitor)
     #[arg(long, value_name = "NAME", visible_alias = "state-dir")]
     profile: Option<PathBuf>,
 

@@ -171,9 +171,13 @@ fn a_restore_lists_the_credentials_that_it_brings_back() {
     let (member, _server) = create();
     member.output(&format!("token new shop --allow put=mail {MEMBER}"));
     member.invite(MEMBER);
+    member.invite(&format!("--admin late --expires 1s {MEMBER}"));
     let restore = back_up(&member);
     member.output(&format!("token revoke shop {MEMBER}"));
+    let has_expired = || member.output(&format!("token list {MEMBER}")).contains("expired");
+    wait_until("the invitation expires", PATIENCE, has_expired);
     let said = member.run(&format!("{restore} -b first")).stderr;
+    assert!(!said.contains("invitation for late"), "{said}");
     assert!(said.contains("\n  shop put=mail\n") && said.contains("(member invitation)"), "{said}");
     let listed = &member.json(&format!("{restore} -b second"))["credentials"];
     assert!(listed.as_array().unwrap().contains(&"shop".into()), "{listed}");

@@ -134,7 +134,10 @@ async fn the_disk_of_a_removed_member_controls_the_cluster_until_the_keys_are_ro
         Machine::new().run(&format!("login {}", token.replacen("-agent-", "-admin-", 1)))
     };
     assert!(login(&fleet).stderr.contains("older than the cluster's keys"));
+    let is_closed = || first.output("token list --json").contains(r#""uses_left":0"#);
+    assert!(is_closed());
     assert_eq!(login(&first.invite(&format!("{AGENT} --fleet"))).code, Some(0));
+    assert!(!is_closed());
     let tokens = first.output("token list");
     assert!(!tokens.contains("member invitation"), "{tokens}");
     for token in [used, unused] {

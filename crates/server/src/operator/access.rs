@@ -316,7 +316,8 @@ impl Operator {
         // An invitation stays listed without its issuer, because it works again if that returns.
         let listed = all.filter_map(|(name, entry)| {
             let mut listed = Some(status(name, entry, now)).filter(is_listed)?;
-            if entry.invitation().is_some() && !is_open(&listed) {
+            let lacks_issuer = entry.invitation().is_some() && !is_open(&listed);
+            if lacks_issuer || self.outdated_fleet(name, entry).is_some() {
                 listed.uses_left = Some(0);
             }
             Some(listed)

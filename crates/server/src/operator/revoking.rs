@@ -30,6 +30,7 @@ impl Operator {
                 false => nothing_to_revoke(&book, name),
             }));
         };
+        report.open.retain(|it| self.outdated_fleet(it, &book.entries[it]).is_none());
         // A leader of 0.3.0 knows only the plain request.
         let request = match all {
             true => {

@@ -1,11 +1,13 @@
 //! What a restore or a recovery has put into a new data directory, and how that is reported.
 
 use std::path::Path;
+use std::time::Duration;
 
 use serde_json::{Value, json};
 
 use beanpole_admin::table::utc;
 use beanpole_queue::{Credential, CredentialBook};
+use beanpole_system::clock::{Clock, SystemClock};
 
 /// The result of a command.
 pub struct Outcome {
@@ -38,7 +40,8 @@ impl Restored {
         let jobs = self.jobs;
         let noun = if jobs == 1 { "job" } else { "jobs" };
         let mut text = format!("{} has {jobs} {noun}{rest}", dir.display());
-        let entries = self.credentials.entries.iter().filter(|(_, it)| !is_used_up(it));
+        let now = Duration::from_nanos(SystemClock::new(None).wall_nanos()).as_secs();
+        let entries = self.credentials.entries.iter().filter(|(_, it)| !has_ended(it, now));
         let (valid, revoked): (Vec<_>, Vec<_>) =
             entries.partition(|(_, it)| keeps_hosts || !it.is_invited() && !it.is_invitation());
         let headings = [
@@ -69,7 +72,8 @@ impl Restored {
     }
 }
 
-fn is_used_up(credential: &Credential) -> bool {
+/// A fleet's invitation never ends by itself, because repeating it makes the same join token valid again.
+fn has_ended(credential: &Credential, now: u64) -> bool {
     let counted = credential.invitation().filter(|it| it.idle_seconds.is_none());
-    counted.is_some_and(|it| it.claims.len() >= it.uses as usize)
+    counted.is_some_and(|it| it.claims.len() >= it.uses as usize || now >= it.expires_at)
 }

@@ -231,7 +231,7 @@ impl Operator {
     }
 
     /// The name of the fleet, if this is a fleet's invitation that was derived from a former secret.
-    fn outdated_fleet(&self, name: &str, entry: &Credential) -> Option<String> {
+    pub(super) fn outdated_fleet(&self, name: &str, entry: &Credential) -> Option<String> {
         let fleet = entry.invitation().filter(|it| it.is_renewable)?.client?;
         (hash(&self.derived_secret(name).ok()?.0) != entry.hash).then_some(fleet)
     }
