@@ -27,6 +27,9 @@ const STEP_BACK_NANOS: i64 = 500_000;
 /// A smaller setback of a follower's clock is put down to jitter or drift, nanoseconds.
 const SETBACK_MIN_NANOS: u64 = 1_000_000_000;
 
+/// Marks a time as outdated by an unknown amount. It is the least setback, so that it moves no estimate ahead.
+const SETBACK_UNKNOWN: u64 = 1;
+
 /// A note in the log from which a restarted member computes how long it was down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Anchor {
@@ -137,10 +140,12 @@ impl LogicalClock {
         self.follow(leader);
     }
 
-    /// Forgets the time of a leader before `term`, so that this member's own is an estimate again.
-    pub fn forget_before(&self, term: u64) {
-        if self.term() < term {
-            self.reached.store(0, Ordering::Relaxed);
+    /// Takes over the time of an entry of `term`, unless a time of that term is known. The clock of an earlier term
+    /// can be ahead, and would end the entry's timers early. The entry may be old, so the clock is then outdated.
+    pub fn follow_entry(&self, term: u64, at: LogicalTime) {
+        if at.0 > 0 && self.term() < term {
+            self.follow_in(term, at);
+            self.setback.store(SETBACK_UNKNOWN, Ordering::Relaxed);
         }
     }
 
@@ -160,7 +165,7 @@ impl LogicalClock {
     }
 
     /// True if the cluster's time is known: since its start, the process has heard a leader or has
-    /// led, and has not forgotten that time.
+    /// led.
     pub fn is_running(&self) -> bool {
         self.reached.load(Ordering::Relaxed) > 0
     }
@@ -396,12 +401,14 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_that_missed_a_term_neither_sends_nor_resumes_its_time() {
+    fn an_entry_replaces_the_time_of_an_earlier_term() {
         let logical = LogicalClock::resume(fixed(10, 10, 7), None, LogicalTime(0));
         logical.follow_in(1, LogicalTime(900));
-        logical.forget_before(1);
-        assert_eq!((logical.is_running(), logical.leader_time()), (true, LogicalTime(0)));
-        logical.forget_before(2);
+        logical.follow_entry(1, LogicalTime(800));
+        assert_eq!((logical.now(), logical.is_outdated()), (LogicalTime(900), false));
+        logical.follow_entry(2, LogicalTime(400));
+        assert_eq!((logical.now(), logical.is_outdated()), (LogicalTime(400), true));
+        assert_eq!(logical.leader_time(), LogicalTime(0));
         logical.begin_leading(LogicalTime(0), Some(LogicalTime(500)));
         assert_eq!(logical.leader_time(), LogicalTime(500));
     }

@@ -156,7 +156,6 @@ impl Proposer {
             }
             tokio::time::sleep(RETRY).await;
         }
-        self.clock.forget_before(self.replica.timer_term());
         let time = if self.clock.is_running() { Time::Known } else { Time::Estimated };
         let estimate = match time {
             Time::Known if !self.clock.is_outdated() => None,
@@ -181,8 +180,8 @@ impl Proposer {
 enum Time {
     /// The previous leader.
     Known,
-    /// An estimate. This process has restarted or missed a term, so the whole cluster may have been
-    /// down.
+    /// An estimate. This process has had no leader since it started, so the whole cluster may have
+    /// been down.
     Estimated,
 }
 

@@ -402,6 +402,7 @@ impl Replica {
         }
         let was_open = self.is_open_in(&state.queue);
         let replaced = state.install(meta, *loaded);
+        self.clock.follow_entry(applied.term, state.queue.now());
         self.clock.raise(state.queue.now());
         self.outbox.set_level(state.queue.level());
         self.deadline.store(deadline_of(&state.queue), Ordering::Release);

@@ -13,6 +13,7 @@ mod operators;
 mod outages;
 mod pools;
 mod sockets;
+mod timers;
 mod unreceived;
 
 use std::pin::Pin;
@@ -69,9 +70,6 @@ pub fn all() -> Vec<Scenario> {
             jobs_of_a_frozen_member_are_ready_after_their_ttr,
             waiters_of_a_frozen_member_get_no_jobs_but_keep_their_place,
             a_member_that_was_frozen_for_long_keeps_its_clients,
-            a_thawed_member_that_becomes_leader_loses_no_time,
-            a_thawed_leader_loses_no_time_beside_a_restarted_member,
-            a_new_leader_ignores_the_time_of_members_that_missed_a_term,
             a_pause_of_all_members_keeps_connections_and_reservations;
         membership:
             the_leader_loses_its_disk_while_two_voters_become_three,
@@ -92,6 +90,12 @@ pub fn all() -> Vec<Scenario> {
             a_resumed_wait_for_a_pool_has_the_new_permissions;
         sockets:
             simulated_sockets_behave_as_those_of_linux;
+        timers:
+            a_thawed_member_that_becomes_leader_loses_no_time,
+            a_thawed_leader_loses_no_time_beside_a_restarted_member,
+            a_new_leader_ignores_the_time_of_members_that_missed_a_term,
+            a_member_that_gets_entries_without_a_time_ends_no_delay_early,
+            random_outages_move_no_timer_ahead;
         unreceived:
             workers_that_give_up_during_an_outage_fail_no_job,
             a_pool_that_stops_fails_only_the_job_that_it_held,

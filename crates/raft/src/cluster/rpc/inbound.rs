@@ -18,7 +18,7 @@ use crate::cluster::Cluster;
 use crate::encoding;
 use crate::offload;
 use crate::state_machine::received_snapshot;
-use crate::types::{TypeConfig, Vote};
+use crate::types::{Entry, Payload, TypeConfig, Vote};
 use beanpole_datadir::snapshot::{self, Response};
 use beanpole_link::{self as link, Frame, Link, LinkError, LinkReader, LinkWriter, Peer, Purpose};
 use beanpole_member::disk_health::DiskHealth;
@@ -351,12 +351,28 @@ impl Cluster {
     }
 
     /// Adopts the leader's logical time. A leader of a stale term is ignored, because its clock
-    /// kept running while the cluster had no leader.
+    /// kept running while the cluster had no leader. Until a new leader has a time, its entries give one.
     fn follow(&self, request: &Append, now: LogicalTime) {
         let term = self.with_metrics(|metrics| metrics.current_term);
         let leaders = request.vote.leader_id.term;
         if leaders > term || (leaders == term && !self.leads()) {
             self.clock.follow_in(leaders, now);
+            if now.0 == 0 {
+                self.follow_entries(&request.entries);
+            }
+        }
+    }
+
+    /// Adopts the time of the last entry that has one. The clock already accounts for those in this member's log.
+    fn follow_entries(&self, entries: &[Entry]) {
+        let end = self.log.end();
+        for entry in entries.iter().rev() {
+            let id = encoding::entry_id(&entry.log_id);
+            if let Payload::Normal(command) = &entry.payload
+                && (id.term, id.index) > end
+            {
+                return self.clock.follow_entry(id.term, command.batch().now);
+            }
         }
     }
 
