@@ -201,7 +201,7 @@ impl LogicalClock {
         self.offset.store(now.0.wrapping_sub(self.clock.boot_nanos()), Ordering::Relaxed);
     }
 
-    /// A new anchor if one is due: the last is a second old or ahead, or the wall clock was set.
+    /// A new anchor if one is due: the last is a second old, ahead or far behind, or the wall clock was set.
     pub fn due_anchor(&self) -> Option<Anchor> {
         let (boot, wall) = (self.clock.boot_nanos(), self.clock.wall_nanos());
         let boot_passed = boot.wrapping_sub(self.last_anchor_boot.load(Ordering::Relaxed));
@@ -211,7 +211,7 @@ impl LogicalClock {
             self.last_anchor_offset.load(Ordering::Relaxed).wrapping_sub(offset).cast_signed();
         if boot_passed < ANCHOR_AGE_NANOS
             && boot_passed.abs_diff(wall_passed) < WALL_STEP_NANOS
-            && ahead < STEP_BACK_NANOS
+            && (-SETBACK_MIN_NANOS.cast_signed()..STEP_BACK_NANOS).contains(&ahead)
         {
             return None;
         }
@@ -318,6 +318,17 @@ mod tests {
         assert!(logical.due_anchor().is_none());
         logical.begin_leading(LogicalTime(0), None);
         assert_eq!(logical.due_anchor().map(|it| it.logical), Some(LogicalTime(9)));
+    }
+
+    #[test]
+    fn an_anchor_is_due_when_an_old_time_is_corrected() {
+        let clock = fixed(2 * ANCHOR_AGE_NANOS, 5 * ANCHOR_AGE_NANOS, 7);
+        let logical = LogicalClock::resume(clock, None, LogicalTime(0));
+        logical.follow_entry(1, LogicalTime(9));
+        assert!(logical.due_anchor().is_some());
+        let corrected = LogicalTime(30 * SETBACK_MIN_NANOS);
+        logical.follow_in(2, corrected);
+        assert_eq!(logical.due_anchor().map(|it| it.logical), Some(corrected));
     }
 
     #[test]

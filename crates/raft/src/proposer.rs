@@ -115,7 +115,6 @@ impl Proposer {
         loop {
             let leader = self.until_leading().await?;
             let Some(time) = self.take_over(leader).await? else {
-                self.clock.stop_leading();
                 self.inbox.close();
                 continue;
             };
@@ -161,6 +160,10 @@ impl Proposer {
             Time::Known if !self.clock.is_outdated() => None,
             _ => Some((self.estimates)().await),
         };
+        // The clock may follow the next leader by now.
+        if !self.leads(leader) {
+            return Ok(None);
+        }
         self.replica.with_state(|state| {
             self.clock.begin_leading(state.queue.now(), estimate);
             self.clock.follow_in(leader.term, self.clock.now());
@@ -171,7 +174,7 @@ impl Proposer {
         self.replica.claim_incarnation().ok();
         self.outbox.restart();
         tracing::debug!(term = leader.term, "this member has taken over the lead");
-        Ok(self.leads(leader).then_some(time))
+        Ok(Some(time))
     }
 }
 

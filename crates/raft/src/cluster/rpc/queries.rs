@@ -41,17 +41,16 @@ async fn estimate(cluster: Arc<Cluster>) -> LogicalTime {
     });
     let readings: Vec<Reading> =
         futures_util::future::join_all(asked).await.into_iter().flatten().collect();
-    let (clock, timer_term) = (&cluster.clock, cluster.replica.timer_term());
-    // Release 0.3.0 reports no term, so only a member that knows no time at all relies on it.
-    let known = known_time(&readings, timer_term, clock.term() == 0);
+    let (clock, known) = (&cluster.clock, known_time(&readings, cluster.replica.timer_term()));
     known.or_else(|| estimated_time(&readings, clock.expected())).unwrap_or_else(|| clock.now())
 }
 
 /// The latest time of the latest term, if that is at least `term_min`. A deposed leader and its followers can be ahead.
-fn known_time(readings: &[Reading], term_min: u64, trusts_termless: bool) -> Option<LogicalTime> {
+/// The time of release 0.3.0 always counts: it has no term, and such a member would return to it as the leader.
+fn known_time(readings: &[Reading], term_min: u64) -> Option<LogicalTime> {
     let running = || readings.iter().filter(|(_, clock)| clock.is_running);
     let latest = running().filter_map(|(term, _)| *term).fold(term_min, u64::max);
-    let current = running().filter(|(term, _)| term.map_or(trusts_termless, |it| it == latest));
+    let current = running().filter(|(term, _)| term.is_none_or(|it| it == latest));
     current.map(|(_, clock)| clock.now).max()
 }
 
@@ -148,17 +147,13 @@ mod tests {
 
     #[test]
     fn a_new_leader_ignores_the_time_of_a_deposed_one() {
-        let known = |readings: &[Reading], is_restarted| {
-            known_time(readings, 2, is_restarted).map(|it| it.0)
-        };
+        let known = |readings: &[Reading]| known_time(readings, 2).map(|it| it.0);
         let [deposed, behind, current] =
             [(1, 820), (2, 380), (2, 391)].map(|(term, now)| reading(Some(term), now, true));
-        assert_eq!(known(&[deposed, behind, current, reading(Some(0), 5, false)], true), Some(391));
-        assert_eq!(known(&[current, reading(Some(3), 385, true)], false), Some(385));
-        assert_eq!(known(&[deposed, deposed], true), None);
-        let with_released = [deposed, behind, reading(None, 390, true)];
-        assert_eq!(known(&with_released, true), Some(390));
-        assert_eq!(known(&with_released, false), Some(380));
+        assert_eq!(known(&[deposed, behind, current, reading(Some(0), 5, false)]), Some(391));
+        assert_eq!(known(&[current, reading(Some(3), 385, true)]), Some(385));
+        assert_eq!(known(&[deposed, deposed]), None);
+        assert_eq!(known(&[deposed, behind, reading(None, 390, true)]), Some(390));
     }
 
     #[test]
