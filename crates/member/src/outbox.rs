@@ -171,6 +171,12 @@ impl Outbox {
         Some(End { signature: self.incarnation.signature(), number })
     }
 
+    /// The last op that was pushed as an early one, even if a failover has cancelled it since.
+    pub fn last_early(&self) -> Option<End> {
+        let number = Some(self.ops.lock().last_early).filter(|it| it.0 > 0)?;
+        Some(End { signature: self.incarnation.signature(), number })
+    }
+
     /// The number of early ops that are not applied yet.
     pub fn early_ops(&self) -> usize {
         self.ops.lock().weight.early

@@ -18,7 +18,7 @@ use beanpole_member::outbox::Outbox;
 use beanpole_planted::{self as planted, Bug};
 use beanpole_queue::ConnectionNumber;
 
-/// How long to wait before the next attempt when there is no leader.
+/// How long to wait before the next attempt when there is no leader, or an early op is not applied yet.
 const RETRY: Duration = Duration::from_millis(5);
 
 /// How long a read waits for ends of connections.
@@ -80,20 +80,20 @@ impl Lane {
                 continue;
             }
             let last_end = outbox.last_end();
+            let last_early = outbox.last_early().filter(|_| scope == Scope::ALL);
             if scope != Scope::NOTHING {
                 // Ops use another link, so the request could overtake them.
                 drop(tokio::time::timeout(ENDS_TIMEOUT, outbox.until_sequenced()).await);
             }
             let index = match planted::is(Bug::StaleReads) {
-                true => {
-                    // A read that waits for an early op would otherwise be repeated without a pause.
-                    tokio::time::sleep(Duration::from_millis(1)).await;
-                    replica.applied_index()
-                }
+                true => replica.applied_index(),
                 false => confirmed_for(read_index, scope).await,
             };
             replica.applied_to(index).await;
             replica.settled(last_end.as_slice(), ENDS_TIMEOUT).await;
+            // After a failover, the index may not cover a connection's own early ops. That connection then asks
+            // again, which must not become a busy loop until they are committed.
+            replica.settled(last_early.as_slice(), RETRY).await;
             replica.answer_reads(&waiting);
         }
     }

@@ -33,6 +33,7 @@ mod clock;
 mod damage;
 mod golden;
 mod log_store;
+mod reads;
 mod released;
 mod restart;
 mod suite;

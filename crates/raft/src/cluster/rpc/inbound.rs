@@ -419,9 +419,6 @@ impl Cluster {
     /// this member does not lead.
     pub(super) async fn own_read_index(&self, scope: Scope) -> Option<ReadIndexMessage> {
         if planted::is(Bug::LeaseIgnored) {
-            // Without this pause, a read that waits for an early op would be retried in a busy
-            // loop.
-            tokio::time::sleep(std::time::Duration::from_millis(1)).await;
             let index = self.replica.applied_index();
             return self.leads().then(|| ReadIndexMessage { index, now: self.clock.leader_time() });
         }
