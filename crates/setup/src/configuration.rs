@@ -213,7 +213,11 @@ pub(crate) fn write(
         ("tls_only", true.into()),
         ("tokens", file(TOKENS)),
     ];
-    if !table.contains_key("metrics") {
+    // The default of an earlier set-up follows a new `--port`. The user's own value stays.
+    let earlier = self::address(config)?.and_then(|it| base_port(&it)).map(|base_port| {
+        Value::from(MemberAddress { base_port, host: address.host.clone() }.default_metrics())
+    });
+    if table.get("metrics").is_none_or(|it| Some(it) == earlier.as_ref()) {
         settings.push(("metrics", address.default_metrics().into()));
     }
     let cluster = vec![
