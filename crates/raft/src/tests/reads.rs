@@ -10,8 +10,7 @@ use beanpole_storage::wal::EntryId;
 use crate::types::{Command, Entry, Payload};
 use crate::{Scope, encoding};
 
-/// A new leader's read index does not cover an opening that the failover has cancelled. The connection asks again as
-/// soon as it is answered.
+/// The read index does not cover the connection's early op, so the connection asks again as soon as it is answered.
 #[tokio::test]
 async fn a_read_that_waits_for_an_early_op_is_not_repeated_in_a_busy_loop() {
     let host = Arc::new(RecordingHost::default());
