@@ -56,8 +56,9 @@ pub(crate) async fn serve(
     if let Some(socket) = inherited()? {
         builder = builder.inherited_socket(socket);
     }
-    let bound = builder.bind().await.map_err(RunError::of_builder)?;
+    // This port comes first: a start that fails here must not have replaced a running server's Unix socket.
     let metrics = metrics_port(&config)?;
+    let bound = builder.bind().await.map_err(RunError::of_builder)?;
     if let Some(user) = &config.user {
         become_user(user)?;
     }

@@ -6,7 +6,8 @@ use std::process::{Command, Stdio};
 
 use super::{for_both, run};
 use crate::support::{
-    Client, PATIENCE, Process, Server, ServerOptions, Target, Transport, left_out, run_to_end,
+    Client, Machine, PATIENCE, Process, Server, ServerOptions, Target, Transport, left_out,
+    run_to_end,
 };
 
 /// A script that passes sockets on like systemd, and then replaces itself by the server.
@@ -24,6 +25,20 @@ fn a_unix_socket_serves_and_a_stale_one_is_replaced() {
         let reply = server.connect().ask("peek 1");
         assert_eq!(reply.expect("the server answers"), "NOT_FOUND");
     });
+}
+
+#[test]
+fn a_second_start_leaves_the_unix_socket_of_a_single_server_alone() {
+    let machine = Machine::new();
+    let metrics = format!("--metrics 127.0.0.1:{}", machine.port);
+    for (options, code) in [("-b jobs", 10), (metrics.as_str(), 111)] {
+        let line = format!("-l unix:socket {options}");
+        let _server = machine.start(&line, "ready, listening");
+        let ended = machine.run(&line);
+        assert_eq!(ended.code, Some(code), "{ended:?}");
+        let mut client = Client::unix(&machine.path("socket")).expect("the first server listens");
+        assert_eq!(client.ask("peek 1").unwrap(), "NOT_FOUND");
+    }
 }
 
 #[test]

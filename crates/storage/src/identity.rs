@@ -11,7 +11,7 @@ use std::sync::Arc;
 use super::Owner;
 use crate::error::{Context, Fault, Part, StorageError};
 use beanpole_system::bytes_at::{head_crc, u32_at, u64_at, u128_at};
-use beanpole_system::disk::{Disk, DiskLock, is_full, replace_file};
+use beanpole_system::disk::{Disk, DiskLock, is_full, replace_file, stays_locked};
 
 const NAME: &str = "identity";
 /// Marks a directory that [`Founding`](crate::founding::Founding) has not finished.
@@ -210,6 +210,18 @@ pub fn refuse_foreign_data(disk: &dyn Disk, path: &Path) -> Result<(), StorageEr
         }
     }
     Ok(())
+}
+
+/// Refuses a directory on the real disk that a server has locked, without taking the lock.
+///
+/// # Errors
+///
+/// [`Fault::Locked`]. Other problems are left to [`DataDirectory::open`].
+pub fn refuse_in_use(path: &Path) -> Result<(), StorageError> {
+    match stays_locked(&path.join(LOCK_NAME)) {
+        true => Err(Part::Directory.fault(path, Fault::Locked)),
+        false => Ok(()),
+    }
 }
 
 pub(crate) fn lock(disk: &dyn Disk, path: &Path) -> Result<Arc<dyn DiskLock>, StorageError> {

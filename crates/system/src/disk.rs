@@ -297,6 +297,17 @@ pub fn share_lock(path: &Path) -> io::Result<Box<dyn DiskLock>> {
     }
 }
 
+/// Whether [`Disk::lock`] would give up on a file because another process holds it. Creates and changes nothing.
+pub fn stays_locked(path: &Path) -> bool {
+    for _ in 0..LOCK_ATTEMPTS {
+        if !share_lock(path).is_err_and(|error| error.kind() == ErrorKind::WouldBlock) {
+            return false;
+        }
+        thread::sleep(LOCK_RETRY);
+    }
+    true
+}
+
 /// Takes a shared POSIX lock on an existing file, against other programs that lock it so.
 ///
 /// # Errors

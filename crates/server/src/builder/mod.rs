@@ -12,7 +12,6 @@ use socket2::Socket;
 
 pub use self::error::BuildError;
 use crate::access::Names;
-use crate::error::ServerError;
 use crate::keyring::Keyring;
 use crate::listener::Ports;
 use crate::options::{Address, ClusterConfig, Enrolment, Machine, Options, TlsConfig};
@@ -236,7 +235,8 @@ impl ServerBuilder {
     ///
     /// # Errors
     ///
-    /// The runtime has several threads, a setting is invalid, or an address cannot be bound.
+    /// The runtime has several threads, a setting is invalid, or an address cannot be bound. With a Unix socket, also
+    /// if another server uses the data directory.
     pub async fn bind(self) -> Result<BoundServer, BuildError> {
         let Self { mut settings, listen, inherited, machine } = self;
         check::runtime()?;
@@ -244,7 +244,7 @@ impl ServerBuilder {
             settings.listen = check::client_address(&text)?;
         }
         check::settings(&settings)?;
-        let ports = Ports::bind_with(&settings, inherited).await.map_err(ServerError::from)?;
+        let ports = Ports::bind_with(&settings, inherited).await?;
         Ok(BoundServer { settings, machine, ports })
     }
 }

@@ -1,13 +1,18 @@
 //! Binds the ports of a server. This is a separate step before the start, so that the process can drop its privileges
 //! in between.
 
+use std::io;
+
 use socket2::Socket;
 
 use super::listeners::Port;
 use super::socket::{BindError, Bound};
-use crate::options::{Options, TlsConfig};
+use crate::error::ServerError;
+use crate::options::{Address, Options, TlsConfig};
 use crate::settings::Settings;
 use beanpole_link::MemberPort;
+use beanpole_raft::{OpenError, StartError};
+use beanpole_storage::identity;
 
 /// The ports for clients and for other members. Clients cannot connect yet.
 pub struct Ports {
@@ -23,18 +28,26 @@ impl Ports {
     ///
     /// [`BindError`].
     pub async fn bind(options: &Options, inherited: Option<Socket>) -> Result<Self, BindError> {
-        Self::bind_with(&options.clone().into(), inherited).await
+        Self::bind_with(&options.clone().into(), inherited).await.map_err(|error| match error {
+            ServerError::Bind(error) => error,
+            locked => BindError::Bind {
+                address: "Unix socket".to_owned(),
+                source: io::Error::new(io::ErrorKind::AddrInUse, locked.to_string()),
+            },
+        })
     }
 
     pub(crate) async fn bind_with(
         settings: &Settings,
         inherited: Option<Socket>,
-    ) -> Result<Self, BindError> {
-        Ok(Self {
-            plain: Port::new(Bound::new(&settings.listen, inherited)?, None),
-            with_tls: tls_port(settings)?,
-            members: member_port(settings).await?,
-        })
+    ) -> Result<Self, ServerError> {
+        // A Unix socket replaces that of a running server, so an accidental second start must fail before it is bound.
+        let (with_tls, members) = (tls_port(settings)?, member_port(settings).await?);
+        if let (Address::Unix(_), Some(dir)) = (&settings.listen, &settings.data_dir) {
+            identity::refuse_in_use(dir).map_err(OpenError::from).map_err(StartError::from)?;
+        }
+        let plain = Port::new(Bound::new(&settings.listen, inherited)?, None);
+        Ok(Self { plain, with_tls, members })
     }
 
     /// The plaintext address for clients, with the real port.
