@@ -2,8 +2,8 @@
 
 use std::io;
 
-use super::listener::BindError;
-use beanpole_raft::{Ended, StartError};
+use super::listener::{BindError, PortsError};
+use beanpole_raft::{Ended, OpenError, StartError};
 
 /// What fails if the admin socket cannot be opened.
 pub(super) const OPEN_SOCKET: &str = "open admin.sock in the data directory";
@@ -38,6 +38,15 @@ impl From<Ended> for ServerError {
         match ended {
             Ended::Log(reason) => Self::Failed(reason),
             Ended::Expelled(reason) => Self::Expelled(reason),
+        }
+    }
+}
+
+impl From<PortsError> for ServerError {
+    fn from(error: PortsError) -> Self {
+        match error {
+            PortsError::Bind(error) => Self::Bind(error),
+            PortsError::InUse(error) => Self::Start(OpenError::from(error).into()),
         }
     }
 }

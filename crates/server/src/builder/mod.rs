@@ -12,6 +12,7 @@ use socket2::Socket;
 
 pub use self::error::BuildError;
 use crate::access::Names;
+use crate::error::ServerError;
 use crate::keyring::Keyring;
 use crate::listener::Ports;
 use crate::options::{Address, ClusterConfig, Enrolment, Machine, Options, TlsConfig};
@@ -244,7 +245,7 @@ impl ServerBuilder {
             settings.listen = check::client_address(&text)?;
         }
         check::settings(&settings)?;
-        let ports = Ports::bind_with(&settings, inherited).await?;
+        let ports = Ports::bind_with(&settings, inherited).await.map_err(ServerError::from)?;
         Ok(BoundServer { settings, machine, ports })
     }
 }

@@ -6,7 +6,6 @@ use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncWrite, AsyncWriteExt, BufReader
 use tokio::net::{TcpStream, UnixStream};
 
 use super::*;
-use crate::ServerError;
 use crate::listener::BindError;
 use beanpole_link::Secret;
 use beanpole_protocol::admin::{Reply, Request};

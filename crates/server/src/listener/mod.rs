@@ -9,4 +9,5 @@ mod socket;
 
 pub(crate) use listeners::{Listeners, Port};
 pub use ports::Ports;
+pub(crate) use ports::PortsError;
 pub use socket::BindError;

@@ -7,11 +7,10 @@ use socket2::Socket;
 
 use super::listeners::Port;
 use super::socket::{BindError, Bound};
-use crate::error::ServerError;
 use crate::options::{Address, Options, TlsConfig};
 use crate::settings::Settings;
 use beanpole_link::MemberPort;
-use beanpole_raft::{OpenError, StartError};
+use beanpole_storage::error::StorageError;
 use beanpole_storage::identity;
 
 /// The ports for clients and for other members. Clients cannot connect yet.
@@ -19,6 +18,16 @@ pub struct Ports {
     pub(crate) plain: Port,
     pub(crate) with_tls: Option<Port>,
     pub(crate) members: Option<MemberPort>,
+}
+
+/// Why the ports were not bound.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum PortsError {
+    #[error(transparent)]
+    Bind(#[from] BindError),
+    /// Another server uses the data directory, and probably the Unix socket too.
+    #[error(transparent)]
+    InUse(#[from] StorageError),
 }
 
 impl Ports {
@@ -29,10 +38,10 @@ impl Ports {
     /// [`BindError`].
     pub async fn bind(options: &Options, inherited: Option<Socket>) -> Result<Self, BindError> {
         Self::bind_with(&options.clone().into(), inherited).await.map_err(|error| match error {
-            ServerError::Bind(error) => error,
-            locked => BindError::Bind {
+            PortsError::Bind(error) => error,
+            PortsError::InUse(locked) => BindError::Bind {
                 address: "Unix socket".to_owned(),
-                source: io::Error::new(io::ErrorKind::AddrInUse, locked.to_string()),
+                source: io::Error::new(io::ErrorKind::AddrInUse, locked),
             },
         })
     }
@@ -40,11 +49,11 @@ impl Ports {
     pub(crate) async fn bind_with(
         settings: &Settings,
         inherited: Option<Socket>,
-    ) -> Result<Self, ServerError> {
+    ) -> Result<Self, PortsError> {
         // A Unix socket replaces that of a running server, so an accidental second start must fail before it is bound.
         let (with_tls, members) = (tls_port(settings)?, member_port(settings).await?);
         if let (Address::Unix(_), Some(dir)) = (&settings.listen, &settings.data_dir) {
-            identity::refuse_in_use(dir).map_err(OpenError::from).map_err(StartError::from)?;
+            identity::refuse_in_use(dir)?;
         }
         let plain = Port::new(Bound::new(&settings.listen, inherited)?, None);
         Ok(Self { plain, with_tls, members })
