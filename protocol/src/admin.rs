@@ -33,8 +33,9 @@ pub use self::rotation::{
 };
 pub use self::status::{
     AppliedStatus, CheckpointStatus, ClusterStatus, Contact, HistoryStatus, HoldsBack, LimitStatus,
-    LimitsMemory, LimitsStatus, MemberStatus, MemberUsage, MemoryStatus, PHASE_NO_MAJORITY,
-    PHASE_REPLAYING, PHASE_SERVING, PHASE_WAITING, Role, ShareStatus, StartStatus,
+    LimitsMemory, LimitsStatus, MemberStatus, MemberUsage, MemoryStatus, PHASE_ENDING,
+    PHASE_NO_MAJORITY, PHASE_REPLAYING, PHASE_SERVING, PHASE_WAITING, Role, ShareStatus,
+    StartStatus,
 };
 pub use self::tubes::{
     BodyMatch, HeldJob, JOB_BODY_PIECE_BYTES_MAX, JOB_START_BYTES_MAX, JobBody, JobChange,

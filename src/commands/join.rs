@@ -12,7 +12,7 @@ use super::new_member::{MemberArguments, Prepared, conclude, configure, must_sta
 use super::values::TOKEN_HELP;
 use beanpole_config::path_parser;
 use beanpole_planted::Bug;
-use beanpole_setup::{JoinToken, Role, SetupError, has_left, retire_obsolete};
+use beanpole_setup::{DirectoryLock, JoinToken, Role, SetupError, has_left, retire_obsolete};
 
 /// Make this host a member of a cluster, and start its server
 #[derive(Debug, Args)]
@@ -68,6 +68,7 @@ impl Arguments {
             say_now(&format!("The previous data of this host is in {}.", previous.display()));
         }
         let must_start = must_start(&layout)?;
+        let alone = DirectoryLock::take(&layout.data_dir)?;
         block_on(beanpole_setup::prepare_joining(&layout, &address, &token))?;
         let settings = block_on(beanpole_setup::settings_to_take(&layout, &token))?;
         configure(
@@ -75,6 +76,7 @@ impl Arguments {
             &self.member.flags.agreeing_with(&settings, &layout.config),
             must_start,
         )?;
+        drop(alone);
         start(layout, must_start, move |layout| {
             let id =
                 block_on(beanpole_setup::join(layout, (&address, &token), self.replace, say_now))?;

@@ -112,6 +112,7 @@ impl Arguments {
             }
             self.check_conversion(&member)?;
             if !self.check_config {
+                member.require_no_server().map_err(unusable)?;
                 meet_fate(&member, &peers).await?;
             }
             if peers.declaration().peers.len() > 1 {

@@ -56,11 +56,12 @@ pub(crate) async fn serve(
     if let Some(socket) = inherited()? {
         builder = builder.inherited_socket(socket);
     }
-    // This port comes first: a start that fails here must not have replaced a running server's Unix socket.
+    // These come first: a start that fails here must not have replaced a running server's Unix socket.
+    let user = config.user.as_deref().map(find_user).transpose()?;
     let metrics = metrics_port(&config)?;
     let bound = builder.bind().await.map_err(RunError::of_builder)?;
-    if let Some(user) = &config.user {
-        become_user(user)?;
+    if let Some(User { name, uid, gid, .. }) = user {
+        drop_to(uid, gid).map_err(|source| RunError::Become { user: name, source })?;
     }
     // It does not run before the next `await`, so health checks are answered while it opens its directory.
     let server = bound.spawn();
@@ -137,10 +138,8 @@ fn metrics_port(config: &Config) -> Result<Option<MetricsPort>, RunError> {
     Ok(Some(bound.map_err(|source| BindError::Bind { address: address.clone(), source })?))
 }
 
-fn become_user(name: &str) -> Result<(), RunError> {
-    let found = User::from_name(name).ok().flatten();
-    let User { uid, gid, .. } = found.ok_or_else(|| RunError::NoSuchUser(name.to_owned()))?;
-    drop_to(uid, gid).map_err(|source| RunError::Become { user: name.to_owned(), source })
+fn find_user(name: &str) -> Result<User, RunError> {
+    User::from_name(name).ok().flatten().ok_or_else(|| RunError::NoSuchUser(name.to_owned()))
 }
 
 fn drop_to(uid: Uid, gid: Gid) -> nix::Result<()> {

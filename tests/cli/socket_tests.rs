@@ -1,6 +1,8 @@
 //! Unix sockets, and sockets from a service manager.
 
 use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
@@ -31,14 +33,39 @@ fn a_unix_socket_serves_and_a_stale_one_is_replaced() {
 fn a_second_start_leaves_the_unix_socket_of_a_single_server_alone() {
     let machine = Machine::new();
     let metrics = format!("--metrics 127.0.0.1:{}", machine.port);
-    for (options, code) in [("-b jobs", 10), (metrics.as_str(), 111)] {
-        let line = format!("-l unix:socket {options}");
-        let _server = machine.start(&line, "ready, listening");
-        let ended = machine.run(&line);
+    for (first, second, code) in [
+        ("-b jobs", "-b jobs", 10),
+        (&metrics, &metrics, 111),
+        ("-b jobs", "-b mistyped --must-exist", 10),
+        ("-b jobs", "-u no-such-user", 33),
+    ] {
+        let _server = machine.start(&format!("-l unix:socket {first}"), "ready, listening");
+        let ended = machine.run(&format!("-l unix:socket {second}"));
         assert_eq!(ended.code, Some(code), "{ended:?}");
         let mut client = Client::unix(&machine.path("socket")).expect("the first server listens");
         assert_eq!(client.ask("peek 1").unwrap(), "NOT_FOUND");
     }
+}
+
+#[test]
+fn a_start_by_a_user_without_access_to_the_data_leaves_the_unix_socket_alone() {
+    if !rustix::process::geteuid().is_root() {
+        return left_out("a start by another user: needs root");
+    }
+    let (machine, line) = (Machine::new(), "-l unix:socket -b jobs");
+    let _server = machine.start(line, "ready, listening");
+    // The other user may be unable to reach the built program.
+    let program = Target::Beanpole.program().expect("it was built");
+    let copied = Command::new("cp").arg(program).arg(machine.path("program")).status().unwrap();
+    assert!(copied.success());
+    for (name, mode) in [(".", 0o777), ("program", 0o755), ("jobs", 0o700)] {
+        fs::set_permissions(machine.path(name), fs::Permissions::from_mode(mode)).unwrap();
+    }
+    let mut command = machine.program(&machine.path("program"));
+    let ended = run_to_end(command.args(line.split(' ')).uid(65533)).expect("it ends");
+    assert_eq!(ended.code, Some(10), "{ended:?}");
+    let mut client = Client::unix(&machine.path("socket")).expect("the first server listens");
+    assert_eq!(client.ask("peek 1").unwrap(), "NOT_FOUND");
 }
 
 #[test]

@@ -37,6 +37,25 @@ fn a_cluster_forms_when_all_peers_run_and_an_empty_peer_replaces_itself() {
 }
 
 #[test]
+fn a_second_start_with_another_address_changes_no_file() {
+    let scene = Scene::new(3);
+    scene.declare(1, APP);
+    scene.start(0);
+    scene.until_logged(0, "ready, listening");
+    let (host, declaration) = (&scene.hosts[0], scene.shared.path("cluster.toml"));
+    let files = || {
+        ["declared.toml", "credentials/address", "credentials/member.pem"]
+            .map(|name| std::fs::read_to_string(host.data().join(name)).unwrap())
+    };
+    let before = files();
+    let line = format!("member --declaration {} --address", declaration.display());
+    let ended = host.run(&format!("{line} {}", scene.address(1)));
+    assert_eq!(ended.code, Some(10), "{ended:?}");
+    assert_eq!(files(), before);
+    host.output(&format!("{line} {} --check-config", scene.address(0)));
+}
+
+#[test]
 fn the_membership_follows_the_list_and_leftover_data_does_not_block_it() {
     let scene = Scene::formed(5);
     let agent = scene.agent();

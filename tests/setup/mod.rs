@@ -9,4 +9,5 @@ mod revocation_tests;
 mod rotation_tests;
 mod scene;
 mod settings_tests;
+mod start_tests;
 mod token_tests;

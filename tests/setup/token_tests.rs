@@ -131,25 +131,6 @@ fn a_mistaken_repetition_changes_nothing() {
 }
 
 #[test]
-fn a_second_start_leaves_the_unix_socket_of_a_member_alone() {
-    let (member, _server) = first_member("");
-    let ended = member.run("--config beanpole/member/config.toml");
-    assert_eq!(ended.code, Some(111), "{ended:?}");
-    let mut client = Client::unix(&member.data().join("client.sock")).unwrap();
-    assert_eq!(client.ask("peek 1").unwrap(), "NOT_FOUND");
-}
-
-#[test]
-fn a_corrected_port_moves_all_ports() {
-    let ((first, _server), second) = (first_member(""), Machine::new());
-    let join = format!("join {}", printed_token(&first));
-    let ended = second.run(&first.on_loopback(&join));
-    assert_eq!(ended.code, Some(111), "{ended:?}");
-    let _second = second.start(&second.on_loopback(&join), JOINED);
-    std::net::TcpStream::connect(("127.0.0.1", second.port + 80)).expect("it serves metrics");
-}
-
-#[test]
 fn a_revocation_covers_open_invitations_and_named_credentials_beat_a_profile() {
     let ((first, _server), ops) = (first_member(""), Machine::new());
     let token = first.invite("--admin bob --uses 2");

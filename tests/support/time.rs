@@ -9,7 +9,7 @@ pub(crate) fn now() -> Instant {
 }
 
 /// Polls until the condition holds, and fails the test after `limit`.
-pub(crate) fn wait_until(what: &str, limit: Duration, is_true: impl Fn() -> bool) {
+pub(crate) fn wait_until(what: &str, limit: Duration, mut is_true: impl FnMut() -> bool) {
     let deadline = now() + limit;
     while !is_true() {
         assert!(now() < deadline, "timed out waiting until {what}");

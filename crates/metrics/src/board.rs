@@ -14,13 +14,10 @@ use super::family::Family;
 use super::tube_copy::TubeCopy;
 use super::tubes::Selection;
 use beanpole_protocol::admin::{
-    MetricsSummary, PHASE_NO_MAJORITY, PHASE_REPLAYING, PHASE_SERVING, PHASE_WAITING,
+    MetricsSummary, PHASE_ENDING, PHASE_NO_MAJORITY, PHASE_REPLAYING, PHASE_SERVING, PHASE_WAITING,
 };
 use beanpole_system::clock::Clock;
 use beanpole_system::memory::resident_bytes;
-
-/// The phase of a server that has been told to stop.
-pub const PHASE_ENDING: &str = "ending";
 
 /// The phase of an agent that no member answers.
 pub const PHASE_NO_MEMBER: &str = "no-member";

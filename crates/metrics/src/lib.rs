@@ -10,7 +10,8 @@ mod family;
 mod tube_copy;
 mod tubes;
 
-pub use board::{Board, Health, PHASE_ENDING, PHASE_NO_MEMBER};
+pub use beanpole_protocol::admin::PHASE_ENDING;
+pub use board::{Board, Health, PHASE_NO_MEMBER};
 pub use causes::{Cause, RefusalCounters};
 pub use family::{Family, Format, Value};
 pub use tube_copy::{TubeCopy, TubeFigures};

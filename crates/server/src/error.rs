@@ -46,7 +46,7 @@ impl From<PortsError> for ServerError {
     fn from(error: PortsError) -> Self {
         match error {
             PortsError::Bind(error) => Self::Bind(error),
-            PortsError::InUse(error) => Self::Start(OpenError::from(error).into()),
+            PortsError::Directory(error) => Self::Start(OpenError::from(error).into()),
         }
     }
 }

@@ -213,8 +213,10 @@ pub(crate) fn write(
         ("tls_only", true.into()),
         ("tokens", file(TOKENS)),
     ];
-    // The default of an earlier set-up follows a new `--port`. The user's own value stays.
-    let earlier = self::address(config)?.and_then(|it| base_port(&it)).map(|base_port| {
+    // The default of an earlier set-up follows a new `--port`. The user's own value stays. `address` is deleted
+    // to move a member with data, so the earlier port is read from `listen`.
+    let listen = table.get("cluster").and_then(|it| it.get("listen")?.as_str());
+    let earlier = listen.and_then(base_port).map(|base_port| {
         Value::from(MemberAddress { base_port, host: address.host.clone() }.default_metrics())
     });
     if table.get("metrics").is_none_or(|it| Some(it) == earlier.as_ref()) {

@@ -1,17 +1,14 @@
 //! The files of a member that `beanpole member` runs. Its configuration file is generated at each start.
 
 use std::collections::BTreeMap;
-use std::io::ErrorKind;
-use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use rustix::fs::FlockOperation;
-
 use super::configuration::{self, CA_KEY, MemberAddress, SECRET};
+use super::directory_lock::DirectoryLock;
 use super::error::{SetupError, cannot};
-use super::files::{Directory, create_private_dir, lock_dir, replace_private};
+use super::files::{Directory, create_private_dir, replace_private};
 use super::inheritance::RESTORED_FROM;
 use super::layout::Layout;
 use super::member::{ADDRESS, create_keys, finish, save_keys};
@@ -84,22 +81,24 @@ impl DeclaredMember {
         dir.join(CONFIG).exists()
     }
 
+    /// Refuses a second start, which would rewrite the files of the running member.
+    ///
+    /// # Errors
+    ///
+    /// The data directory is in use, or belongs to another user.
+    pub fn require_no_server(&self) -> Result<(), SetupError> {
+        identity::check_before_open(&self.layout.data_dir, false)
+            .map_err(|error| SetupError::Refused(error.to_string()))
+    }
+
     /// Creates the data directory, and keeps other peers and restores out of it until the result is dropped.
     ///
     /// # Errors
     ///
     /// It is in use, or cannot be written.
-    pub fn claim_directory(&self) -> Result<OwnedFd, SetupError> {
-        let dir = &self.layout.data_dir;
-        create_private_dir(dir)?;
-        lock_dir(dir, FlockOperation::NonBlockingLockExclusive).map_err(|error| {
-            match error.kind() {
-                ErrorKind::WouldBlock => {
-                    SetupError::Refused(format!("another process is using {}", dir.display()))
-                }
-                _ => cannot("lock", dir)(error),
-            }
-        })
+    pub fn claim_directory(&self) -> Result<DirectoryLock, SetupError> {
+        create_private_dir(&self.layout.data_dir)?;
+        DirectoryLock::take(&self.layout.data_dir)
     }
 
     /// Gives an empty member its keys. `secret` is the bootstrap secret.

@@ -12,6 +12,7 @@
 mod configuration;
 mod declared_client;
 mod declared_member;
+mod directory_lock;
 mod error;
 mod files;
 mod inheritance;
@@ -33,6 +34,7 @@ mod toml_editor;
 pub use configuration::{CLIENT_SOCKET, MEMBER_PORT_OFFSET, MemberAddress};
 pub use declared_client::DeclaredAccess;
 pub use declared_member::DeclaredMember;
+pub use directory_lock::DirectoryLock;
 pub use error::SetupError;
 pub use files::replace_private;
 pub use inheritance::{Keys, Restore, inherit_credentials, read_recovery_key};

@@ -11,6 +11,7 @@ use rustix::fs::FlockOperation;
 use tokio::time::{sleep, timeout};
 
 use super::declared_client::{DeclaredAccess, MEMBERS, TOKEN};
+use super::directory_lock::DirectoryLock;
 use super::error::SetupError;
 use super::files::{Directory, lock_dir};
 use super::member_list::MemberList;
@@ -118,6 +119,8 @@ impl Profile {
     ///
     /// The token is refused, and nothing has changed; or a file cannot be written.
     pub async fn join(dir: PathBuf, token: &JoinToken) -> Result<Self, SetupError> {
+        // The agent of an existing profile shares this lock.
+        let _alone = (!Self::exists(&dir)).then(|| DirectoryLock::take(&dir)).transpose()?;
         if Self::has_used(&dir, token) {
             return Self::open(dir)?.resume(token).await;
         }

@@ -13,8 +13,8 @@ use super::redeem::Pinned;
 use super::token::{JoinToken, NewInvitation};
 use beanpole_admin::{AskError, PEER_CONTACT_MAX, ask_to_the_end, ask_within, status_when};
 use beanpole_protocol::admin::{
-    AccessReply, AccessRequest, ClusterStatus, Contact, PHASE_REPLAYING, PHASE_SERVING,
-    PHASE_WAITING, REPEATED_MAX, Reply, Request,
+    AccessReply, AccessRequest, ClusterStatus, Contact, MetricsReply, MetricsRequest, PHASE_ENDING,
+    PHASE_REPLAYING, PHASE_SERVING, PHASE_WAITING, REPEATED_MAX, Reply, Request,
 };
 use beanpole_system::disk::{RealDisk, remove_if_there};
 
@@ -27,8 +27,19 @@ const PAUSE: Duration = Duration::from_millis(500);
 const LOOK_LIMIT: Duration = Duration::from_secs(5);
 
 /// Whether the server in this layout runs with the settings that were written for it; `None` if none runs.
+/// It waits for the end of a server that is stopping.
 pub async fn is_running_as_member(layout: &Layout) -> Option<bool> {
     let ask = async |request| ask_within(&layout.data_dir, &request, LOOK_LIMIT).await.ok();
+    for _ in 0..ATTEMPTS_MAX {
+        match ask(Request::Metrics(MetricsRequest::Summary)).await {
+            Some(Reply::Metrics(MetricsReply::Summary(it)))
+                if it.health.starts_with(PHASE_ENDING) =>
+            {
+                sleep(PAUSE).await;
+            }
+            _ => break,
+        }
+    }
     if matches!(ask(Request::Status).await?, Reply::Status(status) if status.phase == PHASE_WAITING)
     {
         return Some(true);

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use super::Owner;
 use crate::error::{Context, Fault, Part, StorageError};
 use beanpole_system::bytes_at::{head_crc, u32_at, u64_at, u128_at};
-use beanpole_system::disk::{Disk, DiskLock, is_full, replace_file, stays_locked};
+use beanpole_system::disk::{Disk, DiskLock, RealDisk, is_full, probe_lock, replace_file};
 
 const NAME: &str = "identity";
 /// Marks a directory that [`Founding`](crate::founding::Founding) has not finished.
@@ -212,15 +212,23 @@ pub fn refuse_foreign_data(disk: &dyn Disk, path: &Path) -> Result<(), StorageEr
     Ok(())
 }
 
-/// Refuses a directory on the real disk that a server has locked, without taking the lock.
+/// Refuses a directory on the real disk early, without changing or locking it.
 ///
 /// # Errors
 ///
-/// [`Fault::Locked`]. Other problems are left to [`DataDirectory::open`].
-pub fn refuse_in_use(path: &Path) -> Result<(), StorageError> {
-    match stays_locked(&path.join(LOCK_NAME)) {
-        true => Err(Part::Directory.fault(path, Fault::Locked)),
-        false => Ok(()),
+/// It is in use, belongs to another user, or is empty despite `must_exist`. Other problems are left to
+/// [`DataDirectory::open`].
+pub fn check_before_open(path: &Path, must_exist: bool) -> Result<(), StorageError> {
+    if must_exist && matches!(is_there(&RealDisk, path), Ok(false)) {
+        refuse_foreign_data(&RealDisk, path)?;
+        return Err(Part::Directory.fault(path, Fault::Empty));
+    }
+    let file = path.join(LOCK_NAME);
+    let probed = probe_lock(&file);
+    match probed.as_ref().map_err(io::Error::kind) {
+        Err(ErrorKind::WouldBlock) => Err(Part::Directory.fault(path, Fault::Locked)),
+        Err(ErrorKind::PermissionDenied) => probed.context(Part::Directory, "lock", &file),
+        _ => Ok(()),
     }
 }
 

@@ -297,15 +297,20 @@ pub fn share_lock(path: &Path) -> io::Result<Box<dyn DiskLock>> {
     }
 }
 
-/// Whether [`Disk::lock`] would give up on a file because another process holds it. Creates and changes nothing.
-pub fn stays_locked(path: &Path) -> bool {
+/// Waits for the lock of an existing file as long as [`Disk::lock`] does, but creates nothing and does not keep it.
+///
+/// # Errors
+/// As [`share_lock`]; for root, only `WouldBlock`.
+pub fn probe_lock(path: &Path) -> io::Result<()> {
     for _ in 0..LOCK_ATTEMPTS {
-        if !share_lock(path).is_err_and(|error| error.kind() == ErrorKind::WouldBlock) {
-            return false;
+        match share_lock(path) {
+            Err(error) if error.kind() == ErrorKind::WouldBlock => thread::sleep(LOCK_RETRY),
+            // On NFS, root may have less access than the user that it is about to become.
+            Err(_) if rustix::process::geteuid().is_root() => return Ok(()),
+            result => return result.map(drop),
         }
-        thread::sleep(LOCK_RETRY);
     }
-    true
+    Err(ErrorKind::WouldBlock.into())
 }
 
 /// Takes a shared POSIX lock on an existing file, against other programs that lock it so.

@@ -33,8 +33,10 @@ impl Arguments {
         let (layout, address) = self.member.place(local.config, local.data_dir)?;
         let must_start = must_start(&layout)?;
         let life = self.certificate_life.unwrap_or(self.member.check(&layout)?);
+        let alone = beanpole_setup::DirectoryLock::take(&layout.data_dir)?;
         beanpole_setup::prepare_first(&layout, &address, life)?;
         configure(&layout, &self.member.flags, must_start)?;
+        drop(alone);
         start(layout, must_start, move |layout| {
             invite_members(layout, must_start && !layout.is_service, json.then(|| json!({})))
         })

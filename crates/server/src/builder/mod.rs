@@ -237,7 +237,7 @@ impl ServerBuilder {
     /// # Errors
     ///
     /// The runtime has several threads, a setting is invalid, or an address cannot be bound. With a Unix socket, also
-    /// if another server uses the data directory.
+    /// if the data directory is in use or cannot be opened.
     pub async fn bind(self) -> Result<BoundServer, BuildError> {
         let Self { mut settings, listen, inherited, machine } = self;
         check::runtime()?;

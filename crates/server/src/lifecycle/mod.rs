@@ -7,6 +7,7 @@
 mod control;
 mod waiting;
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,7 +16,7 @@ use tokio::task::JoinSet;
 pub(super) use self::control::{Control, Stage};
 use crate::context::{MemberFacts, ServerContext, Slots};
 use crate::error::{OPEN_SOCKET, ServerError};
-use crate::listener::{Listeners, Port, Ports};
+use crate::listener::{Listeners, Port, Ports, refuse_waiting_member};
 use crate::metrics::{keep_copied, keep_posted};
 use crate::operator::{Operator, Probes, Remote};
 use crate::options::Machine;
@@ -149,6 +150,9 @@ impl Lifecycle {
     /// The identity to give the data directory if it is new. A future member waits here until it creates or joins a
     /// cluster. Returns `None` if it is stopped meanwhile.
     async fn owner(&self, ports: &Ports) -> Result<Option<Owner>, ServerError> {
+        if let Some(dir) = self.real_data_dir() {
+            refuse_waiting_member(&dir).map_err(OpenError::from).map_err(StartError::from)?;
+        }
         let Settings { cluster: Some(cluster), data_dir: Some(dir), must_exist: false, .. } =
             &self.settings
         else {
@@ -257,12 +261,13 @@ impl Lifecycle {
         ClusterOptions { port, address, client_address, secret: cluster.secret.clone(), timing }
     }
 
+    fn real_data_dir(&self) -> Option<PathBuf> {
+        self.machine.disk.machine_path(self.settings.data_dir.as_ref()?)
+    }
+
     /// Opens the admin socket, unless the disk is simulated. A failure is fatal only for a cluster member.
     fn admin_socket(&self) -> Result<Option<AdminSocket>, ServerError> {
-        let dir = self.settings.data_dir.as_ref();
-        let Some(dir) = dir.and_then(|dir| self.machine.disk.machine_path(dir)) else {
-            return Ok(None);
-        };
+        let Some(dir) = self.real_data_dir() else { return Ok(None) };
         match AdminSocket::bind(&dir) {
             Ok(socket) => Ok(Some(socket)),
             Err(source) if self.settings.cluster.is_some() => {

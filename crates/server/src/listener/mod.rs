@@ -5,9 +5,10 @@
 
 mod listeners;
 mod ports;
+mod second_start;
 mod socket;
 
 pub(crate) use listeners::{Listeners, Port};
 pub use ports::Ports;
-pub(crate) use ports::PortsError;
+pub(crate) use second_start::{PortsError, refuse_waiting_member};
 pub use socket::BindError;

@@ -6,28 +6,17 @@ use std::io;
 use socket2::Socket;
 
 use super::listeners::Port;
+use super::second_start::{PortsError, claim_socket};
 use super::socket::{BindError, Bound};
 use crate::options::{Address, Options, TlsConfig};
 use crate::settings::Settings;
 use beanpole_link::MemberPort;
-use beanpole_storage::error::StorageError;
-use beanpole_storage::identity;
 
 /// The ports for clients and for other members. Clients cannot connect yet.
 pub struct Ports {
     pub(crate) plain: Port,
     pub(crate) with_tls: Option<Port>,
     pub(crate) members: Option<MemberPort>,
-}
-
-/// Why the ports were not bound.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum PortsError {
-    #[error(transparent)]
-    Bind(#[from] BindError),
-    /// Another server uses the data directory, and probably the Unix socket too.
-    #[error(transparent)]
-    InUse(#[from] StorageError),
 }
 
 impl Ports {
@@ -39,9 +28,9 @@ impl Ports {
     pub async fn bind(options: &Options, inherited: Option<Socket>) -> Result<Self, BindError> {
         Self::bind_with(&options.clone().into(), inherited).await.map_err(|error| match error {
             PortsError::Bind(error) => error,
-            PortsError::InUse(locked) => BindError::Bind {
+            PortsError::Directory(error) => BindError::Bind {
                 address: "Unix socket".to_owned(),
-                source: io::Error::new(io::ErrorKind::AddrInUse, locked),
+                source: io::Error::other(error),
             },
         })
     }
@@ -52,9 +41,12 @@ impl Ports {
     ) -> Result<Self, PortsError> {
         // A Unix socket replaces that of a running server, so an accidental second start must fail before it is bound.
         let (with_tls, members) = (tls_port(settings)?, member_port(settings).await?);
-        if let (Address::Unix(_), Some(dir)) = (&settings.listen, &settings.data_dir) {
-            identity::refuse_in_use(dir)?;
-        }
+        let _turn = match (&settings.listen, &settings.data_dir, &inherited) {
+            (Address::Unix(path), Some(dir), None) => {
+                claim_socket(path, dir, settings.must_exist).await?
+            }
+            _ => None,
+        };
         let plain = Port::new(Bound::new(&settings.listen, inherited)?, None);
         Ok(Self { plain, with_tls, members })
     }

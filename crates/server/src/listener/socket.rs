@@ -291,12 +291,16 @@ fn bind_unix(path: &Path) -> Result<Bound, BindError> {
 
 /// Whether a process listens on a Unix socket.
 fn has_server(path: &Path) -> bool {
-    let connected = Socket::new(Domain::UNIX, Type::STREAM.cloexec(), None).and_then(|socket| {
-        // A blocking `connect` would wait while the backlog of that server is full.
-        socket.set_nonblocking(true)?;
-        socket.connect(&SockAddr::unix(path)?)
-    });
-    !connected.is_err_and(|error| error.kind() == io::ErrorKind::ConnectionRefused)
+    !connect_unix(path, Type::STREAM)
+        .is_err_and(|error| error.kind() == io::ErrorKind::ConnectionRefused)
+}
+
+/// Connects to a Unix socket, and closes the connection.
+pub(super) fn connect_unix(path: &Path, kind: Type) -> io::Result<()> {
+    let socket = Socket::new(Domain::UNIX, kind.cloexec(), None)?;
+    // A blocking `connect` would wait while the backlog of that server is full.
+    socket.set_nonblocking(true)?;
+    socket.connect(&SockAddr::unix(path)?)
 }
 
 fn name_of(address: &SockAddr) -> String {

@@ -1,0 +1,44 @@
+//! Keeps two commands from writing the keys of one directory at the same time.
+
+use std::io::ErrorKind;
+use std::os::fd::OwnedFd;
+use std::path::{Path, PathBuf};
+
+use rustix::fs::FlockOperation;
+
+use super::error::{SetupError, cannot};
+use super::files::lock_dir;
+use beanpole_system::disk::{Disk, RealDisk};
+
+/// Excludes other setup commands, empty peers and restores until it is dropped.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct DirectoryLock {
+    _locked: OwnedFd,
+    created: Vec<PathBuf>,
+}
+
+impl DirectoryLock {
+    /// Locks `dir`. If that has to be created, it is removed again unless files were written to it.
+    ///
+    /// # Errors
+    ///
+    /// It is locked, or cannot be created.
+    pub fn take(dir: &Path) -> Result<Self, SetupError> {
+        let created = dir.ancestors().take_while(|it| !it.exists()).map(Path::to_owned).collect();
+        RealDisk.create_dir(dir).map_err(cannot("create", dir))?;
+        match lock_dir(dir, FlockOperation::NonBlockingLockExclusive) {
+            Ok(_locked) => Ok(Self { _locked, created }),
+            Err(error) if error.kind() == ErrorKind::WouldBlock => {
+                Err(SetupError::Refused(format!("another process is using {}", dir.display())))
+            }
+            Err(error) => Err(cannot("lock", dir)(error)),
+        }
+    }
+}
+
+impl Drop for DirectoryLock {
+    fn drop(&mut self) {
+        self.created.iter().for_each(|dir| _ = rustix::fs::rmdir(dir));
+    }
+}
