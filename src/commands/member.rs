@@ -112,7 +112,8 @@ impl Arguments {
             }
             self.check_conversion(&member)?;
             if !self.check_config {
-                member.require_no_server().map_err(unusable)?;
+                // The unit retries after this status, and the other server may be about to end.
+                member.require_no_server().map_err(|error| end(EXIT_ADDRESS, error))?;
                 meet_fate(&member, &peers).await?;
             }
             if peers.declaration().peers.len() > 1 {

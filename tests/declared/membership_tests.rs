@@ -50,7 +50,7 @@ fn a_second_start_with_another_address_changes_no_file() {
     let before = files();
     let line = format!("member --declaration {} --address", declaration.display());
     let ended = host.run(&format!("{line} {}", scene.address(1)));
-    assert_eq!(ended.code, Some(10), "{ended:?}");
+    assert_eq!(ended.code, Some(111), "{ended:?}");
     assert_eq!(files(), before);
     host.output(&format!("{line} {} --check-config", scene.address(0)));
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use rustix::net::{AddressFamily, SocketAddrUnix, SocketType};
 
-use super::scene::{AGENT, CREATED, JOINED, first_member, printed_token};
+use super::scene::{AGENT, AGENT_READY, CREATED, JOINED, first_member, printed_token};
 use crate::support::{Client, Machine, PATIENCE, Process, wait_for_log, wait_until};
 
 #[test]
@@ -155,4 +155,21 @@ fn a_server_with_other_data_gets_the_unix_socket_after_a_slow_stop() {
     let server = machine.start("-l unix:socket -b old", "ready, listening");
     let _client = stop_slowly(&machine, &server, &machine.path("socket"));
     let _new = machine.start("-l unix:socket -b new", "ready, listening");
+}
+
+#[test]
+fn a_running_agent_does_not_block_a_join_in_its_emptied_directory() {
+    let ((first, _server), app) = (first_member(""), Machine::new());
+    let join = |token| format!("agent --join {token} --state-dir state --listen 127.0.0.1:0");
+    let _agent = app.start(&join(first.invite(AGENT)), AGENT_READY);
+    let is_followed = || File::open(app.path("state")).unwrap().try_lock().is_err();
+    wait_until("the agent follows its profile", PATIENCE, is_followed);
+    fs::read_dir(app.path("state")).unwrap().for_each(|it| _ = fs::remove_file(it.unwrap().path()));
+    app.output(&join(first.invite("--agent other --allow put=*")));
+}
+
+#[test]
+fn a_data_directory_may_be_named_through_a_missing_one() {
+    let machine = Machine::new();
+    let _server = machine.start(&machine.on_loopback("cluster create -b missing/../data"), CREATED);
 }

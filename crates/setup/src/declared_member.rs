@@ -19,6 +19,7 @@ use beanpole_peers::{
 };
 use beanpole_protocol::Credentials;
 use beanpole_protocol::admin::{AccessRequest, Request};
+use beanpole_storage::error::Fault;
 use beanpole_storage::identity;
 use beanpole_system::disk::{Disk, RealDisk, remove_if_there};
 use beanpole_tls::SealingKey;
@@ -85,10 +86,14 @@ impl DeclaredMember {
     ///
     /// # Errors
     ///
-    /// The data directory is in use, or belongs to another user.
+    /// The data directory is in use.
     pub fn require_no_server(&self) -> Result<(), SetupError> {
-        identity::check_before_open(&self.layout.data_dir, false)
-            .map_err(|error| SetupError::Refused(error.to_string()))
+        match identity::check_before_open(&self.layout.data_dir, false) {
+            Err(error) if matches!(error.fault, Fault::Locked) => {
+                Err(SetupError::Refused(error.to_string()))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Creates the data directory, and keeps other peers and restores out of it until the result is dropped.

@@ -39,6 +39,7 @@ impl DirectoryLock {
 
 impl Drop for DirectoryLock {
     fn drop(&mut self) {
-        self.created.iter().for_each(|dir| _ = rustix::fs::rmdir(dir));
+        // The first directory that is not empty ends this.
+        _ = self.created.iter().try_for_each(rustix::fs::rmdir);
     }
 }

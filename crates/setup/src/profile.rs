@@ -119,8 +119,11 @@ impl Profile {
     ///
     /// The token is refused, and nothing has changed; or a file cannot be written.
     pub async fn join(dir: PathBuf, token: &JoinToken) -> Result<Self, SetupError> {
-        // The agent of an existing profile shares this lock.
-        let _alone = (!Self::exists(&dir)).then(|| DirectoryLock::take(&dir)).transpose()?;
+        let _alone = match (!Self::exists(&dir)).then(|| DirectoryLock::take(&dir)).transpose() {
+            // A running agent holds a shared lock, also after its directory was emptied.
+            Err(_) if lock_dir(&dir, FlockOperation::NonBlockingLockShared).is_ok() => None,
+            taken => taken?,
+        };
         if Self::has_used(&dir, token) {
             return Self::open(dir)?.resume(token).await;
         }
