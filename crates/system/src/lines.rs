@@ -156,6 +156,8 @@ mod tests {
     use std::io::{BufRead, BufReader, Read};
     use std::sync::atomic::{AtomicU64, Ordering};
 
+    use rustix::io::{ioctl_fionbio, write};
+
     use super::*;
 
     const PATIENCE: Duration = Duration::from_secs(60);
@@ -176,17 +178,20 @@ mod tests {
     fn a_reader_that_hangs_holds_nobody_up_and_what_it_missed_is_told_when_it_reads() {
         static TOLD: AtomicU64 = AtomicU64::new(0);
         let (reader, writer) = io::pipe().unwrap();
+        let line = format!("{}\n", "x".repeat(1023));
+        // A pipe with room would hold lines in addition to the two buffers.
+        ioctl_fionbio(&writer, true).unwrap();
+        let in_pipe = (0..).take_while(|_| write(&writer, line.as_bytes()).is_ok()).count();
+        ioctl_fionbio(&writer, false).unwrap();
         let lines = Lines::start(writer, |lost| TOLD.store(lost, Ordering::SeqCst));
-        let line = [b'x'; 1023];
         let pushed = 4 * WAITING_BYTES_MAX as u64 / 1024;
         for _ in 0..pushed {
-            lines.push(&line);
-            lines.push(b"\n");
+            lines.push(line.as_bytes());
         }
         lines.finish(Duration::ZERO);
         let lost = lines.0.waiting.lock().lost;
         assert!(lost >= pushed / 2, "{lost} of {pushed}");
-        let read = BufReader::new(reader).lines().take((pushed - lost) as usize);
+        let read = BufReader::new(reader).lines().skip(in_pipe).take((pushed - lost) as usize);
         assert_eq!(read.map(|line| line.unwrap().len()).max(), Some(1023));
         lines.finish(PATIENCE);
         assert_eq!(TOLD.load(Ordering::SeqCst), lost);
