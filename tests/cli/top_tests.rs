@@ -1,10 +1,9 @@
 //! `beanpole top` with a real server.
 
-use std::net::TcpListener;
 use std::process::Command;
 
 use super::for_both;
-use crate::support::{Ended, Server, ServerOptions, Target, run_to_end};
+use crate::support::{Ended, Server, ServerOptions, Target, free_port, run_to_end};
 
 #[test]
 fn a_server_is_shown_with_its_troubles_and_tubes() {
@@ -61,9 +60,7 @@ fn the_longest_wait_is_shown_among_more_tubes_than_are_asked_for() {
 
 #[test]
 fn a_server_that_is_not_there_ends_with_69() {
-    let closed = TcpListener::bind("127.0.0.1:0").expect("the system has a port");
-    let address = closed.local_addr().expect("it is bound").to_string();
-    drop(closed);
+    let address = format!("127.0.0.1:{}", free_port());
     let ended = top(&[&address, "--once"]);
     assert_eq!((ended.code, ended.stdout.as_str()), (Some(69), ""));
     assert!(ended.stderr.contains(&format!("{address}: Connection refused")), "{}", ended.stderr);

@@ -9,7 +9,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use super::running::{Demo, Member, runs};
 use crate::metrics::get_until;
-use crate::support::{Client, PATIENCE, free_port, now};
+use crate::support::{Client, PATIENCE, free_port, is_port_free, now};
 
 #[test]
 fn three_members_are_one_queue_and_end_with_the_demo() {
@@ -167,7 +167,7 @@ fn the_agent_and_the_console_are_at_the_printed_addresses() {
 fn busy_ports_of_the_agent_and_the_console_are_only_warnings() {
     let bind = |port: u16| TcpListener::bind(("127.0.0.1", port)).ok();
     let occupy = |port: u16| {
-        (port..port + 3).try_for_each(|port| bind(port).map(drop))?;
+        (port..port + 3).all(is_port_free).then_some(())?;
         Some((port, [bind(port + 3)?, bind(port + 80)?]))
     };
     let (port, _busy) =

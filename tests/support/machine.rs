@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io::Write;
-use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Mutex;
@@ -12,7 +11,7 @@ use std::sync::Mutex;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use super::{Ended, Process, Target, free_port, run_to_end, wait_for_log};
+use super::{Ended, Process, Target, free_port, is_port_free, run_to_end, wait_for_log};
 
 /// The ports of a member, from its base port: TLS clients, metrics and members.
 pub(crate) const PORT_OFFSETS: [u16; 3] = [1, 80, 90];
@@ -33,9 +32,7 @@ impl Machine {
         let mut taken = TAKEN.lock().expect("no holder panics");
         // Below the ports of outgoing connections, which could take one before the member does.
         let is_free = |base: &u16| {
-            PORT_OFFSETS.iter().all(|it| {
-                !taken.contains(&(base + it)) && TcpListener::bind(("127.0.0.1", base + it)).is_ok()
-            })
+            PORT_OFFSETS.iter().all(|it| !taken.contains(&(base + it)) && is_port_free(base + it))
         };
         let port = (0..100).map(|_| 12_000 + free_port() % 7000).find(is_free);
         taken.extend(port.iter().flat_map(|base| PORT_OFFSETS.map(|it| base + it)));

@@ -18,7 +18,7 @@ pub(crate) use alone::alone;
 pub(crate) use beanpole_chaos::summary::{Verdict, longest_gap, slowest_write};
 pub(crate) use beanpole_chaos::testbed::{
     Agent, Certificates, Client, Cluster, ClusterOptions, LoopDisk, MemoryGroup, PATIENCE, Process,
-    Random, Server, ServerOptions, Transport, Way, can_worsen, free_port,
+    Random, Server, ServerOptions, Transport, Way, can_worsen, free_port, is_port_free,
 };
 pub(crate) use beanpole_chaos::workload::{Load, Traffic, Work};
 pub(crate) use cluster::{cluster_command, cluster_of, cluster_options, tube_command};

@@ -39,7 +39,7 @@ pub use loop_disk::LoopDisk;
 pub use process::Process;
 pub use random::Random;
 pub use resolver::DnsAnswer;
-pub use server::{Program, Server, ServerOptions, Transport, free_port, ready_port};
+pub use server::{Program, Server, ServerOptions, Transport, free_port, is_port_free, ready_port};
 pub use slow_disk::slow_fsync;
 pub use slow_volume::SlowVolume;
 pub use tokens::Tokens;

@@ -2,7 +2,8 @@
 
 use std::fs::{self, File};
 use std::io;
-use std::net::{Ipv4Addr, TcpListener};
+use std::net::{Ipv4Addr, Shutdown, TcpListener, TcpStream};
+use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus};
 use std::thread;
@@ -16,8 +17,6 @@ use crate::clock::now;
 
 /// The pause between two checks of a condition.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
-/// How many ports are tried for beanstalkd: another process may take a port that was free a moment ago.
-const PORT_ATTEMPTS_MAX: u32 = 10;
 
 /// The path of a server program.
 #[derive(Clone, Debug)]
@@ -234,14 +233,30 @@ pub(super) fn port_behind(log: &str, words: &str) -> Option<u16> {
     rest[..end].parse().ok()
 }
 
-/// A port of 127.0.0.1 that nobody listens on.
+/// A port of 127.0.0.1 that nobody listens on. For a minute, only a bind that names it with `SO_REUSEADDR` gets it.
 ///
 /// # Panics
 ///
 /// All ports are in use.
 pub fn free_port() -> u16 {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("there is a free port");
-    listener.local_addr().expect("a bound socket has an address").port()
+    let address = listener.local_addr().expect("a bound socket has an address");
+    // The side that closes first stays in TIME_WAIT, so the kernel does not choose the port for another socket.
+    let _client = TcpStream::connect(address).expect("it listens");
+    drop(listener.accept().expect("the client has connected"));
+    stop_listening(listener);
+    address.port()
+}
+
+/// Whether a server can listen on this port of 127.0.0.1.
+pub fn is_port_free(port: u16) -> bool {
+    TcpListener::bind((Ipv4Addr::LOCALHOST, port)).map(stop_listening).is_ok()
+}
+
+/// Closing is not enough: a child that another thread is starting has a copy of the socket until its `exec`.
+fn stop_listening(listener: TcpListener) {
+    // Only Linux can shut down a listener.
+    drop(TcpStream::from(OwnedFd::from(listener)).shutdown(Shutdown::Both));
 }
 
 /// Starts the process.
@@ -253,17 +268,7 @@ fn launch(setup: &Setup, scratch: &Path) -> Result<(Process, Address), String> {
             Ok((process, Address::Port(port)))
         }
         (_, Transport::Port(port)) => launch_on(port, setup, scratch),
-        (Program::Beanstalkd(_), Transport::Tcp) => {
-            // Another process may take the port meanwhile. Then the server ends at once.
-            let mut attempts = PORT_ATTEMPTS_MAX;
-            loop {
-                attempts -= 1;
-                let launched = launch_on(free_port(), setup, scratch);
-                if launched.is_ok() || attempts == 0 {
-                    return launched;
-                }
-            }
-        }
+        (Program::Beanstalkd(_), Transport::Tcp) => launch_on(free_port(), setup, scratch),
         (Program::Beanstalkd(_), Transport::Any) | (_, Transport::Unix) => {
             let socket = scratch.join("socket");
             let address = format!("unix:{}", socket.display());
@@ -316,4 +321,26 @@ fn log_path(scratch: &Path) -> PathBuf {
 fn read_log(scratch: &Path) -> String {
     let bytes = fs::read(log_path(scratch)).unwrap_or_default();
     String::from_utf8_lossy(&bytes).into_owned()
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_free_port_is_not_chosen_twice_and_can_be_bound() {
+        let ports: std::collections::BTreeSet<u16> = (0..400).map(|_| free_port()).collect();
+        assert_eq!(ports.len(), 400);
+        assert!(ports.into_iter().all(is_port_free));
+    }
+
+    #[test]
+    fn a_copy_of_a_stopped_listener_does_not_hold_its_port() {
+        let port = free_port();
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).unwrap();
+        let _inherited = listener.try_clone().unwrap();
+        assert!(!is_port_free(port));
+        stop_listening(listener);
+        assert!(is_port_free(port));
+    }
 }
