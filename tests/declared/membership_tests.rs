@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::scene::{APP, Scene};
-use crate::support::{Machine, PATIENCE, wait_until};
+use crate::support::{PATIENCE, wait_until};
 
 const PUT: &str = "put 0 0 600 1\r\nx";
 
@@ -67,8 +67,7 @@ fn the_membership_follows_the_list_and_leftover_data_does_not_block_it() {
     scene.until_voting(5);
     scene.kill(4);
     scene.declare(3, APP);
-    let logs = || scene.hosts.iter().map(Machine::log).collect::<Vec<_>>().join("---\n");
-    assert_eq!(scene.end_within(3, PATIENCE), Some(75), "{}", logs());
+    assert_eq!(scene.end_within(3, PATIENCE), Some(75));
     scene.until_voting(3);
     // The one that was down has neither heard of its removal, nor got the new keys.
     scene.command(0, "cluster rotate");
