@@ -9,7 +9,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use super::running::{Demo, Member, runs};
 use crate::metrics::get_until;
-use crate::support::{Client, PATIENCE, free_port, is_port_free, now};
+use crate::support::{Client, PATIENCE, base_ports, is_port_free, now};
 
 #[test]
 fn three_members_are_one_queue_and_end_with_the_demo() {
@@ -170,8 +170,7 @@ fn busy_ports_of_the_agent_and_the_console_are_only_warnings() {
         (port..port + 3).all(is_port_free).then_some(())?;
         Some((port, [bind(port + 3)?, bind(port + 80)?]))
     };
-    let (port, _busy) =
-        (0..100).find_map(|_| occupy(12_000 + free_port() % 7000)).expect("ports are free");
+    let (port, _busy) = base_ports().find_map(occupy).expect("ports are free");
     let mut demo = Demo::start_in(tempfile::tempdir().expect("a directory can be made"), port);
     demo.wait_for_words(&format!("warning: the demo runs without an agent: port {}", port + 3));
     demo.wait_for_words(&format!("warning: the demo runs without the console: port {}", port + 80));

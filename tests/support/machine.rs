@@ -8,16 +8,23 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Mutex;
 
+use beanpole_system::random;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use super::{Ended, Process, Target, free_port, is_port_free, run_to_end, wait_for_log};
+use super::{Ended, Process, Target, is_port_free, run_to_end, wait_for_log};
 
 /// The ports of a member, from its base port: TLS clients, metrics and members.
 pub(crate) const PORT_OFFSETS: [u16; 3] = [1, 80, 90];
 
 /// The ports of all machines so far. A port that is free may belong to a member that is stopped, or not started yet.
 static TAKEN: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
+
+/// Candidates for a base port. They are below the ports of outgoing connections, which could take one before the member
+/// does.
+pub(crate) fn base_ports() -> impl Iterator<Item = u16> {
+    (0..100).map(|_| 12_000 + (random::number() % 7000) as u16)
+}
 
 pub(crate) struct Machine {
     home: TempDir,
@@ -30,11 +37,10 @@ pub(crate) struct Machine {
 impl Machine {
     pub(crate) fn new() -> Self {
         let mut taken = TAKEN.lock().expect("no holder panics");
-        // Below the ports of outgoing connections, which could take one before the member does.
         let is_free = |base: &u16| {
             PORT_OFFSETS.iter().all(|it| !taken.contains(&(base + it)) && is_port_free(base + it))
         };
-        let port = (0..100).map(|_| 12_000 + free_port() % 7000).find(is_free);
+        let port = base_ports().find(is_free);
         taken.extend(port.iter().flat_map(|base| PORT_OFFSETS.map(|it| base + it)));
         drop(taken);
         Self {

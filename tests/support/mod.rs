@@ -24,7 +24,7 @@ pub(crate) use beanpole_chaos::workload::{Load, Traffic, Work};
 pub(crate) use cluster::{cluster_command, cluster_of, cluster_options, tube_command};
 pub(crate) use host::{Contender, Host};
 pub(crate) use log::wait_for_log;
-pub(crate) use machine::{Machine, PORT_OFFSETS};
+pub(crate) use machine::{Machine, PORT_OFFSETS, base_ports};
 pub(crate) use missing::{left_out, number_from_environment};
 pub(crate) use server::{Ended, Target, run_to_end};
 pub(crate) use time::{now, wait_until};
