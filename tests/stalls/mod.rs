@@ -3,4 +3,5 @@
 
 pub(crate) mod crl_tests;
 mod fleet_tests;
+mod main_thread_tests;
 mod slow_disk_tests;

@@ -420,15 +420,17 @@ impl Checkpointer {
         let history = Arc::clone(&self.history);
         reached("checkpoint written");
         drop(task::blocking(move || history.checkpoint(&made)).await);
-        self.ask_for_reserve();
+        self.ask_for_reserve().await;
     }
 
     /// Reserves space for a checkpoint of the present state, in case other programs fill the disk.
-    pub(crate) fn ask_for_reserve(&self) {
+    pub(crate) async fn ask_for_reserve(&self) {
         let newest_bytes = self.kept.last().map_or(0, |kept| kept.file_bytes);
         let wanted = newest_bytes.max(self.state_bytes);
         self.reserve.set_wanted(wanted.clamp(RESERVE_BYTES_MIN, RESERVE_BYTES_MAX));
-        self.reserve.refill(&self.background.handle());
+        let (reserve, background) = (Arc::clone(&self.reserve), self.background.handle());
+        // Truncating a reserve that is too large waits for the disk.
+        drop(task::blocking(move || reserve.refill(&background)).await);
     }
 }
 

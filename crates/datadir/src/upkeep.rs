@@ -86,7 +86,7 @@ async fn keep_log_short<H: Host>(
     mut checkpointer: Checkpointer,
     host: &H,
 ) {
-    checkpointer.ask_for_reserve();
+    checkpointer.ask_for_reserve().await;
     loop {
         tokio::time::sleep(INTERVAL).await;
         checkpointer.measure(state, &space);
