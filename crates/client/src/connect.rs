@@ -140,11 +140,12 @@ impl Client {
         self.0.members.may_be_stale()
     }
 
-    /// How many agents and other clients share the connected members, including this one; 0 if none of them says. The
-    /// more there are, the less often each should poll the cluster.
+    /// How many agents and other clients share the members, including this one; 0 if none has said. The more there are,
+    /// the less often each should poll the cluster. The number rises at once, up to 4,000. It falls over minutes, and
+    /// only while a member is connected.
     #[must_use]
     pub fn fleet_size(&self) -> u32 {
-        self.0.members.crowd()
+        self.0.members.fleet_size()
     }
 
     /// The number of failed connection attempts so far, across all members.

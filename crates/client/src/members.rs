@@ -18,13 +18,13 @@ use tokio::time::sleep;
 
 use super::error::End;
 use super::options::Options;
-use super::pace::{Backoff, jittered};
+use super::pace::Backoff;
 use super::security::Security;
 use super::shared::AttachOutcome;
 use super::state::{Detached, Members, Roster, SharedSession, Trunk};
 use super::trunk::{DialError, Dialled, dial};
 use beanpole_system::endpoint::Endpoint;
-use beanpole_system::random;
+use beanpole_system::random::{self, jittered};
 use beanpole_system::task;
 use tokio::sync::watch;
 
@@ -43,7 +43,7 @@ const ROUNDS_BEFORE_MOVES: u32 = 3;
 /// The most sessions that move in one round to a member that has returned.
 const MOVES_PER_ROUND_MAX: usize = 64;
 
-/// When a member has a new address, its clients spread their dials over this time for each of them.
+/// The clients of a member spread their redials over this time for each of them.
 const REDIAL_PER_TRUNK: Duration = Duration::from_micros(500);
 
 /// The background tasks of a client. They end when this is dropped.
@@ -100,6 +100,7 @@ impl Members {
         Arc::new(Self {
             addresses: watch::Sender::new(addresses),
             view: watch::Sender::default(),
+            fleet_size: AtomicU32::new(0),
             options,
             security: watch::Sender::new(security),
             roster: Mutex::default(),
@@ -240,11 +241,9 @@ impl Members {
             tokio::select! {
                 biased;
                 () = sleep(backoff.next()) => {}
-                () = self.hint_changed(id, hint) => {
-                    backoff = Backoff::new();
-                    self.wait_for_turn().await;
-                }
+                () = self.hint_changed(id, hint) => backoff = Backoff::new(),
             }
+            self.wait_for_turn().await;
         }
         self.set_denied(member, false);
     }
@@ -267,9 +266,9 @@ impl Members {
         self.remove(&trunk);
     }
 
-    /// All clients get a hint at the same time, and their TLS handshakes together would stall the member.
+    /// All clients lose a member or get a hint at the same time, and their TLS handshakes together would stall it.
     async fn wait_for_turn(&self) {
-        sleep(jittered(REDIAL_PER_TRUNK * self.crowd())).await;
+        sleep(jittered(REDIAL_PER_TRUNK * self.fleet_size())).await;
     }
 
     fn set_denied(&self, member: usize, is_denied: bool) {
@@ -300,6 +299,7 @@ impl Members {
             self.settle();
             self.evacuate();
             self.spread();
+            self.lower_fleet_size();
         }
     }
 

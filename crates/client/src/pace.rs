@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use beanpole_system::random;
+use beanpole_system::random::jittered;
 
 /// The first pause before a member is dialled again, and the longest.
 const BACKOFF: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(2));
@@ -22,12 +22,6 @@ impl Backoff {
         self.0 = (2 * pause).min(BACKOFF.1);
         jittered(pause)
     }
-}
-
-/// Half to one and a half of `time`.
-pub(super) fn jittered(time: Duration) -> Duration {
-    let micros = u64::try_from(time.as_micros()).unwrap_or(u64::MAX / 2).max(1);
-    Duration::from_micros(micros / 2 + random::number() % micros)
 }
 
 /// The pause before a session that was refused or moved away asks again.

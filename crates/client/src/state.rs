@@ -28,6 +28,8 @@ pub(super) struct Members {
     pub(super) addresses: watch::Sender<Vec<String>>,
     /// What the members have last said about each other. It has no members until one of 0.4.0 or later is connected.
     pub(super) view: watch::Sender<ClusterView>,
+    /// See [`Client::fleet_size`](crate::Client::fleet_size).
+    pub(super) fleet_size: AtomicU32,
     pub(super) options: Options,
     /// A change ends all connections.
     pub(super) security: watch::Sender<Security>,

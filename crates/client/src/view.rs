@@ -1,13 +1,23 @@
 //! What connected members say about the others: which exist, which are up, and where they are.
 
+use std::sync::atomic::Ordering;
+
 use beanpole_protocol::trunk::ClusterView;
 
 use super::state::Members;
 use super::trunk::Hint;
 
+/// A larger fleet counts as this one, so that no member can make a client wait for long before it redials.
+const FLEET_SIZE_MAX: u32 = 4000;
+
+/// In each round, the fleet size falls by this part of its excess over what the members report. It must outlast an outage,
+/// in which they lose their trunks, and the time in which the fleet reconnects.
+const FLEET_DECAY_PART: u32 = 32;
+
 impl Members {
     /// Adopts a member's view. An address stays known until another is named: no member names its own.
     pub(super) fn learn(&self, mut view: ClusterView) {
+        self.fleet_size.fetch_max(view.trunks.min(FLEET_SIZE_MAX), Ordering::Relaxed);
         self.view.send_modify(|known| {
             let is_same_cluster = known.cluster == view.cluster;
             for member in view.members.iter_mut().filter(|it| it.ip.is_none() && is_same_cluster) {
@@ -31,15 +41,26 @@ impl Members {
         drop(self.view.subscribe().wait_for(|view| hint_in(view, id) != known).await);
     }
 
-    /// The most trunks that a connected member has.
-    pub(super) fn crowd(&self) -> u32 {
-        self.roster.lock().trunks.iter().map(|trunk| trunk.crowd()).max().unwrap_or(0)
+    /// The most trunks that a connected member has; `None` if there is no connection.
+    fn crowd(&self) -> Option<u32> {
+        self.roster.lock().trunks.iter().map(|trunk| trunk.crowd()).max()
+    }
+
+    pub(super) fn fleet_size(&self) -> u32 {
+        self.fleet_size.load(Ordering::Relaxed)
+    }
+
+    /// Moves the fleet size a step down towards what the connected members report.
+    pub(super) fn lower_fleet_size(&self) {
+        let Some(crowd) = self.crowd() else { return };
+        let step = self.fleet_size().saturating_sub(crowd).div_ceil(FLEET_DECAY_PART);
+        self.fleet_size.fetch_sub(step, Ordering::Relaxed);
     }
 
     /// See [`Client::may_have_stale_members`](crate::Client::may_have_stale_members).
     pub(super) fn may_be_stale(&self) -> bool {
         let sessions = self.sessions();
-        if self.crowd() == 0 {
+        if matches!(self.crowd(), None | Some(0)) {
             return sessions.iter().any(|(_, sessions)| sessions.is_none());
         }
         let connected: Vec<u64> = self.roster.lock().trunks.iter().map(|trunk| trunk.id).collect();

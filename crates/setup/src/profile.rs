@@ -460,7 +460,9 @@ impl Profile {
     fn round(&self, client: &Client) -> Duration {
         let left = u64::try_from(self.tls.seconds_left().unwrap_or_default()).unwrap_or_default();
         let longest = Duration::from_secs(left) / (4 * CALM_ROUNDS);
-        (ROUND * (1 + client.fleet_size() / AGENTS_PER_ROUND)).min(longest).max(ROUND)
+        // Agents that have waited for the same member would otherwise stay in step.
+        let for_fleet = random::jittered(ROUND * (client.fleet_size() / AGENTS_PER_ROUND));
+        (ROUND + for_fleet).min(longest).max(ROUND)
     }
 }
 

@@ -1,5 +1,7 @@
 //! Random numbers, from the kernel.
 
+use std::time::Duration;
+
 use rustix::rand::{GetRandomFlags, getrandom};
 
 /// The kernel interrupts no request of up to so many bytes.
@@ -24,4 +26,10 @@ pub fn number() -> u64 {
     let mut bytes = [0; 8];
     fill(&mut bytes);
     u64::from_le_bytes(bytes)
+}
+
+/// Half to one and a half of `time`.
+pub fn jittered(time: Duration) -> Duration {
+    let micros = u64::try_from(time.as_micros()).unwrap_or(u64::MAX / 2).max(1);
+    Duration::from_micros(micros / 2 + number() % micros)
 }

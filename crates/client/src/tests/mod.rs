@@ -2,6 +2,7 @@
 
 mod denial;
 mod fake;
+mod fleet;
 mod slow;
 
 use std::collections::BTreeSet;

@@ -1,0 +1,67 @@
+//! A client that has many others beside it.
+
+use std::time::Duration;
+
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+use tokio::net::TcpListener;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::LONG;
+use crate::{Client, Options};
+
+const FLEET: u32 = 1000;
+
+async fn client_of_a_member() -> (Client, TcpListener) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let addresses = [listener.local_addr().unwrap().to_string()];
+    (Client::connect(addresses, Options::default()).unwrap(), listener)
+}
+
+/// Accepts the client as a member with this many trunks, and closes the connection when `is_done`.
+async fn serve_until(listener: &TcpListener, trunks: u32, is_done: impl Fn() -> bool) {
+    let view = format!("1 {trunks}\r\n1 up -\r\n");
+    let serve = async {
+        let (reader, mut writer) = listener.accept().await.unwrap().0.into_split();
+        let mut lines = BufReader::new(reader).lines();
+        while !is_done() {
+            let line = lines.next_line().await.unwrap().expect("the client stays connected");
+            let reply = match line.strip_prefix("ping ") {
+                Some(number) => format!("view {}\r\n{view}pong {number}\r\n", view.len()),
+                None => "TRUNK 1 1 65535\r\n".to_owned(),
+            };
+            writer.write_all(reply.as_bytes()).await.unwrap();
+        }
+    };
+    timeout(LONG, serve).await.expect("the client learns it");
+}
+
+#[tokio::test]
+async fn the_fleet_size_outlasts_an_outage_and_falls_slowly_after_it() {
+    let (client, listener) = client_of_a_member().await;
+    serve_until(&listener, FLEET, || client.fleet_size() == FLEET).await;
+    drop(listener);
+    // Longer than a round.
+    sleep(Duration::from_secs(2)).await;
+    assert_eq!((client.losses(), client.fleet_size()), (1, FLEET));
+    let restarted = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    client.set_members(&[restarted.local_addr().unwrap().to_string()]).unwrap();
+    serve_until(&restarted, 1, || client.fleet_size() < FLEET).await;
+    assert!(client.fleet_size() > FLEET * 3 / 4, "the others have yet to reconnect");
+}
+
+#[tokio::test]
+async fn a_large_fleet_spreads_its_redials() {
+    let (client, listener) = client_of_a_member().await;
+    serve_until(&listener, FLEET, || client.fleet_size() == FLEET).await;
+    let lost = Instant::now();
+    timeout(LONG, listener.accept()).await.expect("it redials").unwrap();
+    // The backoff alone is 150 ms at most.
+    assert!(lost.elapsed() >= Duration::from_millis(250), "{:?}", lost.elapsed());
+}
+
+#[tokio::test]
+async fn a_client_redials_whatever_fleet_size_a_member_has_claimed() {
+    let (client, listener) = client_of_a_member().await;
+    serve_until(&listener, u32::MAX, || client.fleet_size() > 0).await;
+    timeout(LONG, listener.accept()).await.expect("it redials").unwrap();
+}
