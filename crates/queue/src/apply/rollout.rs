@@ -13,10 +13,15 @@ use crate::ids::TubeId;
 use crate::level::Level;
 use crate::state::digest;
 use crate::state::work::Work;
-use crate::state::{Queue, Rollout};
+use crate::state::{Order, Queue, Rollout};
 
 /// The cost of updating one tube, in moves. `expire` may have to read its next job from disk.
 const MOVES_PER_TUBE: u32 = 4;
+
+/// The cost of giving `expire` to a tube with [`BACKLOG_JOBS`] ready jobs. Its first expiry may have to read from
+/// every run file.
+const MOVES_PER_BACKLOG: u32 = 32;
+const BACKLOG_JOBS: u64 = 1000;
 
 impl Queue {
     /// Whether some tubes do not have the latest rules yet.
@@ -53,7 +58,7 @@ impl Queue {
     /// Updates as many further tubes as `moves` pays for, and at least one.
     pub(super) fn continue_rollout(&mut self, moves: u32, work: &mut Work) {
         let Some(rollout) = self.rollout.take() else { return };
-        let count = (moves / MOVES_PER_TUBE).max(1) as usize;
+        let count = self.tubes_within(&rollout, moves).max(1);
         let mut rest = self.tubes_named(&rollout.pattern, rollout.reached.as_ref());
         let slice: Vec<_> = rest.by_ref().take(count).collect();
         let reached = rest.next().and(slice.last()).map(|(name, _)| (*name).clone());
@@ -72,6 +77,19 @@ impl Queue {
         if !self.serving && !self.continue_serving(work) {
             self.begin_serving();
         }
+    }
+
+    /// How many of a rollout's next tubes `moves` pays for.
+    fn tubes_within(&self, rollout: &Rollout, moves: u32) -> usize {
+        let do_backlogs_count = self.level >= Level::BACKLOGS_SLOW_ROLLOUT
+            && self.rule_book.get(&rollout.pattern).is_some_and(|it| it.rules.expire().is_some());
+        let pay = |left: &mut u32, (_, id)| {
+            let is_backlog = do_backlogs_count && self.tube(id).count(Order::Ready) >= BACKLOG_JOBS;
+            *left =
+                left.checked_sub(if is_backlog { MOVES_PER_BACKLOG } else { MOVES_PER_TUBE })?;
+            Some(())
+        };
+        self.tubes_named(&rollout.pattern, rollout.reached.as_ref()).scan(moves, pay).count()
     }
 
     /// Points a tube at the rules that currently apply to it.

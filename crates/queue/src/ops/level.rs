@@ -86,6 +86,9 @@ impl Level {
     /// Pools, rate limits, coalescing and jitter.
     pub(crate) const DELIVERY_RULES: Self = Self(4);
 
+    /// A rule with `expire` reaches fewer tubes per entry if they have backlogs.
+    pub(crate) const BACKLOGS_SLOW_ROLLOUT: Self = Self(4);
+
     /// Whether a queue that is rebuilt from a backup or a damaged directory starts at this level. Jobs can expire
     /// before it would raise its level, and would get no failure record.
     pub(crate) fn is_kept_by_recovery(self) -> bool {

@@ -30,6 +30,23 @@ fn rules_reach_many_tubes_in_slices_also_across_restarts_and_repeats() {
 }
 
 #[test]
+fn expire_reaches_fewer_tubes_at_once_if_one_has_a_backlog() {
+    for (level, jobs, rules, count) in [
+        (4, 1000, "max_reserved=1 expire=1h", 249),
+        (4, 999, "max_reserved=1 expire=1h", 256),
+        (4, 1000, "max_reserved=1", 256),
+        (3, 1000, "max_reserved=1 expire=1h", 256),
+    ] {
+        let mut player = many_tubes(level);
+        for _ in 1..jobs {
+            player.line("! operator put t001 0 0 60 a");
+        }
+        player.play(&format!("! rules * {rules}"));
+        assert_eq!(tubes_with(&player, 1), count, "level {level}, {jobs} jobs, {rules}");
+    }
+}
+
+#[test]
 fn a_tube_keeps_its_previous_rules_until_it_is_reached() {
     many_tubes(2).play(
         "! rules * max_reserved=1
