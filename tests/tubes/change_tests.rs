@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use beanpole_protocol::admin::{
-    JobBody, JobChange, JobRequest, JobSelection, JobSort, JobState, JobStatus, PauseRequest,
-    PutRequest, Reply, Request, TubesRequest, WorkersPage,
+    JobBody, JobChange, JobChangeRequest, JobRequest, JobSelection, JobSort, JobState, JobStatus,
+    PauseRequest, PutRequest, Reply, Request, TubesRequest, WorkersPage,
 };
 
 use super::{ask, change, jobs, of, put_all, reason};
@@ -68,6 +68,29 @@ fn jobs_in_every_state_change_whether_in_memory_or_on_disk() {
     server.restart();
     assert_eq!(kept(&jobs(dir, &of("moved"), JobSort::Queue)), kept(&before));
     assert_eq!(jobs(dir, &of(""), JobSort::Id).len(), 3 * JOBS);
+}
+
+#[test]
+fn a_copy_of_jobs_on_disk_takes_smaller_steps() {
+    let data = tempfile::tempdir().expect("a temporary directory can be made");
+    let mut server = server(data.path(), &["--memory", "96M"]);
+    let mut client = server.connect();
+    let first_step = |to: &str| {
+        let (selection, change) = (of("work"), JobChange::CopyTo(to.into()));
+        let request = JobChangeRequest { selection, change, after: None, limit: None };
+        match ask(data.path(), &Request::ChangeJobs(request)) {
+            Reply::JobsChanged(step) => step.jobs,
+            other => panic!("nothing is copied: {other:?}"),
+        }
+    };
+    put_all(&mut client, "work", 1000, 0, "a job");
+    assert_eq!(first_step("hot"), 1000);
+    // At least half of the jobs above go to the disk.
+    put_all(&mut client, "filler", 900, 0, &"x".repeat(60_000));
+    assert!((250..=750).contains(&first_step("cold")));
+    assert_eq!(change(data.path(), &of("work"), &JobChange::CopyTo("all".into())), 1000);
+    let [copies, originals] = ["all", "work"].map(|it| jobs(data.path(), &of(it), JobSort::Queue));
+    assert_eq!(copies.len(), originals.len());
 }
 
 #[test]

@@ -12,7 +12,7 @@ use beanpole_protocol::admin::{
 };
 use beanpole_protocol::{TubeName, TubePattern};
 use beanpole_queue::{
-    CommandStart, JobId, JobWalk, Level, LogicalTime, OperatorAction, OperatorOutcome, Take,
+    Body, CommandStart, JobId, JobWalk, Level, LogicalTime, OperatorAction, OperatorOutcome, Take,
 };
 use beanpole_raft::{Refusal, until};
 
@@ -46,6 +46,9 @@ const STEP_MAX: usize = 1000;
 
 /// The most bytes of bodies that are copied in one step, and one body more.
 const COPIED_BYTES_MAX: u64 = 1 << 20;
+
+/// The most cold bodies that are copied in one step. Each can be a read from the disk, for which all clients wait.
+const COPIED_COLD_BODIES_MAX: usize = 250;
 
 impl Operator {
     /// Sends a change of jobs or tubes to the leader. A bulk command gets its start first: if its first step is
@@ -118,7 +121,8 @@ impl Operator {
         most: usize,
     ) -> Result<Vec<JobId>, Refusal> {
         let (mut jobs, mut bodies) = (Vec::new(), Vec::new());
-        let (is_copied, mut copied_bytes) = (matches!(change, JobChange::CopyTo(_)), 0);
+        let is_copied = matches!(change, JobChange::CopyTo(_));
+        let (mut copied_bytes, mut cold_bodies) = (0, 0);
         self.walk_on(walk, WALK_LIMIT, |queue, id, job| {
             let stays = match change {
                 JobChange::MoveTo(to) => to == queue.tube_of(job).as_str(),
@@ -128,13 +132,17 @@ impl Operator {
             if stays {
                 return Take::Taken;
             }
-            if jobs.len() == most || is_copied && copied_bytes >= COPIED_BYTES_MAX {
+            if jobs.len() == most
+                || copied_bytes >= COPIED_BYTES_MAX
+                || cold_bodies == COPIED_COLD_BODIES_MAX
+            {
                 return Take::Full;
             }
             jobs.push(id);
             if is_copied {
                 bodies.push(job.body().length());
                 copied_bytes += job.body().length();
+                cold_bodies += usize::from(matches!(job.body(), Body::Cold(_)));
             }
             Take::Taken
         })
