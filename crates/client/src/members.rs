@@ -46,6 +46,10 @@ const MOVES_PER_ROUND_MAX: usize = 64;
 /// The clients of a member spread their redials over this time for each of them.
 const REDIAL_PER_TRUNK: Duration = Duration::from_micros(500);
 
+/// A client that another member serves spreads its redial over this many times as long, so a member gets about 125 per
+/// second. At the full rate, a slow member would miss pings, lose more connections, and never catch up.
+const UNHURRIED_TURNS_MAX: u64 = 16;
+
 /// The background tasks of a client. They end when this is dropped.
 #[derive(Debug)]
 pub(super) struct Tasks {
@@ -268,7 +272,12 @@ impl Members {
 
     /// All clients lose a member or get a hint at the same time, and their TLS handshakes together would stall it.
     async fn wait_for_turn(&self) {
-        sleep(jittered(REDIAL_PER_TRUNK * self.fleet_size())).await;
+        for _ in 0..=random::number() % UNHURRIED_TURNS_MAX {
+            sleep(jittered(REDIAL_PER_TRUNK * self.fleet_size())).await;
+            if !self.has_answering() {
+                break;
+            }
+        }
     }
 
     fn set_denied(&self, member: usize, is_denied: bool) {

@@ -4,12 +4,16 @@ use std::time::Duration;
 
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpListener;
+use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::LONG;
 use crate::{Client, Options};
 
 const FLEET: u32 = 1000;
+
+/// A client of that fleet redials much sooner if no other member answers.
+const UNHURRIED: Duration = Duration::from_secs(2);
 
 async fn client_of_a_member() -> (Client, TcpListener) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -57,6 +61,31 @@ async fn a_large_fleet_spreads_its_redials() {
     timeout(LONG, listener.accept()).await.expect("it redials").unwrap();
     // The backoff alone is 150 ms at most.
     assert!(lost.elapsed() >= Duration::from_millis(250), "{:?}", lost.elapsed());
+}
+
+#[tokio::test]
+async fn clients_that_another_member_serves_spread_their_redials_over_seconds() {
+    let redial = || async {
+        let (client, lost) = client_of_a_member().await;
+        let other = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        client
+            .set_members(&[&lost, &other].map(|it| it.local_addr().unwrap().to_string()))
+            .unwrap();
+        let are_connected = || client.members().iter().all(|(_, sessions)| sessions.is_some());
+        let lose = async {
+            serve_until(&lost, FLEET, || are_connected() && client.fleet_size() == FLEET).await;
+            let since = Instant::now();
+            drop(timeout(UNHURRIED, lost.accept()).await);
+            since.elapsed()
+        };
+        tokio::select! {
+            waited = lose => waited,
+            () = serve_until(&other, FLEET, || false) => unreachable!(),
+        }
+    };
+    let mut clients: JoinSet<_> = (0..20).map(|_| redial()).collect();
+    // Each waits that long with a probability of about 3 in 4.
+    while clients.join_next().await.expect("one waits that long").unwrap() < UNHURRIED {}
 }
 
 #[tokio::test]
