@@ -18,7 +18,7 @@ use crate::state::{Order, Queue, Rollout};
 /// The cost of updating one tube, in moves. `expire` may have to read its next job from disk.
 const MOVES_PER_TUBE: u32 = 4;
 
-/// The cost of giving `expire` to a tube with [`BACKLOG_JOBS`] ready jobs. Its first expiry may have to read from
+/// The cost of a tube with [`BACKLOG_JOBS`] ready jobs, if any rule has `expire`. Its first expiry may have to read from
 /// every run file.
 const MOVES_PER_BACKLOG: u32 = 32;
 const BACKLOG_JOBS: u64 = 1000;
@@ -82,7 +82,7 @@ impl Queue {
     /// How many of a rollout's next tubes `moves` pays for.
     fn tubes_within(&self, rollout: &Rollout, moves: u32) -> usize {
         let do_backlogs_count = self.level >= Level::BACKLOGS_SLOW_ROLLOUT
-            && self.rule_book.get(&rollout.pattern).is_some_and(|it| it.rules.expire().is_some());
+            && self.rule_book.iter().any(|(_, it)| it.rules.expire().is_some());
         let pay = |left: &mut u32, (_, id)| {
             let is_backlog = do_backlogs_count && self.tube(id).count(Order::Ready) >= BACKLOG_JOBS;
             *left =

@@ -86,7 +86,7 @@ impl Level {
     /// Pools, rate limits, coalescing and jitter.
     pub(crate) const DELIVERY_RULES: Self = Self(4);
 
-    /// A rule with `expire` reaches fewer tubes per entry if they have backlogs.
+    /// While a rule has `expire`, a change reaches fewer tubes per entry if they have backlogs.
     pub(crate) const BACKLOGS_SLOW_ROLLOUT: Self = Self(4);
 
     /// Whether a queue that is rebuilt from a backup or a damaged directory starts at this level. Jobs can expire

@@ -47,6 +47,16 @@ fn expire_reaches_fewer_tubes_at_once_if_one_has_a_backlog() {
 }
 
 #[test]
+fn a_backlog_also_counts_when_the_removal_of_a_rule_exposes_it_to_expire() {
+    let mut player = many_tubes(4);
+    for _ in 1..1000 {
+        player.line("! operator put t001 0 0 60 a");
+    }
+    player.play("! rules t* max_reserved=1\n! rules * expire=1h\n+0\n+0\n! rules t*");
+    assert_eq!(tubes_with(&player, 1), 599 - 249);
+}
+
+#[test]
 fn a_tube_keeps_its_previous_rules_until_it_is_reached() {
     many_tubes(2).play(
         "! rules * max_reserved=1
