@@ -83,14 +83,15 @@ fn a_copy_of_jobs_on_disk_takes_smaller_steps() {
             other => panic!("nothing is copied: {other:?}"),
         }
     };
+    // Each has its own priority.
     put_all(&mut client, "work", 1000, 0, "a job");
     assert_eq!(first_step("hot"), 1000);
     // At least half of the jobs above go to the disk.
     put_all(&mut client, "filler", 900, 0, &"x".repeat(60_000));
     assert!((250..=750).contains(&first_step("cold")));
     assert_eq!(change(data.path(), &of("work"), &JobChange::CopyTo("all".into())), 1000);
-    let [copies, originals] = ["all", "work"].map(|it| jobs(data.path(), &of(it), JobSort::Queue));
-    assert_eq!(copies.len(), originals.len());
+    let copies = jobs(data.path(), &of("all"), JobSort::Queue);
+    assert!(copies.iter().map(|it| it.priority).eq(0..1000));
 }
 
 #[test]
