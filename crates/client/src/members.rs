@@ -272,8 +272,10 @@ impl Members {
 
     /// All clients lose a member or get a hint at the same time, and their TLS handshakes together would stall it.
     async fn wait_for_turn(&self) {
+        // Sessions without a member must resume well within their lease.
+        let turn = (REDIAL_PER_TRUNK * self.fleet_size()).min(self.options.lease / 8);
         for _ in 0..=random::number() % UNHURRIED_TURNS_MAX {
-            sleep(jittered(REDIAL_PER_TRUNK * self.fleet_size())).await;
+            sleep(jittered(turn)).await;
             if !self.has_answering() {
                 break;
             }

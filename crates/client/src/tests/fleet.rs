@@ -16,9 +16,13 @@ const FLEET: u32 = 1000;
 const UNHURRIED: Duration = Duration::from_secs(2);
 
 async fn client_of_a_member() -> (Client, TcpListener) {
+    client_with(Options::default()).await
+}
+
+async fn client_with(options: Options) -> (Client, TcpListener) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let addresses = [listener.local_addr().unwrap().to_string()];
-    (Client::connect(addresses, Options::default()).unwrap(), listener)
+    (Client::connect(addresses, options).unwrap(), listener)
 }
 
 /// Accepts the client as a member with this many trunks, and closes the connection when `is_done`.
@@ -89,8 +93,17 @@ async fn clients_that_another_member_serves_spread_their_redials_over_seconds() 
 }
 
 #[tokio::test]
-async fn a_client_redials_whatever_fleet_size_a_member_has_claimed() {
-    let (client, listener) = client_of_a_member().await;
-    serve_until(&listener, u32::MAX, || client.fleet_size() > 0).await;
-    timeout(LONG, listener.accept()).await.expect("it redials").unwrap();
+async fn a_client_redials_within_a_short_lease_whatever_the_size_of_its_fleet() {
+    let lease = Duration::from_secs(1);
+    let (client, listener) = client_with(Options { lease, ..Options::default() }).await;
+    let mut fastest = LONG;
+    // The fastest of several counts, because the machine may be busy.
+    for _ in 0..5 {
+        serve_until(&listener, u32::MAX, || client.members()[0].1.is_some()).await;
+        let lost = Instant::now();
+        timeout(LONG, listener.accept()).await.expect("it redials").unwrap();
+        fastest = fastest.min(lost.elapsed());
+    }
+    assert!(fastest < lease, "{fastest:?}");
+    assert_eq!(client.fleet_size(), 4000);
 }
