@@ -26,6 +26,7 @@ mod rejoin;
 mod replacement;
 mod retries;
 mod rotation_files;
+mod seen_files;
 mod settle;
 mod succession;
 mod token;

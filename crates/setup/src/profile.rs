@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rustix::fs::FlockOperation;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use super::declared_client::{DeclaredAccess, MEMBERS, TOKEN};
 use super::directory_lock::DirectoryLock;
@@ -17,6 +17,7 @@ use super::files::{Directory, lock_dir};
 use super::member_list::MemberList;
 use super::redeem::Pinned;
 use super::retries::Retries;
+use super::seen_files::SeenFiles;
 use super::succession::{CA, CERTIFICATE, KEY, follow_ca, renew};
 use super::token::{JoinToken, Role};
 use beanpole_admin::{Remote, survey};
@@ -35,6 +36,8 @@ const JOINED: &str = "joined";
 const DECLARED: &str = "declared";
 /// An agent's join token, for when its own token has expired or was lost in a restore.
 const JOIN_TOKEN: &str = "join-token";
+/// The files that `point` and a new invitation change under a running agent.
+const FOLLOWED_FILES: [&str; 4] = [TOKEN, MEMBERS, OTHER_ADDRESSES, KeyFiles::GENERATION];
 
 /// An agent asks for the members this often while they may have changed, and otherwise once in [`CALM_ROUNDS`].
 const ROUND: Duration = Duration::from_secs(1);
@@ -421,6 +424,7 @@ impl Profile {
         let (mut logged, mut logged_rejoin, mut refusals) = (String::new(), String::new(), 0);
         loop {
             let credentials = self.credentials.clone();
+            let files = SeenFiles::of(&self.dir, &FOLLOWED_FILES);
             let refreshed = self.refresh_agent().await;
             // A declared agent also follows a cluster with a new CA, whose members it cannot verify yet.
             let is_refused = matches!(refreshed, Err(SetupError::Refused(_)))
@@ -447,9 +451,11 @@ impl Profile {
             {
                 tracing::info!(target: "beanpole", members = addresses.join(","), "the members have changed");
             }
+            let is_concerned = || !logged.is_empty() || client.may_have_stale_members();
             for _ in 0..CALM_ROUNDS {
-                sleep(self.round(&client)).await;
-                if !logged.is_empty() || client.may_have_stale_members() {
+                // A large fleet's round is long, and `point` or a new invitation must not wait for its end.
+                files.sleep_unless_changed(self.round(&client), is_concerned).await;
+                if is_concerned() {
                     break;
                 }
             }
