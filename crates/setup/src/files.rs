@@ -101,7 +101,7 @@ pub fn replace_private(path: &Path, text: &str) -> Result<(), SetupError> {
 pub(crate) fn replace(
     path: &Path,
     text: &str,
-    prepare: impl FnOnce(BorrowedFd<'_>) -> io::Result<()>,
+    prepare: impl Fn(BorrowedFd<'_>) -> io::Result<()>,
 ) -> Result<(), SetupError> {
     let name = path.file_name().unwrap_or(OsStr::new(""));
     OpenDir::open(path.parent().unwrap_or(path))

@@ -2,13 +2,22 @@
 //! the place of any entry at any moment. So each operation is relative to a descriptor, and a link is followed only in
 //! a directory of root or of this process's user.
 
-use std::ffi::OsStr;
+use std::ffi::{OsStr, OsString};
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
 use rustix::fs::{AtFlags, FileType, Mode, OFlags};
 use rustix::io::Errno;
+
+use beanpole_system::random;
+
+/// How often a draft is written at most. Each writer that starts meanwhile can cost one attempt.
+const ATTEMPTS_MAX: usize = 8;
+
+/// The hexadecimal digits that end the name of a draft.
+const DRAFT_DIGITS: usize = 16;
 
 #[derive(Debug)]
 pub(crate) struct OpenDir(OwnedFd);
@@ -45,23 +54,50 @@ impl OpenDir {
     }
 
     /// Replaces a file atomically and durably. Only its owner can read it, unless `prepare` changes the draft.
+    ///
+    /// A running agent and a command can replace the same file at once, so each has a draft of its own.
     pub(crate) fn replace(
         &self,
         name: &OsStr,
-        mut bytes: &[u8],
-        prepare: impl FnOnce(BorrowedFd<'_>) -> io::Result<()>,
+        bytes: &[u8],
+        prepare: impl Fn(BorrowedFd<'_>) -> io::Result<()>,
     ) -> io::Result<()> {
-        let draft = Path::new(name).with_added_extension("new");
-        self.unlink(draft.as_os_str())?;
-        let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
-        let file = rustix::fs::openat(self, &draft, flags, Mode::RUSR | Mode::WUSR)?;
-        while !bytes.is_empty() {
-            bytes = &bytes[rustix::io::write(&file, bytes)?..];
+        self.remove_drafts(name)?;
+        for _ in 0..ATTEMPTS_MAX {
+            let draft = draft_name(name, random::number());
+            let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
+            let file = rustix::fs::openat(self, &draft, flags, Mode::RUSR | Mode::WUSR)?;
+            let mut rest = bytes;
+            while !rest.is_empty() {
+                rest = &rest[rustix::io::write(&file, rest)?..];
+            }
+            prepare(file.as_fd())?;
+            rustix::fs::fsync(&file)?;
+            match rustix::fs::renameat(self, &draft, self, name) {
+                // Another process has taken the draft for a leftover.
+                Err(Errno::NOENT) => {}
+                renamed => return Ok(renamed.and_then(|()| rustix::fs::fsync(self))?),
+            }
         }
-        prepare(file.as_fd())?;
-        rustix::fs::fsync(&file)?;
-        rustix::fs::renameat(self, &draft, self, name)?;
-        Ok(rustix::fs::fsync(self)?)
+        Err(io::Error::other("other processes keep replacing it"))
+    }
+
+    /// Removes what interrupted or failed writers of this file have left, which may be a secret.
+    fn remove_drafts(&self, name: &OsStr) -> io::Result<()> {
+        let stem = draft_stem(name);
+        for entry in rustix::fs::Dir::read_from(self)? {
+            let entry = entry?;
+            let found = entry.file_name().to_bytes();
+            // Earlier releases had no number.
+            let is_draft = found.strip_prefix(stem.as_bytes()).is_some_and(|number| {
+                number.is_empty()
+                    || number.len() == DRAFT_DIGITS && number.iter().all(u8::is_ascii_hexdigit)
+            });
+            if is_draft {
+                self.unlink(OsStr::from_bytes(found))?;
+            }
+        }
+        Ok(())
     }
 
     /// Removes a file durably, if it exists.
@@ -119,6 +155,16 @@ impl OpenDir {
     }
 }
 
+fn draft_stem(name: &OsStr) -> OsString {
+    Path::new(name).with_added_extension("new").into_os_string()
+}
+
+fn draft_name(name: &OsStr, number: u64) -> OsString {
+    let mut draft = draft_stem(name);
+    draft.push(format!("{number:0DRAFT_DIGITS$x}"));
+    draft
+}
+
 #[cfg(test)]
 mod tests {
     use std::fs;
@@ -147,6 +193,23 @@ mod tests {
         OpenDir::open(&data).unwrap().give_to(2, 2).unwrap();
         let owner = |path: &Path| path.metadata().unwrap().uid();
         assert_eq!([&data, &other, &other.join("file")].map(|it| owner(it)), [2, 0, 0]);
+    }
+
+    #[test]
+    fn a_file_is_replaced_although_another_writer_replaces_it_meanwhile() {
+        let root = tempfile::tempdir().unwrap();
+        for name in ["members.new", "members.new0123456789abcdef", "members.newest"] {
+            fs::write(root.path().join(name), "left").unwrap();
+        }
+        let (dir, other) = (OpenDir::open(root.path()).unwrap(), std::sync::Once::new());
+        let interfere = |_: BorrowedFd<'_>| {
+            other.call_once(|| dir.replace("members".as_ref(), b"other", |_| Ok(())).unwrap());
+            Ok(())
+        };
+        dir.replace("members".as_ref(), b"last", interfere).unwrap();
+        assert_eq!(fs::read(root.path().join("members")).unwrap(), b"last");
+        assert!(root.path().join("members.newest").exists());
+        assert_eq!(fs::read_dir(root.path()).unwrap().count(), 2);
     }
 
     #[test]
