@@ -1,10 +1,9 @@
 //! Each set-up command is killed before each file it publishes and each connection it opens, and then repeated.
 
 use std::cell::Cell;
-use std::process::Command;
 
 use super::scene::{AGENT, AGENT_READY, CREATED, JOINED, first_member};
-use crate::support::{Client, Machine, PATIENCE, left_out, run_to_end};
+use crate::support::{Client, Machine, PATIENCE, can_trace, left_out};
 
 /// strace counts these for each thread.
 const CALLS: [&str; 2] = ["/^rename", "connect"];
@@ -16,8 +15,7 @@ fn for_each_step(
     done: &str,
     mut repeat: impl FnMut(&Machine, &str),
 ) {
-    let probe = run_to_end(Command::new("sh").args(["-c", "strace -qq -e trace=none true"]));
-    if probe.is_none_or(|it| it.code != Some(0)) {
+    if !can_trace() {
         return left_out("a disk that hangs, and interrupted commands: strace does not work");
     }
     for call in CALLS {

@@ -1,9 +1,8 @@
 //! The main thread serves all clients, so it must not make system calls that wait.
 
 use std::fs::{self, File};
-use std::process::Command;
 
-use crate::support::{Machine, PATIENCE, left_out, run_to_end, wait_until};
+use crate::support::{Machine, PATIENCE, can_trace, left_out, wait_until};
 
 const SERVER: &str = "-l 127.0.0.1 -p 0 -b data";
 const READY: &str = "ready, listening";
@@ -11,8 +10,7 @@ const READY: &str = "ready, listening";
 #[test]
 fn another_thread_truncates_a_reserve_that_is_too_large() {
     const LARGE: u64 = 64 << 20;
-    let probe = run_to_end(Command::new("sh").args(["-c", "strace -qq -e trace=none true"]));
-    if probe.is_none_or(|it| it.code != Some(0)) {
+    if !can_trace() {
         return left_out("a disk that hangs, and a slow truncation: strace does not work");
     }
     let mut machine = Machine::new();

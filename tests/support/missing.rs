@@ -2,7 +2,10 @@
 
 use std::env;
 use std::io::Write;
+use std::process::Command;
 use std::str::FromStr;
+
+use super::run_to_end;
 
 /// Prints a line to stderr that a test was skipped.
 ///
@@ -30,4 +33,10 @@ pub(crate) fn left_out(what_and_why: &str) {
 pub(crate) fn number_from_environment<N: FromStr>(name: &str) -> Option<N> {
     let text = env::var(name).ok()?;
     Some(text.parse().unwrap_or_else(|_| panic!("{name}={text} is not a number in range")))
+}
+
+/// Whether strace is installed, and may trace a child.
+pub(crate) fn can_trace() -> bool {
+    let probe = run_to_end(Command::new("sh").args(["-c", "strace -qq -e trace=none true"]));
+    probe.is_some_and(|it| it.code == Some(0))
 }

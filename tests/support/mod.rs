@@ -25,6 +25,6 @@ pub(crate) use cluster::{cluster_command, cluster_of, cluster_options, tube_comm
 pub(crate) use host::{Contender, Host};
 pub(crate) use log::wait_for_log;
 pub(crate) use machine::{Machine, PORT_OFFSETS, base_ports};
-pub(crate) use missing::{left_out, number_from_environment};
+pub(crate) use missing::{can_trace, left_out, number_from_environment};
 pub(crate) use server::{Ended, Target, run_to_end};
 pub(crate) use time::{now, wait_until};
