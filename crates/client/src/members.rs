@@ -276,7 +276,8 @@ impl Members {
         let turn = (REDIAL_PER_TRUNK * self.fleet_size()).min(self.options.lease / 8);
         for _ in 0..=random::number() % UNHURRIED_TURNS_MAX {
             sleep(jittered(turn)).await;
-            if !self.has_answering() {
+            let is_serving = |trunk: &Arc<Trunk>| !trunk.is_silent() && !trunk.refuses_puts();
+            if !self.roster.lock().trunks.iter().any(is_serving) {
                 break;
             }
         }

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use beanpole_protocol::trunk::Offer;
+use bytes::BytesMut;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
@@ -27,14 +29,26 @@ async fn client_with(options: Options) -> (Client, TcpListener) {
 
 /// Accepts the client as a member with this many trunks, and closes the connection when `is_done`.
 async fn serve_until(listener: &TcpListener, trunks: u32, is_done: impl Fn() -> bool) {
+    offer_until(listener, trunks, &Offer::default(), is_done).await;
+}
+
+async fn offer_until(
+    listener: &TcpListener,
+    trunks: u32,
+    offer: &Offer,
+    is_done: impl Fn() -> bool,
+) {
     let view = format!("1 {trunks}\r\n1 up -\r\n");
+    let mut frames = BytesMut::from(&*format!("view {}\r\n{view}", view.len()));
+    offer.encode(&mut frames);
+    let frames = String::from_utf8_lossy(&frames);
     let serve = async {
         let (reader, mut writer) = listener.accept().await.unwrap().0.into_split();
         let mut lines = BufReader::new(reader).lines();
         while !is_done() {
             let line = lines.next_line().await.unwrap().expect("the client stays connected");
             let reply = match line.strip_prefix("ping ") {
-                Some(number) => format!("view {}\r\n{view}pong {number}\r\n", view.len()),
+                Some(number) => format!("{frames}pong {number}\r\n"),
                 None => "TRUNK 1 1 65535\r\n".to_owned(),
             };
             writer.write_all(reply.as_bytes()).await.unwrap();
@@ -67,9 +81,9 @@ async fn a_large_fleet_spreads_its_redials() {
     assert!(lost.elapsed() >= Duration::from_millis(250), "{:?}", lost.elapsed());
 }
 
-#[tokio::test]
-async fn clients_that_another_member_serves_spread_their_redials_over_seconds() {
-    let redial = || async {
+/// Whether one of 20 clients that lose one of their two members waits for [`UNHURRIED`] before it redials.
+async fn is_one_unhurried(other_refuses_puts: bool) -> bool {
+    let redial = move || async move {
         let (client, lost) = client_of_a_member().await;
         let other = TcpListener::bind("127.0.0.1:0").await.unwrap();
         client
@@ -78,18 +92,34 @@ async fn clients_that_another_member_serves_spread_their_redials_over_seconds() 
         let are_connected = || client.members().iter().all(|(_, sessions)| sessions.is_some());
         let lose = async {
             serve_until(&lost, FLEET, || are_connected() && client.fleet_size() == FLEET).await;
-            let since = Instant::now();
-            drop(timeout(UNHURRIED, lost.accept()).await);
-            since.elapsed()
+            timeout(UNHURRIED, lost.accept()).await.is_err()
         };
+        let mut offer = Offer::default();
+        offer.refuses_puts = other_refuses_puts;
         tokio::select! {
-            waited = lose => waited,
-            () = serve_until(&other, FLEET, || false) => unreachable!(),
+            is_unhurried = lose => is_unhurried,
+            () = offer_until(&other, FLEET, &offer, || false) => unreachable!(),
         }
     };
-    let mut clients: JoinSet<_> = (0..20).map(|_| redial()).collect();
+    let clients: JoinSet<_> = (0..20).map(|_| redial()).collect();
+    clients.join_all().await.contains(&true)
+}
+
+#[tokio::test]
+async fn clients_that_another_member_serves_spread_their_redials_over_seconds() {
     // Each waits that long with a probability of about 3 in 4.
-    while clients.join_next().await.expect("one waits that long").unwrap() < UNHURRIED {}
+    assert!(is_one_unhurried(false).await);
+}
+
+#[tokio::test]
+async fn clients_whose_other_member_refuses_puts_redial_soon() {
+    // The best of several counts, because the machine may be busy.
+    for _ in 0..5 {
+        if !is_one_unhurried(true).await {
+            return;
+        }
+    }
+    panic!("some waited for {UNHURRIED:?} each time");
 }
 
 #[tokio::test]
