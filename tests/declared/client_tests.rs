@@ -1,7 +1,10 @@
 //! Declared agents, operators and tube rules.
 
-use super::scene::{APP, OPERATOR, Scene};
-use crate::support::{Machine, PATIENCE, wait_for_log, wait_until};
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use super::scene::{APP, Agent, OPERATOR, Scene};
+use crate::support::{Client, Machine, PATIENCE, wait_for_log, wait_until};
 
 const PUT: &str = "put 0 0 600 1\r\nx";
 
@@ -84,6 +87,69 @@ fn an_operator_rotates_the_keys_and_a_session_continues() {
     scene.until_voting(3);
     client.expect("delete 1", "DELETED");
     operator.output("cluster status");
+}
+
+/// Makes the first member count this many more agents.
+fn idle_fleet(scene: &Scene, agents: usize) -> Vec<Client> {
+    beanpole_system::open_files::raise_limit();
+    let socket = scene.hosts[0].data().join("client.sock");
+    let trunk = |_| {
+        let mut trunk = Client::unix(&socket).expect("it listens");
+        trunk.expect_prefix("trunk 2", "TRUNK 1 ");
+        trunk
+    };
+    (0..agents).map(trunk).collect()
+}
+
+#[test]
+#[ignore = "long: .ci/run long"]
+fn a_rotation_gives_a_large_fleet_time_to_follow_and_to_reconnect() {
+    let scene = Scene::formed(3);
+    // A follower that passes the request on repeats it when the last step closes its connection to the leader.
+    if scene.status(0)["leader"] == scene.id(0) {
+        scene.command(0, &format!("cluster transfer {}", scene.id(1)));
+    }
+    let (agent, _fleet) = (scene.agent(), idle_fleet(&scene, 250));
+    let hosts = &scene.hosts;
+    let until_retired = |count| {
+        wait_until("a member closes its connections", 2 * PATIENCE, || {
+            hosts.iter().filter(|it| it.log().contains("step=Retire")).count() >= count
+        });
+        Instant::now()
+    };
+    let line = format!("cluster rotate -b {}", hosts[0].data().display());
+    let mut rotation = scene.shared.spawn(&mut hosts[0].command(&line));
+    let first = until_retired(1);
+    assert!(agent.machine.log().contains("now trusting only the new one"));
+    let spread = until_retired(3) - first;
+    assert!(rotation.wait_for_end(PATIENCE).is_some_and(|status| status.success()));
+    // Two pauses of 2.5 s or more. A small fleet has 0.5 s each.
+    assert!(spread > Duration::from_millis(4500), "{spread:?}");
+}
+
+/// An agent among 1,000 polls less often than its lease allows.
+#[test]
+#[ignore = "long: .ci/run long"]
+fn sessions_continue_on_agents_that_a_rotation_has_not_waited_for() {
+    const LEASE: Duration = Duration::from_secs(4);
+    let scene = Scene::new(3);
+    scene.declare(1, APP);
+    scene.start(0);
+    scene.until_voting(1);
+    let _fleet = idle_fleet(&scene, 1000);
+    let agents = [(); 8].map(|()| scene.agent_with(&format!("--lease {}", LEASE.as_secs())));
+    let mut workers = agents.each_ref().map(Agent::connect);
+    for (id, worker) in (1..).zip(&mut workers) {
+        worker.expect(PUT, &format!("INSERTED {id}"));
+        worker.expect_prefix("reserve", &format!("RESERVED {id}"));
+    }
+    // An agent's first round may begin before it knows the size of its fleet.
+    sleep(Duration::from_secs(2));
+    scene.command(0, "cluster rotate --wait 0");
+    sleep(LEASE);
+    for (id, worker) in (1..).zip(&mut workers) {
+        worker.expect(&format!("touch {id}"), "TOUCHED");
+    }
 }
 
 #[test]

@@ -176,9 +176,13 @@ impl Scene {
     }
 
     pub(super) fn agent(&self) -> Agent {
+        self.agent_with("")
+    }
+
+    pub(super) fn agent_with(&self, options: &str) -> Agent {
         let machine = Machine::new();
-        let process = machine
-            .start(&format!("agent --listen 127.0.0.1:0 {}", self.access("app")), "listening on");
+        let line = format!("agent --listen 127.0.0.1:0 {} {options}", self.access("app"));
+        let process = machine.start(line.trim_end(), "listening on");
         Agent {
             port: ready_port(&machine.log()).expect("it has logged it"),
             machine,

@@ -86,7 +86,7 @@ async fn a_restore_keeps_an_unfinished_rotation_and_invites_nobody() {
         .as_str()
         .unwrap()
         .to_owned();
-    let advance = Request::Rotation(RotationRequest::Advance { ca, may_retire: false });
+    let advance = Request::Rotation(RotationRequest::Advance { ca, retired_max: 0 });
     for _ in 0..3 {
         ask_to_the_end(&member.data(), &advance, |_| {}).await.unwrap();
     }

@@ -92,7 +92,7 @@ async fn step(member: &Machine) -> RotationStatus {
             other => Err(format!("{other:?}")),
         };
     let ca = ask(RotationRequest::Status).await.expect("it answers").ca;
-    ask(RotationRequest::Advance { ca, may_retire: true }).await.expect("all members run")
+    ask(RotationRequest::Advance { ca, retired_max: usize::MAX }).await.expect("all members run")
 }
 
 fn contains(dir: &Path, text: &str) -> bool {

@@ -148,6 +148,12 @@ impl Client {
         self.0.members.fleet_size()
     }
 
+    /// Completes when a connection attempt next fails with a TLS error while no member answers. That happens after a
+    /// key rotation, and sessions continue only if the client gets a new certificate within their lease.
+    pub async fn cut_off_by_tls(&self) {
+        self.0.members.cut_off_by_tls.notified().await;
+    }
+
     /// The number of failed connection attempts so far, across all members.
     #[must_use]
     pub fn dial_failures(&self) -> u64 {

@@ -26,7 +26,7 @@ use super::trunk::{DialError, Dialled, dial};
 use beanpole_system::endpoint::Endpoint;
 use beanpole_system::random::{self, jittered};
 use beanpole_system::task;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 /// The most sessions that one member is asked to carry at a time.
 const ASKING_MAX: usize = 256;
@@ -113,6 +113,7 @@ impl Members {
             connections: AtomicU64::new(0),
             losses: AtomicU64::new(0),
             dial_failures: AtomicU64::new(0),
+            cut_off_by_tls: Notify::new(),
         })
     }
 
@@ -220,6 +221,9 @@ impl Members {
                 }
             };
             self.dial_failures.fetch_add(u64::from(dialled.is_err()), Ordering::Relaxed);
+            if dialled.as_ref().is_err_and(DialError::is_tls_failure) && !self.has_answering() {
+                self.cut_off_by_tls.notify_waiters();
+            }
             match &dialled {
                 // A member that is rejecting many clients closes the surplus without a reply.
                 Err(DialError::Io(error)) if error.kind() == ErrorKind::UnexpectedEof => {}

@@ -44,6 +44,8 @@ pub(super) struct Members {
     pub(super) losses: AtomicU64,
     /// How many connection attempts have failed.
     pub(super) dial_failures: AtomicU64,
+    /// See [`Client::cut_off_by_tls`](crate::Client::cut_off_by_tls).
+    pub(super) cut_off_by_tls: Notify,
 }
 
 /// The connections, and the sessions that have none.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rustix::fs::FlockOperation;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::declared_client::{DeclaredAccess, MEMBERS, TOKEN};
 use super::directory_lock::DirectoryLock;
@@ -451,15 +451,32 @@ impl Profile {
             {
                 tracing::info!(target: "beanpole", members = addresses.join(","), "the members have changed");
             }
-            let is_concerned = || !logged.is_empty() || client.may_have_stale_members();
-            for _ in 0..CALM_ROUNDS {
-                // A large fleet's round is long, and `point` or a new invitation must not wait for its end.
-                files.sleep_unless_changed(self.round(&client), is_concerned).await;
-                if is_concerned() {
-                    break;
-                }
+            // A large fleet's round outlasts a lease. Its redials are spread, so they also spread these requests.
+            let cut_off = async { tokio::join!(client.cut_off_by_tls(), sleep(ROUND)) };
+            tokio::select! {
+                () = self.wait_for_next_poll(&client, &files, !logged.is_empty()) => {}
+                _ = cut_off => {}
             }
         }
+    }
+
+    async fn wait_for_next_poll(&self, client: &Client, files: &SeenFiles, has_failed: bool) {
+        let is_concerned = || has_failed || client.may_have_stale_members();
+        for _ in 0..CALM_ROUNDS {
+            // A large fleet's round is long, and `point` or a new invitation must not wait for its end.
+            files.sleep_unless_changed(self.round(client), is_concerned).await;
+            if is_concerned() {
+                break;
+            }
+        }
+    }
+
+    /// The time in which each agent of a large fleet asks the members at least once. `None` for a small fleet, which
+    /// the members can serve all at once.
+    #[must_use]
+    pub fn time_to_poll(agents: u32) -> Option<Duration> {
+        let longest_round = ROUND + extra_round(agents) * 3 / 2;
+        (agents >= AGENTS_PER_ROUND).then_some(longest_round * CALM_ROUNDS)
     }
 
     /// Each request costs a member a TLS handshake, so a large fleet asks less often, but in time for a renewal.
@@ -467,9 +484,13 @@ impl Profile {
         let left = u64::try_from(self.tls.seconds_left().unwrap_or_default()).unwrap_or_default();
         let longest = Duration::from_secs(left) / (4 * CALM_ROUNDS);
         // Agents that have waited for the same member would otherwise stay in step.
-        let for_fleet = random::jittered(ROUND * (client.fleet_size() / AGENTS_PER_ROUND));
+        let for_fleet = random::jittered(extra_round(client.fleet_size()));
         (ROUND + for_fleet).min(longest).max(ROUND)
     }
+}
+
+fn extra_round(agents: u32) -> Duration {
+    ROUND * (agents / AGENTS_PER_ROUND)
 }
 
 /// Logs an error, unless it is the one that was `logged` last.

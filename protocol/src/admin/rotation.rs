@@ -16,8 +16,8 @@ pub enum RotationRequest {
     Advance {
         /// The CA to replace. If that has been done, a repeated request begins nothing.
         ca: String,
-        /// Whether the step may be [`RotationStep::Retire`].
-        may_retire: bool,
+        /// How many members may have taken [`RotationStep::Retire`] afterwards. So a repeated request adds none.
+        retired_max: usize,
     },
     /// A host reports which CA it trusts, and asks whether there is a newer one.
     Follow {
@@ -101,6 +101,9 @@ pub struct RotationStatus {
     /// Whether the cluster has a declaration, whose clients are not among the hosts.
     #[serde(default)]
     pub is_declared: bool,
+    /// How many agents and Rust clients are connected to the member that answers.
+    #[serde(default)]
+    pub trunks: u32,
 }
 
 /// The keys of one member.

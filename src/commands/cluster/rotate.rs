@@ -15,20 +15,29 @@ use beanpole_protocol::admin::{
     RotationStep,
 };
 use beanpole_protocol::parse_seconds;
+use beanpole_setup::Profile;
 
 /// How often a request is tried, and the pause in between. That outlasts a failover or the restart of a member.
 const ATTEMPTS_MAX: u32 = 20;
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// The most requests to advance. An undisturbed rotation needs five.
+/// The most requests to advance. An undisturbed rotation needs three, and one for each member.
 const STEPS_MAX: u32 = 50;
+
+/// The time for a fleet to reconnect to one member, before the next one closes its connections. Agents that another
+/// member serves redial at about 125 per second.
+const RECONNECT_PER_AGENT: Duration = Duration::from_millis(10);
+
+/// The agents of a larger fleet poll and redial no less often than those of this one.
+const FLEET_MAX: u32 = 4000;
 
 const AGAIN: &str = "then repeat this command, which continues where it has stopped";
 
 /// Replace the cluster's CA and shared secret while it runs, or resume an interrupted rotation
 #[derive(Debug, Args)]
 pub(crate) struct Arguments {
-    /// Stop waiting for agents, operators and monitors when none has followed for this long
+    /// Stop waiting for agents, operators and monitors when none has followed for this long. 0 also skips the wait for
+    /// declared agents
     #[arg(long, value_name = "TIME", default_value = "20s", value_parser = parse_seconds)]
     wait: u32,
 
@@ -53,10 +62,11 @@ impl Arguments {
         if status.is_under_way {
             say_now("Resuming an interrupted rotation.");
         }
+        let agents = status.trunks.min(FLEET_MAX);
         // This repeats only when a member has been removed, so it ends.
         loop {
             let recipients;
-            (status, recipients) = self.rotate(connection, status)?;
+            (status, recipients) = self.rotate(connection, status, agents)?;
             if recipients.is_subset(&status.members) {
                 break;
             }
@@ -70,13 +80,16 @@ impl Arguments {
         &self,
         connection: &ConnectionArguments,
         mut status: RotationStatus,
+        agents: u32,
     ) -> Step<(RotationStatus, BTreeSet<u64>)> {
-        let (ca, mut recipients, mut may_retire) =
-            (status.ca.clone(), status.recipients.clone(), false);
+        let (ca, mut recipients, mut retired_max) =
+            (status.ca.clone(), status.recipients.clone(), 0);
         for _ in 0..STEPS_MAX {
             let before = status.step;
-            status =
-                ask_patiently(connection, RotationRequest::Advance { ca: ca.clone(), may_retire })?;
+            status = ask_patiently(
+                connection,
+                RotationRequest::Advance { ca: ca.clone(), retired_max },
+            )?;
             recipients.extend(&status.recipients);
             if !status.is_under_way && status.ca != ca && status.members_behind.is_empty() {
                 return Ok((status, recipients));
@@ -86,13 +99,28 @@ impl Arguments {
                 Some(RotationStep::Sign) => say_now("All members use the new keys."),
                 _ => {}
             }
-            if status.step == Some(RotationStep::Announce) && !may_retire {
+            if retired_max > 0 {
+                sleep(RECONNECT_PER_AGENT * agents);
+                retired_max += 1;
+            } else if status.step == Some(RotationStep::Announce) {
+                if status.is_declared {
+                    self.wait_for_declared(agents);
+                }
                 self.wait_for_hosts(connection)?;
-                may_retire = true;
+                retired_max = 1;
             }
         }
         let why = format!("the rotation makes no progress: see `beanpole cluster status`, {AGAIN}");
         Err(request_failed(RequestError::Refused(why)))
+    }
+
+    /// Declared agents share a name, so nobody knows which have followed. If a large fleet is cut off before it has, its
+    /// requests for certificates overload the members.
+    fn wait_for_declared(&self, agents: u32) {
+        if let Some(time) = Profile::time_to_poll(agents).filter(|_| self.wait > 0) {
+            say_now(&format!("Waiting {} s for {agents} agents to follow.", time.as_secs()));
+            sleep(time);
+        }
     }
 
     fn wait_for_hosts(&self, connection: &ConnectionArguments) -> Step {

@@ -99,6 +99,16 @@ pub(crate) enum DialError {
     Misdirected,
 }
 
+impl DialError {
+    pub(crate) fn is_tls_failure(&self) -> bool {
+        match self {
+            #[cfg(feature = "tls")]
+            Self::Io(error) => beanpole_tls::Failure::is_cause_of(error),
+            _ => false,
+        }
+    }
+}
+
 impl Hint {
     /// Without TLS, nothing else tells the member from another server with the same port.
     fn names(self, dialled: &Dialled) -> bool {

@@ -31,7 +31,7 @@ const SECRET_BYTES: usize = 32;
 /// How long a member may take to report or to take a step.
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The time for agents and members to reconnect to one member, before the next one closes its connections.
+/// The time for members and a few agents to reconnect to one member, before the next one closes its connections.
 const RETIRE_PAUSE: Duration = Duration::from_millis(500);
 
 /// A certificate lifetime of which no real certificate has half left.
@@ -67,8 +67,8 @@ impl Operator {
         request: &RotationRequest,
     ) -> Result<Reply, Refusal> {
         let reply = match request {
-            RotationRequest::Advance { ca, may_retire } => {
-                self.advance(ca, *may_retire).await?;
+            RotationRequest::Advance { ca, retired_max } => {
+                self.advance(ca, *retired_max).await?;
                 RotationReply::Status(self.rotation_status().await?)
             }
             RotationRequest::Report => {
@@ -152,7 +152,7 @@ impl Operator {
     }
 
     /// As the leader, takes one step in the replacement of `ca`.
-    async fn advance(&self, ca: &str, may_retire: bool) -> Result<(), Refusal> {
+    async fn advance(&self, ca: &str, retired_max: usize) -> Result<(), Refusal> {
         let _no_other_step = self.rotating.lock().await;
         self.member.require_active(Level::KEY_ROTATION)?;
         // No member may be added with the old keys between the reports and the last step.
@@ -167,11 +167,15 @@ impl Operator {
             None if own.ca == ca => self.generate_keys()?,
             None => return Ok(()),
         };
-        let Some((step, behind)) = plan::next_step(&reports, &fingerprint(&keys.ca)) else {
+        let Some((step, mut behind)) = plan::next_step(&reports, &fingerprint(&keys.ca)) else {
             return Ok(());
         };
-        if step == RotationStep::Retire && !may_retire {
-            return Ok(());
+        if step == RotationStep::Retire {
+            behind.sort_by_key(|member| *member == self.member.id());
+            behind.truncate(retired_max.saturating_sub(reports.len() - behind.len()));
+            if behind.is_empty() {
+                return Ok(());
+            }
         }
         keys.recipients.extend(reports.keys());
         // The leader stores the keys and their recipients before anybody else gets them, and retires last.
@@ -226,6 +230,7 @@ impl Operator {
         Ok(RotationStatus {
             fleets_to_renew: fleets.take(plan::NAMED_MAX).collect(),
             is_declared: self.peers.is_some(),
+            trunks: self.server.views.current().trunks,
             ..status
         })
     }
