@@ -46,6 +46,9 @@ const CALM_ROUNDS: u32 = 10;
 const AGENTS_PER_ROUND: u32 = 128;
 const ASK_LIMIT: Duration = Duration::from_secs(3);
 
+/// After this many failed requests in a row, an agent that is cut off asks no more often than the rest of its fleet.
+const HURRIED_FAILURES_MAX: u32 = 4;
+
 /// An agent that is refused tries to join again once in this many rounds, for this long.
 const REJOIN_ROUNDS: u64 = 5;
 const REJOIN_LIMIT: Duration = Duration::from_secs(10);
@@ -422,6 +425,7 @@ impl Profile {
     /// Keeps the profile and the members of an agent's `client` up to date. Never completes.
     pub async fn follow(mut self, client: Client) {
         let (mut logged, mut logged_rejoin, mut refusals) = (String::new(), String::new(), 0);
+        let mut failures: u32 = 0;
         loop {
             let credentials = self.credentials.clone();
             let files = SeenFiles::of(&self.dir, &FOLLOWED_FILES);
@@ -430,6 +434,7 @@ impl Profile {
             let is_refused = matches!(refreshed, Err(SetupError::Refused(_)))
                 || self.declared.is_some() && refreshed.is_err();
             refusals = if is_refused { refusals + 1 } else { 0 };
+            failures = if refreshed.is_ok() { 0 } else { failures.saturating_add(1) };
             warn_once(&mut logged, "cannot update the members and the certificate", refreshed);
             if refusals % REJOIN_ROUNDS == 1 {
                 let what = match self.declared {
@@ -454,8 +459,8 @@ impl Profile {
             // A large fleet's round outlasts a lease. Its redials are spread, so they also spread these requests.
             let cut_off = async { tokio::join!(client.cut_off_by_tls(), sleep(ROUND)) };
             tokio::select! {
-                () = self.wait_for_next_poll(&client, &files, !logged.is_empty()) => {}
-                _ = cut_off => {}
+                () = self.wait_for_next_poll(&client, &files, failures > 0) => {}
+                _ = cut_off, if failures < HURRIED_FAILURES_MAX => {}
             }
         }
     }
