@@ -1,10 +1,10 @@
 //! Declared agents, operators and tube rules.
 
 use std::thread::sleep;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use super::scene::{APP, Agent, OPERATOR, Scene};
-use crate::support::{Client, Machine, PATIENCE, wait_for_log, wait_until};
+use crate::support::{Client, Machine, PATIENCE, now, wait_for_log, wait_until};
 
 const PUT: &str = "put 0 0 600 1\r\nx";
 
@@ -106,8 +106,8 @@ fn idle_fleet(scene: &Scene, agents: usize) -> Vec<Client> {
 fn a_rotation_gives_a_large_fleet_time_to_follow_and_to_reconnect() {
     let scene = Scene::formed(3);
     // A follower that passes the request on repeats it when the last step closes its connection to the leader.
-    if scene.status(0)["leader"] == scene.id(0) {
-        scene.command(0, &format!("cluster transfer {}", scene.id(1)));
+    if scene.status(2)["leader"] == scene.id(2) {
+        scene.command(2, &format!("cluster transfer {}", scene.id(1)));
     }
     let (agent, _fleet) = (scene.agent(), idle_fleet(&scene, 250));
     let hosts = &scene.hosts;
@@ -115,10 +115,10 @@ fn a_rotation_gives_a_large_fleet_time_to_follow_and_to_reconnect() {
         wait_until("a member closes its connections", 2 * PATIENCE, || {
             hosts.iter().filter(|it| it.log().contains("step=Retire")).count() >= count
         });
-        Instant::now()
+        now()
     };
-    let line = format!("cluster rotate -b {}", hosts[0].data().display());
-    let mut rotation = scene.shared.spawn(&mut hosts[0].command(&line));
+    let line = format!("cluster rotate -b {}", hosts[2].data().display());
+    let mut rotation = scene.shared.spawn(&mut hosts[2].command(&line));
     let first = until_retired(1);
     assert!(agent.machine.log().contains("now trusting only the new one"));
     let spread = until_retired(3) - first;

@@ -19,7 +19,7 @@ use tokio::time::timeout;
 use super::scene::{AGENT, AGENT_READY, CREATED, JOINED, PhpLoad, first_member, printed_token};
 use crate::support::{
     Machine, PATIENCE, Process, cluster_command, cluster_of, free_port, left_out, run_to_end,
-    wait_until,
+    wait_for_log, wait_until,
 };
 
 const KEY_FILES: [&str; 4] = ["ca.pem", "ca.key", "secret", "member.key"];
@@ -246,6 +246,27 @@ async fn a_rotation_under_load_survives_the_loss_of_the_leader_after_each_step()
     load.progress();
     load.finish();
     assert_eq!(accepted_by(&late, &members[leader]).await, [false; 3]);
+}
+
+#[tokio::test]
+#[ignore = "long: .ci/run long"]
+async fn a_rotation_that_follows_the_end_of_an_interrupted_one_waits_for_hosts() {
+    let (first, mut leader) = first_member("");
+    let (token, followers) = (printed_token(&first), [Machine::new(), Machine::new()]);
+    let _servers = followers.each_ref().map(|machine| join(machine, &token));
+    let (_host_that_is_off, shell) = (operator(&first, "ops"), Machine::new());
+    // In the fourth step, the followers finish.
+    for _ in 0..4 {
+        step(&first).await;
+    }
+    leader.kill();
+    let mut rotation = shell.spawn(&mut followers[0].command("cluster rotate --wait 1s"));
+    wait_for_log(|| shell.log(), "Retrying");
+    let _leader = restart(&first);
+    assert!(rotation.wait_for_end(PATIENCE).is_some_and(|status| status.success()));
+    let log = shell.log();
+    let (_, second) = log.split_once("accept the new keys").expect("it rotates again");
+    assert!(second.contains("Waiting for hosts to follow"), "{log}");
 }
 
 #[tokio::test]

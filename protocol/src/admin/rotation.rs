@@ -101,7 +101,7 @@ pub struct RotationStatus {
     /// Whether the cluster has a declaration, whose clients are not among the hosts.
     #[serde(default)]
     pub is_declared: bool,
-    /// How many agents and Rust clients are connected to the member that answers.
+    /// The most agents and Rust clients that are connected to one member.
     #[serde(default)]
     pub trunks: u32,
 }
@@ -117,4 +117,7 @@ pub struct KeysReport {
     pub recipients: BTreeSet<u64>,
     /// The hosts that have reported the newer of these CAs to it.
     pub followers: BTreeSet<String>,
+    /// How many agents and Rust clients are connected to it.
+    #[serde(default)]
+    pub trunks: u32,
 }

@@ -62,11 +62,10 @@ impl Arguments {
         if status.is_under_way {
             say_now("Resuming an interrupted rotation.");
         }
-        let agents = status.trunks.min(FLEET_MAX);
         // This repeats only when a member has been removed, so it ends.
         loop {
             let recipients;
-            (status, recipients) = self.rotate(connection, status, agents)?;
+            (status, recipients) = self.rotate(connection, status)?;
             if recipients.is_subset(&status.members) {
                 break;
             }
@@ -80,12 +79,13 @@ impl Arguments {
         &self,
         connection: &ConnectionArguments,
         mut status: RotationStatus,
-        agents: u32,
     ) -> Step<(RotationStatus, BTreeSet<u64>)> {
         let (ca, mut recipients, mut retired_max) =
             (status.ca.clone(), status.recipients.clone(), 0);
+        let mut agents = 0;
         for _ in 0..STEPS_MAX {
             let before = status.step;
+            agents = agents.max(status.trunks).min(FLEET_MAX);
             status = ask_patiently(
                 connection,
                 RotationRequest::Advance { ca: ca.clone(), retired_max },
@@ -99,16 +99,22 @@ impl Arguments {
                 Some(RotationStep::Sign) => say_now("All members use the new keys."),
                 _ => {}
             }
-            if retired_max > 0 {
-                sleep(RECONNECT_PER_AGENT * agents);
-                retired_max += 1;
-            } else if status.step == Some(RotationStep::Announce) {
-                if status.is_declared {
-                    self.wait_for_declared(agents);
+            retired_max = match status.step {
+                // This can follow the end of an interrupted rotation, which an unreachable member had hidden.
+                Some(RotationStep::Trust | RotationStep::Sign) => 0,
+                _ if retired_max > 0 => {
+                    sleep(RECONNECT_PER_AGENT * agents);
+                    retired_max + 1
                 }
-                self.wait_for_hosts(connection)?;
-                retired_max = 1;
-            }
+                Some(RotationStep::Announce) => {
+                    if status.is_declared {
+                        self.wait_for_declared(agents);
+                    }
+                    self.wait_for_hosts(connection)?;
+                    1
+                }
+                _ => 0,
+            };
         }
         let why = format!("the rotation makes no progress: see `beanpole cluster status`, {AGAIN}");
         Err(request_failed(RequestError::Refused(why)))

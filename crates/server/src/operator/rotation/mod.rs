@@ -230,7 +230,6 @@ impl Operator {
         Ok(RotationStatus {
             fleets_to_renew: fleets.take(plan::NAMED_MAX).collect(),
             is_declared: self.peers.is_some(),
-            trunks: self.server.views.current().trunks,
             ..status
         })
     }
@@ -269,6 +268,7 @@ impl Operator {
             next,
             recipients: pending.map(|it| it.recipients).unwrap_or_default(),
             followers,
+            trunks: self.server.views.current().trunks,
         })
     }
 

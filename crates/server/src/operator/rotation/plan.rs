@@ -81,7 +81,7 @@ pub(super) fn status(
         hosts_behind: hosts.into_iter().take(NAMED_MAX).collect(),
         fleets_to_renew: Vec::new(),
         is_declared: false,
-        trunks: 0,
+        trunks: answered(reports).map(|it| it.trunks).max().unwrap_or(0),
     }
 }
 
