@@ -165,6 +165,13 @@ impl Cluster {
         self.hosts[machine].list.replace(Some(list));
     }
 
+    /// A single voter that is down may have lost entries that it has applied.
+    pub fn forget_entries_if_down(&self, machine: usize) {
+        if self.setup.members == 1 && !self.is_running(machine) {
+            observer::forget_entries();
+        }
+    }
+
     /// Starts the server on a machine, unless it is running.
     pub fn spawn(&self, machine: usize) {
         if self.is_running(machine) {

@@ -185,6 +185,8 @@ impl Kind {
                 cluster.process(member).inspect(|it| it.end_after(within(0..60), ending));
             }
             Self::Restart => {
+                // Faults overlap, so this may end a power loss, as in seed 8185.
+                cluster.forget_entries_if_down(member);
                 cluster.kill(member);
                 cluster.spawn(member);
             }

@@ -235,9 +235,7 @@ impl Run {
     }
 
     fn revive(&self, member: usize) {
-        if self.plan.setup.members == 1 && !self.cluster.is_running(member) {
-            observer::forget_entries();
-        }
+        self.cluster.forget_entries_if_down(member);
         self.cluster.spawn(member);
     }
 
