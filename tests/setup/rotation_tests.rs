@@ -157,6 +157,7 @@ fn hosts_and_join_tokens_that_have_missed_rotations_follow_later() {
     for _ in 0..2 {
         assert_eq!(ops.json("cluster rotate --wait 0s")["hosts_behind"], json!(["laptop"]));
     }
+    assert!(ops.output("cluster rotate --status").contains("misses five rotations is locked out"));
     // A container repeats its command at each start.
     server.kill();
     let _server = member.start(&member.on_loopback("cluster create"), CREATED);
@@ -242,6 +243,7 @@ async fn a_rotation_under_load_survives_the_loss_of_the_leader_after_each_step()
     assert_eq!(step(&members[(leader + 1) % 3]).await.step, Some(RotationStep::Trust));
     let rotated = ops.run("cluster rotate");
     assert!(rotated.code == Some(0) && rotated.stderr.contains("Resuming"), "{rotated:?}");
+    assert!(rotated.stderr.contains("rotate once more"), "{rotated:?}");
     let _late = join(&late, &ops.invite(""));
     load.progress();
     load.finish();

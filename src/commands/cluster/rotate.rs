@@ -60,7 +60,10 @@ impl Arguments {
             return Ok(());
         }
         if status.is_under_way {
-            say_now("Resuming an interrupted rotation.");
+            say_now(
+                "Resuming an interrupted rotation. Its new keys exist already: if keys have leaked since it began, \
+                 rotate once more afterwards.",
+            );
         }
         // This repeats only when a member has been removed, so it ends.
         loop {
@@ -195,7 +198,8 @@ fn laggards(status: &RotationStatus) -> String {
         let more = if unnamed > 0 { format!(" and {unnamed} more") } else { String::new() };
         text += &format!(
             "These hosts have not followed yet: {}{more}.\nEach follows when it next connects, from version 0.4.0. \
-             Until then it also trusts the old CA. Revoke those that are gone.\n",
+             Until then it also trusts the old CA. Revoke those that are gone.\n\
+             A host that misses five rotations is locked out, even a running agent of 0.3.0: revoke it and invite it again.\n",
             status.hosts_behind.join(", ")
         );
     }
