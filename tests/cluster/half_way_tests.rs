@@ -1,16 +1,15 @@
 //! Interrupted changes of members. They can always be completed, and clients do not have to wait meanwhile.
 
 use std::cell::Cell;
-use std::io::{Read, Write};
-use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::net::SocketAddr;
 use std::thread;
 use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::support::{Cluster, PATIENCE, alone, cluster_command, cluster_of, now, wait_until};
+use crate::support::{
+    Cluster, PATIENCE, Relay, alone, cluster_command, cluster_of, now, wait_until,
+};
 
 /// The address of a member for others.
 fn member_address(cluster: &Cluster, member: usize) -> SocketAddr {
@@ -40,57 +39,6 @@ fn voters(cluster: &Cluster, member: usize) -> Value {
     let output = output.expect("the program runs").stdout;
     let status: Value = serde_json::from_slice(&output).expect("a line of JSON");
     status["voters"].clone()
-}
-
-/// A relay to a new member, which stops after a number of bytes until it is opened.
-struct Way {
-    address: SocketAddr,
-    left: Arc<AtomicUsize>,
-}
-
-impl Way {
-    fn to(newcomer: SocketAddr, bytes: usize) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").expect("a port is free");
-        let address = listener.local_addr().expect("it is bound");
-        let left = Arc::new(AtomicUsize::new(bytes));
-        let way = Self { address, left: Arc::clone(&left) };
-        thread::spawn(move || {
-            for stream in listener.incoming().map_while(Result::ok) {
-                let Ok(onward) = TcpStream::connect(newcomer) else { continue };
-                let back = (onward.try_clone(), stream.try_clone());
-                let (Ok(from), Ok(to)) = back else { continue };
-                thread::spawn(move || pass(from, to, &AtomicUsize::new(usize::MAX)));
-                let left = Arc::clone(&left);
-                thread::spawn(move || pass(stream, onward, &left));
-            }
-        });
-        way
-    }
-
-    fn is_shut(&self) -> bool {
-        self.left.load(Ordering::Relaxed) == 0
-    }
-
-    fn open(&self) {
-        self.left.store(usize::MAX, Ordering::Relaxed);
-    }
-}
-
-/// Copies bytes until one side ends. Waits while `left` is 0.
-fn pass(mut from: TcpStream, mut to: TcpStream, left: &AtomicUsize) {
-    let mut buffer = [0; 16 * 1024];
-    while let Ok(count @ 1..) = from.read(&mut buffer) {
-        while left.load(Ordering::Relaxed) == 0 {
-            thread::sleep(Duration::from_millis(1));
-        }
-        let less = |left: usize| Some(left.saturating_sub(count));
-        let _ = left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, less);
-        if to.write_all(&buffer[..count]).is_err() {
-            break;
-        }
-    }
-    // This fails if the other side has ended already.
-    drop(to.shutdown(Shutdown::Both));
 }
 
 #[test]
@@ -152,13 +100,13 @@ fn a_newcomer_gets_its_vote_after_the_whole_state() {
     let mut cluster = cluster_of(1);
     (0..10).for_each(|_| put(&cluster, 0));
     let newcomer = cluster.newcomer();
-    let way = Way::to(member_address(&cluster, newcomer), 200_000);
-    let asked = command(&cluster, 0, &["add", &way.address.to_string()]);
-    cluster.wait_for("some of the bytes to arrive", PATIENCE, |_| way.is_shut());
+    let relay = Relay::to(member_address(&cluster, newcomer), 200_000);
+    let asked = command(&cluster, 0, &["add", &relay.address.to_string()]);
+    cluster.wait_for("some of the bytes to arrive", PATIENCE, |_| relay.is_shut());
     put(&cluster, 0);
     assert_eq!(voters(&cluster, 0), json!([[1]]));
     assert_eq!(cluster.can_stop(0), Ok(false), "the newcomer could not go on alone");
-    way.open();
+    relay.open();
     let (is_done, said) = asked.join().expect("it does not panic");
     assert!(is_done, "{said}\n{}", cluster.logs());
     assert_eq!(voters(&cluster, 0), json!([[1, 2]]));

@@ -27,7 +27,8 @@ pub(crate) fn agent_before_one(cluster: &Cluster, member: usize) -> Agent {
     agent_of(&[cluster.address(member)])
 }
 
-fn agent_of(members: &[SocketAddr]) -> Agent {
+/// An agent that knows only these addresses.
+pub(crate) fn agent_of(members: &[SocketAddr]) -> Agent {
     let program = Target::Beanpole.program().expect("the tests have built it");
     Agent::before(&program, members).expect("it starts")
 }

@@ -10,10 +10,11 @@ mod host;
 mod log;
 mod machine;
 mod missing;
+mod relay;
 mod server;
 mod time;
 
-pub(crate) use agent::{agent_before, agent_before_one};
+pub(crate) use agent::{agent_before, agent_before_one, agent_of};
 pub(crate) use alone::alone;
 pub(crate) use beanpole_chaos::summary::{Verdict, longest_gap, slowest_write};
 pub(crate) use beanpole_chaos::testbed::{
@@ -26,5 +27,6 @@ pub(crate) use host::{Contender, Host};
 pub(crate) use log::wait_for_log;
 pub(crate) use machine::{Machine, PORT_OFFSETS, base_ports};
 pub(crate) use missing::{can_trace, left_out, number_from_environment};
+pub(crate) use relay::Relay;
 pub(crate) use server::{Ended, Target, run_to_end};
 pub(crate) use time::{now, wait_until};

@@ -1,0 +1,63 @@
+//! A TCP relay that a test can hold up.
+
+use std::io::{Read, Write};
+use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::thread;
+use std::time::Duration;
+
+/// Stops forwarding requests after a number of bytes, until it is opened.
+pub(crate) struct Relay {
+    pub(crate) address: SocketAddr,
+    left: Arc<AtomicUsize>,
+}
+
+impl Relay {
+    pub(crate) fn to(target: SocketAddr, bytes: usize) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a port is free");
+        let address = listener.local_addr().expect("it is bound");
+        let left = Arc::new(AtomicUsize::new(bytes));
+        let relay = Self { address, left: Arc::clone(&left) };
+        thread::spawn(move || {
+            for stream in listener.incoming().map_while(Result::ok) {
+                let Ok(onward) = TcpStream::connect(target) else { continue };
+                let back = (onward.try_clone(), stream.try_clone());
+                let (Ok(from), Ok(to)) = back else { continue };
+                thread::spawn(move || pass(from, to, &AtomicUsize::new(usize::MAX)));
+                let left = Arc::clone(&left);
+                thread::spawn(move || pass(stream, onward, &left));
+            }
+        });
+        relay
+    }
+
+    pub(crate) fn is_shut(&self) -> bool {
+        self.left.load(Ordering::Relaxed) == 0
+    }
+
+    pub(crate) fn shut(&self) {
+        self.left.store(0, Ordering::Relaxed);
+    }
+
+    pub(crate) fn open(&self) {
+        self.left.store(usize::MAX, Ordering::Relaxed);
+    }
+}
+
+/// Copies bytes until one side ends. Waits while `left` is 0.
+fn pass(mut from: TcpStream, mut to: TcpStream, left: &AtomicUsize) {
+    let mut buffer = [0; 16 * 1024];
+    while let Ok(count @ 1..) = from.read(&mut buffer) {
+        while left.load(Ordering::Relaxed) == 0 {
+            thread::sleep(Duration::from_millis(1));
+        }
+        let less = |left: usize| Some(left.saturating_sub(count));
+        let _ = left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, less);
+        if to.write_all(&buffer[..count]).is_err() {
+            break;
+        }
+    }
+    // This fails if the other side has ended already.
+    drop(to.shutdown(Shutdown::Both));
+}
