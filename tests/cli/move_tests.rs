@@ -4,7 +4,6 @@ use std::io;
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
-use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -83,21 +82,12 @@ fn a_cluster_is_not_moved_to_itself() {
 /// An agent answers `use` before the cluster knows of it.
 #[test]
 fn a_cluster_is_not_moved_to_its_distant_agent() {
-    const DELAY: Duration = Duration::from_millis(300);
     let mut cluster = cluster_of(1);
     cluster.wait_for("level 4", PATIENCE, |it| it.status(0).is_ok_and(|it| it.level >= Some(4)));
-    let relay = Relay::to(cluster.address(0), usize::MAX);
-    let agent = agent_of(&[relay.address]);
+    let agent = agent_of(&[Relay::distant(cluster.address(0)).address]);
     agent.client().put("0 0 60", b"stays").expect("the agent serves");
     let mut command = move_command(&cluster.address(0).to_string(), &agent.address().to_string());
-    relay.shut();
-    let ended = thread::scope(|scope| {
-        scope.spawn(|| {
-            thread::sleep(DELAY);
-            relay.open();
-        });
-        run_to_end(command.arg("--dry-run")).expect("it ends")
-    });
+    let ended = run_to_end(command.arg("--dry-run")).expect("it ends");
     assert!(ended.stderr.contains("members of one cluster"), "{ended:?}");
 }
 

@@ -9,7 +9,8 @@ use tempfile::TempDir;
 
 use super::scene::{import_command, server};
 use crate::support::{
-    Client, Ended, Server, ServerOptions, Target, Transport, left_out, run_to_end, tube_command,
+    Client, Ended, Relay, Server, ServerOptions, Target, Transport, agent_of, left_out, run_to_end,
+    tube_command,
 };
 
 const ALL: &str = "put=* work=* look=*";
@@ -69,8 +70,12 @@ impl Restricted {
     }
 
     fn move_to(&self, to: &Self) -> Ended {
+        self.move_with(&["--to", &to.server.address()])
+    }
+
+    fn move_with(&self, arguments: &[&str]) -> Ended {
         let mut command = Command::new(Target::Beanpole.program().expect("it was built"));
-        command.args(["move", "--from", &self.server.address(), "--to", &to.server.address()]);
+        command.args(["move", "--from", &self.server.address()]).args(arguments);
         run_to_end(&mut command).expect("the move ends")
     }
 }
@@ -170,6 +175,18 @@ fn move_warns_of_jobs_that_it_cannot_see() {
 fn move_detects_the_same_server_with_permissions_for_one_tube() {
     let only = Restricted::with_buried("put=mail.out work=mail.out look=mail.out");
     expect(&only.move_to(&only), 1, "the same server");
+    let agent = agent_of(&[Relay::distant(only.server.address().parse().unwrap()).address]);
+    agent.client().expect_prefix("stats", "OK ");
+    let to = agent.address().to_string();
+    expect(&only.move_with(&["--to", &to, "--dry-run"]), 1, "the same server");
+}
+
+#[test]
+fn a_dry_run_needs_no_more_permissions_than_the_move() {
+    let (from, to) = (Restricted::with_buried(ALL), Restricted::new("put=mail.* work=mail.*"));
+    let ended = from.move_with(&["--to", &to.server.address(), "--dry-run"]);
+    expect(&ended, 0, "job sizes were not checked");
+    assert!(ended.stdout.contains("Would be moved: 2."), "{ended:?}");
 }
 
 #[test]

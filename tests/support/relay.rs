@@ -15,6 +15,15 @@ pub(crate) struct Relay {
 
 impl Relay {
     pub(crate) fn to(target: SocketAddr, bytes: usize) -> Self {
+        Self::start(target, bytes, Duration::ZERO)
+    }
+
+    /// One that never stops, and delays requests for longer than a local command takes.
+    pub(crate) fn distant(target: SocketAddr) -> Self {
+        Self::start(target, usize::MAX, Duration::from_millis(25))
+    }
+
+    fn start(target: SocketAddr, bytes: usize, delay: Duration) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port is free");
         let address = listener.local_addr().expect("it is bound");
         let left = Arc::new(AtomicUsize::new(bytes));
@@ -24,9 +33,11 @@ impl Relay {
                 let Ok(onward) = TcpStream::connect(target) else { continue };
                 let back = (onward.try_clone(), stream.try_clone());
                 let (Ok(from), Ok(to)) = back else { continue };
-                thread::spawn(move || pass(from, to, &AtomicUsize::new(usize::MAX)));
+                thread::spawn(move || {
+                    pass(from, to, &AtomicUsize::new(usize::MAX), Duration::ZERO)
+                });
                 let left = Arc::clone(&left);
-                thread::spawn(move || pass(stream, onward, &left));
+                thread::spawn(move || pass(stream, onward, &left, delay));
             }
         });
         relay
@@ -36,19 +47,16 @@ impl Relay {
         self.left.load(Ordering::Relaxed) == 0
     }
 
-    pub(crate) fn shut(&self) {
-        self.left.store(0, Ordering::Relaxed);
-    }
-
     pub(crate) fn open(&self) {
         self.left.store(usize::MAX, Ordering::Relaxed);
     }
 }
 
 /// Copies bytes until one side ends. Waits while `left` is 0.
-fn pass(mut from: TcpStream, mut to: TcpStream, left: &AtomicUsize) {
+fn pass(mut from: TcpStream, mut to: TcpStream, left: &AtomicUsize, delay: Duration) {
     let mut buffer = [0; 16 * 1024];
     while let Ok(count @ 1..) = from.read(&mut buffer) {
+        thread::sleep(delay);
         while left.load(Ordering::Relaxed) == 0 {
             thread::sleep(Duration::from_millis(1));
         }

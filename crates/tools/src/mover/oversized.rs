@@ -8,6 +8,7 @@ use std::ops::Range;
 use super::error::MoveError;
 use super::server::Server;
 use beanpole_protocol::{Command, Reply, TubeName};
+use beanpole_system::stderr;
 
 /// How many ids are asked for at once.
 const IDS_MAX: usize = 256;
@@ -58,6 +59,13 @@ impl SizeCheck {
         tubes: &[TubeName],
         jobs: u64,
     ) -> Result<Self, MoveError> {
+        if to.ask(&Command::Stats)? == Reply::UnknownCommand {
+            stderr::print(
+                "warning: job sizes were not checked, because reading the target's size limit (-z) needs the \
+                 permission `look`\n",
+            );
+            return Ok(Self::default());
+        }
         let limit_of =
             |it: &mut Server| it.fields(&Command::Stats).map(|it| it.number("max-job-size"));
         let (source_limit, limit) = (limit_of(from)?, limit_of(to)?);

@@ -13,7 +13,8 @@ pub(super) fn is_same_queue(from: &mut Server, to: &mut Server) -> Result<bool, 
     let probe = probe::tube();
     let create = Command::Use(probe.clone());
     if let Reply::Using(_) = to.ask(&create)? {
-        make_visible(to)?;
+        // beanpole acknowledges `use` before other connections can see the tube. A listing waits until they can.
+        to.ask(&Command::ListTubes)?;
         if from.tubes()?.contains(&probe) {
             return Ok(true);
         }
@@ -31,15 +32,11 @@ fn shares_counters(from: &mut Server, to: &mut Server, tube: &TubeName) -> Resul
     for burst in BURSTS {
         let before = counted()?;
         to.ask_all(&vec![Command::Ignore(tube.clone()); burst])?;
-        make_visible(to)?;
+        // An agent answers `ignore` itself, but not this. A listing could take long enough for others to match the burst.
+        to.ask(&Command::Peek(0))?;
         if counted()?.saturating_sub(before) < burst as u64 {
             return Ok(false);
         }
     }
     Ok(true)
-}
-
-/// beanpole acknowledges `use` and `ignore` before other connections can see them. A listing waits until they can.
-fn make_visible(server: &mut Server) -> Result<(), MoveError> {
-    server.ask(&Command::ListTubes).map(drop)
 }
