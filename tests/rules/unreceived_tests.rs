@@ -74,6 +74,8 @@ fn waiters_that_die_without_reading_a_job_do_not_fail_it() {
         drop(holder);
         let job = |it: &mut Cluster| stats(it, "stats-job 1", &["reserves"]) == "2";
         cluster.wait_for("the handover", PATIENCE, job);
+        // A disconnect that crosses the reply counts as a failure.
+        thread::sleep(MOMENT);
         drop(waiters);
         assert_eq!(outcome(&mut cluster), "ready 1 1", "via an agent: {via_agent}");
     }
