@@ -57,6 +57,7 @@ fn the_largest_job_causes_no_election() {
     let elections = term(&cluster) - before;
     report(&format!("6 puts of 64 MiB | {elections} elections | longest stall {stall:.1?}"));
     assert_eq!(elections, 0, "{}", cluster.logs());
+    assert!(stall < Duration::from_millis(200), "half of the election timeout");
 }
 
 #[test]

@@ -19,7 +19,7 @@ use beanpole_storage::wal::Wal;
 use beanpole_system::chain::Chain;
 use beanpole_system::clock::Clock;
 use beanpole_system::simulated::reached;
-use beanpole_system::task;
+use beanpole_system::{offload, task};
 use tokio::sync::{Notify, oneshot};
 
 use crate::codec::{self, SnapshotMeta};
@@ -336,12 +336,12 @@ impl Checkpointer {
         let head = CheckpointHead { cluster: self.cluster, applied_index, meta };
         let mut writer = self.checkpoints.begin(head, Arc::new(move || on_room.notify_one()));
         let run = |state: &RunState| CheckpointRecord::Run(state.encode().into());
-        push_all(&mut writer, &room, runs.iter().map(run)).await;
+        writer = push_all(writer, &room, runs.iter().map(run)).await;
         let mut records = Vec::new();
         let mut finished = false;
         while !finished {
             finished = frozen.slice(&mut state.lock(), &mut records)?;
-            push_all(&mut writer, &room, records.drain(..).map(CheckpointRecord::Queue)).await;
+            writer = push_all(writer, &room, records.drain(..).map(CheckpointRecord::Queue)).await;
             tokio::task::yield_now().await;
             let copies = state.lock().queue.checkpoint_copies();
             if copies > COPIES_MAX {
@@ -457,19 +457,35 @@ impl FrozenState {
     }
 }
 
+/// Takes `writer` and returns it, because a large job is copied on another thread.
 async fn push_all(
-    writer: &mut CheckpointWriter,
+    mut writer: CheckpointWriter,
     room: &Notify,
     records: impl Iterator<Item = CheckpointRecord>,
-) {
+) -> CheckpointWriter {
     let mut bytes = Vec::new();
     for record in records {
+        let size = match &record {
+            CheckpointRecord::Queue(Record::Job(_, job)) => job.body().length() as usize,
+            _ => 0,
+        };
         bytes.clear();
-        codec::append(&record, &mut bytes);
-        while writer.try_push(&bytes).is_err() {
+        let encode = move || {
+            codec::append(&record, &mut bytes);
+            bytes
+        };
+        bytes = offload::run(size, encode).await;
+        loop {
+            let pushed;
+            let push = move || (writer.try_push(&bytes), writer, bytes);
+            (pushed, writer, bytes) = offload::run(size, push).await;
+            if pushed.is_ok() {
+                break;
+            }
             room.notified().await;
         }
     }
+    writer
 }
 
 #[cfg(test)]

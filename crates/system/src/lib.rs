@@ -16,6 +16,7 @@ pub mod lines;
 pub mod listener;
 pub mod memory;
 pub mod net;
+pub mod offload;
 pub mod open_files;
 pub mod process;
 pub mod random;
