@@ -2,11 +2,14 @@
 
 use std::process::Command;
 use std::thread;
+use std::time::Duration;
 
-use beanpole_chaos::testbed::run;
+use beanpole_chaos::testbed::{SyncFault, run};
 use tempfile::TempDir;
 
-use crate::support::{Client, Cluster, ClusterOptions, PATIENCE, alone, cluster_options};
+use crate::support::{
+    Client, Cluster, ClusterOptions, PATIENCE, alone, cluster_options, left_out, now,
+};
 
 /// A cluster that writes the files whose path contains `files` at so many MB per second.
 fn slowed(files: &str, megabytes: u32, flags: &[&str]) -> (Cluster, TempDir) {
@@ -42,6 +45,27 @@ fn a_job_that_is_slow_to_write_causes_no_election() {
     for member in [leader, (leader + 1) % 3] {
         put(&mut cluster.client(member), 1, 32 << 20);
         cluster.wait_in_step();
+    }
+    assert_eq!(cluster.status(leader).expect("it answers").term, term, "{}", cluster.logs());
+}
+
+#[test]
+#[ignore = "long: .ci/run long"]
+fn the_timeouts_for_slow_disks_keep_the_leader() {
+    let _alone = alone();
+    let settings = ["heartbeat_ms = 100", "election_min_ms = 400", "election_max_ms = 800"];
+    let settings = settings.map(str::to_owned).to_vec();
+    let options = ClusterOptions { settings, segment_size: None, ..cluster_options() };
+    let mut cluster = Cluster::start_with(options).expect("the cluster starts");
+    let leader = cluster.leader();
+    let term = cluster.status(leader).expect("it answers").term;
+    if let Err(why) = cluster.spoil_syncs(leader, SyncFault::Late(Duration::from_millis(200))) {
+        return left_out(&format!("a disk that hangs, or is slow: {why}"));
+    }
+    let mut client = cluster.client(leader);
+    let began = now();
+    while now() - began < Duration::from_secs(3) {
+        put(&mut client, 1, 1);
     }
     assert_eq!(cluster.status(leader).expect("it answers").term, term, "{}", cluster.logs());
 }

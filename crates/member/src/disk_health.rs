@@ -3,12 +3,11 @@
 use std::time::Duration;
 
 use super::lease::ticks;
+use super::timing::Timing;
 
-/// A leader that has synced nothing for so long hands over to a member that has synced more.
+/// A leader that has synced nothing for so long hands over to a member that has synced more. After twice that, a member
+/// does not keep up, whoever leads. Longer election timeouts extend both.
 const SLOW_AFTER: Duration = Duration::from_millis(300);
-
-/// A member that has synced nothing for so long does not keep up, whoever leads.
-const HUNG_AFTER: Duration = Duration::from_millis(600);
 
 /// The slowest rate at which a healthy disk writes a large entry, bytes per second: the largest job may take 4 s.
 const WRITE_RATE_MIN: u64 = 16 << 20;
@@ -43,9 +42,16 @@ pub struct DiskWatch {
     full_ticks: u64,
     /// How many of the `stuck_ticks` the size of the waiting entries explains.
     allowed_ticks: u64,
+    /// What the cluster's timeouts add to [`SLOW_AFTER`].
+    extension: Duration,
 }
 
 impl DiskWatch {
+    /// Operators raise the election timeout for slow disks, where a transfer would only find another slow disk.
+    pub fn new(timing: &Timing) -> Self {
+        Self { extension: timing.heartbeat_limit().saturating_sub(SLOW_AFTER), ..Self::default() }
+    }
+
     /// Gives the disk time to write `bytes` of large entries, before it counts as slow.
     pub fn allow_for(&mut self, bytes: usize) {
         self.allowed_ticks = bytes as u64 * ticks(Duration::from_secs(1)) / WRITE_RATE_MIN;
@@ -59,10 +65,11 @@ impl DiskWatch {
         self.stuck_ticks = if is_syncing { 0 } else { self.stuck_ticks + 1 };
         self.log_full_disk(waits_for_room);
         self.full_ticks = if waits_for_room { self.full_ticks + 1 } else { 0 };
+        let slow_after = SLOW_AFTER + self.extension;
         match self.stuck_ticks.saturating_sub(self.allowed_ticks) {
             _ if self.full_ticks > ticks(FULL_AFTER) => DiskHealth::Full,
-            stuck if stuck >= ticks(HUNG_AFTER) => DiskHealth::Hung,
-            stuck if stuck >= ticks(SLOW_AFTER) => DiskHealth::Slow,
+            stuck if stuck >= ticks(slow_after * 2) => DiskHealth::Hung,
+            stuck if stuck >= ticks(slow_after) => DiskHealth::Slow,
             _ => DiskHealth::Well,
         }
     }
@@ -84,6 +91,8 @@ impl DiskWatch {
 mod tests {
     use super::*;
 
+    const HUNG_AFTER: Duration = Duration::from_millis(600);
+
     /// The first tick with this health, if all ticks see the same log.
     fn after(watch: &mut DiskWatch, log: (u64, u64, bool), health: DiskHealth) -> Option<u64> {
         let (synced, last, waits) = log;
@@ -101,6 +110,18 @@ mod tests {
         );
         assert_eq!(watch.tick(8, 9, false), DiskHealth::Well, "it has synced");
         assert_eq!(after(&mut watch, (8, 9, false), DiskHealth::Hung), Some(ticks(HUNG_AFTER)));
+    }
+
+    #[test]
+    fn only_a_longer_election_timeout_changes_the_limits() {
+        for (election_max, slow_after) in [(100, 300), (400, 300), (800, 600)] {
+            let election_max = Duration::from_millis(election_max);
+            let mut watch = DiskWatch::new(&Timing { election_max, ..Timing::default() });
+            watch.tick(7, 7, false);
+            let limit = Some(ticks(Duration::from_millis(slow_after)));
+            assert_eq!(after(&mut watch, (7, 8, false), DiskHealth::Slow), limit);
+            assert_eq!(after(&mut watch, (7, 8, false), DiskHealth::Hung), limit);
+        }
     }
 
     #[test]

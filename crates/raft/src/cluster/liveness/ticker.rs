@@ -30,7 +30,7 @@ const CHECK_TICKS: u64 = 50;
 pub(in crate::cluster) async fn run(cluster: Arc<Cluster>) {
     let mut interval = tokio::time::interval(TICK);
     interval.set_missed_tick_behavior(MissedTickBehavior::Skip);
-    let disk = DiskWatch::default();
+    let disk = DiskWatch::new(&cluster.timing);
     let mut ticker = Ticker {
         cluster,
         was_leader: false,
