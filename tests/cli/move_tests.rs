@@ -4,13 +4,14 @@ use std::io;
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
+use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::for_both;
 use crate::support::{
     Client, Cluster, Ended, PATIENCE, Relay, Server, ServerOptions, Target, agent_of, cluster_of,
-    run_to_end, tube_command,
+    member_at_level_4, run_to_end, tube_command,
 };
 
 /// How many jobs are put while others are moved.
@@ -82,13 +83,42 @@ fn a_cluster_is_not_moved_to_itself() {
 /// An agent answers `use` before the cluster knows of it.
 #[test]
 fn a_cluster_is_not_moved_to_its_distant_agent() {
-    let mut cluster = cluster_of(1);
-    cluster.wait_for("level 4", PATIENCE, |it| it.status(0).is_ok_and(|it| it.level >= Some(4)));
+    let cluster = member_at_level_4();
     let agent = agent_of(&[Relay::distant(cluster.address(0)).address]);
     agent.client().put("0 0 60", b"stays").expect("the agent serves");
     let mut command = move_command(&cluster.address(0).to_string(), &agent.address().to_string());
     let ended = run_to_end(command.arg("--dry-run")).expect("it ends");
     assert!(ended.stderr.contains("members of one cluster"), "{ended:?}");
+}
+
+#[test]
+fn jobs_that_workers_take_during_a_move_are_to_be_deleted_at_the_source() {
+    let [mut from, mut to] =
+        [(); 2].map(|()| Server::start(Target::Beanpole, ServerOptions::default()));
+    let mut worker = from.connect();
+    for _ in 0..2 {
+        worker.put("0 0 4", &[b'x'; 20_000]).expect("the server answers");
+    }
+    to.connect().expect_prefix("stats", "OK ");
+    // It passes the commands before the first put.
+    let relay = Relay::to(to.address().parse().expect("an address"), 1_000);
+    let (source, target) = (from.address(), relay.address.to_string());
+    let ended = thread::scope(|scope| {
+        let mover = scope.spawn(|| run_move(&source, &target));
+        while !relay.is_shut() && !mover.is_finished() {
+            thread::sleep(Duration::from_millis(1));
+        }
+        for _ in 0..2 {
+            worker.expect_prefix("reserve", "RESERVED ");
+        }
+        relay.open();
+        mover.join().expect("it ends")
+    });
+    assert!(ended.code == Some(1) && ended.stderr.contains("Delete it at the source"), "{ended:?}");
+    for id in [1, 2] {
+        assert!(ended.stderr.contains(&format!("job {id} exists on both")), "{ended:?}");
+        to.connect().expect_prefix(&format!("peek {id}"), "FOUND ");
+    }
 }
 
 #[test]

@@ -3,6 +3,8 @@
 
 use std::fs;
 use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
 
 use serde_json::Value;
 use tempfile::TempDir;
@@ -179,6 +181,40 @@ fn move_detects_the_same_server_with_permissions_for_one_tube() {
     agent.client().expect_prefix("stats", "OK ");
     let to = agent.address().to_string();
     expect(&only.move_with(&["--to", &to, "--dry-run"]), 1, "the same server");
+}
+
+#[test]
+fn a_mover_learns_which_queue_it_has_reached_without_look() {
+    let id = |server: &mut Restricted| {
+        let mut mover = server.server.connect();
+        mover.expect_prefix("watch beanpole-move", "WATCHING ");
+        mover.expect_prefix("ignore default", "WATCHING ");
+        let stats = mover.ask("stats-tube beanpole-move").expect("it serves");
+        stats.split_once("\nqueue: ").expect(&stats).1.to_owned()
+    };
+    let [mut one, mut other] = [(); 2].map(|()| Restricted::new("put=mail.out"));
+    assert_eq!(id(&mut one), id(&mut one));
+    assert_ne!(id(&mut one), id(&mut other));
+}
+
+/// Laravel's workers send `ignore` in every round.
+#[test]
+fn a_busy_source_is_not_taken_for_a_distant_target() {
+    let (mut from, to) = (Restricted::with_buried(ALL), Restricted::new("put=mail.* work=mail.*"));
+    let agent = agent_of(&[Relay::distant(to.server.address().parse().unwrap()).address]);
+    let (mut worker, is_over) = (from.server.connect(), AtomicBool::new(false));
+    let ended = thread::scope(|scope| {
+        scope.spawn(|| {
+            while !is_over.load(Ordering::Relaxed) {
+                worker.expect_prefix("ignore other", "WATCHING ");
+            }
+        });
+        let ended = from.move_with(&["--to", &agent.address().to_string()]);
+        is_over.store(true, Ordering::Relaxed);
+        ended
+    });
+    expect(&ended, 0, "");
+    assert_eq!([from.states(), to.states()], ["", "buried buried"]);
 }
 
 #[test]

@@ -22,7 +22,9 @@ pub(crate) use beanpole_chaos::testbed::{
     Random, Server, ServerOptions, Transport, Way, can_worsen, free_port, is_port_free,
 };
 pub(crate) use beanpole_chaos::workload::{Load, Traffic, Work};
-pub(crate) use cluster::{cluster_command, cluster_of, cluster_options, tube_command};
+pub(crate) use cluster::{
+    cluster_command, cluster_of, cluster_options, member_at_level_4, tube_command,
+};
 pub(crate) use host::{Contender, Host};
 pub(crate) use log::wait_for_log;
 pub(crate) use machine::{Machine, PORT_OFFSETS, base_ports};

@@ -1,16 +1,10 @@
 //! Commands that a client sends before the member has confirmed their session or their tubes.
 
 use super::frames::{Trunk, token};
-use crate::support::{Cluster, PATIENCE, agent_before, cluster_of};
+use crate::support::{Cluster, PATIENCE, agent_before, cluster_of, member_at_level_4};
 
 const OPEN_IN_EPOCH: u64 = 1 << 63;
 const PUT: &str = "put 0 0 60 1\r\nx";
-
-fn member() -> Cluster {
-    let mut cluster = cluster_of(1);
-    cluster.wait_for("level 4", PATIENCE, |it| it.status(0).is_ok_and(|it| it.level >= Some(4)));
-    cluster
-}
 
 fn trunk_to(cluster: &Cluster) -> Trunk {
     let mut trunk = Trunk { client: cluster.client(0) };
@@ -27,7 +21,7 @@ fn end_epoch(trunk: &mut Trunk) {
 
 #[test]
 fn commands_behind_an_opening_of_an_old_epoch_wait_for_their_repetition() {
-    let cluster = member();
+    let cluster = member_at_level_4();
     let mut trunk = trunk_to(&cluster);
     end_epoch(&mut trunk);
     trunk.send(&format!("resume 1 {} 10000 {OPEN_IN_EPOCH}\r\n", token(1)));
@@ -40,7 +34,7 @@ fn commands_behind_an_opening_of_an_old_epoch_wait_for_their_repetition() {
 
 #[test]
 fn a_wrong_prediction_drops_the_commands_behind_it() {
-    let cluster = member();
+    let cluster = member_at_level_4();
     cluster.client(0).expect(PUT, "INSERTED 1");
     let mut trunk = trunk_to(&cluster);
     trunk.open(1, 1);
@@ -55,7 +49,7 @@ fn a_wrong_prediction_drops_the_commands_behind_it() {
 /// The agent's own `USING` provokes a reset, while the member postpones the put.
 #[test]
 fn a_library_that_closes_without_reading_still_puts_its_job() {
-    let cluster = member();
+    let cluster = member_at_level_4();
     let agent = agent_before(&cluster);
     let (mut trunk, mut worker) = (trunk_to(&cluster), cluster.client(0));
     worker.expect("watch mail", "WATCHING 2");

@@ -135,8 +135,13 @@ impl Connection {
     pub(crate) fn ask_all(&mut self, commands: &[Command]) -> io::Result<Vec<Reply>> {
         let mut output = BytesMut::new();
         commands.iter().for_each(|command| command.encode(&mut output));
-        self.stream.write_all(&output)?;
-        commands.iter().map(|_| self.reply()).collect()
+        let written = self.stream.write_all(&output);
+        let replies = written.and_then(|()| commands.iter().map(|_| self.reply()).collect());
+        // This is how a socket reports its timeout.
+        replies.map_err(|error| match error.kind() {
+            io::ErrorKind::WouldBlock => io::ErrorKind::TimedOut.into(),
+            _ => error,
+        })
     }
 
     fn reply(&mut self) -> io::Result<Reply> {

@@ -93,6 +93,8 @@ impl Need {
             Command::PeekReady | Command::PeekDelayed | Command::PeekBuried => {
                 (&[Right::Look][..], Place::Used)
             }
+            // It tells `move` whether its source and target are one queue.
+            Command::StatsTube(tube) if tube.as_str() == MOVER_TUBE => (ALL, Place::Any),
             Command::StatsTube(tube) => {
                 (&[Right::Put, Right::Work, Right::Look][..], Place::Tube(tube.clone()))
             }

@@ -96,11 +96,21 @@ fn server_stats_for_client(queue: &Queue, context: &ReadContext<'_>) -> Bytes {
 
 /// A mover visits each tube of a pool, so it gets the pool's name instead of its sums.
 fn stats_for_client(tube: &TubeName, queue: &Queue, context: &ReadContext<'_>) -> Option<Bytes> {
-    let Some(pool) = queue.pool_of_name(tube).filter(|_| context.is_mover(queue)) else {
+    let Some(line) = line_for_mover(tube, queue, context).filter(|_| context.is_mover(queue))
+    else {
         return Some(tube_stats(&queue.tube_stats(tube, context.now)?, context));
     };
     let own = tube_stats(&queue.own_tube_stats(tube, context.now)?, context);
-    Some([&own[..], format!("pool: {pool}\n").as_bytes()].concat().into())
+    Some([&own[..], line.as_bytes()].concat().into())
+}
+
+/// The marker tube identifies the queue, because `stats` needs a permission that a mover may lack at its target.
+fn line_for_mover(tube: &TubeName, queue: &Queue, context: &ReadContext<'_>) -> Option<String> {
+    match (tube.as_str(), context.facts.cluster) {
+        (MOVER_TUBE, Some(id)) => Some(format!("queue: {id:032x}\n")),
+        (MOVER_TUBE, None) => Some(format!("queue: {}\n", context.facts.id)),
+        _ => queue.pool_of_name(tube).map(|pool| format!("pool: {pool}\n")),
+    }
 }
 
 /// The length of the list that answers `command`, bytes; 0 if no list does.

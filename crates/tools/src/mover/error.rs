@@ -28,10 +28,10 @@ pub enum MoveError {
         /// Its reply, which may be followed by the tube.
         reply: String,
     },
-    /// A worker may have got a job that was moved.
+    /// A worker may have got a job that was moved. The target remembers its key, and would not accept it again.
     #[error(
-        "job {id} exists on both servers, because its TTR expired during the move. Delete one copy, \
-         and repeat the command"
+        "job {id} exists on both servers, because its TTR expired during the move. Delete it at the \
+         source, not at the target, and repeat the command"
     )]
     Twice {
         /// Its id at the source.

@@ -59,16 +59,15 @@ impl SizeCheck {
         tubes: &[TubeName],
         jobs: u64,
     ) -> Result<Self, MoveError> {
-        if to.ask(&Command::Stats)? == Reply::UnknownCommand {
+        let Some(target) = to.permitted_fields(&Command::Stats)? else {
             stderr::print(
                 "warning: job sizes were not checked, because reading the target's size limit (-z) needs the \
                  permission `look`\n",
             );
             return Ok(Self::default());
-        }
-        let limit_of =
-            |it: &mut Server| it.fields(&Command::Stats).map(|it| it.number("max-job-size"));
-        let (source_limit, limit) = (limit_of(from)?, limit_of(to)?);
+        };
+        let [source_limit, limit] =
+            [from.fields(&Command::Stats)?, target].map(|stats| stats.number("max-job-size"));
         if source_limit <= limit {
             return Ok(Self::default());
         }

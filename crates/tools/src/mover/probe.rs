@@ -10,8 +10,12 @@ use beanpole_protocol::{Command, MOVER_TUBE, TubeName};
 /// Tells a beanpole that the connection is not a worker, and that its puts, including a probe, must not be coalesced.
 /// Only releases without that rule refuse it for lack of permission.
 pub(crate) fn declaration() -> [Command; 2] {
-    let marker = TubeName::new(MOVER_TUBE.as_bytes()).expect("it has letters and a dash");
-    [Command::Watch(marker), Command::Ignore(TubeName::default_tube())]
+    [Command::Watch(marker()), Command::Ignore(TubeName::default_tube())]
+}
+
+/// The tube that a mover watches.
+pub(super) fn marker() -> TubeName {
+    TubeName::new(MOVER_TUBE.as_bytes()).expect("it has letters and a dash")
 }
 
 /// Whether every worker may watch this tube, even without permission for its jobs.

@@ -109,10 +109,27 @@ impl Server {
         self.text(command).map(|yaml| Fields::read(&yaml))
     }
 
+    /// Like [`Self::fields`], but `None` without the permission for `command`.
+    pub(super) fn permitted_fields(
+        &mut self,
+        command: &Command,
+    ) -> Result<Option<Fields>, MoveError> {
+        match self.ask(command)? {
+            Reply::UnknownCommand => Ok(None),
+            reply => self.yaml(command, reply).map(|yaml| Some(Fields::read(&yaml))),
+        }
+    }
+
     /// The pool of a tube, which a beanpole tells a declared mover.
     pub(super) fn pool_of(&mut self, tube: &TubeName) -> Result<Option<TubeName>, MoveError> {
         let stats = self.fields(&Command::StatsTube(tube.clone()))?;
         Ok(TubeName::new(stats.text("pool").as_bytes()).ok())
+    }
+
+    /// The id of the cluster or single server, which beanpole 0.4.0 and later tell a declared mover.
+    pub(super) fn queue_id(&mut self) -> Result<Option<String>, MoveError> {
+        let stats = self.permitted_fields(&Command::StatsTube(probe::marker()))?;
+        Ok(stats.map(|stats| stats.text("queue").to_owned()).filter(|id| !id.is_empty()))
     }
 
     /// All tubes.
