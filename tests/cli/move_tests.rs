@@ -10,8 +10,8 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use super::for_both;
 use crate::support::{
-    Client, Cluster, Ended, PATIENCE, Relay, Server, ServerOptions, Target, agent_of, cluster_of,
-    member_at_level_4, run_to_end, tube_command,
+    Client, Cluster, Ended, PATIENCE, Relay, Server, ServerOptions, Target, agent_of,
+    cluster_command, cluster_of, member_at_level_4, run_to_end, tube_command,
 };
 
 /// How many jobs are put while others are moved.
@@ -89,6 +89,18 @@ fn a_cluster_is_not_moved_to_its_distant_agent() {
     let mut command = move_command(&cluster.address(0).to_string(), &agent.address().to_string());
     let ended = run_to_end(command.arg("--dry-run")).expect("it ends");
     assert!(ended.stderr.contains("members of one cluster"), "{ended:?}");
+}
+
+#[test]
+fn a_cluster_at_its_tube_limit_is_not_moved_to_itself() {
+    let cluster = member_at_level_4();
+    let address = cluster.address(0).to_string();
+    for limit in ["2", "1"] {
+        let mut command = cluster_command(&cluster.data(0), &["limits", "--tubes", limit]);
+        assert_eq!(run_to_end(&mut command).expect("it ends").code, Some(0));
+        let ended = run_move(&address, &address);
+        assert!(ended.stderr.contains("members of one cluster"), "{limit}: {ended:?}");
+    }
 }
 
 #[test]

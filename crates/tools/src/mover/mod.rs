@@ -80,15 +80,14 @@ impl Order<'_> {
         let mut to = Server::connect(&self.to)?;
         // Fails for a client without `look`, before anything else does.
         let process = from.fields(&Command::Stats)?.text("id").to_owned();
-        // An older source at its tube limit refuses this, and must still be emptied.
-        from.ask_all(&probe::declaration())?;
-        to.declare_mover()?;
         if is_same_queue(&mut from, &mut to)? {
             return Err(MoveError::Same);
         }
         if !is_json {
             writeln!(out, "Jobs get new ids, and their ages and counters are reset.")?;
         }
+        // An older source at its tube limit refuses this, and must still be emptied.
+        from.ask_all(&probe::declaration())?;
         let cluster = from.fields(&Command::Stats)?.text("cluster").to_owned();
         let origin = if cluster.is_empty() { process } else { cluster };
         // Only a beanpole knows keys, and has failure records. No put follows at the source.
@@ -182,6 +181,7 @@ impl Mover<'_> {
 
     /// Moves jobs until a pass finds none, because clients may put more meanwhile. Returns how many.
     fn move_tubes(&mut self, chosen: &[TubeName]) -> Result<usize, MoveError> {
+        self.to.declare_mover()?;
         let mut moved = 0;
         loop {
             let before = moved;

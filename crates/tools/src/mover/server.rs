@@ -128,6 +128,7 @@ impl Server {
 
     /// The id of the cluster or single server, which beanpole 0.4.0 and later tell a declared mover.
     pub(super) fn queue_id(&mut self) -> Result<Option<String>, MoveError> {
+        self.ask_all(&probe::declaration())?;
         let stats = self.permitted_fields(&Command::StatsTube(probe::marker()))?;
         Ok(stats.map(|stats| stats.text("queue").to_owned()).filter(|id| !id.is_empty()))
     }
