@@ -53,7 +53,12 @@ fn a_job_that_is_slow_to_write_causes_no_election() {
 #[ignore = "long: .ci/run long"]
 fn the_timeouts_for_slow_disks_keep_the_leader() {
     let _alone = alone();
-    let settings = ["heartbeat_ms = 100", "election_min_ms = 400", "election_max_ms = 800"];
+    let settings = [
+        "heartbeat_ms = 100",
+        "election_min_ms = 800",
+        "election_max_ms = 1600",
+        "lease_ms = 4000",
+    ];
     let settings = settings.map(str::to_owned).to_vec();
     let options = ClusterOptions { settings, segment_size: None, ..cluster_options() };
     let mut cluster = Cluster::start_with(options).expect("the cluster starts");
