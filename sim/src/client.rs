@@ -9,9 +9,8 @@ use beanpole_chaos::clock::Moment;
 use beanpole_chaos::workload::{Host, Wait, Wire};
 use beanpole_system::net::Socket;
 use tokio::io::Interest;
-use tokio::time::timeout;
 
-use crate::world;
+use crate::world::{self, timeout};
 
 /// How long a script waits for anything: longer than any fault, and than the 45 s after which `replace` can be repeated.
 pub const PATIENCE: Duration = Duration::from_secs(60);

@@ -89,7 +89,8 @@ pub fn all() -> Vec<Scenario> {
             only_a_new_rate_or_a_restored_backup_allows_another_burst,
             a_resumed_wait_for_a_pool_has_the_new_permissions;
         sockets:
-            simulated_sockets_behave_as_those_of_linux;
+            simulated_sockets_behave_as_those_of_linux,
+            a_client_gives_up_no_earlier_than_its_limit;
         timers:
             a_thawed_member_that_becomes_leader_loses_no_time,
             a_thawed_leader_loses_no_time_beside_a_restarted_member,

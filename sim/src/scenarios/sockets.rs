@@ -1,16 +1,18 @@
-//! Compares the model of TCP with the kernel's, on loopback.
+//! The simulation's own sockets: they behave as the kernel's on loopback, and keep their time limits.
 
 use std::io;
 use std::net::Shutdown;
 use std::time::Duration;
 
 use anyhow::{Result, anyhow, ensure};
+use beanpole_chaos::workload::{Host, REPLY_LIMIT};
 use beanpole_system::listener::Listener;
 use beanpole_system::net::Socket;
 use tokio::io::Interest;
 use tokio::time::{sleep, timeout};
 
-use crate::world::{Machine, OUTSIDE};
+use crate::client::Outside;
+use crate::world::{Machine, OUTSIDE, now};
 
 /// Long enough for a packet on loopback.
 const SETTLE: Duration = Duration::from_millis(50);
@@ -24,6 +26,18 @@ pub(super) async fn simulated_sockets_behave_as_those_of_linux() -> Result<()> {
     let real = real.join().map_err(|_| anyhow!("the cases have panicked"))??;
     let simulated = cases(&Machine::address(OUTSIDE, 1).to_string()).await?;
     ensure!(real == simulated, "Linux: {real:#?}\nthe model: {simulated:#?}");
+    Ok(())
+}
+
+/// Q16 takes a shorter wait for a connection that the agent has closed.
+pub(super) async fn a_client_gives_up_no_earlier_than_its_limit() -> Result<()> {
+    let (_listener, address) = Listener::bind(&Machine::address(OUTSIDE, 1).to_string()).await?;
+    let wire = Outside.connect(address, REPLY_LIMIT).await?;
+    // As in the workload, the clock is read more than once before the wait.
+    let (_, began) = (now(), now());
+    ensure!(!wire.wait(true, REPLY_LIMIT).await?, "a silent server has replied");
+    let waited = now().since(began);
+    ensure!(waited >= REPLY_LIMIT, "the client gave up after {waited:?}");
     Ok(())
 }
 

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use beanpole_chaos::clock::Moment;
-use tokio::time::Instant;
+use tokio::time::{Instant, Timeout};
 
 /// Each reading of the clock takes this long, so that no two moments of a history are equal.
 const READING_NANOS: u64 = 20;
@@ -42,4 +42,10 @@ pub async fn sleep(millis: u64) {
     if millis > 0 {
         tokio::time::sleep(Duration::from_millis(millis)).await;
     }
+}
+
+/// Never ends before `limit` has passed by [`now`], which is ahead of the timers by the readings of this millisecond.
+pub fn timeout<F: Future>(limit: Duration, future: F) -> Timeout<F> {
+    let ahead = LAST_READING.load(Relaxed).saturating_sub(millis() * 1_000_000);
+    tokio::time::timeout(limit + Duration::from_nanos(ahead), future)
 }
