@@ -29,7 +29,7 @@ pub(super) async fn simulated_sockets_behave_as_those_of_linux() -> Result<()> {
     Ok(())
 }
 
-/// Q16 takes a shorter wait for a connection that the agent has closed.
+/// Q16 would mistake a shorter wait for a connection that the agent has closed.
 pub(super) async fn a_client_gives_up_no_earlier_than_its_limit() -> Result<()> {
     let (_listener, address) = Listener::bind(&Machine::address(OUTSIDE, 1).to_string()).await?;
     let wire = Outside.connect(address, REPLY_LIMIT).await?;
