@@ -1,6 +1,7 @@
 //! `beanpole move` between two servers.
 
-use std::io;
+use std::io::{self, BufRead, BufReader, Write};
+use std::net::TcpListener;
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -101,6 +102,63 @@ fn a_cluster_at_its_tube_limit_is_not_moved_to_itself() {
         let ended = run_move(&address, &address);
         assert!(ended.stderr.contains("members of one cluster"), "{limit}: {ended:?}");
     }
+}
+
+/// 0.3.0 has no queue id, and refuses the probe tube to a client with narrow permissions.
+#[test]
+fn an_older_server_is_recognized_by_its_process_id() {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a port is free");
+    let address = listener.local_addr().expect("it is bound").to_string();
+    thread::spawn(move || {
+        for stream in listener.incoming().take(2).flatten() {
+            thread::spawn(move || {
+                for line in BufReader::new(&stream).lines().map_while(Result::ok) {
+                    let reply = match line.as_str() {
+                        "stats" => "OK 11\r\n---\nid: 7f\n\r\n",
+                        _ => "UNKNOWN_COMMAND\r\n",
+                    };
+                    (&stream).write_all(reply.as_bytes()).expect("the mover waits for it");
+                }
+            });
+        }
+    });
+    let ended = run_move(&address, &address);
+    assert!(ended.stderr.contains("are the same server"), "{ended:?}");
+}
+
+#[test]
+fn the_probe_tube_leaves_room_at_the_target() {
+    let mut from = Server::start(Target::Beanpole, ServerOptions::default());
+    let to = member_at_level_4();
+    // For the mover's marker and `mail`.
+    let mut limits = cluster_command(&to.data(0), &["limits", "--tubes", "2"]);
+    assert_eq!(run_to_end(&mut limits).expect("it ends").code, Some(0));
+    let mut producer = from.connect();
+    producer.expect_prefix("use mail", "USING ");
+    producer.put("0 0 60", b"moves").expect("it serves");
+    let ended = run_move(&from.address(), &to.address(0).to_string());
+    assert!(ended.stdout.contains("Moved: 1."), "{ended:?}");
+}
+
+/// Movers in containers have the same process id.
+#[test]
+fn the_probe_tube_of_another_mover_does_not_stop_a_move() {
+    let [mut from, to] =
+        [(); 2].map(|()| Server::start(Target::Beanpole, ServerOptions::default()));
+    let command = move_command(&from.address(), &to.address());
+    let mut mover = Command::new("sh")
+        .args(["-c", r#"read -r _; exec "$0" "$@""#])
+        .arg(command.get_program())
+        .args(command.get_args())
+        .stdin(Stdio::piped())
+        .stdout(Stdio::null())
+        .spawn()
+        .expect("sh starts");
+    let (mut other, tube) = (from.connect(), format!("beanpole-move-{}", mover.id()));
+    other.expect_prefix(&format!("use {tube}"), "USING ");
+    other.ask(&format!("stats-tube {tube}")).expect("it serves");
+    // Closes its stdin, which lets it start.
+    assert!(mover.wait().expect("it ends").success());
 }
 
 #[test]

@@ -1,11 +1,12 @@
 //! Probes for the permission `work`, which `move` and `import` need to bury a job at the target.
 //!
-//! `watch` reveals it, except for `default`. For that tube, a client that may not watch [`tube`]
+//! `watch` reveals it, except for `default`. For that tube, a client that may not watch a new [`tube`]
 //! puts a [`job`] and tries to delete it.
 
 use bytes::Bytes;
 
 use beanpole_protocol::{Command, MOVER_TUBE, TubeName};
+use beanpole_system::random;
 
 /// Tells a beanpole that the connection is not a worker, and that its puts, including a probe, must not be coalesced.
 /// Only releases without that rule refuse it for lack of permission.
@@ -23,9 +24,9 @@ pub(crate) fn is_always_watchable(tube: &TubeName) -> bool {
     tube.as_str() == "default"
 }
 
-/// A tube that no other client uses.
+/// A new tube that no other client uses. The name is random, because processes in containers share their ids.
 pub(crate) fn tube() -> TubeName {
-    let name = format!("beanpole-move-{}", std::process::id());
+    let name = format!("beanpole-move-{}", random::number());
     TubeName::new(name.as_bytes()).expect("it has letters, digits and dashes")
 }
 

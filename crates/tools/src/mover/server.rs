@@ -127,10 +127,22 @@ impl Server {
     }
 
     /// The id of the cluster or single server, which beanpole 0.4.0 and later tell a declared mover.
+    /// Of an older server, the id of its process, which differs between members.
     pub(super) fn queue_id(&mut self) -> Result<Option<String>, MoveError> {
         self.ask_all(&probe::declaration())?;
-        let stats = self.permitted_fields(&Command::StatsTube(probe::marker()))?;
-        Ok(stats.map(|stats| stats.text("queue").to_owned()).filter(|id| !id.is_empty()))
+        match self.permitted_field(&Command::StatsTube(probe::marker()), "queue")? {
+            None => self.permitted_field(&Command::Stats, "id"),
+            id => Ok(id),
+        }
+    }
+
+    fn permitted_field(
+        &mut self,
+        command: &Command,
+        key: &str,
+    ) -> Result<Option<String>, MoveError> {
+        let fields = self.permitted_fields(command)?;
+        Ok(fields.map(|fields| fields.text(key).to_owned()).filter(|text| !text.is_empty()))
     }
 
     /// All tubes.
