@@ -1,18 +1,17 @@
 //! `beanpole move` between two servers.
 
 use std::io::{self, BufRead, BufReader, Write};
-use std::net::TcpListener;
+use std::net::{SocketAddr, TcpListener};
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
-use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::for_both;
 use crate::support::{
     Client, Cluster, Ended, PATIENCE, Relay, Server, ServerOptions, Target, agent_of,
-    cluster_command, cluster_of, member_at_level_4, run_to_end, tube_command,
+    cluster_command, cluster_of, member_at_level_4, run_to_end, tube_command, wait_until,
 };
 
 /// How many jobs are put while others are moved.
@@ -95,35 +94,49 @@ fn a_cluster_is_not_moved_to_its_distant_agent() {
 #[test]
 fn a_cluster_at_its_tube_limit_is_not_moved_to_itself() {
     let cluster = member_at_level_4();
-    let address = cluster.address(0).to_string();
+    let addresses = [cluster.address(0), Relay::distant(cluster.address(0)).address];
+    let [from, to] = addresses.map(|address| address.to_string());
     for limit in ["2", "1"] {
         let mut command = cluster_command(&cluster.data(0), &["limits", "--tubes", limit]);
         assert_eq!(run_to_end(&mut command).expect("it ends").code, Some(0));
-        let ended = run_move(&address, &address);
+        let ended = run_move(&from, &to);
         assert!(ended.stderr.contains("members of one cluster"), "{limit}: {ended:?}");
     }
 }
 
-/// 0.3.0 has no queue id, and refuses the probe tube to a client with narrow permissions.
 #[test]
 fn an_older_server_is_recognized_by_its_process_id() {
+    let server = older_server([7, 7]);
+    let ended = run_move(&server.to_string(), &Relay::distant(server).address.to_string());
+    assert!(ended.stderr.contains("are the same server"), "{ended:?}");
+}
+
+/// An agent can pass the two connections to different members.
+#[test]
+fn an_older_cluster_is_recognized_by_its_address() {
+    let agent = older_server([7, 8]).to_string();
+    let ended = run_move(&agent, &agent);
+    assert!(ended.stderr.contains("are the same server"), "{ended:?}");
+}
+
+/// Answers two connections as 0.3.0 does with narrow permissions: with a process id, but no queue id or probe tube.
+fn older_server(ids: [u8; 2]) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port is free");
-    let address = listener.local_addr().expect("it is bound").to_string();
+    let address = listener.local_addr().expect("it is bound");
     thread::spawn(move || {
-        for stream in listener.incoming().take(2).flatten() {
+        for (id, stream) in ids.into_iter().zip(listener.incoming().flatten()) {
             thread::spawn(move || {
                 for line in BufReader::new(&stream).lines().map_while(Result::ok) {
                     let reply = match line.as_str() {
-                        "stats" => "OK 11\r\n---\nid: 7f\n\r\n",
-                        _ => "UNKNOWN_COMMAND\r\n",
+                        "stats" => format!("OK 11\r\n---\nid: {id:02x}\n\r\n"),
+                        _ => "UNKNOWN_COMMAND\r\n".to_owned(),
                     };
                     (&stream).write_all(reply.as_bytes()).expect("the mover waits for it");
                 }
             });
         }
     });
-    let ended = run_move(&address, &address);
-    assert!(ended.stderr.contains("are the same server"), "{ended:?}");
+    address
 }
 
 #[test]
@@ -175,9 +188,7 @@ fn jobs_that_workers_take_during_a_move_are_to_be_deleted_at_the_source() {
     let (source, target) = (from.address(), relay.address.to_string());
     let ended = thread::scope(|scope| {
         let mover = scope.spawn(|| run_move(&source, &target));
-        while !relay.is_shut() && !mover.is_finished() {
-            thread::sleep(Duration::from_millis(1));
-        }
+        wait_until("the first put to arrive", PATIENCE, || relay.is_shut());
         for _ in 0..2 {
             worker.expect_prefix("reserve", "RESERVED ");
         }
@@ -315,7 +326,9 @@ fn check_move(from: Target, to: Target) {
     assert_eq!([body(next), body("kick 1"), body(next)], ["TIMED_OUT", "KICKED 1", "buried first"]);
     assert_eq!([body("kick 1"), body(next)], ["KICKED 1", "buried last"]);
     assert_eq!(body("peek-delayed"), "delayed");
-    let facts = body("stats-job 6");
+    let found = worker.ask("peek-delayed").expect("the server answers");
+    let id = found.split(' ').nth(1).expect("it has an id");
+    let facts = worker.ask(&format!("stats-job {id}")).expect("the server answers");
     for fact in ["state: delayed", "pri: 9", "ttr: 66"] {
         assert!(facts.lines().any(|line| line == fact), "{fact}: {facts}");
     }

@@ -11,8 +11,8 @@ use tempfile::TempDir;
 
 use super::scene::{import_command, server};
 use crate::support::{
-    Client, Ended, Relay, Server, ServerOptions, Target, Transport, agent_of, left_out, run_to_end,
-    tube_command,
+    Client, Ended, PATIENCE, Relay, Server, ServerOptions, Target, Transport, agent_of, left_out,
+    run_to_end, tube_command, wait_until,
 };
 
 const ALL: &str = "put=* work=* look=*";
@@ -246,6 +246,44 @@ fn move_leaves_no_copy_when_target_rules_refuse_and_can_be_repeated() {
     to.tube("set mail.out max_jobs=");
     expect(&from.move_to(&to), 0, "");
     assert_eq!([from.states(), to.states()], ["", "reserved buried buried"]);
+}
+
+#[test]
+fn jobs_that_are_retried_after_a_refused_move_arrive() {
+    let (from, mut to) = (Restricted::with_buried(ALL), Restricted::new(ALL));
+    let _worker = to.saturate();
+    expect(&from.move_to(&to), 1, "max_reserved");
+    from.tube("retry mail.out --yes");
+    expect(&from.move_to(&to), 0, "");
+    assert_eq!([from.states(), to.states()], ["", "reserved ready ready"]);
+}
+
+#[test]
+fn a_copy_that_the_target_refuses_to_bury_waits_for_the_repetition() {
+    for (is_retried, state) in [(false, "buried"), (true, "delayed")] {
+        let (from, mut to) = (Restricted::new(ALL), Restricted::new(ALL));
+        from.tube(&format!("put mail.out {}", "x".repeat(40_000)));
+        from.tube("bury mail.out --yes");
+        to.tube("set mail.out max_reserved=1");
+        to.tube("put mail.out held --ttr 1h");
+        let mut worker = to.server.connect();
+        // It passes the probes, and holds up the put of the large job.
+        let relay = Relay::to(to.server.address().parse().unwrap(), 5_000);
+        let ended = thread::scope(|scope| {
+            let mover = scope.spawn(|| from.move_with(&["--to", &relay.address.to_string()]));
+            wait_until("the put to arrive", PATIENCE, || relay.is_shut());
+            worker.expect_prefix("reserve-job 1", "RESERVED ");
+            relay.open();
+            mover.join().expect("it ends")
+        });
+        expect(&ended, 1, "has delayed copies of buried jobs: 1.");
+        to.tube("set mail.out max_reserved=");
+        if is_retried {
+            from.tube("retry mail.out --yes");
+        }
+        expect(&from.move_to(&to), 0, "");
+        assert_eq!([from.states(), to.states()], ["", &format!("reserved {state}")]);
+    }
 }
 
 #[test]

@@ -152,7 +152,7 @@ impl Target<'_> {
         let id = inserted(&self.request(probe::job()).await?.await?)?;
         match line(&self.request(Command::Delete(id)).await?.await?).as_str() {
             "DELETED" => Ok(()),
-            reply => Err(ImportError::Refused(format!("{reply} ({})", probe::leftover(id)))),
+            reply => Err(ImportError::Refused(format!("{reply} ({})", probe::leftover(tube, id)))),
         }
     }
 

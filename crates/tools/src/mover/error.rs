@@ -54,7 +54,7 @@ fn advice(command: CommandName, reply: &str) -> &'static str {
             "Raise the tube's max_jobs, or free memory or disk space"
         }
         (CommandName::ReserveJob, "OUT_OF_MEMORY") => {
-            "Raise the tube's max_reserved, or stop its workers"
+            "Raise the tube's max_reserved or `cluster limits --held`, or stop its workers"
         }
         (CommandName::ReserveJob, "UNKNOWN_COMMAND") => "Upgrade beanstalkd to 1.12 or newer",
         (_, "UNKNOWN_COMMAND" | "NOT_FOUND") => {

@@ -6,6 +6,7 @@
 //! Servers answer `NOT_FOUND` when a permission is missing, so that reply never proves that a job is gone.
 
 mod error;
+mod hand_over;
 mod job;
 mod oversized;
 pub(crate) mod probe;
@@ -22,7 +23,7 @@ use self::oversized::SizeCheck;
 use self::same_queue::is_same_queue;
 use self::server::Server;
 use crate::plain::ClientPorts;
-use beanpole_protocol::{Command, MOVER_TUBE, PutKey, Reply, TubeName};
+use beanpole_protocol::{Command, PutKey, Reply, TubeName};
 use beanpole_system::clock::{Clock, SystemClock};
 use beanpole_system::stderr;
 
@@ -80,7 +81,7 @@ impl Order<'_> {
         let mut to = Server::connect(&self.to)?;
         // Fails for a client without `look`, before anything else does.
         let process = from.fields(&Command::Stats)?.text("id").to_owned();
-        if is_same_queue(&mut from, &mut to)? {
+        if self.from.name == self.to.name || is_same_queue(&mut from, &mut to)? {
             return Err(MoveError::Same);
         }
         if !is_json {
@@ -206,7 +207,8 @@ impl Mover<'_> {
             self.prepare(tube, &peek, count)?;
             loop {
                 let mut jobs = Vec::new();
-                let moving = self.take(tube, &peek, &mut jobs).and_then(|()| self.hand_over(&jobs));
+                let moving =
+                    self.take(tube, &peek, &mut jobs).and_then(|()| self.hand_over(tube, &jobs));
                 if let Err(error) = moving {
                     // Else they would all be ready when the connection ends. Those that were moved are gone.
                     let _ =
@@ -227,7 +229,7 @@ impl Mover<'_> {
         self.from.use_tube(tube)?;
         self.to.use_tube(tube)?;
         if *peek == Command::PeekBuried {
-            self.to.require_work(tube)?;
+            self.to.require_reservation(tube)?;
         }
         for _ in 0..ATTEMPTS_MAX {
             if matches!(self.from.ask(peek)?, Reply::Found { .. })
@@ -288,84 +290,11 @@ impl Mover<'_> {
         Ok(())
     }
 
-    /// Puts jobs at the target, and deletes those at the source that have arrived in the right state.
-    fn hand_over(&mut self, jobs: &[Taken]) -> Result<(), MoveError> {
-        let puts: Vec<_> = jobs.iter().flat_map(|job| [self.key(job), job.put()]).collect();
-        let replies = self.to.ask_all(&puts)?;
-        let (mut buried, mut arrived, mut refusal) = (Vec::new(), Vec::new(), None);
-        for (job, replies) in jobs.iter().zip(replies.chunks(2)) {
-            match &replies[1] {
-                Reply::Inserted(copy) if job.is_buried => buried.push((job, *copy)),
-                Reply::Inserted(_) => arrived.push(job.id),
-                reply => refusal = Some(self.to.refused(&job.put(), reply)),
-            }
-        }
-        let buries: Vec<_> = buried.iter().flat_map(|(job, copy)| job.bury(*copy)).collect();
-        let replies = self.to.ask_all(&buries)?;
-        for ((job, copy), replies) in buried.into_iter().zip(replies.chunks(2)) {
-            let outcome = match replies[0] {
-                // The key belongs to a copy that is gone: an earlier attempt may have withdrawn it.
-                Reply::NotFound => self.put_buried_without_key(job),
-                _ => self.withdraw_unless_buried(copy, replies),
-            };
-            match outcome {
-                Ok(()) => arrived.push(job.id),
-                Err(error @ MoveError::Refused { .. }) => refusal = Some(error),
-                Err(error) => return Err(error),
-            }
-        }
-        let deletes: Vec<_> = arrived.iter().copied().map(Command::Delete).collect();
-        let mut twice = None;
-        for (id, reply) in arrived.into_iter().zip(self.from.ask_all(&deletes)?) {
-            match reply {
-                Reply::Deleted => {}
-                Reply::NotFound if twice.is_none() => twice = Some(MoveError::Twice { id }),
-                Reply::NotFound => {
-                    stderr::print(&format!("warning: {}\n", MoveError::Twice { id }))
-                }
-                reply => return Err(self.from.refused(&Command::Delete(id), &reply)),
-            }
-        }
-        twice.or(refusal).map_or(Ok(()), Err)
-    }
-
-    fn put_buried_without_key(&mut self, job: &Taken) -> Result<(), MoveError> {
-        match self.to.ask(&job.put())? {
-            Reply::Inserted(copy) => {
-                let replies = self.to.ask_all(&job.bury(copy))?;
-                self.withdraw_unless_buried(copy, &replies)
-            }
-            reply => Err(self.to.refused(&job.put(), &reply)),
-        }
-    }
-
-    /// Checks the replies to [`Taken::bury`]. A copy that stayed delayed would later go to a worker.
-    fn withdraw_unless_buried(&mut self, copy: u64, replies: &[Reply]) -> Result<(), MoveError> {
-        let error = match replies {
-            [_, Reply::Buried] => return Ok(()),
-            [Reply::Reserved { .. }, reply] => {
-                self.to.refused(&Command::Bury { id: copy, priority: 0 }, reply)
-            }
-            _ => self.to.refused(&Command::ReserveJob(copy), &replies[0]),
-        };
-        self.to.ask(&Command::Delete(copy))?;
-        Err(error)
-    }
-
     /// Whether the source has jobs left, and tubes that `list-tubes` hides from this client.
     fn may_have_hidden_jobs(&mut self) -> Result<bool, MoveError> {
         let stats = self.from.fields(&Command::Stats)?;
         let has_jobs = STATES.iter().any(|(_, count)| stats.number(count) > 0);
         Ok(has_jobs && stats.number("current-tubes") > self.from.tubes()?.len() as u64)
-    }
-
-    /// The key of a put, so that it comes once if the command is repeated. A beanstalkd does not know keys.
-    fn key(&self, job: &Taken) -> Command {
-        let letters = self.origin.chars().filter(char::is_ascii_alphanumeric).take(32);
-        let key = format!("{MOVER_TUBE}/{}/{}", String::from_iter(letters), job.id);
-        Command::Key(
-            PutKey::new(key.as_bytes()).expect("it has letters, digits, dashes and slashes"),
-        )
     }
 
     /// The sum of these statistics over the tubes of the source.

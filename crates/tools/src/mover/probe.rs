@@ -1,7 +1,6 @@
 //! Probes for the permission `work`, which `move` and `import` need to bury a job at the target.
 //!
-//! `watch` reveals it, except for `default`. For that tube, a client that may not watch a new [`tube`]
-//! puts a [`job`] and tries to delete it.
+//! `watch` reveals it, except for `default`. For that tube, a client puts a [`job`] and tries to delete it.
 
 use bytes::Bytes;
 
@@ -36,6 +35,6 @@ pub(crate) fn job() -> Command {
 }
 
 /// Tells the operator of a [`job`] that could not be deleted.
-pub(crate) fn leftover(id: u64) -> String {
-    format!("tube default; delete the empty probe job {id}")
+pub(crate) fn leftover(tube: &TubeName, id: u64) -> String {
+    format!("tube {tube}; delete the empty probe job {id}")
 }

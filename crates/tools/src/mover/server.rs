@@ -57,8 +57,10 @@ impl Server {
         }
     }
 
-    /// Fails without the permission `work` for the tube in use, which `watch` reveals.
-    pub(super) fn require_work(&mut self, tube: &TubeName) -> Result<(), MoveError> {
+    /// Fails unless a job of the tube in use can be reserved now, which burying needs. Leaves no job behind
+    /// unless it says so.
+    pub(super) fn require_reservation(&mut self, tube: &TubeName) -> Result<(), MoveError> {
+        // Without the permission `work`, the probe could not be deleted.
         if !self.may_watch(tube)? {
             return Err(self.refused_in(
                 tube,
@@ -66,15 +68,17 @@ impl Server {
                 &Reply::UnknownCommand,
             ));
         }
-        if !probe::is_always_watchable(tube) || self.may_watch(&probe::tube())? {
-            return Ok(());
-        }
-        match self.ask(&probe::job())? {
-            Reply::Inserted(id) => match self.ask(&Command::Delete(id))? {
-                Reply::Deleted => Ok(()),
-                reply => Err(self.refused_with(&probe::leftover(id), &Command::Delete(id), &reply)),
-            },
-            reply => Err(self.refused(&probe::job(), &reply)),
+        let id = match self.ask(&probe::job())? {
+            Reply::Inserted(id) => id,
+            reply => return Err(self.refused_in(tube, &probe::job(), &reply)),
+        };
+        let commands = [Command::ReserveJob(id), Command::Delete(id)];
+        match &self.ask_all(&commands)?[..] {
+            [Reply::Reserved { .. }, Reply::Deleted] => Ok(()),
+            [reply, Reply::Deleted] => Err(self.refused_in(tube, &commands[0], reply)),
+            replies => {
+                Err(self.refused_with(&probe::leftover(tube, id), &commands[1], &replies[1]))
+            }
         }
     }
 

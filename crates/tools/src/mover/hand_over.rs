@@ -1,0 +1,104 @@
+//! Transfers a batch of reserved jobs, so that a repeated command neither loses nor duplicates one.
+
+use super::Mover;
+use super::error::MoveError;
+use super::job::Taken;
+use beanpole_protocol::{Command, MOVER_TUBE, PutKey, Reply, TubeName};
+use beanpole_system::stderr;
+
+impl Mover<'_> {
+    /// Puts jobs at the target, and deletes those at the source that have arrived in the right state.
+    ///
+    /// A copy with a key is never deleted. The key would outlive it, and a repeated put would succeed without a job.
+    pub(super) fn hand_over(&mut self, tube: &TubeName, jobs: &[Taken]) -> Result<(), MoveError> {
+        if jobs.iter().any(|job| job.is_buried) {
+            self.to.require_reservation(tube)?;
+        }
+        let puts: Vec<_> = jobs.iter().flat_map(|job| [self.key(job), job.put()]).collect();
+        let replies = self.to.ask_all(&puts)?;
+        let (mut buried, mut arrived, mut refusal) = (Vec::new(), Vec::new(), None);
+        for (job, replies) in jobs.iter().zip(replies.chunks(2)) {
+            match &replies[1] {
+                Reply::Inserted(copy) if job.is_buried => {
+                    buried.push((job, *copy, replies[0] == Reply::Keyed));
+                }
+                Reply::Inserted(_) => arrived.push(job.id),
+                reply => refusal = Some(self.to.refused(&job.put(), reply)),
+            }
+        }
+        let buries: Vec<_> = buried.iter().flat_map(|(job, copy, _)| job.bury(*copy)).collect();
+        let replies = self.to.ask_all(&buries)?;
+        let mut delayed = 0;
+        for ((job, copy, has_key), replies) in buried.into_iter().zip(replies.chunks(2)) {
+            let outcome = match replies[0] {
+                // The key belongs to a copy that is gone: an operator may have deleted it after an earlier attempt.
+                Reply::NotFound => self.put_buried_without_key(job),
+                _ if has_key => self.require_buried(copy, replies).inspect_err(|_| delayed += 1),
+                _ => self.withdraw_unless_buried(copy, replies),
+            };
+            match outcome {
+                Ok(()) => arrived.push(job.id),
+                Err(error @ MoveError::Refused { .. }) => refusal = Some(error),
+                Err(error) => return Err(error),
+            }
+        }
+        if delayed > 0 {
+            stderr::print(&format!(
+                "warning: tube {tube} at the target has delayed copies of buried jobs: {delayed}. Do not \
+                 delete them. Repeat the command within ten minutes to bury them, or workers will get them\n"
+            ));
+        }
+        let deletes: Vec<_> = arrived.iter().copied().map(Command::Delete).collect();
+        let mut twice = None;
+        for (id, reply) in arrived.into_iter().zip(self.from.ask_all(&deletes)?) {
+            match reply {
+                Reply::Deleted => {}
+                Reply::NotFound if twice.is_none() => twice = Some(MoveError::Twice { id }),
+                Reply::NotFound => {
+                    stderr::print(&format!("warning: {}\n", MoveError::Twice { id }))
+                }
+                reply => return Err(self.from.refused(&Command::Delete(id), &reply)),
+            }
+        }
+        twice.or(refusal).map_or(Ok(()), Err)
+    }
+
+    fn put_buried_without_key(&mut self, job: &Taken) -> Result<(), MoveError> {
+        match self.to.ask(&job.put())? {
+            Reply::Inserted(copy) => {
+                let replies = self.to.ask_all(&job.bury(copy))?;
+                self.withdraw_unless_buried(copy, &replies)
+            }
+            reply => Err(self.to.refused(&job.put(), &reply)),
+        }
+    }
+
+    /// No repetition finds a copy without a key, so one that stayed delayed would later go to a worker.
+    fn withdraw_unless_buried(&mut self, copy: u64, replies: &[Reply]) -> Result<(), MoveError> {
+        let outcome = self.require_buried(copy, replies);
+        if outcome.is_err() {
+            self.to.ask(&Command::Delete(copy))?;
+        }
+        outcome
+    }
+
+    /// Checks the replies to [`Taken::bury`].
+    fn require_buried(&self, copy: u64, replies: &[Reply]) -> Result<(), MoveError> {
+        match replies {
+            [_, Reply::Buried] => Ok(()),
+            [Reply::Reserved { .. }, reply] => {
+                Err(self.to.refused(&Command::Bury { id: copy, priority: 0 }, reply))
+            }
+            _ => Err(self.to.refused(&Command::ReserveJob(copy), &replies[0])),
+        }
+    }
+
+    /// The key of a put, so that it comes once if the command is repeated. A beanstalkd does not know keys.
+    fn key(&self, job: &Taken) -> Command {
+        let letters = self.origin.chars().filter(char::is_ascii_alphanumeric).take(32);
+        let key = format!("{MOVER_TUBE}/{}/{}", String::from_iter(letters), job.id);
+        Command::Key(
+            PutKey::new(key.as_bytes()).expect("it has letters, digits, dashes and slashes"),
+        )
+    }
+}
