@@ -259,31 +259,44 @@ fn jobs_that_are_retried_after_a_refused_move_arrive() {
 }
 
 #[test]
-fn a_copy_that_the_target_refuses_to_bury_waits_for_the_repetition() {
-    for (is_retried, state) in [(false, "buried"), (true, "delayed")] {
-        let (from, mut to) = (Restricted::new(ALL), Restricted::new(ALL));
-        from.tube(&format!("put mail.out {}", "x".repeat(40_000)));
-        from.tube("bury mail.out --yes");
-        to.tube("set mail.out max_reserved=1");
-        to.tube("put mail.out held --ttr 1h");
-        let mut worker = to.server.connect();
-        // It passes the probes, and holds up the put of the large job.
-        let relay = Relay::to(to.server.address().parse().unwrap(), 5_000);
-        let ended = thread::scope(|scope| {
-            let mover = scope.spawn(|| from.move_with(&["--to", &relay.address.to_string()]));
-            wait_until("the put to arrive", PATIENCE, || relay.is_shut());
-            worker.expect_prefix("reserve-job 1", "RESERVED ");
-            relay.open();
-            mover.join().expect("it ends")
-        });
-        expect(&ended, 1, "has delayed copies of buried jobs: 1.");
-        to.tube("set mail.out max_reserved=");
-        if is_retried {
-            from.tube("retry mail.out --yes");
-        }
-        expect(&from.move_to(&to), 0, "");
-        assert_eq!([from.states(), to.states()], ["", &format!("reserved {state}")]);
+fn a_job_that_the_target_refuses_to_bury_arrives_once_and_is_named() {
+    let (from, mut to) = (Restricted::new(ALL), Restricted::new(ALL));
+    from.tube(&format!("put mail.out {}", "x".repeat(40_000)));
+    from.tube("bury mail.out --yes");
+    to.tube("set mail.out max_reserved=1");
+    to.tube("put mail.out held --ttr 1h");
+    let mut worker = to.server.connect();
+    // It passes the probes, and holds up the put of the large job.
+    let relay = Relay::to(to.server.address().parse().unwrap(), 5_000);
+    let ended = thread::scope(|scope| {
+        let mover = scope.spawn(|| from.move_with(&["--to", &relay.address.to_string()]));
+        wait_until("the put to arrive", PATIENCE, || relay.is_shut());
+        worker.expect_prefix("reserve-job 1", "RESERVED ");
+        relay.open();
+        mover.join().expect("it ends")
+    });
+    expect(&ended, 1, "were moved, but not buried");
+    assert_eq!([from.states(), to.states()], ["", "reserved delayed"]);
+    let (_, advice) = ended.stderr.split_once("at the target: beanpole tube ").expect("a command");
+    to.tube(advice.lines().next().expect("it has a line"));
+    assert_eq!(to.states(), "reserved buried");
+}
+
+#[test]
+fn a_move_is_repeated_although_its_copies_have_filled_the_target() {
+    let (mut from, mut to) = (Restricted::with_buried(ALL), Restricted::new(ALL));
+    to.tube("set mail.out max_jobs=2");
+    // The puts of an attempt that ended before it buried them.
+    let stats = from.server.connect().ask("stats").expect("it serves");
+    let origin = stats.lines().find_map(|line| line.strip_prefix("id: ")).expect("it has an id");
+    let mut mover = to.server.connect();
+    mover.expect_prefix("use mail.out", "USING ");
+    for (id, body) in [(1, b"a"), (2, b"b")] {
+        mover.expect_prefix(&format!("key beanpole-move/{origin}/{id}"), "KEYED");
+        mover.put("0 600 60", body).expect("it serves");
     }
+    expect(&from.move_to(&to), 0, "");
+    assert_eq!([from.states(), to.states()], ["", "buried buried"]);
 }
 
 #[test]

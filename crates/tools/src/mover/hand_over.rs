@@ -7,13 +7,11 @@ use beanpole_protocol::{Command, MOVER_TUBE, PutKey, Reply, TubeName};
 use beanpole_system::stderr;
 
 impl Mover<'_> {
-    /// Puts jobs at the target, and deletes those at the source that have arrived in the right state.
+    /// Puts jobs at the target, and deletes those at the source that have arrived.
     ///
-    /// A copy with a key is never deleted. The key would outlive it, and a repeated put would succeed without a job.
+    /// A copy with a key has arrived, even if it cannot be buried. The key would outlive a deleted copy, and a
+    /// repeated put would succeed without a job.
     pub(super) fn hand_over(&mut self, tube: &TubeName, jobs: &[Taken]) -> Result<(), MoveError> {
-        if jobs.iter().any(|job| job.is_buried) {
-            self.to.require_reservation(tube)?;
-        }
         let puts: Vec<_> = jobs.iter().flat_map(|job| [self.key(job), job.put()]).collect();
         let replies = self.to.ask_all(&puts)?;
         let (mut buried, mut arrived, mut refusal) = (Vec::new(), Vec::new(), None);
@@ -28,12 +26,18 @@ impl Mover<'_> {
         }
         let buries: Vec<_> = buried.iter().flat_map(|(job, copy, _)| job.bury(*copy)).collect();
         let replies = self.to.ask_all(&buries)?;
-        let mut delayed = 0;
+        let mut delayed = Vec::new();
         for ((job, copy, has_key), replies) in buried.into_iter().zip(replies.chunks(2)) {
             let outcome = match replies[0] {
                 // The key belongs to a copy that is gone: an operator may have deleted it after an earlier attempt.
                 Reply::NotFound => self.put_buried_without_key(job),
-                _ if has_key => self.require_buried(copy, replies).inspect_err(|_| delayed += 1),
+                _ if has_key => {
+                    if let Err(error) = self.require_buried(copy, replies) {
+                        delayed.push(copy.to_string());
+                        refusal = Some(error);
+                    }
+                    Ok(())
+                }
                 _ => self.withdraw_unless_buried(copy, replies),
             };
             match outcome {
@@ -42,10 +46,11 @@ impl Mover<'_> {
                 Err(error) => return Err(error),
             }
         }
-        if delayed > 0 {
+        if !delayed.is_empty() {
             stderr::print(&format!(
-                "warning: tube {tube} at the target has delayed copies of buried jobs: {delayed}. Do not \
-                 delete them. Repeat the command within ten minutes to bury them, or workers will get them\n"
+                "warning: buried jobs of tube {tube} were moved, but not buried. They become ready in ten \
+                 minutes, unless you run this at the target: beanpole tube bury --yes --id {}\n",
+                delayed.join(",")
             ));
         }
         let deletes: Vec<_> = arrived.iter().copied().map(Command::Delete).collect();

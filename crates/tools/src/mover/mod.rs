@@ -206,6 +206,12 @@ impl Mover<'_> {
         for (peek, count) in STATES.into_iter().filter(|(_, count)| stats.number(count) > 0) {
             self.prepare(tube, &peek, count)?;
             loop {
+                // Before any job is reserved, so that a refusal changes nothing and the probe uses up no TTR.
+                if peek == Command::PeekBuried
+                    && matches!(self.from.ask(&peek)?, Reply::Found { .. })
+                {
+                    self.to.require_reservation(tube)?;
+                }
                 let mut jobs = Vec::new();
                 let moving =
                     self.take(tube, &peek, &mut jobs).and_then(|()| self.hand_over(tube, &jobs));
@@ -224,13 +230,10 @@ impl Mover<'_> {
         Ok(moved)
     }
 
-    /// Selects the tube at both ends, and checks the permissions for jobs of one state.
+    /// Selects the tube at both ends, and checks the source's permission for jobs of one state.
     fn prepare(&mut self, tube: &TubeName, peek: &Command, count: &str) -> Result<(), MoveError> {
         self.from.use_tube(tube)?;
         self.to.use_tube(tube)?;
-        if *peek == Command::PeekBuried {
-            self.to.require_reservation(tube)?;
-        }
         for _ in 0..ATTEMPTS_MAX {
             if matches!(self.from.ask(peek)?, Reply::Found { .. })
                 || self.from.fields(&Command::StatsTube(tube.clone()))?.number(count) == 0

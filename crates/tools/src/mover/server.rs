@@ -57,8 +57,7 @@ impl Server {
         }
     }
 
-    /// Fails unless a job of the tube in use can be reserved now, which burying needs. Leaves no job behind
-    /// unless it says so.
+    /// Fails unless a job of the tube in use can be reserved now, which burying needs.
     pub(super) fn require_reservation(&mut self, tube: &TubeName) -> Result<(), MoveError> {
         // Without the permission `work`, the probe could not be deleted.
         if !self.may_watch(tube)? {
@@ -70,6 +69,8 @@ impl Server {
         }
         let id = match self.ask(&probe::job())? {
             Reply::Inserted(id) => id,
+            // A full tube still accepts repeated puts, and refuses the others itself.
+            Reply::OutOfMemory => return Ok(()),
             reply => return Err(self.refused_in(tube, &probe::job(), &reply)),
         };
         let commands = [Command::ReserveJob(id), Command::Delete(id)];
