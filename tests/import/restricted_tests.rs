@@ -259,27 +259,37 @@ fn jobs_that_are_retried_after_a_refused_move_arrive() {
 }
 
 #[test]
-fn a_job_that_the_target_refuses_to_bury_arrives_once_and_is_named() {
-    let (from, mut to) = (Restricted::new(ALL), Restricted::new(ALL));
-    from.tube(&format!("put mail.out {}", "x".repeat(40_000)));
+fn jobs_that_the_target_refuses_to_bury_arrive_once_and_are_named() {
+    // More than one command can name.
+    const JOBS: usize = 150;
+    let (mut from, mut to) = (Restricted::new(ALL), Restricted::new(ALL));
+    let mut producer = from.server.connect();
+    producer.expect_prefix("use mail.out", "USING ");
+    for _ in 0..JOBS {
+        producer.put("0 0 600", &[b'x'; 300]).expect("it serves");
+    }
     from.tube("bury mail.out --yes");
     to.tube("set mail.out max_reserved=1");
     to.tube("put mail.out held --ttr 1h");
     let mut worker = to.server.connect();
-    // It passes the probes, and holds up the put of the large job.
+    // It passes the probes, and holds up the batch of puts.
     let relay = Relay::to(to.server.address().parse().unwrap(), 5_000);
     let ended = thread::scope(|scope| {
         let mover = scope.spawn(|| from.move_with(&["--to", &relay.address.to_string()]));
-        wait_until("the put to arrive", PATIENCE, || relay.is_shut());
+        wait_until("the first puts to arrive", PATIENCE, || relay.is_shut());
         worker.expect_prefix("reserve-job 1", "RESERVED ");
         relay.open();
         mover.join().expect("it ends")
     });
     expect(&ended, 1, "were moved, but not buried");
-    assert_eq!([from.states(), to.states()], ["", "reserved delayed"]);
-    let (_, advice) = ended.stderr.split_once("at the target: beanpole tube ").expect("a command");
-    to.tube(advice.lines().next().expect("it has a line"));
-    assert_eq!(to.states(), "reserved buried");
+    assert_eq!(from.states(), "");
+    for (_, advice) in ended.stderr.lines().filter_map(|it| it.split_once(": beanpole tube ")) {
+        to.tube(advice);
+    }
+    let stats = worker.ask("stats-tube mail.out").expect("it serves");
+    for line in [format!("current-jobs-buried: {JOBS}\n"), "current-jobs-delayed: 0\n".to_owned()] {
+        assert!(stats.contains(&line), "{stats}");
+    }
 }
 
 #[test]

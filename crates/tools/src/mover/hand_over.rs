@@ -3,6 +3,7 @@
 use super::Mover;
 use super::error::MoveError;
 use super::job::Taken;
+use beanpole_protocol::admin::PAGE_MAX;
 use beanpole_protocol::{Command, MOVER_TUBE, PutKey, Reply, TubeName};
 use beanpole_system::stderr;
 
@@ -46,11 +47,11 @@ impl Mover<'_> {
                 Err(error) => return Err(error),
             }
         }
-        if !delayed.is_empty() {
+        for ids in delayed.chunks(PAGE_MAX) {
             stderr::print(&format!(
                 "warning: buried jobs of tube {tube} were moved, but not buried. They become ready in ten \
                  minutes, unless you run this at the target: beanpole tube bury --yes --id {}\n",
-                delayed.join(",")
+                ids.join(",")
             ));
         }
         let deletes: Vec<_> = arrived.iter().copied().map(Command::Delete).collect();

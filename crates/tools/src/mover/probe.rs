@@ -29,7 +29,7 @@ pub(crate) fn tube() -> TubeName {
     TubeName::new(name.as_bytes()).expect("it has letters, digits and dashes")
 }
 
-/// An empty job that never becomes ready.
+/// An empty job whose delay never ends.
 pub(crate) fn job() -> Command {
     Command::Put { priority: u32::MAX, delay: u32::MAX, ttr: 1, body: Bytes::new() }
 }
