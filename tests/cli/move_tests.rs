@@ -66,9 +66,12 @@ fn jobs_come_once_when_they_are_moved_while_clients_work() {
 #[test]
 fn a_server_is_not_moved_to_itself() {
     let server = Server::start(Target::Beanpole, ServerOptions::default());
-    let ended = move_jobs(&server, &server);
-    assert_eq!(ended.code, Some(1));
-    assert!(ended.stderr.contains("are the same server"), "{}", ended.stderr);
+    let relay = Relay::distant(server.address().parse().expect("an address"));
+    for to in [server.address(), relay.address.to_string()] {
+        let ended = run_move(&server.address(), &to);
+        assert_eq!(ended.code, Some(1), "{to}: {ended:?}");
+        assert!(ended.stderr.contains("are the same server"), "{to}: {ended:?}");
+    }
 }
 
 #[test]

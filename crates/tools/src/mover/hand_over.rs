@@ -1,4 +1,4 @@
-//! Transfers a batch of reserved jobs, so that a repeated command neither loses nor duplicates one.
+//! Transfers a batch of reserved jobs, with idempotency keys so that a failed command can be repeated.
 
 use super::Mover;
 use super::error::MoveError;
