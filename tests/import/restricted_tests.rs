@@ -127,6 +127,41 @@ fn move_checks_the_permission_for_the_default_tube() {
 }
 
 #[test]
+fn a_full_default_tube_does_not_hide_a_missing_permission() {
+    let (from, to) = (Restricted::with_buried(ALL), Restricted::new("put=* work=mail.*"));
+    from.tube("move mail.out --to default --yes");
+    to.tube("set default max_jobs=1");
+    to.tube("put default own");
+    let relay = Relay::until(to.server.address().parse().unwrap(), b"key ");
+    let ended = thread::scope(|scope| {
+        let mover = scope.spawn(|| from.move_with(&["--to", &relay.address.to_string()]));
+        wait_until("the first put", PATIENCE, || relay.is_shut() || mover.is_finished());
+        to.tube("set default max_jobs=10");
+        relay.open();
+        mover.join().expect("it ends")
+    });
+    assert_eq!([from.states(), to.states()], ["buried buried", "ready"]);
+    expect(&ended, 1, "Raise the tube's max_jobs");
+}
+
+#[test]
+fn a_slow_probe_does_not_reach_a_worker() {
+    let (from, mut to) = (Restricted::with_buried(ALL), Restricted::new(ALL));
+    let mut worker = to.server.connect();
+    worker.expect_prefix("watch mail.out", "WATCHING ");
+    let relay = Relay::until(to.server.address().parse().unwrap(), b"delete ");
+    let (reply, ended) = thread::scope(|scope| {
+        let mover = scope.spawn(|| from.move_with(&["--to", &relay.address.to_string()]));
+        wait_until("the probe to be reserved", PATIENCE, || relay.is_shut());
+        let reply = worker.ask("reserve-with-timeout 2");
+        relay.open();
+        (reply.expect("it serves"), mover.join().expect("it ends"))
+    });
+    assert_eq!(reply.trim_end(), "TIMED_OUT");
+    expect(&ended, 0, "");
+}
+
+#[test]
 fn move_empties_a_limited_pool_and_loses_no_job_to_coalescing() {
     let (from, to) = (Restricted::new(ALL), Restricted::new("put=mail.*"));
     for line in ["set mail.* pool=mail rate=1/h", "put mail.out a", "put mail.out b"] {
@@ -309,23 +344,41 @@ fn a_move_is_repeated_although_its_copies_have_filled_the_target() {
     assert_eq!([from.states(), to.states()], ["", "buried buried"]);
 }
 
-#[test]
-fn import_buries_jobs_or_fails_with_the_cause() {
+/// A binlog with one buried job, or `None` if beanstalkd is not installed.
+fn binlog_with_buried(tube: &str) -> Option<TempDir> {
     if Target::Beanstalkd.program().is_none() {
-        return left_out("an import with limited permissions: beanstalkd is not installed");
+        left_out("an import with limited permissions: beanstalkd is not installed");
+        return None;
     }
     let binlog = tempfile::tempdir().expect("a temporary directory can be made");
     let mut beanstalkd = server(Target::Beanstalkd, binlog.path(), &["-s", "65536"]);
     let mut client = beanstalkd.connect();
-    for command in [&format!("use {TUBE}"), "put 0 0 60 1\r\na", "reserve-job 1", "bury 1 0"] {
+    for command in [&format!("use {tube}"), "put 0 0 60 1\r\na", "reserve-job 1", "bury 1 0"] {
         client.ask(command).expect("it serves");
     }
-    drop(beanstalkd);
-    let import = |to: &Restricted| {
-        let mut command = import_command(binlog.path());
-        command.args(["--to", &to.server.address()]).current_dir(to.dir.path());
-        run_to_end(&mut command).expect("the import ends")
-    };
+    Some(binlog)
+}
+
+fn run_import(binlog: &TempDir, to: &Restricted) -> Ended {
+    let mut command = import_command(binlog.path());
+    command.args(["--to", &to.server.address()]).current_dir(to.dir.path());
+    run_to_end(&mut command).expect("the import ends")
+}
+
+#[test]
+fn import_checks_the_permission_for_the_default_tube() {
+    let Some(binlog) = binlog_with_buried("default") else { return };
+    let to = Restricted::new("put=* work=beanpole-move-*");
+    expect(&run_import(&binlog, &to), 1, "(tube default");
+    let to = Restricted::new("put=default work=default");
+    expect(&run_import(&binlog, &to), 0, "");
+    assert_eq!(to.states(), "buried");
+}
+
+#[test]
+fn import_buries_jobs_or_fails_with_the_cause() {
+    let Some(binlog) = binlog_with_buried(TUBE) else { return };
+    let import = |to: &Restricted| run_import(&binlog, to);
     for permissions in ["put=*", "put=other"] {
         let to = Restricted::new(permissions);
         expect(&import(&to), 1, "(tube mail.out). Grant the permission");

@@ -15,15 +15,25 @@ pub(crate) struct Relay {
 
 impl Relay {
     pub(crate) fn to(target: SocketAddr, bytes: usize) -> Self {
-        Self::start(target, bytes, Duration::ZERO)
+        Self::start(target, bytes, Duration::ZERO, None)
+    }
+
+    /// One that stops before the first occurrence of a word in each connection, even within a write.
+    pub(crate) fn until(target: SocketAddr, word: &'static [u8]) -> Self {
+        Self::start(target, usize::MAX, Duration::ZERO, Some(word))
     }
 
     /// One that never stops, and delays requests for longer than a local command takes.
     pub(crate) fn distant(target: SocketAddr) -> Self {
-        Self::start(target, usize::MAX, Duration::from_millis(25))
+        Self::start(target, usize::MAX, Duration::from_millis(25), None)
     }
 
-    fn start(target: SocketAddr, bytes: usize, delay: Duration) -> Self {
+    fn start(
+        target: SocketAddr,
+        bytes: usize,
+        delay: Duration,
+        word: Option<&'static [u8]>,
+    ) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port is free");
         let address = listener.local_addr().expect("it is bound");
         let left = Arc::new(AtomicUsize::new(bytes));
@@ -34,10 +44,10 @@ impl Relay {
                 let back = (onward.try_clone(), stream.try_clone());
                 let (Ok(from), Ok(to)) = back else { continue };
                 thread::spawn(move || {
-                    pass(from, to, &AtomicUsize::new(usize::MAX), Duration::ZERO)
+                    pass(from, to, &AtomicUsize::new(usize::MAX), Duration::ZERO, None)
                 });
                 let left = Arc::clone(&left);
-                thread::spawn(move || pass(stream, onward, &left, delay));
+                thread::spawn(move || pass(stream, onward, &left, delay, word));
             }
         });
         relay
@@ -53,16 +63,31 @@ impl Relay {
 }
 
 /// Copies bytes until one side ends. Waits while `left` is 0.
-fn pass(mut from: TcpStream, mut to: TcpStream, left: &AtomicUsize, delay: Duration) {
+fn pass(
+    mut from: TcpStream,
+    mut to: TcpStream,
+    left: &AtomicUsize,
+    delay: Duration,
+    mut word: Option<&[u8]>,
+) {
     let mut buffer = [0; 16 * 1024];
     while let Ok(count @ 1..) = from.read(&mut buffer) {
         thread::sleep(delay);
+        let mut bytes = &buffer[..count];
+        if let Some(at) = word.and_then(|word| bytes.windows(word.len()).position(|it| it == word))
+        {
+            if to.write_all(&bytes[..at]).is_err() {
+                break;
+            }
+            (bytes, word) = (&bytes[at..], None);
+            left.store(0, Ordering::Relaxed);
+        }
         while left.load(Ordering::Relaxed) == 0 {
             thread::sleep(Duration::from_millis(1));
         }
         let less = |left: usize| Some(left.saturating_sub(count));
         let _ = left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, less);
-        if to.write_all(&buffer[..count]).is_err() {
+        if to.write_all(bytes).is_err() {
             break;
         }
     }

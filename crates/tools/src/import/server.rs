@@ -145,7 +145,7 @@ impl Target<'_> {
         if !self.may_watch(tube).await? {
             return Err(ImportError::Refused(format!("UNKNOWN_COMMAND (tube {tube})")));
         }
-        if !probe::is_always_watchable(tube) || self.may_watch(&probe::tube()).await? {
+        if !probe::is_always_watchable(tube) {
             return Ok(());
         }
         self.use_tube(tube).await?;

@@ -49,7 +49,9 @@ pub enum MoveError {
 fn advice(command: CommandName, reply: &str) -> &'static str {
     match (command, reply.split(' ').next().unwrap_or_default()) {
         (_, "JOB_TOO_BIG") => "Raise the job size limit (-z) of the target",
-        (_, "KEY_IN_USE") => "An earlier attempt put this job into another tube: wait ten minutes",
+        (_, "KEY_IN_USE") => {
+            "An earlier attempt may have put this job into another tube. Delete that copy, wait ten minutes"
+        }
         (CommandName::Put, "OUT_OF_MEMORY") => {
             "Raise the tube's max_jobs, or free memory or disk space"
         }

@@ -1,4 +1,6 @@
 //! Transfers a batch of reserved jobs, with idempotency keys so that a failed command can be repeated.
+//!
+//! docs/MIGRATION.md lists the cases in which a repetition still duplicates a job.
 
 use super::Mover;
 use super::error::MoveError;
@@ -49,8 +51,8 @@ impl Mover<'_> {
         }
         for ids in delayed.chunks(PAGE_MAX) {
             stderr::print(&format!(
-                "warning: buried jobs of tube {tube} were moved, but not buried. They become ready in ten \
-                 minutes, unless you run this at the target: beanpole tube bury --yes --id {}\n",
+                "warning: buried jobs of tube {tube} were moved, but not buried. They become ready within ten \
+                 minutes, so run this at the target now: beanpole tube bury --yes --id {}\n",
                 ids.join(",")
             ));
         }

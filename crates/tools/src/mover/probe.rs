@@ -24,14 +24,14 @@ pub(crate) fn is_always_watchable(tube: &TubeName) -> bool {
 }
 
 /// A new tube that no other client uses. The name is random, because processes in containers share their ids.
-pub(crate) fn tube() -> TubeName {
+pub(super) fn tube() -> TubeName {
     let name = format!("beanpole-move-{}", random::number());
     TubeName::new(name.as_bytes()).expect("it has letters, digits and dashes")
 }
 
-/// An empty job whose delay never ends.
+/// An empty job whose delay and TTR never end, so that no worker receives it.
 pub(crate) fn job() -> Command {
-    Command::Put { priority: u32::MAX, delay: u32::MAX, ttr: 1, body: Bytes::new() }
+    Command::Put { priority: u32::MAX, delay: u32::MAX, ttr: u32::MAX, body: Bytes::new() }
 }
 
 /// Tells the operator of a [`job`] that could not be deleted.

@@ -69,8 +69,9 @@ impl Server {
         }
         let id = match self.ask(&probe::job())? {
             Reply::Inserted(id) => id,
-            // A full tube still accepts repeated puts, and refuses the others itself.
-            Reply::OutOfMemory => return Ok(()),
+            // A full tube still accepts repeated puts, and refuses the others itself. Only a probe shows the
+            // permission for `default`.
+            Reply::OutOfMemory if !probe::is_always_watchable(tube) => return Ok(()),
             reply => return Err(self.refused_in(tube, &probe::job(), &reply)),
         };
         let commands = [Command::ReserveJob(id), Command::Delete(id)];
