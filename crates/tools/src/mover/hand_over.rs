@@ -52,7 +52,7 @@ impl Mover<'_> {
         for ids in delayed.chunks(PAGE_MAX) {
             stderr::print(&format!(
                 "warning: buried jobs of tube {tube} were moved, but not buried. They become ready within ten \
-                 minutes, so run this at the target now: beanpole tube bury --yes --id {}\n",
+                 minutes, so run this at the target now: beanpole tube bury '{tube}' --yes --id {}\n",
                 ids.join(",")
             ));
         }
