@@ -145,19 +145,21 @@ fn a_full_default_tube_does_not_hide_a_missing_permission() {
 }
 
 #[test]
-fn a_slow_probe_does_not_reach_a_worker() {
+fn a_slow_probe_does_not_reach_a_worker_and_its_reservation_ends() {
     let (from, mut to) = (Restricted::with_buried(ALL), Restricted::new(ALL));
     let mut worker = to.server.connect();
     worker.expect_prefix("watch mail.out", "WATCHING ");
     let relay = Relay::until(to.server.address().parse().unwrap(), b"delete ");
-    let (reply, ended) = thread::scope(|scope| {
+    let (reply, stats, ended) = thread::scope(|scope| {
         let mover = scope.spawn(|| from.move_with(&["--to", &relay.address.to_string()]));
         wait_until("the probe to be reserved", PATIENCE, || relay.is_shut());
         let reply = worker.ask("reserve-with-timeout 2");
+        let stats = worker.ask("stats-job 1");
         relay.open();
-        (reply.expect("it serves"), mover.join().expect("it ends"))
+        (reply.expect("it serves"), stats.expect("it serves"), mover.join().expect("it ends"))
     });
     assert_eq!(reply.trim_end(), "TIMED_OUT");
+    assert!(stats.contains("\nttr: 60\n"), "{stats}");
     expect(&ended, 0, "");
 }
 
@@ -380,21 +382,20 @@ fn import_checks_the_permission_for_the_default_tube() {
 #[test]
 fn import_buries_jobs_or_fails_with_the_cause() {
     let Some(binlog) = binlog_with_buried(TUBE) else { return };
-    let import = |to: &Restricted| run_import(&binlog, to);
     for permissions in ["put=*", "put=other"] {
         let to = Restricted::new(permissions);
-        expect(&import(&to), 1, "(tube mail.out). Grant the permission");
+        expect(&run_import(&binlog, &to), 1, "(tube mail.out). Grant the permission");
         assert_eq!(to.states(), "");
     }
     let to = Restricted::new("put=mail.* work=mail.*");
     to.tube("set mail.out coalesce=true");
     to.tube("put mail.out earlier");
-    expect(&import(&to), 0, "");
+    expect(&run_import(&binlog, &to), 0, "");
     assert_eq!(to.states(), "ready buried");
     let mut to = Restricted::new("put=mail.* work=mail.*");
     let _worker = to.saturate();
-    expect(&import(&to), 1, "job 2 in tube mail.out is not buried yet");
+    expect(&run_import(&binlog, &to), 1, "job 2 in tube mail.out is not buried yet");
     to.tube("set mail.out max_reserved=");
-    expect(&import(&to), 0, "");
+    expect(&run_import(&binlog, &to), 0, "");
     assert_eq!(to.states(), "reserved buried");
 }

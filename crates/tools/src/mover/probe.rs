@@ -7,6 +7,10 @@ use bytes::Bytes;
 use beanpole_protocol::{Command, MOVER_TUBE, TubeName};
 use beanpole_system::random;
 
+/// The probe's TTR in seconds. It outlasts a slow reply, so that no worker receives the probe. It is finite, because
+/// a connection that hangs would otherwise keep a slot of `max_reserved`.
+const TTR: u32 = 60;
+
 /// Tells a beanpole that the connection is not a worker, and that its puts, including a probe, must not be coalesced.
 /// Only releases without that rule refuse it for lack of permission.
 pub(crate) fn declaration() -> [Command; 2] {
@@ -29,9 +33,9 @@ pub(super) fn tube() -> TubeName {
     TubeName::new(name.as_bytes()).expect("it has letters, digits and dashes")
 }
 
-/// An empty job whose delay and TTR never end, so that no worker receives it.
+/// An empty job whose delay never ends.
 pub(crate) fn job() -> Command {
-    Command::Put { priority: u32::MAX, delay: u32::MAX, ttr: u32::MAX, body: Bytes::new() }
+    Command::Put { priority: u32::MAX, delay: u32::MAX, ttr: TTR, body: Bytes::new() }
 }
 
 /// Tells the operator of a [`job`] that could not be deleted.
