@@ -12,7 +12,7 @@ spec:
     seccompProfile: {type: RuntimeDefault}
   initContainers:
     - name: beanpole-agent
-      image: beanpole:0.4.0
+      image: beanpole:0.5.0
       restartPolicy: Always
       args:
         - agent
