@@ -8,8 +8,8 @@
 //! involves other members. The rules behind it, without
 //! openraft, are in [`beanpole_member`].
 //!
-//! `types` and `runtime` configure openraft. `encoding` has the bytes of entries, which do not depend on it.
-//! `offload` keeps large ones off the main thread.
+//! `types` and `runtime` configure openraft, and `roles` watches it. `encoding` has the bytes of entries, which do
+//! not depend on it. `offload` keeps large ones off the main thread.
 
 mod cluster;
 mod encoding;
@@ -23,6 +23,7 @@ mod planted;
 mod proposer;
 mod reads;
 mod replica;
+mod roles;
 mod runtime;
 mod state_machine;
 #[cfg(test)]

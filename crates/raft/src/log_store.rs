@@ -150,11 +150,6 @@ impl LogStore {
         unsynced.map(|recent| recent.bytes).filter(|bytes| *bytes >= LARGE_BYTES).sum()
     }
 
-    /// The vote that is on disk.
-    pub(super) fn vote(&self) -> Option<Vote> {
-        self.shared.state.lock().vote
-    }
-
     /// The last entry, on disk or not.
     pub(super) fn last_index(&self) -> u64 {
         self.shared.state.lock().last.map_or(0, |last| last.index)

@@ -500,29 +500,27 @@ fn config(timing: &Timing) -> Result<Config, StartError> {
     let lease = millis(timing.election_max);
     let config = Config {
         cluster_name: "beanpole".to_owned(),
-        // Also how long openraft waits for the answer to a heartbeat; `cluster/liveness/ticker`
-        // sends more of them.
+        // Also the timeout of a heartbeat; `cluster/liveness/ticker` sends more of them.
         heartbeat_interval: millis(timing.heartbeat_limit()),
-        // Also how long openraft waits for votes; `beanpole_member::elections` decides when to
-        // ask for them.
+        // Also the timeout of a vote request; `beanpole_member::elections` decides when to send one.
         election_timeout_min: lease - 1,
         election_timeout_max: lease,
         enable_elect: !planted::is(Bug::NoElections),
         enable_pre_vote: Some(!planted::is(Bug::NoPreVote)),
-        // The default loses acknowledged entries if the log is synced in the background, as this
-        // one is.
+        // By default, a restarted leader would raise the term at once, without a pre-vote.
         enable_leader_restore: Some(false),
         max_payload_entries: 1024,
         max_append_entries: Some(4096),
         api_channel_size: Some(4096),
-        api_batch_capacity: 1024,
-        api_batch_linger_ms: 0,
+        api_batch_capacity: Some(1024),
+        api_batch_linger_ms: Some(0),
         state_machine_channel_size: Some(16384),
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,
         purge_batch_size: 1,
         install_snapshot_timeout: 30_000,
-        backoff: "20ms 40ms ...500ms".to_owned(),
+        // It does not grow, because the cluster tolerates no other failure until a returning member has caught up.
+        backoff: Some("50ms".to_owned()),
         ..Config::default()
     };
     config.validate().map_err(failed)

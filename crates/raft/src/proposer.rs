@@ -18,6 +18,7 @@ use tokio::sync::oneshot;
 
 use super::log_store::LogStore;
 use super::replica::Replica;
+use super::roles::Roles;
 use super::state_machine::StateMachine;
 use super::types::{Command, LeaderId, ServerMetrics, TypeConfig, leading};
 use beanpole_member::clock::LogicalClock;
@@ -126,12 +127,12 @@ impl Proposer {
     }
 
     async fn until_leading(&self) -> Result<LeaderId, Stopped> {
-        let mut metrics = self.raft.server_metrics();
+        let mut roles = Roles::of(&self.raft);
         loop {
             if let Some(leader) = leading(&self.raft) {
                 return Ok(leader);
             }
-            metrics.changed().await.map_err(|_| Stopped("Raft has shut down".to_owned()))?;
+            roles.changed().await.map_err(|_| Stopped("Raft has shut down".to_owned()))?;
         }
     }
 

@@ -117,7 +117,7 @@ pub(crate) type LeaderId = openraft::type_config::alias::CommittedLeaderIdOf<Typ
 /// Who is a member, and who votes.
 pub(crate) type Membership = openraft::Membership<u64, openraft::BasicNode>;
 /// What is in an entry.
-pub(crate) type Payload = openraft::EntryPayload<Command, u64, openraft::BasicNode>;
+pub(crate) type Payload = openraft::EntryPayload<Command, Membership>;
 /// What a snapshot stands for.
 pub(crate) type SnapshotMeta = openraft::type_config::alias::SnapshotMetaOf<TypeConfig>;
 /// A snapshot with its place.
@@ -129,7 +129,7 @@ pub(crate) type Vote = openraft::type_config::alias::VoteOf<TypeConfig>;
 /// What openraft tells of itself.
 pub(crate) type Metrics =
     openraft::type_config::alias::WatchReceiverOf<TypeConfig, openraft::RaftMetrics<TypeConfig>>;
-/// Only who leads and who is a member, so that nobody is woken by each entry.
+/// Who leads and who is a member. On a leader, they do not change with each entry.
 pub(crate) type ServerMetrics = openraft::type_config::alias::WatchReceiverOf<
     TypeConfig,
     openraft::metrics::RaftServerMetrics<TypeConfig>,

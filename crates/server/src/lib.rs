@@ -34,19 +34,6 @@
 //! - It compares its [memory budget](ServerBuilder::memory) with the resident size of the whole process.
 //! - It does not raise the limit of open files, which also limits the number of clients.
 //! - It logs through `tracing`.
-//!
-//! # Saving 26 MiB
-//!
-//! openraft keeps histograms that nothing reads, and whose tables take 26 MiB. beanpole's workspace replaces them with
-//! a `[patch]`, but Cargo ignores the patches of dependencies. To get the same saving, add this to the `Cargo.toml` at
-//! the root of your workspace, with the path of your beanpole checkout:
-//!
-//! ```toml
-//! [patch.crates-io]
-//! base2histogram = { path = "../beanpole/patches/base2histogram" }
-//! ```
-//!
-//! If you depend on beanpole through `git`, give the patch the same `git` and `rev` instead of a path.
 
 pub mod access;
 #[doc(hidden)]

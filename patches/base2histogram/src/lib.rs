@@ -1,8 +1,7 @@
 //! Takes the place of the crate `base2histogram` in openraft, and records nothing.
 //!
-//! openraft keeps histograms even without its feature `runtime-stats`, when nobody can read them. The first one makes
-//! the real crate compute 26 MiB of tables, a quarter of the smallest memory budget. Remove this patch when either
-//! crate no longer does that. The items are those that openraft names.
+//! It saved 26 MiB in release 0.4.0, so projects that embed the server name it in their `[patch]` table. openraft no
+//! longer needs it, but those projects must still build. The items are those that openraft names.
 
 use std::fmt;
 use std::marker::PhantomData;

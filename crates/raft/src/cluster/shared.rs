@@ -13,6 +13,7 @@ use tokio::sync::Notify;
 
 use super::super::log_store::LogStore;
 use super::super::replica::Replica;
+use super::super::roles::Roles;
 use super::super::session_host::SessionHost;
 use super::super::state_machine::StateMachine;
 use super::super::types::{Metrics, TypeConfig, leading};
@@ -128,9 +129,9 @@ impl Cluster {
 
     /// Completes when this member learns that `leader` no longer leads.
     pub(crate) async fn leader_changed(&self, leader: u64) {
-        let mut metrics = self.raft.server_metrics();
+        let mut roles = Roles::of(&self.raft);
         while self.other_leader().is_some_and(|(now, _)| now == leader) {
-            if metrics.changed().await.is_err() {
+            if roles.changed().await.is_err() {
                 return;
             }
         }

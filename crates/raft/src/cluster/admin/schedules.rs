@@ -4,9 +4,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use openraft::async_runtime::WatchReceiver as _;
-
 use crate::cluster::Cluster;
+use crate::roles::Roles;
 use beanpole_member::lease::TICK;
 use beanpole_member::schedule::{minute_of, turns_due};
 
@@ -17,7 +16,7 @@ const RETRY: Duration = Duration::from_secs(1);
 /// Checks the schedules at the start of each term, and then every minute, which is their
 /// resolution. Runs until cancelled.
 pub(in crate::cluster) async fn run(cluster: Arc<Cluster>) {
-    let mut terms = cluster.raft.server_metrics();
+    let mut terms = Roles::of(&cluster.raft);
     loop {
         let look = async {
             match cluster.leads() {

@@ -8,7 +8,6 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use openraft::async_runtime::WatchReceiver as _;
 use openraft::raft::TransferLeaderRequest;
 use tokio::time::{MissedTickBehavior, sleep};
 
@@ -16,6 +15,7 @@ use crate::cluster::Cluster;
 use crate::cluster::rpc::messages::{self, Ping, Pong, RemovedMessage, kind};
 use crate::cluster::rpc::queries::ask;
 use crate::cluster::shared::REMOVED;
+use crate::roles::Roles;
 use crate::types::Vote;
 use beanpole_link::{DialError, LinkError, LinkReader, LinkWriter, Purpose};
 use beanpole_member::disk_health::DiskHealth;
@@ -30,13 +30,13 @@ const REMOVED_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Pings the current leader, following leader changes. Runs until cancelled.
 pub(in crate::cluster) async fn run(cluster: Arc<Cluster>) {
-    let mut metrics = cluster.raft.server_metrics();
+    let mut roles = Roles::of(&cluster.raft);
     loop {
         // Read before pinging: evidence that the leader is dead must not be applied to a later
         // term, which it may win after a restart.
         let vote = cluster.with_metrics(|metrics| metrics.vote);
         let Some((leader, address)) = cluster.other_leader() else {
-            if metrics.changed().await.is_err() {
+            if roles.changed().await.is_err() {
                 return;
             }
             continue;

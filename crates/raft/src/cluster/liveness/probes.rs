@@ -11,12 +11,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use openraft::async_runtime::WatchReceiver as _;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 
 use crate::cluster::Cluster;
 use crate::cluster::rpc::messages::{self, Probe, kind};
+use crate::roles::Roles;
 use beanpole_link::{Peer, Purpose};
 use beanpole_member::lease::ticks;
 use beanpole_member::rollbacks;
@@ -32,7 +32,7 @@ const PROBES_PER_NEW_LINK: u32 = 20;
 
 /// Keeps one probing task for each other member as the membership changes. Runs until cancelled.
 pub(in crate::cluster) async fn run(cluster: Arc<Cluster>) {
-    let mut metrics = cluster.raft.server_metrics();
+    let mut roles = Roles::of(&cluster.raft);
     let mut tasks = JoinSet::new();
     let mut probed = BTreeMap::<(u64, String), AbortHandle>::new();
     loop {
@@ -45,7 +45,7 @@ pub(in crate::cluster) async fn run(cluster: Arc<Cluster>) {
             };
             probed.entry(other).or_insert_with_key(start);
         }
-        if metrics.changed().await.is_err() {
+        if roles.changed().await.is_err() {
             return;
         }
     }

@@ -146,7 +146,7 @@ impl Cluster {
         reached("last of two voters continued");
         tracing::warn!(target: "beanpole", lost, "this member continues as the only voter, with all committed writes");
         let request = self.sole_voter_entry(lost).await?;
-        self.raft.append_entries(request).await.map_err(refused)?;
+        self.raft.append_entries(request).await.map_err(refused)?.map_err(refused)?;
         match until(CHANGE_TIMEOUT, || self.leads_a_majority()).await {
             true => self.wait_until_removed(&[lost].into()).await,
             false => Err(Refusal::TimedOut("electing this member as the only voter")),

@@ -338,5 +338,8 @@ fn is_too_early(error: &WriteError) -> bool {
     let RaftError::APIError(ClientWriteError::ChangeMembershipError(error)) = error else {
         return false;
     };
-    matches!(error, ChangeMembershipError::InProgress(_))
+    matches!(
+        error,
+        ChangeMembershipError::InProgress(_) | ChangeMembershipError::UncommittedLeaderLog(_)
+    )
 }

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{Stream, StreamExt};
-use openraft::error::{NetworkError, RPCError};
-use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult};
+use openraft::errors::{NetworkError, RPCError};
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult};
 use tokio::time::Sleep;
 
 use super::messages::{self, kind};
@@ -122,7 +122,7 @@ enum Event {
 
 impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> AppendStream<'_, S> {
     /// The next response; `None` after the last one, or after an error.
-    pub(super) async fn next(mut self) -> Option<(Rpc<StreamAppendResult<TypeConfig>>, Self)> {
+    pub(super) async fn next(mut self) -> Option<(Rpc<AppendResult<TypeConfig>>, Self)> {
         loop {
             if self.progress.is_over {
                 return None;
@@ -150,7 +150,7 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> AppendStream<'_
         }
     }
 
-    async fn answered(mut self, frame: &Frame) -> (Rpc<StreamAppendResult<TypeConfig>>, Self) {
+    async fn answered(mut self, frame: &Frame) -> (Rpc<AppendResult<TypeConfig>>, Self) {
         self.progress.in_flight.answered();
         let (rollbacks, member, term) = (self.rollbacks, self.member, self.progress.term);
         let answer = match messages::read_appended(&frame.body) {
@@ -160,7 +160,7 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> AppendStream<'_
         match &answer {
             Ok(Some(last)) => rollbacks.acknowledged(member, term, last.index),
             Ok(None) => {}
-            Err(StreamAppendError::Conflict(at))
+            Err(AppendError::Conflict { log_id: at, .. })
                 if rollbacks.has_acknowledged(member, term, at.index) =>
             {
                 let error = rolled_back(rollbacks, member).await;
@@ -227,7 +227,7 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> AppendStream<'_
         Ok(())
     }
 
-    fn end(mut self, error: RPCError<TypeConfig>) -> (Rpc<StreamAppendResult<TypeConfig>>, Self) {
+    fn end(mut self, error: RPCError<TypeConfig>) -> (Rpc<AppendResult<TypeConfig>>, Self) {
         self.progress.is_over = true;
         tracing::debug!(%error, "the replication stream failed");
         (Err(error), self)

@@ -3,11 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use openraft::async_runtime::WatchReceiver as _;
-
 use super::messages::{self, SequencedMessage, kind};
 use crate::cluster::Cluster;
 use crate::offload;
+use crate::roles::Roles;
 use beanpole_datadir::codec;
 use beanpole_link::{self as link, LinkError, LinkReader, LinkWriter, Purpose};
 use beanpole_member::ends::End;
@@ -18,11 +17,11 @@ const RETRY: Duration = Duration::from_millis(10);
 
 /// Forwards ops to the current leader, following leader changes. Runs until cancelled.
 pub(in crate::cluster) async fn run(cluster: Arc<Cluster>) {
-    let mut metrics = cluster.raft.server_metrics();
+    let mut roles = Roles::of(&cluster.raft);
     loop {
         let leader = cluster.other_leader();
         let Some((leader, address)) = leader else {
-            if metrics.changed().await.is_err() {
+            if roles.changed().await.is_err() {
                 return;
             }
             continue;

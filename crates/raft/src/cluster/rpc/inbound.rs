@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::{Stream, StreamExt};
 use openraft::ReadPolicy;
 use openraft::errors::Fatal;
-use openraft::raft::{AppendEntriesResponse, StreamAppendError, StreamAppendResult, VoteResponse};
+use openraft::raft::{AppendError, AppendResult, VoteResponse};
 use tokio::sync::mpsc;
 
 use super::messages::{
@@ -18,7 +18,7 @@ use crate::cluster::Cluster;
 use crate::encoding;
 use crate::offload;
 use crate::state_machine::received_snapshot;
-use crate::types::{Entry, Payload, TypeConfig, Vote};
+use crate::types::{Entry, Payload, TypeConfig};
 use beanpole_datadir::snapshot::{self, Response};
 use beanpole_link::{self as link, Frame, Link, LinkError, LinkReader, LinkWriter, Peer, Purpose};
 use beanpole_member::disk_health::DiskHealth;
@@ -26,7 +26,6 @@ use beanpole_member::early::Scope;
 use beanpole_member::inbox::Offer;
 use beanpole_planted::{self as planted, Bug};
 use beanpole_queue::{LogicalTime, MemberId, Part};
-use beanpole_storage::wal::EntryId;
 use beanpole_system::chain::Chain;
 
 /// The most AppendEntries requests per link that are queued for openraft. Each holds at most the
@@ -46,9 +45,6 @@ const REPEATED_ANSWER_DELAY: Duration = Duration::from_millis(5);
 /// How long a read waits for pending disconnects to be applied. Slightly shorter than the timeout
 /// of the requesting member.
 const ENDS_TIMEOUT: Duration = Duration::from_millis(250);
-
-/// How often a heartbeat that waits for the log checks whether a large entry is the cause.
-const LARGE_WRITE_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 type Append = openraft::raft::AppendEntriesRequest<TypeConfig>;
 
@@ -109,9 +105,9 @@ async fn serve_appends(cluster: &Arc<Cluster>, link: Link) -> Result<(), LinkErr
 async fn next_answer<S>(
     writer: &mut LinkWriter,
     answers: &mut S,
-) -> Result<Option<StreamAppendResult<TypeConfig>>, LinkError>
+) -> Result<Option<AppendResult<TypeConfig>>, LinkError>
 where
-    S: Stream<Item = Result<StreamAppendResult<TypeConfig>, Fatal<TypeConfig>>> + Unpin,
+    S: Stream<Item = Result<AppendResult<TypeConfig>, Fatal<TypeConfig>>> + Unpin,
 {
     if writer.buffered() > 0 {
         match tokio::time::timeout(REPEATED_ANSWER_DELAY, answers.next()).await {
@@ -163,15 +159,16 @@ async fn vote(cluster: &Cluster, peer: Peer, frame: &Frame) -> Result<Vec<u8>, S
             Err("this member is starting".to_owned())
         }
         kind::VOTE | kind::PRE_VOTE => {
-            let request = messages::read_ask_vote(&frame.body).map_err(text)?;
-            let refusal = cluster.refusal().filter(|_| !request.leadership_transfer);
-            let answer = match refusal {
+            let asked = messages::read_ask_vote(&frame.body).map_err(text)?;
+            let answer = match cluster.refusal().filter(|_| !asked.is_transfer) {
                 Some(refusal) => Ok(refusal),
                 None if frame.kind == kind::VOTE => {
                     let _voting = cluster.voting.read().await;
-                    raft.vote(request).await
+                    let own =
+                        raft.with_raft_state(|state| *state.vote_ref()).await.map_err(text)?;
+                    raft.vote(asked.for_voter(own)).await
                 }
-                None => raft.pre_vote(request).await,
+                None => raft.pre_vote(asked.request).await,
             };
             Ok(messages::voted(&answer.map_err(text)?))
         }
@@ -208,46 +205,19 @@ async fn heartbeat(cluster: &Cluster, frame: &Frame) -> Result<Vec<u8>, String> 
     let (request, now) = messages::read_append(&frame.body).map_err(text)?;
     cluster.follow(&request, now);
     cluster.mark_for(&request.entries).await.map_err(text)?;
-    let (prev, vote, is_empty) = (request.prev_log_id, request.vote, request.entries.is_empty());
-    let answer = tokio::select! {
-        biased;
-        answer = cluster.raft.append_entries(request) => answer.map_err(text)?,
-        () = follows_during_large_write(cluster, vote), if is_empty => AppendEntriesResponse::Success,
-    };
-    // A heartbeat's `prev_log_id` is the last entry that this member acknowledged to that leader,
-    // so a conflict means that this member was rolled back.
-    if matches!(answer, AppendEntriesResponse::Conflict) {
-        cluster.withdraw();
-    }
-    let answer = match answer {
-        AppendEntriesResponse::Success => Ok(None),
-        AppendEntriesResponse::PartialSuccess(at) => Ok(at),
-        AppendEntriesResponse::Conflict => Err(StreamAppendError::Conflict(
-            prev.unwrap_or_else(|| encoding::log_id(EntryId::default())),
-        )),
-        AppendEntriesResponse::HigherVote(vote) => Err(StreamAppendError::HigherVote(vote)),
-    };
-    Ok(messages::appended(&answer))
-}
-
-/// Completes if a heartbeat that was just passed to openraft can be acknowledged before the log is synced.
-///
-/// openraft answers only after that, and writing a large entry can take longer than the election timeout. The
-/// acknowledgement of a heartbeat promises no entry, only that this member votes for no other leader for a while. That
-/// holds once openraft has seen the heartbeat, provided that the leader's vote is on disk.
-async fn follows_during_large_write(cluster: &Cluster, vote: Vote) {
-    loop {
-        tokio::time::sleep(LARGE_WRITE_CHECK_INTERVAL).await;
-        let is_well = *cluster.disk_health.lock() == DiskHealth::Well;
-        if !is_well || cluster.log.unsynced_large_bytes() == 0 || cluster.log.vote() != Some(vote) {
-            continue;
+    let answer = cluster.raft.append_entries(request).await.map_err(text)?;
+    match answer {
+        // A heartbeat's `prev_log_id` is the last entry that this member acknowledged to that leader,
+        // so a conflict means that this member was rolled back.
+        Err(AppendError::Conflict { .. }) => cluster.withdraw(),
+        // openraft acknowledges a heartbeat without waiting for the log. A leader that can commit nothing would keep
+        // its quorum then, and the outage would count against the workers whose TTRs end in it.
+        Ok(_) if *cluster.disk_health.lock() != DiskHealth::Well => {
+            return Err("this member's disk is stalled".to_owned());
         }
-        // openraft handles requests in order, so this one sees the effect of the heartbeat.
-        let current = cluster.raft.with_raft_state(|state| *state.vote_ref()).await;
-        if current.is_ok_and(|current| current == vote) {
-            return;
-        }
+        _ => {}
     }
+    Ok(messages::appended(&answer.map(|_| None)))
 }
 
 /// Handles one chunk of a snapshot. All links share one receiver.

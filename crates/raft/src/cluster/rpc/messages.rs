@@ -7,8 +7,8 @@ use std::net::SocketAddr;
 
 use bytes::Bytes;
 use openraft::raft::{
-    AppendEntriesRequest, StreamAppendError, StreamAppendResult, TransferLeaderError,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, TransferLeaderError, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use serde::{Deserialize, Serialize, Serializer};
 
@@ -91,6 +91,23 @@ struct AskVoteMessage {
     vote: Vote,
     last: Option<EntryId>,
     transfer: bool,
+}
+
+/// A received vote request.
+pub(super) struct AskedVote {
+    pub(super) request: VoteRequest<TypeConfig>,
+    /// The leader of the preceding term has transferred its leadership to the candidate.
+    pub(super) is_transfer: bool,
+}
+
+impl AskedVote {
+    /// The request for a voter whose vote is `own`. openraft lets a transfer end the lease only of the leader that it
+    /// names, and the message names none. It ends that of any leader of an earlier term, but a delayed request must not
+    /// depose one that was elected meanwhile.
+    pub(super) fn for_voter(self, own: crate::types::Vote) -> VoteRequest<TypeConfig> {
+        let ends_lease = self.is_transfer && own.leader_id.term < self.request.vote.leader_id.term;
+        VoteRequest { leadership_transfer_from: ends_lease.then_some(own), ..self.request }
+    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -259,21 +276,23 @@ pub(super) fn read_append(
     Ok((request, message.now))
 }
 
-pub(super) fn appended(result: &StreamAppendResult<TypeConfig>) -> Vec<u8> {
+pub(super) fn appended(result: &AppendResult<TypeConfig>) -> Vec<u8> {
     bytes(&match result {
         Ok(last) => AppendedMessage::Success(last.as_ref().map(entry_id)),
-        Err(StreamAppendError::Conflict(at)) => AppendedMessage::Conflict(entry_id(at)),
-        Err(StreamAppendError::HigherVote(higher)) => {
-            AppendedMessage::HigherVote(plain_vote(higher))
+        Err(AppendError::Conflict { log_id, hint: _ }) => {
+            AppendedMessage::Conflict(entry_id(log_id))
         }
+        Err(AppendError::HigherVote(higher)) => AppendedMessage::HigherVote(plain_vote(higher)),
     })
 }
 
-pub(super) fn read_appended(body: &[u8]) -> Result<StreamAppendResult<TypeConfig>, DecodeError> {
+pub(super) fn read_appended(body: &[u8]) -> Result<AppendResult<TypeConfig>, DecodeError> {
     Ok(match read(body)? {
         AppendedMessage::Success(last) => Ok(last.map(log_id)),
-        AppendedMessage::Conflict(at) => Err(StreamAppendError::Conflict(log_id(at))),
-        AppendedMessage::HigherVote(vote) => Err(StreamAppendError::HigherVote(raft_vote(vote))),
+        AppendedMessage::Conflict(at) => {
+            Err(AppendError::Conflict { log_id: log_id(at), hint: None })
+        }
+        AppendedMessage::HigherVote(vote) => Err(AppendError::HigherVote(raft_vote(vote))),
     })
 }
 
@@ -281,15 +300,14 @@ pub(super) fn ask_vote(request: &VoteRequest<TypeConfig>) -> Vec<u8> {
     bytes(&AskVoteMessage {
         vote: plain_vote(&request.vote),
         last: request.last_log_id.as_ref().map(entry_id),
-        transfer: request.leadership_transfer,
+        transfer: request.leadership_transfer_from.is_some(),
     })
 }
 
-pub(super) fn read_ask_vote(body: &[u8]) -> Result<VoteRequest<TypeConfig>, DecodeError> {
+pub(super) fn read_ask_vote(body: &[u8]) -> Result<AskedVote, DecodeError> {
     let message: AskVoteMessage = read(body)?;
-    let mut request = VoteRequest::new(raft_vote(message.vote), message.last.map(log_id));
-    request.leadership_transfer = message.transfer;
-    Ok(request)
+    let request = VoteRequest::new(raft_vote(message.vote), message.last.map(log_id));
+    Ok(AskedVote { request, is_transfer: message.transfer })
 }
 
 pub(super) fn voted(response: &VoteResponse<TypeConfig>) -> Vec<u8> {

@@ -10,11 +10,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::Stream;
 use openraft::base::{BoxFuture, BoxStream};
-use openraft::error::{RPCError, ReplicationClosed, StreamingError, Unreachable};
+use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2, stream_append_sequential};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError,
-    StreamAppendResult, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 
 use super::append_stream::{
@@ -33,7 +33,7 @@ use beanpole_member::clock::LogicalClock;
 use beanpole_member::rollbacks::Rollbacks;
 use beanpole_system::simulated::reached;
 
-/// The backoff after a failed connection attempt.
+/// The backoff after a failed attempt to connect for a snapshot.
 const DIAL_PAUSE: Duration = Duration::from_millis(50);
 
 /// Creates openraft's RPC clients.
@@ -114,14 +114,18 @@ impl MemberClient {
         self.network.links.dial(self.target, &self.address, purpose).await
     }
 
-    /// Sends one request and waits for the response. openraft enforces the timeout by cancelling.
-    async fn call(&self, kind: u8, body: Vec<u8>) -> Rpc<Frame> {
+    /// Sends one request and waits for the response. openraft leaves the timeout to the transport, and sends no
+    /// other heartbeat meanwhile.
+    async fn call(&self, kind: u8, body: Vec<u8>, option: &RPCOption) -> Rpc<Frame> {
         // A rolled-back member must not stand for election in the moment before it exits.
         if self.network.rollbacks.contains(self.network.links.own_member()) {
             return Err(unreachable(&io::Error::other("this member was rolled back")));
         }
         let target = (self.target, self.address.as_str());
-        let answer = self.network.links.ask(target, Purpose::Heartbeat, kind, body).await;
+        let asked = self.network.links.ask(target, Purpose::Heartbeat, kind, body);
+        let answer = tokio::time::timeout(option.hard_ttl(), asked).await;
+        let answer = answer.map_err(|elapsed| unreachable(&elapsed))?;
+        let answer = answer.filter(|answer| answer.kind != kind::REFUSED);
         answer.ok_or_else(|| unreachable(&io::Error::from(io::ErrorKind::NotConnected)))
     }
 }
@@ -132,27 +136,28 @@ impl RaftNetworkV2<TypeConfig> for MemberClient {
     async fn append_entries(
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
-        _: RPCOption,
-    ) -> Rpc<AppendEntriesResponse<TypeConfig>> {
+        option: RPCOption,
+    ) -> Rpc<AppendResult<TypeConfig>> {
         let mut body = Vec::new();
         messages::append(&request, self.network.clock.leader_time(), &mut body);
-        let answer = self.call(kind::APPEND, body).await?;
-        Ok(match messages::read_appended(&answer.body).map_err(|error| failed(&error))? {
-            Ok(_) => AppendEntriesResponse::Success,
+        let answer = self.call(kind::APPEND, body, &option).await?;
+        match messages::read_appended(&answer.body).map_err(|error| failed(&error))? {
+            // The response to a heartbeat names no entry.
+            Ok(_) => Ok(Ok(request.prev_log_id)),
             // Only heartbeats take this path. Their `prev_log_id` is an entry that the member has
             // acknowledged, so a conflict means that it was rolled back.
-            Err(StreamAppendError::Conflict(_)) => {
-                return Err(rolled_back(&self.network.rollbacks, self.target).await);
+            Err(AppendError::Conflict { .. }) => {
+                Err(rolled_back(&self.network.rollbacks, self.target).await)
             }
-            Err(StreamAppendError::HigherVote(vote)) => AppendEntriesResponse::HigherVote(vote),
-        })
+            Err(higher_vote) => Ok(Err(higher_vote)),
+        }
     }
 
     fn stream_append<'s, S>(
         &'s mut self,
         input: S,
         option: RPCOption,
-    ) -> BoxFuture<'s, Rpc<BoxStream<'s, Rpc<StreamAppendResult<TypeConfig>>>>>
+    ) -> BoxFuture<'s, Rpc<BoxStream<'s, Rpc<AppendResult<TypeConfig>>>>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
     {
@@ -163,14 +168,7 @@ impl RaftNetworkV2<TypeConfig> for MemberClient {
         Box::pin(async move {
             let (reader, writer) = match self.idle.take() {
                 Some(halves) => halves,
-                None => match self.dial(Purpose::Append).await {
-                    Ok(link) => link.split(),
-                    Err(error) => {
-                        // openraft retries immediately, regardless of its `backoff` setting.
-                        tokio::time::sleep(DIAL_PAUSE).await;
-                        return Err(unreachable(&error));
-                    }
-                },
+                None => self.dial(Purpose::Append).await.map_err(|it| unreachable(&it))?.split(),
             };
             let appends = AppendStream {
                 member: self.target,
@@ -194,10 +192,10 @@ impl RaftNetworkV2<TypeConfig> for MemberClient {
     async fn vote(
         &mut self,
         request: VoteRequest<TypeConfig>,
-        _: RPCOption,
+        option: RPCOption,
     ) -> Rpc<VoteResponse<TypeConfig>> {
         let body = messages::ask_vote(&request);
-        let answer = self.call(kind::VOTE, body).await?;
+        let answer = self.call(kind::VOTE, body, &option).await?;
         messages::read_voted(&answer.body).map_err(|error| failed(&error))
     }
 
@@ -205,10 +203,10 @@ impl RaftNetworkV2<TypeConfig> for MemberClient {
     async fn pre_vote(
         &mut self,
         request: VoteRequest<TypeConfig>,
-        _: RPCOption,
+        option: RPCOption,
     ) -> Rpc<VoteResponse<TypeConfig>> {
         let body = messages::ask_vote(&request);
-        let answer = self.call(kind::PRE_VOTE, body).await?;
+        let answer = self.call(kind::PRE_VOTE, body, &option).await?;
         messages::read_voted(&answer.body).map_err(|error| failed(&error))
     }
 
@@ -254,10 +252,10 @@ impl RaftNetworkV2<TypeConfig> for MemberClient {
     async fn transfer_leader(
         &mut self,
         request: TransferLeaderRequest<TypeConfig>,
-        _: RPCOption,
+        option: RPCOption,
     ) -> Rpc<TransferLeaderResponse<TypeConfig>> {
         let body = messages::transfer(&request);
-        let answer = self.call(kind::TRANSFER, body).await?;
+        let answer = self.call(kind::TRANSFER, body, &option).await?;
         messages::read_transferred(&answer.body).map_err(|error| failed(&error))
     }
 }

@@ -40,13 +40,14 @@ fn append_request(entries: Vec<Entry>) -> Vec<u8> {
 
 fn of_raft() -> Vec<Message> {
     let entry = |index| Entry { log_id: log_id(EntryId { index, ..AT }), payload: Payload::Blank };
-    let asked = |last, transfer| {
+    let asked = |last, transfer: bool| {
         let mut request = VoteRequest::new(RaftVote::new(5, 3), last);
-        request.leadership_transfer = transfer;
+        request.leadership_transfer_from = transfer.then(|| RaftVote::new_committed(4, 2));
         ask_vote(&request)
     };
     let voted_with = |last, granted| voted(&VoteResponse::new(RaftVote::new(5, 3), last, granted));
-    let ask_again: fn(&[u8]) -> _ = |body| read_ask_vote(body).map(|request| ask_vote(&request));
+    let ask_again: fn(&[u8]) -> _ =
+        |body| read_ask_vote(body).map(|it| ask_vote(&it.for_voter(RaftVote::new_committed(4, 2))));
     let vote_again: fn(&[u8]) -> _ = |body| read_voted(body).map(|response| voted(&response));
     let move_to = TransferLeaderRequest::new(RaftVote::new_committed(4, 2), 3, Some(log_id(AT)));
     vec![
@@ -209,4 +210,15 @@ fn a_clock_with_its_term_keeps_its_bytes() {
     let values = [("clock with a term, answer", TermClockMessage { term: 3, clock })];
     let again = |body: &[u8]| read::<TermClockMessage>(body);
     golden::check("crates/raft/src/golden/term_clock.txt", &values, bytes, again);
+}
+
+#[test]
+fn a_transfer_ends_only_the_lease_of_a_leader_of_an_earlier_term() {
+    for (is_transfer, own_term, ends_lease) in
+        [(true, 3, true), (true, 4, true), (true, 5, false), (true, 6, false), (false, 4, false)]
+    {
+        let own = RaftVote::new_committed(own_term, 2);
+        let asked = AskedVote { request: VoteRequest::new(RaftVote::new(5, 3), None), is_transfer };
+        assert_eq!(asked.for_voter(own).leadership_transfer_from, ends_lease.then_some(own));
+    }
 }
