@@ -4,6 +4,7 @@
 //!
 //!     cargo test --release --test integration scale:: -- --ignored
 
+mod crowd_tests;
 mod failed_tests;
 mod measure;
 mod pool_tests;

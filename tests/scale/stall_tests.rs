@@ -16,7 +16,7 @@ use crate::support::{
 };
 
 /// Prints a row of figures. The output of `eprintln!` is hidden if the test passes.
-fn report(row: &str) {
+pub(super) fn report(row: &str) {
     writeln!(std::io::stderr(), "\n| {row} |").expect("stderr is open");
 }
 
@@ -92,7 +92,7 @@ fn the_largest_crl_fits_the_smallest_budget_and_is_parsed_once() {
 }
 
 /// The highest CPU usage among these members, in percent of a core.
-fn busiest(cluster: &Cluster, members: &[usize]) -> f64 {
+pub(super) fn busiest(cluster: &Cluster, members: &[usize]) -> f64 {
     const WINDOW: Duration = Duration::from_secs(30);
     // Connections settle first.
     sleep(Duration::from_secs(10));
@@ -103,26 +103,33 @@ fn busiest(cluster: &Cluster, members: &[usize]) -> f64 {
     used.max().unwrap_or_default().div_duration_f64(WINDOW) * 100.0
 }
 
-#[test]
-#[ignore = "long: .ci/run stalls"]
-fn a_thousand_idle_agents_take_less_than_a_tenth_of_a_core() {
-    const CLIENT: &str = "app";
-    let _alone = alone();
-    let count: u32 = number_from_environment("BEANPOLE_AGENTS").unwrap_or(1000);
-    let options = ClusterOptions { is_created: true, ..cluster_options() };
-    let program = options.program.clone();
-    let mut cluster = Cluster::start_with(options).expect("the cluster starts");
-    let alone = busiest(&cluster, &[0, 1, 2]);
-    let logs = tempfile::tempdir().expect("a temporary directory");
+/// The name of the token that a [`fleet`] shares.
+pub(super) const CLIENT: &str = "app";
+
+/// Starts the agents of a created cluster. Their logs are next to their files.
+pub(super) fn fleet(cluster: &Cluster, count: u32) -> Vec<Agent> {
     let start = |number: u32| {
-        let (name, log) = (format!("agent-{number}"), logs.path().join(number.to_string()));
+        let (name, program) = (format!("agent-{number}"), cluster.program());
+        let log = cluster.profile_dir(&format!("{name}.log"));
         let agent = match number {
-            0 => Agent::join(&program, &cluster, CLIENT, &log),
-            _ => Agent::with_copied_files(&program, &cluster, (&name, CLIENT), &log),
+            0 => Agent::join(program, cluster, CLIENT, &log),
+            _ => Agent::with_copied_files(program, cluster, (&name, CLIENT), &log),
         };
         agent.expect("the agent starts")
     };
-    let _agents: Vec<_> = (0..count).map(start).collect();
+    std::fs::create_dir_all(cluster.profile_dir("")).expect("the directory is writable");
+    (0..count).map(start).collect()
+}
+
+#[test]
+#[ignore = "long: .ci/run stalls"]
+fn a_thousand_idle_agents_take_less_than_a_tenth_of_a_core() {
+    let _alone = alone();
+    let count: u32 = number_from_environment("BEANPOLE_AGENTS").unwrap_or(1000);
+    let options = ClusterOptions { is_created: true, ..cluster_options() };
+    let mut cluster = Cluster::start_with(options).expect("the cluster starts");
+    let alone = busiest(&cluster, &[0, 1, 2]);
+    let _agents = fleet(&cluster, count);
     let all = busiest(&cluster, &[0, 1, 2]);
     cluster.kill(2);
     let degraded = busiest(&cluster, &[0, 1]);

@@ -1,6 +1,6 @@
-//! A control group that limits the memory of processes under test. Uses version 1 or 2, as the machine has it.
+//! Control groups that limit the memory or the CPU time of processes under test. Uses version 1 or 2, as the machine has it.
 //!
-//! The group is created below that of this process, so that outer limits still apply. With version 2, it may
+//! A group is created below that of this process, so that outer limits still apply. With version 2, it may
 //! have to be beside it, because only groups without subgroups can have processes. No other group is changed.
 
 use std::ffi::OsStr;
@@ -17,12 +17,21 @@ const NAME_PREFIX: &str = "beanpole-";
 /// The kernel may count a process in its group for a moment after its end, and refuse to remove the group.
 const REMOVE_ATTEMPTS_MAX: u32 = 100;
 const REMOVE_PAUSE: Duration = Duration::from_millis(10);
+/// The default period of a CPU quota, in the kernel and in container runtimes.
+const CPU_PERIOD: Duration = Duration::from_millis(100);
 /// Enters the group before the program begins, so that all its memory is counted there.
 const ENTER_AND_RUN: &str = r#"echo $$ > "$0" && exec "$@""#;
 
 /// A group with a memory limit. Removed when dropped; its processes must have ended by then.
 #[derive(Debug)]
-pub struct MemoryGroup {
+pub struct MemoryGroup(Group);
+
+/// A group with a CPU quota, as a container has. Removed when dropped; its process must have ended by then.
+#[derive(Debug)]
+pub struct CpuGroup(Group);
+
+#[derive(Debug)]
+struct Group {
     dir: PathBuf,
     version: Version,
 }
@@ -47,37 +56,37 @@ impl MemoryGroup {
     ///
     /// What this machine or this user lacks.
     pub fn create(limit_bytes: u64) -> Result<Self, String> {
-        static CREATED: AtomicU32 = AtomicU32::new(0);
-        let own = own_group()?;
-        let number = CREATED.fetch_add(1, Ordering::Relaxed);
-        let name = format!("{NAME_PREFIX}{}-{number}", owner::id());
-        let mut refusals = Vec::new();
-        for parent in own.parents() {
-            remove_orphans(parent);
-            match Self::create_in(parent, &name, own.version, limit_bytes) {
-                Ok(group) => return Ok(group),
-                Err(refusal) => refusals.push(refusal),
-            }
-        }
-        Err(refusals.join("; "))
+        // Version 1 also has a limit that includes swap. If both are equal, the kernel counts no hits, so only
+        // this one is set.
+        let group = Group::create("memory", |version| match version {
+            Version::V1 => ("memory.limit_in_bytes", limit_bytes.to_string()),
+            Version::V2 => ("memory.max", limit_bytes.to_string()),
+        })?;
+        let swap = match group.version {
+            Version::V1 => "memory.swappiness",
+            Version::V2 => "memory.swap.max",
+        };
+        // Kernels that do not count swap do not have this file. The test machines have no swap.
+        drop(fs::write(group.dir.join(swap), "0"));
+        Ok(Self(group))
     }
 
     /// Removes groups whose owners were killed before they could remove them.
     pub fn sweep() {
-        for parent in own_group().iter().flat_map(Own::parents) {
+        for parent in own_group("memory").iter().flat_map(Own::parents) {
             remove_orphans(parent);
         }
     }
 
     /// Its path, for reports.
     pub fn path(&self) -> &Path {
-        &self.dir
+        &self.0.dir
     }
 
     /// A command that runs `program` in the group. Arguments can be added.
     pub fn command(&self, program: impl AsRef<OsStr>) -> Command {
         let mut command = Command::new("sh");
-        command.arg("-c").arg(ENTER_AND_RUN).arg(self.dir.join("cgroup.procs")).arg(program);
+        command.arg("-c").arg(ENTER_AND_RUN).arg(self.0.dir.join("cgroup.procs")).arg(program);
         command
     }
 
@@ -91,7 +100,7 @@ impl MemoryGroup {
     /// The most memory that the group has used, bytes. The page cache counts, so a process that writes files
     /// reaches the limit without harm. `None` if the kernel does not report it.
     pub fn peak_bytes(&self) -> Option<u64> {
-        self.number(match self.version {
+        self.0.number(match self.0.version {
             Version::V1 => "memory.max_usage_in_bytes",
             Version::V2 => "memory.peak",
         })
@@ -99,52 +108,79 @@ impl MemoryGroup {
 
     /// How often the group has reached its limit. The kernel then first frees page cache.
     pub fn limit_hits(&self) -> u64 {
-        match self.version {
-            Version::V1 => self.number("memory.failcnt").unwrap_or_default(),
-            Version::V2 => self.field("memory.events", "max"),
+        match self.0.version {
+            Version::V1 => self.0.number("memory.failcnt").unwrap_or_default(),
+            Version::V2 => self.0.field("memory.events", "max"),
         }
     }
 
     /// How many processes the kernel has killed because of the limit.
     pub fn oom_kills(&self) -> u64 {
-        match self.version {
-            Version::V1 => self.field("memory.oom_control", "oom_kill"),
-            Version::V2 => self.field("memory.events", "oom_kill"),
+        match self.0.version {
+            Version::V1 => self.0.field("memory.oom_control", "oom_kill"),
+            Version::V2 => self.0.field("memory.events", "oom_kill"),
         }
     }
+}
 
-    fn create_in(
-        parent: &Path,
-        name: &str,
-        version: Version,
-        limit_bytes: u64,
+impl CpuGroup {
+    /// Moves the process `pid` into a new group, which gets `percent` of one core.
+    ///
+    /// # Errors
+    ///
+    /// What this machine or this user lacks.
+    pub fn confine(pid: u32, percent: f64) -> Result<Self, String> {
+        let quota = CPU_PERIOD.mul_f64(percent / 100.0).as_micros();
+        let group = Group::create("cpu", |version| match version {
+            Version::V1 => ("cpu.cfs_quota_us", quota.to_string()),
+            Version::V2 => ("cpu.max", format!("{quota} {}", CPU_PERIOD.as_micros())),
+        })?;
+        write(&group.dir.join("cgroup.procs"), &pid.to_string())?;
+        Ok(Self(group))
+    }
+
+    /// In how many periods the process has used up its quota.
+    pub fn throttled_periods(&self) -> u64 {
+        self.0.field("cpu.stat", "nr_throttled")
+    }
+}
+
+impl Group {
+    /// Creates a group of `controller`. `limit` gives the name of the file with its limit, and the content.
+    fn create(
+        controller: &str,
+        limit: impl Fn(Version) -> (&'static str, String),
     ) -> Result<Self, String> {
-        let dir = parent.join(name);
-        fs::create_dir(&dir).map_err(|error| format!("cannot make {}: {error}", dir.display()))?;
-        // If a setting is refused, dropping `group` removes the directory.
-        let group = Self { dir, version };
-        let swap = match version {
-            Version::V1 => "memory.swappiness",
-            Version::V2 => "memory.swap.max",
-        };
-        let file = group.limit_file();
-        // Writing would fail, too, but with a less helpful error.
-        if !file.exists() {
-            return Err(format!("no memory controller below {}", parent.display()));
+        static CREATED: AtomicU32 = AtomicU32::new(0);
+        let own = own_group(controller)?;
+        let number = CREATED.fetch_add(1, Ordering::Relaxed);
+        let name = format!("{NAME_PREFIX}{}-{number}", owner::id());
+        let mut refusals = Vec::new();
+        for parent in own.parents() {
+            remove_orphans(parent);
+            match Self::create_at(parent.join(&name), own.version, limit(own.version)) {
+                Ok(group) => return Ok(group),
+                Err(refusal) => refusals.push(refusal),
+            }
         }
-        write(&file, &limit_bytes.to_string())?;
-        // Kernels that do not count swap do not have this file. The test machines have no swap.
-        drop(fs::write(group.dir.join(swap), "0"));
-        Ok(group)
+        Err(refusals.join("; "))
     }
 
-    // Version 1 also has a limit that includes swap. If both are equal, the kernel counts no hits, so only
-    // this one is set.
-    fn limit_file(&self) -> PathBuf {
-        self.dir.join(match self.version {
-            Version::V1 => "memory.limit_in_bytes",
-            Version::V2 => "memory.max",
-        })
+    fn create_at(
+        dir: PathBuf,
+        version: Version,
+        (file, limit): (&str, String),
+    ) -> Result<Self, String> {
+        fs::create_dir(&dir).map_err(|error| format!("cannot make {}: {error}", dir.display()))?;
+        // If the limit is refused, dropping `group` removes the directory.
+        let group = Self { dir, version };
+        let path = group.dir.join(file);
+        // Writing would fail, too, but with a less helpful error.
+        if !path.exists() {
+            return Err(format!("no controller for {file} in {}", group.dir.display()));
+        }
+        write(&path, &limit)?;
+        Ok(group)
     }
 
     fn number(&self, file: &str) -> Option<u64> {
@@ -158,7 +194,7 @@ impl MemoryGroup {
     }
 }
 
-impl Drop for MemoryGroup {
+impl Drop for Group {
     fn drop(&mut self) {
         for _ in 0..REMOVE_ATTEMPTS_MAX {
             if fs::remove_dir(&self.dir).is_ok() {
@@ -181,23 +217,23 @@ impl Own {
     }
 }
 
-/// Finds the group of this process in the memory controller.
-fn own_group() -> Result<Own, String> {
+/// Finds the group of this process in `controller`.
+fn own_group(controller: &str) -> Result<Own, String> {
     let read = |path: &str| fs::read_to_string(path).map_err(|error| format!("{path}: {error}"));
     let groups = read("/proc/self/cgroup")?;
     let mounts = read("/proc/self/mountinfo")?;
     [Version::V1, Version::V2]
         .into_iter()
-        .find_map(|version| own_group_of(version, &groups, &mounts))
-        .ok_or_else(|| String::from("no memory control groups are mounted"))
+        .find_map(|version| own_group_of(controller, version, &groups, &mounts))
+        .ok_or_else(|| format!("no {controller} control groups are mounted"))
 }
 
-fn own_group_of(version: Version, groups: &str, mounts: &str) -> Option<Own> {
+fn own_group_of(controller: &str, version: Version, groups: &str, mounts: &str) -> Option<Own> {
     let path = groups.lines().find_map(|line| {
         let mut fields = line.splitn(3, ':').skip(1);
         let (controllers, path) = (fields.next()?, fields.next()?);
         let is_it = match version {
-            Version::V1 => controllers.split(',').any(|name| name == "memory"),
+            Version::V1 => controllers.split(',').any(|name| name == controller),
             Version::V2 => controllers.is_empty(),
         };
         is_it.then_some(path)
@@ -209,7 +245,7 @@ fn own_group_of(version: Version, groups: &str, mounts: &str) -> Option<Own> {
         let mut file_system = file_system.split(' ');
         let (kind, options) = (file_system.next()?, file_system.nth(1)?);
         let is_it = match version {
-            Version::V1 => kind == "cgroup" && options.split(',').any(|name| name == "memory"),
+            Version::V1 => kind == "cgroup" && options.split(',').any(|name| name == controller),
             Version::V2 => kind == "cgroup2",
         };
         let below = Path::new(path).strip_prefix(root).ok()?;

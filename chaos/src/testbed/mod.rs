@@ -25,7 +25,7 @@ mod tokens;
 
 pub use agent::{AGENT_CERTIFICATE, Agent};
 pub use certificates::Certificates;
-pub use cgroup::MemoryGroup;
+pub use cgroup::{CpuGroup, MemoryGroup};
 pub use client::{Client, PATIENCE};
 pub use cluster::{
     AppliedView, Asked, ClonedMember, Cluster, ClusterOptions, Cut, Hosts, MemberView, Production,

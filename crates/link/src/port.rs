@@ -7,6 +7,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::timeout;
@@ -23,7 +24,8 @@ use beanpole_system::task;
 use beanpole_tls::{Encryption, Stream};
 
 /// The most handshakes at the same time. When there are so many, the oldest is aborted: that of a
-/// member takes milliseconds, so silent strangers cannot keep members out.
+/// member takes milliseconds, so silent strangers cannot keep members out. [`Guests`] have as many
+/// slots of their own, because they may have to wait for their turn.
 pub const HANDSHAKES_MAX: usize = 64;
 
 /// How long to wait for a handshake to end before the oldest is aborted. In a flood each still gets
@@ -89,7 +91,7 @@ impl MemberPort {
         Self { encryption, ..self }
     }
 
-    /// Also accepts `guests`, within the same bounds as handshakes.
+    /// Also accepts `guests`, within bounds like those of handshakes.
     #[must_use]
     pub fn with_guests(self, guests: Arc<dyn Guests>) -> Self {
         Self { guests: Some(guests), ..self }
@@ -118,7 +120,7 @@ impl MemberPort {
     pub async fn run(self, us: Arc<LocalIdentity>, welcome: Arc<dyn Fn(Peer, Link) + Send + Sync>) {
         let member = Some((us.cluster, us.member));
         let acceptor = self.acceptor(&us.secret, member);
-        let mut handshakes = Handshakes::default();
+        let mut handshakes = Default::default();
         loop {
             let accepted = self.next(&acceptor, &mut handshakes).await;
             let Admitted { member, purpose, process, .. } = accepted.admitted;
@@ -133,7 +135,7 @@ impl MemberPort {
     /// Cancel-safe: the port stays open, but running handshakes are aborted.
     pub async fn next_join(&self, secret: &Secret) -> (Link, u128) {
         let acceptor = self.acceptor(secret, None);
-        let accepted = self.next(&acceptor, &mut Handshakes::default()).await;
+        let accepted = self.next(&acceptor, &mut Default::default()).await;
         (accepted.link, accepted.admitted.cluster)
     }
 
@@ -142,28 +144,36 @@ impl MemberPort {
         Arc::new(Acceptor { secret, member, encryption })
     }
 
-    async fn next(&self, acceptor: &Arc<Acceptor>, handshakes: &mut Handshakes) -> AcceptedLink {
+    async fn next(
+        &self,
+        acceptor: &Arc<Acceptor>,
+        (handshakes, guests): &mut (Handshakes, Handshakes),
+    ) -> AcceptedLink {
         loop {
+            let is_crowded = handshakes.are_too_many() || guests.are_too_many();
             let done = tokio::select! {
                 // Finished handshakes first, so that they do not pile up in a flood of connections.
                 biased;
                 Some(done) = handshakes.tasks.join_next() => done,
-                () = tokio::time::sleep(CROWDED_PAUSE), if handshakes.are_too_many() => {
-                    if let Some(address) = handshakes.abort_oldest() {
-                        self.refusals.tell(address, &Rejection::Crowded);
-                    }
+                Some(done) = guests.tasks.join_next() => done,
+                () = tokio::time::sleep(CROWDED_PAUSE), if is_crowded => {
+                    self.make_room(handshakes);
+                    self.make_room(guests);
                     continue;
                 }
-                (stream, address) = self.accept(), if !handshakes.are_too_many() => {
-                    let task =
-                        handshake(stream, address, (Arc::clone(acceptor), self.guests.clone()), self.handshake_max);
-                    handshakes.begin(address, task);
+                (stream, address) = self.accept(), if !is_crowded => {
+                    let task = handshake(stream, address, (Arc::clone(acceptor), self.guests.clone()));
+                    handshakes.begin(address, self.handshake_max, task);
                     continue;
                 }
             };
             match done {
-                Ok(Ok(Some(accepted))) => return accepted,
-                Ok(Ok(None)) => {}
+                Ok(Ok(Arrival::Member(accepted))) => return *accepted,
+                Ok(Ok(Arrival::Guest(address, reception))) => {
+                    let task = reception.map(|()| Ok(Arrival::Received));
+                    guests.begin(address, self.handshake_max, task);
+                }
+                Ok(Ok(Arrival::Received)) => {}
                 // This is how a leader learns the id of a process that has got one before it is added.
                 Ok(Err((_, Rejection::WrongMember { asked: 0, .. }))) => {}
                 Ok(Err((address, rejection))) => {
@@ -177,6 +187,15 @@ impl MemberPort {
                 // The task was aborted, which is logged above, or has panicked, which logs itself.
                 Err(_) => {}
             }
+        }
+    }
+
+    /// Aborts the oldest of `handshakes` if they are too many.
+    fn make_room(&self, handshakes: &mut Handshakes) {
+        if handshakes.are_too_many()
+            && let Some(address) = handshakes.abort_oldest()
+        {
+            self.refusals.tell(address, &Rejection::Crowded);
         }
     }
 
@@ -206,11 +225,19 @@ struct AcceptedLink {
     link: Link,
 }
 
-/// The outcome of a handshake; `None` for a guest.
-type Outcome = Result<Option<AcceptedLink>, (SocketAddr, Rejection)>;
+/// What a connection has turned out to be.
+enum Arrival {
+    Member(Box<AcceptedLink>),
+    /// A guest, with the work that authenticates it.
+    Guest(SocketAddr, BoxFuture<'static, ()>),
+    /// A guest for which that work is done.
+    Received,
+}
+
+type Outcome = Result<Arrival, (SocketAddr, Rejection)>;
 
 /// The running handshakes. Dropping it aborts them.
-#[derive(Debug, Default)]
+#[derive(Default)]
 struct Handshakes {
     tasks: JoinSet<Outcome>,
     /// The oldest first. May include some that are finished.
@@ -221,8 +248,13 @@ impl Handshakes {
     fn begin(
         &mut self,
         address: SocketAddr,
-        handshake: impl Future<Output = Outcome> + Send + 'static,
+        limit: Duration,
+        handshake: impl Future<Output = Result<Arrival, Rejection>> + Send + 'static,
     ) {
+        let handshake = async move {
+            let arrival = timeout(limit, handshake).await.unwrap_or(Err(Rejection::TooSlow));
+            arrival.map_err(|rejection| (address, rejection))
+        };
         self.by_age.retain(|(_, task)| !task.is_finished());
         self.by_age.push_back((address, task::spawn_in(&mut self.tasks, handshake)));
     }
@@ -245,23 +277,17 @@ async fn handshake(
     stream: Socket,
     address: SocketAddr,
     (acceptor, guests): (Arc<Acceptor>, Option<Arc<dyn Guests>>),
-    limit: Duration,
-) -> Outcome {
-    let admitting = async {
-        prepare(&stream)?;
-        let mut stream = Stream::from(stream);
-        if let Some(guests) = guests
-            && stream.first_byte().await?.is_some_and(|byte| guests.accepts(byte))
-        {
-            guests.receive(stream).await;
-            return Ok(None);
-        }
-        let admitted = admit(&mut stream, &acceptor).await?;
-        let link = Link::new(stream).with_process(admitted.process);
-        Ok(Some(AcceptedLink { admitted, address, link }))
-    };
-    let admitted = timeout(limit, admitting).await.unwrap_or(Err(Rejection::TooSlow));
-    admitted.map_err(|rejection| (address, rejection))
+) -> Result<Arrival, Rejection> {
+    prepare(&stream)?;
+    let mut stream = Stream::from(stream);
+    if let Some(guests) = guests
+        && stream.first_byte().await?.is_some_and(|byte| guests.accepts(byte))
+    {
+        return Ok(Arrival::Guest(address, guests.receive(stream)));
+    }
+    let admitted = admit(&mut stream, &acceptor).await?;
+    let link = Link::new(stream).with_process(admitted.process);
+    Ok(Arrival::Member(Box::new(AcceptedLink { admitted, address, link })))
 }
 
 /// Whether an error of `accept` concerns only one connection, so that the next may succeed.

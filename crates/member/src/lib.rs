@@ -5,7 +5,8 @@
 //!   says which a single server may acknowledge before fsync.
 //! - Time: `clock` is the logical time of the cluster, `timing` how long members wait for each other, and
 //!   `schedule` when tubes get jobs by the wall clock.
-//! - This member: `lease` says whether it may answer clients, `disk_health` how its disk is doing.
+//! - This member: `lease` says whether it may answer clients, `disk_health` how its disk is doing, and
+//!   `crowding` how fast it admits clients.
 //! - The others: `failure_detector`, `reachability`, `leadership` and `elections` say who is alive and leads,
 //!   `applied_indexes` who has caught up, `awaited_commits` where somebody waits for a commit, `versions` who knows which level, and `roster` which step a change of
 //!   members takes next.
@@ -14,6 +15,7 @@
 pub mod applied_indexes;
 pub mod awaited_commits;
 pub mod clock;
+pub mod crowding;
 pub mod deferred_sync;
 pub mod disk_health;
 pub mod early;

@@ -35,6 +35,7 @@ pub use beanpole_datadir::{
     CheckpointLimits, Durability, FIRST_MEMBER, LogFigures, OpenError, OpenOptions, StorageGauges,
     first_member,
 };
+pub use beanpole_member::crowding::Crowding;
 pub use beanpole_member::early::Scope;
 use beanpole_member::session_host;
 pub use beanpole_member::{Lease, LeaseState, Outbox, OwnIncarnation, Signature, Timing};

@@ -29,6 +29,7 @@ use beanpole_datadir::{
 use beanpole_link::{LinkPool, LocalIdentity, MemberPort, PoolLimits, Secret};
 use beanpole_member::applied_indexes::AppliedIndexes;
 use beanpole_member::clock::LogicalClock;
+use beanpole_member::crowding::Crowding;
 use beanpole_member::elections::Elections;
 use beanpole_member::failure_detector::FailureDetector;
 use beanpole_member::incarnation::{OwnIncarnation, Signature};
@@ -107,6 +108,7 @@ pub struct Opened {
     outbox: Arc<Outbox>,
     reads: Arc<ReadRequests>,
     lease: Arc<Lease>,
+    crowding: Arc<Crowding>,
     meeting: Option<ClusterOptions>,
 }
 
@@ -131,8 +133,19 @@ impl Opened {
         let incarnation = Arc::new(OwnIncarnation::new(signature));
         let outbox = Arc::new(Outbox::new(Arc::clone(&incarnation), Arc::clone(&memory)));
         let lease = Arc::new(Lease::new(clock, timing.lease));
-        let (clock, reads) = (logical_clock, Arc::default());
-        Ok(Self { store, upkeep, clock, incarnation, memory, outbox, reads, lease, meeting })
+        let (clock, reads, crowding) = (logical_clock, Arc::default(), Arc::default());
+        Ok(Self {
+            store,
+            upkeep,
+            clock,
+            incarnation,
+            memory,
+            outbox,
+            reads,
+            lease,
+            crowding,
+            meeting,
+        })
     }
 
     /// The incarnation that signs this member's ops.
@@ -165,6 +178,11 @@ impl Opened {
         Arc::clone(&self.lease)
     }
 
+    /// Says how fast clients may be admitted.
+    pub fn crowding(&self) -> Arc<Crowding> {
+        Arc::clone(&self.crowding)
+    }
+
     /// How many times in a row the process has crashed soon after its start.
     pub fn short_lives(&self) -> u32 {
         self.store.short_lives()
@@ -187,8 +205,7 @@ impl Opened {
     }
 
     async fn launch(self, host: Arc<dyn SessionHost>) -> Result<Node, StartError> {
-        let Self { store, upkeep, clock, incarnation, memory, outbox, reads, lease, meeting } =
-            self;
+        let Self { store, clock, incarnation, memory, outbox, lease, meeting, .. } = self;
         let member = incarnation.member().0;
         let log = LogStore::new(&store.log, Arc::clone(&clock), memory.log.limit);
         let replica = Arc::new(Replica::new(
@@ -243,6 +260,7 @@ impl Opened {
             clock,
             incarnation,
             lease,
+            crowding: self.crowding,
             reachability,
             rollbacks,
             links,
@@ -252,7 +270,7 @@ impl Opened {
             receiver: tokio::sync::Mutex::new(store.receiver()),
             store: Arc::new(store),
         });
-        Ok(Node::run(cluster, port, reads, upkeep))
+        Ok(Node::run(cluster, port, self.reads, self.upkeep))
     }
 }
 

@@ -3,6 +3,7 @@
 mod calls;
 mod encryption;
 mod frames;
+mod guests;
 mod handshakes;
 mod links;
 

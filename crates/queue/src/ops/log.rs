@@ -99,8 +99,8 @@ pub enum Part {
         /// The limits that change.
         change: LimitsChange,
     },
-    /// The cluster was away: there was no leader with a majority between the last entry and this one.
-    /// No client was served meanwhile, so all running leases begin anew with this entry, and a time to
+    /// The cluster was away: there was no leader with a majority between the last entry and this one,
+    /// or clients waited in vain to connect to it. So all running leases begin anew with this entry, and a time to
     /// run that has ended is no failure.
     Returned,
     /// A level is in force from here on, since all members know it.

@@ -23,6 +23,7 @@ use beanpole_datadir::snapshot::Receiver;
 use beanpole_link::{DialError, Link, LinkPool, LocalIdentity, Purpose};
 use beanpole_member::applied_indexes::AppliedIndexes;
 use beanpole_member::clock::LogicalClock;
+use beanpole_member::crowding::Crowding;
 use beanpole_member::disk_health::DiskHealth;
 use beanpole_member::elections::Elections;
 use beanpole_member::failure_detector::FailureDetector;
@@ -53,6 +54,7 @@ pub(crate) struct Cluster {
     pub(crate) clock: Arc<LogicalClock>,
     pub(crate) incarnation: Arc<OwnIncarnation>,
     pub(crate) lease: Arc<Lease>,
+    pub(crate) crowding: Arc<Crowding>,
     pub(crate) reachability: Arc<Reachability>,
     pub(crate) rollbacks: Arc<Rollbacks>,
     pub(crate) links: LinkPool,

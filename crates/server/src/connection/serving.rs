@@ -12,10 +12,10 @@ use super::trunk::Trunk;
 use super::{Connection, End, Served};
 use crate::context::{Admitted, Client as _, ServerContext};
 use crate::options::TlsConfig;
-use beanpole_metrics::{Cause, RefusalCounters};
+use beanpole_metrics::Cause;
 use beanpole_tls::{Failure, Stream};
 
-/// How long the TLS handshake may take.
+/// How long the TLS handshake may take, with the wait for its turn.
 const TLS_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Serves a client until it disconnects, in plaintext or with TLS.
@@ -26,7 +26,7 @@ pub(crate) async fn serve(server: Arc<ServerContext>, mut stream: Stream, tls: O
         return;
     }
     if let Some(config) = tls
-        && !encrypt(&mut stream, config, refusals).await
+        && !encrypt(&mut stream, config, &server).await
     {
         return;
     }
@@ -88,16 +88,22 @@ async fn serve_to_the_end(
     }
 }
 
-/// Performs the TLS handshake. Returns false if it fails or times out.
-async fn encrypt(stream: &mut Stream, config: &TlsConfig, refusals: &RefusalCounters) -> bool {
-    let address = stream.peer();
-    let encrypted = tokio::time::timeout(TLS_TIMEOUT, config.accept(stream)).await;
-    if let Ok(Err(error)) = &encrypted {
+/// Performs the TLS handshake. Returns false if it fails or times out, or if the client gives up before its turn.
+async fn encrypt(stream: &mut Stream, config: &TlsConfig, server: &ServerContext) -> bool {
+    let (address, refusals) = (stream.peer(), &server.local().refusals);
+    let handshake = async {
+        match server.handshakes.admit(stream).await {
+            true => Some(config.accept(stream).await),
+            false => None,
+        }
+    };
+    let encrypted = tokio::time::timeout(TLS_TIMEOUT, handshake).await.ok().flatten();
+    if let Some(Err(error)) = &encrypted {
         // A TCP health check that connects and disconnects does not count as a refusal.
         if Failure::is_cause_of(error) {
             refusals.count(Cause::Tls, None);
         }
         config.tls.tell("TLS handshake failed on the client port", address, error);
     }
-    matches!(encrypted, Ok(Ok(())))
+    matches!(encrypted, Some(Ok(())))
 }

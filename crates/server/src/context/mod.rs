@@ -1,5 +1,5 @@
-//! What the connections of a member share: the registry of clients, authentication, the admission of puts, counters
-//! and the replies to reads. Start with [`ServerContext`].
+//! What the connections of a member share: the registry of clients, authentication, the admission of handshakes and
+//! puts, their share of the thread, counters and the replies to reads. Start with [`ServerContext`].
 //!
 //! This layer knows a connection only as a [`Client`], and must not import `connection`.
 
@@ -8,10 +8,12 @@ mod authenticator;
 mod clients;
 mod counters;
 mod facts;
+mod handshakes;
 mod lists;
 pub(crate) mod reads;
 mod refusals;
 mod server_context;
+mod slices;
 mod slots;
 mod views;
 mod wake;

@@ -12,8 +12,10 @@ use super::authenticator::Authenticator;
 use super::clients::Clients;
 use super::counters::LocalCounters;
 use super::facts::MemberFacts;
+use super::handshakes::Handshakes;
 use super::lists::Lists;
 use super::reads::ReadContext;
+use super::slices::Slices;
 use super::slots::Slots;
 use super::views::Views;
 use crate::access::Names;
@@ -54,6 +56,12 @@ pub(crate) struct ServerContext {
     pub(crate) lists: Arc<Lists>,
     /// The file descriptors for clients.
     pub(crate) slots: Arc<Slots>,
+    /// The connections that wait for a TLS handshake at the client port.
+    pub(crate) handshakes: Handshakes,
+    /// The same at the member port, so that a crowd of clients does not lock out operators.
+    pub(crate) operator_handshakes: Handshakes,
+    /// The time of the thread that connections get.
+    pub(crate) slices: Arc<Slices>,
     /// `None`: clients need no authentication, and may do everything.
     pub(crate) authenticator: Option<Authenticator>,
     /// The registry of connections, which also accounts for their memory.
@@ -84,6 +92,9 @@ impl ServerContext {
             admission: Admission::new(Arc::clone(&memory)),
             lists: Lists::new(memory.connections.limit),
             slots,
+            handshakes: Handshakes::new(opened.crowding(), opened.lease()),
+            operator_handshakes: Handshakes::new(opened.crowding(), opened.lease()),
+            slices: Arc::default(),
             authenticator: names.map(Authenticator::new),
             clients: Clients::new(Arc::clone(&memory), u64::from(facts.job_size_max)),
             memory,

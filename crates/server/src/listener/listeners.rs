@@ -54,7 +54,7 @@ impl Port {
         if self.accepting.is_none() {
             let listener = self.bound.listen()?;
             let accepting = socket::run(listener, Arc::clone(server), self.tls.clone());
-            self.accepting = Some(task::spawn(accepting));
+            self.accepting = Some(task::spawn(server.slices.confine(accepting)));
         }
         Ok(())
     }

@@ -184,11 +184,11 @@ pub(super) async fn run(listener: Listener, server: Arc<ServerContext>, tls: Opt
         match accept(&listener).await {
             Ok(socket) => {
                 is_logged = false;
-                let (server, tls) = (Arc::clone(&server), tls.clone());
-                drop(task::spawn(async move {
-                    serve(server, socket.into(), tls.as_ref()).await;
+                let (shared, tls) = (Arc::clone(&server), tls.clone());
+                drop(task::spawn(server.slices.confine(async move {
+                    serve(shared, socket.into(), tls.as_ref()).await;
                     drop(slot);
-                }));
+                })));
             }
             Err(error) if is_of_one_client(&error) => {}
             Err(error) => {

@@ -16,7 +16,7 @@ use beanpole_link::Purpose;
 use beanpole_member::disk_health::{DiskHealth, DiskWatch};
 use beanpole_member::failure_detector::{Liveness, Verdict};
 use beanpole_member::leadership::Leader;
-use beanpole_member::lease::{TICK, ticks};
+use beanpole_member::lease::{LeaseState, TICK, ticks};
 use beanpole_planted::{self as planted, Bug};
 use beanpole_queue::{Incarnation, MemberId, Part};
 use beanpole_system::task;
@@ -39,8 +39,8 @@ pub(in crate::cluster) async fn run(cluster: Arc<Cluster>) {
         has_logged_difference: false,
     };
     loop {
-        interval.tick().await;
-        ticker.tick().await;
+        let due = interval.tick().await;
+        ticker.tick(due.elapsed()).await;
     }
 }
 
@@ -68,10 +68,11 @@ struct Ticker {
 }
 
 impl Ticker {
-    async fn tick(&mut self) {
+    async fn tick(&mut self, delay: Duration) {
         let cluster = Arc::clone(&self.cluster);
         cluster.lease.advance();
         let tick = cluster.lease.tick();
+        cluster.crowding.tick(tick, delay, cluster.lease.state() != LeaseState::Expired);
         let (synced, last) = (cluster.log.synced_index(), cluster.log.last_index());
         self.disk.allow_for(cluster.log.unsynced_large_bytes());
         let health = self.disk.tick(synced, last, cluster.log.waits_for_room());
@@ -120,7 +121,12 @@ impl Ticker {
             cluster.want_catch_up.notify_one();
         }
         cluster.replica.memory().set_pressed(cluster.failure_detector.has_memory_full(tick));
-        let records = cluster.missing_records(tick);
+        let mut records = cluster.missing_records(tick);
+        if cluster.crowding.take_lease_restart()
+            && cluster.replica.with_state(|state| state.queue.has_leased_sessions())
+        {
+            records.push(Part::Returned);
+        }
         if !records.is_empty() {
             for record in records {
                 // If the inbox is full, a later tick proposes it again.

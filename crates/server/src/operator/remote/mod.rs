@@ -1,6 +1,6 @@
 //! Serves operators and joining hosts on the member port, which is open even without a quorum.
 //!
-//! Until it has authenticated, a connection counts as one of the port's handshakes, and may send one short line. After
+//! Until it has authenticated, a connection counts as one of the port's guests, and may send one short line. After
 //! that its requests go to the same handler as those of the admin socket, if `permission` allows them.
 
 mod permission;
@@ -107,6 +107,9 @@ impl Remote {
                 _ => keys.issuer.predecessors().collect(),
             };
             return stream.write_all(text.as_bytes()).await.ok();
+        }
+        if !operator.server.operator_handshakes.admit(&stream).await {
+            return None;
         }
         let address = stream.peer();
         if let Err(error) = self.tls.tls.accept_optional(&mut stream).await {

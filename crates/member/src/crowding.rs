@@ -1,0 +1,153 @@
+//! What a member does when more clients want to connect than it has time for.
+//!
+//! After an outage, all clients return at once. Their TLS handshakes can use up the member's CPU quota, so that it misses
+//! heartbeats and disconnects them again. Therefore handshakes are paced while ticks are late. A client that waits for
+//! its turn cannot resume its sessions, so the leader restarts their leases for as long as clients are locked out.
+
+use std::time::Duration;
+
+use parking_lot::Mutex;
+
+use super::lease::ticks;
+
+/// A tick is late if it comes this long after its time. Shorter delays do not endanger a heartbeat.
+const LATE: Duration = Duration::from_millis(40);
+
+/// The pause between handshakes after one late tick. It is so short that a single hiccup costs nothing.
+const PAUSE_MIN: Duration = Duration::from_micros(250);
+
+/// The longest pause, so that a port always admits 50 handshakes per second.
+const PAUSE_MAX: Duration = Duration::from_millis(20);
+
+/// A late tick doubles the pause, and any other shortens it by this part, which halves it in 0.4 s.
+const DECAY_PART: u32 = 32;
+
+/// The time between two restarts of the leases: half of the shortest lease.
+const RESTART_INTERVAL: Duration = Duration::from_millis(500);
+
+/// A lockout is over when no client has been locked out for this long. Clients retry more often.
+const LOCKOUT_ENDS_AFTER: Duration = Duration::from_secs(10);
+
+/// Leases restart for at most this long in one lockout, or the sessions of dead clients would never end on an overloaded
+/// member. By default, clients give up their sessions after half of it.
+const LOCKOUT_MAX: Duration = Duration::from_secs(120);
+
+/// How crowded a member is.
+#[derive(Debug, Default)]
+pub struct Crowding(Mutex<State>);
+
+#[derive(Debug, Default)]
+struct State {
+    tick: u64,
+    pause: Duration,
+    lockout: Option<Lockout>,
+    /// The tick at which the leases were last restarted.
+    restarted_at: u64,
+}
+
+/// The ticks at which clients were first and last locked out.
+#[derive(Clone, Copy, Debug)]
+struct Lockout {
+    first: u64,
+    last: u64,
+}
+
+impl Crowding {
+    /// Begins `tick`, which has come `delay` after its time. Without a lease, the member locks out all clients.
+    pub fn tick(&self, tick: u64, delay: Duration, has_lease: bool) {
+        let mut state = self.0.lock();
+        state.tick = tick;
+        state.pause = match state.pause {
+            pause if delay >= LATE => (pause * 2).clamp(PAUSE_MIN, PAUSE_MAX),
+            pause if pause > PAUSE_MIN / 2 => pause - pause / DECAY_PART,
+            _ => Duration::ZERO,
+        };
+        state.lockout.take_if(|lockout| tick > lockout.last + ticks(LOCKOUT_ENDS_AFTER));
+        if !has_lease {
+            state.lockout = Some(Lockout { first: tick, last: tick });
+        }
+    }
+
+    /// The least time between two handshakes at one port. Clients drop a new connection to a member that does not keep
+    /// up, so it spends little time on them.
+    pub fn handshake_pause(&self, keeps_up: bool) -> Duration {
+        if keeps_up { self.0.lock().pause } else { PAUSE_MAX }
+    }
+
+    /// Notes that a client has given up while it waited for its handshake.
+    pub fn note_locked_out(&self) {
+        let mut state = self.0.lock();
+        let tick = state.tick;
+        state.lockout.get_or_insert(Lockout { first: tick, last: tick }).last = tick;
+    }
+
+    /// True if a leader has to restart the leases of all sessions now. It need not know about the followers: a client
+    /// that can reach the leader resumes its sessions there.
+    pub fn take_lease_restart(&self) -> bool {
+        let mut state = self.0.lock();
+        let is_due = state.lockout.is_some_and(|Lockout { first, last }| {
+            last > state.restarted_at
+                && last <= first + ticks(LOCKOUT_MAX)
+                && (state.restarted_at < first
+                    || state.tick >= state.restarted_at + ticks(RESTART_INTERVAL))
+        });
+        if is_due {
+            state.restarted_at = state.tick;
+        }
+        is_due
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::ops::Range;
+
+    use super::*;
+
+    /// The number of restarts in these ticks, in each of which a client may be locked out.
+    fn restarts(crowding: &Crowding, range: Range<u64>, locks_out: bool) -> usize {
+        let restarts = |tick: &u64| {
+            crowding.tick(*tick, Duration::ZERO, true);
+            if locks_out {
+                crowding.note_locked_out();
+            }
+            crowding.take_lease_restart()
+        };
+        range.filter(restarts).count()
+    }
+
+    #[test]
+    fn late_ticks_slow_handshakes_down_to_a_bound_and_punctual_ones_end_that() {
+        let crowding = Crowding::default();
+        crowding.tick(1, LATE - Duration::from_millis(1), true);
+        assert_eq!(crowding.handshake_pause(true), Duration::ZERO);
+        assert_eq!(crowding.handshake_pause(false), PAUSE_MAX);
+        crowding.tick(2, Duration::from_secs(3), true);
+        assert_eq!(crowding.handshake_pause(true), PAUSE_MIN, "a long stall is one late tick");
+        (3..100).for_each(|tick| crowding.tick(tick, LATE, true));
+        assert_eq!(crowding.handshake_pause(true), PAUSE_MAX);
+        restarts(&crowding, 100..100 + ticks(Duration::from_secs(4)), false);
+        assert_eq!(crowding.handshake_pause(true), Duration::ZERO);
+    }
+
+    #[test]
+    fn leases_restart_during_a_lockout_but_not_for_ever() {
+        let crowding = Crowding::default();
+        assert_eq!(restarts(&crowding, 1..100, false), 0);
+        assert_eq!(restarts(&crowding, 100..200, true), 4);
+        assert_eq!(restarts(&crowding, 200..1000, false), 1, "for the last client");
+        let end = 1000 + ticks(LOCKOUT_MAX);
+        assert_eq!(restarts(&crowding, 1000..end, true), 240);
+        restarts(&crowding, end..end + 1, true);
+        assert_eq!(restarts(&crowding, end + 1..2 * end, true), 0);
+    }
+
+    #[test]
+    fn leases_restart_once_after_an_outage_of_any_length() {
+        let crowding = Crowding::default();
+        let end = 2 * ticks(LOCKOUT_MAX);
+        (1..end).for_each(|tick| crowding.tick(tick, Duration::ZERO, false));
+        assert_eq!(restarts(&crowding, end..end + 1, false), 1);
+        assert_eq!(restarts(&crowding, end + 1..2 * end, false), 0);
+    }
+}
