@@ -6,8 +6,8 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, bail, ensure};
 
-/// The commit of release 0.3.0. Its members have to work in one cluster with those of this checkout.
-const RELEASED: &str = "eee32ad97cc80e493a4af016fe59b9ec564c3829";
+/// The commit of release 0.4.0. Its members have to work in one cluster with those of this checkout.
+const RELEASED: &str = "51a37c59a70d454c8bc5f0b5a59f3f34abf417bb";
 
 /// The features and the profile of a build.
 #[derive(Clone, Copy, Debug, Default)]

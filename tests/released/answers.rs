@@ -41,7 +41,9 @@ impl Answers {
         for exchange in exchanges {
             let reply = client.ask(text(&exchange[0]));
             let reply = reply.unwrap_or_else(|error| panic!("{place}: {exchange}: {error}"));
-            assert_eq!(reply.split(' ').next(), exchange[1].as_str(), "{place}: {exchange}");
+            let recorded: Vec<_> = text(&exchange[1]).split(' ').collect();
+            let found: Vec<_> = reply.split(' ').take(recorded.len()).collect();
+            assert_eq!(found, recorded, "{place}: {exchange}");
         }
     }
 

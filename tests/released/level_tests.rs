@@ -147,6 +147,31 @@ fn a_server_upgraded_from_format_3_keeps_its_features_while_it_can_be_downgraded
 }
 
 #[test]
+fn a_server_upgraded_from_format_4_keeps_its_features_while_it_can_be_downgraded() {
+    let left = Left::of_format(4, "pools");
+    let (mut server, data) = (left.single(), left.data(1));
+    let run = |line: &str| {
+        let ended = run_to_end(&mut left.command(line)).expect("it ends");
+        assert_eq!(ended.code, Some(0), "{line}: {ended:?}");
+    };
+    run("tube set x.* pool=x weight=2 rate=1/h burst=1 coalesce=true");
+    let mut client = server.connect();
+    client.expect("use x.a", "USING x.a");
+    client.expect("watch x", "WATCHING 2");
+    let inserted = client.ask("put 0 0 60 1\r\na").expect("a reply");
+    client.expect("put 0 0 60 1\r\nb", &inserted);
+    client.expect_prefix("reserve-with-timeout 0", "RESERVED ");
+    client.expect_prefix("put 0 0 60 1\r\nc", "INSERTED ");
+    client.expect("reserve-with-timeout 0", "TIMED_OUT");
+    // It writes a checkpoint.
+    run("backup --to backup");
+
+    server.restart();
+    assert_eq!(status(&data)["level"], 4);
+    assert_eq!(format_of(&data), 4);
+}
+
+#[test]
 fn new_server_is_at_the_newest_level_from_its_beginning() {
     let data = tempfile::tempdir().expect("a temporary directory can be made");
     let options = ServerOptions { data: Some(data.path().to_owned()), ..Default::default() };

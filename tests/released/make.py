@@ -3,11 +3,11 @@
 
     make.py PROGRAM FOLDER [SCENE ..]
 
-makes FOLDER (say `format-3`) with an archive for each scene, and beside it what PROGRAM itself says
+makes FOLDER (say `format-4`) with an archive for each scene, and beside it what PROGRAM itself says
 of a copy of it: a transcript (SCENE.txt), answers to commands (SCENE.json), or both. An archive is
 written once, by the release that its folder is named after, and never again: nobody's data is
-written anew either. PROGRAM must be 0.3.0 or later, and libfaketime and tzdata must be installed.
-Do not run the tests meanwhile, because they use the same addresses.
+written anew either. PROGRAM must be 0.4.0 or later, and libfaketime, strace and tzdata must be
+installed. Do not run the tests meanwhile, because they use the same addresses.
 
 What a scene holds must mean the same in ten years: a delay or a pause is either over before the
 copy is looked at, or lasts for more than a hundred years. So does the time to run of what is
@@ -20,11 +20,13 @@ import sys
 import tarfile
 import tempfile
 import time
+from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
 sys.dont_write_bytecode = True
 
-from generator import operated_scenes, queue_scenes
+from generator import declared_scenes, operated_scenes, pool_scenes, queue_scenes
 from generator.answers import Answers
 from generator.harness import Client, Server, wait_until
 from generator.operated_scenes import member_data, member_hosts, single_flags, single_operator
@@ -48,15 +50,14 @@ def record_queue(program, home, scene, stem):
         server.kill()
 
 
-def record_single(program, home, scene, stem):
+def record_single(program, home, scene, stem, use: Callable[[Answers], None] = Answers.use_everything):
     secrets, flags = scene(program, home), single_flags(home)
-    pack(home, ["tokens", "1/data" if scene is operated_scenes.operated else "backup"], stem)
+    pack(home, ["tokens", "backup" if scene is operated_scenes.created_backup else "1/data"], stem)
     server = Server(program, home / "1", flags)
     client = settled(server.client())
     there = what_is_there(client)
     answers = Answers(single_operator(program, home), server.client, secrets)
-    answers.look()
-    answers.use()
+    use(answers)
     stem.with_suffix(".json").write_text(answers.text())
     stem.with_suffix(".txt").write_text(there + "\n" + what_is_given_out(client))
     server.kill()
@@ -64,10 +65,14 @@ def record_single(program, home, scene, stem):
 
 def record_cluster(program, home, scene, stem):
     secrets, members = scene(program, home), member_hosts(program, home)
-    hosts = [member.home.name for member in members] + ["agent", "operator"]
-    pack(home, [f"{host}/beanpole" for host in hosts], stem)
-    for member in members:
-        member.start("--config", str(member_data(member) / "config.toml"))
+    hosts = sorted(str(state.relative_to(home)) for state in home.glob("*/beanpole"))
+    pack(home, hosts + [it for it in ("backup", "declaration") if (home / it).exists()], stem)
+    is_declared = scene is declared_scenes.declared
+    if is_declared:
+        declared_scenes.start_all(members, home)
+    else:
+        for member in members:
+            member.start("--config", str(member_data(member) / "config.toml"))
     for member in members:
         member.wait_for("ready, listening")
 
@@ -76,9 +81,10 @@ def record_cluster(program, home, scene, stem):
 
     settled(connect())
     answers = Answers(operated_scenes.remote_operator(program, home), connect, secrets)
-    answers.look()
-    answers.use()
-    answers.use_cluster()
+    if is_declared:
+        answers.use_declared()
+    else:
+        answers.use_created()
     stem.with_suffix(".json").write_text(answers.text())
     for member in members:
         member.kill()
@@ -86,6 +92,7 @@ def record_cluster(program, home, scene, stem):
 
 SCENES = {
     queue_scenes.killed: record_queue,
+    queue_scenes.overlapping: record_queue,
     queue_scenes.kept: record_queue,
     queue_scenes.members: record_queue,
     queue_scenes.rules: record_queue,
@@ -93,6 +100,9 @@ SCENES = {
     operated_scenes.operated: record_single,
     operated_scenes.created: record_cluster,
     operated_scenes.created_backup: record_single,
+    operated_scenes.rotated: record_cluster,
+    pool_scenes.pools: partial(record_single, use=Answers.use_pools),
+    declared_scenes.declared: record_cluster,
 }
 
 
@@ -113,7 +123,7 @@ def pack(home, contents, stem):
         entry.uid, entry.gid, entry.uname, entry.gname, entry.mtime = 0, 0, "", "", 0
         return entry
 
-    configs = {file: file.read_text() for file in home.glob("*/beanpole/member/config.toml")}
+    configs = {file: file.read_text() for file in home.glob("*/beanpole/member/*.toml")}
     for file, text in configs.items():
         file.write_text(text.replace(str(home), ROOT))
     with tarfile.open(stem.with_suffix(".tar.gz"), "x:gz") as archive:

@@ -7,8 +7,11 @@
 
 mod answers;
 mod created_tests;
+mod declared_tests;
+mod hosts;
 mod level_tests;
 mod opening_tests;
+mod rotated_tests;
 
 use std::fs::{self, File};
 use std::net::TcpListener;

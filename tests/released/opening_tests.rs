@@ -16,6 +16,15 @@ fn the_data_of_a_server_that_was_killed_under_load_is_complete() {
 }
 
 #[test]
+fn a_log_of_overlapping_writes_is_complete() {
+    for left in left("overlapping") {
+        assert!(padding_records(&left) >= PADDINGS_MIN, "{}", left.name);
+        let server = left.look(left.server());
+        left.take_all(server);
+    }
+}
+
+#[test]
 fn the_complete_state_is_read_from_run_files_checkpoint_and_log() {
     for left in left("kept") {
         let server = left.look(left.server());
@@ -64,11 +73,28 @@ fn failure_records_schedules_pauses_and_tokens_are_read_from_run_files_checkpoin
 }
 
 #[test]
+fn pools_continue_their_rounds_and_rate_limits_and_coalescing_stay_in_force() {
+    left("pools").iter().for_each(expect_everything);
+}
+
+#[test]
 fn a_backup_of_a_cluster_is_restored_with_failure_records_schedules_pauses_and_credentials() {
     for left in left("created-backup") {
         restore(&left);
         expect_everything(&left);
     }
+}
+
+/// As in `generator/queue_scenes.py`.
+const PADDINGS_MIN: usize = 100;
+
+/// Only overlapping writes leave these records. See "Write-ahead log" in `docs/STORAGE.md`.
+fn padding_records(left: &Left) -> usize {
+    let is_padding = |head: &&[u8]| head.starts_with(b"rec1") && head.ends_with(&[9, 0, 0, 0]);
+    let files = fs::read_dir(left.data(1).join("wal")).expect("there is a log");
+    let files =
+        files.map(|file| fs::read(file.expect("it is listed").path()).expect("it is a file"));
+    files.map(|bytes| bytes.windows(12).step_by(8).filter(is_padding).count()).sum()
 }
 
 fn restore(left: &Left) {

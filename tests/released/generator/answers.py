@@ -1,11 +1,12 @@
 """Records what the program answers to operators and to clients with tokens, as steps to repeat.
 
-A step is a command with its exit code and JSON, or a connection with the first word of each reply.
+A step is a command with its exit code and JSON, or a connection with the first words of each reply.
 """
 
 import json
 
 from .operated_scenes import ZONES
+from .pool_scenes import BURST, SHOPS
 
 # Keys whose values depend on the time, on connections or on the directory.
 VARYING = {
@@ -32,6 +33,42 @@ class Answers:
         replies = [[command, client.ask(command)[0].split()[0]] for command in commands]
         self.steps.append({"converse": replies})
         client.close()
+
+    def take(self, tube: str, jobs_max: int) -> None:
+        """Reserves and deletes jobs, and records their ids, until a reserve gets none."""
+        client, exchanges = self.connect(), []
+
+        def say(command: str) -> list[str]:
+            words = client.ask(command)[0].split()[:2]
+            exchanges.append([command, " ".join(words)])
+            return words
+
+        say(f"watch {tube}")
+        for _ in range(jobs_max):
+            if (reply := say("reserve-with-timeout 0")) == ["TIMED_OUT"]:
+                break
+            say(f"delete {reply[1]}")
+        self.steps.append({"converse": exchanges})
+        client.close()
+
+    def use_pools(self) -> None:
+        """Reads the rules of `pool_scenes`, and sees each at work."""
+        self.run("tube list")
+        self.run("tube show", lambda answer: {"rules": answer["rules"]})
+        for name in ZONES:
+            self.take(f"{name}-orders", sum(SHOPS.values()))
+            self.take(f"{name}-sms", BURST + 1)
+            self.take(f"{name}-push", 1)
+            for key in ("stored", "new"):
+                self.converse(f"use {name}-reindex.{key}", "put 0 0 60 5\r\nagain")
+            # Otherwise the order in which all jobs are taken out would depend on the time.
+            for tube in ("sms", "push"):
+                self.run(f"tube set {name}-{tube} rate= burst=", lambda it: {"reply": it["reply"]})
+        self.run("tube jobs * --sort id")
+
+    def use_everything(self) -> None:
+        self.look()
+        self.use()
 
     def look(self):
         """Reads everything, and changes nothing."""
@@ -69,17 +106,30 @@ class Answers:
             self.converse(auth(role), *attempts)
         self.converse(auth("revoked"))
 
-    def use_cluster(self):
-        """Reads the membership, and redeems the operators' invitations."""
+    def use_declared(self) -> None:
+        """Reads the cluster of `declared_scenes`, and tries to change a declared rule."""
+        self.look_at_members()
+        for line in ("token list", "tube list", "tube jobs * --sort id"):
+            self.run(line)
+        self.run("tube show", lambda answer: {"rules": answer["rules"]})
+        self.run("tube set mail max_failures=9", lambda answer: {"reply": answer["reply"]})
 
+    def use_created(self) -> None:
+        """Also reads the membership, and redeems the operators' invitations."""
+        self.use_everything()
+        self.look_at_members()
+        for kind in ("admin", "unused", "used-up", "revoked", "read-only"):
+            self.run(f"login {self.secrets[f'{kind} invitation']} --profile {kind}")
+        self.run("token list --profile unused")
+        self.run("tube list --profile read-only")
+        self.run("tube pause app --profile read-only", lambda answer: {"reply": answer["reply"]})
+
+    def look_at_members(self) -> None:
         def membership(status):
             members = [{key: it[key] for key in ("id", "address")} for it in status["members"]]
             return {"cluster": status["cluster"], "voters": status["voters"], "members": members}
 
         self.run("cluster status", membership)
-        for kind in ("admin", "unused", "used-up", "revoked"):
-            self.run(f"login {self.secrets[f'{kind} invitation']} --profile {kind}")
-        self.run("token list --profile unused")
 
 
 def lasting(value):

@@ -7,6 +7,7 @@ import re
 import socket
 import subprocess
 import time
+from collections.abc import Sequence
 from pathlib import Path
 
 SMALL_SEGMENTS = ["-s", "1048576"]
@@ -109,12 +110,13 @@ class Host:
 
 
 class Server:
-    """A process on a data directory."""
+    """A process on a data directory. The command `wrapper` must replace itself with the program."""
 
-    def __init__(self, program, home, flags, variables=None):
+    def __init__(self, program, home, flags, variables=None, wrapper: Sequence[str] = ()):
         self.log = home / "log"
         with open(self.log, "w") as log:
-            command = [program, "-l", "127.0.0.1", "-p", "0", "-b", str(home / "data"), *flags]
+            place = ["-l", "127.0.0.1", "-p", "0", "-b", str(home / "data")]
+            command = [*wrapper, program, *place, *flags]
             self.process = spawn(command, stdout=subprocess.DEVNULL, stderr=log, env=variables)
 
     def port(self):

@@ -5,6 +5,8 @@ in the log. Each returns the secrets of its tokens by name.
 """
 
 import shutil
+from collections.abc import Callable
+from pathlib import Path
 
 from .harness import BIG, LONG, SMALL_SEGMENTS, YEAR, Client, Clock, Host, Server, wait_until
 
@@ -17,6 +19,8 @@ HOSTS = ["127.0.112.%d" % member for member in (1, 2, 3)]
 BASE_PORT = "11500"
 # The metrics port would be on 127.0.0.1, where any program may have taken it.
 MEMBER_VARIABLES = {"BEANPOLE_SEGMENT_SIZE_MAX": "1M", "BEANPOLE_METRICS": "127.0.0.1:0"}
+
+Secrets = dict[str, str]
 
 
 def operated(program, home):
@@ -65,8 +69,11 @@ def holds(directory, text):
     return any(text in file.read_bytes() for file in files)
 
 
-def created(program, home, backup_to=None):
-    """Three members, an agent and an operator's profile, from the set-up commands."""
+def created(program, home, finish: Callable[[Host], Secrets] = lambda operator: {}):
+    """Three members, an agent and an operator's profile, from the set-up commands.
+
+    `finish` gets the operator before they are killed, and returns more secrets.
+    """
     clock = Clock(home)
     first, second, third = members = member_hosts(program, home, clock.variables)
     agent = Host(program, home / "agent", (), clock.variables)
@@ -100,8 +107,7 @@ def created(program, home, backup_to=None):
     producer.put(0, 0, 60, b"put through the agent")
     producer.close()
     revoke(operator)
-    if backup_to:
-        operator.run("backup", "--to", str(backup_to))
+    secrets |= finish(operator)
     for host in (agent, *members):
         host.kill()
     return secrets
@@ -109,10 +115,26 @@ def created(program, home, backup_to=None):
 
 def created_backup(program, home):
     """A backup of that cluster. The answers are those of a single server restored from it."""
-    secrets = created(program, home, home / "backup")
+    secrets = created(program, home, back_up)
     shutil.rmtree(home / "1")
     single_operator(program, home).run("restore", "--from", str(home / "backup"))
     return secrets
+
+
+def rotated(program: str, home: Path) -> Secrets:
+    """That cluster after a key rotation, and a backup. The host `other` has not followed."""
+
+    def rotate(operator: Host) -> Secrets:
+        old_key = operator.run("cluster", "recovery-key")["recovery_key"]
+        assert operator.run("cluster", "rotate")["hosts_behind"] == ["deputy"]
+        return {"old recovery key": old_key} | back_up(operator)
+
+    return created(program, home, rotate)
+
+
+def back_up(operator: Host) -> Secrets:
+    operator.run("backup", "--to", str(operator.home.parent / "backup"))
+    return {"recovery key": operator.run("cluster", "recovery-key")["recovery_key"]}
 
 
 def member_hosts(program, home, variables=None):
@@ -145,6 +167,8 @@ def invite(member, clock):
         "used-up invitation": ["--admin", "ops"],
         "unused invitation": ["--admin", "newcomer"],
         "revoked invitation": ["--admin", "intruder"],
+        "read-only invitation": ["--admin", "auditor", "--read-only"],
+        "fleet invitation": ["--agent", "web", "--allow", "put=app", "--fleet"],
     }
     clock.advance(29 * YEAR)
     invitations = {name: member.run("cluster", "invite", *it) for name, it in options.items()}

@@ -4,11 +4,13 @@ Each leaves the directories of killed servers in `home`, and returns the flags o
 """
 
 import random
+import re
 import shutil
 import socket
 import subprocess
 import threading
 import time
+from collections.abc import Sequence
 from pathlib import Path
 
 from .harness import BIG, LONG, SMALL_SEGMENTS, Server
@@ -21,11 +23,20 @@ SECRET = "a secret of packed members, not of anybody\n"
 # Long enough for a slow test to delete a job that it has reserved.
 TIMEOUT = 20
 
+# Makes each sync take 10 ms, as on a cloud volume.
+SLOW_SYNCS = [
+    *("strace", "--daemonize", "--follow-forks", "--seccomp-bpf", "--output=/dev/null"),
+    *("--trace=fdatasync", "--inject=fdatasync:delay_exit=10ms"),
+]
+# The mark, CRC and kind of a padding record. The tests know it too.
+PADDING = re.compile(rb"rec1....\x09\0\0\0", re.DOTALL)
+PADDINGS_MIN = 100
 
-def killed(program, home):
+
+def killed(program, home, wrapper: Sequence[str] = ()):
     """A server that is killed while four clients are at work."""
     (home / "1").mkdir()
-    server = Server(program, home / "1", SMALL_SEGMENTS)
+    server = Server(program, home / "1", SMALL_SEGMENTS, wrapper=wrapper)
     clients = [threading.Thread(target=work, args=(server.client(), seed)) for seed in range(4)]
     for client in clients:
         client.start()
@@ -36,6 +47,15 @@ def killed(program, home):
     for client in clients:
         client.join()
     return [SMALL_SEGMENTS]
+
+
+def overlapping(program: str, home: Path) -> list[list[str]]:
+    """The same on a slow disk, where the writes of the log overlap."""
+    flags = killed(program, home, SLOW_SYNCS)
+    segments = (home / "1" / "data" / "wal").glob("log-*")
+    paddings = sum(len(PADDING.findall(segment.read_bytes())) for segment in segments)
+    assert paddings >= PADDINGS_MIN, f"{paddings} padding records: TMPDIR must allow direct I/O"
+    return flags
 
 
 def work(client, seed):
