@@ -50,6 +50,8 @@ pub(crate) async fn serve(
     let peers = declared.as_ref().map(|it| Arc::clone(&it.peers));
     let signals = ServerSignals::new(&config, added, declared)
         .map_err(RunError::cannot("install signal handlers"))?;
+    // Under a limit of threads, this one must exist before optional ones take the rest. The runtime keeps it.
+    drop(task::blocking(|| ()).await);
     let machine = Machine::default();
     let clock = Arc::clone(&machine.clock);
     let mut builder = builder(&config, added).peers(peers).machine(machine);

@@ -5,6 +5,7 @@
 
 use std::io;
 use std::pin::{Pin, pin};
+use std::time::Duration;
 
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::{AbortHandle, JoinHandle, JoinSet};
@@ -43,7 +44,8 @@ pub fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) ->
 ///
 /// The process has no file descriptors left.
 pub fn runtime() -> io::Result<Runtime> {
-    Builder::new_current_thread().enable_all().build()
+    // tokio panics if blocking work finds no thread and the system refuses a new one, so idle ones are kept.
+    Builder::new_current_thread().enable_all().thread_keep_alive(Duration::MAX).build()
 }
 
 /// Like [`Runtime::block_on`].

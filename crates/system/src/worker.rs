@@ -15,6 +15,9 @@ use tokio::sync::Notify;
 
 use crate::simulated::{World, world};
 
+/// The stack of a thread that only makes system calls. Stacks count in full towards `ulimit -v` and `ulimit -d`.
+const SMALL_STACK_BYTES: usize = 256 << 10;
+
 /// A running thread.
 pub struct Worker {
     join: Box<dyn FnOnce() + Send + Sync>,
@@ -27,10 +30,30 @@ impl Worker {
     ///
     /// The system cannot start a thread.
     pub fn start(name: &str, work: impl Future<Output = ()> + Send + 'static) -> io::Result<Self> {
+        Self::start_with(thread::Builder::new().name(name.to_owned()), work)
+    }
+
+    /// Like [`Self::start`], with a small stack.
+    ///
+    /// # Errors
+    ///
+    /// The system cannot start a thread.
+    pub fn start_small(
+        name: &str,
+        work: impl Future<Output = ()> + Send + 'static,
+    ) -> io::Result<Self> {
+        let builder = thread::Builder::new().name(name.to_owned());
+        Self::start_with(builder.stack_size(SMALL_STACK_BYTES), work)
+    }
+
+    fn start_with(
+        builder: thread::Builder,
+        work: impl Future<Output = ()> + Send + 'static,
+    ) -> io::Result<Self> {
         if let Some(world) = world() {
             return Ok(Self { join: world.start_worker(Box::pin(work)) });
         }
-        let thread = thread::Builder::new().name(name.to_owned()).spawn(|| {
+        let thread = builder.spawn(|| {
             let polled = pin!(work).poll(&mut Context::from_waker(Waker::noop()));
             assert!(polled.is_ready(), "a worker awaits only what blocks its thread");
         })?;
@@ -42,6 +65,26 @@ impl Worker {
     pub fn join(self) {
         (self.join)();
     }
+}
+
+/// Checks that `count` more threads could run at once. Only trying shows that, because the limits of the user and of
+/// each control group count other processes too.
+///
+/// # Errors
+///
+/// The system cannot start that many.
+pub fn check_threads_left(count: usize) -> io::Result<()> {
+    if world().is_some() {
+        return Ok(());
+    }
+    let gate = Mutex::new(());
+    thread::scope(|scope| {
+        let _closed = gate.lock();
+        (0..count).try_for_each(|_| {
+            let builder = thread::Builder::new().stack_size(SMALL_STACK_BYTES);
+            builder.spawn_scoped(scope, || drop(gate.lock())).map(drop)
+        })
+    })
 }
 
 /// Wakes a worker. A signal is kept until the next wait.

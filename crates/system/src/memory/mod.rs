@@ -8,6 +8,7 @@
 //! run files. *Tables* are all else that the queue consists of: tubes, sessions, watches, waits.
 //! They are a part of `hot`.
 
+mod arenas;
 mod machine;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
@@ -16,6 +17,7 @@ use tokio::sync::Notify;
 
 use beanpole_planted::{self as planted, Bug};
 
+pub use arenas::share_arena_if_limited;
 pub use machine::{Machine, resident_bytes};
 
 /// Reserved for memory that no share counts, bytes: up to 20 MiB of code, stacks, and free memory that
