@@ -8,15 +8,6 @@ use crate::support::{LoopDisk, alone, left_out};
 pub(super) struct SmallDisk(LoopDisk);
 
 impl SmallDisk {
-    /// Creates and mounts a disk of this size.
-    ///
-    /// # Errors
-    ///
-    /// What this machine or this user lacks.
-    fn mount(bytes: u64) -> Result<Self, String> {
-        LoopDisk::mount(bytes).map(Self)
-    }
-
     /// The data directory.
     pub(super) fn data(&self) -> PathBuf {
         self.0.path().join("data")
@@ -36,9 +27,22 @@ impl SmallDisk {
 /// Runs a test with a disk of this size, and no other such test meanwhile. Prints a note that `what` is
 /// skipped if this machine cannot have a disk.
 pub(super) fn with_small_disk(bytes: u64, what: &str, test: impl FnOnce(&SmallDisk)) {
+    with_disk(|| LoopDisk::mount(bytes), what, test);
+}
+
+/// Like [`with_small_disk`], with btrfs.
+pub(super) fn with_small_btrfs(bytes: u64, what: &str, test: impl FnOnce(&SmallDisk)) {
+    with_disk(|| LoopDisk::mount_btrfs(bytes), what, test);
+}
+
+fn with_disk(
+    mount: impl FnOnce() -> Result<LoopDisk, String>,
+    what: &str,
+    test: impl FnOnce(&SmallDisk),
+) {
     let _alone = alone();
-    match SmallDisk::mount(bytes) {
-        Ok(disk) => test(&disk),
+    match mount() {
+        Ok(disk) => test(&SmallDisk(disk)),
         Err(why) => left_out(&format!("{what}: {why}")),
     }
 }

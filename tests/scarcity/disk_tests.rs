@@ -5,8 +5,10 @@ use std::collections::BTreeSet;
 use std::thread;
 use std::time::Duration;
 
-use super::disk::{SmallDisk, with_small_disk};
-use crate::support::{Client, Server, ServerOptions, Target, now, wait_for_log};
+use super::disk::{SmallDisk, with_small_btrfs, with_small_disk};
+use crate::support::{
+    Client, PATIENCE, Server, ServerOptions, Target, now, wait_for_log, wait_until,
+};
 
 const DISK_BYTES: u64 = 64 << 20;
 const BODY: [u8; 10_000] = [b'x'; 10_000];
@@ -119,6 +121,31 @@ fn a_full_disk_refuses_puts_until_there_is_room_and_nothing_else() {
             put_until_full(&mut client, &mut jobs);
         }
         expect_jobs(&mut client, &jobs);
+        server.restart();
+        expect_jobs(&mut server.connect(), &jobs);
+    });
+}
+
+#[test]
+#[ignore = "long: .ci/run long"]
+fn a_server_restarts_on_a_full_btrfs_and_the_queue_can_be_emptied() {
+    with_small_btrfs(CHURN_DISK_BYTES, "the start on a full btrfs", |disk| {
+        let options = ServerOptions { data: Some(disk.data()), ..Default::default() };
+        let mut server = Server::start(Target::Beanpole, options);
+        let mut jobs = BTreeSet::new();
+        put_until_taken(&mut server.connect(), &mut jobs, 100);
+        wait_until("the reserve", PATIENCE, || disk.data().join("wal/reserve").exists());
+        server.kill();
+        disk.fill();
+        for _ in 0..2 {
+            server.restart();
+            let mut client = server.connect();
+            expect_jobs(&mut client, &jobs);
+            expect_the_rest_works(&mut client, *jobs.first().expect("there are some"));
+            delete(&mut client, &mut jobs, 50);
+        }
+        disk.drain();
+        put_until_taken(&mut server.connect(), &mut jobs, 100);
         server.restart();
         expect_jobs(&mut server.connect(), &jobs);
     });

@@ -25,6 +25,8 @@ const WITNESSED_AFTER: Duration = Duration::from_secs(1);
 const AROUND: usize = 64;
 /// The most attempts to choose a bit: the server may reuse a segment of the log meanwhile.
 const CHOICES_MAX: u32 = 5;
+/// The offset of a log segment's number in its header.
+const SEGMENT_NUMBER_AT: u64 = 40;
 
 /// A kind of files to damage.
 #[derive(Clone, Copy)]
@@ -145,11 +147,21 @@ fn choose_file(folder: &Path, prefix: &str, random: &mut Random) -> Result<PathB
     let names = entries.flatten().map(|entry| entry.file_name().to_string_lossy().into_owned());
     let mut names: Vec<String> =
         names.filter(|name| name.starts_with(prefix) && !name.contains('.')).collect();
+    names.retain(|name| !is_future_segment(folder, name));
     // Sorted by number: longer names have larger ones.
     names.sort_unstable_by_key(|name| (name.len(), name.clone()));
     let newest = names.len().checked_sub(1).ok_or_else(missing)?;
     let place = if random.once_in(2) { newest } else { random.index(names.len()) };
     Ok(folder.join(&names[place]))
+}
+
+/// Whether this is a log file that has its name, but not yet its number in its header. A start ignores it.
+fn is_future_segment(folder: &Path, name: &str) -> bool {
+    let Some(Ok(number)) = name.strip_prefix("log-").map(str::parse::<u64>) else { return false };
+    let mut stored = [0; 8];
+    let file = File::open(folder.join(name));
+    let read = file.and_then(|file| file.read_exact_at(&mut stored, SEGMENT_NUMBER_AT));
+    read.is_ok() && u64::from_le_bytes(stored) != number
 }
 
 impl Spot {

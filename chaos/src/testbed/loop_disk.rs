@@ -1,4 +1,4 @@
-//! A file system for a test: ext4 in a file, mounted through a loop device.
+//! A file system for a test: ext4 or btrfs in a file, mounted through a loop device.
 
 use std::fs::{self, File};
 use std::io::{ErrorKind, Seek, SeekFrom, Write};
@@ -49,6 +49,20 @@ impl LoopDisk {
     ///
     /// What this machine or this user lacks.
     pub fn mount(bytes: u64) -> Result<Self, String> {
+        // No blocks are reserved for root, because the server may run as root.
+        Self::mount_made_by(Command::new("mkfs.ext4").args(["-q", "-F", "-m", "0"]), bytes)
+    }
+
+    /// Like [`Self::mount`], with btrfs, which needs free space even to overwrite a file.
+    ///
+    /// # Errors
+    ///
+    /// What this machine or this user lacks.
+    pub fn mount_btrfs(bytes: u64) -> Result<Self, String> {
+        Self::mount_made_by(Command::new("mkfs.btrfs").arg("-q"), bytes)
+    }
+
+    fn mount_made_by(mkfs: &mut Command, bytes: u64) -> Result<Self, String> {
         let scratch = tempfile::tempdir().map_err(|error| error.to_string())?;
         let mount_point = scratch.path().join("mounted");
         let (mount, occupant) = (Arc::default(), Mutex::default());
@@ -56,8 +70,7 @@ impl LoopDisk {
         let file = File::create(disk.image()).map_err(|error| error.to_string())?;
         file.set_len(bytes).map_err(|error| error.to_string())?;
         fs::create_dir(&disk.mount_point).map_err(|error| error.to_string())?;
-        // No blocks are reserved for root, because the server may run as root.
-        run(Command::new("mkfs.ext4").args(["-q", "-F", "-m", "0"]).arg(disk.image()))?;
+        run(mkfs.arg(disk.image()))?;
         disk.mount_image()?;
         Ok(disk)
     }

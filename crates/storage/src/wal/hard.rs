@@ -9,8 +9,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::EntryId;
+use super::lanes::Write;
 use super::types::outcome;
 use crate::Owner;
+use crate::blocks::Blocks;
 use crate::error::{Context, Fault, Part, StorageError};
 use beanpole_planted::{self as planted, Bug};
 use beanpole_system::bytes_at::{head_crc, u32_at, u64_at, u128_at};
@@ -46,6 +48,8 @@ pub(super) struct Hard {
     owner: Owner,
     generation: u64,
     state: Manifest,
+    /// What another thread is writing to the older slot.
+    detached: Option<Manifest>,
 }
 
 impl Hard {
@@ -56,7 +60,7 @@ impl Hard {
         contents[..SLOT_BYTES].copy_from_slice(&encode(owner, 0, &Manifest::default()));
         replace_file(disk, dir, NAME, &contents).context(Part::Log, "create", &path)?;
         let file = disk.open(&path).context(Part::Log, "open", &path)?;
-        Ok(Self { path, file, owner, generation: 0, state: Manifest::default() })
+        Ok(Self { path, file, owner, generation: 0, state: Manifest::default(), detached: None })
     }
 
     /// Opens the file, and reads the newer of its valid slots.
@@ -82,15 +86,53 @@ impl Hard {
             let fault = Fault::Foreign { expected: owner.to_string(), found: found.to_string() };
             return Err(Part::Log.fault(path, fault));
         }
-        Ok(Self { path, file, owner, generation: slot.generation, state: slot.state })
+        Ok(Self {
+            path,
+            file,
+            owner,
+            generation: slot.generation,
+            state: slot.state,
+            detached: None,
+        })
     }
 
     pub(super) fn state(&self) -> Manifest {
         self.state
     }
 
-    /// Writes and syncs the older slot. `Fault::NoRoom` means that nothing has changed.
+    /// Writes and syncs the older slot. `Fault::NoRoom` means that nothing has changed. This replaces a detached
+    /// write, which must have ended.
     pub(super) fn write(&mut self, state: Manifest) -> Result<(), StorageError> {
+        let written = outcome(self.older_slot(&state).write_to(&*self.file));
+        written.context_of_change(Part::Log, "write", &self.path)?;
+        outcome(self.file.sync_data()).context(Part::Log, "sync", &self.path)?;
+        // Not earlier: a second attempt after `NoRoom` must not overwrite the valid slot.
+        self.generation += 1;
+        (self.state, self.detached) = (state, None);
+        Ok(())
+    }
+
+    /// A write of the older slot for another thread. Call [`confirm`](Self::confirm) when it is durable.
+    pub(super) fn detach(&mut self, state: Manifest) -> Write {
+        assert!(self.detached.is_none(), "{:?} is being written", self.detached);
+        self.detached = Some(state);
+        Write::new(Arc::clone(&self.file), self.path.clone(), self.older_slot(&state))
+    }
+
+    pub(super) fn is_detached(&self) -> bool {
+        self.detached.is_some()
+    }
+
+    /// Notes that the detached write is durable, unless it was replaced.
+    pub(super) fn confirm(&mut self) {
+        if let Some(state) = self.detached.take() {
+            self.generation += 1;
+            self.state = state;
+        }
+    }
+
+    /// The whole block of the next slot. To write only a part, the system would have to read the rest first.
+    fn older_slot(&self, state: &Manifest) -> Blocks {
         let is_cut = planted::is(Bug::DamageTruncated);
         assert!(
             is_cut || state.durable_sequence >= self.state.durable_sequence,
@@ -98,15 +140,9 @@ impl Hard {
             self.state
         );
         let generation = self.generation + 1;
-        let offset = (generation % 2) * SLOT_STRIDE as u64;
-        let bytes = encode(self.owner, generation, &state);
-        let written = outcome(self.file.write_all_at(&bytes, offset));
-        written.context_of_change(Part::Log, "write", &self.path)?;
-        outcome(self.file.sync_data()).context(Part::Log, "sync", &self.path)?;
-        // Not earlier: a second attempt after `NoRoom` must not overwrite the valid slot.
-        self.generation = generation;
-        self.state = state;
-        Ok(())
+        let mut block = [0; SLOT_STRIDE];
+        block[..SLOT_BYTES].copy_from_slice(&encode(self.owner, generation, state));
+        Blocks::new((generation % 2) * SLOT_STRIDE as u64, &block)
     }
 }
 

@@ -3,6 +3,7 @@
 //! A lane knows nothing of order: it stores the result, and the log thread acknowledges.
 
 use std::io::{self, ErrorKind};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -13,7 +14,10 @@ use super::types::{WRITES_IN_FLIGHT_MAX, outcome};
 use crate::Now;
 use crate::blocks::Blocks;
 use beanpole_system::disk::{DiskFile, is_full};
-use beanpole_system::worker::{Signal, Worker, disk_time};
+use beanpole_system::worker::{Signal, Worker, check_threads_left, disk_time};
+
+/// The lanes start only if the system allows this many threads beside them, for snapshots, name lookups and the like.
+const THREADS_LEFT_MIN: usize = 8;
 
 #[derive(Default)]
 pub(super) struct Lanes {
@@ -34,10 +38,10 @@ struct Slot {
     is_running: bool,
 }
 
-/// The direct write of one group.
+/// The direct write of one group, or of a slot of `hard`.
 pub(super) struct Write {
-    /// A handle of its own, because Linux reports a failed writeback only once to each handle.
-    file: Arc<dyn DiskFile>,
+    pub(super) file: Arc<dyn DiskFile>,
+    pub(super) path: PathBuf,
     pub(super) blocks: Blocks,
     /// Set before its sync begins.
     pub(super) has_begun_sync: AtomicBool,
@@ -57,19 +61,26 @@ pub(super) enum Ending {
 
 impl Lanes {
     /// Starts the threads, unless they run. They call `ended` after each write.
+    ///
+    /// # Errors
+    /// The system allows too few threads. None is left running then, because the server needs its other threads more.
     pub(super) fn start(
         &self,
         now: &Now,
         ended: impl Fn() + Clone + Send + Sync + 'static,
     ) -> io::Result<()> {
         let mut workers = self.workers.lock();
-        for (number, lane) in (1..).zip(&self.lanes).skip(workers.len()) {
+        if !workers.is_empty() {
+            return Ok(());
+        }
+        let started = (1..).zip(&self.lanes).try_for_each(|(number, lane)| {
             lane.slot.lock().is_running = true;
             let work = Arc::clone(lane).run(Arc::clone(now), ended.clone());
-            let started = Worker::start(&format!("log-{number}"), work);
-            workers.push(started.inspect_err(|_| lane.slot.lock().is_running = false)?);
-        }
-        Ok(())
+            workers.push(Worker::start_small(&format!("log-{number}"), work)?);
+            Ok(())
+        });
+        drop(workers);
+        started.and_then(|()| check_threads_left(THREADS_LEFT_MIN)).inspect_err(|_| self.stop())
     }
 
     /// Ends the threads, after their writes.
@@ -82,23 +93,19 @@ impl Lanes {
         workers.into_iter().for_each(Worker::join);
     }
 
-    /// Hands a write to a lane, whose previous one must have ended. A stopped lane refuses it at once.
-    pub(super) fn begin(&self, lane: usize, file: Arc<dyn DiskFile>, blocks: Blocks) -> Arc<Write> {
-        let write = Arc::new(Write {
-            file,
-            blocks,
-            has_begun_sync: AtomicBool::new(false),
-            ending: Mutex::new(None),
-        });
+    /// Hands a write to a lane, whose previous one must have ended. A stopped lane refuses it at once, and then this
+    /// returns false.
+    pub(super) fn begin(&self, lane: usize, write: &Arc<Write>) -> bool {
         let mut slot = self.lanes[lane].slot.lock();
         assert!(slot.write.is_none(), "lane {lane} has a write");
-        match slot.is_running {
-            true => slot.write = Some(Arc::clone(&write)),
-            false => *write.ending.lock() = Some(Ending::Refused),
+        if !slot.is_running {
+            *write.ending.lock() = Some(Ending::Refused);
+            return false;
         }
+        slot.write = Some(Arc::clone(write));
         drop(slot);
         self.lanes[lane].changed.notify();
-        write
+        true
     }
 }
 
@@ -123,11 +130,29 @@ impl Lane {
 }
 
 impl Write {
+    pub(super) fn new(file: Arc<dyn DiskFile>, path: PathBuf, blocks: Blocks) -> Self {
+        Self {
+            file,
+            path,
+            blocks,
+            has_begun_sync: AtomicBool::new(false),
+            ending: Mutex::new(None),
+        }
+    }
+
     /// A separate sync costs no more than `O_DSYNC` on a device without a volatile cache, and keeps
     /// errors that can be retried apart from those that must not be.
     async fn make(&self, now: &Now) -> Ending {
         let begun = now();
-        match outcome(self.blocks.write_to(&*self.file)) {
+        // Each write has its own handle, because Linux reports a failed writeback only once to each handle.
+        let file = match self.file.open_direct(&self.path) {
+            Ok(file) => file,
+            Err(error) => {
+                tracing::debug!(%error, "log writes cannot overlap");
+                return Ending::Refused;
+            }
+        };
+        match outcome(self.blocks.write_to(&*file)) {
             Err(error) if is_full(&error) || error.kind() == ErrorKind::InvalidInput => {
                 return Ending::Refused;
             }
@@ -136,7 +161,7 @@ impl Write {
         }
         disk_time().await;
         self.has_begun_sync.store(true, Ordering::SeqCst);
-        match outcome(self.file.sync_data()) {
+        match outcome(file.sync_data()) {
             Ok(()) => Ending::Synced(now().saturating_sub(begun)),
             Err(error) => Ending::Failed("sync", error),
         }

@@ -92,10 +92,7 @@ impl Wal {
             return;
         }
         let shared = Arc::clone(&self.shared);
-        let ended = move || {
-            shared.write_ended.notify();
-            shared.queue.nudge();
-        };
+        let ended = move || shared.tell_write_ended();
         match self.shared.lanes.start(&self.shared.options.now, ended) {
             Ok(()) => self.shared.may_overlap.store(true, Ordering::Relaxed),
             Err(error) => tracing::warn!(%error, "cannot start threads for overlapping log writes"),

@@ -1,6 +1,7 @@
 //! The groups that are being written at the same time, oldest first.
 //!
-//! They reach the disk in any order, and are acknowledged in order. The log thread calls all of
+//! They reach the disk in any order, and are acknowledged in order. Updates of `hard` and the heads of new segments take
+//! their place in that order. The log thread calls all of
 //! this; `pace` decides when, and `lanes` does the writing.
 
 use std::collections::VecDeque;
@@ -22,11 +23,11 @@ pub(super) struct Overlap {
     shared: Arc<Shared>,
     flights: VecDeque<Flight>,
     pace: Pace,
-    /// When the last write began.
+    /// When the write of the last group began.
     begun_at: Duration,
 }
 
-/// A group that is not acknowledged yet.
+/// A write that is not acknowledged yet.
 struct Flight {
     lane: usize,
     write: Arc<Write>,
@@ -42,6 +43,8 @@ struct Flight {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Stage {
+    /// It begins when all earlier writes are acknowledged.
+    Held,
     Writing,
     Refused,
     Durable,
@@ -81,64 +84,87 @@ impl Overlap {
         }
     }
 
-    /// Begins to write the buffer of `writer`, and takes its callbacks. Returns false, and takes
-    /// nothing, if the segment cannot be opened for direct writes.
-    pub(super) fn begin(
-        &mut self,
-        writer: &mut Writer,
-        ticket: u64,
-        dones: &mut Vec<Done>,
-    ) -> bool {
+    /// Begins to write the buffer of `writer`, and takes its callbacks.
+    pub(super) fn begin(&mut self, writer: &mut Writer, ticket: u64, dones: &mut Vec<Done>) {
         self.begun_at = (self.shared.options.now)();
-        let segment = writer.segment();
-        let file = match segment.file.open_direct(&segment.path) {
-            Ok(file) => file,
-            Err(error) => {
-                tracing::debug!(%error, "log writes cannot overlap");
-                self.pace.back_off(self.begun_at);
-                return false;
+        let dones = std::mem::take(dones);
+        let has_two_lanes = self.flights.len() + 2 <= WRITES_IN_FLIGHT_MAX;
+        match has_two_lanes.then(|| writer.detach_with_rollover(ticket)).flatten() {
+            None => self.launch(writer.detach(ticket), dones),
+            Some([last, head]) => {
+                reached("log segment begun while writes overlap");
+                self.launch(last, dones);
+                self.hold(head, Vec::new());
             }
-        };
-        let is_free = |lane: &usize| self.flights.iter().all(|flight| flight.lane != *lane);
-        let lane = (0..WRITES_IN_FLIGHT_MAX).find(is_free).expect("the caller asks `next_at`");
-        let (blocks, receipt) = writer.detach(ticket);
-        let write = self.shared.lanes.begin(lane, file, blocks);
-        if write.ending.lock().is_some() {
-            // A stopped lane wakes nobody.
-            self.shared.queue.nudge();
         }
+    }
+
+    /// Whether an update of `hard` can begin now.
+    pub(super) fn can_begin_manifest(&self, writer: &Writer) -> bool {
+        self.flights.len() < WRITES_IN_FLIGHT_MAX && writer.can_detach_manifest()
+    }
+
+    /// Begins an update of `hard`. It delays no group, because those that wait for it begin later.
+    pub(super) fn begin_manifest(&mut self, writer: &mut Writer) {
+        self.launch(writer.detach_manifest(), Vec::new());
+    }
+
+    fn launch(&mut self, detached: (Write, Receipt), dones: Vec<Done>) {
+        self.hold(detached, dones);
+        self.release(self.flights.len() - 1);
+    }
+
+    /// Gives a write its place in the order, and a lane.
+    fn hold(&mut self, (write, receipt): (Write, Receipt), dones: Vec<Done>) {
+        let is_free = |lane: &usize| self.flights.iter().all(|flight| flight.lane != *lane);
+        let lane = (0..WRITES_IN_FLIGHT_MAX).find(is_free).expect("the caller has counted them");
         let is_alone = self.is_idle();
         if let Some(previous) = self.flights.back_mut() {
             previous.is_alone = false;
             self.pace.contended();
         }
-        let dones = std::mem::take(dones);
         self.flights.push_back(Flight {
             lane,
-            write,
-            stage: Stage::Writing,
+            write: Arc::new(write),
+            stage: Stage::Held,
             receipt,
             dones,
             is_alone,
             awaited_lanes: Vec::new(),
         });
-        true
+    }
+
+    /// Begins the held write at this position.
+    fn release(&mut self, at: usize) {
+        let flight = &mut self.flights[at];
+        flight.stage = Stage::Writing;
+        if !self.shared.lanes.begin(flight.lane, &flight.write) {
+            self.shared.tell_write_ended();
+        }
     }
 
     /// Acknowledges each group that is durable, with all before it. Returns whether there was one.
     pub(super) fn acknowledge(&mut self, writer: &mut Writer) -> Result<bool, StorageError> {
-        self.collect(writer)?;
+        self.collect()?;
         if self.flights.iter().all(|flight| flight.stage != Stage::Writing) {
             for flight in self.flights.iter_mut().filter(|it| it.stage == Stage::Refused) {
-                writer.rewrite(&flight.write.blocks)?;
+                writer.rewrite(&flight.write, &flight.receipt)?;
                 flight.stage = Stage::Durable;
             }
         }
         let before = self.flights.len();
         let is_safe = |it: &mut Flight| it.stage == Stage::Durable && it.awaited_lanes.is_empty();
         while let Some(flight) = self.flights.pop_front_if(is_safe) {
-            writer.confirm(flight.receipt);
+            writer.confirm(flight.receipt)?;
             flight.dones.into_iter().for_each(|done| done());
+        }
+        let is_any_acknowledged = self.flights.len() < before;
+        if self.flights.front().is_some_and(|flight| flight.stage == Stage::Held) {
+            self.release(0);
+        }
+        // This precedes the next group, which is therefore acknowledged only when `hard` names its segment.
+        if writer.have_segments_changed() && self.can_begin_manifest(writer) {
+            self.begin_manifest(writer);
         }
         let behind_a_write = self.flights.iter_mut().skip_while(|it| it.stage == Stage::Durable);
         for overtaker in behind_a_write.filter(|it| it.stage == Stage::Durable) {
@@ -147,12 +173,12 @@ impl Overlap {
                 overtaker.dones.drain(..).for_each(|done| done());
             }
         }
-        Ok(self.flights.len() < before)
+        Ok(is_any_acknowledged)
     }
 
     /// Takes the results from the lanes. A failure of any write ends the log at once: a device
     /// whose flush has failed may have dropped the other writes too.
-    fn collect(&mut self, writer: &Writer) -> Result<(), StorageError> {
+    fn collect(&mut self) -> Result<(), StorageError> {
         for at in 0..self.flights.len() {
             let Some(ending) = self.flights[at].write.ending.lock().take() else { continue };
             self.order_syncs(at);
@@ -160,14 +186,16 @@ impl Overlap {
             let now = (self.shared.options.now)();
             flight.stage = match ending {
                 Ending::Failed(action, error) => {
-                    return Err(error).context(Part::Log, action, &writer.segment().path);
+                    return Err(error).context(Part::Log, action, &flight.write.path);
                 }
                 Ending::Refused => {
                     self.pace.back_off(now);
                     Stage::Refused
                 }
                 Ending::Synced(time) => {
-                    self.shared.sync_times.add(time);
+                    if matches!(flight.receipt, Receipt::Group(_)) {
+                        self.shared.sync_times.add(time);
+                    }
                     match flight.is_alone {
                         true => self.pace.wrote_alone(time),
                         false => self.pace.wrote_together(time, now),

@@ -2,19 +2,21 @@
 //!
 //! A failed sync of the previous process may have left bytes in the page cache that can be read,
 //! but are not on the disk. So the last segment is not continued: its valid records are copied into
-//! a new segment, which is synced before the log is used. If the disk is full, the records are
-//! written again in place. An incomplete write at the end, the *torn tail*, stays unchanged until
+//! a new segment, which is synced before the log is used. If the disk is full, the records that
+//! may not be durable are written again in place. An incomplete write at the end, the *torn tail*, stays unchanged until
 //! the copy is complete.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use super::hard::{self, Hard, Manifest};
 use super::index::{Event, Written};
+use super::queue::Op;
 use super::reader::{Scanner, lost_record};
 use super::record::{Frame, HEADER_BYTES};
 use super::replay::Replay;
-use super::segment::{self, HEAD_BYTES, Head, Segment};
-use super::shared::Shared;
+use super::segment::{HEAD_BYTES, Head, Segment};
+use super::shared::{Shared, Spare};
 use super::survey::{SegmentFile, Survey};
 use super::types::next_after;
 use super::writer::{Position, SEAL_BYTES, Writer};
@@ -36,20 +38,25 @@ pub(super) fn recover(shared: &Arc<Shared>) -> Result<(Writer, Recovered), Stora
     // The log is valid. Nothing was changed before this line.
     shared.reserve.load().context(Part::Log, "look for the disk space reserve in", &shared.dir)?;
     survey.take_spares(shared)?;
+    survey.remove_unbegun(shared, chain.last().copied().unwrap_or(0))?;
     let next_number = survey.next_number;
     let old = chain.pop();
     let copy = Copy { shared, number: next_number, old: old.and_then(|old| survey.source(old)) };
     copy.keep_torn_tail(&replay);
-    let (segment, last_crc) = retry_without_reserve(shared, || copy.make(&replay))?;
+    let (segment, last_crc) = retry_with_more_space(shared, || copy.make(&replay))?;
     replay.chain = last_crc;
     add_to_index(shared, &segment, old);
     chain.push(segment.number);
     let (first, durable_sequence) = (chain[0], replay.sequence - 1);
     let state = Manifest { first, active: segment.number, durable_sequence, purged: replay.purged };
-    retry_without_reserve(shared, || hard.write(state))?;
+    retry_with_more_space(shared, || hard.write(state))?;
     survey.recycle_others(shared, &chain)?;
     shared.reserve.set_wanted(segment.bytes);
-    shared.reserve.refill(&shared.background);
+    shared.refill_reserve();
+    if let Some(vote) = replay.vote.clone().filter(|_| !replay.is_vote_repeated) {
+        // The first write of the last segment was torn, and a purge may remove the older ones.
+        shared.queue.push(Op::Vote { vote, done: Box::new(|| {}) });
+    }
     let recovered = Recovered {
         vote: replay.vote.clone(),
         purged: replay.purged,
@@ -168,14 +175,17 @@ fn fill_index(
     Ok(())
 }
 
-/// Calls `make`, and if it finds the disk full, removes the reserve and calls it again.
-fn retry_without_reserve<T>(
+/// Calls `make` again as long as it finds the disk full, and there is an unused file to remove.
+fn retry_with_more_space<T>(
     shared: &Shared,
     mut make: impl FnMut() -> Result<T, StorageError>,
 ) -> Result<T, StorageError> {
-    match make() {
-        Err(StorageError { fault: Fault::NoRoom { .. }, .. }) if shared.give_up_reserve() => make(),
-        other => other,
+    loop {
+        match make() {
+            Err(StorageError { fault: Fault::NoRoom { .. }, .. })
+                if shared.make_overwrite_space() => {}
+            other => return other,
+        }
     }
 }
 
@@ -198,15 +208,24 @@ impl Copy<'_> {
     /// Makes the segment with the records before `replay.end`. It is durable when this returns.
     /// Returns it, and the CRC of its last record.
     fn make(&self, replay: &Replay) -> Result<(Arc<Segment>, u32), StorageError> {
-        let used = replay.end.offset;
-        let (wanted, needed) = self.lengths(replay);
+        let (shared, (wanted, needed)) = (self.shared, self.lengths(replay));
+        if let Some(mut spare) = shared.take_first_file(wanted, needed)? {
+            let named = shared.name_spare(&mut spare, self.number);
+            match named.and_then(|()| self.copy_to(&spare, replay)) {
+                // The file system copies on write, so the file is of use only for the space that it frees.
+                Err(StorageError { fault: Fault::NoRoom { .. }, .. }) => {
+                    shared.found_no_overwrite_space();
+                    shared.disk.remove(&spare.path).context(Part::Log, "remove", &spare.path)?;
+                    shared.disk.sync_dir(&shared.dir).context(Part::Log, "sync", &shared.dir)?;
+                }
+                copied => return copied,
+            }
+        }
+        self.write_in_place(replay, needed)
+    }
+
+    fn copy_to(&self, spare: &Spare, replay: &Replay) -> Result<(Arc<Segment>, u32), StorageError> {
         let shared = self.shared;
-        let Some(spare) = shared.take_first_file(wanted, needed)? else {
-            return self.write_in_place(replay, needed);
-        };
-        let path = shared.dir.join(segment::name(self.number));
-        shared.disk.rename(&spare.path, &path).context(Part::Log, "rename", &spare.path)?;
-        shared.disk.sync_dir(&shared.dir).context(Part::Log, "sync", &shared.dir)?;
         let head = Head {
             owner: shared.options.owner,
             number: self.number,
@@ -224,10 +243,10 @@ impl Copy<'_> {
             bytes: spare.bytes,
             last_before,
             is_filled: spare.is_filled.into(),
-            path,
-            file: spare.file,
+            path: spare.path.clone(),
+            file: Arc::clone(&spare.file),
         };
-        let chain = self.copy_records(&head, used, &segment)?;
+        let chain = self.copy_records(&head, replay.end.offset, &segment)?;
         // The head is written last, so that a segment with a head has all records.
         segment.sync().context(Part::Log, "sync", &segment.path)?;
         let headed = segment.file.write_all_at(&head.encode(), 0);
@@ -238,6 +257,8 @@ impl Copy<'_> {
 
     /// The last resort on a full disk: writes the same bytes again in place, which makes them
     /// durable and is safe at any moment. Overwrites the torn tail with zeros.
+    ///
+    /// It skips the records that are known to be synced, because on btrfs and ZFS each written byte needs free space.
     fn write_in_place(
         &self,
         replay: &Replay,
@@ -248,15 +269,8 @@ impl Copy<'_> {
         };
         let (path, file) = (found.path.clone(), found.file.clone());
         let used = replay.end.offset;
-        let mut offset = 0;
-        let mut buffer = vec![0; PIECE_BYTES_MAX];
-        while offset < used {
-            let count = (used - offset).min(PIECE_BYTES_MAX as u64);
-            let piece = &mut buffer[..count as usize];
-            file.read_exact_at(piece, offset).context(Part::Log, "read", &path)?;
-            file.write_all_at(piece, offset).context_of_change(Part::Log, "write", &path)?;
-            offset += count;
-        }
+        rewrite(found, 0..HEAD_BYTES as u64)?;
+        rewrite(found, synced_end(old, found, replay)?..used)?;
         let torn = replay.end.torn_bytes;
         write_zeros(&*file, used, torn).context_of_change(Part::Log, "write", &path)?;
         let segment = Segment {
@@ -339,4 +353,27 @@ impl Copy<'_> {
             tracing::warn!(path = %path.display(), %error, "cannot save a copy of the torn end of the log");
         }
     }
+}
+
+/// The offset after the records of the last segment that are known to be synced.
+fn synced_end(head: &Head, found: &SegmentFile, replay: &Replay) -> Result<u64, StorageError> {
+    let mut scanner = Scanner::new(&*found.file, head.owner, head.number, replay.end.offset);
+    let mut offset = HEAD_BYTES as u64;
+    for _ in head.first_sequence..=replay.synced_upto {
+        let read = scanner.record(offset).context(Part::Log, "read", &found.path)?;
+        offset += read.map_err(|_| lost_record(&found.path, offset))?.bytes;
+    }
+    Ok(offset)
+}
+
+/// Writes a part of a file again, without a sync.
+fn rewrite(found: &SegmentFile, range: Range<u64>) -> Result<(), StorageError> {
+    let SegmentFile { path, file, .. } = found;
+    let mut buffer = vec![0; PIECE_BYTES_MAX];
+    for offset in range.clone().step_by(PIECE_BYTES_MAX) {
+        let piece = &mut buffer[..(range.end - offset).min(PIECE_BYTES_MAX as u64) as usize];
+        file.read_exact_at(piece, offset).context(Part::Log, "read", path)?;
+        file.write_all_at(piece, offset).context_of_change(Part::Log, "write", path)?;
+    }
+    Ok(())
 }

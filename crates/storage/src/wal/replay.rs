@@ -30,6 +30,8 @@ pub(super) struct Replay {
     pub(super) last: Option<EntryId>,
     pub(super) purged: Option<EntryId>,
     pub(super) vote: Option<Bytes>,
+    /// Whether the last segment has a record of the vote.
+    pub(super) is_vote_repeated: bool,
     pub(super) note: Option<Bytes>,
     pub(super) events: Vec<Event>,
     pub(super) position: u64,
@@ -59,6 +61,7 @@ impl Replay {
             last: None,
             purged: None,
             vote: None,
+            is_vote_repeated: false,
             note: None,
             events: Vec::new(),
             position: 0,
@@ -85,6 +88,7 @@ impl Replay {
         // All earlier records are synced before a segment is begun.
         self.synced_upto = self.synced_upto.max(head.first_sequence - 1);
         self.points.demand();
+        self.is_vote_repeated = false;
         self.end = End { offset: HEAD_BYTES as u64, ..End::default() };
         let bytes = head.bytes.min(found.file_bytes);
         let mut scanner = Scanner::new(&*found.file, head.owner, head.number, bytes);
@@ -130,7 +134,10 @@ impl Replay {
             Kind::Truncate => self.truncate(Some(header.id))?,
             Kind::Clear => self.truncate(None)?,
             Kind::Purge => self.purge(header.id),
-            Kind::Vote => self.vote = Some(Bytes::copy_from_slice(payload)),
+            Kind::Vote => {
+                self.vote = Some(Bytes::copy_from_slice(payload));
+                self.is_vote_repeated = true;
+            }
             Kind::Note => self.note = Some(Bytes::copy_from_slice(payload)),
             Kind::Mark | Kind::Padding => {}
             Kind::Seal => self.end.is_sealed = true,

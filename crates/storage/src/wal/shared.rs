@@ -64,7 +64,8 @@ pub(super) struct Shared {
 #[derive(Default)]
 struct Spares {
     ready: Vec<Spare>,
-    is_filling: bool,
+    /// Whether the background writer is filling or naming a spare.
+    is_preparing: bool,
 }
 
 /// A file that waits to become a segment.
@@ -74,6 +75,19 @@ pub(super) struct Spare {
     /// See [`Head::is_filled`](segment::Head::is_filled).
     pub(super) is_filled: bool,
     pub(super) file: Arc<dyn DiskFile>,
+    /// The number in its name, if that is durably the name of a segment. It has no valid head yet.
+    number: Option<u64>,
+}
+
+impl Spare {
+    pub(super) fn new(path: PathBuf, bytes: u64, is_filled: bool, file: Arc<dyn DiskFile>) -> Self {
+        Self { path, bytes, is_filled, file, number: None }
+    }
+
+    /// The number in its name, if it can follow the segment `current` under that name.
+    pub(super) fn number_after(&self, current: u64) -> Option<u64> {
+        self.number.filter(|number| *number > current)
+    }
 }
 
 impl Shared {
@@ -105,6 +119,12 @@ impl Shared {
             spares: Mutex::default(),
             serial: AtomicU64::new(1),
         }
+    }
+
+    /// Wakes the log thread, wherever it waits for the end of an overlapping write.
+    pub(super) fn tell_write_ended(&self) {
+        self.write_ended.notify();
+        self.queue.nudge();
     }
 
     /// A new path for a filled spare.
@@ -170,20 +190,36 @@ impl Shared {
         roomy.or_else(|| usual.last().filter(|bytes| room >= *bytes))
     }
 
-    /// Makes or waits for free space after overwriting a file has failed. The reserve is removed
-    /// first: on such a file system it is useless as a segment. Called on the log thread.
+    /// Makes or waits for free space after overwriting a file has failed. Called on the log thread.
     pub(super) fn wait_for_overwrite_space(&self) {
-        self.copies_on_write.store(true, Ordering::Relaxed);
-        self.full.store(true, Ordering::Relaxed);
         self.stalled.store(true, Ordering::Relaxed);
-        if !self.give_up_reserve() {
+        if !self.make_overwrite_space() {
             self.queue.block_for_nudge(ROOM_RETRY_EVERY);
         }
     }
 
-    /// Removes the reserve. Returns whether that has freed space.
-    pub(super) fn give_up_reserve(&self) -> bool {
-        self.reserve.release().is_ok_and(|bytes| bytes > 0)
+    /// Removes the reserve, or else a spare, after overwriting a file has failed: on such a file system they are useless
+    /// as segments. Returns whether that has freed space.
+    pub(super) fn make_overwrite_space(&self) -> bool {
+        self.found_no_overwrite_space();
+        if self.reserve.release().is_ok_and(|bytes| bytes > 0) {
+            return true;
+        }
+        let spare = self.spares.lock().ready.pop();
+        spare.is_some_and(|spare| self.disk.remove(&spare.path).is_ok())
+    }
+
+    /// Notes that the disk is full, and that its file system copies on write.
+    pub(super) fn found_no_overwrite_space(&self) {
+        self.copies_on_write.store(true, Ordering::Relaxed);
+        self.full.store(true, Ordering::Relaxed);
+    }
+
+    /// Has the reserve written again, unless the log is living on its space.
+    pub(super) fn refill_reserve(&self) {
+        if !(self.copies_on_write.load(Ordering::Relaxed) && self.full.load(Ordering::Relaxed)) {
+            self.reserve.refill(&self.background);
+        }
     }
 
     /// Removes all spares but one.
@@ -200,13 +236,17 @@ impl Shared {
         }
     }
 
-    /// Takes a file for the next segment: a spare that is long enough, else a new file, else the
+    /// Takes a file for the segment after `current`: a spare that is long enough, else a new file, else the
     /// reserve. `None` when the disk is full.
     pub(super) fn take_file(
         &self,
         wanted: u64,
         needed: u64,
+        current: u64,
     ) -> Result<Option<Spare>, StorageError> {
+        if let Some((_, named)) = self.take_named(current, needed) {
+            return Ok(Some(named));
+        }
         if let Some(ready) = self.take_ready(wanted, needed) {
             return Ok(Some(ready));
         }
@@ -232,13 +272,21 @@ impl Shared {
             let path = self.spare_path();
             let draft = ZeroFill::run_now(&self.disk, self.blank_path(), bytes);
             match draft.and_then(|mut draft| draft.rename(&path)) {
-                Ok(file) => return Ok(Some(Spare { path, bytes, is_filled: true, file })),
+                Ok(file) => return Ok(Some(Spare::new(path, bytes, true, file))),
                 Err(error) if is_full(&error) => {}
                 Err(error) => return Err(error).context(Part::Log, "zero-fill", &path),
             }
         }
         self.full.store(true, Ordering::Relaxed);
         self.take_reserve(needed)
+    }
+
+    /// Takes the spare that is named to follow the segment `current`, if it is long enough. Returns its number too.
+    pub(super) fn take_named(&self, current: u64, needed: u64) -> Option<(u64, Spare)> {
+        let mut spares = self.spares.lock();
+        let mut long = spares.ready.iter().enumerate().filter(|(_, spare)| spare.bytes >= needed);
+        let (at, number) = long.find_map(|(at, spare)| Some((at, spare.number_after(current)?)))?;
+        Some((number, spares.ready.swap_remove(at)))
     }
 
     fn take_ready(&self, wanted: u64, needed: u64) -> Option<Spare> {
@@ -253,7 +301,7 @@ impl Shared {
         let taken =
             self.reserve.take_as(needed, &path).context(Part::Log, "use the reserve as", &path)?;
         // The reserve of an earlier process may be incomplete.
-        Ok(taken.map(|(file, bytes)| Spare { path, bytes, is_filled: false, file }))
+        Ok(taken.map(|(file, bytes)| Spare::new(path, bytes, false, file)))
     }
 
     /// Makes a file that is not filled with zeros. It is ready at once, but slower to sync.
@@ -270,7 +318,7 @@ impl Shared {
             }
             allocated => {
                 allocated.context(Part::Log, "allocate", &path)?;
-                Ok(Some(Spare { path, bytes, is_filled: false, file }))
+                Ok(Some(Spare::new(path, bytes, false, file)))
             }
         }
     }
@@ -280,7 +328,7 @@ impl Shared {
     pub(super) fn request_spare(self: &Arc<Self>, wanted: u64) {
         let ready = {
             let spares = self.spares.lock();
-            if spares.is_filling {
+            if spares.is_preparing {
                 return;
             }
             spares.ready.iter().map(|spare| spare.bytes).max()
@@ -294,25 +342,57 @@ impl Shared {
                 return;
             }
         };
-        self.spares.lock().is_filling = true;
+        self.spares.lock().is_preparing = true;
         let shared = self.clone();
         let filled = Box::new(move |draft| shared.spare_filled(bytes, draft));
         let is_overlapping = self.overlap_gap_nanos.load(Ordering::Relaxed) > 0;
         let job = ZeroFill::new(self.disk.clone(), self.blank_path(), bytes, filled)
             .bypassing_cache(is_overlapping);
         if self.background.try_submit(Lane::Log, Box::new(job)).is_err() {
-            self.spares.lock().is_filling = false;
+            self.spares.lock().is_preparing = false;
         }
+    }
+
+    /// Has the background writer give a filled spare the name of the segment `number`, unless one is named to follow
+    /// the segment `current`. Returns whether that number is used up.
+    pub(super) fn request_name(self: &Arc<Self>, wanted: u64, current: u64, number: u64) -> bool {
+        let mut spares = self.spares.lock();
+        let is_named = |spare: &Spare| spare.number_after(current).is_some();
+        if spares.is_preparing || spares.ready.iter().any(is_named) {
+            return false;
+        }
+        let filled = spares.ready.iter().enumerate().filter(|(_, spare)| spare.is_filled);
+        let Some((at, _)) = filled.min_by_key(|(_, spare)| spare.bytes.abs_diff(wanted)) else {
+            return false;
+        };
+        let spare = Some(spares.ready.swap_remove(at));
+        spares.is_preparing = true;
+        drop(spares);
+        let job = Box::new(Name { shared: Arc::clone(self), spare, number });
+        if let Err(mut job) = self.background.try_submit(Lane::Log, job) {
+            job.step();
+        }
+        true
+    }
+
+    /// Gives a spare the name of the segment `number`, which is durable when this returns.
+    pub(super) fn name_spare(&self, spare: &mut Spare, number: u64) -> Result<(), StorageError> {
+        let path = self.dir.join(segment::name(number));
+        self.disk.rename(&spare.path, &path).context_of_change(Part::Log, "rename", &spare.path)?;
+        spare.path = path;
+        self.disk.sync_dir(&self.dir).context(Part::Log, "sync", &self.dir)?;
+        spare.number = Some(number);
+        Ok(())
     }
 
     fn spare_filled(&self, bytes: u64, draft: io::Result<DraftFile>) {
         let path = self.spare_path();
         let renamed = draft.and_then(|mut draft| draft.rename(&path));
         let mut spares = self.spares.lock();
-        spares.is_filling = false;
+        spares.is_preparing = false;
         match renamed {
             Ok(file) => {
-                spares.ready.push(Spare { path, bytes, is_filled: true, file });
+                spares.ready.push(Spare::new(path, bytes, true, file));
                 drop(spares);
                 self.clear_full();
             }
@@ -337,7 +417,7 @@ impl Shared {
             return;
         }
         if self.full.swap(false, Ordering::Relaxed) {
-            self.reserve.refill(&self.background);
+            self.refill_reserve();
         }
     }
 
@@ -369,7 +449,7 @@ impl Shared {
             if !renamed.as_ref().is_err_and(is_full) {
                 renamed.context(Part::Log, "recycle", &segment.path)?;
                 let file = segment.file.clone();
-                let spare = Spare { path, bytes: segment.bytes, is_filled, file };
+                let spare = Spare::new(path, segment.bytes, is_filled, file);
                 self.spares.lock().ready.push(spare);
                 self.clear_full();
                 return Ok(());
@@ -385,6 +465,32 @@ impl Shared {
             Ok(()) => Ok(()),
             Err(_) => self.disk.remove(&path).context(Part::Log, "remove", &path),
         }
+    }
+}
+
+/// Names a spare, and puts it back.
+struct Name {
+    shared: Arc<Shared>,
+    spare: Option<Spare>,
+    number: u64,
+}
+
+impl Job for Name {
+    fn step(&mut self) -> Step {
+        let (shared, mut spare) = (&self.shared, self.spare.take().expect("it has one step"));
+        match shared.name_spare(&mut spare, self.number) {
+            // Without its name, it only makes the rollover slower.
+            Ok(()) | Err(StorageError { fault: Fault::NoRoom { .. }, .. }) => {
+                let mut spares = shared.spares.lock();
+                spares.ready.push(spare);
+                spares.is_preparing = false;
+            }
+            Err(error) => {
+                shared.queue.fail();
+                (shared.fatal)(error);
+            }
+        }
+        Step::Finished { bytes: 0 }
     }
 }
 

@@ -122,12 +122,29 @@ impl Survey {
         let mut useless = std::mem::take(&mut self.blanks);
         for found in self.spares.drain(..) {
             let (path, bytes, file) = (found.path, found.file_bytes, found.file);
-            let spare = Spare { path, bytes, is_filled: true, file };
+            let spare = Spare::new(path, bytes, true, file);
             useless.extend(shared.offer_spare(spare).map(|spare| spare.path));
         }
         useless.iter().try_for_each(|path| {
             remove_if_there(&*shared.disk, path).context(Part::Log, "remove", path)
         })
+    }
+
+    /// Durably removes the files that were to follow the segment `last`, but have no head.
+    ///
+    /// They may have unacknowledged records. Salvage would take those for the ones that get their sequences next, and
+    /// so would a start, if the file were recycled under the same number.
+    pub(super) fn remove_unbegun(
+        &mut self,
+        shared: &Shared,
+        last: u64,
+    ) -> Result<(), StorageError> {
+        let later = self.named.keys().copied().filter(|number| *number > last);
+        let unbegun: Vec<_> = later.filter(|number| self.head(*number).is_none()).collect();
+        for found in unbegun.iter().filter_map(|number| self.named.remove(number)) {
+            shared.disk.remove(&found.path).context(Part::Log, "remove", &found.path)?;
+        }
+        shared.disk.sync_dir(&shared.dir).context(Part::Log, "sync", &shared.dir)
     }
 
     /// Recycles or removes the files with the name of a segment that do not belong to the log. The
@@ -143,8 +160,7 @@ impl Survey {
             }
             let path = shared.spare_path();
             shared.disk.rename(&found.path, &path).context(Part::Log, "recycle", &found.path)?;
-            let (bytes, file) = (found.file_bytes, found.file);
-            let spare = Spare { path, bytes, is_filled: true, file };
+            let spare = Spare::new(path, found.file_bytes, true, found.file);
             if let Some(useless) = shared.offer_spare(spare) {
                 shared.remove_later(useless.path)?;
             }

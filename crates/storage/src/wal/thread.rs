@@ -151,7 +151,7 @@ impl Log {
             }
         } else if !self.is_marked && self.overlap.is_idle() {
             at_most(IDLE_MARK_AFTER);
-        } else if self.writer.is_durable_sequence_behind() {
+        } else if self.can_raise_durable_sequence() {
             at_most((self.durable_sequence_at + DURABLE_SEQUENCE_EVERY).saturating_sub(now()));
         }
         wait
@@ -182,9 +182,8 @@ impl Log {
     /// Begins an overlapping write of the group, or leaves it open until its turn. Returns false if
     /// this thread has to write it.
     fn try_overlap(&mut self) -> bool {
-        let Group { has_vote, has_purge, must_sync, is_lasting, .. } = self.group;
-        let is_plain = !(has_vote || has_purge || must_sync);
-        if !is_plain || self.overlap.gap().is_none() || !self.writer.can_detach() {
+        let Group { has_vote, must_sync, is_lasting, .. } = self.group;
+        if has_vote || must_sync || self.overlap.gap().is_none() || !self.writer.can_detach() {
             return false;
         }
         if !is_lasting {
@@ -194,11 +193,9 @@ impl Log {
         if self.overlap.next_at().is_none_or(|due| due > (self.shared.options.now)()) {
             return true;
         }
-        let is_begun = self.overlap.begin(&mut self.writer, self.ticket, &mut self.dones);
-        if is_begun {
-            self.group = Group::default();
-        }
-        is_begun
+        self.overlap.begin(&mut self.writer, self.ticket, &mut self.dones);
+        self.group = Group::default();
+        true
     }
 
     fn acknowledge_overlapping(&mut self) -> Result<(), StorageError> {
@@ -343,9 +340,10 @@ impl Log {
 
     /// Does other work that is due.
     async fn catch_up(&mut self) -> Result<(), StorageError> {
-        self.writer.prepare_next();
-        let gap_nanos = self.overlap.gap().map_or(0, |gap| gap.as_nanos() as u64);
+        let gap = self.overlap.gap();
+        let gap_nanos = gap.map_or(0, |gap| gap.as_nanos() as u64);
         self.shared.overlap_gap_nanos.store(gap_nanos, Ordering::Relaxed);
+        self.writer.prepare_next(gap.is_some());
         if !self.writer.is_synced() {
             if self.is_sync_due() {
                 self.sync().await?;
@@ -356,21 +354,28 @@ impl Log {
         if !self.is_marked && self.overlap.is_idle() && now >= self.synced_at + IDLE_MARK_AFTER {
             self.mark().await?;
         }
-        if self.writer.is_durable_sequence_behind()
-            && now >= self.durable_sequence_at + DURABLE_SEQUENCE_EVERY
+        if now >= self.durable_sequence_at + DURABLE_SEQUENCE_EVERY
+            && self.can_raise_durable_sequence()
         {
-            self.raise_durable_sequence()?;
+            if gap.is_none() && self.overlap.is_idle() {
+                return self.raise_durable_sequence();
+            }
+            self.overlap.begin_manifest(&mut self.writer);
+            self.durable_sequence_at = now;
         }
         Ok(())
+    }
+
+    fn can_raise_durable_sequence(&self) -> bool {
+        self.writer.is_durable_sequence_behind() && self.overlap.can_begin_manifest(&self.writer)
     }
 
     async fn mark(&mut self) -> Result<(), StorageError> {
         self.is_marked = true;
         self.writer.push_mark()?;
         if self.overlap.gap().is_some() {
-            if self.writer.can_detach()
-                && self.overlap.begin(&mut self.writer, self.ticket, &mut self.dones)
-            {
+            if self.writer.can_detach() {
+                self.overlap.begin(&mut self.writer, self.ticket, &mut self.dones);
                 return Ok(());
             }
             self.writer.pad();
@@ -397,7 +402,7 @@ impl Log {
     }
 
     fn raise_durable_sequence(&mut self) -> Result<(), StorageError> {
-        self.writer.raise_durable_sequence()?;
+        self.writer.write_manifest()?;
         self.durable_sequence_at = (self.shared.options.now)();
         Ok(())
     }

@@ -156,6 +156,29 @@ fn a_log_goes_on_after_every_recovery() {
     }
 }
 
+#[test]
+fn the_vote_outlasts_a_purge_after_the_first_write_of_a_segment_was_torn() {
+    let vote = Bytes::from(vec![b'v'; SECTOR_BYTES]);
+    let changes = [Change::Vote(vote.clone()), Change::Entry(id(1, 0), 700)];
+    let mut torn = 0;
+    for power in 0.. {
+        let (disk, Some(_)) = run_until_failure(&changes, 0, power) else { break };
+        for crash in crashes(&disk, power) {
+            let survivor = disk.crash(crash);
+            let bench = open(&survivor);
+            if bench.recovered.vote.is_none() {
+                continue;
+            }
+            torn += u32::from(bench.wal.state().oldest_segment < bench.wal.state().current_segment);
+            bench.wal.purge(id(1, 0));
+            drop(bench);
+            let found = recover_all(&survivor).unwrap().recovered.vote;
+            assert_eq!(found.as_ref(), Some(&vote), "power {power}, {crash:?}");
+        }
+    }
+    assert!(torn > 0, "no crash left a second segment");
+}
+
 /// Proves that the crash tests can fail. The disk reports a successful sync without syncing.
 #[test]
 fn a_disk_that_lies_about_a_sync_is_found_out() {

@@ -130,6 +130,37 @@ fn a_log_whose_segments_are_copied_goes_on_with_the_room_of_the_reserve() {
     assert_eq!(open(&disk).recovered.last, Some(id(1, 7)));
 }
 
+/// The reserve and the spares cannot take a copy of the last segment there, but removing them frees space.
+#[test]
+fn a_log_whose_segments_are_copied_opens_on_a_full_disk_whenever_the_power_fails() {
+    let disk = SimDisk::new();
+    let bench = open(&disk);
+    bench.append(1, 0..30, 100);
+    while disk.bytes(&dir().join("reserve")).is_none() {
+        std::thread::yield_now();
+    }
+    drop(bench);
+    let full = || {
+        let full = disk.kill();
+        full.copy_on_write();
+        full.set_capacity(Some(full.used_bytes()));
+        full
+    };
+    for power in 0.. {
+        let dying = full();
+        dying.power_off_after(power);
+        let lasted = recover_all(&dying).is_ok();
+        for crash in [Crash::LoseAll, Crash::KeepAll, Crash::Random { seed: power }] {
+            assert_eq!(recover_all(&dying.crash(crash)).unwrap().entries.len(), 30, "{power}");
+        }
+        if lasted {
+            break;
+        }
+        assert!(power < 100, "it never opens");
+    }
+    open(&full()).append(1, 30..31, 100);
+}
+
 /// There is no reserve either, so the last segment is written again in place.
 #[test]
 fn nothing_acknowledged_is_lost_when_the_power_fails_at_a_start_on_a_full_disk() {

@@ -393,12 +393,11 @@ fn the_log_of_another_member_is_refused() {
 }
 
 #[test]
-fn a_segment_under_a_name_that_is_not_its_own_is_a_spare() {
+fn a_segment_under_a_name_that_is_not_its_own_is_no_part_of_the_log() {
     let disk = SimDisk::new();
     let bench = open(&disk);
     bench.append(1, 0..40, 100);
     drop(bench);
-    // The first segment is always filled with zeros, and only filled files become spares.
     let bytes = disk.bytes(&dir().join("log-1")).unwrap();
     disk.create(&dir().join("log-77")).unwrap();
     disk.edit(&dir().join("log-77"), |stray| *stray = bytes);

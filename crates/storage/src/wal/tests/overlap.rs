@@ -11,6 +11,9 @@ use beanpole_system::disk::{BLOCK_BYTES, DiskFile, DiskLock};
 /// The first entry after [`Slow::open`].
 const NEXT: u64 = 10;
 
+/// The entry that ends the first segment, if each has a block of its own.
+const SEALING: u64 = NEXT + 59;
+
 /// A clock that only the log thread's syncs and the test advance, and a trap for the next sync.
 #[derive(Default)]
 struct Control {
@@ -62,11 +65,33 @@ impl Slow {
 
     /// Appends an entry whose sync waits until the result is dropped.
     fn hold(&self, index: u64) -> mpsc::Sender<()> {
+        self.hold_after(|| self.append(index))
+    }
+
+    /// Waits for the first sync after `cause`, which waits until the result is dropped.
+    fn hold_after(&self, cause: impl FnOnce()) -> mpsc::Sender<()> {
         let ((entered, has_entered), (release, released)) = (mpsc::channel(), mpsc::channel());
         *self.control.trap.lock() = Some((entered, released));
-        self.append(index);
+        cause();
         has_entered.recv().unwrap();
         release
+    }
+
+    /// Fills the first segment, and appends [`SEALING`] and one more while an earlier entry is held.
+    fn hold_before_rollover(&self) -> mpsc::Sender<()> {
+        for index in (NEXT..SEALING - 2).step_by(3) {
+            let held = self.hold(index);
+            self.overtake(index + 1..index + 3);
+            drop(held);
+            self.until_acknowledged((index + 3 - NEXT) as usize);
+        }
+        until(|| {
+            self.disk.bytes(&dir().join("log-2")).is_some() && self.bench.wal.spare_bytes() > 0
+        });
+        self.acknowledged.lock().clear();
+        let held = self.hold(SEALING - 2);
+        self.overtake(SEALING - 1..SEALING + 2);
+        held
     }
 
     /// Appends each entry, and waits until the log thread knows that its own write is durable.
@@ -245,6 +270,81 @@ fn a_vote_and_an_entry_for_the_next_segment_wait_for_the_writes_in_flight() {
     has_voted.recv().unwrap();
     let after = recover_all(&log.disk.crash(Crash::LoseAll)).unwrap().recovered;
     assert_eq!((after.last, after.vote.as_deref()), (Some(id(1, NEXT + 1)), Some(&b"me"[..])));
+}
+
+#[test]
+fn groups_go_into_the_next_segment_while_its_head_and_hard_are_written() {
+    let log = Slow::open(true);
+    let last_after_crash = || recover_all(&log.disk.crash(Crash::LoseAll)).unwrap().recovered.last;
+    let earlier = log.hold_before_rollover();
+    assert_eq!(last_after_crash(), Some(id(1, SEALING - 3)));
+    let head = log.hold_after(|| drop(earlier));
+    assert_eq!(log.until_acknowledged(3), [SEALING - 2, SEALING - 1, SEALING]);
+    assert_eq!(last_after_crash(), Some(id(1, SEALING)));
+    let hard = log.hold_after(|| drop(head));
+    assert_eq!(log.until_acknowledged(4)[3..], [SEALING + 1]);
+    assert_eq!(last_after_crash(), Some(id(1, SEALING + 1)));
+    log.overtake(SEALING + 2..SEALING + 4);
+    assert_eq!(
+        log.acknowledged.lock().len(),
+        4,
+        "later groups wait until `hard` names the segment"
+    );
+    drop(hard);
+    log.until_acknowledged(6);
+    assert_eq!(log.bench.terms(0, 1000).len() as u64, SEALING + 4);
+    let damaged = log.disk.crash(Crash::LoseAll);
+    damaged.remove(&dir().join("log-2")).unwrap();
+    assert!(matches!(
+        recover_all(&damaged),
+        Err(StorageError { fault: Fault::Damaged { .. }, .. })
+    ));
+}
+
+#[test]
+fn a_refused_head_and_update_of_hard_go_through_the_cache() {
+    let log = Slow::open(true);
+    let held = log.hold_before_rollover();
+    log.disk.refuse_direct_writes();
+    drop(held);
+    log.bench.append(1, SEALING + 2..SEALING + 3, 100);
+    let crashed = log.disk.crash(Crash::LoseAll);
+    assert_eq!(recover_all(&crashed.kill()).unwrap().recovered.last, Some(id(1, SEALING + 2)));
+    crashed.remove(&dir().join("log-2")).unwrap();
+    assert!(matches!(
+        recover_all(&crashed),
+        Err(StorageError { fault: Fault::Damaged { .. }, .. })
+    ));
+}
+
+#[test]
+fn a_start_removes_the_unacknowledged_groups_of_a_segment_without_a_head() {
+    let log = Slow::open(true);
+    let _held = log.hold_before_rollover();
+    let crashed = log.disk.crash(Crash::LoseAll);
+    assert_eq!(salvaged(&crashed).0.last(), Some(&(SEALING + 1)));
+    recover_all(&crashed).unwrap();
+    assert_eq!(salvaged(&crashed.crash(Crash::LoseAll)), ((0..SEALING - 2).collect(), 0));
+}
+
+#[test]
+fn groups_are_written_while_the_durable_sequence_is_raised() {
+    let log = Slow::open(true);
+    let earlier = log.hold(NEXT);
+    let hard = log.hold_after(|| {
+        log.control.millis.fetch_add(1_000, Ordering::SeqCst);
+        log.bench.wal.shared.queue.nudge();
+    });
+    log.overtake(NEXT + 1..NEXT + 3);
+    drop((earlier, hard));
+    assert_eq!(log.until_acknowledged(3), [NEXT, NEXT + 1, NEXT + 2]);
+    // Nothing but `hard` proves that these records were synced.
+    let damaged = log.disk.crash(Crash::LoseAll);
+    damaged.edit(&dir().join("log-1"), |bytes| bytes[segment::HEAD_BYTES..].fill(0));
+    assert!(matches!(
+        recover_all(&damaged),
+        Err(StorageError { fault: Fault::Damaged { .. }, .. })
+    ));
 }
 
 #[test]

@@ -151,7 +151,7 @@ pub(super) fn check(
 }
 
 /// A background writer that refuses all jobs, so that the caller's thread does them in order.
-fn no_background() -> BackgroundHandle {
+pub(super) fn no_background() -> BackgroundHandle {
     static ENDED: LazyLock<BackgroundHandle> =
         LazyLock::new(|| Background::start(BackgroundOptions::new(test_now())).unwrap().handle());
     ENDED.clone()
@@ -251,7 +251,7 @@ impl Stepper {
         self.writer.update_index(self.ticket);
         self.writer.sync()?;
         if has_vote {
-            self.writer.raise_durable_sequence()?;
+            self.writer.write_manifest()?;
         }
         if has_purge {
             // The log thread acknowledges the group before this. Here a failure counts as one of
@@ -265,7 +265,7 @@ impl Stepper {
         self.writer.push_mark()?;
         self.writer.write()?;
         self.writer.sync()?;
-        self.writer.raise_durable_sequence()
+        self.writer.write_manifest()
     }
 }
 
