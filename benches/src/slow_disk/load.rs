@@ -9,6 +9,7 @@ use std::{
 };
 
 use beanpole_chaos::testbed::{Random, SlowVolume};
+use clap::ValueEnum;
 
 use crate::common::{Fallible, client::Client, clock::now, wire::Reply};
 
@@ -19,7 +20,7 @@ const BODY_BYTES: usize = 200;
 const PAUSE_WRITES: f64 = 4.0;
 
 /// When a client sends its next put.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum Arrivals {
     /// As soon as it has the reply.
     ClosedLoop,
@@ -38,8 +39,9 @@ pub(super) struct Load {
 /// Its result. Waits are in writes.
 pub(super) struct Waits {
     pub(super) mean: f64,
-    percentile_99: f64,
-    puts_per_second: f64,
+    pub(super) percentile_99: f64,
+    pub(super) percentile_99_9: f64,
+    pub(super) puts_per_second: f64,
     writes_per_second: f64,
 }
 
@@ -60,9 +62,11 @@ impl Load {
         })?;
         waits.sort_by(f64::total_cmp);
         let (puts, seconds) = (waits.len() as f64, self.duration.as_secs_f64());
+        let per_mille = |part| waits.get(waits.len() * part / 1000).ok_or("no put was measured");
         Ok(Waits {
             mean: waits.iter().sum::<f64>() / puts,
-            percentile_99: *waits.get(waits.len() * 99 / 100).ok_or("no put was measured")?,
+            percentile_99: *per_mille(990)?,
+            percentile_99_9: *per_mille(999)?,
             puts_per_second: puts / seconds,
             writes_per_second: writes as f64 / seconds,
         })
@@ -101,10 +105,9 @@ impl fmt::Display for Arrivals {
 
 impl fmt::Display for Waits {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { mean, percentile_99, puts_per_second, writes_per_second } = self;
-        write!(
-            out,
-            "{mean:.2} | {percentile_99:.2} | {puts_per_second:.0} | {writes_per_second:.0}"
-        )
+        let Self { mean, percentile_99, percentile_99_9, puts_per_second, writes_per_second } =
+            self;
+        write!(out, "{mean:.2} | {percentile_99:.2} | {percentile_99_9:.2} | ")?;
+        write!(out, "{puts_per_second:.0} | {writes_per_second:.0}")
     }
 }
