@@ -1,7 +1,7 @@
-/* A FUSE file system with one file, /volume: a copy of an image in memory. Each write takes a fixed time, and
- * writes run in parallel, as on network block storage. Reads and flushes take none.
+/* A FUSE file system with one file, /volume: a copy of an image in memory. Each write and each read takes a
+ * fixed time, and they run in parallel, as on network block storage. Flushes take none.
  *
- * Usage: slow_volume IMAGE MOUNT_POINT WRITE_NANOSECONDS */
+ * Usage: slow_volume IMAGE MOUNT_POINT WRITE_NANOSECONDS READ_NANOSECONDS */
 #define FUSE_USE_VERSION 31
 #include <errno.h>
 #include <fcntl.h>
@@ -14,16 +14,27 @@
 #include <time.h>
 #include <unistd.h>
 
-/* The most writes in progress. The kernel's default is 12. */
-#define WRITES_MAX 256
+/* The most reads and writes in progress. The kernel's default is 12. */
+#define REQUESTS_MAX 256
 #define NANOSECONDS 1000000000
 
 static char *volume;
 static off_t volume_bytes;
-static long write_ns;
+static long write_ns, read_ns;
+
+/* Copies bytes, and returns when so much time has passed since the call. */
+static void copy_within(long nanoseconds, char *to, const char *from, size_t count) {
+    struct timespec end;
+    clock_gettime(CLOCK_MONOTONIC, &end);
+    end.tv_nsec += nanoseconds;
+    end.tv_sec += end.tv_nsec / NANOSECONDS;
+    end.tv_nsec %= NANOSECONDS;
+    memcpy(to, from, count);
+    while (clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &end, NULL) == EINTR) {}
+}
 
 static void *init(struct fuse_conn_info *connection, struct fuse_config *config) {
-    connection->max_background = connection->congestion_threshold = WRITES_MAX;
+    connection->max_background = connection->congestion_threshold = REQUESTS_MAX;
     config->attr_timeout = config->entry_timeout = 1e6;
     return NULL;
 }
@@ -40,24 +51,18 @@ static int attributes(const char *path, struct stat *status, struct fuse_file_in
 static int read_at(const char *path, char *bytes, size_t count, off_t at, struct fuse_file_info *file) {
     if (at >= volume_bytes) return 0;
     if (count > (size_t)(volume_bytes - at)) count = volume_bytes - at;
-    memcpy(bytes, volume + at, count);
+    copy_within(read_ns, bytes, volume + at, count);
     return count;
 }
 
 static int write_at(const char *path, const char *bytes, size_t count, off_t at, struct fuse_file_info *file) {
     if (at + (off_t)count > volume_bytes) return -ENOSPC;
-    struct timespec end;
-    clock_gettime(CLOCK_MONOTONIC, &end);
-    end.tv_nsec += write_ns;
-    end.tv_sec += end.tv_nsec / NANOSECONDS;
-    end.tv_nsec %= NANOSECONDS;
-    memcpy(volume + at, bytes, count);
-    while (clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &end, NULL) == EINTR) {}
+    copy_within(write_ns, volume + at, bytes, count);
     return count;
 }
 
 int main(int count, char **arguments) {
-    if (count != 4) return 2;
+    if (count != 5) return 2;
     int image = open(arguments[1], O_RDONLY);
     volume_bytes = lseek(image, 0, SEEK_END);
     volume = mmap(NULL, volume_bytes, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_NORESERVE, image, 0);
@@ -65,6 +70,7 @@ int main(int count, char **arguments) {
     /* Reading ahead would fill the page cache with the holes of the image. */
     madvise(volume, volume_bytes, MADV_RANDOM);
     write_ns = atol(arguments[3]);
+    read_ns = atol(arguments[4]);
     prctl(PR_SET_TIMERSLACK, 1);
     /* From 3.12, libfuse has only 10 threads by default. Earlier releases have no limit, and refuse the option. */
     char *threads = fuse_version() >= 312 ? "-omax_threads=256" : "-omax_idle_threads=256";

@@ -1,5 +1,5 @@
 //! A disk that is slow but parallel, like a cloud volume: ext4 on a loop device with direct I/O, backed by a
-//! FUSE file whose writes sleep.
+//! FUSE file whose writes, and optionally reads, sleep.
 //!
 //! A sleep in `fsync` would hide that the file system makes concurrent syncs wait for each other. The FUSE server
 //! is a C program that is compiled when it is needed, so that building the workspace does not need libfuse.
@@ -33,12 +33,24 @@ impl SlowVolume {
     ///
     /// What this machine or this user lacks: root, loop devices, FUSE, `libfuse3-dev` or `pkg-config`.
     pub fn mount(write_time: Duration) -> Result<Self, String> {
+        Self::mount_with_slow_reads(write_time, Duration::ZERO)
+    }
+
+    /// Like [`Self::mount`], and each read that misses the page cache takes `read_time`.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::mount`].
+    pub fn mount_with_slow_reads(
+        write_time: Duration,
+        read_time: Duration,
+    ) -> Result<Self, String> {
         let scratch = tempfile::tempdir().map_err(|error| error.to_string())?;
         let [fuse, mount_point] = ["fuse", "mounted"].map(|name| scratch.path().join(name));
         for dir in [&fuse, &mount_point] {
             fs::create_dir(dir).map_err(|error| error.to_string())?;
         }
-        let server = serve(scratch.path(), &fuse, write_time)?;
+        let server = serve(scratch.path(), &fuse, [write_time, read_time])?;
         let attach = ["--find", "--show", "--direct-io=on", "--sector-size=4096"];
         let device = output(Command::new("losetup").args(attach).arg(fuse.join("volume")));
         // The lazy unmount and the detach take effect with the last user, so only ext4 is left to unmount.
@@ -61,13 +73,26 @@ impl SlowVolume {
     ///
     /// The kernel does not report it.
     pub fn writes(&self) -> Result<u64, String> {
+        // The kernel counts each flush as a write, too.
+        Ok(self.statistic(4)?.saturating_sub(self.statistic(15)?))
+    }
+
+    /// The number of reads that the device has completed.
+    ///
+    /// # Errors
+    ///
+    /// The kernel does not report it.
+    pub fn reads(&self) -> Result<u64, String> {
+        self.statistic(0)
+    }
+
+    /// A field of the device's `stat` file.
+    fn statistic(&self, field: usize) -> Result<u64, String> {
         let device = stat(self.path()).map_err(|error| error.to_string())?.st_dev;
         let path = format!("/sys/dev/block/{}:{}/stat", major(device), minor(device));
         let text = fs::read_to_string(&path).map_err(|error| format!("{path}: {error}"))?;
-        let field = |at: usize| text.split_whitespace().nth(at)?.parse::<u64>().ok();
-        // The kernel counts each flush as a write, too.
-        let writes = field(4).zip(field(15)).map(|(all, flushes)| all.saturating_sub(flushes));
-        writes.ok_or_else(|| format!("{path} has no count of writes"))
+        let number = text.split_whitespace().nth(field).and_then(|it| it.parse().ok());
+        number.ok_or_else(|| format!("{path} has no field {field}"))
     }
 }
 
@@ -78,8 +103,8 @@ impl Drop for SlowVolume {
     }
 }
 
-/// Starts the FUSE server at `fuse`, with an empty ext4 in its file.
-fn serve(scratch: &Path, fuse: &Path, write_time: Duration) -> Result<Process, String> {
+/// Starts the FUSE server at `fuse`, with an empty ext4 in its file. `times` are those of a write and a read.
+fn serve(scratch: &Path, fuse: &Path, times: [Duration; 2]) -> Result<Process, String> {
     let said = |error: std::io::Error| format!("the slow volume: {error}");
     let [source, program, image, log] =
         ["slow_volume.c", "slow_volume", "image", "log"].map(|name| scratch.join(name));
@@ -91,7 +116,7 @@ fn serve(scratch: &Path, fuse: &Path, write_time: Duration) -> Result<Process, S
     let eager = "lazy_itable_init=0,lazy_journal_init=0";
     run(Command::new("mkfs.ext4").args(["-q", "-F", "-m", "0", "-E", eager]).arg(&image))?;
     let mut command = Command::new(program);
-    command.arg(image).arg(fuse).arg(write_time.as_nanos().to_string());
+    command.arg(image).arg(fuse).args(times.map(|time| time.as_nanos().to_string()));
     let mut server =
         Process::logging(&mut command, File::create(&log).map_err(said)?).map_err(said)?;
     let ready = server.wait_for(PATIENCE, || fuse.join("volume").exists().then_some(()));
