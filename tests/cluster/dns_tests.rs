@@ -157,6 +157,21 @@ fn a_refusal_proves_a_member_dead_only_if_its_name_resolves() {
 }
 
 #[test]
+#[ignore = "long: .ci/run long"]
+fn a_crash_is_recognized_although_every_lookup_is_slow() {
+    let _alone = alone();
+    let mut named = Named::start();
+    fs::write(named.outage.path().join("slow"), "").unwrap();
+    named.cluster.kill(2);
+    let is_dead = |it: &mut Cluster| it.status(0).is_ok_and(|it| it.members[2].contact == "dead");
+    named.cluster.wait_for("the verdict", PATIENCE, is_dead);
+    named.cluster.wait_for("the status to name the refusal", PATIENCE, |it| {
+        let status = run_to_end(&mut cluster_command(&it.data(0), &["status"])).unwrap().stdout;
+        status.contains("connection refused")
+    });
+}
+
+#[test]
 fn a_crash_is_recognized_although_an_address_of_the_name_has_no_route() {
     let mut named = Named::start();
     fs::write(named.outage.path().join("no-ipv6-route"), "").unwrap();

@@ -2,6 +2,7 @@
  * and acts as a firewall. Files in the directory $OUTAGE control both:
  *
  *   NAME          the IP address of NAME, or "hang"; anything else fails the lookup
+ *   slow          every lookup takes 5 s, as with a silent first name server
  *   no-ipv6-route every name also has an IPv6 address, to which there is no route
  *   block-PID-IP  the process PID cannot open new connections to IP
  */
@@ -15,9 +16,9 @@
 #include <string.h>
 #include <unistd.h>
 
-static int lacks_ipv6_route(void) {
+static int has_file(const char *name) {
     char path[4096];
-    snprintf(path, sizeof path, "%s/no-ipv6-route", getenv("OUTAGE"));
+    snprintf(path, sizeof path, "%s/%s", getenv("OUTAGE"), name);
     return access(path, F_OK) == 0;
 }
 
@@ -27,6 +28,7 @@ int getaddrinfo(const char *name, const char *service, const struct addrinfo *hi
     char path[4096], answer[64];
     struct in_addr parsed;
     snprintf(path, sizeof path, "%s/%s", getenv("OUTAGE"), name);
+    if (has_file("slow")) sleep(5);
     for (;;) {
         FILE *file = fopen(path, "r");
         if (!file) return EAI_NONAME;
@@ -36,7 +38,7 @@ int getaddrinfo(const char *name, const char *service, const struct addrinfo *hi
         usleep(50000);
     }
     int error = inet_pton(AF_INET, answer, &parsed) ? real(answer, service, hints, found) : EAI_AGAIN;
-    if (error || !lacks_ipv6_route()) return error;
+    if (error || !has_file("no-ipv6-route")) return error;
     struct addrinfo *last = *found;
     while (last->ai_next) last = last->ai_next;
     return real("::1", service, hints, &last->ai_next);
@@ -45,7 +47,7 @@ int getaddrinfo(const char *name, const char *service, const struct addrinfo *hi
 int connect(int socket, const struct sockaddr *to, socklen_t length) {
     int (*real)(int, const struct sockaddr *, socklen_t) = dlsym(RTLD_NEXT, "connect");
     char path[4096], ip[INET_ADDRSTRLEN];
-    if (to->sa_family == AF_INET6 && lacks_ipv6_route()) {
+    if (to->sa_family == AF_INET6 && has_file("no-ipv6-route")) {
         errno = ENETUNREACH;
         return -1;
     }

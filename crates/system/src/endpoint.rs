@@ -31,7 +31,8 @@ const ADDRESSES_MAX: usize = 8;
 /// The minimum time between lookups of a name. A dead peer is dialled many times a second.
 const LOOKUP_PAUSE: Duration = Duration::from_millis(250);
 
-/// How long an answer counts as the current address of a name.
+/// How long an answer counts as the current address of a name. The duration of its lookup is added, because the next
+/// answer will take as long: otherwise a slow resolver could never confirm an address for long enough.
 const CURRENT_FOR: Duration = Duration::from_secs(1);
 
 /// The minimum time between warnings about one name.
@@ -82,7 +83,10 @@ struct State {
     suggested: Option<SocketAddr>,
     has_dial_failed: bool,
     is_resolving: bool,
+    lookup_began_at: Duration,
     lookup_ended_at: Option<Duration>,
+    /// See [`Endpoint::is_current`].
+    current_until: Duration,
     lookup_error: Option<String>,
     warned_at: Option<Duration>,
 }
@@ -188,7 +192,9 @@ impl Endpoint {
     pub fn refresh(&self) {
         let claim = |state: &mut State| {
             let is_due = !state.is_resolving && !is_within(state.lookup_ended_at, LOOKUP_PAUSE);
-            state.is_resolving |= is_due;
+            if is_due {
+                (state.is_resolving, state.lookup_began_at) = (true, now());
+            }
             is_due
         };
         if self.0.resolver.is_none() || !self.0.state.send_if_modified(claim) {
@@ -222,12 +228,10 @@ impl Endpoint {
         }
     }
 
-    /// True for an IP address, or a name that was resolved within the last second. Otherwise the peer
-    /// may be running at an address that is not known here.
+    /// True for an IP address, or a name whose last lookup has succeeded: for a second after it, and for as long again
+    /// as it took. Otherwise the peer may be running at an address that is not known here.
     pub fn is_current(&self) -> bool {
-        let state = self.0.state.borrow();
-        self.0.resolver.is_none()
-            || state.lookup_error.is_none() && is_within(state.lookup_ended_at, CURRENT_FOR)
+        self.0.resolver.is_none() || now() < self.0.state.borrow().current_until
     }
 
     /// True for a name that has no address, or none that worked in the last dial.
@@ -280,7 +284,7 @@ impl Inner {
         self.state.send_modify(|state| {
             (state.is_resolving, state.lookup_ended_at) = (false, Some(now()));
             match answer {
-                Ok(addresses) => (state.resolved, state.lookup_error) = (addresses, None),
+                Ok(addresses) => state.lookup_succeeded(addresses),
                 Err(error) => state.lookup_failed(&self.name, error),
             }
         });
@@ -299,7 +303,15 @@ impl State {
             .chain(self.suggested)
     }
 
+    fn lookup_succeeded(&mut self, addresses: Vec<SocketAddr>) {
+        (self.resolved, self.lookup_error) = (addresses, None);
+        let took = now().saturating_sub(self.lookup_began_at).min(FIRST_LOOKUP_LIMIT);
+        // A quick answer between slow ones does not make the next one quick.
+        self.current_until = self.current_until.max(now() + CURRENT_FOR + took);
+    }
+
     fn lookup_failed(&mut self, name: &str, error: String) {
+        self.current_until = Duration::ZERO;
         FAILED_LOOKUPS.fetch_add(1, Ordering::Relaxed);
         // Without any address the dial fails, and its caller reports that.
         let cached = self.candidates().next();

@@ -54,12 +54,27 @@ async fn the_cached_address_is_dialled_while_lookups_hang_or_fail() {
     let name = Name::new();
     name.answer(Some(1)).await;
     name.expire();
+    name.endpoint.0.state.send_modify(|state| state.current_until = now());
     assert_eq!(name.dial(&[1], LONG).await, Ok(1));
     assert_eq!(name.dial(&[], LONG).await, Err(Unreached::Failed(vec![1])));
     assert!(!name.endpoint.is_current());
     name.answer(None).await;
     assert_eq!(name.dial(&[1], LONG).await, Ok(1));
     assert!(!name.endpoint.is_current() && failed_lookups() > 0);
+}
+
+#[tokio::test]
+async fn a_slow_answer_stays_current_until_the_next_is_due_or_a_lookup_fails() {
+    let name = Name::new();
+    name.endpoint.refresh();
+    name.endpoint.0.state.send_modify(|state| state.lookup_began_at = now().saturating_sub(LONG));
+    let current_for = || name.endpoint.0.state.borrow().current_until.saturating_sub(now());
+    for _ in ["the slow answer", "a quick one"] {
+        name.answer(Some(1)).await;
+        assert!(current_for() > LONG / 2 && current_for() < LONG * 2, "{:?}", current_for());
+    }
+    name.answer(None).await;
+    assert!(!name.endpoint.is_current());
 }
 
 #[tokio::test]

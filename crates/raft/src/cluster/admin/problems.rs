@@ -11,7 +11,7 @@ use futures_util::future::join_all;
 use super::link_check::DIAL_TIMEOUT;
 use crate::cluster::Cluster;
 use crate::cluster::rpc::messages::kind;
-use beanpole_link::{Caller, Purpose};
+use beanpole_link::{Caller, DialError, Purpose};
 use beanpole_member::disk_health::DiskHealth;
 use beanpole_protocol::admin::{Findings, Problem, Reply, Request};
 use beanpole_system::endpoint::{Endpoint, Unreached};
@@ -112,6 +112,10 @@ impl Cluster {
         };
         for (member, outcome) in join_all(self.others().into_iter().map(test)).await {
             match outcome {
+                // A slow lookup has confirmed the address, so the name is not what keeps the member away.
+                (_, Err(error @ DialError::Refused)) => {
+                    findings.unreachable.push((member, error.to_string()))
+                }
                 (Some(cause), _) => findings.unresolved.push((member, cause)),
                 (None, Err(error)) => findings.unreachable.push((member, error.to_string())),
                 (None, Ok(_)) => {}
