@@ -3,7 +3,7 @@
 //! An append adds the entries to the recent ones, where readers find them at once, and queues them
 //! for the log thread, which encodes, writes and syncs them. When the recent entries exceed their
 //! share of memory, the oldest that are synced and applied are dropped, and readers go to the
-//! write-ahead log. Without a data directory, the recent entries are the whole log.
+//! write-ahead log on another thread. Without a data directory, the recent entries are the whole log.
 //!
 //! Nothing here may block: openraft calls from its one core task.
 
@@ -23,11 +23,11 @@ use tokio::sync::{Notify, oneshot};
 
 use super::encoding::{self, EntryPayload};
 use super::logged_credentials::LoggedCredentials;
-use super::offload::{self, LARGE_BYTES};
 use super::types::{Entry, LogId, Payload, TypeConfig, Vote};
 use beanpole_datadir::{LogFound, codec};
 use beanpole_member::clock::LogicalClock;
 use beanpole_storage::wal::Wal;
+use beanpole_system::offload::{self, LARGE_BYTES};
 use beanpole_system::simulated::{Event, observe};
 
 /// The most memory for recent entries that could be dropped, bytes.
@@ -88,8 +88,6 @@ struct State {
     /// The number of truncations. A sync that began before the last one does not count for entries
     /// after it.
     truncations: u64,
-    /// The index of the last large entry that this process has appended.
-    last_large: Option<u64>,
 }
 
 struct Recent {
@@ -205,9 +203,9 @@ impl LogStore {
     /// Gives [`Self::credentials`] the next of its unread entries. Returns false if there were none.
     pub(super) async fn read_credentials(&self) -> io::Result<bool> {
         let (start, end) = self.bounds(&self.credentials().unread());
-        let entries = if start < end { self.read(start, end).await? } else { Vec::new() };
+        let entries = self.read(start, end).await?;
         entries.iter().for_each(|entry| self.credentials().read(entry));
-        Ok(!entries.is_empty())
+        Ok(start < end)
     }
 
     /// The memory of the recent entries, bytes.
@@ -215,35 +213,32 @@ impl LogStore {
         self.shared.state.lock().recent_bytes
     }
 
-    /// The first entries of `start..end`. If a large one may be among them, they are read on another thread.
+    /// The first entries of `start..end`; none if the first has been truncated or purged. Entries that are not in
+    /// memory are read and decoded on another thread.
     async fn read(&self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
-        let progress = || {
+        loop {
+            let truncations = {
+                let state = self.shared.state.lock();
+                if let Some(entries) = state.in_memory(start, end) {
+                    return Ok(entries);
+                }
+                state.truncations
+            };
+            let Some(read) = self.shared.wal.as_deref().map(Wal::reader) else {
+                return Ok(Vec::new());
+            };
+            let entries = offload::blocking(move || {
+                let records = read(start, end, READ_BYTES_MAX).map_err(io::Error::other)?;
+                let decode = |(id, bytes): &(_, Bytes)| encoding::decode_entry(*id, bytes);
+                records.iter().map(decode).collect::<Result<_, _>>().map_err(io::Error::other)
+            });
+            let entries = entries.await;
+            // A truncation may have replaced the entries under that thread, and a purge makes it fail.
             let state = self.shared.state.lock();
-            (state.last_large, state.truncations)
-        };
-        let (last_large, truncations) = progress();
-        if last_large.is_some_and(|last| start <= last) && !self.is_recent(start) {
-            let store = self.clone();
-            let read = offload::run(LARGE_BYTES, move || store.read_now(start, end)).await;
-            // The log may have changed under that thread.
-            if read.is_ok() && progress().1 == truncations {
-                return read;
+            if state.truncations == truncations && (entries.is_ok() || !state.is_purged(start)) {
+                return entries;
             }
         }
-        self.read_now(start, end)
-    }
-
-    fn read_now(&self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
-        let recent = self.shared.state.lock().recent_range(start, end);
-        if let Some(entries) = recent {
-            return Ok(entries);
-        }
-        let Some(wal) = &self.shared.wal else { return Ok(Vec::new()) };
-        let records = wal.read(start, end, READ_BYTES_MAX).map_err(io::Error::other)?;
-        records
-            .iter()
-            .map(|(id, bytes)| encoding::decode_entry(*id, bytes).map_err(io::Error::other))
-            .collect()
     }
 
     /// `range` as a half-open range, within what the log has.
@@ -266,8 +261,16 @@ impl LogStore {
 }
 
 impl State {
-    /// The entries of `start..end`; `None` if the first is not in memory.
-    fn recent_range(&self, start: u64, end: u64) -> Option<Vec<Entry>> {
+    fn is_purged(&self, index: u64) -> bool {
+        self.purged.is_some_and(|purged| index <= purged.index)
+    }
+
+    /// The entries of `start..end`; `None` if the first is only on disk.
+    fn in_memory(&self, start: u64, end: u64) -> Option<Vec<Entry>> {
+        if start >= end || self.is_purged(start) || self.last.is_none_or(|last| last.index < start)
+        {
+            return Some(Vec::new());
+        }
         let first = self.recent.front()?.entry.log_id.index;
         if start < first {
             return None;
@@ -282,9 +285,6 @@ impl State {
             assert_eq!(entry.log_id.index, last.index + 1, "the log has no holes");
         }
         self.last = Some(entry.log_id);
-        if bytes >= LARGE_BYTES {
-            self.last_large = Some(entry.log_id.index);
-        }
         self.recent_bytes += bytes;
         self.recent.push_back(Recent { entry, bytes });
     }
@@ -361,6 +361,11 @@ impl RaftLogReader<TypeConfig> for LogStore {
                 return None;
             }
             match store.read(at, end).await {
+                Ok(entries) if entries.is_empty() => {
+                    let error =
+                        io::Error::other(format!("entry {at} was removed while it was read"));
+                    return Some((Err(error), (store, end, ready)));
+                }
                 Ok(entries) => ready = entries.into_iter(),
                 Err(error) => return Some((Err(error), (store, end, ready))),
             }

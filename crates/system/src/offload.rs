@@ -1,4 +1,4 @@
-//! Moves work on large jobs off the main thread.
+//! Moves work on large jobs, and calls that wait for the disk, off the main thread.
 //!
 //! Encoding, checksumming or decoding the largest job takes longer than the others wait for a heartbeat. Ordinary
 //! jobs stay on the main thread, because a handoff costs more than they do.
@@ -14,6 +14,11 @@ pub async fn run<T: Send + 'static>(bytes: usize, work: impl FnOnce() -> T + Sen
     if bytes < LARGE_BYTES {
         return work();
     }
+    blocking(work).await
+}
+
+/// Runs `work`, which may wait for the disk, on another thread. Its panic continues in the caller.
+pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     match task::blocking(work).await.map_err(tokio::task::JoinError::try_into_panic) {
         Ok(output) => output,
         Err(Ok(panic)) => std::panic::resume_unwind(panic),

@@ -243,6 +243,40 @@ async fn memory_keeps_no_more_than_its_share_of_what_was_not_applied() {
     assert_eq!(bench.all().await.len(), 640);
 }
 
+#[test]
+fn a_read_from_the_disk_leaves_the_thread_and_sees_what_happens_meanwhile() {
+    let mut runtime = tokio::runtime::Builder::new_current_thread();
+    runtime
+        .enable_time()
+        .max_blocking_threads(1)
+        .build()
+        .unwrap()
+        .block_on(purge_and_truncate_during_reads());
+}
+
+async fn purge_and_truncate_during_reads() {
+    let disk = SimDisk::new();
+    Bench::on(&disk).append(entries(1, 0..50, 300)).await;
+    let bench = Bench::on(&disk);
+    let (mut store, mut first, mut second) =
+        (bench.store.clone(), bench.store.clone(), bench.store.clone());
+    let mut replaced = std::pin::pin!(first.limited_get_log_entries(30, 40));
+    let mut purged = std::pin::pin!(second.limited_get_log_entries(0, 10));
+    // While the only thread of the pool is busy, no read can end.
+    let (release, released) = std::sync::mpsc::channel::<()>();
+    let busy = tokio::task::spawn_blocking(move || released.recv());
+    assert!((&mut purged).now_or_never().is_none() && (&mut replaced).now_or_never().is_none());
+    store.purge(id(1, 9)).await.unwrap();
+    drop(release);
+    busy.await.unwrap().unwrap_err();
+    assert_eq!(purged.await.unwrap().len(), 0);
+    // The pool works in order, so the other read has the old entries after this.
+    tokio::task::spawn_blocking(|| ()).await.unwrap();
+    store.truncate_after(Some(id(1, 29))).await.unwrap();
+    bench.append(entries(2, 30..40, 300)).await;
+    expect_same(&replaced.await.unwrap(), &entries(2, 30..40, 300));
+}
+
 /// The end of the log at which a reader reads.
 #[derive(Clone, Copy)]
 enum End {
@@ -260,11 +294,7 @@ async fn read_on(mut store: LogStore, end: End, reads: Arc<AtomicU64>, is_over: 
             End::Front => last_purged_log_id.map_or(0, |purged| purged.index + 1),
             End::Back => last_log_id.map_or(0, |last| last.index.saturating_sub(20)),
         };
-        let Ok(found) = store.limited_get_log_entries(from, from + 40).await else {
-            let purged = store.get_log_state().await.unwrap().last_purged_log_id;
-            assert!(purged > last_purged_log_id, "an error, and nothing was purged meanwhile");
-            continue;
-        };
+        let found = store.limited_get_log_entries(from, from + 40).await.unwrap();
         let mut term_before = 0;
         for (index, found) in (from..).zip(&found) {
             let term = encoding::entry_id(&found.log_id).term;

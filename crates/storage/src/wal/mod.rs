@@ -174,6 +174,15 @@ impl Wal {
         reader::read(&self.shared, from, to, bytes_max)
     }
 
+    /// [`Self::read`] for another thread, which must not keep the log from being closed.
+    pub fn reader(
+        &self,
+    ) -> impl Fn(u64, u64, usize) -> Result<Vec<(EntryId, Bytes)>, StorageError> + Send + use<>
+    {
+        let shared = Arc::clone(&self.shared);
+        move |from, to, bytes_max| reader::read(&shared, from, to, bytes_max)
+    }
+
     /// The bytes of log that were written after the entry at `index`, to within 128 KiB.
     pub fn bytes_since(&self, index: u64) -> u64 {
         self.shared.index.lock().bytes_since(index)
