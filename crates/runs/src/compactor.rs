@@ -101,6 +101,8 @@ impl RunSet {
     ) -> Result<(), StorageError> {
         let Compacted { run, mut tombstones, mut moved } = compacted;
         let taken = std::mem::take(&mut compaction.shared.state.lock().taken);
+        // The new file is not cached, and the caller's thread must not wait for one page after the other.
+        taken.ids.iter().for_each(|id| run.expect_id(*id));
         for id in &taken.ids {
             take_id(&run, &mut tombstones, *id)?;
         }

@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 use super::active::{ActiveRun, Handle};
 use super::excerpts::Advance;
 use super::lru::Lru;
+use super::reader::RunFile;
 use super::{Group, Place};
 use beanpole_storage::error::StorageError;
 
@@ -81,13 +82,17 @@ impl GroupCursors {
             return;
         }
         self.cursors.retain(|Reverse(cursor)| runs.contains_key(&cursor.serial));
+        // The runs that begin with an earlier group have the lowest bound, so all of them are read next.
+        let mut begun = Vec::new();
         for (&serial, active) in runs.range(self.last_serial + 1..) {
             if active.may_have(group) {
                 let Place { order, id, .. } = active.run.first.max(group.start());
                 self.cursors.push(Reverse(Cursor { order, id, serial, ordinal: None }));
+                begun.extend(active.run.file().filter(|_| active.run.first < group.start()));
             }
             self.last_serial = serial;
         }
+        RunFile::expect_partitions(&begun, |place| *place < group.start());
     }
 
     /// Advances the lowest cursor until it is at an untaken record. `groups` share the cache of excerpts.

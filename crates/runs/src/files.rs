@@ -2,12 +2,13 @@
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
+use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
-use parking_lot::Mutex;
+use parking_lot::{Condvar, Mutex};
 
 use super::excerpts::{Excerpts, RecordKey};
 use super::format;
@@ -27,6 +28,9 @@ pub const OPEN_FILES_MAX: usize = 256;
 
 /// Excerpts leave at least this part of the cache to pages.
 const PAGES_PART: usize = 4;
+
+/// Linux reads at least this much ahead for one announcement, and may ignore the rest.
+const ANNOUNCED_BYTES_MAX: usize = 128 << 10;
 
 /// Called on the background thread when a sealed run is durable or could not be written, and when a
 /// compaction has ended.
@@ -94,11 +98,18 @@ pub(super) enum Page {
 
 /// The files that are about to be removed.
 #[derive(Default)]
-pub(super) struct Removals(pub(super) Mutex<Removing>);
+pub(super) struct Removals {
+    /// Not held while a file is removed, because the main thread takes it.
+    pub(super) state: Mutex<Removing>,
+    /// Notified when [`Removing::current`] has ended.
+    pub(super) ended: Condvar,
+}
 
 #[derive(Default)]
 pub(super) struct Removing {
     pub(super) pending: BTreeSet<RunUid>,
+    /// The file that is being removed.
+    pub(super) current: Option<RunUid>,
     pub(super) removed: Vec<RunUid>,
     /// Whether the background writer has a job that removes the pending files.
     pub(super) is_under_way: bool,
@@ -108,17 +119,24 @@ impl Removals {
     /// Keeps these files if they still exist. When this returns, none of them will be removed any
     /// more.
     pub(super) fn keep(&self, uids: &BTreeSet<RunUid>) {
-        self.0.lock().pending.retain(|uid| !uids.contains(uid));
+        self.keep_if(|uid| uids.contains(uid));
     }
 
     /// Keeps all files that still exist.
     pub(super) fn keep_all(&self) {
-        self.0.lock().pending.clear();
+        self.keep_if(|_| true);
+    }
+
+    /// Waits only if it is too late for such a file, so that the caller cannot find it just before it is gone.
+    fn keep_if(&self, is_kept: impl Fn(&RunUid) -> bool) {
+        let mut state = self.state.lock();
+        state.pending.retain(|uid| !is_kept(uid));
+        self.ended.wait_while(&mut state, |state| state.current.as_ref().is_some_and(&is_kept));
     }
 
     /// The files that were removed since the last call.
     pub(super) fn take_removed(&self) -> Vec<RunUid> {
-        std::mem::take(&mut self.0.lock().removed)
+        std::mem::take(&mut self.state.lock().removed)
     }
 }
 
@@ -200,6 +218,9 @@ impl Files {
             return Err(damaged());
         }
         let open = self.open(at.file)?;
+        if at.length as usize > ANNOUNCED_BYTES_MAX {
+            self.expect_body(at);
+        }
         // The lock is not held during a read, for which the main thread would have to wait.
         let mut ahead = std::mem::take(&mut *open.ahead.lock());
         let read = |offset, length| self.read_from(&open, at.file, offset, length);
@@ -213,6 +234,24 @@ impl Files {
             open.file.forget_cached(range);
         }
         Ok(bytes)
+    }
+
+    /// Reads a range within a body, without its checksum.
+    pub(super) fn body_range(
+        &self,
+        at: &BodyPointer,
+        range: Range<usize>,
+    ) -> Result<Bytes, StorageError> {
+        self.read(at.file, at.offset + range.start as u64, range.len()).map(Bytes::from)
+    }
+
+    /// Has the system begin to read a body, all parts of it in parallel.
+    pub(super) fn expect_body(&self, at: &BodyPointer) {
+        let Ok(open) = self.open(at.file) else { return };
+        let end = at.offset.saturating_add(u64::from(at.length));
+        for start in (at.offset..end).step_by(ANNOUNCED_BYTES_MAX) {
+            open.file.will_read(start..end.min(start + ANNOUNCED_BYTES_MAX as u64));
+        }
     }
 
     /// Has the system begin to read a page of this length, unless it is in the cache here.

@@ -2,11 +2,13 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
+use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 
 use super::active::{ActiveRun, Found, Handle};
+use super::reader::RunFile;
 use super::run::Run;
 use super::set::RunSet;
 use super::{BodyPointer, Group, Place, RunUid};
@@ -39,7 +41,12 @@ impl RunSet {
     pub fn find(&self, id: u64) -> Result<Option<Found>, StorageError> {
         let handle = match self.hinted(id) {
             Some(handle) => Some(handle),
-            None => self.search(id)?,
+            None => {
+                if self.spans.of(id).nth(1).is_some() {
+                    self.expect_id(id);
+                }
+                self.search(id)?
+            }
         };
         handle.map(|handle| self.found(handle)).transpose()
     }
@@ -107,6 +114,9 @@ impl RunSet {
         // A run is read when its turn comes: a long first-in, first-out queue has thousands.
         let runs =
             self.runs.iter().filter(|(_, it)| it.may_have(group) && !is_before(&it.run.last));
+        let begun = runs.clone().filter(|(_, it)| is_before(&it.run.first));
+        let begun: Vec<_> = begun.filter_map(|(_, it)| it.run.file()).collect();
+        RunFile::expect_partitions(&begun, is_before);
         let mut heads: BinaryHeap<Head> =
             runs.map(|(serial, it)| Reverse((it.run.first, *serial, None))).collect();
         let mut found = Vec::new();
@@ -158,6 +168,32 @@ impl RunSet {
         }
     }
 
+    /// Reads a range within a body that was not let go. The checksum covers the whole body, so it is not checked.
+    ///
+    /// # Errors
+    /// As [`body`](Self::body).
+    ///
+    /// # Panics
+    /// When the range is not within the body.
+    pub fn body_range(&self, at: &BodyPointer, range: Range<usize>) -> Result<Bytes, StorageError> {
+        assert!(range.end <= at.length as usize, "{range:?} is not within {at:?}");
+        match self.is_durable(at.file) {
+            true => self.files.body_range(at, range),
+            false => self.body(at).map(|body| body.slice(range)),
+        }
+    }
+
+    /// Has the system begin to read a body.
+    pub fn expect_body(&self, at: &BodyPointer) {
+        if self.is_durable(at.file) {
+            self.files.expect_body(at);
+        }
+    }
+
+    fn is_durable(&self, uid: RunUid) -> bool {
+        self.needed.get(&uid).is_some_and(|part| part.run.file().is_some())
+    }
+
     /// Reads a file of the set and checks its checksum, which may take long. A file that is not
     /// durable yet is not checked.
     ///
@@ -201,12 +237,18 @@ impl RunSet {
         Ok(None)
     }
 
+    /// Has the system read the pages that [`search`](Self::search) needs in parallel.
+    fn expect_id(&self, id: u64) {
+        self.spans.of(id).for_each(|serial| self.runs[&serial].run.expect_id(id));
+    }
+
     fn prefetch(&self, ids: &[u64]) {
-        for &id in ids {
-            self.spans.of(id).for_each(|serial| self.runs[&serial].run.expect_id(id));
-        }
+        ids.iter().for_each(|id| self.expect_id(*id));
         let found: Vec<(u64, Handle)> =
             ids.iter().filter_map(|&id| Some((id, self.search(id).ok()??))).collect();
+        for (_, handle) in &found {
+            self.runs[&handle.serial].run.expect_entry(handle.ordinal);
+        }
         for (_, handle) in &found {
             self.runs[&handle.serial].run.expect_record(handle.ordinal);
         }

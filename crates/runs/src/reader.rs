@@ -89,13 +89,42 @@ impl RunFile {
         &self,
         is_before: impl Fn(&Place) -> bool,
     ) -> Result<u32, StorageError> {
-        let pages = self.summary.tops.partition_point(|top| is_before(&top.place));
-        let Some(page) = pages.checked_sub(1) else { return Ok(0) };
+        let Some(entry) = self.partition_entry(&is_before)? else { return Ok(0) };
+        let block = self.block(&entry)?;
+        Ok(block.first + position_number(block.partition(is_before)))
+    }
+
+    /// Has the system read the pages that [`partition`](Self::partition) needs in all these files in parallel.
+    pub(super) fn expect_partitions(files: &[Arc<Self>], is_before: impl Fn(&Place) -> bool) {
+        if files.len() < 2 {
+            return;
+        }
+        for file in files {
+            file.partition_page(&is_before)
+                .into_iter()
+                .for_each(|page| file.expect_index_page(page));
+        }
+        for file in files {
+            if let Ok(Some(entry)) = file.partition_entry(&is_before) {
+                file.expect_block(&entry);
+            }
+        }
+    }
+
+    /// The index page of the last record for which `is_before` is true.
+    fn partition_page(&self, is_before: impl Fn(&Place) -> bool) -> Option<usize> {
+        self.summary.tops.partition_point(|top| is_before(&top.place)).checked_sub(1)
+    }
+
+    /// The block of that record.
+    fn partition_entry(
+        &self,
+        is_before: impl Fn(&Place) -> bool,
+    ) -> Result<Option<BlockEntry>, StorageError> {
+        let Some(page) = self.partition_page(&is_before) else { return Ok(None) };
         let index = self.index_page(page)?;
         let blocks = index.partition_point(|entry| is_before(&entry.place));
-        let entry = &index[blocks.saturating_sub(1)];
-        let block = self.block(entry)?;
-        Ok(block.first + position_number(block.partition(is_before)))
+        Ok(Some(index[blocks.saturating_sub(1)]))
     }
 
     /// The record with this ordinal, which must exist.
@@ -159,8 +188,21 @@ impl RunFile {
     /// Has the system begin to read the block that [`record`](Self::record) needs.
     pub(super) fn expect_record(&self, ordinal: u32) {
         if let Ok(entry) = self.entry_of(ordinal) {
-            self.files.expect((self.uid(), entry.offset), u64::from(entry.length));
+            self.expect_block(&entry);
         }
+    }
+
+    /// Has the system begin to read the index page that [`expect_record`](Self::expect_record) needs.
+    pub(super) fn expect_entry(&self, ordinal: u32) {
+        self.expect_index_page(self.page_of_ordinal(ordinal));
+    }
+
+    fn expect_index_page(&self, number: usize) {
+        self.files.expect((self.uid(), self.index_page_at(number)), PAGE_BYTES as u64);
+    }
+
+    fn expect_block(&self, entry: &BlockEntry) {
+        self.files.expect((self.uid(), entry.offset), u64::from(entry.length));
     }
 
     pub(super) fn body(&self, at: &BodyPointer) -> Result<Bytes, StorageError> {
@@ -207,9 +249,7 @@ impl RunFile {
 
     /// The index entry of the block that has this ordinal.
     pub(super) fn entry_of(&self, ordinal: u32) -> Result<BlockEntry, StorageError> {
-        let pages = self.summary.tops.partition_point(|top| top.first <= ordinal);
-        let page = pages.saturating_sub(1);
-        let index = self.index_page(page)?;
+        let index = self.index_page(self.page_of_ordinal(ordinal))?;
         let blocks = index.partition_point(|entry| entry.first <= ordinal);
         Ok(index[blocks.saturating_sub(1)])
     }
@@ -258,7 +298,7 @@ impl RunFile {
     }
 
     fn index_page(&self, number: usize) -> Result<Arc<Vec<BlockEntry>>, StorageError> {
-        let offset = self.footer.index_at + (number * PAGE_BYTES) as u64;
+        let offset = self.index_page_at(number);
         let key = (self.uid(), offset);
         if let Some(Page::Index(page)) = self.files.cached(key) {
             return Ok(page);
@@ -293,6 +333,14 @@ impl RunFile {
         let ranges = &self.summary.id_ranges;
         let number = ranges.partition_point(|(_, last)| *last < id);
         ranges.get(number).is_some_and(|(first, _)| *first <= id).then_some(number)
+    }
+
+    fn page_of_ordinal(&self, ordinal: u32) -> usize {
+        self.summary.tops.partition_point(|top| top.first <= ordinal).saturating_sub(1)
+    }
+
+    fn index_page_at(&self, number: usize) -> u64 {
+        self.footer.index_at + (number * PAGE_BYTES) as u64
     }
 
     fn id_page_at(&self, number: usize) -> u64 {

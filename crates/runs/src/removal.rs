@@ -4,6 +4,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use parking_lot::MutexGuard;
+
 use super::files::Files;
 use super::record::RunUid;
 use beanpole_storage::background::{BackgroundHandle, Job, Lane, Step};
@@ -23,8 +25,12 @@ pub(super) fn remove_later(
         return;
     }
     {
-        let mut state = files.removals.0.lock();
+        let mut state = files.removals.state.lock();
         state.pending = uids;
+        // A second removal would be reported late, when the file may have been received again.
+        if let Some(current) = state.current {
+            state.pending.remove(&current);
+        }
         if std::mem::replace(&mut state.is_under_way, true) {
             return;
         }
@@ -40,13 +46,14 @@ struct Remove {
 impl Job for Remove {
     fn step(&mut self) -> Step {
         for _ in 0..STEP_FILES_MAX {
-            // The lock is held while a file is removed, so that `Removals::keep` knows which files
-            // still exist.
-            let mut state = self.files.removals.0.lock();
-            let Some(uid) = state.pending.pop_first() else {
-                return Step::Finished { bytes: 0 };
-            };
-            match self.files.remove(uid) {
+            let removals = &self.files.removals;
+            let mut state = removals.state.lock();
+            state.current = state.pending.pop_first();
+            let Some(uid) = state.current else { return Step::Finished { bytes: 0 } };
+            let removed = MutexGuard::unlocked(&mut state, || self.files.remove(uid));
+            state.current = None;
+            removals.ended.notify_all();
+            match removed {
                 Ok(()) => state.removed.push(uid),
                 Err(error) => {
                     tracing::warn!("cannot remove an unused run file: {}", Chain(&error));
@@ -59,6 +66,6 @@ impl Job for Remove {
 
 impl Drop for Remove {
     fn drop(&mut self) {
-        self.files.removals.0.lock().is_under_way = false;
+        self.files.removals.state.lock().is_under_way = false;
     }
 }

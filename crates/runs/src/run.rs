@@ -141,6 +141,13 @@ impl Run {
         }
     }
 
+    /// Announces that the block of the record will be looked up.
+    pub(super) fn expect_entry(&self, ordinal: u32) {
+        if let Data::File(file) = self.data() {
+            file.expect_entry(ordinal);
+        }
+    }
+
     /// Announces that the record will be read.
     pub(super) fn expect_record(&self, ordinal: u32) {
         if let Data::File(file) = self.data() {

@@ -364,14 +364,14 @@ fn what_will_be_looked_for_is_announced_to_the_disk_once() {
     bench.settle();
     let ids = [10, 1500, 2010, 3500, 9999];
     bench.set.expect(&ids);
-    // A page of ids and a block for each id that exists.
-    assert_eq!(disk.announced_reads(), 8);
+    // A page of ids and a block for each id that exists, and the index page of its run.
+    assert_eq!(disk.announced_reads(), 12);
     for id in ids {
         let found = bench.set.find(id).unwrap();
         assert_eq!(found.map(|found| found.place.id), (id < 4000).then_some(id));
     }
     bench.set.expect(&ids);
-    assert_eq!(disk.announced_reads(), 8, "the pages are cached");
+    assert_eq!(disk.announced_reads(), 12, "the pages are cached");
 }
 
 #[test]
