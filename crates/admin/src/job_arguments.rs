@@ -3,7 +3,7 @@
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::Value as Json;
 
-use crate::job_class::BODY_BYTES_MAX;
+use crate::job_class::PARSED_BODY_BYTES_MAX;
 use crate::php::Value;
 
 /// The most arguments of a job, and the most items of one that are shown.
@@ -39,7 +39,7 @@ pub struct JobArguments(Vec<(String, String)>);
 impl JobArguments {
     /// `None` if the body has no known format, is encrypted, or exceeds 256 KiB.
     pub fn of(body: &[u8]) -> Option<Self> {
-        if body.len() > BODY_BYTES_MAX || !body.starts_with(b"{") {
+        if body.len() > PARSED_BODY_BYTES_MAX || !body.starts_with(b"{") {
             return None;
         }
         let payload: Json = serde_json::from_slice(body).ok()?;

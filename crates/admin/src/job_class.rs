@@ -4,7 +4,7 @@ use memchr::memmem;
 use serde::Deserialize;
 
 /// Longer bodies are not parsed, because clients wait meanwhile.
-pub(crate) const BODY_BYTES_MAX: usize = 256 << 10;
+pub const PARSED_BODY_BYTES_MAX: usize = 256 << 10;
 
 /// The longest class, bytes.
 const CLASS_BYTES_MAX: usize = 120;
@@ -26,7 +26,7 @@ struct Payload {
 
 /// The class that a body names, if it has a known format.
 pub fn job_class(body: &[u8]) -> Option<String> {
-    if body.len() > BODY_BYTES_MAX || !body.starts_with(b"{") {
+    if body.len() > PARSED_BODY_BYTES_MAX || !body.starts_with(b"{") {
         return None;
     }
     let Payload { display_name, class, headers, body } = serde_json::from_slice(body).ok()?;

@@ -30,7 +30,7 @@ pub use ask::{AskError, ask_within, is_unsupported};
 pub use client::{AtMember, Client, Refused, RequestError, Route, Transport};
 pub use formation::{PEER_CONTACT_MAX, ask_to_the_end, status_when};
 pub use job_arguments::JobArguments;
-pub use job_class::job_class;
+pub use job_class::{PARSED_BODY_BYTES_MAX, job_class};
 pub use remote::{
     CA_REQUEST, FORMER_CAS_REQUEST, GREETING_WITHOUT_QUORUM, Remote, fetch_ca, fetch_former_cas,
 };

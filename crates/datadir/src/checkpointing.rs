@@ -30,7 +30,7 @@ use crate::listed::ListedRuns;
 use crate::restore::CheckpointRecord;
 use crate::snapshot::SnapshotSource;
 use crate::snapshot_source::{RunsToSend, Transfers};
-use crate::space::DiskSpace;
+use crate::space::{DiskSpace, SpaceReading};
 use crate::state::{SharedState, State};
 
 /// A checkpoint is due when the log after the last one is so many times as long as that checkpoint.
@@ -214,12 +214,17 @@ pub(crate) struct Checkpointer {
 }
 
 impl Checkpointer {
-    pub(crate) fn measure(&mut self, state: &SharedState, space: &DiskSpace) {
+    pub(crate) fn measure(
+        &mut self,
+        state: &SharedState,
+        space: &DiskSpace,
+        reading: SpaceReading,
+    ) {
         let (run_bytes, compaction_bytes) = self.cold.with(|set| set.needed_bytes());
         self.state_bytes = state.lock().queue.checkpoint_bytes() + run_bytes;
         let replaced = self.kept.first().filter(|_| self.kept.len() >= KEPT_MAX);
         let replaced_bytes = replaced.map_or(0, |kept| kept.file_bytes);
-        let room = space.measure(self.state_bytes, replaced_bytes, compaction_bytes);
+        let room = space.divide(reading, self.state_bytes, replaced_bytes, compaction_bytes);
         self.cold.with(|set| set.measured(room));
     }
 
@@ -273,7 +278,7 @@ impl Checkpointer {
             self.recall(state).await;
         }
         let began = self.clock.boot_nanos();
-        let frozen = FrozenState::freeze(state, &self.cold);
+        let frozen = state.between_entries(|state| FrozenState::freeze(state, &self.cold)).await;
         if planted::is(Bug::PurgeTooEarly) {
             state.lock().set_snapshot(frozen.meta.clone(), None);
             host.checkpoint_made(Some(frozen.meta.applied.index)).await;
@@ -293,7 +298,10 @@ impl Checkpointer {
             "checkpoint"
         );
         let runs = RunsToSend::new(&self.cold, frozen.cold.held().uids().clone());
-        let source = SnapshotSource::open(&self.checkpoints, info.clone(), &self.transfers, runs)?;
+        let (checkpoints, transfers, opened) =
+            (self.checkpoints.clone(), Arc::clone(&self.transfers), info.clone());
+        let open = move || SnapshotSource::open(&checkpoints, opened, &transfers, runs);
+        let source = offload::blocking(open).await?;
         let millis = self.clock.boot_nanos().saturating_sub(began) / 1_000_000;
         self.add(&info, frozen.applied_ops, frozen.jobs, Some(millis)).await;
         state.lock().set_snapshot(frozen.meta, Some(source));
@@ -377,7 +385,7 @@ impl Checkpointer {
                 return Err(NoCheckpoint::NoRoomForRuns);
             }
             tokio::time::sleep(RUNS_INTERVAL).await;
-            self.measure(state, space);
+            self.measure(state, space, space.read().await);
         }
     }
 
@@ -412,7 +420,10 @@ impl Checkpointer {
         let surplus = (self.kept.len() + 1).saturating_sub(KEPT_MAX);
         self.kept.drain(..surplus);
         self.kept.push(KeptCheckpoint { applied_ops, ..KeptCheckpoint::found(info) });
-        if let Err(error) = self.listed.forget_removed(&self.checkpoints, &self.cold) {
+        let (listed, checkpoints, cold) =
+            (self.listed.clone(), self.checkpoints.clone(), self.cold.clone());
+        let forget = move || listed.forget_removed(&checkpoints, &cold);
+        if let Err(error) = offload::blocking(forget).await {
             tracing::warn!("removal of unused run files may be delayed: {}", Chain(&error));
         }
         let (index, bytes) = (info.head.applied_index, info.file_bytes);
@@ -427,16 +438,18 @@ impl Checkpointer {
     pub(crate) async fn ask_for_reserve(&self) {
         let newest_bytes = self.kept.last().map_or(0, |kept| kept.file_bytes);
         let wanted = newest_bytes.max(self.state_bytes);
-        self.reserve.set_wanted(wanted.clamp(RESERVE_BYTES_MIN, RESERVE_BYTES_MAX));
         let (reserve, background) = (Arc::clone(&self.reserve), self.background.handle());
-        // Truncating a reserve that is too large waits for the disk.
-        drop(task::blocking(move || reserve.refill(&background)).await);
+        // The reserve is locked while its file changes, and truncating one that is too large waits for the disk.
+        offload::blocking(move || {
+            reserve.set_wanted(wanted.clamp(RESERVE_BYTES_MIN, RESERVE_BYTES_MAX));
+            reserve.refill(&background);
+        })
+        .await;
     }
 }
 
 impl FrozenState {
-    fn freeze(state: &SharedState, cold: &ColdRuns) -> Self {
-        let mut state = state.lock();
+    fn freeze(state: &mut State, cold: &ColdRuns) -> Self {
         state.queue.begin_checkpoint();
         let applied = state.applied.expect("a checkpoint is due only after an entry was applied");
         Self {

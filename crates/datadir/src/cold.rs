@@ -1,17 +1,20 @@
 //! Cold jobs, which are in run files: moves them there ([`Evictor`]) and gives the queue access to
 //! them ([`ColdRuns`]).
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 
 use crate::codec;
+use crate::read_budget::ReadBudget;
 use beanpole_planted::{self as planted, Bug};
 use beanpole_queue::{Body, ColdBody, ColdJobs, Job, JobId, Order, Place, Queue, Shelf};
 use beanpole_runs::{self as runs, BodyPointer, Found, Group, RunSet, RunUid};
 use beanpole_storage::error::StorageError;
 use beanpole_system::chain::Chain;
+use beanpole_system::clock::since_boot;
 use beanpole_system::memory::Memory;
 use beanpole_system::simulated::reached;
 
@@ -40,6 +43,7 @@ struct Runs {
     set: RunSet,
     /// The job that was found last, because it is mostly taken next.
     found: Option<Found>,
+    budget: ReadBudget,
 }
 
 /// Moves jobs from memory to run files.
@@ -146,7 +150,7 @@ impl std::fmt::Debug for ColdRuns {
 
 impl ColdRuns {
     pub(crate) fn new(set: RunSet) -> Self {
-        Self(Arc::new(Mutex::new(Runs { set, found: None })))
+        Self(Arc::new(Mutex::new(Runs { set, found: None, budget: ReadBudget::default() })))
     }
 
     /// The most runs that wait to be written while a state is restored.
@@ -159,6 +163,15 @@ impl ColdRuns {
         runs.found = None;
         work(&mut runs.set)
     }
+
+    /// Runs `work`, which may wait for the disk, and charges its time to the budget.
+    fn read<R>(&self, work: impl FnOnce(&mut Runs) -> R) -> R {
+        let mut runs = self.0.lock();
+        let began = since_boot();
+        let result = work(&mut runs);
+        runs.budget.charge(began, since_boot());
+        result
+    }
 }
 
 impl ColdJobs for ColdRuns {
@@ -169,41 +182,55 @@ impl ColdJobs for ColdRuns {
     }
 
     fn first(&self, shelf: Shelf) -> Option<Place> {
-        let first = or_abort(self.0.lock().set.first(group(shelf)));
+        let first = or_abort(self.read(|runs| runs.set.first(group(shelf))));
         first.map(|place| (place.order, JobId(place.id)))
     }
 
     fn behind(&self, shelf: Shelf, (order, id): Place, count: usize) -> Vec<(JobId, Job)> {
         let group = group(shelf);
         let place = runs::Place { group, order, id: id.0 };
-        let found = or_abort(self.0.lock().set.after(group, Some(place), count));
+        let found = or_abort(self.read(|runs| runs.set.after(group, Some(place), count)));
         found.iter().map(|it| (JobId(it.place.id), job(it, it.body))).collect()
     }
 
     fn find(&self, id: JobId) -> Option<Job> {
-        let mut runs = self.0.lock();
-        runs.found = or_abort(runs.set.find(id.0));
-        runs.found.as_ref().map(|found| job(found, found.body))
+        self.read(|runs| {
+            runs.found = or_abort(runs.set.find(id.0));
+            runs.found.as_ref().map(|found| job(found, found.body))
+        })
     }
 
     fn expect(&self, ids: &[JobId]) {
         let ids: Vec<u64> = ids.iter().map(|id| id.0).collect();
-        self.0.lock().set.expect(&ids);
+        self.read(|runs| runs.set.expect(&ids));
     }
 
     fn expect_first(&self, shelf: Shelf) {
         // This leaves a hint for `take`. Errors are left to the calls that need the data.
-        drop(self.0.lock().set.first(group(shelf)));
+        drop(self.read(|runs| runs.set.first(group(shelf))));
+    }
+
+    fn expect_body(&self, at: ColdBody) {
+        self.read(|runs| runs.set.expect_body(&pointer(at)));
+    }
+
+    fn is_budget_spent(&self) -> bool {
+        self.0.lock().budget.is_spent()
+    }
+
+    fn renew_budget(&self) {
+        self.0.lock().budget.renew();
     }
 
     fn take(&mut self, id: JobId) -> Option<Job> {
-        let mut runs = self.0.lock();
-        let found = match runs.found.take() {
-            Some(found) if found.place.id == id.0 => found,
-            _ => or_abort(runs.set.find(id.0))?,
-        };
-        let body = or_abort(runs.set.take(&found));
-        Some(job(&found, body))
+        self.read(|runs| {
+            let found = match runs.found.take() {
+                Some(found) if found.place.id == id.0 => found,
+                _ => or_abort(runs.set.find(id.0))?,
+            };
+            let body = or_abort(runs.set.take(&found));
+            Some(job(&found, body))
+        })
     }
 
     fn keep(&mut self, bodies: Vec<(JobId, Bytes)>) -> Vec<ColdBody> {
@@ -212,11 +239,15 @@ impl ColdJobs for ColdRuns {
     }
 
     fn body(&self, at: ColdBody) -> Bytes {
-        let body = or_abort(self.0.lock().set.body(&pointer(at)));
+        let body = or_abort(self.read(|runs| runs.set.body(&pointer(at))));
         match planted::is(Bug::ColdBodyCut) {
             true => body.slice(..body.len().saturating_sub(1)),
             false => body,
         }
+    }
+
+    fn body_range(&self, at: ColdBody, range: Range<usize>) -> Bytes {
+        or_abort(self.read(|runs| runs.set.body_range(&pointer(at), range)))
     }
 
     fn let_go(&mut self, at: ColdBody) {

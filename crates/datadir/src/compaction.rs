@@ -65,7 +65,7 @@ impl Compaction {
         loop {
             drop(tokio::time::timeout(INTERVAL, self.changed.notified()).await);
             {
-                // Compacted files replace others only between two entries.
+                // Compacted files replace others only while no op is being applied.
                 let _state = state.lock();
                 self.write_and_compact();
             }

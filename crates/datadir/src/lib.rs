@@ -25,6 +25,7 @@ mod listed;
 mod loaded_snapshot;
 mod log_format;
 mod open;
+mod read_budget;
 mod restore;
 mod salvage;
 pub mod snapshot;

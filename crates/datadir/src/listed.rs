@@ -23,7 +23,7 @@ impl ListedRuns {
     }
 
     /// Forgets removed checkpoints. Unless a checkpoint is being received, removes received run
-    /// files that no checkpoint lists.
+    /// files that no checkpoint lists. Blocks.
     ///
     /// # Errors
     ///

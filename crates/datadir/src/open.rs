@@ -310,7 +310,7 @@ impl Opening {
             Background::start(BackgroundOptions::new(self.now())).map_err(OpenError::Thread)?;
         let reserve = self.reserve()?;
         let checkpoints = self.checkpoints(&background, &reserve)?;
-        let transfers = Arc::<Transfers>::default();
+        let transfers = Arc::new(Transfers::new(background.handle()));
         let cold_changed = Arc::new(Notify::new());
         let runs = self.run_options(identity.owner, &background, &cold_changed);
         let log_leaves = Arc::<AtomicU64>::default();

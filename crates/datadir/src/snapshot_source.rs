@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 
 use crate::cold::ColdRuns;
 use beanpole_runs::{Exchange, Held, RunUid};
+use beanpole_storage::background::{BackgroundHandle, Job, Lane, Step};
 use beanpole_storage::checkpoint::{CheckpointInfo, Checkpoints};
 use beanpole_storage::error::{Fault, Part, StorageError};
 use beanpole_system::disk::DiskFile;
@@ -26,7 +27,8 @@ const KEPT_AFTERWARDS: Duration = Duration::from_secs(10);
 /// A checkpoint of this member. Its file is open, so it can be sent even after newer checkpoints
 /// have replaced it.
 pub struct SnapshotSource {
-    file: Arc<dyn DiskFile>,
+    /// `None` only while it is dropped.
+    file: Option<Arc<dyn DiskFile>>,
     info: CheckpointInfo,
     runs: RunsToSend,
     transfers: Arc<Transfers>,
@@ -41,12 +43,17 @@ pub(crate) struct RunsToSend {
 }
 
 /// The checkpoints that are being sent.
-#[derive(Default)]
 pub(crate) struct Transfers {
     /// The number of transfers by the last entry of their checkpoint.
     running: Mutex<BTreeMap<u64, usize>>,
     /// The newest checkpoint.
     newest: Mutex<Weak<SnapshotSource>>,
+    background: BackgroundHandle,
+}
+
+/// Closes a file on the background thread: if it has been removed, that frees all its blocks.
+struct Close {
+    file: Option<Arc<dyn DiskFile>>,
 }
 
 /// Keeps the log after a checkpoint until it is dropped.
@@ -74,7 +81,7 @@ impl SnapshotSource {
         transfers: &Arc<Transfers>,
         runs: RunsToSend,
     ) -> Result<Arc<Self>, StorageError> {
-        let file = checkpoints.file(info.head.applied_index)?;
+        let file = Some(checkpoints.file(info.head.applied_index)?);
         let source = Arc::new(Self { file, info, runs, transfers: Arc::clone(transfers) });
         transfers.opened(&source);
         Ok(source)
@@ -106,8 +113,9 @@ impl SnapshotSource {
         let left = self.info.file_bytes.saturating_sub(offset);
         let length = usize::try_from(left).unwrap_or(usize::MAX).min(CHUNK_BYTES_MAX);
         let mut bytes = vec![0; length];
-        self.file.read_exact_at(&mut bytes, offset)?;
-        self.file.forget_cached(offset..offset + length as u64);
+        let file = self.file.as_ref().expect("the file is open until this is dropped");
+        file.read_exact_at(&mut bytes, offset)?;
+        file.forget_cached(offset..offset + length as u64);
         Ok(bytes.into())
     }
 
@@ -136,6 +144,21 @@ impl SnapshotSource {
     }
 }
 
+impl Drop for SnapshotSource {
+    fn drop(&mut self) {
+        let close = Close { file: self.file.take() };
+        // A job that is refused is dropped, which closes the file here.
+        let _ = self.transfers.background.try_submit(Lane::Bulk, Box::new(close));
+    }
+}
+
+impl Job for Close {
+    fn step(&mut self) -> Step {
+        self.file = None;
+        Step::Finished { bytes: 0 }
+    }
+}
+
 impl LogGuard {
     /// Keeps the log for [`KEPT_AFTERWARDS`] longer: the snapshot was installed.
     pub(crate) fn drop_later(self) {
@@ -147,6 +170,10 @@ impl LogGuard {
 }
 
 impl Transfers {
+    pub(crate) fn new(background: BackgroundHandle) -> Self {
+        Self { running: Mutex::default(), newest: Mutex::default(), background }
+    }
+
     /// The first entry that the receivers of checkpoints will need.
     pub(crate) fn oldest_needed_index(&self) -> Option<u64> {
         self.running.lock().first_key_value().map(|(index, _)| index + 1)

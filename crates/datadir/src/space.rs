@@ -1,6 +1,6 @@
 //! The free space on the disk: how much the log and new jobs may use of it.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 
@@ -9,6 +9,7 @@ use beanpole_storage::reserve::Reserve;
 use beanpole_storage::wal::Wal;
 use beanpole_system::disk::Disk;
 use beanpole_system::histogram::HistogramFigures;
+use beanpole_system::offload;
 
 /// The space that a put needs beside twice its body, bytes. The body is in the log, where a single
 /// put takes a page of its own, and in the next checkpoint.
@@ -55,6 +56,22 @@ impl SpaceNeeds {
     }
 }
 
+/// The free space of a disk, and the size of the reserve for a checkpoint, bytes.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct SpaceReading {
+    free: u64,
+    ballast: u64,
+}
+
+impl SpaceReading {
+    /// Blocks: a network file system asks its server, and the reserve is locked while its file changes.
+    fn of(disk: &dyn Disk, dir: &Path, reserve: &Reserve) -> Self {
+        // If the file system does not tell its free space, a full disk shows by a failed write.
+        let free = disk.free_bytes(dir).unwrap_or(u64::MAX / 4);
+        Self { free, ballast: reserve.held_bytes() }
+    }
+}
+
 /// The disk of a data directory. Its free space is measured regularly.
 pub(crate) struct DiskSpace {
     disk: Arc<dyn Disk>,
@@ -89,13 +106,28 @@ impl DiskSpace {
         StorageGauges { wal: Some(Arc::clone(&self.wal)), space: Arc::clone(&self.space) }
     }
 
-    /// Measures the free space and divides it. The next checkpoint needs `checkpoint` bytes and
-    /// replaces one of `replaced` bytes; a compaction needs `compaction` bytes. Returns what
-    /// compactions may use.
-    pub(crate) fn measure(&self, checkpoint: u64, replaced: u64, compaction: u64) -> DiskRoom {
-        // If the file system does not tell its free space, a full disk shows by a failed write.
-        let free = self.disk.free_bytes(&self.dir).unwrap_or(u64::MAX / 4);
-        let ballast = self.reserve.held_bytes();
+    /// Reads the free space. Blocks.
+    pub(crate) fn read_now(&self) -> SpaceReading {
+        SpaceReading::of(&*self.disk, &self.dir, &self.reserve)
+    }
+
+    /// Reads the free space on another thread.
+    pub(crate) async fn read(&self) -> SpaceReading {
+        let (disk, dir, reserve) =
+            (Arc::clone(&self.disk), self.dir.clone(), Arc::clone(&self.reserve));
+        offload::blocking(move || SpaceReading::of(&*disk, &dir, &reserve)).await
+    }
+
+    /// Divides the free space. The next checkpoint needs `checkpoint` bytes and replaces one of `replaced` bytes; a
+    /// compaction needs `compaction` bytes. Returns what compactions may use.
+    pub(crate) fn divide(
+        &self,
+        reading: SpaceReading,
+        checkpoint: u64,
+        replaced: u64,
+        compaction: u64,
+    ) -> DiskRoom {
+        let SpaceReading { free, ballast } = reading;
         let log = self.free_min.saturating_sub(self.wal.spare_bytes());
         let needs = SpaceNeeds { checkpoint, replaced, ballast, compaction, log };
         let Shares { log_leaves, puts_leave } = needs.shares();

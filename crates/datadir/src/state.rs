@@ -2,16 +2,22 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
-use beanpole_queue::Queue;
+use beanpole_queue::{Applying, Queue};
 use beanpole_storage::wal::EntryId;
 use beanpole_system::memory::Memory;
 use parking_lot::{Mutex, MutexGuard};
+use tokio::sync::Notify;
 
 use crate::codec::{Membership, SnapshotMeta};
 use crate::cold::{Evictor, RunWrites};
 use crate::loaded_snapshot::LoadedSnapshot;
 use crate::snapshot_source::SnapshotSource;
+
+/// How long the main thread reads no cold job after the read budget was spent. A mere yield would let a heartbeat pass
+/// only one of the tasks on its way.
+const READ_PAUSE: Duration = Duration::from_millis(1);
 
 /// Everything that applying an entry changes.
 pub struct State {
@@ -32,6 +38,14 @@ pub struct State {
     /// The cost of replaying all entries since the process started, in ops. Bulk work and reads of
     /// run files count too.
     pub applied_ops: u64,
+    /// The entry after `applied`, if the queue has only a part of it.
+    pub(crate) unfinished: Option<Unfinished>,
+}
+
+/// An entry between two of its steps.
+pub(crate) struct Unfinished {
+    pub(crate) applying: Applying,
+    pub(crate) digest_before: u64,
 }
 
 /// The state, shared by the task that applies entries and the upkeep.
@@ -44,6 +58,10 @@ pub struct SharedState {
     memory: Arc<Memory>,
     /// See [`want_checkpoint`](Self::want_checkpoint).
     wanted_checkpoint: AtomicU64,
+    /// The line of those who wait for the read budget.
+    readers: tokio::sync::Mutex<()>,
+    /// Notified when an entry that took several steps is applied.
+    entry_finished: Notify,
 }
 
 impl State {
@@ -58,6 +76,7 @@ impl State {
             source: None,
             snapshot_installed: 0,
             applied_ops: 0,
+            unfinished: None,
         }
     }
 
@@ -78,6 +97,13 @@ impl State {
         self.set_snapshot(meta, Some(source));
         self.snapshot_installed += 1;
         replaced
+    }
+
+    /// The running digest after the entry `applied`.
+    pub fn applied_digest(&self) -> u64 {
+        self.unfinished
+            .as_ref()
+            .map_or_else(|| self.queue.running_digest(), |entry| entry.digest_before)
     }
 
     /// The number of jobs in all states.
@@ -110,6 +136,8 @@ impl SharedState {
             state: Mutex::new(state),
             memory,
             wanted_checkpoint: AtomicU64::new(0),
+            readers: tokio::sync::Mutex::default(),
+            entry_finished: Notify::new(),
         }
     }
 
@@ -135,7 +163,38 @@ impl SharedState {
         self.wanted_checkpoint.load(Ordering::Relaxed)
     }
 
-    /// Locks the state between two entries. Applying waits meanwhile.
+    /// Completes when the caller may read cold jobs: at once, unless the queue's read budget is spent. Then readers take
+    /// turns, with a pause before each, so that their number does not matter to other tasks. Cancel-safe.
+    pub async fn read_turn(&self) {
+        if !self.lock().queue.is_read_budget_spent() {
+            return;
+        }
+        let _turn = self.readers.lock().await;
+        tokio::time::sleep(READ_PAUSE).await;
+        self.lock().queue.renew_read_budget();
+    }
+
+    /// To be called after an entry that took several steps, so that a checkpoint can begin before the next one does.
+    pub async fn entry_finished(&self) {
+        self.entry_finished.notify_waiters();
+        tokio::task::yield_now().await;
+    }
+
+    /// Runs `work` on the state when no entry is unfinished.
+    pub(crate) async fn between_entries<R>(&self, work: impl FnOnce(&mut State) -> R) -> R {
+        loop {
+            let finished = self.entry_finished.notified();
+            {
+                let mut state = self.lock();
+                if state.unfinished.is_none() {
+                    return work(&mut state);
+                }
+            }
+            finished.await;
+        }
+    }
+
+    /// Locks the state between two entries, or [two steps](State::apply_step) of one. Applying waits meanwhile.
     pub fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock()
     }

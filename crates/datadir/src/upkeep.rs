@@ -46,7 +46,7 @@ impl Upkeep {
         compaction: Compaction,
     ) -> Self {
         // Measured before the first put is judged.
-        checkpointer.measure(&state, &space);
+        checkpointer.measure(&state, &space, space.read_now());
         Self { state, files: Some(Files { space, checkpointer, compaction }) }
     }
 
@@ -89,7 +89,8 @@ async fn keep_log_short<H: Host>(
     checkpointer.ask_for_reserve().await;
     loop {
         tokio::time::sleep(INTERVAL).await;
-        checkpointer.measure(state, &space);
+        let reading = space.read().await;
+        checkpointer.measure(state, &space, reading);
         checkpointer.listed.release(&checkpointer.cold);
         checkpointer.take_over_received(state).await;
         let due = checkpointer.due(state, &space);

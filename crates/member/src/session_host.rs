@@ -17,6 +17,7 @@ pub use self::ReadId as Ask;
 /// Its methods are called on the thread that applies entries, and must not block.
 pub trait SessionHost: Send + Sync {
     /// An op of `connection` is about to be applied: answer the reads that it sent before that op.
+    /// If that spends the queue's read budget, it may stop, and is called again.
     fn before_op(&self, queue: &Queue, now: LogicalTime, connection: ConnectionNumber);
     /// An op of `connection` was applied, with this outcome.
     fn outcome(&self, connection: ConnectionNumber, outcome: Outcome);

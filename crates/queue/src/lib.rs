@@ -29,6 +29,7 @@ use ops::{ids, level, log};
 
 pub use apply::dispatch::{Nobody, Observer};
 pub use apply::early::SessionTubes;
+pub use apply::entry::Applying;
 pub use apply::keys::{KEY_WINDOW, KEYS_BYTES_MAX, KEYS_MAX};
 pub use apply::member::MemberStatus;
 pub use apply::scope::SessionScope;

@@ -94,7 +94,7 @@ impl Lane {
             // After a failover, the index may not cover a connection's own early ops. That connection then asks
             // again, which must not become a busy loop until they are committed.
             replica.settled(last_early.as_slice(), RETRY).await;
-            replica.answer_reads(&waiting);
+            replica.answer_reads(&waiting).await;
         }
     }
 }

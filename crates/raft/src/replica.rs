@@ -28,9 +28,10 @@ use beanpole_member::outbox::Outbox;
 use beanpole_planted::{self as planted, Bug};
 use beanpole_protocol::TubeName;
 use beanpole_queue::{
-    Action, Body, ConnectionNumber, FailureEvent, Incarnation, JobTime, LogicalTime, MemberId,
-    Observer, Op, OperatorAction, OperatorOutcome, Outcome, Part, Queue, SessionId,
+    Action, Batch, Body, ConnectionNumber, FailureEvent, Incarnation, JobTime, LogicalTime,
+    MemberId, Observer, Op, OperatorAction, OperatorOutcome, Outcome, Part, Queue, SessionId,
 };
+use beanpole_system::clock::since_boot;
 use beanpole_system::histogram::{Histogram, HistogramFigures, JOB_TIMES};
 use beanpole_system::memory::Memory;
 use beanpole_system::task;
@@ -47,11 +48,26 @@ const DIGESTS_MAX: usize = 4096;
 /// Under load, a member tells the digests of entries whose index is a multiple of this.
 pub(super) const DIGEST_TOLD_EVERY: u64 = 64;
 
+/// Ops or reads that have taken this long let other tasks run. One can visit every tube, so their number is no bound.
+const STEP_LIMIT: Duration = Duration::from_millis(10);
+
+/// The clock is read after this many ops, because an ordinary op costs little more than that.
+const TIMED_OPS: u32 = 4;
+
 /// How long jobs have taken. What a start applies again does not count.
 struct JobTimes {
     waited: Histogram,
     held: Histogram,
     by_tube: Mutex<TubeTimes>,
+}
+
+/// What applying an entry has cost.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct EntryCost {
+    /// See [`State::applied_ops`].
+    pub(super) ops: u64,
+    /// The bytes of the bodies in the replies.
+    pub(super) replied_bytes: u64,
 }
 
 pub(super) struct Replica {
@@ -151,7 +167,7 @@ impl Replica {
         Arc::clone(&self.awaited)
     }
 
-    /// Runs `work` on the state between two entries. It must be short, because applying waits.
+    /// Runs `work` on the state between two ops. It must be short, because applying waits.
     pub(super) fn with_state<R>(&self, work: impl FnOnce(&mut State) -> R) -> R {
         work(&mut self.state.lock())
     }
@@ -253,7 +269,7 @@ impl Replica {
     /// entry otherwise.
     pub(super) fn digest_to_tell(&self, last_told: u64) -> (u64, u64) {
         let (applied, chain) =
-            self.with_state(|state| (self.applied_index(), state.queue.running_digest()));
+            self.with_state(|state| (self.applied_index(), state.applied_digest()));
         let shared = applied - applied % DIGEST_TOLD_EVERY;
         match applied == last_told {
             true => (applied, chain),
@@ -279,15 +295,30 @@ impl Replica {
     }
 
     /// Answers the reads of `connections`: the leader has confirmed that the state is up to date.
-    pub(super) fn answer_reads(&self, connections: &[(ConnectionNumber, ReadId)]) {
-        {
-            let state = self.state.lock();
-            let now = self.clock.now().max(state.queue.now());
-            for (connection, ask) in connections {
-                self.host.answer_reads(&state.queue, now, (*connection, *ask));
+    pub(super) async fn answer_reads(&self, connections: &[(ConnectionNumber, ReadId)]) {
+        let mut connections = connections.iter();
+        while connections.len() > 0 {
+            self.read_turn().await;
+            self.with_state(|State { queue, .. }| {
+                let now = self.clock.now().max(queue.now());
+                let end = since_boot() + STEP_LIMIT;
+                while !queue.is_read_budget_spent()
+                    && since_boot() < end
+                    && let Some(asked) = connections.next()
+                {
+                    self.host.answer_reads(queue, now, *asked);
+                }
+            });
+            self.host.send_replies();
+            if connections.len() > 0 {
+                tokio::task::yield_now().await;
             }
         }
-        self.host.send_replies();
+    }
+
+    /// See [`SharedState::read_turn`].
+    pub(super) async fn read_turn(&self) {
+        self.state.read_turn().await;
     }
 
     /// Waits for memory before an entry with new jobs is applied, while older jobs are written to
@@ -324,11 +355,28 @@ impl Replica {
         self.memory().tell_freed();
     }
 
-    /// Applies an entry. Returns the bytes of the bodies in the replies.
-    pub(super) fn apply_entry(&self, entry: &Entry) -> u64 {
-        let mut replied_bytes = 0;
+    /// Applies an entry. Other tasks run meanwhile only if it takes more than one step.
+    pub(super) async fn apply_entry(&self, entry: &Entry) -> EntryCost {
+        let mut cost = EntryCost::default();
+        if self.apply_step(entry, &mut cost) {
+            return cost;
+        }
+        loop {
+            self.applied_all();
+            tokio::task::yield_now().await;
+            self.read_turn().await;
+            if self.apply_step(entry, &mut cost) {
+                break;
+            }
+        }
+        self.applied_all();
+        self.state.entry_finished().await;
+        cost
+    }
+
+    /// Applies an entry until the read budget is spent, or for [`STEP_LIMIT`]. Returns true if it is complete.
+    fn apply_step(&self, entry: &Entry, cost: &mut EntryCost) -> bool {
         let mut state = self.state.lock();
-        state.applied = Some(encoding::entry_id(&entry.log_id));
         match &entry.payload {
             Payload::Blank if planted::is(Bug::HoldsForgotten) => state.queue.forget_reservations(),
             Payload::Blank => {}
@@ -336,36 +384,8 @@ impl Replica {
                 state.membership = encoding::plain_membership(Some(&entry.log_id), membership);
             }
             Payload::Normal(command) => {
-                let batch = command.batch();
-                let signature = self.incarnation.signature();
-                let now = self.clock.now().max(batch.now);
-                let host = self.host.as_ref();
-                let mut observer = Sessions {
-                    signature,
-                    now,
-                    host,
-                    job_times: self.outbox.is_open().then_some(&self.job_times),
-                    failures: &self.failures,
-                    operated: &self.operated,
-                    body_bytes: 0,
-                    others: Vec::new(),
-                };
-                state.apply(entry.log_id.index, batch, &mut observer);
-                self.host.applied(&state.queue);
-                for member in &observer.others {
-                    self.awaited.note(member.0, entry.log_id.index);
-                }
-                replied_bytes = observer.body_bytes;
-                self.memory().hot.set(state.evict());
-                if let Some(status) = state.queue.member(signature.member) {
-                    self.outbox.applied(status.incarnation, status.last);
-                    let is_ended = status.is_over && status.incarnation == signature.incarnation;
-                    // The cluster took this member for dead, or has removed it.
-                    if is_ended && self.end_incarnation() {
-                        tracing::warn!(
-                            "the cluster declared this member dead: closing client connections"
-                        );
-                    }
+                if !self.apply_batch(&mut state, entry.log_id.index, command.batch(), cost) {
+                    return false;
                 }
                 self.outbox.set_level(state.queue.level());
                 self.entry_at.store(state.queue.now().0, Ordering::Release);
@@ -373,11 +393,53 @@ impl Replica {
                 self.deadline.store(deadline_of(&state.queue), Ordering::Release);
             }
         }
+        state.applied = Some(encoding::entry_id(&entry.log_id));
         self.remember_digest(entry.log_id.index, state.queue.running_digest());
         self.applied_index.store(entry.log_id.index, Ordering::Release);
         self.log.applied(entry.log_id.index);
         self.log.credentials().applied(entry.log_id.index, state.queue.credentials());
-        replied_bytes
+        true
+    }
+
+    /// Like [`Self::apply_step`], for the queue and for those who follow this member's ops.
+    fn apply_batch(
+        &self,
+        state: &mut State,
+        index: u64,
+        batch: &Batch,
+        cost: &mut EntryCost,
+    ) -> bool {
+        let signature = self.incarnation.signature();
+        let mut observer = Sessions {
+            signature,
+            now: self.clock.now().max(batch.now),
+            host: self.host.as_ref(),
+            job_times: self.outbox.is_open().then_some(&self.job_times),
+            failures: &self.failures,
+            operated: &self.operated,
+            body_bytes: 0,
+            others: Vec::new(),
+            ops: 0,
+            began: None,
+        };
+        let ops_before = state.applied_ops;
+        let is_complete = state.apply_step(index, batch, &mut observer);
+        self.host.applied(&state.queue);
+        for member in &observer.others {
+            self.awaited.note(member.0, index);
+        }
+        cost.ops += state.applied_ops - ops_before;
+        cost.replied_bytes += observer.body_bytes;
+        self.memory().hot.set(state.evict());
+        if let Some(status) = state.queue.member(signature.member) {
+            self.outbox.applied(status.incarnation, status.last);
+            let is_ended = status.is_over && status.incarnation == signature.incarnation;
+            // The cluster took this member for dead, or has removed it.
+            if is_ended && self.end_incarnation() {
+                tracing::warn!("the cluster declared this member dead: closing client connections");
+            }
+        }
+        is_complete
     }
 
     fn remember_digest(&self, index: u64, chain: u64) {
@@ -477,6 +539,10 @@ struct Sessions<'a> {
     body_bytes: u64,
     /// The other members with outcomes.
     others: Vec<MemberId>,
+    /// The number of ops in this step.
+    ops: u32,
+    /// The boot time after its first [`TIMED_OPS`].
+    began: Option<Duration>,
 }
 
 impl Sessions<'_> {
@@ -490,6 +556,12 @@ impl Observer for Sessions<'_> {
         if self.is_own(session) {
             self.host.before_op(queue, self.now, session.connection);
         }
+    }
+
+    fn is_out_of_time(&mut self) -> bool {
+        self.ops += 1;
+        let now = self.ops.is_multiple_of(TIMED_OPS).then(since_boot);
+        now.is_some_and(|now| now.saturating_sub(*self.began.get_or_insert(now)) >= STEP_LIMIT)
     }
 
     fn time(&mut self, time: JobTime) {

@@ -20,6 +20,9 @@ const REPLIED_BYTES_MAX: u64 = 1 << 20;
 /// Other tasks run after entries of so many bytes. A member that catches up can have thousands to apply at once.
 const SLICE_BYTES: usize = 1 << 20;
 
+/// They also run after work that costs as much as so many ops, because an empty entry can move a thousand jobs.
+const SLICE_OPS: u64 = 2048;
+
 #[derive(Clone)]
 pub(super) struct StateMachine {
     pub(super) replica: Arc<Replica>,
@@ -46,17 +49,19 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     where
         S: Stream<Item = Result<EntryResponder<TypeConfig>, io::Error>> + Unpin + Send,
     {
-        let (mut replied_bytes, mut slice_bytes) = (0, 0);
+        let (mut replied_bytes, mut slice_bytes, mut slice_ops) = (0, 0, 0);
         while let Some(next) = entries.next().await {
             let (entry, responder) = next?;
-            if slice_bytes >= SLICE_BYTES {
-                slice_bytes = 0;
+            if slice_bytes >= SLICE_BYTES || slice_ops >= SLICE_OPS {
+                (slice_bytes, slice_ops) = (0, 0);
                 self.replica.applied_all();
                 tokio::task::yield_now().await;
             }
             slice_bytes += entry_bytes(&entry);
             self.replica.wait_for_memory(&entry, &mut self.budget).await;
-            replied_bytes += self.replica.apply_entry(&entry);
+            let cost = self.replica.apply_entry(&entry).await;
+            replied_bytes += cost.replied_bytes;
+            slice_ops += cost.ops;
             if let Some(responder) = responder {
                 responder.send(());
             }

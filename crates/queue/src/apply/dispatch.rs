@@ -1,4 +1,4 @@
-//! Applies a batch: runs the work that is due, and routes each part and op to its handler.
+//! Routes each part and op of a batch to its handler.
 
 use std::time::Duration;
 
@@ -8,11 +8,11 @@ use beanpole_protocol::{Reply, TubeName};
 use super::commands::NewJob;
 use super::leased::Attach;
 use super::tube_rules::EndedBy;
-use crate::ids::{Incarnation, JobId, MemberId, OpNumber, SessionId};
+use crate::ids::{Incarnation, MemberId, OpNumber, SessionId};
 use crate::level::Level;
-use crate::log::{Action, Batch, Op, Part, Turn};
+use crate::log::{Action, Op, Part, Turn};
 use crate::state::outcome::{OperatorOutcome, Outcome};
-use crate::state::work::{WORK_QUOTA_JOBS, Work};
+use crate::state::work::Work;
 use crate::state::{Body, FailureEvent, JobTime, Queue};
 
 /// Consecutively numbered ops of one member.
@@ -23,77 +23,24 @@ pub(crate) struct Run<'a> {
     pub(crate) ops: &'a [Op],
 }
 
+/// How far a part was applied.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Progress {
+    Complete,
+    /// The read budget is spent, or the observer is out of time. The part has to be applied again, which continues it.
+    Paused,
+}
+
 impl Queue {
-    /// Applies one log entry. Timers and unfinished work of earlier entries run first, within
-    /// [`WORK_QUOTA_JOBS`], and then the parts of the batch in order. Returns how much of the quota
-    /// was used.
-    pub fn apply(&mut self, batch: &Batch, observer: &mut impl Observer) -> u32 {
-        self.apply_within(WORK_QUOTA_JOBS, batch, observer)
-    }
-
-    /// Like [`Self::apply`], with a different quota. Outcomes depend on the quota, so only tests
-    /// may choose it.
-    pub(crate) fn apply_within(
+    pub(super) fn apply_part(
         &mut self,
-        quota: u32,
-        batch: &Batch,
+        part: &Part,
+        work: &mut Work,
         observer: &mut impl Observer,
-    ) -> u32 {
-        self.clock = self.clock.max(batch.now);
-        // Without a share of its own, a bulk command would change one job per entry while a backlog expires.
-        let has_bulk = batch.parts.iter().any(|part| matches!(part, Part::OperatorIf { .. }));
-        let bulk_share = if has_bulk { quota / 2 } else { 0 };
-        let quota = quota - bulk_share;
-        let mut work = Work { moves_left: quota, outcomes: Vec::new() };
-        if batch.parts.iter().any(|part| matches!(part, Part::Returned))
-            && !planted::is(Bug::OutageCounts)
-        {
-            self.returned = self.clock;
-            self.doubt_waiters(&mut work);
+    ) -> Progress {
+        if self.is_read_budget_spent() {
+            return Progress::Paused;
         }
-        // Timers may use the first half of the quota and continuations the rest, so that neither
-        // starves.
-        self.fire_due(quota / 2, &mut work);
-        self.run_continuations(&mut work);
-        self.fire_due(0, &mut work);
-        self.continue_rollout(quota, &mut work);
-        work.moves_left += bulk_share;
-        self.emit_outcomes(&mut work, observer);
-        self.expect_cold(batch);
-        for part in &batch.parts {
-            self.apply_part(part, &mut work, observer);
-            self.emit_outcomes(&mut work, observer);
-        }
-        self.failure_events.drain(..).for_each(|event| observer.failed(&event));
-        self.running_digest.end_batch(self.clock, &self.next, &self.totals);
-        quota + bulk_share - work.moves_left
-    }
-
-    /// Tells the cold store which of its jobs the batch refers to, so that it can read several at
-    /// once.
-    fn expect_cold(&self, batch: &Batch) {
-        if self.job_counts.jobs() == self.jobs.len() as u64 {
-            return;
-        }
-        let mut cold: Vec<JobId> = Vec::new();
-        for part in &batch.parts {
-            let mut add = |job: JobId| cold.extend((!self.jobs.contains(&job)).then_some(job));
-            match part {
-                Part::Ops { ops, .. } => {
-                    ops.iter().filter_map(|op| op.action.job_maybe_cold()).for_each(add);
-                }
-                Part::Operator { action, .. } | Part::OperatorIf { action, .. } => {
-                    action.jobs().iter().copied().for_each(&mut add)
-                }
-                _ => {}
-            }
-        }
-        if cold.len() > 1 {
-            self.cold.expect(&cold);
-        }
-    }
-
-    fn apply_part(&mut self, part: &Part, work: &mut Work, observer: &mut impl Observer) {
         match part {
             Part::Enrol { member } => self.enrol(*member),
             Part::Open { member, incarnation, grace_millis } => {
@@ -109,7 +56,7 @@ impl Queue {
             Part::Remove { member } => self.remove_member(*member, work),
             Part::Limits { change } => self.change_limits(*change, work),
             Part::Level { level } => self.raise_level(*level),
-            // `apply_within` has handled it, before any timer fired.
+            // `run_due_work` has handled it, before any timer fired.
             Part::Returned => {}
             Part::Rules { pattern, rules, minute } => self.set_rules(pattern, rules, *minute, work),
             Part::Credentials(change) => {
@@ -131,34 +78,37 @@ impl Queue {
             }
             Part::Ops { member, incarnation, first, ops } => {
                 let run = Run { member: *member, incarnation: *incarnation, first: *first, ops };
-                self.apply_run(&run, work, observer);
+                return self.apply_run(&run, work, observer);
             }
         }
+        Progress::Complete
     }
 
     /// Applies the ops that continue the member's sequence. It skips ops that were applied before,
     /// and ignores a run that follows a gap, so each op is applied exactly once and in order.
-    fn apply_run(&mut self, run: &Run<'_>, work: &mut Work, observer: &mut impl Observer) {
+    fn apply_run(
+        &mut self,
+        run: &Run<'_>,
+        work: &mut Work,
+        observer: &mut impl Observer,
+    ) -> Progress {
         let Some(member) = self.members.get(&run.member) else {
-            return;
+            return Progress::Complete;
         };
         if !member.persisted.is_alive(run.incarnation) {
-            return;
+            return Progress::Complete;
         }
         let expected = member.persisted.last.0.checked_add(1);
         let Some(repeated) = expected.and_then(|expected| expected.checked_sub(run.first.0)) else {
-            return;
+            return Progress::Complete;
         };
+        let last = member.persisted.last.0;
         if planted::is(Bug::ResendApplied) {
             self.apply_repeated(run, repeated, work, observer);
         }
         let new = usize::try_from(repeated).ok().and_then(|repeated| run.ops.get(repeated..));
-        for op in new.unwrap_or_default() {
-            let member = self.members.change(&run.member).expect("it was just found");
-            let Some(number) = member.persisted.last.0.checked_add(1) else {
-                return;
-            };
-            member.persisted.last = OpNumber(number);
+        for (op, number) in new.unwrap_or_default().iter().zip(last + 1..=u64::MAX) {
+            self.set_last_op(run.member, number);
             let id = SessionId {
                 member: run.member,
                 incarnation: run.incarnation,
@@ -168,9 +118,20 @@ impl Queue {
             if !matches!(op.action, Action::Identify(_) | Action::Rescope { .. }) {
                 observer.before_op(self, id);
             }
+            // The observer may have left reads unanswered, which the op must not overtake.
+            if self.is_read_budget_spent() || observer.is_out_of_time() {
+                self.set_last_op(run.member, number - 1);
+                return Progress::Paused;
+            }
             self.apply_op(id, op, work);
             self.emit_outcomes(work, observer);
         }
+        Progress::Complete
+    }
+
+    fn set_last_op(&mut self, member: MemberId, number: u64) {
+        let member = self.members.change(&member).expect("a member whose op is applied exists");
+        member.persisted.last = OpNumber(number);
     }
 
     /// Passes pending outcomes and job times to the observer, and adds the outcomes to the running
@@ -185,6 +146,9 @@ impl Queue {
             observer.time(time);
             observer.tube_time(tube, pool, time);
         });
+        if work.outcomes.len() > 1 {
+            self.expect_bodies(&work.outcomes, observer);
+        }
         for (session, outcome) in work.outcomes.drain(..) {
             self.running_digest.add_outcome(session, &outcome);
             if session.is_leased() {
@@ -198,6 +162,17 @@ impl Queue {
                 other => other,
             };
             observer.outcome(connection, outcome);
+        }
+    }
+
+    /// Has the cold store read the bodies of these outcomes in parallel. One op can serve hundreds of waiters.
+    fn expect_bodies(&self, outcomes: &[(SessionId, Outcome)], observer: &impl Observer) {
+        for (session, outcome) in outcomes {
+            if let Outcome::Reserved { body: Body::Cold(at), .. } = outcome
+                && self.address(*session).is_some_and(|it| observer.wants_bodies(it))
+            {
+                self.cold.expect_body(*at);
+            }
         }
     }
 
@@ -355,8 +330,14 @@ enum Admission {
 /// Receives the results of a batch while it is applied.
 pub trait Observer {
     /// Called before an op is applied or deferred. Reads that precede the op on its connection must
-    /// be answered from `queue` now.
+    /// be answered from `queue` now, or as many as [its read budget](Queue::is_read_budget_spent) allows. If that is
+    /// spent afterwards, the op waits and this is called again.
     fn before_op(&mut self, queue: &Queue, connection: SessionId);
+
+    /// Asked before each op. If true, the [step](Queue::apply_step) ends, and the next one begins with that op.
+    fn is_out_of_time(&mut self) -> bool {
+        false
+    }
 
     /// Receives the outcome of a connection's op, or of the wait that the op started.
     fn outcome(&mut self, connection: SessionId, outcome: Outcome);

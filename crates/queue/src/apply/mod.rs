@@ -1,7 +1,7 @@
 //! Applies log entries to the state. Every outcome must depend only on the state and the entry.
 //!
-//! Start at `dispatch`, which fires timers (`deadline`), resumes unfinished work (`continuation`) and
-//! then routes each op. `commands` has the commands on single jobs, and `waiting` decides which
+//! Start at `entry`, which fires timers (`deadline`), resumes unfinished work (`continuation`) and
+//! then has `dispatch` route each op. `commands` has the commands on single jobs, and `waiting` decides which
 //! blocked `reserve` gets a job. Work that can involve any number of jobs is charged to the entry's
 //! [quota](crate::WORK_QUOTA_JOBS). A change of behavior needs a new [level](crate::Level), because
 //! old logs must replay identically.
@@ -11,6 +11,7 @@ mod continuation;
 pub(crate) mod deadline;
 pub(crate) mod dispatch;
 pub(crate) mod early;
+pub(crate) mod entry;
 mod hearing;
 pub(crate) mod keys;
 mod leased;

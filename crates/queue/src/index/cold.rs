@@ -5,6 +5,7 @@
 //! keeps only the number of cold jobs and the position of the first.
 
 use std::ops::Bound::{Excluded, Unbounded};
+use std::ops::Range;
 
 use bytes::Bytes;
 
@@ -206,5 +207,30 @@ impl Queue {
             Body::Here(bytes) => bytes.clone(),
             Body::Cold(at) => self.cold.body(*at),
         }
+    }
+
+    /// Reads the part of `range` that is within a body. Unlike [`Self::body`], it does not detect damage on the disk.
+    pub fn body_range(&self, body: &Body, range: Range<usize>) -> Bytes {
+        let end = range.end.min(usize::try_from(body.length()).unwrap_or(usize::MAX));
+        let range = range.start.min(end)..end;
+        match body {
+            Body::Here(bytes) => bytes.slice(range),
+            Body::Cold(at) => self.cold.body_range(*at, range),
+        }
+    }
+
+    /// See [`ColdJobs::is_budget_spent`]. Whoever reads any number of jobs must check it after each.
+    pub fn is_read_budget_spent(&self) -> bool {
+        self.cold.is_budget_spent()
+    }
+
+    /// True if a job is hot, or the read budget allows a search for it. For callers that cannot wait.
+    pub fn may_find_job(&self, id: JobId) -> bool {
+        self.jobs.contains(&id) || !self.is_read_budget_spent()
+    }
+
+    /// See [`ColdJobs::renew_budget`].
+    pub fn renew_read_budget(&self) {
+        self.cold.renew_budget();
     }
 }

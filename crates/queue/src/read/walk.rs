@@ -15,7 +15,7 @@ use beanpole_protocol::{InvalidTubePattern, TubeName, TubePattern};
 use super::failed::FailedFilter;
 use super::listing::LISTED_JOBS_MAX;
 use super::search::BodySearch;
-use crate::ids::{ConnectionNumber, Incarnation, JobId, LogicalTime, MemberId, SessionId};
+use crate::ids::{ConnectionNumber, Incarnation, JobId, LogicalTime, MemberId, SessionId, TubeId};
 use crate::state::{Job, JobState, Order, Place, Queue, Shelf};
 
 /// A step ends after it has searched this many bytes of bodies. The last body can exceed it.
@@ -140,8 +140,7 @@ impl JobWalk {
         mut take: impl FnMut(JobId, &Job) -> Take,
     ) -> bool {
         let mut searched_bytes = 0;
-        let jobs = self.next_jobs(queue);
-        let are_last = jobs.len() < LISTED_JOBS_MAX;
+        let (jobs, are_last) = self.next_jobs(queue);
         for (place @ (_, id), job) in jobs {
             let is_visible = self.may_see(queue.tube_of(&job));
             if is_visible
@@ -152,7 +151,9 @@ impl JobWalk {
             }
             self.looked_at += u64::from(is_visible);
             self.at.advance(place);
-            if searched_bytes >= SEARCHED_BYTES_MAX {
+            if searched_bytes >= SEARCHED_BYTES_MAX
+                || searched_bytes > 0 && queue.is_read_budget_spent()
+            {
                 return true;
             }
         }
@@ -195,30 +196,46 @@ impl JobWalk {
 }
 
 impl JobWalk {
-    fn next_jobs(&self, queue: &Queue) -> Vec<(Place, Job)> {
-        match &self.at {
+    /// The next jobs, and whether they are the last of the current order, session or list of ids.
+    fn next_jobs(&mut self, queue: &Queue) -> (Vec<(Place, Job)>, bool) {
+        let jobs = match &self.at {
             Position::Over => Vec::new(),
             Position::Tube { name, order, behind } => {
-                let Some(tube) = queue.tube_ids.get(name).copied() else { return Vec::new() };
-                if !self.wants(state_of(*order))
-                    || !self.pattern.matches(name.as_str())
-                    || self.failed.is_some() && !queue.may_have_failed_jobs(tube, *order)
-                {
-                    return Vec::new();
-                }
-                queue.jobs_behind(Shelf { tube, order: *order }, *behind)
+                let is_selected = |tube: &TubeId| {
+                    self.wants(state_of(*order))
+                        && self.pattern.matches(name.as_str())
+                        && (self.failed.is_none() || queue.may_have_failed_jobs(*tube, *order))
+                };
+                let tube = queue.tube_ids.get(name).copied().filter(is_selected);
+                tube.map_or_else(Vec::new, |tube| {
+                    queue.jobs_behind(Shelf { tube, order: *order }, *behind)
+                })
             }
             Position::Reserved { session: id, behind } => {
-                let Some(session) = queue.sessions.get(id) else { return Vec::new() };
+                let Some(session) = queue.sessions.get(id) else { return (Vec::new(), true) };
                 let held =
                     session.reserved.range((Excluded(*behind), Unbounded)).take(LISTED_JOBS_MAX);
                 held.map(|(deadline, id)| ((deadline.0, *id), queue.job(*id).clone())).collect()
             }
-            Position::Listed { behind } => {
-                let ids = self.ids.range((Excluded(*behind), Unbounded));
-                ids.filter_map(|id| Some(((0, *id), queue.find_job(*id)?.into_owned()))).collect()
+            Position::Listed { behind } => return self.next_listed(queue, *behind),
+        };
+        let are_last = jobs.len() < LISTED_JOBS_MAX;
+        (jobs, are_last)
+    }
+
+    /// Like [`Self::next_jobs`] for the selected ids, each of which may need reads of its own.
+    fn next_listed(&mut self, queue: &Queue, behind: JobId) -> (Vec<(Place, Job)>, bool) {
+        let mut jobs = Vec::new();
+        for &id in self.ids.range((Excluded(behind), Unbounded)) {
+            jobs.extend(queue.find_job(id).map(|job| ((0, id), job.into_owned())));
+            if jobs.is_empty() {
+                self.at.advance((0, id));
+            }
+            if queue.is_read_budget_spent() {
+                return (jobs, false);
             }
         }
+        (jobs, true)
     }
 
     /// Advances past the end of the current order, session or list of ids.

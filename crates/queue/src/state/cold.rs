@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::ops::Bound::{Excluded, Unbounded};
-use std::ops::{Index, IndexMut};
+use std::ops::{Index, IndexMut, Range};
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -59,6 +59,18 @@ pub trait ColdJobs: Debug + Send + Sync {
     /// Announces that the first job of a shelf will be asked for, so that it need not be searched by its id.
     fn expect_first(&self, _shelf: Shelf) {}
 
+    /// Announces that a body will be read, so that several can be read together.
+    fn expect_body(&self, _at: ColdBody) {}
+
+    /// True if reads have taken so long that the caller should do its other work first. It stays true until
+    /// [`renew_budget`](Self::renew_budget). Reads still succeed.
+    fn is_budget_spent(&self) -> bool {
+        false
+    }
+
+    /// Notes that the caller has done its other work.
+    fn renew_budget(&self) {}
+
     /// Hands a job out. Its body may stay here, and can be read as long as the job exists.
     fn take(&mut self, id: JobId) -> Option<Job>;
 
@@ -68,6 +80,11 @@ pub trait ColdJobs: Debug + Send + Sync {
 
     /// Reads a body.
     fn body(&self, at: ColdBody) -> Bytes;
+
+    /// Reads a range within a body. A checksum of the whole body need not be verified.
+    fn body_range(&self, at: ColdBody, range: Range<usize>) -> Bytes {
+        self.body(at).slice(range)
+    }
 
     /// Drops the body of a job that has ended.
     fn let_go(&mut self, at: ColdBody);

@@ -56,6 +56,14 @@ impl Deadlines {
         self.firsts().find(|(at, _)| *at <= now)
     }
 
+    /// The timers that are due at this time.
+    pub(crate) fn all_due(&self, now: LogicalTime) -> impl Iterator<Item = Timer> {
+        let indexes = [&self.others, &self.ages].into_iter();
+        indexes
+            .flat_map(move |index| index.iter().take_while(move |(at, _)| *at <= now))
+            .map(|(_, timer)| *timer)
+    }
+
     fn firsts(&self) -> impl Iterator<Item = (LogicalTime, Timer)> {
         self.others.first().into_iter().chain(self.ages.first()).copied()
     }

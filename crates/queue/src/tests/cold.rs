@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::script::Player;
 use crate::*;
@@ -19,6 +19,9 @@ struct Model {
     bodies: Vec<Option<Bytes>>,
     /// How many of them came from reserved jobs.
     reserved: u64,
+    /// Whether each read of a job or a body spends the budget, and whether one has.
+    is_slow: bool,
+    is_spent: bool,
 }
 
 impl ColdModel {
@@ -27,8 +30,19 @@ impl ColdModel {
         let model = self.0.lock();
         let mut jobs = ColdInMemory::default();
         jobs.store(model.jobs.all());
-        let (bodies, reserved) = (model.bodies.clone(), model.reserved);
-        Self(Arc::new(Mutex::new(Model { jobs, bodies, reserved })))
+        let bodies = model.bodies.clone();
+        Self(Arc::new(Mutex::new(Model { jobs, bodies, ..*model })))
+    }
+
+    /// A store in which each read spends the budget.
+    pub(super) fn slow() -> Self {
+        Self(Arc::new(Mutex::new(Model { is_slow: true, ..Model::default() })))
+    }
+
+    fn read(&self) -> MutexGuard<'_, Model> {
+        let mut model = self.0.lock();
+        model.is_spent = model.is_slow;
+        model
     }
 
     /// How many bodies there ever were.
@@ -83,11 +97,23 @@ impl ColdJobs for ColdModel {
     }
 
     fn find(&self, id: JobId) -> Option<Job> {
-        self.0.lock().jobs.find(id)
+        self.read().jobs.find(id)
     }
 
     fn take(&mut self, id: JobId) -> Option<Job> {
-        self.0.lock().jobs.take(id)
+        self.read().jobs.take(id)
+    }
+
+    fn expect(&self, _: &[JobId]) {
+        drop(self.read());
+    }
+
+    fn is_budget_spent(&self) -> bool {
+        self.0.lock().is_spent
+    }
+
+    fn renew_budget(&self) {
+        self.0.lock().is_spent = false;
     }
 
     fn keep(&mut self, bodies: Vec<(JobId, Bytes)>) -> Vec<ColdBody> {
@@ -98,7 +124,7 @@ impl ColdJobs for ColdModel {
 
     fn body(&self, at: ColdBody) -> Bytes {
         let index = usize::try_from(at.offset).expect("a place in a list");
-        self.0.lock().bodies[index].clone().expect("it was not let go")
+        self.read().bodies[index].clone().expect("it was not let go")
     }
 
     fn let_go(&mut self, at: ColdBody) {

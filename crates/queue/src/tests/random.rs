@@ -402,15 +402,17 @@ struct Checkpointed {
     frozen: ColdModel,
     /// How many jobs were cold when they were counted.
     evicted: u64,
+    /// How often an entry was interrupted.
+    pauses: u64,
 }
 
 impl Checkpointed {
     fn new() -> Self {
-        let cold = ColdModel::default();
+        let cold = ColdModel::slow();
         let mut queue = Queue::new();
         queue.cold = Box::new(cold.clone());
         let (records, since, frozen) = (None, Vec::new(), ColdModel::default());
-        Self { queue, records, since, restores: 0, cold, frozen, evicted: 0 }
+        Self { queue, records, since, restores: 0, cold, frozen, evicted: 0, pauses: 0 }
     }
 
     fn step(&mut self, random: &mut Random) {
@@ -472,8 +474,15 @@ impl Checkpointed {
         self.since.clear();
     }
 
+    /// Applies a batch in steps, between which jobs are evicted.
     fn apply(&mut self, batch: &Batch) -> Vec<(SessionId, Outcome)> {
-        let outcomes = apply(&mut self.queue, batch);
+        let (mut applying, mut outcomes) = (Applying::within(QUOTA), Outcomes::default());
+        while self.queue.apply_step(&mut applying, batch, &mut outcomes).is_none() {
+            self.pauses += 1;
+            self.queue.evict(self.pauses % 3 * 1000, 0);
+            self.queue.renew_read_budget();
+        }
+        let outcomes = outcomes.0;
         if self.records.is_some() {
             self.since.push((batch.clone(), outcomes.clone()));
         }
@@ -534,6 +543,7 @@ fn three_copies_agree_whatever_happens_and_wherever_one_is_restored() {
     }
     plain.check_invariants();
     assert!(walked.evicted > ops / 10, "only {} cold jobs", walked.evicted);
+    assert!(walked.pauses > ops / 20, "only {} pauses within entries", walked.pauses);
     walked.queue.check_invariants();
     let kept = walked.cold.reserved_bodies();
     assert!(kept > ops / 500, "only {kept} bodies of held jobs were cold");

@@ -117,7 +117,7 @@ async fn kick_and_bury_wait_for_memory_and_delete_does_not() {
     disk.set_capacity(Some(0));
     let mut asking = Asking::new(StateMachine::new(Arc::clone(&replica)), STRANGER).await;
     for _ in 0..40 {
-        replica.apply_entry(&asking.ops([(1, put(0, vec![b'j'; 1 << 20]))]));
+        replica.apply_entry(&asking.ops([(1, put(0, vec![b'j'; 1 << 20]))])).await;
     }
     assert!(replica.memory().is_overfull(), "there is room");
     let tubes = TubePattern::new("*").unwrap();

@@ -191,8 +191,11 @@ impl Dispatcher<'_> {
             authorizer.follow_level(|action| self.server.admits(action));
         }
         if let (Some(need), Some(authorizer)) = (&self.need, self.pipeline.authorizer())
-            && let Some(scoped) =
-                self.server.try_read_local(|queue| authorizer.scoped(need, &action, queue))
+            && let Some(scoped) = self.server.try_read_local(|queue| {
+                // Otherwise the op is authorized like a read, which waits for its turn at the disk.
+                let may_look = action.job_maybe_cold().is_some_and(|job| queue.may_find_job(job));
+                may_look.then(|| authorizer.scoped(need, &action, queue))?
+            })
         {
             (action, self.need) = (scoped, None);
         }

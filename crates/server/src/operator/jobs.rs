@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use bytes::Bytes;
 use tokio::time::sleep;
 
 use super::state::{Operator, SLICE_PAUSE, page_length};
 use super::visible::Visible;
-use beanpole_admin::{JobArguments, job_class};
+use beanpole_admin::{JobArguments, PARSED_BODY_BYTES_MAX, job_class};
 use beanpole_protocol::admin::{
     BodyMatch, JOB_BODY_PIECE_BYTES_MAX, JOB_START_BYTES_MAX, JobBody, JobDetails, JobRequest,
     JobSelection, JobSort, JobStatus, JobsPage, JobsRequest, MESSAGE_BYTES_MAX, Reply,
@@ -107,13 +108,13 @@ impl Operator {
         let mut slice = |queue: &Queue| {
             let began = self.member.now();
             while walk.step(queue, began.max(queue.now()), |id, job| take(queue, id, job)) {
-                if self.member.now().since(began) >= SLICE_LIMIT {
+                if self.member.now().since(began) >= SLICE_LIMIT || queue.is_read_budget_spent() {
                     return true;
                 }
             }
             false
         };
-        while self.member.read(|queue, _| slice(queue)) && self.member.now() < end {
+        while self.member.read_jobs(|queue, _| slice(queue)).await && self.member.now() < end {
             sleep(SLICE_PAUSE).await;
         }
     }
@@ -185,29 +186,30 @@ impl Operator {
         let (mut jobs, mut ids) = (Vec::new(), ids.iter().copied());
         let searched = searched.map(BodySearch::new);
         while ids.len() > 0 {
-            self.member.read(|queue, now| {
-                jobs.extend(next_statuses(queue, &mut ids, searched.as_ref(), now));
-            });
+            let next = |queue: &Queue, now| next_statuses(queue, &mut ids, searched.as_ref(), now);
+            jobs.extend(self.member.read_jobs(next).await);
             sleep(SLICE_PAUSE).await;
         }
         jobs
     }
 
-    /// Tells everything of one job.
-    pub(super) fn job(&self, request: JobRequest, visible: &Visible) -> Reply {
-        let details = self.member.read(|queue, now| {
+    /// Tells everything of one job, with one piece of its body.
+    pub(super) async fn job(&self, request: JobRequest, visible: &Visible) -> Reply {
+        let details = |queue: &Queue, now| {
             let id = JobId(request.id);
             let job = queue.find_job(id)?;
-            let (status, body) = job_status(queue, id, &job, now);
+            let offset = usize::try_from(request.offset).unwrap_or(usize::MAX);
+            // The first piece verifies the checksum of the whole body for the later ones.
+            let head = if offset == 0 { queue.body(job.body()) } else { head_of(queue, &job) };
+            let piece = offset..offset.saturating_add(JOB_BODY_PIECE_BYTES_MAX);
             let holder = queue.holder(&job);
-            let offset = usize::try_from(request.offset).unwrap_or(usize::MAX).min(body.len());
-            let end = body.len().min(offset + JOB_BODY_PIECE_BYTES_MAX);
             Some(JobDetails {
-                job: status,
+                job: job_status(queue, (id, &job), &head, now),
                 holder: holder.and_then(|id| Some(self.worker_name(id, &queue.worker(id)?))),
-                body: JobBody(body[offset..end].to_vec()),
+                body: JobBody(queue.body_range(job.body(), piece).to_vec()),
             })
-        });
+        };
+        let details = self.member.read_jobs(details).await;
         match details.filter(|it| visible.has(&it.job.tube)) {
             Some(details) => Reply::Job(Box::new(details)),
             None => Reply::refused(format!("there is no job {}", request.id)),
@@ -232,10 +234,12 @@ fn next_statuses(
 ) -> Vec<JobStatus> {
     let (mut jobs, mut read) = (Vec::new(), 0);
     while read < READ_BYTES_MAX
+        && !queue.is_read_budget_spent()
         && let Some(id) = ids.next()
     {
         let Some(job) = queue.find_job(id) else { continue };
-        let (status, body) = job_status(queue, id, &job, now);
+        let body = if searched.is_some() { queue.body(job.body()) } else { head_of(queue, &job) };
+        let status = job_status(queue, (id, &job), &body, now);
         read += FOUND_BYTES + body.len();
         jobs.push(JobStatus {
             found: searched.and_then(|text| first_match(&body, text)),
@@ -245,12 +249,20 @@ fn next_statuses(
     jobs
 }
 
-/// How a job is, and its body.
-fn job_status(queue: &Queue, id: JobId, job: &Job, now: LogicalTime) -> (JobStatus, bytes::Bytes) {
-    let body = queue.body(job.body());
+/// As much of a body as [`job_status`] needs.
+fn head_of(queue: &Queue, job: &Job) -> Bytes {
+    match job.body().length() <= PARSED_BODY_BYTES_MAX as u64 {
+        true => queue.body(job.body()),
+        false => queue.body_range(job.body(), 0..JOB_START_BYTES_MAX),
+    }
+}
+
+/// How a job is. `body` is its whole body, or [`head_of`] it.
+fn job_status(queue: &Queue, (id, job): (JobId, &Job), body: &[u8], now: LogicalTime) -> JobStatus {
     let stats: JobStats = queue.stats_of_job(id, job, now);
-    let class = job_class(&body);
-    let status = JobStatus {
+    let bytes = job.body().length();
+    let class = if body.len() as u64 == bytes { job_class(body) } else { None };
+    JobStatus {
         id: id.0,
         tube: stats.tube.into(),
         state: job.state_name(),
@@ -264,14 +276,13 @@ fn job_status(queue: &Queue, id: JobId, job: &Job, now: LogicalTime) -> (JobStat
         releases: stats.releases,
         buries: stats.buries,
         kicks: stats.kicks,
-        bytes: body.len() as u64,
+        bytes,
         start: JobBody(body[..body.len().min(JOB_START_BYTES_MAX)].to_vec()),
         failure: queue.failure_status(job, now),
-        arguments: class.as_ref().and_then(|_| JobArguments::of(&body)).map(|it| it.line()),
+        arguments: class.as_ref().and_then(|_| JobArguments::of(body)).map(|it| it.line()),
         class,
         found: None,
-    };
-    (status, body)
+    }
 }
 
 fn first_match(body: &[u8], text: &BodySearch) -> Option<BodyMatch> {

@@ -155,7 +155,7 @@ impl Operator {
             }
             Request::Jobs(request) => self.jobs(&request, false, visible).await?,
             Request::NewestJobs(request) => self.jobs(&request, true, visible).await?,
-            Request::Job(request) => self.job(request, visible),
+            Request::Job(request) => self.job(request, visible).await,
             Request::Workers => self.workers(visible).await,
             Request::Rules => self.rules(visible),
             Request::Failed(selection) => self.failed(&selection, visible).await?,

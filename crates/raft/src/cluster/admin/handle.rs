@@ -119,6 +119,13 @@ impl Administration {
             .with_state(|state| read(&state.queue, self.now().max(state.queue.now())))
     }
 
+    /// Like [`Self::read`], for a caller that may read cold jobs. It waits until the queue's read budget allows that,
+    /// and `read` must return when [that is spent](Queue::is_read_budget_spent).
+    pub async fn read_jobs<R>(&self, read: impl FnOnce(&Queue, LogicalTime) -> R) -> R {
+        self.cluster.replica.read_turn().await;
+        self.read(read)
+    }
+
     /// Reads the entries that were in the log at the start, so that the server learns of their tokens even if no
     /// quorum lets it apply them: see [`credentials_logged`](crate::SessionHost::credentials_logged).
     pub async fn read_logged_credentials(self) {

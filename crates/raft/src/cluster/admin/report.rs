@@ -102,7 +102,7 @@ impl Cluster {
 
     pub(super) fn own_status(&self) -> ClusterStatus {
         let (jobs, applied, digest) = self.replica.with_state(|state| {
-            (state.jobs(), state.applied.map(|id| id.index), state.queue.running_digest())
+            (state.jobs(), state.applied.map(|id| id.index), state.applied_digest())
         });
         // openraft keeps reporting the last leader, even a dead one, until an election starts.
         let is_led = self.leadership.has_leader() || !self.meets_others();

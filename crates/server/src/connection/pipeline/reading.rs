@@ -90,7 +90,10 @@ impl Pipeline {
         if self.early.unapplied > 0 {
             return;
         }
-        while !self.begins_with_list() && self.answer_first_read(queue, context) {}
+        // When the read budget is spent, the op waits, and this is called again.
+        while self.begins_with_short_read() && !queue.is_read_budget_spent() {
+            self.answer_first_read(queue, context);
+        }
         if let Some(Pending::Op(op)) = self.pending.front() {
             self.limit = Limit::before(op.name, queue, context.session);
         }
@@ -102,6 +105,10 @@ impl Pipeline {
         if self.early.tubes.is_some() || queue.session_tubes(context.session).is_some() {
             self.answer_first_read(queue, context);
         }
+    }
+
+    fn begins_with_short_read(&self) -> bool {
+        matches!(self.pending.front(), Some(Pending::Read { .. })) && !self.begins_with_list()
     }
 
     fn begins_with_list(&self) -> bool {
@@ -126,6 +133,11 @@ impl Pipeline {
             self.reads_asked = 0;
         }
         while self.reads_asked > 0 {
+            if queue.is_read_budget_spent() {
+                // With another request, the remaining reads take their turn after those of other connections.
+                self.reads_asked = 0;
+                break;
+            }
             if !self.admit_list(queue, context) {
                 self.reads_asked = 0;
                 return false;

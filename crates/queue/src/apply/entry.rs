@@ -1,0 +1,194 @@
+//! Applies a log entry in steps, so that the caller can do other work during one that takes long.
+//!
+//! A step ends when the cold store's [read budget](crate::ColdJobs::is_budget_spent) is spent, or the observer is out
+//! of time. Both differ between members, so no outcome may depend on them. Steps end only before the entry has changed
+//! anything, or before an op or a part, when all earlier outcomes have been delivered.
+
+use beanpole_planted::{self as planted, Bug};
+
+use super::dispatch::{Observer, Progress};
+use crate::ids::JobId;
+use crate::log::{Batch, OperatorAction, Part};
+use crate::state::work::{WORK_QUOTA_JOBS, Work};
+use crate::state::{Body, Order, Queue, Timer};
+
+/// The number of cold jobs that are located together, with parallel reads.
+const EXPECTED_JOBS: usize = 32;
+
+/// The progress of one entry through [`Queue::apply_step`].
+#[derive(Debug)]
+pub struct Applying {
+    quota: u32,
+    work: Work,
+    stage: Stage,
+}
+
+#[derive(Debug)]
+enum Stage {
+    New,
+    /// The cold jobs that the entry will need are being located, from this position on.
+    Expecting(Vec<JobId>, usize),
+    /// The timers have fired, and the parts before this position are applied.
+    Parts(usize),
+}
+
+impl Default for Applying {
+    fn default() -> Self {
+        Self::within(WORK_QUOTA_JOBS)
+    }
+}
+
+impl Applying {
+    /// Outcomes depend on the quota, so only tests may choose it.
+    pub(crate) fn within(quota: u32) -> Self {
+        Self { quota, work: Work::default(), stage: Stage::New }
+    }
+}
+
+impl Queue {
+    /// Applies one log entry. Timers and unfinished work of earlier entries run first, within
+    /// [`WORK_QUOTA_JOBS`], and then the parts of the batch in order. Returns how much of the quota
+    /// was used.
+    pub fn apply(&mut self, batch: &Batch, observer: &mut impl Observer) -> u32 {
+        self.apply_within(WORK_QUOTA_JOBS, batch, observer)
+    }
+
+    /// Like [`Self::apply`], with a different quota.
+    pub(crate) fn apply_within(
+        &mut self,
+        quota: u32,
+        batch: &Batch,
+        observer: &mut impl Observer,
+    ) -> u32 {
+        let mut applying = Applying::within(quota);
+        loop {
+            match self.apply_step(&mut applying, batch, observer) {
+                Some(used) => return used,
+                None => self.renew_read_budget(),
+            }
+        }
+    }
+
+    /// Like [`Self::apply`], but returns `None` if the step ends before the entry does. The caller must then
+    /// [renew](Self::renew_read_budget) a spent read budget, and repeat the call with the same arguments.
+    ///
+    /// Between two steps, the queue may be read and jobs may be evicted. No checkpoint may begin, and the running
+    /// digest belongs to no entry.
+    pub fn apply_step(
+        &mut self,
+        applying: &mut Applying,
+        batch: &Batch,
+        observer: &mut impl Observer,
+    ) -> Option<u32> {
+        let Applying { quota, work, stage } = applying;
+        loop {
+            match stage {
+                Stage::New => *stage = Stage::Expecting(self.expected_jobs(batch), 0),
+                Stage::Expecting(jobs, next) if *next < jobs.len() => {
+                    if self.is_read_budget_spent() {
+                        return None;
+                    }
+                    let end = jobs.len().min(*next + EXPECTED_JOBS);
+                    self.expect_jobs(&jobs[*next..end], batch);
+                    *next = end;
+                }
+                Stage::Expecting(..) => {
+                    self.run_due_work(*quota, batch, work, observer);
+                    *stage = Stage::Parts(0);
+                }
+                Stage::Parts(next) => {
+                    let Some(part) = batch.parts.get(*next) else { break };
+                    if self.apply_part(part, work, observer) == Progress::Paused {
+                        return None;
+                    }
+                    self.emit_outcomes(work, observer);
+                    *next += 1;
+                }
+            }
+        }
+        self.failure_events.drain(..).for_each(|event| observer.failed(&event));
+        self.running_digest.end_batch(self.clock, &self.next, &self.totals);
+        Some(*quota - work.moves_left)
+    }
+
+    /// Fires timers, and continues the unfinished work of earlier entries.
+    fn run_due_work(
+        &mut self,
+        quota: u32,
+        batch: &Batch,
+        work: &mut Work,
+        observer: &mut impl Observer,
+    ) {
+        self.clock = self.clock.max(batch.now);
+        // Without a share of its own, a bulk command would change one job per entry while a backlog expires.
+        let has_bulk = batch.parts.iter().any(|part| matches!(part, Part::OperatorIf { .. }));
+        let bulk_share = if has_bulk { quota / 2 } else { 0 };
+        let quota = quota - bulk_share;
+        work.moves_left = quota;
+        if batch.parts.iter().any(|part| matches!(part, Part::Returned))
+            && !planted::is(Bug::OutageCounts)
+        {
+            self.returned = self.clock;
+            self.doubt_waiters(work);
+        }
+        // Timers may use the first half of the quota and continuations the rest, so that neither
+        // starves.
+        self.fire_due(quota / 2, work);
+        self.run_continuations(work);
+        self.fire_due(0, work);
+        self.continue_rollout(quota, work);
+        work.moves_left += bulk_share;
+        self.emit_outcomes(work, observer);
+    }
+
+    /// The cold jobs that the batch or a due timer refers to, if there are enough to read several at once.
+    fn expected_jobs(&self, batch: &Batch) -> Vec<JobId> {
+        if self.job_counts.jobs() == self.jobs.len() as u64 {
+            return Vec::new();
+        }
+        let mut cold: Vec<JobId> = Vec::new();
+        let mut add = |job: JobId| cold.extend((!self.jobs.contains(&job)).then_some(job));
+        let timers = self.deadlines.all_due(batch.now).take(WORK_QUOTA_JOBS as usize);
+        timers.filter_map(|timer| self.job_of_timer(timer)).for_each(&mut add);
+        for part in &batch.parts {
+            match part {
+                Part::Ops { ops, .. } => {
+                    ops.iter().filter_map(|op| op.action.job_maybe_cold()).for_each(&mut add);
+                }
+                Part::Operator { action, .. } | Part::OperatorIf { action, .. } => {
+                    action.jobs().iter().copied().for_each(&mut add)
+                }
+                _ => {}
+            }
+        }
+        if cold.len() > 1 { cold } else { Vec::new() }
+    }
+
+    /// The first job that a timer moves, if it may be cold.
+    fn job_of_timer(&self, timer: Timer) -> Option<JobId> {
+        match timer {
+            Timer::Delay(job) => Some(job),
+            Timer::Age(tube) => self.tube(tube).first(Order::Ready).map(|(_, job)| job),
+            _ => None,
+        }
+    }
+
+    /// Has the cold store locate jobs, and begin to read their bodies if the batch makes copies.
+    fn expect_jobs(&self, jobs: &[JobId], batch: &Batch) {
+        self.cold.expect(jobs);
+        let is_copy = |part: &Part| {
+            matches!(
+                part,
+                Part::Operator { action: OperatorAction::Copy { .. }, .. }
+                    | Part::OperatorIf { action: OperatorAction::Copy { .. }, .. }
+            )
+        };
+        if batch.parts.iter().any(is_copy) {
+            for job in jobs.iter().filter_map(|id| self.find_job(*id)) {
+                if let Body::Cold(at) = job.body {
+                    self.cold.expect_body(at);
+                }
+            }
+        }
+    }
+}
