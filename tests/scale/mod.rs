@@ -10,6 +10,7 @@ mod measure;
 mod pool_tests;
 mod scenario;
 mod stall_tests;
+mod volume_tests;
 
 use std::io::Write;
 use std::time::Duration;

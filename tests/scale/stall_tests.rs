@@ -11,8 +11,8 @@ use super::measure::{self, STEP_LIMIT};
 use super::scenario::has_jobs;
 use crate::stalls::crl_tests::server_with_large_crl;
 use crate::support::{
-    Agent, Cluster, ClusterOptions, alone, cluster_of, cluster_options, number_from_environment,
-    tube_command,
+    Agent, Client, Cluster, ClusterOptions, alone, cluster_of, cluster_options,
+    number_from_environment, tube_command,
 };
 
 /// Prints a row of figures. The output of `eprintln!` is hidden if the test passes.
@@ -20,8 +20,22 @@ pub(super) fn report(row: &str) {
     writeln!(std::io::stderr(), "\n| {row} |").expect("stderr is open");
 }
 
+/// Sends commands at once, and requires that their replies start with these words, in turn.
+#[track_caller]
+pub(super) fn pipeline(client: &mut Client, commands: &str, count: u64, words: &[&str]) {
+    client.send(commands.as_bytes()).expect("the member reads");
+    for (_, word) in (0..count).zip(words.iter().cycle()) {
+        let reply = client.reply(STEP_LIMIT).expect("the member answers");
+        assert!(reply.starts_with(word.as_bytes()), "{word}: {}", String::from_utf8_lossy(&reply));
+    }
+}
+
 /// The longest time for which the main thread of any of these members does not answer during `work`.
-fn longest_stall(cluster: &Cluster, members: &[usize], work: &mut dyn FnMut()) -> Duration {
+pub(super) fn longest_stall(
+    cluster: &Cluster,
+    members: &[usize],
+    work: &mut dyn FnMut(),
+) -> Duration {
     let Some((&member, others)) = members.split_first() else {
         work();
         return Duration::ZERO;
@@ -56,6 +70,38 @@ fn the_largest_job_causes_no_election() {
     });
     let elections = term(&cluster) - before;
     report(&format!("6 puts of 64 MiB | {elections} elections | longest stall {stall:.1?}"));
+    assert_eq!(elections, 0, "{}", cluster.logs());
+    assert!(stall < Duration::from_millis(200), "half of the election timeout");
+}
+
+#[test]
+#[ignore = "long: .ci/run stalls"]
+fn a_worker_that_watches_many_tubes_causes_no_election() {
+    const TUBES: usize = 90_000;
+    const PIPELINED: usize = 250;
+    let _alone = alone();
+    let mut cluster = cluster_of(3);
+    let leader = cluster.leader();
+    let term = |cluster: &Cluster| cluster.status(leader).expect("it answers").term;
+    let (before, mut client) = (term(&cluster), cluster.client(leader));
+    for first in (0..TUBES).step_by(PIPELINED) {
+        let watches: String =
+            (first..first + PIPELINED).map(|it| format!("watch t{it}\r\n")).collect();
+        pipeline(&mut client, &watches, PIPELINED as u64, &["WATCHING"]);
+    }
+    pipeline(
+        &mut client,
+        &"put 0 0 600 1\r\nx\r\n".repeat(PIPELINED),
+        PIPELINED as u64,
+        &["INSERTED"],
+    );
+    let stall = longest_stall(&cluster, &[0, 1, 2], &mut || {
+        pipeline(&mut client, &"reserve\r\n".repeat(PIPELINED), PIPELINED as u64, &["RESERVED"]);
+    });
+    let elections = term(&cluster) - before;
+    report(&format!(
+        "{PIPELINED} reserves from {TUBES} tubes | {elections} elections | longest stall {stall:.1?}"
+    ));
     assert_eq!(elections, 0, "{}", cluster.logs());
     assert!(stall < Duration::from_millis(200), "half of the election timeout");
 }

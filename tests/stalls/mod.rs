@@ -3,5 +3,6 @@
 
 pub(crate) mod crl_tests;
 mod fleet_tests;
+mod large_body_tests;
 mod main_thread_tests;
 mod slow_disk_tests;
