@@ -17,6 +17,7 @@ mod failures;
 mod log_store;
 mod logged_credentials;
 mod node;
+mod observer;
 mod offload;
 mod operated;
 mod planted;

@@ -13,6 +13,7 @@ use tokio::sync::Notify;
 use super::encoding;
 use super::failures::Failures;
 use super::log_store::LogStore;
+use super::observer::{JobTimes, STEP_LIMIT, Sessions};
 use super::operated::Operated;
 use super::session_host::{ReadId, SessionHost};
 use super::tube_times::TubeTimes;
@@ -26,13 +27,12 @@ use beanpole_member::ends::End;
 use beanpole_member::incarnation::{OwnIncarnation, Signature};
 use beanpole_member::outbox::Outbox;
 use beanpole_planted::{self as planted, Bug};
-use beanpole_protocol::TubeName;
 use beanpole_queue::{
-    Action, Batch, Body, ConnectionNumber, FailureEvent, Incarnation, JobTime, LogicalTime,
-    MemberId, Observer, Op, OperatorAction, OperatorOutcome, Outcome, Part, Queue, SessionId,
+    Action, Batch, ConnectionNumber, Incarnation, LogicalTime, MemberId, Op, OperatorAction, Part,
+    Queue,
 };
 use beanpole_system::clock::since_boot;
-use beanpole_system::histogram::{Histogram, HistogramFigures, JOB_TIMES};
+use beanpole_system::histogram::HistogramFigures;
 use beanpole_system::memory::Memory;
 use beanpole_system::task;
 
@@ -47,19 +47,6 @@ const DIGESTS_MAX: usize = 4096;
 
 /// Under load, a member tells the digests of entries whose index is a multiple of this.
 pub(super) const DIGEST_TOLD_EVERY: u64 = 64;
-
-/// Ops or reads that have taken this long let other tasks run. One can visit every tube, so their number is no bound.
-const STEP_LIMIT: Duration = Duration::from_millis(10);
-
-/// The clock is read after this many ops, because an ordinary op costs little more than that.
-const TIMED_OPS: u32 = 4;
-
-/// How long jobs have taken. What a start applies again does not count.
-struct JobTimes {
-    waited: Histogram,
-    held: Histogram,
-    by_tube: Mutex<TubeTimes>,
-}
 
 /// What applying an entry has cost.
 #[derive(Clone, Copy, Debug, Default)]
@@ -91,16 +78,6 @@ pub(super) struct Replica {
     operated: Operated,
     /// The index and the running digest of the last entries, oldest first.
     digests: Mutex<VecDeque<(u64, u64)>>,
-}
-
-impl JobTimes {
-    fn new() -> Self {
-        Self {
-            waited: Histogram::new(JOB_TIMES),
-            held: Histogram::new(JOB_TIMES),
-            by_tube: Mutex::default(),
-        }
-    }
 }
 
 impl Replica {
@@ -524,83 +501,4 @@ fn has_puts(entry: &Entry) -> bool {
         }
         _ => false,
     })
-}
-
-/// Passes the outcomes for this member's present incarnation to the [`SessionHost`].
-struct Sessions<'a> {
-    signature: Signature,
-    now: LogicalTime,
-    host: &'a dyn SessionHost,
-    /// `None` until the log is replayed.
-    job_times: Option<&'a JobTimes>,
-    failures: &'a Failures,
-    operated: &'a Operated,
-    /// The bytes of the bodies in the replies.
-    body_bytes: u64,
-    /// The other members with outcomes.
-    others: Vec<MemberId>,
-    /// The number of ops in this step.
-    ops: u32,
-    /// The boot time after its first [`TIMED_OPS`].
-    began: Option<Duration>,
-}
-
-impl Sessions<'_> {
-    fn is_own(&self, session: SessionId) -> bool {
-        session.member == self.signature.member && session.incarnation == self.signature.incarnation
-    }
-}
-
-impl Observer for Sessions<'_> {
-    fn before_op(&mut self, queue: &Queue, session: SessionId) {
-        if self.is_own(session) {
-            self.host.before_op(queue, self.now, session.connection);
-        }
-    }
-
-    fn is_out_of_time(&mut self) -> bool {
-        self.ops += 1;
-        let now = self.ops.is_multiple_of(TIMED_OPS).then(since_boot);
-        now.is_some_and(|now| now.saturating_sub(*self.began.get_or_insert(now)) >= STEP_LIMIT)
-    }
-
-    fn time(&mut self, time: JobTime) {
-        match (self.job_times, time) {
-            (Some(times), JobTime::Waited(time)) => times.waited.add(time),
-            (Some(times), JobTime::Held(time)) => times.held.add(time),
-            (None, _) => {}
-        }
-    }
-
-    fn tube_time(&mut self, tube: &TubeName, pool: Option<&TubeName>, time: JobTime) {
-        if let Some(times) = self.job_times {
-            times.by_tube.lock().add(tube, pool, time, self.now);
-        }
-    }
-
-    fn failed(&mut self, event: &FailureEvent) {
-        let is_replayed = self.job_times.is_none();
-        if !is_replayed {
-            self.failures.add(event);
-        }
-    }
-
-    fn operated(&mut self, number: u64, outcome: OperatorOutcome) {
-        self.operated.tell(number, outcome);
-    }
-
-    fn wants_bodies(&self, session: SessionId) -> bool {
-        self.is_own(session)
-    }
-
-    fn outcome(&mut self, session: SessionId, outcome: Outcome) {
-        if self.is_own(session) {
-            if let Outcome::Reserved { body: Body::Here(bytes), .. } = &outcome {
-                self.body_bytes += bytes.len() as u64;
-            }
-            self.host.outcome(session.connection, outcome);
-        } else if !self.others.contains(&session.member) {
-            self.others.push(session.member);
-        }
-    }
 }

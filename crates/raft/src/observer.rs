@@ -1,0 +1,120 @@
+//! Receives the results of an entry while the queue applies it, and decides when a step has taken long enough.
+
+use std::time::Duration;
+
+use parking_lot::Mutex;
+
+use super::failures::Failures;
+use super::operated::Operated;
+use super::session_host::SessionHost;
+use super::tube_times::TubeTimes;
+use beanpole_member::incarnation::Signature;
+use beanpole_protocol::TubeName;
+use beanpole_queue::{
+    Body, FailureEvent, JobTime, LogicalTime, MemberId, Observer, OperatorOutcome, Outcome, Queue,
+    SessionId,
+};
+use beanpole_system::clock::since_boot;
+use beanpole_system::histogram::{Histogram, JOB_TIMES};
+
+/// Ops or reads that have taken this long let other tasks run. One can visit every tube, so their number is no bound.
+pub(super) const STEP_LIMIT: Duration = Duration::from_millis(10);
+
+/// The clock is read after this many ops, because an ordinary op costs little more than that.
+const TIMED_OPS: u32 = 4;
+
+/// How long jobs have taken. What a start applies again does not count.
+pub(super) struct JobTimes {
+    pub(super) waited: Histogram,
+    pub(super) held: Histogram,
+    pub(super) by_tube: Mutex<TubeTimes>,
+}
+
+impl JobTimes {
+    pub(super) fn new() -> Self {
+        Self {
+            waited: Histogram::new(JOB_TIMES),
+            held: Histogram::new(JOB_TIMES),
+            by_tube: Mutex::default(),
+        }
+    }
+}
+
+/// Passes the outcomes for this member's present incarnation to the [`SessionHost`].
+pub(super) struct Sessions<'a> {
+    pub(super) signature: Signature,
+    pub(super) now: LogicalTime,
+    pub(super) host: &'a dyn SessionHost,
+    /// `None` until the log is replayed.
+    pub(super) job_times: Option<&'a JobTimes>,
+    pub(super) failures: &'a Failures,
+    pub(super) operated: &'a Operated,
+    /// The bytes of the bodies in the replies.
+    pub(super) body_bytes: u64,
+    /// The other members with outcomes.
+    pub(super) others: Vec<MemberId>,
+    /// The number of ops in this step.
+    pub(super) ops: u32,
+    /// The boot time after its first [`TIMED_OPS`].
+    pub(super) began: Option<Duration>,
+}
+
+impl Sessions<'_> {
+    fn is_own(&self, session: SessionId) -> bool {
+        session.member == self.signature.member && session.incarnation == self.signature.incarnation
+    }
+}
+
+impl Observer for Sessions<'_> {
+    fn before_op(&mut self, queue: &Queue, session: SessionId) {
+        if self.is_own(session) {
+            self.host.before_op(queue, self.now, session.connection);
+        }
+    }
+
+    fn is_out_of_time(&mut self) -> bool {
+        self.ops += 1;
+        let now = self.ops.is_multiple_of(TIMED_OPS).then(since_boot);
+        now.is_some_and(|now| now.saturating_sub(*self.began.get_or_insert(now)) >= STEP_LIMIT)
+    }
+
+    fn time(&mut self, time: JobTime) {
+        match (self.job_times, time) {
+            (Some(times), JobTime::Waited(time)) => times.waited.add(time),
+            (Some(times), JobTime::Held(time)) => times.held.add(time),
+            (None, _) => {}
+        }
+    }
+
+    fn tube_time(&mut self, tube: &TubeName, pool: Option<&TubeName>, time: JobTime) {
+        if let Some(times) = self.job_times {
+            times.by_tube.lock().add(tube, pool, time, self.now);
+        }
+    }
+
+    fn failed(&mut self, event: &FailureEvent) {
+        let is_replayed = self.job_times.is_none();
+        if !is_replayed {
+            self.failures.add(event);
+        }
+    }
+
+    fn operated(&mut self, number: u64, outcome: OperatorOutcome) {
+        self.operated.tell(number, outcome);
+    }
+
+    fn wants_bodies(&self, session: SessionId) -> bool {
+        self.is_own(session)
+    }
+
+    fn outcome(&mut self, session: SessionId, outcome: Outcome) {
+        if self.is_own(session) {
+            if let Outcome::Reserved { body: Body::Here(bytes), .. } = &outcome {
+                self.body_bytes += bytes.len() as u64;
+            }
+            self.host.outcome(session.connection, outcome);
+        } else if !self.others.contains(&session.member) {
+            self.others.push(session.member);
+        }
+    }
+}
