@@ -210,6 +210,10 @@ impl ColdJobs for ColdRuns {
         drop(self.read(|runs| runs.set.first(group(shelf))));
     }
 
+    fn expect_shelf(&self, shelf: Shelf) {
+        self.read(|runs| runs.set.expect_group(group(shelf)));
+    }
+
     fn expect_body(&self, at: ColdBody) {
         self.read(|runs| runs.set.expect_body(&pointer(at)));
     }

@@ -18,6 +18,9 @@ use beanpole_storage::error::{Fault, Part, StorageError};
 /// search for ids that the successors of earlier ones reveal for free.
 const PREFETCH_IDS: usize = 32;
 
+/// The most runs in which the beginning of a group is read in parallel.
+const PREFETCH_RUNS: usize = 64;
+
 /// The next record of a run in a merge: its place, the serial of the run, and its ordinal. Without an
 /// ordinal the run has not been read, and the place is a lower bound.
 type Head = Reverse<(Place, u64, Option<u32>)>;
@@ -69,6 +72,20 @@ impl RunSet {
             }
         }
         self.prefetch(&unknown);
+    }
+
+    /// Has the system read, in parallel, where a group begins in the oldest runs that may have it.
+    pub fn expect_group(&self, group: Group) {
+        let runs = self.runs.values().filter(|it| it.may_have(group));
+        let files: Vec<_> = runs.filter_map(|it| it.run.file()).take(PREFETCH_RUNS).collect();
+        // A run that begins with the group has nothing before it, so its first record counts too.
+        for file in files.iter().filter(|it| it.first() >= Some(group.start())) {
+            file.expect_entry(0);
+        }
+        RunFile::expect_partitions(&files, |place| *place < group.start());
+        for file in files.iter().filter(|it| it.first() >= Some(group.start())) {
+            file.expect_record(0);
+        }
     }
 
     /// All records that are untaken now, run by run, so that each block is read once.

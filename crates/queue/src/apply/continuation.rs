@@ -7,8 +7,11 @@ use crate::ids::{JobId, SessionId, TubeId};
 use crate::state::outcome::Outcome;
 use crate::state::work::Work;
 use crate::state::{
-    BlockedBy, Continuation, ContinuationId, JobState, Kick, KickFrom, Order, Queue, tally,
+    BlockedBy, Continuation, ContinuationId, JobState, Kick, KickFrom, Order, Queue, Shelf, tally,
 };
+
+/// A kick of so many jobs announces them to the cold store, because it cannot pause between their reads.
+const MANY_JOBS: u64 = 8;
 
 impl Queue {
     pub(crate) fn add_continuation(&mut self, continuation: Continuation) {
@@ -99,6 +102,13 @@ impl Queue {
 
     /// Kicks jobs until the quota is used up. Returns true when the kick is complete.
     fn kick_on(&mut self, kick: &mut Kick, work: &mut Work) -> bool {
+        if kick.left >= MANY_JOBS && self.tubes.contains(&kick.tube) {
+            let order = match kick.from {
+                KickFrom::Buried { .. } => Order::Buried,
+                KickFrom::Delayed => Order::Delayed,
+            };
+            self.cold.expect_shelf(Shelf { tube: kick.tube, order });
+        }
         while kick.left > 0
             && let Some(job) = self.next_to_kick(kick)
         {

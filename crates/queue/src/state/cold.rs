@@ -59,6 +59,9 @@ pub trait ColdJobs: Debug + Send + Sync {
     /// Announces that the first job of a shelf will be asked for, so that it need not be searched by its id.
     fn expect_first(&self, _shelf: Shelf) {}
 
+    /// Announces that many jobs will be taken from the front of a shelf, so that they can be read together.
+    fn expect_shelf(&self, _shelf: Shelf) {}
+
     /// Announces that a body will be read, so that several can be read together.
     fn expect_body(&self, _at: ColdBody) {}
 
