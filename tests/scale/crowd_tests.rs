@@ -39,14 +39,15 @@ fn confine(cluster: &Cluster, percent: f64) -> Option<Vec<CpuGroup>> {
     groups.inspect_err(|why| left_out(&format!("members with a CPU quota: {why}"))).ok()
 }
 
-/// The longest wait of a put of `client`, which is repeated until `is_over` holds.
+/// The longest wait of a put of `client`, which is repeated until `is_over` holds. A put that fails counts as
+/// [`BACK_WITHIN`].
 fn longest_wait(client: &mut Client, is_over: impl Fn() -> bool) -> Duration {
     let mut longest = Duration::ZERO;
     loop {
         let sent = now();
         client.send(b"put 0 0 60 1\r\nx\r\n").expect("its member reads");
         if !client.reply(BACK_WITHIN).is_some_and(|reply| reply.starts_with(b"INSERTED ")) {
-            return Duration::MAX;
+            return BACK_WITHIN;
         }
         longest = longest.max(now() - sent);
         if is_over() {

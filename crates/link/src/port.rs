@@ -5,9 +5,9 @@ use std::fmt;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::timeout;
@@ -24,8 +24,8 @@ use beanpole_system::task;
 use beanpole_tls::{Encryption, Stream};
 
 /// The most handshakes at the same time. When there are so many, the oldest is aborted: that of a
-/// member takes milliseconds, so silent strangers cannot keep members out. [`Guests`] have as many
-/// slots of their own, because they may have to wait for their turn.
+/// member takes milliseconds, so silent strangers cannot keep members out. [`Guests`] may have to wait
+/// for their turn, so they give way first if they have more than half of these slots.
 pub const HANDSHAKES_MAX: usize = 64;
 
 /// How long to wait for a handshake to end before the oldest is aborted. In a flood each still gets
@@ -91,7 +91,7 @@ impl MemberPort {
         Self { encryption, ..self }
     }
 
-    /// Also accepts `guests`, within bounds like those of handshakes.
+    /// Also accepts `guests`, within the same bounds as handshakes.
     #[must_use]
     pub fn with_guests(self, guests: Arc<dyn Guests>) -> Self {
         Self { guests: Some(guests), ..self }
@@ -120,7 +120,7 @@ impl MemberPort {
     pub async fn run(self, us: Arc<LocalIdentity>, welcome: Arc<dyn Fn(Peer, Link) + Send + Sync>) {
         let member = Some((us.cluster, us.member));
         let acceptor = self.acceptor(&us.secret, member);
-        let mut handshakes = Default::default();
+        let mut handshakes = Handshakes::default();
         loop {
             let accepted = self.next(&acceptor, &mut handshakes).await;
             let Admitted { member, purpose, process, .. } = accepted.admitted;
@@ -135,7 +135,7 @@ impl MemberPort {
     /// Cancel-safe: the port stays open, but running handshakes are aborted.
     pub async fn next_join(&self, secret: &Secret) -> (Link, u128) {
         let acceptor = self.acceptor(secret, None);
-        let accepted = self.next(&acceptor, &mut Default::default()).await;
+        let accepted = self.next(&acceptor, &mut Handshakes::default()).await;
         (accepted.link, accepted.admitted.cluster)
     }
 
@@ -144,36 +144,29 @@ impl MemberPort {
         Arc::new(Acceptor { secret, member, encryption })
     }
 
-    async fn next(
-        &self,
-        acceptor: &Arc<Acceptor>,
-        (handshakes, guests): &mut (Handshakes, Handshakes),
-    ) -> AcceptedLink {
+    async fn next(&self, acceptor: &Arc<Acceptor>, handshakes: &mut Handshakes) -> AcceptedLink {
         loop {
-            let is_crowded = handshakes.are_too_many() || guests.are_too_many();
             let done = tokio::select! {
                 // Finished handshakes first, so that they do not pile up in a flood of connections.
                 biased;
                 Some(done) = handshakes.tasks.join_next() => done,
-                Some(done) = guests.tasks.join_next() => done,
-                () = tokio::time::sleep(CROWDED_PAUSE), if is_crowded => {
-                    self.make_room(handshakes);
-                    self.make_room(guests);
+                () = tokio::time::sleep(CROWDED_PAUSE), if handshakes.are_too_many() => {
+                    if let Some(address) = handshakes.abort_oldest() {
+                        self.refusals.tell(address, &Rejection::Crowded);
+                    }
                     continue;
                 }
-                (stream, address) = self.accept(), if !is_crowded => {
-                    let task = handshake(stream, address, (Arc::clone(acceptor), self.guests.clone()));
-                    handshakes.begin(address, self.handshake_max, task);
+                (stream, address) = self.accept(), if !handshakes.are_too_many() => {
+                    let parties = (Arc::clone(acceptor), self.guests.clone());
+                    handshakes.begin(address, |is_guest| {
+                        handshake((stream, address), parties, is_guest, self.handshake_max)
+                    });
                     continue;
                 }
             };
             match done {
-                Ok(Ok(Arrival::Member(accepted))) => return *accepted,
-                Ok(Ok(Arrival::Guest(address, reception))) => {
-                    let task = reception.map(|()| Ok(Arrival::Received));
-                    guests.begin(address, self.handshake_max, task);
-                }
-                Ok(Ok(Arrival::Received)) => {}
+                Ok(Ok(Some(accepted))) => return accepted,
+                Ok(Ok(None)) => {}
                 // This is how a leader learns the id of a process that has got one before it is added.
                 Ok(Err((_, Rejection::WrongMember { asked: 0, .. }))) => {}
                 Ok(Err((address, rejection))) => {
@@ -187,15 +180,6 @@ impl MemberPort {
                 // The task was aborted, which is logged above, or has panicked, which logs itself.
                 Err(_) => {}
             }
-        }
-    }
-
-    /// Aborts the oldest of `handshakes` if they are too many.
-    fn make_room(&self, handshakes: &mut Handshakes) {
-        if handshakes.are_too_many()
-            && let Some(address) = handshakes.abort_oldest()
-        {
-            self.refusals.tell(address, &Rejection::Crowded);
         }
     }
 
@@ -225,69 +209,77 @@ struct AcceptedLink {
     link: Link,
 }
 
-/// What a connection has turned out to be.
-enum Arrival {
-    Member(Box<AcceptedLink>),
-    /// A guest, with the work that authenticates it.
-    Guest(SocketAddr, BoxFuture<'static, ()>),
-    /// A guest for which that work is done.
-    Received,
-}
-
-type Outcome = Result<Arrival, (SocketAddr, Rejection)>;
+/// The outcome of a handshake; `None` for a guest.
+type Outcome = Result<Option<AcceptedLink>, (SocketAddr, Rejection)>;
 
 /// The running handshakes. Dropping it aborts them.
-#[derive(Default)]
+#[derive(Debug, Default)]
 struct Handshakes {
     tasks: JoinSet<Outcome>,
     /// The oldest first. May include some that are finished.
-    by_age: VecDeque<(SocketAddr, AbortHandle)>,
+    by_age: VecDeque<Running>,
+}
+
+#[derive(Debug)]
+struct Running {
+    address: SocketAddr,
+    task: AbortHandle,
+    /// Set by the task when it has seen the first byte.
+    is_guest: Arc<AtomicBool>,
 }
 
 impl Handshakes {
-    fn begin(
+    fn begin<H: Future<Output = Outcome> + Send + 'static>(
         &mut self,
         address: SocketAddr,
-        limit: Duration,
-        handshake: impl Future<Output = Result<Arrival, Rejection>> + Send + 'static,
+        handshake: impl FnOnce(Arc<AtomicBool>) -> H,
     ) {
-        let handshake = async move {
-            let arrival = timeout(limit, handshake).await.unwrap_or(Err(Rejection::TooSlow));
-            arrival.map_err(|rejection| (address, rejection))
-        };
-        self.by_age.retain(|(_, task)| !task.is_finished());
-        self.by_age.push_back((address, task::spawn_in(&mut self.tasks, handshake)));
+        self.by_age.retain(|running| !running.task.is_finished());
+        let is_guest = Arc::<AtomicBool>::default();
+        let task = task::spawn_in(&mut self.tasks, handshake(Arc::clone(&is_guest)));
+        self.by_age.push_back(Running { address, task, is_guest });
     }
 
     fn are_too_many(&self) -> bool {
-        let running = self.by_age.iter().filter(|(_, task)| !task.is_finished());
+        let running = self.by_age.iter().filter(|running| !running.task.is_finished());
         running.count() >= HANDSHAKES_MAX
     }
 
-    /// Returns the address that it was for.
+    /// Aborts the oldest of the guests or of the others, whichever are more. Returns the address that it was for.
     fn abort_oldest(&mut self) -> Option<SocketAddr> {
-        self.by_age.retain(|(_, task)| !task.is_finished());
-        let (address, task) = self.by_age.pop_front()?;
+        self.by_age.retain(|running| !running.task.is_finished());
+        let is_guest = |running: &Running| running.is_guest.load(Ordering::Relaxed);
+        let are_most_guests =
+            2 * self.by_age.iter().filter(|it| is_guest(it)).count() > self.by_age.len();
+        let oldest = self.by_age.iter().position(|it| is_guest(it) == are_most_guests)?;
+        let Running { address, task, .. } = self.by_age.remove(oldest)?;
         task.abort();
         Some(address)
     }
 }
 
 async fn handshake(
-    stream: Socket,
-    address: SocketAddr,
+    (stream, address): (Socket, SocketAddr),
     (acceptor, guests): (Arc<Acceptor>, Option<Arc<dyn Guests>>),
-) -> Result<Arrival, Rejection> {
-    prepare(&stream)?;
-    let mut stream = Stream::from(stream);
-    if let Some(guests) = guests
-        && stream.first_byte().await?.is_some_and(|byte| guests.accepts(byte))
-    {
-        return Ok(Arrival::Guest(address, guests.receive(stream)));
-    }
-    let admitted = admit(&mut stream, &acceptor).await?;
-    let link = Link::new(stream).with_process(admitted.process);
-    Ok(Arrival::Member(Box::new(AcceptedLink { admitted, address, link })))
+    is_guest: Arc<AtomicBool>,
+    limit: Duration,
+) -> Outcome {
+    let admitting = async {
+        prepare(&stream)?;
+        let mut stream = Stream::from(stream);
+        if let Some(guests) = guests
+            && stream.first_byte().await?.is_some_and(|byte| guests.accepts(byte))
+        {
+            is_guest.store(true, Ordering::Relaxed);
+            guests.receive(stream).await;
+            return Ok(None);
+        }
+        let admitted = admit(&mut stream, &acceptor).await?;
+        let link = Link::new(stream).with_process(admitted.process);
+        Ok(Some(AcceptedLink { admitted, address, link }))
+    };
+    let admitted = timeout(limit, admitting).await.unwrap_or(Err(Rejection::TooSlow));
+    admitted.map_err(|rejection| (address, rejection))
 }
 
 /// Whether an error of `accept` concerns only one connection, so that the next may succeed.

@@ -1,4 +1,4 @@
-//! Guests of the member port have slots of their own.
+//! Guests of the member port cannot take the slots of members.
 
 use std::future::pending;
 use std::sync::Arc;

@@ -145,7 +145,7 @@ mod tests {
         let counted = Arc::clone(&served);
         let chain = tokio::spawn(async move {
             for _ in 0..5 {
-                tokio::spawn(async {}).await.unwrap();
+                tokio::spawn(std::future::ready(())).await.unwrap();
             }
             counted.lock().len()
         });

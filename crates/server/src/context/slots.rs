@@ -23,8 +23,8 @@ const DISK_FILES: u64 = 64;
 /// Descriptors for links to seven peers: five per peer in each direction, and their replacements.
 const LINK_FILES: u64 = 128;
 
-/// Descriptors for remote operators and joining hosts, before and after they have authenticated.
-const REMOTE_FILES: u64 = HANDSHAKES_MAX as u64 + 32;
+/// Descriptors for remote operators and joining hosts.
+const REMOTE_FILES: u64 = 32;
 
 /// The minimum number of slots, however low the descriptor limit is.
 const SLOTS_MIN: u64 = 8;

@@ -1,6 +1,6 @@
 //! Serves operators and joining hosts on the member port, which is open even without a quorum.
 //!
-//! Until it has authenticated, a connection counts as one of the port's guests, and may send one short line. After
+//! Until it has authenticated, a connection counts as one of the port's handshakes, and may send one short line. After
 //! that its requests go to the same handler as those of the admin socket, if `permission` allows them.
 
 mod permission;
