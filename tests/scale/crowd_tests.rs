@@ -123,17 +123,28 @@ fn four_hundred_agents_return_after_a_stall_of_members_with_twice_their_idle_cpu
 }
 
 /// A new client, with its own connection to each member.
-async fn hold_a_job(profile: &Profile) -> (Session, u64) {
+async fn hold_a_job(profile: &Profile) -> (RustClient, Session, u64) {
     let (members, security) = (profile.client_addresses(), profile.security());
     let client = RustClient::connect_with(members, Options::default(), security);
-    let session = client.expect("the options are valid").session().await.expect("a member serves");
+    let client = client.expect("the options are valid");
+    let session = client.session().await.expect("a member serves");
     session
         .use_tube(&TubeName::new(TUBE.as_bytes()).expect("it is a name"))
         .await
         .expect("it may put");
     let id = session.put(0, 0, TTR, "x").await.expect("it may put");
     session.reserve_job(id).await.expect("it may work");
-    (session, id)
+    (client, session, id)
+}
+
+/// Waits until a client is connected to all members again, and returns whether it still holds its job.
+async fn is_back((client, session, id): &(RustClient, Session, u64)) -> bool {
+    // The first reply may come from a follower, long before the crowd has reconnected to the leader.
+    let was_held = session.touch(*id).await.is_ok();
+    while client.sessions().contains(&None) {
+        tokio::time::sleep(Duration::from_millis(500)).await;
+    }
+    was_held && session.touch(*id).await.is_ok()
 }
 
 #[test]
@@ -149,10 +160,9 @@ fn a_thousand_rust_clients_return_after_a_stall_of_members_with_a_tenth_of_a_cor
     let arrivals = stream::iter(0..CLIENTS).map(|_| hold_a_job(&profile));
     let workers: Vec<_> = runtime.block_on(arrivals.buffer_unordered(16).collect());
     recovers(("Rust clients", CLIENTS), (cluster, 10.0), |deadline| {
-        let touched = join_all(workers.iter().map(async |(session, id)| {
-            let touched = tokio::time::timeout_at(deadline.into(), session.touch(*id)).await;
-            matches!(touched, Ok(Ok(())))
-        }));
-        runtime.block_on(touched).into_iter().filter(|is_held| *is_held).count()
+        let back = workers.iter().map(async |worker| {
+            tokio::time::timeout_at(deadline.into(), is_back(worker)).await == Ok(true)
+        });
+        runtime.block_on(join_all(back)).into_iter().filter(|is_back| *is_back).count()
     });
 }
