@@ -57,6 +57,10 @@ pub(super) fn recover(shared: &Arc<Shared>) -> Result<(Writer, Recovered), Stora
         // The first write of the last segment was torn, and a purge may remove the older ones.
         shared.queue.push(Op::Vote { vote, done: Box::new(|| {}) });
     }
+    if let Some(upto) = replay.purged.filter(|_| replay.lacks_purge) {
+        // Without the record, the next start would take the gap before the next entry for damage.
+        shared.queue.push(Op::Purge { upto });
+    }
     let recovered = Recovered {
         vote: replay.vote.clone(),
         purged: replay.purged,
@@ -129,6 +133,7 @@ fn replay(survey: &Survey, chain: &[u64], hard: &Hard) -> Result<Replay, Storage
         }
     }
     if let Some(purged) = hard.state().purged {
+        replay.lacks_purge = next_after(replay.last) <= purged.index;
         replay.purge(purged);
     }
     Ok(replay)

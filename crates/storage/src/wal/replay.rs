@@ -33,6 +33,8 @@ pub(super) struct Replay {
     /// Whether the last segment has a record of the vote.
     pub(super) is_vote_repeated: bool,
     pub(super) note: Option<Bytes>,
+    /// Whether only `hard` says that the log continues after a later entry than its last one.
+    pub(super) lacks_purge: bool,
     pub(super) events: Vec<Event>,
     pub(super) position: u64,
     /// The end of the last segment.
@@ -63,6 +65,7 @@ impl Replay {
             vote: None,
             is_vote_repeated: false,
             note: None,
+            lacks_purge: false,
             events: Vec::new(),
             position: 0,
             end: End { offset: HEAD_BYTES as u64, ..End::default() },

@@ -232,3 +232,16 @@ fn threads_lose_nothing_acknowledged_either() {
         }
     }
 }
+
+/// A purge after a snapshot can reach `hard` before its record is durable.
+#[test]
+fn the_log_continues_after_a_purge_that_only_hard_knows() {
+    use crate::wal::hard::{Hard, Manifest};
+    let disk = SimDisk::new();
+    open(&disk).append(1, 0..3, 20);
+    let mut hard = Hard::open(&disk, &dir(), OWNER).unwrap();
+    hard.write(Manifest { purged: Some(id(1, 500)), ..hard.state() }).unwrap();
+    open(&disk).append(1, 501..502, 20);
+    let bench = open(&disk);
+    assert_eq!((bench.recovered.purged, bench.terms(501, 600)), (Some(id(1, 500)), vec![(501, 1)]));
+}
