@@ -14,10 +14,13 @@ use tokio::time::sleep;
 
 use beanpole_raft::{Crowding, Lease};
 use beanpole_system::clock::since_boot;
-use beanpole_tls::Stream;
+use beanpole_tls::{FIRST_BYTE, Stream};
 
 /// Handshakes may be this far ahead of their pace, because timers are not exact enough for shorter pauses.
 const AHEAD_MAX: Duration = Duration::from_millis(2);
+
+/// A client that leaves sooner was not locked out. By default, ours wait for a second.
+const PATIENCE_MIN: Duration = Duration::from_millis(250);
 
 /// The connections that wait for their handshake. The port's own limit of connections bounds their number.
 #[derive(Debug)]
@@ -50,15 +53,20 @@ impl Handshakes {
 
     /// Waits until the handshake of `stream` may begin. Returns false if its client has given up. Cancel-safe.
     pub(crate) async fn admit(&self, stream: &Stream) -> bool {
-        // Without a first message there is no work to pace.
-        if self.pause().is_zero() || !matches!(stream.first_byte().await, Ok(Some(_))) {
+        // Anything else fails without any work, and gets its error.
+        if !matches!(stream.first_byte().await, Ok(Some(FIRST_BYTE))) {
             return true;
         }
+        let began = since_boot();
+        // The runtime learns that a new connection has ended only when it next polls its sockets.
+        tokio::task::yield_now().await;
         tokio::select! {
             biased;
             // No client sends urgent data, so this completes when the input ends, although some of it is unread.
             _ = stream.ready(Interest::PRIORITY | Interest::ERROR) => {
-                self.crowding.note_locked_out();
+                if since_boot().saturating_sub(began) >= PATIENCE_MIN {
+                    self.crowding.note_locked_out();
+                }
                 false
             }
             () = self.turn() => true,
@@ -149,17 +157,34 @@ mod tests {
         assert!(handshakes.line.lock().waiting.is_empty());
     }
 
-    #[tokio::test]
-    async fn a_client_that_has_given_up_gets_no_turn_and_restarts_the_leases() {
-        let handshakes = slowest();
-        handshakes.line.lock().next_at = since_boot() + Duration::from_secs(3600);
+    /// A connection whose client has begun a handshake.
+    async fn hello() -> (TcpStream, Stream) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let mut client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
-        let stream = Stream::from(listener.accept().await.unwrap().0);
-        client.write_all(b"hello").await.unwrap();
-        assert!(!handshakes.crowding.take_lease_restart());
-        drop(client);
+        client.write_all(&[FIRST_BYTE]).await.unwrap();
+        (client, Stream::from(listener.accept().await.unwrap().0))
+    }
+
+    #[tokio::test]
+    async fn a_client_that_has_left_gets_no_turn_although_one_is_free() {
+        let (handshakes, (client, stream)) = (slowest(), hello().await);
+        client.into_std().unwrap().shutdown(std::net::Shutdown::Both).unwrap();
         assert!(!handshakes.admit(&stream).await);
+    }
+
+    #[tokio::test]
+    async fn a_client_that_has_waited_in_vain_restarts_the_leases() {
+        let (handshakes, (client, stream)) = (slowest(), hello().await);
+        handshakes.line.lock().next_at = since_boot() + Duration::from_secs(3600);
+        let giving_up = async {
+            while handshakes.line.lock().waiting.is_empty() {
+                tokio::task::yield_now().await;
+            }
+            sleep(PATIENCE_MIN).await;
+            assert!(!handshakes.crowding.take_lease_restart());
+            drop(client);
+        };
+        assert!(!tokio::join!(handshakes.admit(&stream), giving_up).0);
         assert!(handshakes.crowding.take_lease_restart());
     }
 }

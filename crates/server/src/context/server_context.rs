@@ -94,7 +94,7 @@ impl ServerContext {
             slots,
             handshakes: Handshakes::new(opened.crowding(), opened.lease()),
             operator_handshakes: Handshakes::new(opened.crowding(), opened.lease()),
-            slices: Arc::default(),
+            slices: Slices::new(),
             authenticator: names.map(Authenticator::new),
             clients: Clients::new(Arc::clone(&memory), u64::from(facts.job_size_max)),
             memory,

@@ -2,125 +2,93 @@
 //!
 //! tokio runs tasks in the order in which they were woken. A heartbeat passes through about five tasks on each member,
 //! and each of them would wait for every connection that has input, of which there can be thousands. So once connections
-//! have taken a slice of time, the rest of them wait here, in order, until the other tasks have nothing more to do.
+//! have taken a slice of time, the rest of them wait in a line here, and only one at a time is among tokio's tasks.
 
-use std::collections::VecDeque;
 use std::future::poll_fn;
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, Waker};
+use std::task::Poll;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::sync::Notify;
+use tokio::sync::{Semaphore, SemaphorePermit};
 
 use beanpole_system::clock::since_boot;
 
-/// How long connections may run before the tasks behind them get their turn.
+/// Connections give way when they have run this much longer than the time between them.
 const SLICE: Duration = Duration::from_millis(2);
 
-/// How many waiting connections run before the sockets are polled again.
-const RESUMED_MAX: usize = 32;
-
-/// Schedules the connections of one server. Each of them waits here at most once at a time.
-#[derive(Debug, Default)]
+/// Schedules the connections of one server. Each of them has at most one place in the line.
+#[derive(Debug)]
 pub(crate) struct Slices {
-    state: Mutex<State>,
-    /// Notified when half of the slice is used. If few tasks are queued, [`Slices::run`] begins the next slice before any
-    /// connection has to wait.
-    half_used: Notify,
+    usage: Mutex<Usage>,
+    line: Semaphore,
 }
 
+/// A leaky bucket of the time that connections have run.
 #[derive(Debug, Default)]
-struct State {
+struct Usage {
     used: Duration,
-    waiting: VecDeque<Waker>,
-    /// How many connections have left `waiting` so far.
-    resumed: u64,
-    /// The server has ended, so nobody would resume a connection that still has to close its socket.
-    is_over: bool,
-}
-
-/// Ends the scheduling when it is dropped.
-struct Scheduling(Arc<Slices>);
-
-impl Drop for Scheduling {
-    fn drop(&mut self) {
-        let mut state = self.0.state.lock();
-        state.is_over = true;
-        state.resume(usize::MAX);
-    }
+    last_ended: Duration,
 }
 
 impl Slices {
+    pub(crate) fn new() -> Arc<Self> {
+        Arc::new(Self { usage: Mutex::default(), line: Semaphore::new(1) })
+    }
+
     /// Runs `work` within the slices. It must be the whole of its task.
     pub(crate) fn confine<W: Future<Output = ()>>(
         self: &Arc<Self>,
         work: W,
     ) -> impl Future<Output = ()> + use<W> {
-        let (slices, mut work, mut ticket) = (Arc::clone(self), Box::pin(work), None);
-        poll_fn(move |context| slices.poll(work.as_mut(), &mut ticket, context))
-    }
-
-    /// Begins one slice after the other. Never completes.
-    pub(crate) fn run(self: &Arc<Self>) -> impl Future<Output = ()> + use<> {
-        let scheduling = Scheduling(Arc::clone(self));
+        let (slices, mut work) = (Arc::clone(self), Box::pin(work));
         async move {
-            let Self { state, half_used } = &*scheduling.0;
             loop {
-                half_used.notified().await;
-                while state.lock().begin_slice() {
-                    tokio::task::yield_now().await;
-                    state.lock().resume(RESUMED_MAX);
+                let turn = slices.turn().await;
+                let began = since_boot();
+                let polled = poll_fn(|context| Poll::Ready(work.as_mut().poll(context))).await;
+                slices.charge(began, since_boot());
+                drop(turn);
+                match polled {
+                    Poll::Ready(()) => return,
+                    Poll::Pending => woken().await,
                 }
             }
         }
     }
 
-    fn poll(
-        &self,
-        work: Pin<&mut impl Future<Output = ()>>,
-        ticket: &mut Option<u64>,
-        context: &mut Context<'_>,
-    ) -> Poll<()> {
-        if !self.state.lock().may_run(ticket, context.waker()) {
-            return Poll::Pending;
+    /// Completes when a connection may run. If it had to wait, the next one goes on when the result is dropped.
+    async fn turn(&self) -> Option<SemaphorePermit<'_>> {
+        if !self.is_used_up() && self.line.available_permits() > 0 {
+            return None;
         }
-        let began = since_boot();
-        let polled = work.poll(context);
-        let mut state = self.state.lock();
-        state.used += since_boot().saturating_sub(began);
-        if state.used >= SLICE / 2 {
-            self.half_used.notify_one();
+        let turn = self.line.acquire().await.expect("the line is never closed");
+        if self.is_used_up() {
+            // The runtime polls its sockets, and runs the other tasks first.
+            tokio::task::yield_now().await;
+            self.usage.lock().used = Duration::ZERO;
         }
-        polled
+        Some(turn)
+    }
+
+    fn is_used_up(&self) -> bool {
+        self.usage.lock().used >= SLICE
+    }
+
+    fn charge(&self, began: Duration, ended: Duration) {
+        let mut usage = self.usage.lock();
+        let gap = began.saturating_sub(std::mem::replace(&mut usage.last_ended, ended));
+        usage.used = usage.used.saturating_sub(gap) + ended.saturating_sub(began);
     }
 }
 
-impl State {
-    /// True if a connection may run now. Otherwise it waits with a `ticket`, which is its number in the line.
-    fn may_run(&mut self, ticket: &mut Option<u64>, waker: &Waker) -> bool {
-        if ticket.is_some() {
-            return ticket.take_if(|ticket| *ticket < self.resumed).is_some();
-        }
-        if !self.is_over && (self.used >= SLICE || !self.waiting.is_empty()) {
-            *ticket = Some(self.resumed + self.waiting.len() as u64);
-            self.waiting.push_back(waker.clone());
-        }
-        ticket.is_none()
-    }
-
-    /// Returns true if connections wait.
-    fn begin_slice(&mut self) -> bool {
-        self.used = Duration::ZERO;
-        !self.waiting.is_empty()
-    }
-
-    fn resume(&mut self, count_max: usize) {
-        let count = self.waiting.len().min(count_max);
-        self.resumed += count as u64;
-        self.waiting.drain(..count).for_each(Waker::wake);
-    }
+/// Completes when the task is polled again.
+async fn woken() {
+    let mut has_waited = false;
+    poll_fn(
+        |_| if std::mem::replace(&mut has_waited, true) { Poll::Ready(()) } else { Poll::Pending },
+    )
+    .await;
 }
 
 #[cfg(test)]
@@ -131,13 +99,12 @@ mod tests {
 
     #[tokio::test]
     async fn a_chain_of_other_tasks_overtakes_a_crowd_of_connections_which_keep_their_order() {
-        const CONNECTIONS: usize = 300;
-        let (slices, served) = (Arc::<Slices>::default(), Arc::<Mutex<Vec<usize>>>::default());
-        tokio::spawn(slices.run());
+        const CONNECTIONS: usize = 100;
+        let (slices, served) = (Slices::new(), Arc::<Mutex<Vec<usize>>>::default());
         let connection = |number| {
             let served = Arc::clone(&served);
             tokio::spawn(slices.confine(async move {
-                std::thread::sleep(SLICE / 8);
+                std::thread::sleep(SLICE);
                 served.lock().push(number);
             }))
         };
@@ -149,21 +116,21 @@ mod tests {
             }
             counted.lock().len()
         });
-        assert!(chain.await.unwrap() <= 8 + RESUMED_MAX);
+        assert!(chain.await.unwrap() <= 3);
         join_all(connections).await;
         assert_eq!(*served.lock(), (0..CONNECTIONS).collect::<Vec<_>>());
     }
 
     #[tokio::test]
-    async fn waiting_connections_finish_after_the_server_has_ended() {
-        let slices = Arc::<Slices>::default();
-        let scheduling = slices.run();
-        let work = || tokio::spawn(slices.confine(async { std::thread::sleep(SLICE) }));
-        let (first, second) = (work(), work());
-        first.await.unwrap();
-        assert!(!second.is_finished());
-        drop(scheduling);
-        second.await.unwrap();
-        work().await.unwrap();
+    async fn a_connection_that_is_aborted_in_the_line_blocks_no_other() {
+        let slices = Slices::new();
+        let turn = slices.line.acquire().await.unwrap();
+        let [aborted, last] =
+            [(); 2].map(|()| tokio::spawn(slices.confine(std::future::ready(()))));
+        tokio::task::yield_now().await;
+        assert!(!last.is_finished());
+        drop(turn);
+        aborted.abort();
+        last.await.unwrap();
     }
 }

@@ -93,7 +93,6 @@ impl Lifecycle {
         let starting = opened.start(Arc::clone(&server) as _);
         let gate = Arc::clone(&server);
         task::spawn_in(&mut self.tasks, async move { gate.admit().await });
-        task::spawn_in(&mut self.tasks, server.slices.run());
         let mut node = tokio::select! {
             node = starting => node?,
             () = self.control.stopped(|| server.drain()) => return Ok(()),
