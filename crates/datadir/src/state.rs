@@ -99,6 +99,11 @@ impl State {
         replaced
     }
 
+    /// The index of the last entry of which the queue has any part.
+    pub fn begun_index(&self) -> u64 {
+        self.applied.map_or(0, |applied| applied.index) + u64::from(self.unfinished.is_some())
+    }
+
     /// The running digest after the entry `applied`.
     pub fn applied_digest(&self) -> u64 {
         self.unfinished

@@ -13,7 +13,7 @@ use tokio::sync::MutexGuard;
 use super::catch_up::becomes;
 use crate::cluster::Cluster;
 use crate::cluster::refusal::{LEADER_TIMEOUT, POLL, Refusal, until};
-use crate::types::TypeConfig;
+use crate::types::{TypeConfig, leading};
 use beanpole_member::lease::ticks;
 use beanpole_member::roster::{Change, Members, Roster, Step};
 use beanpole_queue::{MemberId, Part};
@@ -218,7 +218,11 @@ impl Cluster {
 
     /// Transfers leadership to the voter with the highest match index. Returns false if that fails.
     pub(crate) async fn hand_over_any(&self) -> bool {
-        self.hand_over(None).await.is_ok()
+        match self.hand_over(None).await {
+            // The target had just failed. By now, that is known.
+            Err(Refusal::NotInStep(_)) => self.hand_over(None).await.is_ok(),
+            first => first.is_ok(),
+        }
     }
 
     pub(in crate::cluster) async fn hand_over(&self, to: Option<u64>) -> Result<String, Refusal> {
@@ -240,12 +244,18 @@ impl Cluster {
                 furthest
             }
         };
+        let before = leading(&self.raft);
         self.raft
             .trigger()
             .transfer_leader(to)
             .await
             .map_err(|fatal| Refusal::Log(fatal.to_string()))?;
-        let led = until(CHANGE_TIMEOUT, || self.other_leader().is_some()).await;
+        // If the target does not take over, this member campaigns too.
+        let is_reelected = || leading(&self.raft) > before;
+        let led = until(CHANGE_TIMEOUT, || self.other_leader().is_some() || is_reelected()).await;
+        if is_reelected() {
+            return Err(Refusal::NotInStep(to));
+        }
         if !led {
             return Err(Refusal::TimedOut("the leadership transfer"));
         }

@@ -164,9 +164,7 @@ async fn vote(cluster: &Cluster, peer: Peer, frame: &Frame) -> Result<Vec<u8>, S
                 Some(refusal) => Ok(refusal),
                 None if frame.kind == kind::VOTE => {
                     let _voting = cluster.voting.read().await;
-                    let own =
-                        raft.with_raft_state(|state| *state.vote_ref()).await.map_err(text)?;
-                    raft.vote(asked.for_voter(own)).await
+                    raft.vote(asked.for_voter(cluster.with_metrics(|it| it.vote))).await
                 }
                 None => raft.pre_vote(asked.request).await,
             };
@@ -410,8 +408,12 @@ impl Cluster {
             self.raft.get_read_linearizer(ReadPolicy::ReadIndex),
             self.replica.settled(&ends, ENDS_TIMEOUT),
         );
-        // The disconnects may have been applied after the index that the quorum confirmed.
-        let index = confirmed.ok()?.read_log_id().index().max(self.replica.applied_index());
+        // The disconnects may have been applied after the index that the quorum confirmed, even in an unfinished entry.
+        let index = confirmed
+            .ok()?
+            .read_log_id()
+            .index()
+            .max(self.replica.with_state(|state| state.begun_index()));
         Some(ReadIndexMessage { index, now: self.clock.leader_time() })
     }
 }
