@@ -1,6 +1,6 @@
 //! The memory of a server that has few jobs.
 
-use super::process::{anonymous_bytes, resident_bytes};
+use super::process::{anonymous_bytes, peak_bytes, resident_bytes};
 use crate::support::{Client, PATIENCE, Server, ServerOptions, Target, alone};
 
 /// The bodies of the jobs that exist at one time, bytes.
@@ -56,4 +56,24 @@ fn memory_does_not_grow_with_the_jobs_that_went_through() {
             assert!(growth < GROWTH_BYTES_MAX, "bodies of {body_bytes}: {before} grew by {growth}");
         }
     }
+}
+
+#[test]
+#[ignore = "long: .ci/run long"]
+fn a_restart_replays_a_log_that_is_larger_than_the_budget_within_it() {
+    let _alone = alone();
+    let scratch = tempfile::tempdir().expect("a temporary directory");
+    let data = scratch.path().join("data");
+    let flags = ["--memory", "96M", "--checkpoint-log-min", "1G"].map(str::to_owned).to_vec();
+    let options = ServerOptions { data: Some(data.clone()), flags, ..Default::default() };
+    let mut server = Server::start(Target::Beanpole, options);
+    let mut client = server.connect();
+    (0..ROUNDS).for_each(|_| put_and_delete(&mut client, 50_000));
+    server.kill();
+    let checkpoints = std::fs::read_dir(data.join("checkpoints")).map_or(0, Iterator::count);
+    assert_eq!(checkpoints, 0, "all of the log must be replayed");
+    server.restart();
+    put_and_delete(&mut server.connect(), 50_000);
+    let peak = peak_bytes(server.pid());
+    assert!(peak < 96 << 20, "{peak}");
 }

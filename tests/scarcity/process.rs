@@ -23,6 +23,11 @@ pub(super) fn resident_bytes(pid: u32) -> u64 {
     status_bytes(pid, "VmRSS:")
 }
 
+/// The most memory that was ever in use, bytes.
+pub(super) fn peak_bytes(pid: u32) -> u64 {
+    status_bytes(pid, "VmHWM:")
+}
+
 /// Memory in use without the program's code, bytes.
 pub(super) fn anonymous_bytes(pid: u32) -> u64 {
     status_bytes(pid, "RssAnon:")

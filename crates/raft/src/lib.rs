@@ -20,6 +20,7 @@ mod node;
 mod observer;
 mod offload;
 mod operated;
+mod placeholders;
 mod planted;
 mod proposer;
 mod reads;

@@ -16,13 +16,14 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::Stream;
+use futures_util::{Stream, StreamExt, TryStreamExt};
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 
 use super::encoding::{self, EntryPayload};
 use super::logged_credentials::LoggedCredentials;
+use super::placeholders;
 use super::types::{Entry, LogId, Payload, TypeConfig, Vote};
 use beanpole_datadir::{LogFound, codec};
 use beanpole_member::clock::LogicalClock;
@@ -88,6 +89,8 @@ struct State {
     /// The number of truncations. A sync that began before the last one does not count for entries
     /// after it.
     truncations: u64,
+    /// The lowest index that this process has appended.
+    first_appended: Option<u64>,
 }
 
 struct Recent {
@@ -213,6 +216,34 @@ impl LogStore {
         self.shared.state.lock().recent_bytes
     }
 
+    /// The entries of `range`, which are read a few at a time.
+    pub(super) fn entries<R: RangeBounds<u64>>(
+        &self,
+        range: R,
+    ) -> impl Stream<Item = io::Result<Entry>> + Send + use<R> {
+        let (start, end) = self.bounds(&range);
+        let position = (self.clone(), start, Vec::new().into_iter());
+        futures_util::stream::unfold(position, move |(store, mut at, mut ready)| async move {
+            if let Some(entry) = ready.next() {
+                return Some((Ok(entry), (store, at, ready)));
+            }
+            if at >= end {
+                return None;
+            }
+            match store.read(at, end).await {
+                Ok(entries) if entries.is_empty() => {
+                    let error =
+                        io::Error::other(format!("entry {at} was removed while it was read"));
+                    return Some((Err(error), (store, end, ready)));
+                }
+                Ok(entries) => ready = entries.into_iter(),
+                Err(error) => return Some((Err(error), (store, end, ready))),
+            }
+            at += ready.len() as u64;
+            ready.next().map(|entry| (Ok(entry), (store, at, ready)))
+        })
+    }
+
     /// The first entries of `start..end`; none if the first has been truncated or purged. Entries that are not in
     /// memory are read and decoded on another thread.
     async fn read(&self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
@@ -285,6 +316,8 @@ impl State {
             assert_eq!(entry.log_id.index, last.index + 1, "the log has no holes");
         }
         self.last = Some(entry.log_id);
+        let index = entry.log_id.index;
+        self.first_appended = Some(self.first_appended.unwrap_or(index).min(index));
         self.recent_bytes += bytes;
         self.recent.push_back(Recent { entry, bytes });
     }
@@ -344,6 +377,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
         Ok(entries)
     }
 
+    /// Only for applying, which takes [`placeholders`].
     async fn entries_stream<R>(
         &mut self,
         range: R,
@@ -352,26 +386,10 @@ impl RaftLogReader<TypeConfig> for LogStore {
         R: RangeBounds<u64> + Clone + Debug + Send,
     {
         let (start, end) = self.bounds(&range);
-        let position = (self.clone(), start, Vec::new().into_iter());
-        futures_util::stream::unfold(position, move |(store, mut at, mut ready)| async move {
-            if let Some(entry) = ready.next() {
-                return Some((Ok(entry), (store, at, ready)));
-            }
-            if at >= end {
-                return None;
-            }
-            match store.read(at, end).await {
-                Ok(entries) if entries.is_empty() => {
-                    let error =
-                        io::Error::other(format!("entry {at} was removed while it was read"));
-                    return Some((Err(error), (store, end, ready)));
-                }
-                Ok(entries) => ready = entries.into_iter(),
-                Err(error) => return Some((Err(error), (store, end, ready))),
-            }
-            at += ready.len() as u64;
-            ready.next().map(|entry| (Ok(entry), (store, at, ready)))
-        })
+        let first_appended = self.shared.state.lock().first_appended;
+        let (earlier, own) = placeholders::divide(start..end, first_appended);
+        let own = self.entries(own).map_ok(placeholders::for_entry);
+        futures_util::stream::iter(earlier.map(Ok)).chain(own)
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {

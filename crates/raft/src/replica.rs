@@ -60,7 +60,7 @@ pub(super) struct EntryCost {
 pub(super) struct Replica {
     incarnation: Arc<OwnIncarnation>,
     clock: Arc<LogicalClock>,
-    log: LogStore,
+    pub(super) log: LogStore,
     outbox: Arc<Outbox>,
     host: Arc<dyn SessionHost>,
     state: Arc<SharedState>,

@@ -1,15 +1,19 @@
 //! The replica as openraft's state machine: a thin adapter.
 
 use std::io;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 
-use futures_util::{Stream, StreamExt};
+use futures_util::{Stream, TryStreamExt};
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine, Snapshot};
 
 use super::encoding;
 use super::log_store::entry_bytes;
+use super::placeholders;
 use super::replica::{Replica, refuse};
-use super::types::{LogId, SnapshotData, SnapshotMeta, SnapshotOf, StoredMembership, TypeConfig};
+use super::types::{
+    Entry, LogId, SnapshotData, SnapshotMeta, SnapshotOf, StoredMembership, TypeConfig,
+};
 use beanpole_datadir::codec;
 use beanpole_datadir::snapshot::{Received, SnapshotSource};
 use beanpole_datadir::{State, WaitBudget};
@@ -29,9 +33,49 @@ pub(super) struct StateMachine {
     budget: WaitBudget,
 }
 
+/// What was applied since other tasks last ran, or since replies were last sent.
+#[derive(Default)]
+struct Slice {
+    bytes: usize,
+    ops: u64,
+    replied_bytes: u64,
+}
+
 impl StateMachine {
     pub(super) fn new(replica: Arc<Replica>) -> Self {
         Self { replica, budget: WaitBudget::default() }
+    }
+
+    async fn apply_up_to(
+        &mut self,
+        last: u64,
+        mut logged: Pin<&mut impl Stream<Item = io::Result<Entry>>>,
+        slice: &mut Slice,
+    ) -> io::Result<()> {
+        while let Some(entry) = logged.try_next().await? {
+            self.apply_one(&entry, slice).await;
+            if entry.log_id.index == last {
+                return Ok(());
+            }
+        }
+        Err(io::Error::other(format!("the log lacks the committed entry {last}")))
+    }
+
+    async fn apply_one(&mut self, entry: &Entry, slice: &mut Slice) {
+        if slice.bytes >= SLICE_BYTES || slice.ops >= SLICE_OPS {
+            *slice = Slice::default();
+            self.replica.applied_all();
+            tokio::task::yield_now().await;
+        }
+        slice.bytes += entry_bytes(entry);
+        self.replica.wait_for_memory(entry, &mut self.budget).await;
+        let cost = self.replica.apply_entry(entry).await;
+        slice.replied_bytes += cost.replied_bytes;
+        slice.ops += cost.ops;
+        if slice.replied_bytes > REPLIED_BYTES_MAX {
+            slice.replied_bytes = 0;
+            self.replica.send_replies();
+        }
     }
 }
 
@@ -45,29 +89,24 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         Ok((applied.map(encoding::log_id), encoding::stored_membership(&membership)))
     }
 
-    async fn apply<S>(&mut self, mut entries: S) -> Result<(), io::Error>
+    async fn apply<S>(&mut self, given: S) -> Result<(), io::Error>
     where
         S: Stream<Item = Result<EntryResponder<TypeConfig>, io::Error>> + Unpin + Send,
     {
-        let (mut replied_bytes, mut slice_bytes, mut slice_ops) = (0, 0, 0);
-        while let Some(next) = entries.next().await {
-            let (entry, responder) = next?;
-            if slice_bytes >= SLICE_BYTES || slice_ops >= SLICE_OPS {
-                (slice_bytes, slice_ops) = (0, 0);
-                self.replica.applied_all();
-                tokio::task::yield_now().await;
+        let given: Vec<_> = given.try_collect().await?;
+        let first = self.replica.with_state(|state| state.applied.map_or(0, |it| it.index + 1));
+        let end = given.last().map_or(first, |(entry, _)| entry.log_id.index + 1);
+        let mut logged = pin!(self.replica.log.entries(first..end));
+        let has_placeholders = given.iter().any(|(entry, _)| placeholders::is_one(entry));
+        let mut slice = Slice::default();
+        for (entry, responder) in given {
+            if has_placeholders {
+                self.apply_up_to(entry.log_id.index, logged.as_mut(), &mut slice).await?;
+            } else {
+                self.apply_one(&entry, &mut slice).await;
             }
-            slice_bytes += entry_bytes(&entry);
-            self.replica.wait_for_memory(&entry, &mut self.budget).await;
-            let cost = self.replica.apply_entry(&entry).await;
-            replied_bytes += cost.replied_bytes;
-            slice_ops += cost.ops;
             if let Some(responder) = responder {
                 responder.send(());
-            }
-            if replied_bytes > REPLIED_BYTES_MAX {
-                replied_bytes = 0;
-                self.replica.send_replies();
             }
         }
         self.replica.applied_all();

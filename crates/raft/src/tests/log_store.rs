@@ -199,7 +199,7 @@ async fn entries_longer_than_one_read_come_back_one_by_one_and_whole() {
     let few = store.limited_get_log_entries(3, 8).await.unwrap();
     assert!((3..=4).contains(&few.len()), "{} entries", few.len());
     expect_same(&few, &expected[3..3 + few.len()]);
-    let streamed: Vec<_> = store.entries_stream(1..8).await.map(Result::unwrap).collect().await;
+    let streamed: Vec<_> = store.entries(1..8).map(Result::unwrap).collect().await;
     expect_same(&streamed, &expected[1..]);
 }
 
@@ -211,11 +211,11 @@ async fn a_stream_runs_from_the_disk_on_into_memory() {
     drop(first);
     let bench = Bench::on(&disk);
     bench.append(entries(2, 2000..2100, 3000)).await;
-    let mut store = bench.store.clone();
+    let store = bench.store.clone();
     let expected = [entries(1, 0..2000, 3000), entries(2, 2000..2100, 3000)].concat();
-    let streamed: Vec<_> = store.entries_stream(..).await.map(Result::unwrap).collect().await;
+    let streamed: Vec<_> = store.entries(..).map(Result::unwrap).collect().await;
     expect_same(&streamed, &expected);
-    let part: Vec<_> = store.entries_stream(1990..=2010).await.map(Result::unwrap).collect().await;
+    let part: Vec<_> = store.entries(1990..=2010).map(Result::unwrap).collect().await;
     expect_same(&part, &expected[1990..2011]);
 }
 

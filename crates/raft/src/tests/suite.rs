@@ -194,7 +194,7 @@ impl RaftLogReader<TypeConfig> for BeginsAnywhere {
     where
         R: RangeBounds<u64> + Clone + Debug + Send,
     {
-        self.log.entries_stream(range).await
+        self.log.entries(range)
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {
