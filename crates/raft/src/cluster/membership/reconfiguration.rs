@@ -4,16 +4,17 @@
 //! only once it has caught up, and a member that is being replaced stays a voter until its
 //! replacement is one. Any later leader completes an interrupted change.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
-use openraft::{BasicNode, ChangeMembers};
+use openraft::{BasicNode, ChangeMembers, Membership, Precondition};
 use tokio::sync::MutexGuard;
 
 use super::catch_up::becomes;
 use crate::cluster::Cluster;
 use crate::cluster::refusal::{LEADER_TIMEOUT, POLL, Refusal, until};
-use crate::types::{TypeConfig, leading};
+use crate::types::{Payload, TypeConfig, leading};
 use beanpole_member::lease::ticks;
 use beanpole_member::roster::{Change, Members, Roster, Step};
 use beanpole_queue::{MemberId, Part};
@@ -173,8 +174,8 @@ impl Cluster {
             // replicate to.
             self.log.sync_all().await.map_err(|error| Refusal::Log(error.to_string()))?;
             loop {
-                match self.raft.change_membership(change.clone(), false).await {
-                    Ok(_) => return Ok(()),
+                match self.try_write(&change).await {
+                    Ok(()) => return Ok(()),
                     Err(error) if is_too_early(&error) => tokio::time::sleep(POLL).await,
                     Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_))) => {
                         return Err(Refusal::Moved);
@@ -185,6 +186,35 @@ impl Cluster {
         };
         let written = tokio::time::timeout(CHANGE_TIMEOUT, written).await;
         written.unwrap_or(Err(Refusal::TimedOut("the membership change")))
+    }
+
+    async fn try_write(&self, change: &ChangeMembers<u64, BasicNode>) -> Result<(), WriteError> {
+        if let ChangeMembers::ReplaceAllVoters(voters) = change {
+            self.enter_joint(voters).await?;
+        }
+        self.raft.change_membership(change.clone(), false).await.map(drop)
+    }
+
+    /// Commits the joint configuration of the current voters and `voters`, unless the membership
+    /// already has that set.
+    ///
+    /// openraft would skip this entry when a single voter joins or leaves. But a member that is
+    /// forced to continue alone decides from its own log whether it has every committed entry, and
+    /// that requires the old voters to acknowledge a change before the new voters commit alone.
+    async fn enter_joint(&self, voters: &Members) -> Result<(), WriteError> {
+        let current = self.with_metrics(|metrics| metrics.membership_config.clone());
+        let sets = current.membership().get_joint_config();
+        if sets.contains(voters) {
+            return Ok(());
+        }
+        let sets = sets.last().into_iter().chain([voters]).cloned().collect();
+        let nodes: BTreeMap<u64, BasicNode> =
+            current.nodes().map(|(member, node)| (*member, node.clone())).collect();
+        // A voter without an address is an error, which `change_membership` reports.
+        let Ok(joint) = Membership::new(sets, nodes) else { return Ok(()) };
+        let is_current =
+            Precondition::LastMembershipLogId { last_membership_log_id: *current.log_id() };
+        self.raft.append_membership(joint, Payload::Blank, [is_current]).await.map(drop)
     }
 
     /// Waits until the effective membership is committed. A repeated request finds nothing left to
@@ -343,13 +373,15 @@ impl Cluster {
     }
 }
 
-/// True if the change was rejected because the previous one is not committed yet.
+/// True if the change was rejected because the previous one is not committed yet, or is not in the
+/// metrics yet.
 fn is_too_early(error: &WriteError) -> bool {
-    let RaftError::APIError(ClientWriteError::ChangeMembershipError(error)) = error else {
-        return false;
-    };
+    use ChangeMembershipError::{InProgress, UncommittedLeaderLog};
     matches!(
         error,
-        ChangeMembershipError::InProgress(_) | ChangeMembershipError::UncommittedLeaderLog(_)
+        RaftError::APIError(
+            ClientWriteError::ChangeMembershipError(InProgress(_) | UncommittedLeaderLog(_))
+                | ClientWriteError::PreconditionFailed(_)
+        )
     )
 }
