@@ -10,6 +10,7 @@ use super::EntryId;
 use super::index::Extent;
 use super::record::{ALIGNMENT, Frame, HEADER_BYTES, Header, Invalid, Kind};
 use super::shared::Shared;
+use super::types::next_after;
 use crate::Owner;
 use crate::error::{Context, Fault, Part, StorageError};
 use beanpole_system::disk::DiskFile;
@@ -114,7 +115,13 @@ pub(super) fn read(
     let extents = extents.map_err(purged)?;
     let mut batch = Batch { entries: Vec::new(), bytes: 0, bytes_max };
     for extent in extents {
-        if !batch.read(shared.options.owner, &extent)? {
+        let path = &extent.segment.path;
+        let file = shared.disk.open(path).context(Part::Log, "open", path).map_err(|error| {
+            // A purge may have removed the file since the index was read.
+            let first = next_after(shared.index.lock().purged());
+            if from < first { purged(first) } else { error }
+        })?;
+        if !batch.read(shared.options.owner, &extent, &*file)? {
             break;
         }
     }
@@ -130,9 +137,14 @@ struct Batch {
 
 impl Batch {
     /// Reads the entries of an extent. Returns false if the byte limit is reached.
-    fn read(&mut self, owner: Owner, extent: &Extent) -> Result<bool, StorageError> {
+    fn read(
+        &mut self,
+        owner: Owner,
+        extent: &Extent,
+        file: &dyn DiskFile,
+    ) -> Result<bool, StorageError> {
         let segment = &*extent.segment;
-        let mut scanner = Scanner::new(&*segment.file, owner, segment.number, segment.bytes);
+        let mut scanner = Scanner::new(file, owner, segment.number, segment.bytes);
         let mut offset = extent.offset;
         loop {
             let read = scanner.record(offset).context(Part::Log, "read", &segment.path)?;

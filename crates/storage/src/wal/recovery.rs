@@ -7,6 +7,7 @@
 //! the copy is complete.
 
 use std::ops::Range;
+use std::path::Path;
 use std::sync::Arc;
 
 use super::hard::{self, Hard, Manifest};
@@ -15,7 +16,7 @@ use super::queue::Op;
 use super::reader::{Scanner, lost_record};
 use super::record::{Frame, HEADER_BYTES};
 use super::replay::Replay;
-use super::segment::{HEAD_BYTES, Head, Segment};
+use super::segment::{HEAD_BYTES, Head, OpenSegment, Segment};
 use super::shared::{Shared, Spare};
 use super::survey::{SegmentFile, Survey};
 use super::types::next_after;
@@ -23,6 +24,7 @@ use super::writer::{Position, SEAL_BYTES, Writer};
 use super::{EntryId, Recovered};
 use crate::background::{PIECE_BYTES_MAX, write_zeros};
 use crate::error::{Context, Fault, Part, StorageError};
+use beanpole_system::disk::DiskFile;
 
 /// The most that is saved of a torn tail.
 const TORN_BYTES_MAX: u64 = 1 << 20;
@@ -45,7 +47,7 @@ pub(super) fn recover(shared: &Arc<Shared>) -> Result<(Writer, Recovered), Stora
     copy.keep_torn_tail(&replay);
     let (segment, last_crc) = retry_with_more_space(shared, || copy.make(&replay))?;
     replay.chain = last_crc;
-    add_to_index(shared, &segment, old);
+    add_to_index(shared, &segment.listed, old);
     chain.push(segment.number);
     let (first, durable_sequence) = (chain[0], replay.sequence - 1);
     let state = Manifest { first, active: segment.number, durable_sequence, purged: replay.purged };
@@ -90,7 +92,7 @@ fn add_to_index(shared: &Shared, segment: &Arc<Segment>, old: Option<u64>) {
     index.add_segment(segment.clone());
 }
 
-fn position(segment: Arc<Segment>, replay: Replay, next_number: u64) -> Position {
+fn position(segment: OpenSegment, replay: Replay, next_number: u64) -> Position {
     Position {
         segment,
         offset: replay.end.offset,
@@ -155,7 +157,6 @@ fn fill_index(
             last_before: head.last,
             is_filled: head.is_filled.into(),
             path: found.path.clone(),
-            file: found.file.clone(),
         })
     });
     let segments = sealed.map(Event::Segment);
@@ -212,7 +213,7 @@ struct Copy<'a> {
 impl Copy<'_> {
     /// Makes the segment with the records before `replay.end`. It is durable when this returns.
     /// Returns it, and the CRC of its last record.
-    fn make(&self, replay: &Replay) -> Result<(Arc<Segment>, u32), StorageError> {
+    fn make(&self, replay: &Replay) -> Result<(OpenSegment, u32), StorageError> {
         let (shared, (wanted, needed)) = (self.shared, self.lengths(replay));
         if let Some(mut spare) = shared.take_first_file(wanted, needed)? {
             let named = shared.name_spare(&mut spare, self.number);
@@ -229,7 +230,7 @@ impl Copy<'_> {
         self.write_in_place(replay, needed)
     }
 
-    fn copy_to(&self, spare: &Spare, replay: &Replay) -> Result<(Arc<Segment>, u32), StorageError> {
+    fn copy_to(&self, spare: &Spare, replay: &Replay) -> Result<(OpenSegment, u32), StorageError> {
         let shared = self.shared;
         let head = Head {
             owner: shared.options.owner,
@@ -249,15 +250,15 @@ impl Copy<'_> {
             last_before,
             is_filled: spare.is_filled.into(),
             path: spare.path.clone(),
-            file: Arc::clone(&spare.file),
-        };
+        }
+        .with_file(Arc::clone(&spare.file));
         let chain = self.copy_records(&head, replay.end.offset, &segment)?;
         // The head is written last, so that a segment with a head has all records.
         segment.sync().context(Part::Log, "sync", &segment.path)?;
         let headed = segment.file.write_all_at(&head.encode(), 0);
         headed.context_of_change(Part::Log, "write", &segment.path)?;
         segment.sync().context(Part::Log, "sync", &segment.path)?;
-        Ok((Arc::new(segment), chain))
+        Ok((segment, chain))
     }
 
     /// The last resort on a full disk: writes the same bytes again in place, which makes them
@@ -268,14 +269,14 @@ impl Copy<'_> {
         &self,
         replay: &Replay,
         needed_bytes: u64,
-    ) -> Result<(Arc<Segment>, u32), StorageError> {
+    ) -> Result<(OpenSegment, u32), StorageError> {
         let Some((old, found)) = self.old else {
             return Err(Part::Log.fault(&self.shared.dir, Fault::Full { needed_bytes }));
         };
-        let (path, file) = (found.path.clone(), found.file.clone());
+        let (path, file) = (found.path.clone(), found.open()?);
         let used = replay.end.offset;
-        rewrite(found, 0..HEAD_BYTES as u64)?;
-        rewrite(found, synced_end(old, found, replay)?..used)?;
+        rewrite(&*file, &path, 0..HEAD_BYTES as u64)?;
+        rewrite(&*file, &path, synced_end(old, found, replay)?..used)?;
         let torn = replay.end.torn_bytes;
         write_zeros(&*file, used, torn).context_of_change(Part::Log, "write", &path)?;
         let segment = Segment {
@@ -284,10 +285,10 @@ impl Copy<'_> {
             last_before: old.last,
             is_filled: old.is_filled.into(),
             path,
-            file,
-        };
+        }
+        .with_file(file);
         segment.sync().context(Part::Log, "sync", &segment.path)?;
-        Ok((Arc::new(segment), replay.chain))
+        Ok((segment, replay.chain))
     }
 
     /// The wanted and the minimum length of the new segment. They are in proportion to the copied
@@ -307,10 +308,16 @@ impl Copy<'_> {
     }
 
     /// Copies all records before `end` to the same offsets. Returns the CRC of the last one.
-    fn copy_records(&self, head: &Head, end: u64, target: &Segment) -> Result<u32, StorageError> {
+    fn copy_records(
+        &self,
+        head: &Head,
+        end: u64,
+        target: &OpenSegment,
+    ) -> Result<u32, StorageError> {
         let mut chain = head.chain;
         let Some((old, found)) = self.old else { return Ok(chain) };
-        let mut scanner = Scanner::new(&*found.file, head.owner, old.number, end);
+        let file = found.open()?;
+        let mut scanner = Scanner::new(&*file, head.owner, old.number, end);
         let frame = Frame::new(head.owner, head.number);
         let mut buffer = Vec::new();
         let mut offset = HEAD_BYTES as u64;
@@ -349,7 +356,8 @@ impl Copy<'_> {
         );
         let rest = found.file_bytes.saturating_sub(offset);
         let mut tail = vec![0; bytes.max(4096).min(rest).min(TORN_BYTES_MAX) as usize];
-        let kept = found.file.read_exact_at(&mut tail, offset).and_then(|()| {
+        let kept = self.shared.disk.open(&found.path).and_then(|torn| {
+            torn.read_exact_at(&mut tail, offset)?;
             let file = self.shared.disk.create(&path)?;
             file.write_all_at(&tail, 0)?;
             file.sync_all()
@@ -362,7 +370,8 @@ impl Copy<'_> {
 
 /// The offset after the records of the last segment that are known to be synced.
 fn synced_end(head: &Head, found: &SegmentFile, replay: &Replay) -> Result<u64, StorageError> {
-    let mut scanner = Scanner::new(&*found.file, head.owner, head.number, replay.end.offset);
+    let file = found.open()?;
+    let mut scanner = Scanner::new(&*file, head.owner, head.number, replay.end.offset);
     let mut offset = HEAD_BYTES as u64;
     for _ in head.first_sequence..=replay.synced_upto {
         let read = scanner.record(offset).context(Part::Log, "read", &found.path)?;
@@ -372,8 +381,7 @@ fn synced_end(head: &Head, found: &SegmentFile, replay: &Replay) -> Result<u64, 
 }
 
 /// Writes a part of a file again, without a sync.
-fn rewrite(found: &SegmentFile, range: Range<u64>) -> Result<(), StorageError> {
-    let SegmentFile { path, file, .. } = found;
+fn rewrite(file: &dyn DiskFile, path: &Path, range: Range<u64>) -> Result<(), StorageError> {
     let mut buffer = vec![0; PIECE_BYTES_MAX];
     for offset in range.clone().step_by(PIECE_BYTES_MAX) {
         let piece = &mut buffer[..(range.end - offset).min(PIECE_BYTES_MAX as u64) as usize];

@@ -94,7 +94,8 @@ impl Replay {
         self.is_vote_repeated = false;
         self.end = End { offset: HEAD_BYTES as u64, ..End::default() };
         let bytes = head.bytes.min(found.file_bytes);
-        let mut scanner = Scanner::new(&*found.file, head.owner, head.number, bytes);
+        let file = found.open()?;
+        let mut scanner = Scanner::new(&*file, head.owner, head.number, bytes);
         while !self.end.is_sealed {
             let offset = self.end.offset;
             match scanner.record(offset).context(Part::Log, "read", &found.path)? {

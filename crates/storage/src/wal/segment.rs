@@ -5,6 +5,7 @@
 //! power failure, and does not belong to the log.
 
 use std::io;
+use std::ops::Deref;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -23,16 +24,21 @@ pub(super) const HEAD_BYTES: usize = 128;
 const MAGIC: u64 = u64::from_le_bytes(*b"beanlog\n");
 const VERSION: u32 = 1;
 
-/// A segment in use.
+/// A segment of the log. Its file is not kept open, because a log can have more segments than the process has descriptors.
 pub(super) struct Segment {
     pub(super) number: u64,
     /// The length of the file.
     pub(super) bytes: u64,
     /// The last entry before this segment.
     pub(super) last_before: Option<EntryId>,
-    /// See [`Head::is_filled`]; [`fill_rest`](Self::fill_rest) may have filled the file since.
+    /// See [`Head::is_filled`]; [`OpenSegment::fill_rest`] may have filled the file since.
     pub(super) is_filled: AtomicBool,
     pub(super) path: PathBuf,
+}
+
+/// The segment that is written to.
+pub(super) struct OpenSegment {
+    pub(super) listed: Arc<Segment>,
     pub(super) file: Arc<dyn DiskFile>,
 }
 
@@ -67,6 +73,26 @@ pub(super) struct Head {
 }
 
 impl Segment {
+    /// Whether every byte of the file was written and synced.
+    pub(super) fn is_filled(&self) -> bool {
+        self.is_filled.load(Ordering::Relaxed)
+    }
+
+    /// Makes it the segment that is written to, through `file`.
+    pub(super) fn with_file(self, file: Arc<dyn DiskFile>) -> OpenSegment {
+        OpenSegment { listed: Arc::new(self), file }
+    }
+}
+
+impl Deref for OpenSegment {
+    type Target = Segment;
+
+    fn deref(&self) -> &Segment {
+        &self.listed
+    }
+}
+
+impl OpenSegment {
     /// Syncs the file, twice if it is not filled.
     ///
     /// When allocated space is written for the first time, ext4 has to note that in its journal. If
@@ -76,11 +102,6 @@ impl Segment {
     pub(super) fn sync(&self) -> io::Result<()> {
         self.file.sync_data()?;
         if self.is_filled() { Ok(()) } else { self.file.sync_data() }
-    }
-
-    /// Whether every byte of the file was written and synced.
-    pub(super) fn is_filled(&self) -> bool {
-        self.is_filled.load(Ordering::Relaxed)
     }
 
     /// Fills the file by writing zeros from `used` to its end, unless that is more than one piece.

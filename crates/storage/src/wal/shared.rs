@@ -448,7 +448,7 @@ impl Shared {
             let renamed = self.disk.rename(&segment.path, &path);
             if !renamed.as_ref().is_err_and(is_full) {
                 renamed.context(Part::Log, "recycle", &segment.path)?;
-                let file = segment.file.clone();
+                let file = self.disk.open(&path).context(Part::Log, "open", &path)?;
                 let spare = Spare::new(path, segment.bytes, is_filled, file);
                 self.spares.lock().ready.push(spare);
                 self.clear_full();

@@ -9,8 +9,7 @@ use super::hard::Manifest;
 use super::segment::{self, HEAD_BYTES, Head};
 use super::shared::{Shared, Spare};
 use crate::error::{Context, Part, StorageError};
-use beanpole_system::disk::DiskFile;
-use beanpole_system::disk::remove_if_there;
+use beanpole_system::disk::{Disk, DiskFile, remove_if_there};
 
 /// The files in the directory.
 pub(super) struct Survey {
@@ -28,14 +27,14 @@ pub(super) struct Survey {
 /// A file that may be a segment of the log.
 pub(super) struct SegmentFile {
     pub(super) path: PathBuf,
-    pub(super) file: Arc<dyn DiskFile>,
+    disk: Arc<dyn Disk>,
     pub(super) file_bytes: u64,
     /// The head if it is valid and of this owner. Its number may differ from that in the name.
     head: Option<Head>,
 }
 
 impl Survey {
-    /// Opens all files, and changes nothing.
+    /// Reads the heads of all files, and changes nothing.
     pub(super) fn take(shared: &Shared) -> Result<Self, StorageError> {
         let names = shared.disk.list(&shared.dir).context(Part::Log, "list", &shared.dir)?;
         let mut survey = Self {
@@ -49,18 +48,18 @@ impl Survey {
             if name == super::hard::NAME {
                 survey.has_hard = true;
             } else if let Some(number) = segment::number_after("log-", &name) {
-                let found = SegmentFile::open(shared, &name)?;
+                let found = SegmentFile::read(shared, &name)?;
                 survey.note_number(number);
                 survey.note_head(&found);
                 survey.named.insert(number, found);
             } else if let Some(serial) = segment::number_after("spare-", &name) {
                 shared.spare_names_from(serial);
-                let found = SegmentFile::open(shared, &name)?;
+                let found = SegmentFile::read(shared, &name)?;
                 survey.note_head(&found);
                 survey.spares.push(found);
             } else if let Some(serial) = segment::number_after("blank-", &name) {
                 shared.spare_names_from(serial);
-                survey.note_head(&SegmentFile::open(shared, &name)?);
+                survey.note_head(&SegmentFile::read(shared, &name)?);
                 survey.blanks.push(shared.dir.join(name));
             }
         }
@@ -121,8 +120,8 @@ impl Survey {
     pub(super) fn take_spares(&mut self, shared: &Shared) -> Result<(), StorageError> {
         let mut useless = std::mem::take(&mut self.blanks);
         for found in self.spares.drain(..) {
-            let (path, bytes, file) = (found.path, found.file_bytes, found.file);
-            let spare = Spare::new(path, bytes, true, file);
+            let file = found.open()?;
+            let spare = Spare::new(found.path, found.file_bytes, true, file);
             useless.extend(shared.offer_spare(spare).map(|spare| spare.path));
         }
         useless.iter().try_for_each(|path| {
@@ -158,9 +157,9 @@ impl Survey {
                 shared.remove_later(found.path)?;
                 continue;
             }
-            let path = shared.spare_path();
+            let (file, path) = (found.open()?, shared.spare_path());
             shared.disk.rename(&found.path, &path).context(Part::Log, "recycle", &found.path)?;
-            let spare = Spare::new(path, found.file_bytes, true, found.file);
+            let spare = Spare::new(path, found.file_bytes, true, file);
             if let Some(useless) = shared.offer_spare(spare) {
                 shared.remove_later(useless.path)?;
             }
@@ -180,7 +179,11 @@ impl Survey {
 }
 
 impl SegmentFile {
-    fn open(shared: &Shared, name: &str) -> Result<Self, StorageError> {
+    pub(super) fn open(&self) -> Result<Arc<dyn DiskFile>, StorageError> {
+        self.disk.open(&self.path).context(Part::Log, "open", &self.path)
+    }
+
+    fn read(shared: &Shared, name: &str) -> Result<Self, StorageError> {
         let path = shared.dir.join(name);
         let file = shared.disk.open(&path).context(Part::Log, "open", &path)?;
         let file_bytes = file.length().context(Part::Log, "measure", &path)?;
@@ -192,6 +195,6 @@ impl SegmentFile {
                 Head::decode(&bytes, &path)?.filter(|head| head.owner == shared.options.owner)
             }
         };
-        Ok(Self { path, file, file_bytes, head })
+        Ok(Self { path, disk: Arc::clone(&shared.disk), file_bytes, head })
     }
 }

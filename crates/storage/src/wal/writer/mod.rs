@@ -16,7 +16,7 @@ use bytes::Bytes;
 use super::hard::{Hard, Manifest};
 use super::index::{Event, Point, PointRule, Written};
 use super::record::{self, Frame, HEADER_BYTES, Header, Kind};
-use super::segment::Segment;
+use super::segment::{OpenSegment, Segment};
 use super::shared::Shared;
 use super::types::{next_after, outcome};
 use super::{ENTRY_BYTES_MAX, EntryId, Payload};
@@ -34,7 +34,7 @@ pub(super) const SEAL_BYTES: u64 = HEADER_BYTES as u64;
 
 /// The end of the log, where the writer continues.
 pub(super) struct Position {
-    pub(super) segment: Arc<Segment>,
+    pub(super) segment: OpenSegment,
     /// The offset of the next record in the segment. The buffer goes there.
     pub(super) offset: u64,
     /// Whether the last record of the segment is a seal.

@@ -151,13 +151,13 @@ impl Writer {
             is_filled,
         };
         let (last_before, is_filled) = (self.at.last, is_filled.into());
-        self.at.segment = Arc::new(Segment { number, bytes, last_before, is_filled, path, file });
+        self.at.segment = Segment { number, bytes, last_before, is_filled, path }.with_file(file);
         (self.at.offset, self.at.is_sealed) = (0, false);
         self.buffer.extend_from_slice(&head.encode());
         self.frame = Frame::new(self.shared.options.owner, number);
         self.shared.reserve.set_wanted(bytes.min(self.shared.options.segment_bytes_first));
         self.shared.refill_reserve();
-        self.events.push(Event::Segment(Arc::clone(&self.at.segment)));
+        self.events.push(Event::Segment(Arc::clone(&self.at.segment.listed)));
         self.points.demand();
         self.repeat();
     }
