@@ -55,6 +55,7 @@ impl Queue {
 
     fn fire_wait_end(&mut self, session: SessionId, reply: Reply, work: &mut Work) {
         work.spend(1);
+        self.spend_wait_end(session, 0, work);
         self.end_wait(session);
         // If the connection's incarnation has ended, there may be no client to answer.
         if self.is_answered(session) {

@@ -14,6 +14,7 @@
 //! Tubes in a pool or with a rate limit are served by `shaping`.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::time::Duration;
 
 use super::deadline::warning_time;
@@ -26,6 +27,9 @@ use crate::state::{
     BlockedBy, Contended, Continuation, Job, JobState, JobTime, Queue, ReadySince, Timer, Waiter,
     firsts_of_incarnations, tally,
 };
+
+/// The sequences of all waiters.
+const ALL_WAITS: Range<u64> = 0..u64::MAX;
 
 impl Queue {
     /// Updates the set of contended tubes, and schedules an update of the `expire` timer. Must
@@ -128,12 +132,14 @@ impl Queue {
 
     pub(super) fn longest_in(&self, contended: &Contended) -> Option<Waiter> {
         let mut longest: Option<Waiter> = None;
-        for (since, tube) in &contended.0 {
-            if longest.is_some_and(|waiter| waiter.sequence <= *since) {
-                break;
+        for tubes in contended.by_incarnation(|first| self.skipped_with(first) != ALL_WAITS) {
+            for (first, tube) in tubes {
+                if longest.is_some_and(|waiter| waiter.sequence <= first.sequence) {
+                    break;
+                }
+                let heard = self.first_heard(&self.tube(*tube).waiters, *first);
+                longest = longest.into_iter().chain(heard).min_by_key(|waiter| waiter.sequence);
             }
-            let first = self.first_heard_in(&self.tube(*tube).waiters);
-            longest = [longest, first].into_iter().flatten().min_by_key(|waiter| waiter.sequence);
         }
         longest
     }
@@ -159,12 +165,7 @@ impl Queue {
     /// The longest waiter of one incarnation that is not skipped. `first` is that incarnation's
     /// longest waiter, skipped or not.
     fn first_heard(&self, waiters: &BTreeSet<Waiter>, first: Waiter) -> Option<Waiter> {
-        let persisted =
-            self.members.get(&first.member).expect("a waiter's member is known").persisted;
-        if !persisted.is_alive(first.incarnation) {
-            return None;
-        }
-        let passed_over = persisted.responsiveness.passed_over();
+        let passed_over = self.skipped_with(first);
         if !passed_over.contains(&first.sequence) {
             return Some(first);
         }
@@ -173,11 +174,27 @@ impl Queue {
         waiters.range(behind..).next().copied().filter(|waiter| waiter.is_of_incarnation_of(first))
     }
 
+    /// The sequences that are skipped in the incarnation of `waiter`.
+    fn skipped_with(&self, waiter: Waiter) -> Range<u64> {
+        let member = self.members.get(&waiter.member).expect("a waiter's member is known");
+        match member.persisted.is_alive(waiter.incarnation) {
+            true => member.persisted.responsiveness.passed_over(),
+            false => ALL_WAITS,
+        }
+    }
+
+    /// Charges the end of a session's wait, which visits each tube that it watches, and delivers `body_bytes`.
+    pub(super) fn spend_wait_end(&self, id: SessionId, body_bytes: u64, work: &mut Work) {
+        let is_charged = self.level >= Level::WATCHES_COST_WORK;
+        let watches = if is_charged { self.session(id).persisted.watched.len() } else { 0 };
+        work.spend_delivery(body_bytes, watches as u64);
+    }
+
     /// Reserves a job for a waiter, and ends its wait.
     pub(super) fn hand_over(&mut self, job: JobId, waiter: SessionId, work: &mut Work) {
         self.end_wait(waiter);
         let outcome = self.deliver(job, waiter);
-        work.spend_body(self.job(job).body.length());
+        self.spend_wait_end(waiter, self.job(job).body.length(), work);
         work.outcomes.push((waiter, outcome));
     }
 

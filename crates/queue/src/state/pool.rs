@@ -80,9 +80,7 @@ impl Shaped {
 
     /// Takes a tube out of all indexes, and out of its pool.
     pub(crate) fn remove(&mut self, plain: &mut Contended, id: TubeId, tube: &mut Tube) {
-        if let Some(since) = tube.contended.take() {
-            self.contended_of(plain, tube).0.remove(&(since, id));
-        }
+        self.contended_of(plain, tube).remove(id, tube);
         let Some(shaping) = &mut tube.shaping else { return };
         let Some(own) = shaping.pool.take() else { return };
         let pool = self.pool_mut(own);
@@ -109,7 +107,7 @@ impl Shaped {
 
     /// True if no shaped tube can have a job for a waiter.
     pub(crate) fn is_idle(&self) -> bool {
-        self.contended_pools.is_empty() && self.contended.0.is_empty()
+        self.contended_pools.is_empty() && self.contended.is_empty()
     }
 
     fn contended_of<'a>(&'a mut self, plain: &'a mut Contended, tube: &Tube) -> &'a mut Contended {
@@ -122,7 +120,7 @@ impl Shaped {
 
     fn look_at_pool(&mut self, own: TubeId) {
         let pool = &self.pools[&own];
-        let has_waiters = !(pool.waiters.is_empty() && pool.contended.0.is_empty());
+        let has_waiters = !(pool.waiters.is_empty() && pool.contended.is_empty());
         match has_waiters && pool.is_open() && pool.line.first().is_some() {
             true => self.contended_pools.insert(own),
             false => self.contended_pools.remove(&own),

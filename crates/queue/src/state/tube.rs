@@ -49,8 +49,8 @@ pub(crate) struct Tube {
     pub(crate) watching: u64,
     /// Sessions that wait for a job from it, those of incarnations that are over among them.
     pub(crate) waiters: BTreeSet<Waiter>,
-    /// Its place among the contended tubes.
-    pub(crate) contended: Option<u64>,
+    /// Its places among the contended tubes.
+    pub(crate) contended: Box<[Waiter]>,
     /// The rules that are in force for it.
     pub(crate) rules: Option<Arc<TubeRules>>,
     /// When its next ready job is too old.
@@ -92,7 +92,7 @@ impl Tube {
             using: 0,
             watching: 0,
             waiters: BTreeSet::new(),
-            contended: None,
+            contended: Box::default(),
             rules: None,
             expires_at: None,
             shaping: None,
@@ -210,11 +210,6 @@ impl Waiter {
         SessionId { member, incarnation, connection }
     }
 
-    /// The least sequence among waiters of one tube.
-    fn least_sequence(waiters: &BTreeSet<Self>) -> Option<u64> {
-        firsts_of_incarnations(waiters).map(|first| first.sequence).min()
-    }
-
     /// Behind all of its incarnation.
     fn last_of_incarnation(self) -> Self {
         Self { sequence: u64::MAX, connection: ConnectionNumber(u64::MAX), ..self }
@@ -225,26 +220,45 @@ impl Waiter {
     }
 }
 
-/// The tubes that hand out jobs and have both ready jobs and waiters, each by the least sequence
-/// of its waiters. Those who are passed over count, so that it does not change when a member falls
-/// silent: the longest wait in a tube may be shorter than its place here says, and never longer.
+/// The tubes that hand out jobs and have both ready jobs and waiters, each under its first waiter of
+/// every incarnation. So the tubes of a silent member are passed over in one step, and nothing here
+/// changes when it falls silent.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Contended(pub(crate) BTreeSet<(u64, TubeId)>);
+pub(crate) struct Contended(BTreeSet<(Waiter, TubeId)>);
 
 impl Contended {
     /// The tube, its ready jobs, its waiters or its pause may have changed.
     pub(crate) fn look(&mut self, id: TubeId, tube: &mut Tube) {
         let is_contended =
             !tube.waiters.is_empty() && tube.hands_out() && tube.first(Order::Ready).is_some();
-        let since = if is_contended { Waiter::least_sequence(&tube.waiters) } else { None };
-        if since == tube.contended {
-            return;
+        if !is_contended {
+            self.remove(id, tube);
+        } else if !firsts_of_incarnations(&tube.waiters).eq(&tube.contended) {
+            self.remove(id, tube);
+            tube.contended = firsts_of_incarnations(&tube.waiters).copied().collect();
+            self.0.extend(tube.contended.iter().map(|first| (*first, id)));
         }
-        if let Some(earlier) = tube.contended {
-            self.0.remove(&(earlier, id));
+    }
+
+    pub(crate) fn remove(&mut self, id: TubeId, tube: &mut Tube) {
+        for first in std::mem::take(&mut tube.contended) {
+            self.0.remove(&(first, id));
         }
-        self.0.extend(since.map(|since| (since, id)));
-        tube.contended = since;
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// The tubes of each incarnation for which `is_wanted` holds, in the order of its first waiters in them.
+    pub(crate) fn by_incarnation(
+        &self,
+        is_wanted: impl Fn(Waiter) -> bool,
+    ) -> impl Iterator<Item = impl Iterator<Item = &(Waiter, TubeId)>> {
+        let end = |&(first, tube): &(Waiter, TubeId)| (first.last_of_incarnation(), tube);
+        std::iter::successors(self.0.first(), move |start| self.0.range(end(start)..).next())
+            .filter(move |(first, _)| is_wanted(*first))
+            .map(move |start| self.0.range(*start..end(start)))
     }
 }
 

@@ -17,7 +17,10 @@ pub const HANDED_OUT_BYTES_MAX: u64 = 4 << 20;
 /// A delivered body costs one extra move per this many bytes.
 const MOVE_BYTES: u64 = HANDED_OUT_BYTES_MAX / WORK_QUOTA_JOBS as u64;
 
-/// The most moves that one body costs. It is less than half of the quota, so that a timer which
+/// The end of a wait costs one extra move per this many watched tubes.
+const MOVE_WATCHES: u64 = 16;
+
+/// The most moves that one delivery costs. It is less than half of the quota, so that a timer which
 /// delivers a large body still leaves a move for continuations.
 const BODY_MOVES_MAX: u64 = WORK_QUOTA_JOBS as u64 / 2 - 1;
 
@@ -36,9 +39,9 @@ impl Work {
         self.moves_left = self.moves_left.saturating_sub(moves);
     }
 
-    /// Charges the delivery of a body of this size.
-    pub(crate) fn spend_body(&mut self, bytes: u64) {
-        let moves = (bytes / MOVE_BYTES).min(BODY_MOVES_MAX);
+    /// Charges the delivery of a body of this size, to a waiter that leaves the wait queues of this many tubes.
+    pub(crate) fn spend_delivery(&mut self, bytes: u64, watches: u64) {
+        let moves = (bytes / MOVE_BYTES + watches / MOVE_WATCHES).min(BODY_MOVES_MAX);
         self.spend(u32::try_from(moves).expect("it is less than the quota"));
     }
 

@@ -63,6 +63,25 @@ fn jobs_of_a_dead_member_go_back_in_order_of_reservation() {
     );
 }
 
+#[test]
+fn waiters_with_many_watches_are_served_over_several_entries_from_the_fifth_level_on() {
+    for (level, served) in [(4, 4), (5, 2)] {
+        let mut player = Player::new();
+        player.play(&format!("! level {level}"));
+        for worker in 2..6 {
+            player.line("1 put 0 1000 60 a");
+            for tube in 0..32 {
+                player.line(&format!("{worker} watch t{tube}"));
+            }
+            player.line(&format!("{worker} reserve"));
+        }
+        player.ask_with_quota(6, 1, "kick 4");
+        assert_eq!(player.queue.counters().current_jobs_reserved, served, "level {level}");
+        player.line("+1");
+        assert_eq!(player.queue.counters().current_jobs_reserved, 4, "level {level}");
+    }
+}
+
 /// Jobs that are held by connection 1, reserved in this order, the later the sooner due.
 const MANY: u64 = 60;
 
