@@ -90,6 +90,8 @@ pub(super) struct Trunk {
     pub(super) output: Mutex<Output>,
     /// Wakes the task that writes: there is unsent output, or sessions wait for room.
     pub(super) writer: Notify,
+    /// Ends the rest between two idle pings: a session has sent a frame.
+    pub(super) activity: Notify,
     pub(super) channels: Mutex<Channels>,
     /// How many sessions it carries.
     pub(super) sessions: AtomicUsize,

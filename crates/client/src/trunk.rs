@@ -74,6 +74,7 @@ impl Trunk {
             stream,
             output: Mutex::default(),
             writer: Notify::new(),
+            activity: Notify::new(),
             channels: Mutex::default(),
             sessions: AtomicUsize::new(0),
             asking: AtomicUsize::new(0),
@@ -193,6 +194,9 @@ impl Trunk {
 
     /// Appends a frame to the output; [`Self::flush`] sends it.
     pub(super) fn push(&self, frame: &ClientFrame) {
+        if !matches!(frame, ClientFrame::Ping(_)) {
+            self.activity.notify_one();
+        }
         let mut output = self.output.lock();
         output.is_lazy = false;
         frame.encode(&mut output.buffer);

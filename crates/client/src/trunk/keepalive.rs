@@ -8,6 +8,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use beanpole_protocol::trunk::ClientFrame;
+use beanpole_system::clock::since_boot;
 use tokio::time::sleep;
 
 use crate::state::{Members, Trunk};
@@ -33,7 +34,7 @@ impl Trunk {
         let rounds = u32::try_from(rounds).unwrap_or(u32::MAX).max(ROUNDS_PER_LIMIT);
         let pause = (limit / rounds).max(Duration::from_millis(1));
         let (mut asked, mut answered, mut unanswered, mut seen) = (0, 0, 0_u32, 0);
-        let mut since_ping = Duration::ZERO;
+        let mut pinged_at = since_boot();
         loop {
             let pieces = self.pieces.load(Ordering::Relaxed);
             if std::mem::replace(&mut seen, pieces) != pieces {
@@ -50,16 +51,32 @@ impl Trunk {
                     return;
                 }
             }
-            since_ping += pause;
-            let is_due = since_ping + pause > self.idle_interval(members);
             // Also when the last one was not answered: a busy member drops pings.
-            if is_due || unanswered > 0 || self.has_cause_for_concern(members) {
-                (asked, unanswered, since_ping) = (asked + 1, unanswered + 1, Duration::ZERO);
+            if unanswered > 0 || self.rest(members, pinged_at, pause).await {
+                (asked, unanswered, pinged_at) = (asked + 1, unanswered + 1, since_boot());
                 self.push(&ClientFrame::Ping(asked));
                 self.flush();
             }
             sleep(pause).await;
         }
+    }
+
+    /// Waits until a ping may be needed, and returns whether it is. An idle client would otherwise wake up for each round
+    /// of each trunk, which is most of its CPU time.
+    async fn rest(&self, members: &Members, pinged_at: Duration, round: Duration) -> bool {
+        let mut view = members.view.subscribe();
+        let left = (pinged_at + self.idle_interval(members)).saturating_sub(since_boot());
+        if left < round || self.has_cause_for_concern(members) {
+            return true;
+        }
+        tokio::select! {
+            biased;
+            () = sleep(left) => return true,
+            // Most commands are answered by then, and need no ping.
+            () = self.activity.notified() => sleep(round / 2).await,
+            _ = view.changed() => {}
+        }
+        self.has_cause_for_concern(members)
     }
 
     /// The longest time between two pings. A failed member must be noticed well within the lease.
