@@ -27,6 +27,8 @@ pub fn start(verbosity: u8, format: LogFormat) {
         LogFormat::Text => subscriber.with(lines.with_ansi(false)).init(),
         LogFormat::Json => subscriber.with(lines.json()).init(),
     }
+    // Its thread must exist before others use up a limit of threads, and before the hook needs it.
+    stderr::lines();
     panic::set_hook(Box::new(tell_of_panic));
 }
 

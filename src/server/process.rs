@@ -102,6 +102,8 @@ impl ServerSignals {
         declared: Option<Declared>,
     ) -> io::Result<Self> {
         reload::start(config.tls.as_ref().map(|config| &config.tls), config.names.as_ref(), added)?;
+        // Under `ulimit -f`, a write then fails with an error that names its file, instead of killing the process.
+        Signals::new(&[SignalKind::from_raw(rustix::process::Signal::XFSZ.as_raw())])?;
         let (stop, delay) = match declared {
             Some(it) => (
                 it.stop,

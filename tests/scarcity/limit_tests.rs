@@ -1,4 +1,5 @@
-//! Limits of `ulimit` on the address space, the data and the threads: the server stays within each.
+//! Limits of `ulimit` on the address space, the data, the threads and files: the server stays within each, or says why
+//! it cannot.
 
 use std::fs::{self, File, Permissions};
 use std::os::unix::fs::PermissionsExt;
@@ -53,6 +54,39 @@ fn a_backlog_may_be_larger_than_the_limit_of_the_address_space_or_the_data() {
 }
 
 #[test]
+fn a_limit_of_the_file_size_is_reported() {
+    let program = Target::Beanpole.program().expect("it was built");
+    let dir = tempfile::tempdir().expect("a temporary directory can be made");
+    let (mut server, mut client) =
+        start(&mut Command::new("prlimit"), "--fsize=10000000", program.as_ref(), dir.path());
+    assert!((0..1000).any(|_| client.put("0 0 60", &BODY).is_err()), "no file grew that large");
+    let status = server.wait_for_end(PATIENCE).expect("it ends");
+    let log = fs::read_to_string(dir.path().join("log")).expect("it is text");
+    assert!(log.contains("File too large"), "{status}\n{log}");
+}
+
+#[test]
+fn a_log_may_have_more_segments_than_the_limit_of_open_files() {
+    const FILES: usize = 64;
+    let program = Target::Beanpole.program().expect("it was built");
+    let dir = tempfile::tempdir().expect("a temporary directory can be made");
+    let start = || {
+        let mut prlimit = Command::new("prlimit");
+        prlimit.env("BEANPOLE_SEGMENT_SIZE_MAX", "1M").env("BEANPOLE_MEMORY", "1G");
+        start(&mut prlimit, &format!("--nofile={FILES}"), program.as_ref(), dir.path())
+    };
+    let (server, mut client) = start();
+    let jobs = (FILES << 20) / BODY.len();
+    put(&mut client, jobs, dir.path());
+    drop(server);
+    assert!(fs::read_dir(dir.path().join("data/wal")).expect("it exists").count() > FILES);
+    let (_server, mut client) = start();
+    for id in [1, jobs] {
+        client.expect_prefix(&format!("peek {id}"), "FOUND ");
+    }
+}
+
+#[test]
 fn threads_for_overlapping_writes_leave_room_for_the_others() {
     if !geteuid().is_root() {
         return left_out("a limit of threads: only root can become another user");
@@ -64,7 +98,16 @@ fn threads_for_overlapping_writes_leave_room_for_the_others() {
     let built = Target::Beanpole.program().expect("it was built");
     let copied = Command::new("cp").arg(built).arg(&program).status();
     assert!(copied.is_ok_and(|status| status.success()));
-    for threads in [8, 16] {
+    for threads in [3, 4] {
+        let mut prlimit = Command::new("prlimit");
+        prlimit.uid(USER_ID).gid(USER_ID).arg(format!("--nproc={threads}")).arg(&program);
+        prlimit.args(["-l", "127.0.0.1", "-p", "0", "-b"]).arg(dir.path().join("data"));
+        let log = File::create(dir.path().join("log")).expect("the directory is writable");
+        let status = Process::logging(&mut prlimit, log).expect("it starts").wait_for_end(PATIENCE);
+        // A supervisor retries this code, but not that of a bad directory.
+        assert_eq!(status.and_then(|it| it.code()), Some(1), "{threads} threads");
+    }
+    for threads in [5, 8, 16] {
         let mut prlimit = Command::new("prlimit");
         prlimit.uid(USER_ID).gid(USER_ID);
         let (mut server, mut client) =

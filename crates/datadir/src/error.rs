@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use beanpole_queue::RestoreError;
 use beanpole_storage::error::{Fault, StorageError};
+use beanpole_system::disk::is_shortage;
 
 use crate::codec::DecodeError;
 
@@ -71,6 +72,17 @@ impl OpenError {
         match fault {
             Fault::Missing => true,
             Fault::Io { source, .. } => source.kind() == ErrorKind::NotFound,
+            _ => false,
+        }
+    }
+
+    /// True if the process lacks threads, descriptors or memory: the directory is fine, and a later start may succeed.
+    pub fn is_for_resources(&self) -> bool {
+        match self {
+            Self::Thread(_) => true,
+            Self::Storage(StorageError { fault: Fault::Io { source, .. }, .. }) => {
+                is_shortage(source)
+            }
             _ => false,
         }
     }

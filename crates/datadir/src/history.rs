@@ -7,6 +7,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 
 use beanpole_system::disk::Disk;
+use beanpole_system::worker::check_threads_left;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -53,6 +54,9 @@ pub struct CheckpointMade {
     pub millis: Option<u64>,
 }
 
+/// sled starts up to seven threads, and hangs if it gets none. Name lookups need another.
+const THREADS_MIN: usize = 8;
+
 /// The history of a data directory. Empty if its database does not work.
 pub struct History {
     dir: PathBuf,
@@ -78,6 +82,10 @@ impl History {
         let Some(dir) = disk.machine_path(dir) else {
             return Self { dir: dir.to_path_buf(), database: None };
         };
+        if let Err(error) = check_threads_left(THREADS_MIN) {
+            tracing::warn!(%error, "the limit of threads is too low to keep a history of starts: raise it");
+            return Self { dir, database: None };
+        }
         let open = || {
             let database = guarded(|| Ok(config(&dir).open()?))?;
             guarded(|| push(&database, STARTS, start.incarnation, start))?;
@@ -172,6 +180,7 @@ fn guarded<T>(call: impl FnOnce() -> Result<T, HistoryError>) -> Result<T, Histo
 mod tests {
     use super::*;
     use beanpole_system::disk::RealDisk;
+    use beanpole_system::worker::check_threads_left;
 
     fn start(incarnation: u64) -> Start {
         Start { incarnation, at: 70, checkpoint: None, torn_bytes: 0, stopped_at: None }

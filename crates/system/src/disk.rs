@@ -207,6 +207,13 @@ pub fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
 }
 
+/// Whether an error means that the process lacks threads, descriptors or memory, so that it may succeed later.
+pub fn is_shortage(error: &io::Error) -> bool {
+    use rustix::io::Errno;
+    let errno = Errno::from_io_error(error);
+    matches!(errno, Some(Errno::AGAIN | Errno::MFILE | Errno::NFILE | Errno::NOMEM))
+}
+
 /// Creates the file `name` in `dir` with `contents`, or replaces it atomically. It is durable when
 /// this returns. Larger files are written by [`DraftFile`](crate::draft::DraftFile).
 ///
