@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
+use openraft::errors::{ChangeMembershipError, ClientWriteError, LearnerNotFound, RaftError};
 use openraft::{BasicNode, ChangeMembers, Membership, Precondition};
 use tokio::sync::MutexGuard;
 
@@ -210,8 +210,11 @@ impl Cluster {
         let sets = sets.last().into_iter().chain([voters]).cloned().collect();
         let nodes: BTreeMap<u64, BasicNode> =
             current.nodes().map(|(member, node)| (*member, node.clone())).collect();
-        // A voter without an address is an error, which `change_membership` reports.
-        let Ok(joint) = Membership::new(sets, nodes) else { return Ok(()) };
+        let joint = Membership::new(sets, nodes).map_err(|error| {
+            let missing = LearnerNotFound { node_id: error.node_id };
+            let refusal = ChangeMembershipError::LearnerNotFound(missing);
+            RaftError::APIError(ClientWriteError::ChangeMembershipError(refusal))
+        })?;
         let is_current =
             Precondition::LastMembershipLogId { last_membership_log_id: *current.log_id() };
         self.raft.append_membership(joint, Payload::Blank, [is_current]).await.map(drop)
