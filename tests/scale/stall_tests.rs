@@ -1,7 +1,8 @@
 //! What the largest job, the most schedules, the largest CRL and a large fleet cost everybody else. The limits are for
 //! a release build on a quiet machine.
 
-use std::io::Write;
+use std::io::{self, Read, Write};
+use std::net::TcpStream;
 use std::thread::sleep;
 use std::time::Duration;
 
@@ -11,13 +12,13 @@ use super::measure::{self, STEP_LIMIT};
 use super::scenario::has_jobs;
 use crate::stalls::crl_tests::server_with_large_crl;
 use crate::support::{
-    Agent, Client, Cluster, ClusterOptions, alone, cluster_of, cluster_options,
-    number_from_environment, tube_command,
+    Agent, Client, Cluster, ClusterOptions, PATIENCE, alone, cluster_of, cluster_options, now,
+    number_from_environment, tube_command, wait_until,
 };
 
 /// Prints a row of figures. The output of `eprintln!` is hidden if the test passes.
 pub(super) fn report(row: &str) {
-    writeln!(std::io::stderr(), "\n| {row} |").expect("stderr is open");
+    writeln!(io::stderr(), "\n| {row} |").expect("stderr is open");
 }
 
 /// Sends commands at once, and requires that their replies start with these words, in turn.
@@ -68,6 +69,8 @@ fn the_largest_job_causes_no_election() {
             assert!(client.reply(STEP_LIMIT).expect("it answers").starts_with(b"INSERTED "));
         }
     });
+    // The leader also hashes the body of this one.
+    pipeline(&mut cluster.client(leader), &format!("key k\r\n{put}"), 2, &["KEYED", "INSERTED"]);
     let elections = term(&cluster) - before;
     report(&format!("6 puts of 64 MiB | {elections} elections | longest stall {stall:.1?}"));
     assert_eq!(elections, 0, "{}", cluster.logs());
@@ -104,6 +107,80 @@ fn a_worker_that_watches_many_tubes_causes_no_election() {
     ));
     assert_eq!(elections, 0, "{}", cluster.logs());
     assert!(stall < Duration::from_millis(200), "half of the election timeout");
+    returns_to_many_slow_entries(&mut cluster, &mut client, (leader + 1) % 3);
+}
+
+/// Each reserve of `worker` is an entry of its own, and `follower` gets all of them at once.
+fn returns_to_many_slow_entries(cluster: &mut Cluster, worker: &mut Client, follower: usize) {
+    const ENTRIES: u64 = 200;
+    pipeline(worker, &"put 0 0 600 1\r\nx\r\n".repeat(ENTRIES as usize), ENTRIES, &["INSERTED"]);
+    cluster.freeze(follower);
+    (0..ENTRIES).for_each(|_| pipeline(worker, "reserve\r\n", 1, &["RESERVED"]));
+    let applied = |cluster: &Cluster, member| Some(cluster.status(member).ok()?.applied?.index);
+    let last = applied(cluster, (follower + 1) % 3).expect("it answers");
+    cluster.thaw(follower);
+    // It holds back its replies to clients until it has caught up, but not those to operators.
+    let mut stall = Duration::ZERO;
+    wait_until("the follower has caught up", PATIENCE, || {
+        let asked = now();
+        let index = applied(cluster, follower);
+        stall = stall.max(now() - asked);
+        index >= Some(last)
+    });
+    report(&format!("A follower catches up with {ENTRIES} of them | longest stall {stall:.1?}"));
+    assert!(stall < Duration::from_millis(200), "half of the election timeout");
+}
+
+#[test]
+#[ignore = "long: .ci/run stalls"]
+fn workers_of_a_frozen_member_do_not_slow_down_other_tubes() {
+    const TUBES: u64 = 2000;
+    const PUT: &str = "put 0 0 600 1\r\nx\r\n";
+    let _alone = alone();
+    let mut cluster = cluster_of(3);
+    let leader = cluster.leader();
+    let follower = (leader + 1) % 3;
+    run(&mut tube_command(&cluster.data(leader), &["set", "t*", "rate=100/s"]))
+        .expect("it is valid");
+    let [mut producer, mut worker] = [leader, follower].map(|member| cluster.client(member));
+    let watches: String = (0..TUBES).map(|it| format!("watch t{it}\r\n")).collect();
+    pipeline(&mut worker, &(watches + "reserve\r\n"), TUBES, &["WATCHING"]);
+    let is_waiting = |client: &mut Client| {
+        client.expect_prefix("stats-tube t0", "OK").contains("current-waiting: 1")
+    };
+    wait_until("the worker waits", PATIENCE, || is_waiting(&mut producer));
+    cluster.freeze(follower);
+    // The freeze outlasts `silent_after_ms`.
+    sleep(Duration::from_secs(3));
+    let puts: String = (0..TUBES).map(|it| format!("use t{it}\r\n{PUT}")).collect();
+    pipeline(&mut producer, &(puts + "use other\r\n"), 2 * TUBES + 1, &["USING", "INSERTED"]);
+    assert!(has_jobs(&mut producer, "stats", "reserved", 0), "the worker was not skipped");
+    let before = measure::process(cluster.pid(leader)).cpu;
+    pipeline(&mut producer, &PUT.repeat(3000), 3000, &["INSERTED"]);
+    let cpu = measure::process(cluster.pid(leader)).cpu - before;
+    report(&format!("3000 puts beside {TUBES} tubes of a skipped worker | {cpu:.1?} of CPU"));
+    assert!(cpu < Duration::from_millis(200));
+}
+
+#[test]
+#[ignore = "long: .ci/run stalls"]
+fn a_flood_of_commands_that_need_no_log_entry_stalls_nobody() {
+    const LINES: usize = 4_000_000;
+    let _alone = alone();
+    let cluster = cluster_of(1);
+    let flood = TcpStream::connect(cluster.address(0)).expect("the member listens");
+    flood.set_read_timeout(Some(PATIENCE)).expect("the socket is open");
+    let (lines, reply_bytes) =
+        ("?\r\n".repeat(LINES), (LINES * "UNKNOWN_COMMAND\r\n".len()) as u64);
+    let stall = longest_stall(&cluster, &[0], &mut || {
+        std::thread::scope(|scope| {
+            scope.spawn(|| (&flood).write_all(lines.as_bytes()).expect("the member reads"));
+            let read = io::copy(&mut (&flood).take(reply_bytes), &mut io::sink());
+            assert_eq!(read.expect("the member answers"), reply_bytes);
+        });
+    });
+    report(&format!("A flood of {LINES} unknown commands | longest stall {stall:.1?}"));
+    assert!(stall < Duration::from_millis(100));
 }
 
 #[test]

@@ -40,6 +40,8 @@ pub async fn answer_all(
         if !is_whole {
             return Ok(());
         }
+        // Pipelined requests would otherwise keep the thread from Raft.
+        tokio::task::yield_now().await;
     }
 }
 

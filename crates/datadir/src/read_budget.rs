@@ -5,14 +5,15 @@
 
 use std::time::Duration;
 
+use beanpole_system::busy_time::BusyTime;
+
 /// Readers pause when reads have taken this much longer than the time between them.
 const READING_MAX: Duration = Duration::from_millis(10);
 
-/// A leaky bucket of the time spent in reads.
+/// The time spent in reads.
 #[derive(Debug, Default)]
 pub(crate) struct ReadBudget {
-    used: Duration,
-    last_ended: Duration,
+    reading: BusyTime,
     /// Lasts until [`Self::renew`], so that all who ask in between get the same answer.
     is_spent: bool,
 }
@@ -20,9 +21,8 @@ pub(crate) struct ReadBudget {
 impl ReadBudget {
     /// Charges a read with these boot times.
     pub(crate) fn charge(&mut self, began: Duration, ended: Duration) {
-        let gap = began.saturating_sub(std::mem::replace(&mut self.last_ended, ended));
-        self.used = self.used.saturating_sub(gap) + ended.saturating_sub(began);
-        self.is_spent |= self.used >= READING_MAX;
+        self.reading.charge(began, ended);
+        self.is_spent |= self.reading.used() >= READING_MAX;
     }
 
     pub(crate) fn is_spent(&self) -> bool {
@@ -30,7 +30,7 @@ impl ReadBudget {
     }
 
     pub(crate) fn renew(&mut self) {
-        (self.used, self.is_spent) = (Duration::ZERO, false);
+        *self = Self::default();
     }
 }
 

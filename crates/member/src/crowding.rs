@@ -81,9 +81,10 @@ impl Crowding {
         state.lockout.get_or_insert(Lockout { first: tick, last: tick }).last = tick;
     }
 
-    /// True if a leader has to restart the leases of all sessions now. It need not know about the followers: a client
-    /// that can reach the leader resumes its sessions there.
-    pub fn take_lease_restart(&self) -> bool {
+    /// Calls `restart` if a leader has to restart the leases of all sessions now, and returns whether that has succeeded.
+    /// Otherwise the restart stays due. The leader need not know about the followers: a client that can reach it resumes
+    /// its sessions there.
+    pub fn restart_leases_if_due(&self, restart: impl FnOnce() -> bool) -> bool {
         let mut state = self.0.lock();
         let is_due = state.lockout.is_some_and(|Lockout { first, last }| {
             last > state.restarted_at
@@ -91,10 +92,11 @@ impl Crowding {
                 && (state.restarted_at < first
                     || state.tick >= state.restarted_at + ticks(RESTART_INTERVAL))
         });
-        if is_due {
+        let is_done = is_due && restart();
+        if is_done {
             state.restarted_at = state.tick;
         }
-        is_due
+        is_done
     }
 }
 
@@ -111,7 +113,7 @@ mod tests {
             if locks_out {
                 crowding.note_locked_out();
             }
-            crowding.take_lease_restart()
+            crowding.restart_leases_if_due(|| true)
         };
         range.filter(restarts).count()
     }
@@ -140,6 +142,14 @@ mod tests {
         assert_eq!(restarts(&crowding, 1000..end, true), 240);
         restarts(&crowding, end..end + 1, true);
         assert_eq!(restarts(&crowding, end + 1..2 * end, true), 0);
+    }
+
+    #[test]
+    fn a_restart_that_a_full_inbox_has_refused_stays_due() {
+        let crowding = Crowding::default();
+        crowding.tick(1, Duration::ZERO, false);
+        assert!(!crowding.restart_leases_if_due(|| false));
+        assert_eq!(restarts(&crowding, 2..100, false), 1);
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! The interface through which the log answers clients. The server implements it.
 
+use std::pin::Pin;
 use std::sync::Arc;
 
 use beanpole_queue::{ConnectionNumber, CredentialBook, LogicalTime, Outcome, Queue};
@@ -37,4 +38,9 @@ pub trait SessionHost: Send + Sync {
     /// Close all connections without a reply: this member may no longer answer clients, or has
     /// skipped the outcomes of their ops.
     fn close_all(&self);
+    /// Completes when each connection that has input now, or was closed, has had its turn.
+    fn connections_served(&self) -> Pin<Box<dyn Future<Output = ()> + Send + '_>> {
+        // The runtime polls all sockets before a task that has yielded continues.
+        Box::pin(tokio::task::yield_now())
+    }
 }

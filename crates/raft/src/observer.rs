@@ -20,9 +20,6 @@ use beanpole_system::histogram::{Histogram, JOB_TIMES};
 /// Ops or reads that have taken this long let other tasks run. One can visit every tube, so their number is no bound.
 pub(super) const STEP_LIMIT: Duration = Duration::from_millis(10);
 
-/// The clock is read after this many ops, because an ordinary op costs little more than that.
-const TIMED_OPS: u32 = 4;
-
 /// How long jobs have taken. What a start applies again does not count.
 pub(super) struct JobTimes {
     pub(super) waited: Histogram,
@@ -53,10 +50,10 @@ pub(super) struct Sessions<'a> {
     pub(super) body_bytes: u64,
     /// The other members with outcomes.
     pub(super) others: Vec<MemberId>,
-    /// The number of ops in this step.
-    pub(super) ops: u32,
-    /// The boot time after its first [`TIMED_OPS`].
-    pub(super) began: Option<Duration>,
+    /// Whether this step has applied an op. The first one always goes, so that each step makes progress.
+    pub(super) has_applied: bool,
+    /// The boot time at which this step began.
+    pub(super) began: Duration,
 }
 
 impl Sessions<'_> {
@@ -73,9 +70,8 @@ impl Observer for Sessions<'_> {
     }
 
     fn is_out_of_time(&mut self) -> bool {
-        self.ops += 1;
-        let now = self.ops.is_multiple_of(TIMED_OPS).then(since_boot);
-        now.is_some_and(|now| now.saturating_sub(*self.began.get_or_insert(now)) >= STEP_LIMIT)
+        std::mem::replace(&mut self.has_applied, true)
+            && since_boot().saturating_sub(self.began) >= STEP_LIMIT
     }
 
     fn time(&mut self, time: JobTime) {

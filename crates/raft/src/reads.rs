@@ -72,9 +72,8 @@ impl Lane {
     async fn run(&self, read_index: &ReadIndex, outbox: &Outbox, replica: &Replica) {
         loop {
             self.woken.notified().await;
-            // The runtime polls all sockets before a task that has yielded continues. So
-            // connections that were closed before the read have pushed their ends by then.
-            tokio::task::yield_now().await;
+            // Connections that were closed before the read have pushed their ends after this.
+            replica.host.connections_served().await;
             let (waiting, scope) = std::mem::take(&mut *self.waiting.lock());
             if waiting.is_empty() {
                 continue;

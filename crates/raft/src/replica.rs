@@ -31,6 +31,7 @@ use beanpole_queue::{
     Action, Batch, ConnectionNumber, Incarnation, LogicalTime, MemberId, Op, OperatorAction, Part,
     Queue,
 };
+use beanpole_system::busy_time::BusyTime;
 use beanpole_system::clock::since_boot;
 use beanpole_system::histogram::HistogramFigures;
 use beanpole_system::memory::Memory;
@@ -62,7 +63,7 @@ pub(super) struct Replica {
     clock: Arc<LogicalClock>,
     pub(super) log: LogStore,
     outbox: Arc<Outbox>,
-    host: Arc<dyn SessionHost>,
+    pub(super) host: Arc<dyn SessionHost>,
     state: Arc<SharedState>,
     /// When the next timer is due, nanoseconds of logical time.
     deadline: AtomicU64,
@@ -72,6 +73,8 @@ pub(super) struct Replica {
     entry_term: AtomicU64,
     applied_index: AtomicU64,
     applied_more: Notify,
+    /// The time of consecutive entries, which openraft may deliver in one call or in many.
+    applying: Mutex<BusyTime>,
     awaited: Arc<AwaitedCommits>,
     job_times: JobTimes,
     failures: Failures,
@@ -111,6 +114,7 @@ impl Replica {
             entry_term: AtomicU64::new(entry_term),
             applied_index: AtomicU64::new(applied_index),
             applied_more: Notify::new(),
+            applying: Mutex::default(),
             awaited: Arc::default(),
             job_times: JobTimes::new(),
             failures: Failures::default(),
@@ -332,6 +336,20 @@ impl Replica {
         self.memory().tell_freed();
     }
 
+    /// True if applying has kept other tasks from running for [`STEP_LIMIT`].
+    pub(super) fn must_give_way(&self) -> bool {
+        self.applying.lock().used() >= STEP_LIMIT
+    }
+
+    /// Sends the replies so far, and lets other tasks run.
+    pub(super) async fn give_way(&self) {
+        self.applied_all();
+        tokio::task::yield_now().await;
+        // The tasks with input have run. Now those run that they have woken, such as openraft's for a heartbeat.
+        tokio::task::yield_now().await;
+        *self.applying.lock() = BusyTime::default();
+    }
+
     /// Applies an entry. Other tasks run meanwhile only if it takes more than one step.
     pub(super) async fn apply_entry(&self, entry: &Entry) -> EntryCost {
         let mut cost = EntryCost::default();
@@ -339,8 +357,7 @@ impl Replica {
             return cost;
         }
         loop {
-            self.applied_all();
-            tokio::task::yield_now().await;
+            self.give_way().await;
             self.read_turn().await;
             if self.apply_step(entry, &mut cost) {
                 break;
@@ -396,8 +413,8 @@ impl Replica {
             operated: &self.operated,
             body_bytes: 0,
             others: Vec::new(),
-            ops: 0,
-            began: None,
+            has_applied: false,
+            began: since_boot(),
         };
         let ops_before = state.applied_ops;
         let is_complete = state.apply_step(index, batch, &mut observer);
@@ -408,6 +425,7 @@ impl Replica {
         cost.ops += state.applied_ops - ops_before;
         cost.replied_bytes += observer.body_bytes;
         self.memory().hot.set(state.evict());
+        self.applying.lock().charge(observer.began, since_boot());
         if let Some(status) = state.queue.member(signature.member) {
             self.outbox.applied(status.incarnation, status.last);
             let is_ended = status.is_over && status.incarnation == signature.incarnation;

@@ -62,10 +62,9 @@ impl StateMachine {
     }
 
     async fn apply_one(&mut self, entry: &Entry, slice: &mut Slice) {
-        if slice.bytes >= SLICE_BYTES || slice.ops >= SLICE_OPS {
+        if slice.bytes >= SLICE_BYTES || slice.ops >= SLICE_OPS || self.replica.must_give_way() {
             *slice = Slice::default();
-            self.replica.applied_all();
-            tokio::task::yield_now().await;
+            self.replica.give_way().await;
         }
         slice.bytes += entry_bytes(entry);
         self.replica.wait_for_memory(entry, &mut self.budget).await;

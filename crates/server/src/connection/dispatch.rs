@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use aws_lc_rs::digest::{SHA256, digest};
 use beanpole_protocol::trunk::{TRUNK_VERSION, TRUNK_VERSION_EARLY};
 use beanpole_protocol::{Command, CommandName, Refusal, Reply, Request};
 use sha2::{Digest, Sha256};
@@ -116,8 +117,9 @@ pub(super) fn end_of(
 /// The hashes by which the queue recognizes a repeated put. With tokens, idempotency keys are scoped by client name, so
 /// that one client cannot take the keys of another.
 fn hashes_of(key: &beanpole_protocol::PutKey, client: Option<&str>, body: &[u8]) -> PutKey {
-    let whole: [u8; 32] = Sha256::digest(body).into();
-    let body = whole.first_chunk().expect("a hash is longer than its part");
+    // Without SHA instructions, `sha2` would take longer than an election timeout for the largest body.
+    let whole = digest(&SHA256, body);
+    let body = whole.as_ref().first_chunk().expect("a hash is longer than its part");
     let client = client.map(|name| format!("{name} ")).unwrap_or_default();
     PutKey { key: Sha256::digest(client + key.as_str()).into(), body: *body }
 }

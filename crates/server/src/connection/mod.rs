@@ -321,7 +321,9 @@ impl Connection {
                 let end = if server.is_stopping() { End::Stopped } else { End::Left };
                 return Served::Ended(end);
             }
-            if may_have_more && !self.with_state(|state| self.is_full(state)) {
+            if server.slices.give_way().await
+                || may_have_more && !self.with_state(|state| self.is_full(state))
+            {
                 continue;
             }
             match self.wait(&mut buffer, input, may_answer).await {

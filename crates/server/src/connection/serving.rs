@@ -45,6 +45,7 @@ pub(crate) async fn serve(server: Arc<ServerContext>, mut stream: Stream, tls: O
     let clients = &server.clients;
     if clients.is_crowded() {
         refusals.count(Cause::Connections, None);
+        server.handshakes.note_locked_out();
         return;
     }
     let number = clients.next_number();

@@ -4,13 +4,14 @@
 //! gives up, and no handshake would be completed.
 
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::io::Interest;
 use tokio::sync::Notify;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use beanpole_raft::{Crowding, Lease};
 use beanpole_system::clock::since_boot;
@@ -70,6 +71,22 @@ impl Handshakes {
                 false
             }
             () = self.turn() => true,
+        }
+    }
+
+    /// Notes that a client was turned away for lack of capacity.
+    pub(crate) fn note_locked_out(&self) {
+        self.crowding.note_locked_out();
+    }
+
+    /// Waits for `slot`. Meanwhile, clients that wait in the kernel's backlog cannot be seen, and count as locked out.
+    pub(crate) async fn locking_out<T>(&self, slot: impl Future<Output = T>) -> T {
+        let mut slot = pin!(slot);
+        loop {
+            match timeout(PATIENCE_MIN, &mut slot).await {
+                Ok(slot) => return slot,
+                Err(_) => self.note_locked_out(),
+            }
         }
     }
 
@@ -173,6 +190,16 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_long_wait_for_a_descriptor_restarts_the_leases() {
+        let handshakes = slowest();
+        handshakes.locking_out(std::future::ready(())).await;
+        assert!(!handshakes.crowding.restart_leases_if_due(|| true));
+        let waiting = handshakes.locking_out(std::future::pending::<()>());
+        assert!(timeout(PATIENCE_MIN * 2, waiting).await.is_err());
+        assert!(handshakes.crowding.restart_leases_if_due(|| true));
+    }
+
+    #[tokio::test]
     async fn a_client_that_has_waited_in_vain_restarts_the_leases() {
         let (handshakes, (client, stream)) = (slowest(), hello().await);
         handshakes.line.lock().next_at = since_boot() + Duration::from_secs(3600);
@@ -181,10 +208,10 @@ mod tests {
                 tokio::task::yield_now().await;
             }
             sleep(PATIENCE_MIN).await;
-            assert!(!handshakes.crowding.take_lease_restart());
+            assert!(!handshakes.crowding.restart_leases_if_due(|| true));
             drop(client);
         };
         assert!(!tokio::join!(handshakes.admit(&stream), giving_up).0);
-        assert!(handshakes.crowding.take_lease_restart());
+        assert!(handshakes.crowding.restart_leases_if_due(|| true));
     }
 }

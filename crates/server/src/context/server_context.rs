@@ -1,5 +1,6 @@
 //! Connects clients to the replicated queue: submits their ops, and passes the outcomes to their connections.
 
+use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -388,5 +389,9 @@ impl SessionHost for ServerContext {
 
     fn close_all(&self) {
         self.clients.cut();
+    }
+
+    fn connections_served(&self) -> Pin<Box<dyn Future<Output = ()> + Send + '_>> {
+        Box::pin(self.slices.all_served())
     }
 }

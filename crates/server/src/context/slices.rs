@@ -12,6 +12,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
+use beanpole_system::busy_time::BusyTime;
 use beanpole_system::clock::since_boot;
 
 /// Connections give way when they have run this much longer than the time between them.
@@ -20,20 +21,19 @@ const SLICE: Duration = Duration::from_millis(2);
 /// Schedules the connections of one server. Each of them has at most one place in the line.
 #[derive(Debug)]
 pub(crate) struct Slices {
-    usage: Mutex<Usage>,
+    usage: Mutex<BusyTime>,
+    /// The boot time at which the connection that runs now has begun its turn.
+    turn_began: Mutex<Duration>,
     line: Semaphore,
-}
-
-/// A leaky bucket of the time that connections have run.
-#[derive(Debug, Default)]
-struct Usage {
-    used: Duration,
-    last_ended: Duration,
 }
 
 impl Slices {
     pub(crate) fn new() -> Arc<Self> {
-        Arc::new(Self { usage: Mutex::default(), line: Semaphore::new(1) })
+        Arc::new(Self {
+            usage: Mutex::default(),
+            turn_began: Mutex::default(),
+            line: Semaphore::new(1),
+        })
     }
 
     /// Runs `work` within the slices. It must be the whole of its task.
@@ -46,8 +46,9 @@ impl Slices {
             loop {
                 let turn = slices.turn().await;
                 let began = since_boot();
+                *slices.turn_began.lock() = began;
                 let polled = poll_fn(|context| Poll::Ready(work.as_mut().poll(context))).await;
-                slices.charge(began, since_boot());
+                slices.usage.lock().charge(began, since_boot());
                 drop(turn);
                 match polled {
                     Poll::Ready(()) => return,
@@ -55,6 +56,23 @@ impl Slices {
                 }
             }
         }
+    }
+
+    /// Ends the turn of the calling connection if it alone has taken a whole slice, and returns whether it did. A client
+    /// that floods commands which need no log entry would otherwise keep the thread.
+    pub(crate) async fn give_way(&self) -> bool {
+        let is_over = since_boot().saturating_sub(*self.turn_began.lock()) >= SLICE;
+        if is_over {
+            tokio::task::yield_now().await;
+        }
+        is_over
+    }
+
+    /// Completes when each connection that has something to do now has had its turn.
+    pub(crate) async fn all_served(&self) {
+        // The runtime polls its sockets, so those connections have run or are in the line after this.
+        tokio::task::yield_now().await;
+        drop(self.line.acquire().await);
     }
 
     /// Completes when a connection may run. If it had to wait, the next one goes on when the result is dropped.
@@ -66,19 +84,13 @@ impl Slices {
         if self.is_used_up() {
             // The runtime polls its sockets, and runs the other tasks first.
             tokio::task::yield_now().await;
-            self.usage.lock().used = Duration::ZERO;
+            *self.usage.lock() = BusyTime::default();
         }
         Some(turn)
     }
 
     fn is_used_up(&self) -> bool {
-        self.usage.lock().used >= SLICE
-    }
-
-    fn charge(&self, began: Duration, ended: Duration) {
-        let mut usage = self.usage.lock();
-        let gap = began.saturating_sub(std::mem::replace(&mut usage.last_ended, ended));
-        usage.used = usage.used.saturating_sub(gap) + ended.saturating_sub(began);
+        self.usage.lock().used() >= SLICE
     }
 }
 
@@ -93,8 +105,6 @@ async fn woken() {
 
 #[cfg(test)]
 mod tests {
-    use futures_util::future::join_all;
-
     use super::*;
 
     #[tokio::test]
@@ -117,7 +127,8 @@ mod tests {
             counted.lock().len()
         });
         assert!(chain.await.unwrap() <= 3);
-        join_all(connections).await;
+        slices.all_served().await;
+        assert!(connections.iter().all(|connection| connection.is_finished()));
         assert_eq!(*served.lock(), (0..CONNECTIONS).collect::<Vec<_>>());
     }
 

@@ -180,7 +180,7 @@ pub(super) async fn run(listener: Listener, server: Arc<ServerContext>, tls: Opt
     // Consecutive failures have the same cause, so only the first is logged.
     let mut is_logged = false;
     loop {
-        let slot = server.slots.take().await;
+        let slot = server.handshakes.locking_out(server.slots.take()).await;
         match accept(&listener).await {
             Ok(socket) => {
                 is_logged = false;

@@ -235,7 +235,7 @@ async fn leave(
     tracing::warn!(target: "beanpole", "this member is being removed: closing client connections");
     cluster.lease.revoke();
     cluster.host.close_all();
-    tokio::task::yield_now().await;
+    cluster.host.connections_served().await;
     writer.feed(kind::GOODBYE, 0, &[]);
     writer.flush().await?;
     // Skip the responses to earlier pings.

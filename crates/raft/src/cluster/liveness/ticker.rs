@@ -121,19 +121,19 @@ impl Ticker {
             cluster.want_catch_up.notify_one();
         }
         cluster.replica.memory().set_pressed(cluster.failure_detector.has_memory_full(tick));
-        let mut records = cluster.missing_records(tick);
-        if cluster.crowding.take_lease_restart()
-            && cluster.replica.with_state(|state| state.queue.has_leased_sessions())
-        {
-            records.push(Part::Returned);
-        }
-        if !records.is_empty() {
-            for record in records {
-                // If the inbox is full, a later tick proposes it again.
-                cluster.inbox.push_own(record);
-            }
+        // If the inbox is full, a later tick proposes the record again.
+        let propose = |record: Part| {
+            let is_accepted = cluster.inbox.push_own(record);
             cluster.outbox.wake();
+            is_accepted
+        };
+        for record in cluster.missing_records(tick) {
+            propose(record);
         }
+        cluster.crowding.restart_leases_if_due(|| {
+            !cluster.replica.with_state(|state| state.queue.has_leased_sessions())
+                || propose(Part::Returned)
+        });
         if tick.is_multiple_of(CHECK_TICKS) {
             self.compare_digests();
             let cluster = Arc::clone(&cluster);

@@ -120,7 +120,8 @@ impl Trunk {
             if is_done {
                 return End::Stopped;
             }
-            if may_have_more && !is_full && !server.is_stopping() {
+            if server.slices.give_way().await || may_have_more && !is_full && !server.is_stopping()
+            {
                 continue;
             }
             let reads = !is_full && !server.is_stopping();
