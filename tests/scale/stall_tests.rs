@@ -78,6 +78,21 @@ fn the_largest_job_causes_no_election() {
 }
 
 #[test]
+fn a_large_body_that_another_thread_hashes_is_recognized_by_its_key() {
+    const BYTES: usize = 5 << 20;
+    let flags = ["-z", "8M", "--memory", "1G"].map(str::to_owned).to_vec();
+    let options = ClusterOptions { members: 1, flags, segment_size: None, ..cluster_options() };
+    let cluster = Cluster::start_with(options).expect("the cluster starts");
+    let agent = Agent::before(cluster.program(), &[cluster.address(0)]).expect("it starts");
+    for mut client in [agent.client(), cluster.client(0)] {
+        for (letter, reply) in [("x", "INSERTED 1\r"), ("y", "KEY_IN_USE"), ("x", "INSERTED 1\r")] {
+            let put = format!("key k\r\nput 0 0 600 {BYTES}\r\n{}\r\n", letter.repeat(BYTES));
+            pipeline(&mut client, &put, 2, &["KEYED", reply]);
+        }
+    }
+}
+
+#[test]
 #[ignore = "long: .ci/run stalls"]
 fn a_worker_that_watches_many_tubes_causes_no_election() {
     const TUBES: usize = 90_000;

@@ -2,15 +2,13 @@
 
 use std::time::Duration;
 
-use aws_lc_rs::digest::{SHA256, digest};
 use beanpole_protocol::trunk::{TRUNK_VERSION, TRUNK_VERSION_EARLY};
 use beanpole_protocol::{Command, CommandName, Refusal, Reply, Request};
-use sha2::{Digest, Sha256};
 
 use super::authorizer::{Authorizer, Decision, Need};
 use super::pipeline::{Identity, Pipeline};
 use crate::context::{PutVerdict, ServerContext};
-use beanpole_queue::{Action, Peer, PutKey, Unreceived};
+use beanpole_queue::{Action, Peer, Unreceived};
 
 /// The result of dispatching a request.
 pub(super) enum Dispatched {
@@ -18,7 +16,7 @@ pub(super) enum Dispatched {
     Accepted,
     /// A put that has to wait for memory. The caller retries when some is freed.
     WaitsForMemory(Request),
-    /// A put that is throttled. The caller retries after [`SLOWDOWN`](crate::context::SLOWDOWN).
+    /// A put that is throttled, or whose body is being hashed. The caller retries after [`SLOWDOWN`](crate::context::SLOWDOWN).
     TooEarly(Request),
     /// The client has sent `quit`.
     Quit,
@@ -48,6 +46,9 @@ pub(super) fn dispatch(
         }
     }
     if let Request::Command(Command::Put { body, .. }) = &request {
+        if pipeline.key.as_mut().is_some_and(|key| !key.prepare(body, &server.hashing)) {
+            return Dispatched::TooEarly(request);
+        }
         match server.admit_put(body.len(), waited) {
             PutVerdict::TooEarly => return Dispatched::TooEarly(request),
             PutVerdict::Waits => return Dispatched::WaitsForMemory(request),
@@ -114,16 +115,6 @@ pub(super) fn end_of(
         .unwrap_or_else(|| if by_client { server.end_by_client() } else { Action::Close })
 }
 
-/// The hashes by which the queue recognizes a repeated put. With tokens, idempotency keys are scoped by client name, so
-/// that one client cannot take the keys of another.
-fn hashes_of(key: &beanpole_protocol::PutKey, client: Option<&str>, body: &[u8]) -> PutKey {
-    // Without SHA instructions, `sha2` would take longer than an election timeout for the largest body.
-    let whole = digest(&SHA256, body);
-    let body = whole.as_ref().first_chunk().expect("a hash is longer than its part");
-    let client = client.map(|name| format!("{name} ")).unwrap_or_default();
-    PutKey { key: Sha256::digest(client + key.as_str()).into(), body: *body }
-}
-
 /// Handles a request that is not a put, or a put that was admitted.
 struct Dispatcher<'a> {
     server: &'a ServerContext,
@@ -181,7 +172,7 @@ impl Dispatcher<'_> {
         if let Action::Put { body, key, .. } = &mut action {
             let own = self.pipeline.take_key();
             let owner = |key: &str| self.pipeline.authorizer()?.owner_of(key);
-            *key = own.map(|key| Box::new(hashes_of(&key, owner(key.as_str()), body)));
+            *key = own.map(|own| Box::new(own.hashes(owner(own.key.as_str()), body)));
         }
         if matches!(action, Action::Reserve { .. } | Action::ReserveJob { .. })
             && matches!(self.pipeline.identity, Identity::Unasked)

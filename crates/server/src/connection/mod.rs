@@ -8,6 +8,7 @@ mod authorizer;
 mod buffer;
 mod dispatch;
 mod ending;
+mod pending_key;
 mod pipeline;
 pub(crate) mod serving;
 mod trunk;

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use beanpole_protocol::trunk::Offer;
 use beanpole_protocol::{CommandName, Reply, TubePattern};
+use tokio::sync::Semaphore;
 
 use super::admission::{Admission, PutVerdict};
 use super::authenticator::Authenticator;
@@ -63,6 +64,8 @@ pub(crate) struct ServerContext {
     pub(crate) operator_handshakes: Handshakes,
     /// The time of the thread that connections get.
     pub(crate) slices: Arc<Slices>,
+    /// One large body is hashed at a time, because the memory budget does not count it.
+    pub(crate) hashing: Arc<Semaphore>,
     /// `None`: clients need no authentication, and may do everything.
     pub(crate) authenticator: Option<Authenticator>,
     /// The registry of connections, which also accounts for their memory.
@@ -96,6 +99,7 @@ impl ServerContext {
             handshakes: Handshakes::new(opened.crowding(), opened.lease()),
             operator_handshakes: Handshakes::new(opened.crowding(), opened.lease()),
             slices: Slices::new(),
+            hashing: Arc::new(Semaphore::new(1)),
             authenticator: names.map(Authenticator::new),
             clients: Clients::new(Arc::clone(&memory), u64::from(facts.job_size_max)),
             memory,

@@ -27,6 +27,7 @@ use self::limits::Limit;
 use self::pending::{Counts, Pending, PendingOp, Stage};
 use super::authorizer::{Authorizer, Decision, Need};
 use super::buffer::give_up_empty;
+use super::pending_key::PendingKey;
 use super::wire::Wire;
 use crate::context::{ListPass, LocalCounters};
 use beanpole_planted::{self as planted, Bug};
@@ -93,7 +94,7 @@ pub(super) struct Pipeline {
     /// The op that ends the session was submitted: no op may follow.
     has_ended: bool,
     /// The key for the next put.
-    key: Option<PutKey>,
+    pub(super) key: Option<PendingKey>,
     tubes: KnownTubes,
     limit: Limit,
     early: EarlyOps,
@@ -361,11 +362,14 @@ impl Pipeline {
 
     /// Sets the key for the next put.
     pub(super) fn set_key(&mut self, key: PutKey) {
-        self.key = Some(key);
+        // A channel repeats the key with each retry of its put, which must find the hash of the body.
+        if self.key.as_ref().is_none_or(|pending| pending.key != key) {
+            self.key = Some(PendingKey::new(key));
+        }
     }
 
     /// Takes the key for a put.
-    pub(super) fn take_key(&mut self) -> Option<PutKey> {
+    pub(super) fn take_key(&mut self) -> Option<PendingKey> {
         self.key.take()
     }
 
