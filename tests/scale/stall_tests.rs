@@ -201,14 +201,22 @@ fn a_flood_of_commands_that_need_no_log_entry_stalls_nobody() {
 #[test]
 #[ignore = "long: .ci/run stalls"]
 fn the_most_schedules_are_due_together_without_a_stall() {
-    const SCHEDULES: u64 = 256;
+    const SCHEDULES: usize = 256;
+    const OPERATORS: usize = 8;
     let _alone = alone();
     let cluster = cluster_of(1);
-    for number in 0..SCHEDULES {
+    let data = cluster.data(0);
+    let set = |number| {
         let (tube, rule) = (format!("report-{number}"), format!("dead_letter=failed-{number}"));
         let words = ["set", &tube, "schedule=* * * * *", "max_failures=3", &rule];
-        run(&mut tube_command(&cluster.data(0), &words)).expect("the rules are valid");
-    }
+        run(&mut tube_command(&data, &words)).expect("the rules are valid");
+    };
+    // Each command mostly waits, while the server lists the other schedules in slices.
+    std::thread::scope(|scope| {
+        for first in 0..OPERATORS {
+            scope.spawn(move || (first..SCHEDULES).step_by(OPERATORS).for_each(set));
+        }
+    });
     let mut client = cluster.client(0);
     let stall = longest_stall(&cluster, &[0], &mut || sleep(Duration::from_secs(62)));
     assert!(!has_jobs(&mut client, "stats", "ready", 0), "no schedule has run");

@@ -49,6 +49,10 @@ const DIGESTS_MAX: usize = 4096;
 /// Under load, a member tells the digests of entries whose index is a multiple of this.
 pub(super) const DIGEST_TOLD_EVERY: u64 = 64;
 
+/// The pause after [`STEP_LIMIT`]. With a mere yield, a heartbeat or a command would wait for another step at each task on
+/// its way.
+const STEP_PAUSE: Duration = Duration::from_millis(1);
+
 /// What applying an entry has cost.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct EntryCost {
@@ -345,8 +349,9 @@ impl Replica {
     pub(super) async fn give_way(&self) {
         self.applied_all();
         tokio::task::yield_now().await;
-        // The tasks with input have run. Now those run that they have woken, such as openraft's for a heartbeat.
-        tokio::task::yield_now().await;
+        if self.must_give_way() {
+            tokio::time::sleep(STEP_PAUSE).await;
+        }
         *self.applying.lock() = BusyTime::default();
     }
 
