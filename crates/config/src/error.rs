@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use beanpole_system::memory::BUDGET_FLOOR_BYTES;
 
 /// The end of the message if the budget that is too small is the default.
-const DEFAULT_BUDGET: &str = ". The default is 25% of the machine's memory or 60% of the cgroup limit, \
+const DEFAULT_BUDGET: &str = ". The default is 25% of the machine's memory or 60% of the cgroup limit or ulimit, \
     whichever is less: pass --memory 96M if that much is available";
 
 /// Why a setting is refused.

@@ -464,7 +464,7 @@ fn warnings_of_sizes(settings: &Settings, config: &Config, machine: &Machine) ->
     let there = machine.bytes.min(machine.group_bytes.unwrap_or(u64::MAX));
     if config.memory > there {
         warnings.push(format!(
-            "memory is {} MiB, but this machine or cgroup has only {} MiB: the kernel may kill the \
+            "memory is {} MiB, but this machine, its cgroup or a ulimit allows only {} MiB: the kernel may kill the \
              server before it reaches its budget",
             config.memory >> 20,
             there >> 20
