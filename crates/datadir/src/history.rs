@@ -180,7 +180,6 @@ fn guarded<T>(call: impl FnOnce() -> Result<T, HistoryError>) -> Result<T, Histo
 mod tests {
     use super::*;
     use beanpole_system::disk::RealDisk;
-    use beanpole_system::worker::check_threads_left;
 
     fn start(incarnation: u64) -> Start {
         Start { incarnation, at: 70, checkpoint: None, torn_bytes: 0, stopped_at: None }

@@ -19,6 +19,9 @@ const PAUSE_MIN: Duration = Duration::from_micros(250);
 /// The longest pause, so that a port always admits 50 handshakes per second.
 const PAUSE_MAX: Duration = Duration::from_millis(20);
 
+/// From this pause on, the member is overloaded: it takes six late ticks in quick succession.
+const PAUSE_OVERLOADED: Duration = Duration::from_millis(5);
+
 /// A late tick doubles the pause, and any other shortens it by this part, which halves it in 0.4 s.
 const DECAY_PART: u32 = 32;
 
@@ -65,6 +68,11 @@ impl Crowding {
         state.lockout.take_if(|lockout| tick > lockout.last + ticks(LOCKOUT_ENDS_AFTER));
         if !has_lease {
             state.lockout = Some(Lockout { first: tick, last: tick });
+        } else if state.pause >= PAUSE_OVERLOADED
+            && let Some(lockout) = &mut state.lockout
+        {
+            // Clients also give up where nobody counts them: before they are accepted, and after their handshake.
+            lockout.last = tick;
         }
     }
 
@@ -142,6 +150,20 @@ mod tests {
         assert_eq!(restarts(&crowding, 1000..end, true), 240);
         restarts(&crowding, end..end + 1, true);
         assert_eq!(restarts(&crowding, end + 1..2 * end, true), 0);
+    }
+
+    #[test]
+    fn a_lockout_lasts_while_the_member_is_overloaded_but_does_not_begin_with_that() {
+        for (had_lease, expected) in [(false, 240..=241), (true, 0..=0)] {
+            let crowding = Crowding::default();
+            crowding.tick(1, Duration::ZERO, had_lease);
+            let restarts = (2..2 * ticks(LOCKOUT_MAX)).filter(|tick| {
+                crowding.tick(*tick, LATE, true);
+                crowding.restart_leases_if_due(|| true)
+            });
+            let count = restarts.count();
+            assert!(expected.contains(&count), "{count} restarts");
+        }
     }
 
     #[test]
