@@ -1,5 +1,7 @@
 //! Disks that lose power, fail, hang, are slow or full, and bits that change.
 
+use std::fs;
+use std::process::Command;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -9,7 +11,8 @@ use beanpole_chaos::faults::{Kind, Plan, Target};
 
 use super::scene::{DISK_BYTES, cluster_for, hurt, only, suffer, suffer_in, suffer_plainly};
 use crate::support::{
-    ClusterOptions, PATIENCE, agent_before, alone, cluster_of, cluster_options, now,
+    ClusterOptions, PATIENCE, Process, agent_before, alone, cluster_of, cluster_options, now,
+    wait_until,
 };
 
 /// How long a disk hangs. That is long, because commands that were under way before are still answered.
@@ -38,6 +41,18 @@ fn acknowledged_jobs_survive_a_power_failure_of_all_members() {
     });
     let found = cluster.client(1).ask(&format!("peek {id}"));
     assert_eq!(found.ok(), Some(format!("FOUND {id} 4\r\nkept")));
+}
+
+#[test]
+fn a_disk_returns_from_a_power_failure_although_another_namespace_has_mounted_it() {
+    let options = ClusterOptions { members: 1, ..with_disks() };
+    let Some(mut cluster) = cluster_for(Kind::PowerLoss, options) else { return };
+    let other = Process::start(Command::new("unshare").args(["--mount", "sleep", "600"]));
+    let other = other.expect("it starts");
+    wait_until("it has its namespace", PATIENCE, || {
+        fs::read_to_string(format!("/proc/{}/comm", other.pid())).is_ok_and(|it| it == "sleep\n")
+    });
+    suffer_in(&mut cluster, Plan { kind: Kind::PowerLoss, target: Target::All }, |_, _| {});
 }
 
 #[test]
@@ -150,9 +165,9 @@ fn a_member_whose_disk_is_slow_goes_on() {
 fn a_member_whose_disk_is_full_has_room_again_when_healed() {
     suffer(Kind::FullDisk, Target::Follower, with_disks(), |cluster, installed| {
         let disk = cluster.disk(only(installed)).expect("it has one");
-        let refused = std::fs::write(disk.path().join("more"), vec![1; 1 << 16]);
+        let refused = fs::write(disk.path().join("more"), vec![1; 1 << 16]);
         assert!(refused.is_err());
-        std::fs::remove_file(disk.path().join("more")).expect("it was begun");
+        fs::remove_file(disk.path().join("more")).expect("it was begun");
     });
 }
 

@@ -103,6 +103,11 @@ impl LoopDisk {
     pub fn mount_again(&self) -> Result<(), String> {
         let _unused = self.mount.lock().unwrap_or_else(PoisonError::into_inner);
         run(Command::new("umount").arg(&self.mount_point))?;
+        // Each mount namespace that another test has made meanwhile has a copy of the mount, and `mount` would attach the
+        // same file system again, still shut down. Removing the mount point detaches those copies.
+        let renewed =
+            fs::remove_dir(&self.mount_point).and_then(|()| fs::create_dir(&self.mount_point));
+        renewed.map_err(|error| error.to_string())?;
         self.mount_image()
     }
 
