@@ -283,4 +283,12 @@ fn a_thousand_idle_agents_take_less_than_a_tenth_of_a_core() {
         "{count} idle agents | {all:.1} % of a core | {degraded:.1} % with a member down | {alone:.1} % without agents"
     ));
     assert!(all.max(degraded) - alone < 10.0);
+    // Members that had locked their agents out would be idle too.
+    for number in 0..count {
+        let log = std::fs::read_to_string(cluster.profile_dir(&format!("agent-{number}.log")));
+        let log = log.expect("it is text");
+        let [made, lost] = ["connected to a member", "disconnected from a member"]
+            .map(|line| log.matches(line).count());
+        assert_eq!(made - lost, 2, "{log}");
+    }
 }

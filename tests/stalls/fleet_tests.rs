@@ -85,6 +85,18 @@ fn an_agent_of_a_large_fleet_pings_often_while_it_awaits_a_reply() {
     assert!(busy < IDLE_INTERVAL * PINGS / 2, "{busy:?}");
 }
 
+#[test]
+fn an_idle_agent_of_a_large_fleet_neither_floods_a_silent_member_nor_leaves_it_soon() {
+    let mut member = CrowdedMember::with_agent();
+    // This one completes the greeting.
+    member.pong();
+    let began = now();
+    let lines = std::iter::repeat_with(|| member.line()).take_while(|it| !it.is_empty());
+    let pings = lines.take(100).count();
+    let kept = now() - began;
+    assert!(kept > IDLE_INTERVAL * 3 && pings < 20, "{pings} pings in {kept:?}");
+}
+
 /// The lines of the next view.
 fn next_view(trunk: &mut Client) -> Vec<String> {
     let head = trunk.reply_line().expect("a view comes");

@@ -1,8 +1,8 @@
 //! Pings a member, to notice when it stops answering.
 //!
-//! Frequent pings make failover quick, but those of a large fleet would keep the member busy. So the more trunks a
-//! member has, the less often each pings while there is no cause for concern: no command awaits a prompt reply, the last
-//! ping was answered, and the other members can reach this one.
+//! Frequent pings make failover quick, but those of a large fleet would keep the member busy. So the larger the fleet,
+//! the less often each trunk pings while there is no cause for concern: no command awaits a prompt reply, and the other
+//! members can reach this one.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -19,12 +19,19 @@ const ROUNDS_PER_LIMIT: u32 = 4;
 /// The longest time between two pings: after 5 s of silence a member closes the connection.
 const PING_INTERVAL_MAX: Duration = Duration::from_secs(2);
 
-/// The time between two idle pings, for each trunk of the member. Up to 1,000 trunks, it then gets about 500 pings per
-/// second.
+/// The time between two idle pings, for each client of the fleet. Up to 1,000 clients, a member then gets about 500 pings
+/// per second.
 const INTERVAL_PER_TRUNK: Duration = Duration::from_millis(2);
 
 /// If no other member answers either, a silent one is given up after so many times the limit.
 const LIMITS_WITHOUT_OTHERS: u32 = 10;
+
+/// Followers drop pings during an election, which is usually over after so many times the limit.
+const LIMITS_OF_A_FAILOVER: u32 = 2;
+
+/// A silent trunk without sessions is kept for so many idle intervals. A short stall of its member would otherwise cost a
+/// large fleet one TLS handshake for each client.
+const IDLE_INTERVALS_WITHOUT_SESSIONS: u32 = 4;
 
 impl Trunk {
     /// Pings the member until it does not answer.
@@ -34,7 +41,7 @@ impl Trunk {
         let rounds = u32::try_from(rounds).unwrap_or(u32::MAX).max(ROUNDS_PER_LIMIT);
         let pause = (limit / rounds).max(Duration::from_millis(1));
         let (mut asked, mut answered, mut unanswered, mut seen) = (0, 0, 0_u32, 0);
-        let mut pinged_at = since_boot();
+        let (mut pinged_at, mut is_given_up) = (since_boot(), false);
         loop {
             let pieces = self.pieces.load(Ordering::Relaxed);
             if std::mem::replace(&mut seen, pieces) != pieces {
@@ -42,18 +49,23 @@ impl Trunk {
             }
             let last = self.last_pong.load(Ordering::Relaxed);
             if last != answered {
-                (answered, unanswered) = (last, 0);
+                (answered, unanswered, is_given_up) = (last, 0, false);
                 self.is_silent.store(false, Ordering::Relaxed);
             } else if unanswered >= rounds {
                 self.is_silent.store(true, Ordering::Relaxed);
                 let is_hopeless = unanswered >= rounds.saturating_mul(LIMITS_WITHOUT_OTHERS);
-                if is_hopeless || members.has_answering() {
+                is_given_up |= is_hopeless || members.has_answering();
+                if is_given_up && !self.is_worth_keeping(members, pause * unanswered) {
                     return;
                 }
             }
-            // Also when the last one was not answered: a busy member drops pings.
-            if unanswered > 0 || self.rest(members, pinged_at, pause).await {
-                (asked, unanswered, pinged_at) = (asked + 1, unanswered + 1, since_boot());
+            let is_due = match unanswered {
+                0 => self.rest(members, pinged_at, pause).await,
+                _ => self.must_repeat(members, pinged_at, pause * unanswered),
+            };
+            unanswered += u32::from(is_due || unanswered > 0);
+            if is_due {
+                (asked, pinged_at) = (asked + 1, since_boot());
                 self.push(&ClientFrame::Ping(asked));
                 self.flush();
             }
@@ -65,7 +77,7 @@ impl Trunk {
     /// of each trunk, which is most of its CPU time.
     async fn rest(&self, members: &Members, pinged_at: Duration, round: Duration) -> bool {
         let mut view = members.view.subscribe();
-        let left = (pinged_at + self.idle_interval(members)).saturating_sub(since_boot());
+        let left = (pinged_at + idle_interval(members)).saturating_sub(since_boot());
         if left < round || self.has_cause_for_concern(members) {
             return true;
         }
@@ -79,13 +91,43 @@ impl Trunk {
         self.has_cause_for_concern(members)
     }
 
-    /// The longest time between two pings. A failed member must be noticed well within the lease.
-    fn idle_interval(&self, members: &Members) -> Duration {
-        (INTERVAL_PER_TRUNK * self.crowd()).min(PING_INTERVAL_MAX).min(members.options().lease / 4)
+    /// Whether to repeat a ping that has been unanswered for `silence`, because a busy member drops pings. That is urgent only
+    /// during a failover. If a large fleet always hurried, its pings would bury a member that returns from a stall.
+    fn must_repeat(&self, members: &Members, pinged_at: Duration, silence: Duration) -> bool {
+        since_boot() >= pinged_at + idle_interval(members) / 2
+            || silence / LIMITS_OF_A_FAILOVER < members.options().ping_limit
+                && (self.sessions() > 0 || members.awaits_reply())
+    }
+
+    /// Whether no session would gain from closing this trunk, whose member has not answered for `silence`.
+    fn is_worth_keeping(&self, members: &Members, silence: Duration) -> bool {
+        self.sessions() == 0
+            && silence < idle_interval(members) * IDLE_INTERVALS_WITHOUT_SESSIONS
+            && (members.has_answering() || !members.awaits_reply())
     }
 
     fn has_cause_for_concern(&self, members: &Members) -> bool {
-        members.is_reported_down(self.id)
-            || self.some_sessions(usize::MAX).iter().any(|session| !session.is_quiet())
+        members.is_reported_down(self.id) || self.awaits_reply()
     }
+
+    fn awaits_reply(&self) -> bool {
+        self.some_sessions(usize::MAX).iter().any(|session| !session.is_quiet())
+    }
+}
+
+impl Members {
+    /// Whether any member owes a session a prompt reply.
+    fn awaits_reply(&self) -> bool {
+        // The roster must be unlocked when a session is locked.
+        let trunks = self.roster.lock().trunks.clone();
+        trunks.iter().any(|trunk| trunk.awaits_reply())
+    }
+}
+
+/// The longest time between two pings. A failed member must be noticed well within the lease. The size of the fleet outlasts
+/// an outage, so the first clients to return leave the member time for the handshakes of the others.
+fn idle_interval(members: &Members) -> Duration {
+    (INTERVAL_PER_TRUNK * members.fleet_size())
+        .min(PING_INTERVAL_MAX)
+        .min(members.options().lease / 4)
 }
