@@ -22,6 +22,12 @@ fn a_limit_of_160_mib_is_enough() {
 }
 
 #[test]
+fn a_limit_of_the_address_space_leaves_room_for_code_and_stacks() {
+    // 60 percent of 544 less 64 MiB.
+    assert_eq!(budget_after(&mut Command::new("sh"), "ulimit -v 557056"), 288);
+}
+
+#[test]
 fn the_limit_of_an_invisible_parent_group_counts() {
     if !Command::new("unshare").args(["-rm", "true"]).status().is_ok_and(|it| it.success()) {
         return left_out("the limit of a parent group: no mount namespace can be created");

@@ -14,6 +14,9 @@ const FILE_BYTES_MAX: u64 = 1 << 20;
 const MACHINE_PART: u64 = 4;
 const LIMIT_PERCENT: u64 = 60;
 
+/// The address space of the program, its libraries and its stacks. Little of it is resident, but `ulimit -v` counts all.
+const MAPPED_BYTES: u64 = 64 << 20;
+
 /// The memory available to the process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Machine {
@@ -74,7 +77,9 @@ fn limit_in(text: &str) -> Option<u64> {
 
 /// The limits of `ulimit`. An allocation beyond them fails and ends the process.
 fn resource_limits() -> impl Iterator<Item = u64> {
-    [Resource::As, Resource::Data].into_iter().filter_map(|resource| getrlimit(resource).current)
+    let address_space = getrlimit(Resource::As).current;
+    let usable = address_space.map(|bytes| bytes.saturating_sub(MAPPED_BYTES));
+    usable.into_iter().chain(getrlimit(Resource::Data).current)
 }
 
 /// The files with the limits of the process's control groups, innermost first. `memory.high` counts
