@@ -76,8 +76,13 @@ impl OpenError {
         }
     }
 
+    /// True if the directory is at fault, so that another start would fail in the same way.
+    pub fn is_about_the_directory(&self) -> bool {
+        !self.is_for_room() && !self.is_for_resources()
+    }
+
     /// True if the process lacks threads, descriptors or memory: the directory is fine, and a later start may succeed.
-    pub fn is_for_resources(&self) -> bool {
+    fn is_for_resources(&self) -> bool {
         match self {
             Self::Thread(_) => true,
             Self::Storage(StorageError { fault: Fault::Io { source, .. }, .. }) => {

@@ -94,7 +94,7 @@ pub struct ClusterOptions {
 impl StartError {
     /// True if the data directory is at fault: missing, locked, damaged or another member's.
     pub fn is_about_the_directory(&self) -> bool {
-        matches!(self, Self::Open(error) if !error.is_for_room() && !error.is_for_resources())
+        matches!(self, Self::Open(error) if error.is_about_the_directory())
     }
 }
 

@@ -75,7 +75,7 @@ pub enum ImportError {
 impl ImportError {
     /// True if the data directory is at fault.
     pub fn is_about_the_directory(&self) -> bool {
-        matches!(self, Self::Store(error) if !error.is_for_room() && !error.is_for_resources())
+        matches!(self, Self::Store(error) if error.is_about_the_directory())
     }
 }
 
