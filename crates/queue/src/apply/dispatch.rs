@@ -57,7 +57,7 @@ impl Queue {
             Part::Limits { change } => self.change_limits(*change, work),
             Part::Level { level } => self.raise_level(*level),
             // `run_due_work` has handled it, before any timer fired.
-            Part::Returned => {}
+            Part::Returned | Part::LockedOut => {}
             Part::Rules { pattern, rules, minute } => self.set_rules(pattern, rules, *minute, work),
             Part::Credentials(change) => {
                 if let Some(book) = self.credentials.after(change) {

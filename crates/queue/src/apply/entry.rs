@@ -125,11 +125,13 @@ impl Queue {
         let bulk_share = if has_bulk { quota / 2 } else { 0 };
         let quota = quota - bulk_share;
         work.moves_left = quota;
-        if batch.parts.iter().any(|part| matches!(part, Part::Returned))
+        if batch.parts.iter().any(|part| matches!(part, Part::Returned | Part::LockedOut))
             && !planted::is(Bug::OutageCounts)
         {
             self.returned = self.clock;
-            self.doubt_waiters(work);
+            if batch.parts.contains(&Part::Returned) {
+                self.doubt_waiters(work);
+            }
         }
         // Timers may use the first half of the quota and continuations the rest, so that neither
         // starves.

@@ -99,9 +99,8 @@ pub enum Part {
         /// The limits that change.
         change: LimitsChange,
     },
-    /// The cluster was away: there was no leader with a majority between the last entry and this one,
-    /// or clients waited in vain to connect to it. So all running leases begin anew with this entry, and a time to
-    /// run that has ended is no failure.
+    /// The cluster was away: there was no leader with a majority between the last entry and this one.
+    /// So all running leases begin anew with this entry, and a time to run that has ended is no failure.
     Returned,
     /// A level is in force from here on, since all members know it.
     Level {
@@ -152,6 +151,8 @@ pub enum Part {
         /// The same on the zone's clock. It identifies the run for a leader with other time zone data.
         local_minute: u64,
     },
+    /// Clients have waited in vain to connect. As `Returned`, but connected workers keep getting jobs.
+    LockedOut,
 }
 
 /// What an operator does with jobs or tubes. Jobs that are reserved or gone by then are left alone.
@@ -230,6 +231,7 @@ impl Part {
             Self::OperatorIf { .. } => Level(3),
             Self::Credentials(change) => change.level(),
             Self::ScheduledInZone { .. } => Level::LOCAL_SCHEDULE_TIMES,
+            Self::LockedOut => Level::LOCKOUTS,
             _ => Level::FIRST,
         }
     }

@@ -201,6 +201,21 @@ fn a_lease_begins_anew_when_the_cluster_was_away() {
 }
 
 #[test]
+fn a_lockout_restarts_leases_and_skips_no_waiter() {
+    play(
+        "! level 5
+         1 open A 10000 = 1 opened turn 0 last 0 waiting -
+         1 detach
+         2 reserve = 2 waits
+         +9000
+         ! lockout
+         3 put 0 0 60 a = 3 INSERTED 1, 2 RESERVED 1 a
+         +9000
+         4 resume A 10000 0 = 4 resumed turn 0 last 0 waiting -",
+    );
+}
+
+#[test]
 fn a_lease_begins_anew_once_for_each_time_that_the_cluster_was_away() {
     play(
         "1 open A 10000 = 1 opened turn 0 last 0 waiting -

@@ -161,6 +161,7 @@ impl Ledger {
             Part::Ops { .. }
             | Part::Limits { .. }
             | Part::Returned
+            | Part::LockedOut
             | Part::Level { .. }
             | Part::Rules { .. }
             | Part::ScheduledInZone { .. }
@@ -303,7 +304,7 @@ impl Ledger {
     pub(super) fn begin(&mut self, queue: &Queue, batch: &Batch) {
         self.may_coalesce = queue.has_rule(|rules| rules.coalesce().is_some());
         let left = std::mem::replace(&mut self.now, queue.now().max(batch.now));
-        if batch.parts.contains(&Part::Returned) {
+        if batch.parts.contains(&Part::Returned) || batch.parts.contains(&Part::LockedOut) {
             self.come_back(left);
         }
         for part in &batch.parts {

@@ -107,6 +107,7 @@ impl Player {
                 self.now = LogicalTime(self.now.0 + number(milliseconds) * 1_000_000);
                 self.apply(vec![Part::Returned])
             }
+            ["lockout"] => self.apply(vec![Part::LockedOut]),
             ["level", level] => {
                 let level = Level(u32::try_from(number(level)).expect("32 bits"));
                 self.apply(vec![Part::Level { level }])

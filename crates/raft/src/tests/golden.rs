@@ -75,6 +75,7 @@ fn parts() -> Vec<(&'static str, Payload)> {
         ("no ops", ops(vec![])),
         ("limits", batch(vec![Part::Limits { change }])),
         ("returned", batch(vec![Part::Returned])),
+        ("locked out", batch(vec![Part::LockedOut])),
         ("level", batch(vec![Part::Level { level: Level(2) }])),
         ("several parts", batch(vec![Part::Returned, Part::Enrol { member }, Part::Returned])),
         ("rules", batch(vec![rules()])),

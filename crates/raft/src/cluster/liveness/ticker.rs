@@ -130,10 +130,7 @@ impl Ticker {
         for record in cluster.missing_records(tick) {
             propose(record);
         }
-        cluster.crowding.restart_leases_if_due(|| {
-            !cluster.replica.with_state(|state| state.queue.has_leased_sessions())
-                || propose(Part::Returned)
-        });
+        cluster.crowding.restart_leases_if_due(|| cluster.lease_restart().is_none_or(propose));
         if tick.is_multiple_of(CHECK_TICKS) {
             self.compare_digests();
             let cluster = Arc::clone(&cluster);
@@ -221,6 +218,16 @@ impl Cluster {
         tracing::error!(target: "beanpole", to, "this member's disk is stalled: transferring leadership");
         self.raft.trigger().transfer_leader(to).await.ok();
         true
+    }
+
+    /// The record that restarts the leases of all sessions, if any has one. Below level 5, the only such record also skips
+    /// waiters for a moment, which is better than losing sessions.
+    fn lease_restart(&self) -> Option<Part> {
+        self.replica.with_state(|state| {
+            let is_known = state.queue.level() >= Part::LockedOut.level();
+            let record = if is_known { Part::LockedOut } else { Part::Returned };
+            state.queue.has_leased_sessions().then_some(record)
+        })
     }
 
     /// The records to propose so that the log reflects the current liveness and membership of each
