@@ -77,3 +77,23 @@ fn a_restart_replays_a_log_that_is_larger_than_the_budget_within_it() {
     let peak = peak_bytes(server.pid());
     assert!(peak < 96 << 20, "{peak}");
 }
+
+#[test]
+#[ignore = "long: .ci/run long"]
+fn a_restart_with_large_jobs_in_the_log_stays_within_the_budget() {
+    let _alone = alone();
+    let scratch = tempfile::tempdir().expect("a temporary directory");
+    let flags = ["--memory", "96M", "-z", "2M"].map(str::to_owned).to_vec();
+    let options =
+        ServerOptions { data: Some(scratch.path().join("data")), flags, ..Default::default() };
+    let mut server = Server::start(Target::Beanpole, options);
+    let (mut client, body) = (server.connect(), vec![b'x'; 2 << 20]);
+    for id in 1..=64 {
+        assert_eq!(client.put("0 0 60", &body).ok(), Some(format!("INSERTED {id}")));
+    }
+    server.kill();
+    server.restart();
+    server.connect().expect_prefix("delete 64", "DELETED");
+    let peak = peak_bytes(server.pid());
+    assert!(peak < 96 << 20, "{peak}");
+}

@@ -345,17 +345,22 @@ impl State {
 }
 
 impl RaftLogReader<TypeConfig> for LogStore {
+    /// openraft reads several entries here only to find memberships at a start, 64 at a time. That many batches could
+    /// exceed the memory, so it gets [`placeholders`] for them.
     async fn try_get_log_entries<R: RangeBounds<u64> + Clone + Debug + Send>(
         &mut self,
         range: R,
     ) -> Result<Vec<Entry>, io::Error> {
         let (mut at, end) = self.bounds(&range);
+        if end <= at + 1 {
+            return self.read(at, end).await;
+        }
         let mut entries = Vec::new();
         while at < end {
             let more = self.read(at, end).await?;
             let Some(last) = more.last() else { break };
             at = last.log_id.index + 1;
-            entries.extend(more);
+            entries.extend(more.into_iter().map(placeholders::for_entry));
         }
         Ok(entries)
     }

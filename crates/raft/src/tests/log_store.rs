@@ -70,7 +70,7 @@ impl Bench {
     }
 
     pub(super) async fn all(&self) -> Vec<Entry> {
-        self.store.clone().try_get_log_entries(..).await.unwrap()
+        futures_util::TryStreamExt::try_collect(self.store.entries(..)).await.unwrap()
     }
 }
 
