@@ -20,7 +20,9 @@ pub fn start(verbosity: u8, format: LogFormat) {
     let filter = Targets::new()
         .with_default(LevelFilter::WARN)
         .with_target("beanpole", level)
-        .with_target("openraft", LevelFilter::ERROR);
+        .with_target("openraft", LevelFilter::ERROR)
+        // It only reports that Raft has stopped, which is normal at a shutdown.
+        .with_target("openraft::raft::stream_append", LevelFilter::OFF);
     let lines = tracing_subscriber::fmt::layer().with_writer(stderr::lines);
     let subscriber = tracing_subscriber::registry().with(filter);
     match format {
