@@ -7,7 +7,8 @@ use beanpole_system::memory::BUDGET_FLOOR_BYTES;
 
 /// The end of the message if the budget that is too small is the default.
 const DEFAULT_BUDGET: &str = ". The default is 25% of the machine's memory or 60% of the cgroup limit or ulimit, \
-    whichever is less: pass --memory 96M if that much is available";
+    whichever is less: pass --memory 96M if that much is available. Under ulimit -v, the program itself takes 64 MiB, \
+    so raise that limit to 224 MiB instead";
 
 /// Why a setting is refused.
 #[derive(Debug, thiserror::Error)]
