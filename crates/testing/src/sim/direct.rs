@@ -55,10 +55,13 @@ impl DiskFile for DirectFile {
             && !state.is_one_of(self.id, &state.faults.unsyncable);
         let stamps = std::mem::take(&mut *self.stamps.lock());
         let file = &mut state.files[self.id];
-        for (_, change) in file.pending.extract_if(.., |(stamp, _)| stamps.contains(stamp)) {
-            if succeeds {
-                change.apply(&mut file.durable);
-            }
+        let own: Vec<_> =
+            file.pending.extract_if(.., |(stamp, _)| stamps.contains(stamp)).collect();
+        for (stamp, change) in own.iter().filter(|_| succeeds) {
+            change.apply(&mut file.durable);
+            // No disk lets an earlier write, such as the last one of a killed process, replace a later one that is synced.
+            let earlier = file.pending.iter_mut().filter(|(other, _)| other < stamp);
+            earlier.for_each(|(_, earlier)| earlier.overwrite_with(change));
         }
         if succeeds { Ok(()) } else { Err(io::Error::other("injected sync failure")) }
     }
@@ -86,4 +89,29 @@ impl DiskFile for DirectFile {
     fn will_read(&self, _range: Range<u64>) {}
 
     fn forget_cached(&self, _range: Range<u64>) {}
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use super::*;
+    use crate::sim::{Crash, SimDisk};
+    use beanpole_system::disk::Disk;
+
+    #[test]
+    fn an_unsynced_write_does_not_replace_a_later_one_that_is_synced() {
+        #[repr(align(4096))]
+        struct Block([u8; BLOCK_BYTES]);
+        let (disk, dir, path) = (SimDisk::new(), Path::new("/d"), Path::new("/d/f"));
+        disk.create_dir(dir).unwrap();
+        let file = disk.create(path).unwrap();
+        file.write_all_at(&[0; 3 * BLOCK_BYTES], 0).and_then(|()| file.sync_all()).unwrap();
+        file.write_all_at(&[1; 3 * BLOCK_BYTES], 0).unwrap();
+        let direct = file.open_direct(path).unwrap();
+        direct.write_all_at(&Box::new(Block([2; BLOCK_BYTES])).0, BLOCK_BYTES as u64).unwrap();
+        direct.sync_data().unwrap();
+        let expected = [1, 2, 1].map(|byte| [byte; BLOCK_BYTES]).concat();
+        assert!(disk.crash(Crash::KeepAll).bytes(path) == Some(expected));
+    }
 }

@@ -274,6 +274,17 @@ impl FileChange {
         }
     }
 
+    /// Takes the bytes of a `later` write where both overlap.
+    pub(super) fn overwrite_with(&mut self, later: &Self) {
+        if let (Self::Write { offset, bytes }, Self::Write { offset: at, bytes: new }) =
+            (self, later)
+        {
+            for position in (*offset).max(*at)..(*offset + bytes.len()).min(at + new.len()) {
+                bytes[position - *offset] = new[position - at];
+            }
+        }
+    }
+
     pub(super) fn apply(&self, bytes: &mut Vec<u8>) {
         self.apply_where(bytes, |_| true);
     }
