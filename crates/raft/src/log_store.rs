@@ -27,7 +27,7 @@ use super::placeholders;
 use super::types::{Entry, LogId, Payload, TypeConfig, Vote};
 use beanpole_datadir::{LogFound, codec};
 use beanpole_member::clock::LogicalClock;
-use beanpole_storage::wal::Wal;
+use beanpole_storage::wal::{EntryId, Wal};
 use beanpole_system::offload::{self, LARGE_BYTES};
 use beanpole_system::simulated::{Event, observe};
 
@@ -245,7 +245,7 @@ impl LogStore {
     }
 
     /// The first entries of `start..end`; none if the first has been truncated or purged. Entries that are not in
-    /// memory are read and decoded on another thread.
+    /// memory are read on another thread.
     async fn read(&self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
         loop {
             let truncations = {
@@ -258,12 +258,10 @@ impl LogStore {
             let Some(read) = self.shared.wal.as_deref().map(Wal::reader) else {
                 return Ok(Vec::new());
             };
-            let entries = offload::blocking(move || {
-                let records = read(start, end, READ_BYTES_MAX).map_err(io::Error::other)?;
-                let decode = |(id, bytes): &(_, Bytes)| encoding::decode_entry(*id, bytes);
-                records.iter().map(decode).collect::<Result<_, _>>().map_err(io::Error::other)
-            });
-            let entries = entries.await;
+            let entries = match offload::blocking(move || read(start, end, READ_BYTES_MAX)).await {
+                Ok(records) => decode(records).await,
+                Err(error) => Err(io::Error::other(error)),
+            };
             // A truncation may have replaced the entries under that thread, and a purge makes it fail.
             let state = self.shared.state.lock();
             if state.truncations == truncations && (entries.is_ok() || !state.is_purged(start)) {
@@ -524,6 +522,17 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         }
         Ok(())
     }
+}
+
+/// Unless the records are large, this allocates their bodies on the main thread, like those of all other jobs. glibc keeps
+/// the freed memory of each thread apart, so bodies from several threads would make a replay exceed the budget.
+async fn decode(records: Vec<(EntryId, Bytes)>) -> io::Result<Vec<Entry>> {
+    let bytes = records.iter().map(|(_, bytes)| bytes.len()).sum();
+    let decode_all = move || {
+        let entries = records.iter().map(|(id, bytes)| encoding::decode_entry(*id, bytes));
+        entries.collect::<Result<_, _>>().map_err(io::Error::other)
+    };
+    offload::run(bytes, decode_all).await
 }
 
 /// False if a power failure may take the entry back.
