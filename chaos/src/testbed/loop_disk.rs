@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use rustix::fs::{FallocateFlags, fallocate, statvfs};
+use rustix::fs::{FallocateFlags, fallocate, statvfs, syncfs};
 use tempfile::TempDir;
 
 use super::run;
@@ -149,7 +149,12 @@ impl LoopDisk {
         drop(self.occupant.lock().unwrap_or_else(PoisonError::into_inner).take());
         match fs::remove_file(self.filler()) {
             Err(error) if error.kind() != ErrorKind::NotFound => Err(error.to_string()),
-            _ => Ok(()),
+            Err(_) => Ok(()),
+            Ok(()) => {
+                // btrfs frees the space only with its next commit, up to 30 s later. This fails on a disk without power.
+                drop(File::open(&self.mount_point).map(syncfs));
+                Ok(())
+            }
         }
     }
 
