@@ -281,7 +281,7 @@ fn sessions_and_keys_go_on_when_all_members_were_killed_for_longer_than_the_leas
 #[ignore = "long: .ci/run long"]
 fn sessions_and_keys_go_on_at_a_member_that_was_given_a_snapshot() {
     let _alone = alone();
-    let flags = ["--checkpoint-ops-max", OPS_MAX].map(str::to_owned).to_vec();
+    let flags = ["--checkpoint-ops-max", OPS_MAX, "-s", "1048576"].map(str::to_owned).to_vec();
     let options = ClusterOptions { flags, ..cluster_options() };
     let mut cluster = Cluster::start_with(options).expect("nothing special is asked for");
     let leader = cluster.leader();
@@ -290,14 +290,15 @@ fn sessions_and_keys_go_on_at_a_member_that_was_given_a_snapshot() {
     cluster.kill(away);
     let mut trunk = trunk_to(&cluster, carrier);
     let before = Before::begin(&mut trunk, &mut cluster.client(carrier));
-    // After three checkpoints, the leader has removed the log before the first.
     let mut other = cluster.client(leader);
+    // A checkpoint does not prove that the log is gone, because an attempt to replicate it postpones the purge.
+    let needed = figure(&mut other, "stats", "binlog-current-index");
     let deadline = now() + PATIENCE * 2;
-    while cluster.log(leader).matches(" checkpoint index=").count() < 3 {
-        assert!(now() < deadline, "the leader makes no checkpoints");
+    while figure(&mut other, "stats", "binlog-oldest-index") <= needed {
+        assert!(now() < deadline, "the leader does not purge its log");
         // A silent client would count as dead.
         trunk.send("ping 1\r\n");
-        let puts = "put 0 0 60 1\r\nx\r\n".repeat(300);
+        let puts = format!("put 0 0 60 500\r\n{}\r\n", "x".repeat(500)).repeat(300);
         other.send(puts.as_bytes()).expect("it reads");
         for _ in 0..300 {
             let id = other.reply_line().expect("a reply").replace("INSERTED ", "");
