@@ -394,7 +394,12 @@ impl Node {
             tracing::warn!(%error, "the log did not stop cleanly");
         }
         let store = Arc::clone(&self.cluster.store);
-        drop(task::blocking(move || store.stopped()).await);
+        let close = move || {
+            // The process may exit before the aborted tasks have dropped their references to the log.
+            store.log.wal.iter().for_each(|wal| wal.close());
+            store.stopped();
+        };
+        drop(task::blocking(close).await);
     }
 
     fn abort_tasks(&self) {

@@ -20,6 +20,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 
 use self::queue::Op;
 use self::shared::Shared;
@@ -55,10 +56,10 @@ pub use self::types::{
     SMALL_BYTES_MAX, SyncPolicy, WRITES_IN_FLIGHT_MAX, WalOptions, WalState,
 };
 
-/// The log. Dropping it writes and syncs what is waiting, unless the disk is full.
+/// The log. Dropping it [closes](Self::close) it.
 pub struct Wal {
     shared: Arc<Shared>,
-    thread: Option<Worker>,
+    thread: Mutex<Option<Worker>>,
 }
 
 impl Wal {
@@ -82,7 +83,7 @@ impl Wal {
         let shared = Arc::new(Shared::new(disk, dir, options, background, fatal));
         let (writer, recovered) = recovery::recover(&shared)?;
         let thread = thread::start(shared.clone(), writer)?;
-        Ok((Self { shared, thread: Some(thread) }, recovered))
+        Ok((Self { shared, thread: Mutex::new(Some(thread)) }, recovered))
     }
 
     /// Lets writes overlap from now on, whenever that is faster. That adds records which only format
@@ -216,16 +217,23 @@ impl Wal {
     pub fn sync_times(&self) -> HistogramFigures {
         self.shared.sync_times.figures()
     }
-}
 
-impl Drop for Wal {
-    fn drop(&mut self) {
+    /// Writes and syncs what is waiting, unless the disk is full, and records that the log is complete, so that recovery
+    /// cannot mistake damage at its end for a torn write. Later writes are dropped unacknowledged. Blocks.
+    pub fn close(&self) {
         // The lanes end first, because the log thread may be waiting for them.
         self.shared.may_overlap.store(false, Ordering::Relaxed);
         self.shared.lanes.stop();
         self.shared.queue.stop();
-        if let Some(thread) = self.thread.take() {
+        if let Some(thread) = self.thread.lock().take() {
             thread.join();
         }
+        self.shared.queue.fail();
+    }
+}
+
+impl Drop for Wal {
+    fn drop(&mut self) {
+        self.close();
     }
 }
