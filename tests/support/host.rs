@@ -18,6 +18,9 @@ const HELD_FOR: Duration = Duration::from_secs(3);
 const CLOSED_WITHIN: Duration = Duration::from_millis(500);
 /// The number of members in such a cluster.
 const MEMBERS: u8 = 3;
+/// Their data is kept in this directory if it has so many free bytes.
+const MEMORY_DIR: &str = "/dev/shm";
+const MEMORY_FREE_MIN: u64 = 4 << 30;
 
 /// The kind of server that a test uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -144,6 +147,11 @@ impl Host {
 }
 
 fn three_members(flags: Vec<String>) -> Cluster {
-    let options = ClusterOptions { members: MEMBERS, flags, ..cluster_options() };
+    // A read waits only 250 ms for another connection's change of tubes, and a disk that is shared with other clusters and a
+    // compiler can take longer to commit that.
+    let has_room = rustix::fs::statvfs(MEMORY_DIR)
+        .is_ok_and(|it| it.f_bavail * it.f_frsize >= MEMORY_FREE_MIN);
+    let place = has_room.then(|| MEMORY_DIR.into());
+    let options = ClusterOptions { members: MEMBERS, flags, place, ..cluster_options() };
     Cluster::start_with(options).expect("no cables are asked for")
 }

@@ -281,7 +281,7 @@ fn sessions_and_keys_go_on_when_all_members_were_killed_for_longer_than_the_leas
 #[ignore = "long: .ci/run long"]
 fn sessions_and_keys_go_on_at_a_member_that_was_given_a_snapshot() {
     let _alone = alone();
-    let flags = ["--checkpoint-ops-max", OPS_MAX, "-s", "1048576"].map(str::to_owned).to_vec();
+    let flags = ["--checkpoint-ops-max", OPS_MAX].map(str::to_owned).to_vec();
     let options = ClusterOptions { flags, ..cluster_options() };
     let mut cluster = Cluster::start_with(options).expect("nothing special is asked for");
     let leader = cluster.leader();
