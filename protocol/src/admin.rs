@@ -7,6 +7,7 @@ mod files;
 mod metrics;
 mod problems;
 mod rotation;
+mod staging;
 mod status;
 #[cfg(test)]
 mod tests;
@@ -30,6 +31,10 @@ pub use self::metrics::{METRICS_BYTES_MAX, MetricsReply, MetricsRequest, Metrics
 pub use self::problems::{Findings, Problem};
 pub use self::rotation::{
     KeysReport, NewKeys, RotationReply, RotationRequest, RotationStatus, RotationStep,
+};
+pub use self::staging::{
+    STAGING_ITEMS_MAX, STAGING_PIECE_BYTES_MAX, STAGING_RANGES_MAX, StagingChange, StagingJob,
+    StagingRefusal, StagingReply, StagingRequest, TransferStatus,
 };
 pub use self::status::{
     AppliedStatus, CheckpointStatus, ClusterStatus, Contact, HistoryStatus, HoldsBack, LimitStatus,
@@ -168,6 +173,8 @@ pub enum Request {
     /// Like [`Self::Jobs`], but regardless of `sort`, the latest failure comes first. A job without a failure record
     /// counts from its put. The request is refused if sorting takes more than 1.5 s.
     NewestJobs(JobsRequest),
+    /// Bring in jobs from another server.
+    Staging(StagingRequest),
 }
 
 /// Which checkpoint is wanted.
@@ -304,6 +311,8 @@ pub enum Reply {
     Metrics(MetricsReply),
     /// The answer to [`Request::Rotation`].
     Rotation(RotationReply),
+    /// The answer to [`Request::Staging`].
+    Staging(StagingReply),
     /// It is not done.
     Refused {
         /// Why, for people.

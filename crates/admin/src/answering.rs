@@ -9,7 +9,7 @@ use tokio::time::timeout;
 use beanpole_json::{decode_request, encode_reply};
 use beanpole_protocol::admin::{
     AccessRequest, Administrator, FilesRequest, MESSAGE_BYTES_MAX, REQUEST_LIMIT, Reply, Request,
-    RotationRequest,
+    RotationRequest, StagingChange, StagingRequest,
 };
 
 /// A connection is closed if it sends nothing, or does not read its reply, for this long.
@@ -81,6 +81,9 @@ fn is_logged(request: &Request) -> bool {
         | Request::Rotation(RotationRequest::Status | RotationRequest::Follow { .. })
         | Request::Usage
         | Request::Rules => false,
+        Request::Staging(step) => {
+            matches!(step, StagingRequest::Step { change: StagingChange::Open { .. }, .. })
+        }
         Request::ChangeJobs(step) => step.after.is_none(),
         _ => true,
     }

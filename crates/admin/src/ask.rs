@@ -129,6 +129,11 @@ pub fn is_unsupported(reply: &Reply) -> bool {
     matches!(reply, Reply::Refused { reason, .. } if reason.ends_with(TOO_OLD))
 }
 
+/// Whether the caller lacks the permission for the request. Every release words that in this way.
+pub fn is_denied(reply: &Reply) -> bool {
+    matches!(reply, Reply::Refused { reason, .. } if reason.starts_with("permission denied: "))
+}
+
 /// Sends the request and reads the line that comes back.
 pub(super) async fn exchange(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),

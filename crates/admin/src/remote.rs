@@ -98,6 +98,11 @@ impl Remote {
         Ok(reply)
     }
 
+    /// Closes the connection, so that the next request looks for a member with a quorum again.
+    pub async fn disconnect(&self) {
+        *self.open.lock().await = None;
+    }
+
     /// A connection with the reply to its token. A member that lags may not know a token yet, so one that accepts it
     /// is preferred, and then one with a quorum.
     async fn connect(&self) -> Result<(String, Stream, Reply), AskError> {

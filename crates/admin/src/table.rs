@@ -78,6 +78,7 @@ fn status_text(status: &ClusterStatus) -> String {
     let rows: Vec<_> = std::iter::once(HEADINGS.map(str::to_owned)).chain(rows).collect();
     text.push_str(&aligned(&rows));
     text.push_str(&outlook_text(status));
+    text.extend(status.transfers.iter().map(|transfer| format!("\n{transfer}")));
     let problems = status.members.iter().filter_map(|member| member.problem.as_ref());
     text.extend(problems.map(|problem| format!("\nWARNING: {problem}")));
     text
@@ -260,6 +261,7 @@ mod tests {
             version: Some("0.1.0".to_owned()),
         };
         let status = ClusterStatus {
+            transfers: Vec::new(),
             advice: None,
             cluster: "0f".repeat(16),
             this_member: 2,

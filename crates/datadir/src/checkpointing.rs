@@ -480,6 +480,7 @@ async fn push_all(
     for record in records {
         let size = match &record {
             CheckpointRecord::Queue(Record::Job(_, job)) => job.body().length() as usize,
+            CheckpointRecord::Queue(Record::Transfer(_, transfer)) => transfer.bytes() as usize,
             _ => 0,
         };
         bytes.clear();

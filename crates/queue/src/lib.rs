@@ -49,6 +49,7 @@ pub use ops::credentials::{
 };
 pub use ops::peer::Peer;
 pub use ops::precondition::{CommandStart, Precondition};
+pub use ops::transfer::TransferStep;
 pub use ops::unreceived::{UNRECEIVED_MAX, Unreceived};
 pub use ops::work_scope::WorkScope;
 pub use read::commands::{Counters, JobStateName, JobStats, TubeStats};

@@ -55,6 +55,7 @@ mod sessions;
 mod silence;
 mod tables;
 mod timers;
+mod transfers;
 mod tubes;
 mod unreceived;
 mod walk;

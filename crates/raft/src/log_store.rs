@@ -543,11 +543,11 @@ fn is_lasting(entry: &Entry) -> bool {
 /// The memory of an entry with its bodies, bytes.
 pub(super) fn entry_bytes(entry: &Entry) -> usize {
     let Payload::Normal(command) = &entry.payload else { return ENTRY_OVERHEAD_BYTES };
-    let parts = &command.batch().parts;
-    let ops = parts.iter().flat_map(|part| match part {
-        beanpole_queue::Part::Ops { ops, .. } => &ops[..],
-        _ => &[],
-    });
     let op_bytes = |op: &beanpole_queue::Op| OP_OVERHEAD_BYTES + op.action.body_bytes();
-    ENTRY_OVERHEAD_BYTES + ops.map(op_bytes).sum::<usize>()
+    let sizes = command.batch().parts.iter().map(|part| match part {
+        beanpole_queue::Part::Ops { ops, .. } => ops.iter().map(op_bytes).sum(),
+        beanpole_queue::Part::Operator { action, .. } => action.bytes(),
+        _ => 0,
+    });
+    ENTRY_OVERHEAD_BYTES + sizes.sum::<usize>()
 }

@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
+use super::staging::TransferStatus;
+
 /// How a cluster is, as one member sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 pub struct ClusterStatus {
@@ -43,6 +45,9 @@ pub struct ClusterStatus {
     /// Whether the newest configuration in the log is a joint one: a change of voters lacks its second entry.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_joint: bool,
+    /// The transfers of `move` and `import` that have staged jobs. `jobs` does not count those.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub transfers: Vec<TransferStatus>,
 }
 
 /// A member that does not know the next level, as far as the leader was told.

@@ -90,6 +90,10 @@ fn requests_are_those_that_releases_send() {
             Request::PooledTubes { request: TubesRequest::default(), view: PoolView::TubesOf("shops".into()) }
         },
         "newest jobs": Request::NewestJobs(_) => Request::NewestJobs(JobsRequest::default()),
+        "staging": Request::Staging(_) => {
+            let change = StagingChange::Stage(vec![StagingJob::default()]);
+            Request::Staging(StagingRequest::Step { transfer: "move-1".into(), command: 7, number: 2, change })
+        },
     });
     check(include_str!("golden/requests.txt"), requests);
 }
@@ -181,6 +185,10 @@ fn replies_are_those_that_releases_send() {
         "metrics": Reply::Metrics(_) => Reply::Metrics(MetricsReply::Page { text: "a 1".into() }),
         "stats": Reply::Stats { .. } => Reply::Stats { server: "pid: 7".into(), tubes: vec!["name: mail".into()] },
         "rotation": Reply::Rotation(_) => Reply::Rotation(RotationReply::Follow { successor: None }),
+        "staging": Reply::Staging(_) => {
+            let refused = vec![(9, StagingRefusal::TooBig)];
+            Reply::Staging(StagingReply::Applied { number: 2, refused, done: vec![(0, 9)] })
+        },
     });
     check(include_str!("golden/replies.txt"), replies);
 }

@@ -14,6 +14,7 @@ mod outages;
 mod pools;
 mod sockets;
 mod timers;
+mod transfers;
 mod unreceived;
 
 use std::pin::Pin;
@@ -97,6 +98,8 @@ pub fn all() -> Vec<Scenario> {
             a_new_leader_ignores_the_time_of_members_that_missed_a_term,
             a_member_that_gets_entries_without_a_time_ends_no_delay_early,
             random_outages_move_no_timer_ahead;
+        transfers:
+            rival_commands_publish_each_job_once_through_crashes;
         unreceived:
             workers_that_give_up_during_an_outage_fail_no_job,
             a_pool_that_stops_fails_only_the_job_that_it_held,

@@ -327,7 +327,9 @@ fn is_kept_when_excluded(part: &BatchPart) -> bool {
             | BatchPart::Scheduled { .. }
             | BatchPart::ScheduledInZone { .. }
             | BatchPart::Operator {
-                action: OperatorAction::Put { .. } | OperatorAction::Pause { .. },
+                action: OperatorAction::Put { .. }
+                    | OperatorAction::Transfer(_)
+                    | OperatorAction::Pause { .. },
                 ..
             }
     )

@@ -25,6 +25,7 @@ mod rollout;
 pub(crate) mod scope;
 mod session;
 mod shaping;
+mod transfer;
 mod tube;
 mod tube_rules;
 mod unreceived;

@@ -43,6 +43,7 @@ impl Queue {
                 self.retry_each(jobs, unknown_to.as_ref(), work)
             }
             OperatorAction::Pause { tubes, seconds } => self.pause_tubes(tubes, *seconds, work),
+            OperatorAction::Transfer(step) => self.take_step(step, work),
         };
         self.running_digest.add_operated(&outcome);
         outcome

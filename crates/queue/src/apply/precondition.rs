@@ -70,6 +70,7 @@ impl Queue {
             OperatorAction::Move { .. } => is_later(job.created),
             OperatorAction::Delete { .. }
             | OperatorAction::Put { .. }
+            | OperatorAction::Transfer(_)
             | OperatorAction::Pause { .. } => false,
         }
     }

@@ -26,7 +26,10 @@ impl Queue {
             + self.tubes.len()
             + self.keys.len()
             + self.failure_counts.0.len();
-        self.job_counts.hot_bytes + records as u64 * RECORD_BYTES + self.tables.scope_bytes as u64
+        self.job_counts.hot_bytes
+            + records as u64 * RECORD_BYTES
+            + self.transfers.bytes()
+            + self.tables.scope_bytes as u64
     }
 
     /// Starts a checkpoint of the current state. [`Self::checkpoint_slice`] fetches its records.
@@ -44,7 +47,8 @@ impl Queue {
         let head = head.chain(self.lease_records());
         let failed =
             self.failure_counts.0.iter().map(|(group, jobs)| Record::Failed(group.clone(), *jobs));
-        let head = head.chain(self.rule_records()).chain(failed).collect();
+        let head =
+            head.chain(self.rule_records()).chain(self.transfer_records()).chain(failed).collect();
         self.checkpoint = Some(Checkpoint { head });
         self.members.freeze();
         self.tubes.freeze();
@@ -146,6 +150,7 @@ impl Queue {
             .chain(self.level_record())
             .chain(self.lease_records())
             .chain(self.rule_records())
+            .chain(self.transfer_records())
             .chain(members)
             .chain(tubes)
             .chain(sessions)
@@ -166,6 +171,10 @@ impl Queue {
         let expired = is_recorded.then(|| Record::ExpiredSessions(self.expired_sessions.clone()));
         let epoch = (self.session_epoch > 0).then_some(Record::SessionEpoch(self.session_epoch));
         expired.into_iter().chain(epoch)
+    }
+
+    fn transfer_records(&self) -> impl Iterator<Item = Record> {
+        self.transfers.iter().map(|(name, row)| Record::Transfer(name.clone(), row.clone()))
     }
 
     fn rule_records(&self) -> impl Iterator<Item = Record> {

@@ -152,6 +152,11 @@ impl Queue {
             Record::LastRun(tube, minute) => {
                 (Item::Rules, self.rule_book.last_runs.insert(tube, minute).is_none())
             }
+            Record::Transfer(name, row) => {
+                let is_valid = row.is_plausible() && is_plausible(&row.number);
+                require(is_valid, Item::Header, "has an invalid transfer")?;
+                (Item::Header, self.transfers.insert(name, row))
+            }
             Record::Rollout(rollout) => (Item::Rules, self.rollout.replace(rollout).is_none()),
             Record::Credentials(book) => {
                 (Item::Credentials, std::mem::replace(&mut self.credentials, book).version == 0)

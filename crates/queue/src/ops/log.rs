@@ -17,6 +17,7 @@ pub use super::limits::{
 };
 use super::peer::Peer;
 use super::precondition::Precondition;
+use super::transfer::TransferStep;
 use super::unreceived::Unreceived;
 use super::work_scope::WorkScope;
 
@@ -182,9 +183,20 @@ pub enum OperatorAction {
     Pause { tubes: Vec<TubeName>, seconds: u32 },
     /// Returns failed jobs to their original tubes, or to `unknown_to` if that is not known.
     Retry { jobs: Vec<JobId>, unknown_to: Option<TubeName> },
+    /// Stages or publishes jobs from another server.
+    Transfer(Box<TransferStep>),
 }
 
 impl OperatorAction {
+    /// Estimates the size of its bodies and job ids, bytes.
+    pub fn bytes(&self) -> usize {
+        match self {
+            Self::Put { body, .. } => body.len(),
+            Self::Transfer(step) => step.bytes(),
+            _ => size_of_val(self.jobs()),
+        }
+    }
+
     /// The jobs that the action names.
     pub fn jobs(&self) -> &[JobId] {
         match self {
@@ -195,7 +207,7 @@ impl OperatorAction {
             | Self::Retry { jobs, .. }
             | Self::Copy { jobs, .. } => jobs,
             Self::Put { replaces, .. } => replaces.as_slice(),
-            Self::Pause { .. } => &[],
+            Self::Pause { .. } | Self::Transfer(_) => &[],
         }
     }
 
@@ -209,7 +221,7 @@ impl OperatorAction {
             | Self::Retry { jobs, .. }
             | Self::Copy { jobs, .. } => jobs,
             Self::Put { replaces, .. } => replaces.as_mut_slice(),
-            Self::Pause { .. } => &mut [],
+            Self::Pause { .. } | Self::Transfer(_) => &mut [],
         }
     }
 }
@@ -226,6 +238,7 @@ impl Part {
             {
                 Level(3)
             }
+            Self::Operator { action: OperatorAction::Transfer(_), .. } => Level::TRANSFERS,
             Self::Operator { action: OperatorAction::Retry { .. }, .. } => Level(3),
             Self::Rules { .. } | Self::Scheduled { .. } | Self::Operator { .. } => Level(2),
             Self::OperatorIf { .. } => Level(3),

@@ -9,5 +9,6 @@ mod limits;
 pub(crate) mod log;
 pub(crate) mod peer;
 pub(crate) mod precondition;
+pub(crate) mod transfer;
 pub(crate) mod unreceived;
 pub(crate) mod work_scope;

@@ -46,6 +46,7 @@ impl Queue {
         if self.failure_counts.is_exact() {
             assert_same(&"counts of failed jobs", &self.failure_counts, &derived.failure_counts);
         }
+        assert_same(&"size of transfers", &self.transfers.bytes(), &derived.transfers.bytes());
         assert_same(&"serving", &self.serving, &derived.serving);
     }
 }

@@ -10,4 +10,5 @@ pub(crate) mod listing;
 pub(crate) mod pools;
 pub(crate) mod search;
 pub(crate) mod tables;
+mod transfers;
 pub(crate) mod walk;

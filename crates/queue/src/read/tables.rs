@@ -87,6 +87,7 @@ impl Queue {
             + self.leased_sessions() * LEASE_BYTES
             + counts.kept_outcomes * KEPT_BYTES
             + self.keys.len() as u64 * KEY_BYTES
+            + self.transfers.bytes()
             + counts.waits * WAIT_BYTES
             + counts.waiters * WAITER_BYTES
             + counts.tubes_waited_for * FIRST_WAITER_BYTES

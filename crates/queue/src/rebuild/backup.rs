@@ -23,8 +23,8 @@ pub struct Backup {
     /// The number of hot jobs in each tube.
     jobs: BTreeMap<TubeId, u64>,
     keys: u64,
-    /// The records that are copied unchanged: rules, last scheduled runs, credentials and the
-    /// level.
+    /// The records that are copied unchanged: rules, last scheduled runs, credentials, transfers
+    /// and the level.
     rules: Vec<Record>,
 }
 
@@ -48,6 +48,7 @@ impl Backup {
             Record::Rules(..)
             | Record::LastRun(..)
             | Record::LastLocalTurn(..)
+            | Record::Transfer(..)
             | Record::Credentials(_) => {
                 self.rules.push(record.clone());
             }

@@ -23,7 +23,9 @@ use crate::apply::commands::NewJob;
 use crate::apply::keys::KEY_WINDOW;
 use crate::ids::{JobId, LogicalTime, SessionId, TubeId};
 use crate::log::{Action, Batch, JobCommand, Op, OperatorAction, Part, PutKey, TokenHash};
+use crate::ops::transfer::{TransferChange, TransferStep};
 use crate::state::digest;
+use crate::state::transfers::{Transfer, Transfers};
 use crate::state::{
     Body, ColdShelves, Header, Job, JobState, KeyHash, Pause, PersistedKey, PersistedSession,
     PersistedTube, Queue, Record, RuleBook, Tallies,
@@ -54,6 +56,7 @@ pub struct Remains {
     tubes: BTreeMap<TubeName, (TubeId, PersistedTube)>,
     rule_book: RuleBook,
     credentials: CredentialBook,
+    transfers: Transfers,
     /// The highest level that was found.
     level: Level,
     /// Maps each id that a tube has had in the damaged queue to its id in the new one.
@@ -96,6 +99,7 @@ impl Default for Remains {
             tubes: BTreeMap::new(),
             rule_book: RuleBook::default(),
             credentials: CredentialBook::default(),
+            transfers: Transfers::default(),
             level: Level::FIRST,
             tube_ids: BTreeMap::new(),
             names: BTreeMap::new(),
@@ -138,6 +142,13 @@ impl Remains {
             Record::Credentials(book) if book.version > self.credentials.version => {
                 self.credentials = CredentialBook::clone(book);
             }
+            Record::Transfer(name, row)
+                if self.transfers.get(name).is_none() && row.is_plausible() =>
+            {
+                // It may be newer than steps whose jobs were lost, so none of those counts as a repetition.
+                self.transfers
+                    .insert(name.clone(), Transfer { number: 0, ..Transfer::clone(row) }.into());
+            }
             Record::Level(level) => self.level = self.level.max(*level),
             Record::LastRun(tube, minute) => {
                 self.rule_book.last_runs.entry(tube.clone()).or_insert(*minute);
@@ -154,6 +165,9 @@ impl Remains {
     pub fn look_at_certain(&mut self, record: &Record) {
         self.look(record);
         self.repeats.look(record);
+        if let Record::Transfer(name, row) = record {
+            self.transfers.insert(name.clone(), row.clone());
+        }
     }
 
     /// Salvages a job, whose body must be in memory, and returns its record. `None` if the job was
@@ -257,8 +271,8 @@ impl Remains {
         &self.doubts
     }
 
-    /// The records that precede the jobs: the header, the tubes, the rules, the credentials and the
-    /// level.
+    /// The records that precede the jobs: the header, the tubes, the rules, the credentials, the
+    /// level and the transfers.
     pub fn head(&self) -> impl Iterator<Item = Record> {
         let header = Record::Header(Box::new(self.header));
         let tubes = self.tubes.values();
@@ -272,7 +286,9 @@ impl Remains {
         let last_runs = last_runs.map(|(tube, minute)| Record::LastRun(tube.clone(), *minute));
         let level = self.level.is_kept_by_recovery().then_some(Record::Level(self.level));
         let rules = rules.chain(last_runs).chain(credentials.map(Record::Credentials)).chain(level);
-        std::iter::once(header).chain(tubes.map(tube)).chain(rules)
+        let transfers =
+            self.transfers.iter().map(|(name, row)| Record::Transfer(name.clone(), row.clone()));
+        std::iter::once(header).chain(tubes.map(tube)).chain(rules).chain(transfers)
     }
 
     fn operate(
@@ -293,6 +309,7 @@ impl Remains {
                 self.doubts.missing_copies += (jobs.len() - found.len()) as u64;
                 found.into_iter().map(|job| self.copy(job, tube, now)).collect()
             }
+            OperatorAction::Transfer(step) => self.take_step(step, now),
             OperatorAction::Pause { tubes, seconds } => {
                 let until = after(now, *seconds);
                 let pause = Pause { until, length: *seconds, operator_until: Some(until) };
@@ -307,6 +324,30 @@ impl Remains {
             | OperatorAction::Retry { .. }
             | OperatorAction::Move { .. } => Vec::new(),
         }
+    }
+
+    /// The jobs that a step publishes. Its number may follow a gap. No limit applies, because the source may have deleted
+    /// any job that was offered.
+    fn take_step(&mut self, step: &TransferStep, now: LogicalTime) -> Vec<Record> {
+        let is_later =
+            self.transfers.get(&step.transfer).is_none_or(|row| step.number > row.number);
+        let mut records = Vec::new();
+        // After a gap, a piece may belong to another body.
+        if is_later && !matches!(step.change, TransferChange::Append(_))
+            || self.transfers.is_next(step)
+        {
+            for staged in self.transfers.apply(step, now, |_, _| Ok(())) {
+                let (facts, delay, body) = (&staged.facts, staged.delay_at(now), &staged.body());
+                let new = NewJob { priority: facts.priority, delay, ttr: facts.ttr, body };
+                let tube = self.tube_named(&facts.tube);
+                let (id, Some(mut job)) = self.put(tube, &new, now) else { continue };
+                if facts.is_buried {
+                    job.state = self.buried(self.header.next.bury);
+                }
+                records.push(Record::Job(id, job));
+            }
+        }
+        records
     }
 
     fn act(&mut self, id: SessionId, action: &Action, now: LogicalTime) -> Option<Record> {

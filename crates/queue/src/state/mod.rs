@@ -25,6 +25,7 @@ mod session;
 mod shaping;
 mod table;
 mod times;
+pub(crate) mod transfers;
 mod tube;
 pub(crate) mod validation;
 pub(crate) mod work;
@@ -100,6 +101,7 @@ pub struct Queue {
     pub(crate) keys: Table<KeyHash, PersistedKey>,
     pub(crate) rule_book: RuleBook,
     pub(crate) credentials: Arc<CredentialBook>,
+    pub(crate) transfers: transfers::Transfers,
     pub(crate) rollout: Option<Rollout>,
     /// Only the counters of its pools are persisted.
     pub(crate) shaped: Shaped,
@@ -191,6 +193,7 @@ impl Queue {
             keys: Table::new(),
             rule_book: RuleBook::default(),
             credentials: Arc::default(),
+            transfers: transfers::Transfers::default(),
             rollout: None,
             tube_ids: BTreeMap::new(),
             tube_order: Vec::new(),

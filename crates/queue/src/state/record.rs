@@ -19,6 +19,7 @@ use super::rules::{PersistedPattern, Rollout};
 use super::running_digest::RunningDigest;
 use super::session::PersistedSession;
 use super::shaping::PersistedShaping;
+use super::transfers::Transfer;
 use super::tube::PersistedTube;
 use crate::ids::{JobId, LogicalTime, MemberId, SessionId, TubeId};
 use crate::level::Level;
@@ -70,6 +71,8 @@ pub enum Record {
     WaitScope(SessionId, WorkScope),
     /// The [session epoch](crate::Queue::session_epoch), unless it is 0.
     SessionEpoch(u64),
+    /// A transfer with its staged jobs, by name.
+    Transfer(String, Arc<Transfer>),
 }
 
 /// The continuation in a record.

@@ -158,9 +158,13 @@ impl Tube {
     /// Whether it has as many jobs as a rule allows.
     pub(crate) fn has_max_jobs(&self) -> bool {
         let max = self.rules.as_ref().and_then(|rules| rules.max_jobs());
+        max.is_some_and(|max| self.jobs() >= *max)
+    }
+
+    /// The number of its jobs in all states.
+    pub(crate) fn jobs(&self) -> u64 {
         let orders = [Order::Ready, Order::Delayed, Order::Buried];
-        let jobs = || self.reserved + orders.map(|order| self.count(order)).iter().sum::<u64>();
-        max.is_some_and(|max| jobs() >= *max)
+        self.reserved + orders.map(|order| self.count(order)).iter().sum::<u64>()
     }
 
     /// Whether its ready jobs can become too old.

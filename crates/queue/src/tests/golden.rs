@@ -394,6 +394,7 @@ fn records_are_those_that_releases_wrote() {
     records.push(("expired sessions", Record::ExpiredSessions(expired.into())));
     records.extend(shaping());
     records.push(("session epoch", Record::SessionEpoch(300)));
+    records.push(("transfer", super::transfers::sample()));
     golden::check(
         RECORDS,
         &records,

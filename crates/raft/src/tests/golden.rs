@@ -75,6 +75,7 @@ fn parts() -> Vec<(&'static str, Payload)> {
         ("no ops", ops(vec![])),
         ("limits", batch(vec![Part::Limits { change }])),
         ("returned", batch(vec![Part::Returned])),
+        ("steps of a transfer", steps_of_a_transfer()),
         ("locked out", batch(vec![Part::LockedOut])),
         ("level", batch(vec![Part::Level { level: Level(2) }])),
         ("several parts", batch(vec![Part::Returned, Part::Enrol { member }, Part::Returned])),
@@ -223,6 +224,27 @@ fn operator_actions() -> Vec<(&'static str, Payload)> {
     ]
     .map(|(name, action)| (name, batch(vec![Part::Operator { number: 1 << 40, action }])))
     .into()
+}
+
+fn steps_of_a_transfer() -> Payload {
+    use beanpole_protocol::admin::{JobBody, StagingChange, StagingJob, StagingRequest};
+    let mut job = StagingJob::default();
+    (job.id, job.tube, job.priority, job.ttr, job.delay) = (300, "mail".into(), 1, 2, 3);
+    (job.age, job.hash, job.bytes, job.body) = (4, 5, 6, JobBody(b"abc".into()));
+    let changes = [
+        StagingChange::Open { source: "old:11300".into(), host: "old".into(), sample: vec![11] },
+        StagingChange::Stage(vec![job]),
+        StagingChange::Append(JobBody(b"def".into())),
+        StagingChange::Publish { publish: vec![300], discard: vec![301], done: vec![(0, 7)] },
+        StagingChange::Adopt { transfer: "move-2".into(), number: 8 },
+    ];
+    let parts = changes.map(|change| {
+        let request =
+            StagingRequest::Step { transfer: "move-1".into(), command: 9, number: 10, change };
+        let step = beanpole_queue::TransferStep::new(&request, 65_535).unwrap();
+        Part::Operator { number: 1, action: OperatorAction::Transfer(step.into()) }
+    });
+    batch(parts.into())
 }
 
 fn conditional_delete() -> Payload {

@@ -194,6 +194,20 @@ impl Names {
         }
     }
 
+    /// Whether an application may work on a tube. Administrators are none. Nor is anybody without a token where the
+    /// member issues certificates, because its port without TLS is then meant for commands on its own host.
+    pub(crate) fn has_worker_for(&self, tube: &TubeName) -> bool {
+        let needs_token = self.is_issuing.load(Ordering::Relaxed);
+        let is_worker = |Entry { proof, access }: &Entry| {
+            (!needs_token || matches!(proof, Proof::Token(_)))
+                && !access.is_admin()
+                && access.allows(&[Right::Work], tube)
+        };
+        [&self.declared, &self.entries, &self.replicated]
+            .iter()
+            .any(|it| it.read().values().any(is_worker))
+    }
+
     pub(crate) fn path(&self) -> &Path {
         &self.path
     }

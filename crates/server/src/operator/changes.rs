@@ -210,7 +210,7 @@ impl Operator {
     }
 
     /// Waits until there is room for jobs with bodies of these lengths, as a `put` does.
-    async fn require_room(&self, bodies: &[u64]) -> Result<(), Refusal> {
+    pub(super) async fn require_room(&self, bodies: &[u64]) -> Result<(), Refusal> {
         let bytes: u64 = bodies.iter().map(|bytes| JOB_BYTES + bytes).sum();
         let memory = &self.server.memory;
         if !until(MEMORY_TIMEOUT, || memory.jobs_room() >= bytes && !memory.is_pressed()).await {

@@ -1,6 +1,6 @@
 //! Answers admin requests to a running server, and passes those about the cluster itself on to `beanpole_raft`.
 //!
-//! Listings (`tubes`, `jobs`, `failed`) come from this member's own state. Changes (`changes`, `rules`) are sent to the
+//! Listings (`tubes`, `jobs`, `failed`) come from this member's own state. Changes (`changes`, `rules`, `staging`) are sent to the
 //! leader, and arrive there through [`Delegate`]. `rule_checks` validates new rules, `files` serves remote backups, and
 //! `findings` looks for problems. `remote` authenticates callers on the member port, who may see only `visible` tubes.
 //! `access`, `revoking` and `fleets` change tokens as `credentials` decides.
@@ -26,6 +26,7 @@ mod revoking;
 mod rotation;
 mod rule_checks;
 mod rules;
+mod staging;
 mod state;
 mod stats;
 mod tube_row;
@@ -72,6 +73,7 @@ impl Delegate for Operator {
                 Request::Rotation(request) => self.rotation_for_member(request).await,
                 Request::Put(put) => self.put(put).await,
                 Request::ChangeRules(change) => self.change_rules(change).await,
+                Request::Staging(step) => self.take_step(step).await,
                 Request::Pause(pause) => self.pause(pause).await,
                 _ => Err(Refusal::Request("this request cannot be sent to the leader".to_owned())),
             }
@@ -165,7 +167,9 @@ impl Operator {
                     "the body exceeds the maximum job size of {job_size_max} bytes (-z)"
                 ))
             }
-            Request::ChangeJobs(_) | Request::Put(_) if self.server.awaits_peers() => {
+            Request::ChangeJobs(_) | Request::Put(_) | Request::Staging(_)
+                if self.server.awaits_peers() =>
+            {
                 Reply::refused(
                     "jobs cannot be changed until a second peer joins this restored member: start the others empty",
                 )
@@ -174,6 +178,7 @@ impl Operator {
             | Request::Put(_)
             | Request::Pause(_)
             | Request::ChangeRules(_) => self.ask_for_change(request).await?,
+            Request::Staging(request) => self.staging(request).await?,
             other => self.member.administer(other).await,
         })
     }

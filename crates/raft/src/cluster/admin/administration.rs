@@ -52,6 +52,7 @@ impl Cluster {
             | Request::Rules
             | Request::ChangeJobs(_)
             | Request::Put(_)
+            | Request::Staging(_)
             | Request::Pause(_)
             | Request::ChangeRules(_)
             | Request::Refusals

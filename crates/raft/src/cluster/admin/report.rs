@@ -137,6 +137,7 @@ impl Cluster {
             members,
             voters: self.roster_in_force().voters,
             is_joint: self.roster().voters.len() > 1,
+            transfers: self.replica.with_state(|state| state.queue.transfers(self.clock.now())),
         }
     }
 

@@ -94,6 +94,7 @@ impl Need {
             | Request::Limits(_)
             | Request::ChangeJobs(_)
             | Request::Put(_)
+            | Request::Staging(_)
             | Request::Pause(_)
             | Request::ChangeRules(_) => Self::Admin,
         }
