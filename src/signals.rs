@@ -6,6 +6,11 @@ use std::task::Poll;
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
+use beanpole_system::disk::read_small_file;
+
+/// The longest status of a process, bytes.
+const STATUS_BYTES_MAX: u64 = 1 << 20;
+
 /// Several signals with the same meaning.
 pub(crate) struct Signals(Vec<Signal>);
 
@@ -23,6 +28,18 @@ impl Signals {
         })
         .await;
     }
+}
+
+/// Whether the process was started with this signal ignored, as by `nohup`. A handler would undo that.
+pub(crate) fn is_ignored(kind: SignalKind) -> bool {
+    let Ok(status) = read_small_file("/proc/self/status".as_ref(), STATUS_BYTES_MAX) else {
+        return false;
+    };
+    let status = String::from_utf8_lossy(&status.bytes);
+    let mask = status
+        .lines()
+        .find_map(|line| u64::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok());
+    mask.is_some_and(|mask| (mask >> (kind.as_raw_value() - 1)) & 1 == 1)
 }
 
 /// Handles SIGTERM and SIGINT from now on.

@@ -33,6 +33,7 @@ mod setup;
 mod stalls;
 mod support;
 mod tls;
+mod transfer;
 mod trunk;
 mod tubes;
 mod watching;

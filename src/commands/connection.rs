@@ -144,9 +144,10 @@ impl RemoteArguments {
         found.ok_or_else(|| exit::usage(CommandError::NoDirectory))
     }
 
-    /// The client ports of [`Self::target`].
-    pub(super) fn cluster_ports(&self, local: &LocalArguments) -> Step<ClientPorts> {
-        self.required_target(local)?.client_ports().map_err(|error| match error {
+    /// The client ports of [`Self::target`], and the way to send it an operator's requests.
+    pub(super) fn cluster_ports(&self, local: &LocalArguments) -> Step<(ClientPorts, AtMember)> {
+        let target = self.required_target(local)?;
+        target.client_ports().map(|ports| (ports, target.member())).map_err(|error| match error {
             RequestError::Refused(why) => failed(format!(
                 "cannot find the cluster's client address: {why}. Pass the address instead"
             )),

@@ -16,7 +16,8 @@ use super::exit::{EXIT_DATA_DIR, Step, end, failed, keep_files_private, usage};
 use super::values::NEEDLESS_YES_HELP;
 use beanpole_config::{path_parser, read_dialled};
 use beanpole_system::chain::Chain;
-use beanpole_tools::import::Order;
+use beanpole_tools::import::{Options, Order};
+use beanpole_tools::transfer::Failure;
 
 /// Import the jobs of a stopped beanstalkd
 #[derive(Debug, Args)]
@@ -43,6 +44,10 @@ pub(super) struct Arguments {
     #[arg(long, display_order = 4)]
     skip_damaged: bool,
 
+    /// Import all jobs again if beanstalkd has changed the binlog since an earlier import into this cluster
+    #[arg(long, requires = "to", conflicts_with = "data_dir", display_order = 4)]
+    allow_duplicates: bool,
+
     /// Print the result as one line of JSON
     #[arg(long, display_order = 6)]
     json: bool,
@@ -50,9 +55,9 @@ pub(super) struct Arguments {
     #[command(flatten, next_display_order = 11)]
     certificate: ClientCertificate,
 
-    /// Put the jobs into the queue of a running beanpole, with new ids: at this client address, or without
-    /// one, in the cluster of the connection options. To resume, repeat it in the same working directory,
-    /// where the file `beanpole-import` records the progress
+    /// Put the jobs into a running beanpole, with new ids. Without an address, they arrive exactly once in the
+    /// cluster of the connection options. At a client address, they arrive at least once, and the file
+    /// `beanpole-import` in the working directory records the progress
     #[arg(long, value_name = "HOST:PORT", conflicts_with = "data_dir", value_parser = read_client_address,
           display_order = 2)]
     to: Option<Option<String>>,
@@ -93,10 +98,10 @@ impl Arguments {
         let Self { config, server, profile, token_file, tls_ca, certificate, .. } = self;
         let local = LocalArguments { config, data_dir: None };
         let remote = RemoteArguments { server, profile, token_file, tls_ca, certificate };
-        let to = match self.to.filter(|_| !self.dry_run) {
-            Some(Some(typed)) => Some(remote.only_client_port(&typed).map_err(usage)?),
-            Some(None) => Some(remote.cluster_ports(&local)?),
-            None => None,
+        let (to, member) = match self.to.filter(|_| !self.dry_run) {
+            Some(Some(typed)) => (Some(remote.only_client_port(&typed).map_err(usage)?), None),
+            Some(None) => Some(remote.cluster_ports(&local)?).unzip(),
+            None => (None, None),
         };
         let order = Order {
             from: &self.from,
@@ -106,9 +111,13 @@ impl Arguments {
             skips_damaged: self.skip_damaged,
             is_json: self.json,
         };
-        order.run(&mut stdout().lock()).map_err(|error| match error.is_about_the_directory() {
-            true => end(EXIT_DATA_DIR, Chain(&error)),
-            false => failed(Chain(&error)),
+        let mut options = Options::default();
+        (options.member, options.allows_duplicates) = (member.as_ref(), self.allow_duplicates);
+        order.run_with(&options, &mut stdout().lock()).map_err(|error| match &error {
+            Failure::Command(cause) if cause.is_about_the_directory() => {
+                end(EXIT_DATA_DIR, Chain(&error))
+            }
+            _ => failed(Chain(&error)),
         })
     }
 }

@@ -46,22 +46,23 @@ fn move_uses_the_cluster_for_the_side_that_is_left_out() {
     for _ in 0..40 {
         client.put("0 0 60", &[b'x'; 60_000]).expect("the server answers");
     }
-    let moved = |jobs, is_dry_run| json!({"jobs": jobs, "reserved": 0, "is_dry_run": is_dry_run});
-    assert_eq!(scene.operator.json(&format!("move --from {address} --dry-run")), moved(40, true));
+    let row = json!({"tube": "default", "state": "ready", "arrived": 40, "at_source": 0, "at_target": 40});
+    let moved = json!({"jobs": 40, "reserved": 0, "is_dry_run": false, "summary": [row], "refused": [], "may_run_twice": []});
+    assert_eq!(
+        scene.operator.json(&format!("move --from {address} --dry-run")),
+        json!({"jobs": 40, "reserved": 0, "is_dry_run": true})
+    );
     assert_eq!(scene.member.json("cluster status")["jobs"], 0);
-    assert_eq!(scene.operator.json(&format!("move --from {address} -y")), moved(40, false));
+    assert_eq!(scene.operator.json(&format!("move --from {address} -y")), moved);
     assert_eq!(scene.member.json("cluster status")["jobs"], 40);
-    assert_eq!(scene.member.json(&format!("move --to {address}")), moved(40, false));
+    assert_eq!(scene.member.json(&format!("move --to {address}")), moved);
 
     let flags = scene.flags("mover", "--allow put=* --allow work=* --allow look=*");
     let (stranger, to) = (Machine::new(), &scene.tls_address);
     let unclear = stranger.run(&format!("move --from {address} --to {to} {flags}"));
     assert!(unclear.code == Some(5) && unclear.stderr.contains("tls:HOST:PORT"), "{unclear:?}");
-    assert_eq!(
-        stranger.json(&format!("move --from {address} --to tls:{to} {flags}")),
-        moved(40, false)
-    );
-    assert_eq!(scene.operator.json(&format!("move --to {address}")), moved(40, false));
+    assert_eq!(stranger.json(&format!("move --from {address} --to tls:{to} {flags}")), moved);
+    assert_eq!(scene.operator.json(&format!("move --to {address}")), moved);
 
     let listener = TcpListener::bind("127.0.0.1:0").expect("there is a port");
     let mock = listener.local_addr().expect("it is bound");
@@ -91,7 +92,7 @@ fn import_reaches_a_secure_cluster_in_each_way() {
         assert_eq!(host.json(&format!("{line} --dry-run"))["tubes"][0]["ready"], 1);
         assert_eq!(scene.member.json("cluster status")["jobs"], before);
         assert_eq!(host.json(&line)["imported"], 1);
-        assert_eq!(host.json(&line)["imported"], 0, "the journal is recognized");
+        assert_eq!(host.json(&line)["imported"], 0, "the repetition is recognized");
         assert_eq!(scene.member.json("cluster status")["jobs"], before + 1);
     }
 }

@@ -7,6 +7,7 @@
 mod crowd_tests;
 mod failed_tests;
 mod measure;
+mod move_tests;
 mod pool_tests;
 mod scenario;
 mod stall_tests;

@@ -54,9 +54,9 @@ pub struct Jobs<'a> {
     last: Cursor<'a>,
 }
 
-/// Where the records of a changed job are in the log.
-#[derive(Clone, Copy, Debug)]
-struct Followed {
+/// Where the records of a job are in the log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Followed {
     /// The first one: beanstalkd lists jobs in this order.
     first: u64,
     /// The last one with the body.
@@ -112,15 +112,21 @@ impl Iterator for Jobs<'_> {
     type Item = Result<Job, LogError>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        self.advance().transpose()
+        self.advance().map(|found| found.map(|(job, _)| job)).transpose()
     }
 }
 
 impl Jobs<'_> {
-    fn advance(&mut self) -> Result<Option<Job>, LogError> {
+    /// Makes [`Self::read`] cheap for records that do not follow each other.
+    pub(crate) fn for_random_access(mut self) -> Self {
+        self.full.window_bytes = LAST_WINDOW_BYTES;
+        self
+    }
+
+    pub(crate) fn advance(&mut self) -> Result<Option<(Job, Followed)>, LogError> {
         loop {
             if let Some(followed) = self.found.next() {
-                return self.read(followed).map(Some);
+                return Ok(Some((self.read(followed)?, followed)));
             }
             let Some(scan) = &mut self.scan else { return Ok(None) };
             let Some(item) = scan.next()? else {
@@ -132,7 +138,8 @@ impl Jobs<'_> {
                 Fate::Ended => {}
                 Fate::Unchanged if self.followers.from > 0 || !record.is_full() => {}
                 Fate::Unchanged => {
-                    return Job::read(scan.window(), &record, place, self.has_bodies).map(Some);
+                    let job = Job::read(scan.window(), &record, place, self.has_bodies)?;
+                    return Ok(Some((job, Followed { first: place, full: place, last: place })));
                 }
                 Fate::Changed => self.followers.see(place, &record, self.followed_max),
             }
@@ -149,7 +156,7 @@ impl Jobs<'_> {
         self.followers.from = to.unwrap_or_default();
     }
 
-    fn read(&mut self, followed: Followed) -> Result<Job, LogError> {
+    pub(crate) fn read(&mut self, followed: Followed) -> Result<Job, LogError> {
         let Followed { first, full, last } = followed;
         let (record, window) = self.full.at(full)?;
         let mut job = Job::read(window, &record, first, self.has_bodies)?;

@@ -3,7 +3,7 @@
 //!
 //! `layout` has the bytes of a record, `record` finds out whether there is one at an offset, and `log`
 //! finds the files. `scan` goes through all records and names what is damaged, `survey` finds out
-//! which jobs are left, and `jobs` reads them. Nothing is ever written to the directory.
+//! which jobs are left, and `jobs` or `sorted` reads them. Nothing is ever written to the directory.
 //!
 //! The rules are those of `file.c`, `walg.c` and `prot_replay` in beanstalkd. They differ in one
 //! thing: beanstalkd drops the rest of a file after a damaged record, and this crate goes on behind it.
@@ -14,6 +14,7 @@ mod layout;
 mod log;
 mod record;
 mod scan;
+mod sorted;
 mod survey;
 #[cfg(test)]
 mod tests;

@@ -31,6 +31,8 @@ fn read_in_parts(dir: &TempDir, followed_max: usize) -> (Survey, Vec<Job>) {
     let mut jobs = jobs.unwrap();
     assert_eq!(survey.jobs(), jobs.len() as u64);
     jobs.sort_by_key(|job| job.facts.id);
+    let sorted = log.sorted_in_parts(&survey, |job| u64::MAX - job.facts.id, followed_max);
+    assert!(sorted.map(Result::unwrap).eq(jobs.iter().rev().cloned()));
     (survey, jobs)
 }
 

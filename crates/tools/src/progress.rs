@@ -39,7 +39,7 @@ impl Progress {
         let line = message();
         match self.is_terminal {
             // Spaces cover the end of a longer line before it.
-            true => say(&format!("\r{line:<40}")),
+            true => say(&format!("\r{line:<56}")),
             false => say(&format!("{line}\n")),
         }
         self.is_open.set(self.is_terminal);

@@ -3,6 +3,7 @@
 use std::io;
 use std::path::PathBuf;
 
+use crate::transfer::Failure;
 use beanpole_binlog::LogError;
 use beanpole_client::{ClientError, OptionsError};
 use beanpole_datadir::OpenError;
@@ -76,6 +77,12 @@ impl ImportError {
     /// True if the data directory is at fault.
     pub fn is_about_the_directory(&self) -> bool {
         matches!(self, Self::Store(error) if error.is_about_the_directory())
+    }
+}
+
+impl From<ImportError> for Failure<ImportError> {
+    fn from(error: ImportError) -> Self {
+        Self::Command(error)
     }
 }
 

@@ -23,7 +23,19 @@ pub(super) struct Journal {
     clock: Arc<dyn Clock>,
 }
 
+fn subject(address: &str, log: &Log, survey: &Survey) -> String {
+    let (bytes, records, id) = (log.bytes(), survey.records, survey.greatest_id);
+    format!("to {address} from {bytes} bytes, {records} records, last id {id}")
+}
+
 impl Journal {
+    /// Whether the working directory has the journal of this import.
+    pub(super) fn exists(address: &str, log: &Log, survey: &Survey) -> bool {
+        let line = subject(address, log, survey) + "\n";
+        read_small_file(Path::new(JOURNAL), BYTES_MAX)
+            .is_ok_and(|file| file.bytes.starts_with(line.as_bytes()))
+    }
+
     /// Reads the file, or begins anew if there is none.
     pub(super) fn open(
         address: &str,
@@ -31,9 +43,7 @@ impl Journal {
         survey: &Survey,
         clock: Arc<dyn Clock>,
     ) -> Result<Self, ImportError> {
-        let (bytes, records, id) = (log.bytes(), survey.records, survey.greatest_id);
-        let subject = format!("to {address} from {bytes} bytes, {records} records, last id {id}");
-        let mut journal = Self { subject, done: 0, clock };
+        let mut journal = Self { subject: subject(address, log, survey), done: 0, clock };
         let text = match read_small_file(Path::new(JOURNAL), BYTES_MAX) {
             Err(error) if error.kind() == ErrorKind::NotFound => {
                 journal.add(0)?;

@@ -3,7 +3,8 @@
 //!
 //! The log is read three times: `beanpole-binlog` finds out which jobs are left, `summary` counts them, because
 //! the first record of a checkpoint has the numbers, and `jobs` turns them into the records of a queue.
-//! `server` puts them instead, and `journal` remembers how many. `skipped` keeps what is damaged.
+//! A running queue gets them `staged`, or else as puts (`server`), of which a `journal` keeps count.
+//! `skipped` keeps what is damaged.
 
 mod error;
 mod jobs;
@@ -11,12 +12,15 @@ mod journal;
 mod progress;
 mod server;
 mod skipped;
+mod staged;
 mod summary;
 
 use std::io::Write;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
+use beanpole_admin::AtMember;
 use beanpole_binlog::{Log, Survey};
 use beanpole_datadir::{codec, found};
 use beanpole_member::clock::Anchor;
@@ -26,9 +30,11 @@ use beanpole_system::clock::{Clock, SystemClock};
 use beanpole_system::disk::{Disk, RealDisk};
 
 pub use self::error::ImportError;
+use self::journal::Journal;
 use self::progress::Progress;
 use self::summary::Summary;
 use crate::plain::ClientPorts;
+use crate::transfer::{Failure, Report, Target, TransferError, announce_at_least_once, warn};
 
 /// An import with all its options.
 pub struct Order<'a> {
@@ -46,6 +52,17 @@ pub struct Order<'a> {
     pub is_json: bool,
 }
 
+/// The options that [`Order`] cannot gain, because programs construct it.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Options<'a> {
+    /// A member of the running queue. With it, jobs are imported exactly once if its level and the caller's permissions
+    /// allow that.
+    pub member: Option<&'a AtMember>,
+    /// Import a binlog that has changed since an earlier import.
+    pub allows_duplicates: bool,
+}
+
 impl Order<'_> {
     /// Runs the command, and prints what was found and done to `out`.
     ///
@@ -53,15 +70,31 @@ impl Order<'_> {
     ///
     /// [`ImportError`]. No data directory was made then. A running server may have got some of the jobs.
     pub fn run(&self, out: &mut dyn Write) -> Result<(), ImportError> {
+        self.run_with(&Options::default(), out).map_err(Failure::without_transfer)
+    }
+
+    /// Like [`Self::run`], with more options.
+    ///
+    /// # Errors
+    ///
+    /// [`Failure`]. The command can be repeated.
+    pub fn run_with(
+        &self,
+        options: &Options<'_>,
+        out: &mut dyn Write,
+    ) -> Result<(), Failure<ImportError>> {
         let Self { from, data_dir, is_dry_run, skips_damaged, is_json, .. } = *self;
         let disk: Arc<dyn Disk> = Arc::new(RealDisk);
         let clock: Arc<dyn Clock> = Arc::new(SystemClock::new(None));
         let progress = Progress::new(Arc::clone(&clock));
-        let log = Log::open(from, progress.report())?;
+        let log = Log::open(from, progress.report()).map_err(ImportError::from)?;
         let target = data_dir.filter(|_| !is_dry_run);
-        let target = target.map(|dir| Founding::begin(Arc::clone(&disk), dir)).transpose()?;
+        let target = target
+            .map(|dir| Founding::begin(Arc::clone(&disk), dir))
+            .transpose()
+            .map_err(ImportError::from)?;
         progress.begin("checking the binlog");
-        let survey = log.survey()?;
+        let survey = log.survey().map_err(ImportError::from)?;
         progress.begin("counting jobs");
         let summary = Summary::of(&log, &survey)?;
         progress.end();
@@ -76,34 +109,85 @@ impl Order<'_> {
         }
         if !survey.damage.is_empty() {
             if !skips_damaged {
-                return Err(ImportError::Damaged(survey.damage.len()));
+                return Err(ImportError::Damaged(survey.damage.len()).into());
             }
             let dir = target.as_ref().map_or(Path::new("."), Founding::path);
             skipped::keep(disk.as_ref(), dir, &survey.damage)?;
         }
-        progress.begin("importing");
-        let (count, text) = match (target, &self.to) {
-            (Some(target), _) => {
-                let dir = target.path().display().to_string();
-                write_store(target, &clock, &log, &survey, &summary)?;
-                (
-                    survey.jobs(),
-                    format!("imported into {dir}. Start a server there: beanpole -b {dir}"),
-                )
-            }
-            (None, Some(ports)) => {
-                let count = server::put(ports, &log, &survey, &summary, &clock)?;
-                (
-                    count,
-                    format!("put {count} jobs; {} were already imported", survey.jobs() - count),
-                )
-            }
-            (None, None) => unreachable!("the command line has one of them"),
+        let Some(target) = target else {
+            return self.send(options, (&log, &survey, &summary), &clock, &progress, out);
         };
+        progress.begin("importing");
+        let dir = target.path().display().to_string();
+        write_store(target, &clock, &log, &survey, &summary)?;
         progress.end();
-        let done = if is_json { summary.json(&survey, Some(count)).to_string() } else { text };
-        writeln!(out, "{done}").map_err(ImportError::Print)
+        let text = format!("imported into {dir}. Start a server there: beanpole -b {dir}");
+        self.print(out, &summary.json(&survey, Some(survey.jobs())), &text)
     }
+
+    /// Imports into a running queue.
+    fn send(
+        &self,
+        options: &Options<'_>,
+        binlog @ (log, survey, summary): (&Log, &Survey, &Summary),
+        clock: &Arc<dyn Clock>,
+        progress: &Progress,
+        out: &mut dyn Write,
+    ) -> Result<(), Failure<ImportError>> {
+        let ports = self.to.as_ref().expect("the command line has a directory or a queue");
+        let is_stopped = AtomicBool::new(false);
+        // The target does not know how far an import has come that began before its upgrade.
+        let is_resumed = options.member.is_some() && Journal::exists(&ports.name, log, survey);
+        let Some(target) = Target::find(options.member.filter(|_| !is_resumed), &is_stopped)?
+        else {
+            match is_resumed {
+                true => warn(
+                    "this continues the at-least-once import whose progress is in the file beanpole-import",
+                ),
+                false => announce_at_least_once(options.member.is_some(), self.is_json, out)
+                    .map_err(ImportError::Print)?,
+            }
+            progress.begin("importing");
+            let count = server::put(ports, log, survey, summary, clock)?;
+            progress.end();
+            return self.print(
+                out,
+                &summary.json(survey, Some(count)),
+                &result_line(count, survey.jobs() - count),
+            );
+        };
+        let (source, mut report) = (self.from.display().to_string(), Report::new("imported"));
+        let earlier = staged::import(
+            &target,
+            binlog,
+            &source,
+            options.allows_duplicates,
+            clock.as_ref(),
+            &mut report,
+        )?;
+        let mut result = summary.json(survey, Some(report.total()));
+        let table = report.summary(&summary.counts(), ports, &mut result);
+        self.print(out, &result, &(table + &result_line(report.total(), earlier)))?;
+        if earlier + report.total() < survey.jobs() {
+            Err(TransferError::Incomplete.into())
+        } else {
+            Ok(())
+        }
+    }
+
+    fn print(
+        &self,
+        out: &mut dyn Write,
+        result: &serde_json::Value,
+        text: &str,
+    ) -> Result<(), Failure<ImportError>> {
+        Ok(if self.is_json { writeln!(out, "{result}") } else { writeln!(out, "{text}") }
+            .map_err(ImportError::Print)?)
+    }
+}
+
+fn result_line(imported: u64, earlier: u64) -> String {
+    format!("put {imported} jobs; {earlier} were already imported")
 }
 
 fn write_store(

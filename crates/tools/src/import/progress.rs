@@ -29,8 +29,9 @@ impl Progress {
         self.0.work.set(work);
     }
 
-    /// Other output follows.
+    /// Ends this part of the work. Other output follows.
     pub(super) fn end(&self) {
+        self.0.work.take();
         self.0.messages.end();
     }
 
@@ -39,7 +40,9 @@ impl Progress {
         let shared = Rc::clone(&self.0);
         Box::new(move |read, all| {
             let share = || format!("{}: {} %", shared.work.get(), read * 100 / all.max(1));
-            shared.messages.tell(share);
+            if !shared.work.get().is_empty() {
+                shared.messages.tell(share);
+            }
         })
     }
 }

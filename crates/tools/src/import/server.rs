@@ -1,4 +1,4 @@
-//! Puts the jobs of beanstalkd into a queue that runs.
+//! Puts the jobs of beanstalkd into a running queue that cannot stage them.
 //!
 //! They are put in the order of the log, in batches. A journal remembers how many are there, and each put has a
 //! key by which the cluster knows it again. So an import that was cut short can be repeated.
@@ -12,6 +12,7 @@ use beanpole_system::clock::Clock;
 use beanpole_system::task;
 
 use super::ImportError;
+use super::jobs::delay_of;
 use super::journal::Journal;
 use super::summary::Summary;
 use crate::mover::probe;
@@ -23,8 +24,6 @@ const BATCH_BYTES_MAX: u64 = 4 << 20;
 
 /// Keeps a job from workers until it is buried, seconds.
 const LONG_DELAY: u32 = u32::MAX;
-
-const NANOS_PER_SECOND: u64 = 1_000_000_000;
 
 /// Puts all jobs that are not there yet. Returns their number.
 pub(super) fn put(
@@ -168,12 +167,8 @@ impl Target<'_> {
 
     /// Time goes on for delayed jobs while others are put.
     fn put_command(&self, job: Job) -> Command {
-        let left = job.facts.deadline.saturating_sub(self.clock.wall_nanos());
-        let delay = match job.facts.state {
-            State::Ready | State::Deleted => 0,
-            State::Delayed => u32::try_from(left.div_ceil(NANOS_PER_SECOND)).unwrap_or(u32::MAX),
-            State::Buried => LONG_DELAY,
-        };
+        let delay =
+            if job.facts.state == State::Buried { LONG_DELAY } else { delay_of(&job, self.clock) };
         let (priority, ttr) = (job.facts.priority, job.facts.ttr);
         Command::Put { priority, delay, ttr, body: job.body }
     }

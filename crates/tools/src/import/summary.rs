@@ -1,13 +1,16 @@
 //! What is in a log of beanstalkd.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 
 use beanpole_binlog::{Log, Span, State, Survey};
 use beanpole_protocol::TubeName;
+use beanpole_protocol::admin::STAGING_ITEMS_MAX;
 use serde_json::json;
+use sha2::{Digest, Sha256};
 
 use super::ImportError;
+use crate::transfer::{self, Counts};
 use beanpole_admin::table::aligned;
 use beanpole_config::JOB_SIZE_MAX_LIMIT;
 
@@ -18,6 +21,10 @@ const PLACES_MAX: usize = 20;
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Summary {
     pub(super) tubes: BTreeMap<TubeName, Tally>,
+    /// Identifies these jobs and the order of the buried ones. A restart of beanstalkd does not change it.
+    pub(super) digest: u128,
+    /// The lowest hashes of the jobs. Two binlogs with many of the same jobs share some of them.
+    pub(super) sample: BTreeSet<u64>,
 }
 
 /// The jobs of a tube.
@@ -33,12 +40,24 @@ pub(super) struct Tally {
 impl Summary {
     /// Reads the log.
     pub(super) fn of(log: &Log, survey: &Survey) -> Result<Self, ImportError> {
-        let mut summary = Self::default();
+        let (mut summary, mut buried) = (Self::default(), Sha256::new());
         for job in log.jobs(survey, false) {
             let job = job?;
             if job.body_bytes > JOB_SIZE_MAX_LIMIT {
                 let (id, bytes) = (job.facts.id, job.body_bytes);
                 return Err(ImportError::TooLarge { id, bytes, most: JOB_SIZE_MAX_LIMIT });
+            }
+            if job.facts.state == State::Buried {
+                buried.update(job.facts.id.to_le_bytes());
+            }
+            // A sum does not depend on where the records are.
+            let identity = Sha256::digest(
+                [job.facts.id, job.facts.created].map(u64::to_le_bytes).as_flattened(),
+            );
+            summary.digest = summary.digest.wrapping_add(start_of(&identity));
+            summary.sample.insert(start_of(&identity) as u64);
+            if summary.sample.len() > STAGING_ITEMS_MAX {
+                summary.sample.pop_last();
             }
             let tally = summary.tubes.entry(job.tube).or_default();
             *match job.facts.state {
@@ -49,7 +68,16 @@ impl Summary {
             let created = job.facts.created;
             tally.oldest = Some(tally.oldest.map_or(created, |oldest| oldest.min(created)));
         }
+        summary.digest = summary.digest.wrapping_add(start_of(&buried.finalize()));
         Ok(summary)
+    }
+
+    pub(super) fn counts(&self) -> Counts {
+        let lines = self.tubes.iter().flat_map(|(tube, tally)| {
+            let states = transfer::State::ALL.map(|state| (tube.clone(), state));
+            states.into_iter().zip([tally.ready, tally.buried, tally.delayed])
+        });
+        lines.filter(|(_, jobs)| *jobs > 0).collect()
     }
 
     /// For scripts. `imported` is the number of jobs that this run has imported.
@@ -89,6 +117,10 @@ impl Summary {
         add_places(&mut text, "DAMAGED", &survey.damage);
         text
     }
+}
+
+fn start_of(hash: &[u8]) -> u128 {
+    u128::from_le_bytes(*hash.first_chunk().expect("a hash is longer than its start"))
 }
 
 fn add_places(text: &mut String, what: &str, spans: &[Span]) {

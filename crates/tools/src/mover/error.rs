@@ -2,7 +2,11 @@
 
 use std::io;
 
+use crate::transfer::Failure;
 use beanpole_protocol::CommandName;
+
+/// The result of work at both ends.
+pub(super) type Outcome<T> = Result<T, Failure<MoveError>>;
 
 /// Why a move has ended early.
 #[derive(Debug, thiserror::Error)]
@@ -43,6 +47,12 @@ pub enum MoveError {
     /// The output cannot be printed.
     #[error("cannot write the output: {0}")]
     Print(#[from] io::Error),
+}
+
+impl From<MoveError> for Failure<MoveError> {
+    fn from(error: MoveError) -> Self {
+        Self::Command(error)
+    }
 }
 
 /// What the operator can do about a refusal.

@@ -1,50 +1,48 @@
 //! `beanpole move`: moves the jobs of one server to another while clients work.
 //!
-//! It uses only the client protocol (`server`), so either end may be a beanstalkd. Each job is reserved at the
-//! source, put at the target, and then deleted at the source: an interrupted move loses nothing.
-//!
-//! Servers answer `NOT_FOUND` when a permission is missing, so that reply never proves that a job is gone.
+//! The `source` is asked through the client protocol (`server`), so it may be a beanstalkd. Jobs are `staged` at a target
+//! that takes an operator's requests. Any other target gets them as puts (`reserving`).
 
 mod error;
-mod hand_over;
-mod job;
 mod oversized;
 pub(crate) mod probe;
+mod reserving;
 mod same_queue;
 mod server;
+mod source;
+mod staged;
 
 use std::io::Write;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use serde_json::json;
+
 pub use self::error::MoveError;
-use self::job::Taken;
+use self::error::Outcome;
 use self::oversized::SizeCheck;
 use self::same_queue::is_same_queue;
 use self::server::Server;
-use crate::plain::ClientPorts;
-use beanpole_protocol::{Command, PutKey, Reply, TubeName};
-use beanpole_system::clock::{Clock, SystemClock};
-use beanpole_system::stderr;
+use self::source::Source;
+use self::staged::{Staged, leftovers};
+use crate::plain::{ClientPorts, Connection, Fields};
+use crate::transfer::{
+    Failure, Patience, Report, Target, TransferError, announce_at_least_once, warn,
+};
+use beanpole_admin::AtMember;
+use beanpole_protocol::admin::TransferStatus;
+use beanpole_protocol::{Command, Reply, TubeName};
+use beanpole_system::clock::since_boot;
 
-/// The most jobs that are under way at once. The target syncs them together.
-const JOBS_MAX: usize = 256;
+/// How long a source that is said to be gone gets to answer.
+const SOURCE_CHECK_LIMIT: Duration = Duration::from_secs(2);
 
-/// No more jobs are taken when those under way have so many bytes.
-const JOB_BYTES_MAX: usize = 1 << 20;
+/// The pause after a pass that has moved nothing. With many tubes, it is so many times as long as counting their jobs.
+const IDLE_PAUSE: Duration = Duration::from_millis(100);
+const IDLE_PAUSE_FACTOR: u32 = 10;
 
-/// Jobs are taken for at most this part of the shortest TTR among them.
-const TTR_PART: u32 = 4;
-
-/// How often a command must miss a job that exists, to rule out a race with workers.
-const ATTEMPTS_MAX: usize = 16;
-
-/// The command that finds the next job of each state, and the key that counts such jobs.
-const STATES: [(Command, &str); 3] = [
-    (Command::PeekReady, "current-jobs-ready"),
-    (Command::PeekBuried, "current-jobs-buried"),
-    (Command::PeekDelayed, "current-jobs-delayed"),
-];
+/// The most consecutive passes of that kind while workers hold staged jobs, or take every job first.
+const IDLE_PASSES_MAX: u32 = 100;
 
 /// A move with all its options.
 pub struct Order<'a> {
@@ -58,6 +56,18 @@ pub struct Order<'a> {
     pub is_dry_run: bool,
     /// Print JSON instead of text.
     pub is_json: bool,
+}
+
+/// The options that [`Order`] cannot gain, because programs construct it.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Options<'a> {
+    /// A member of the target. With it, jobs are moved exactly once if its level and the caller's permissions allow that.
+    pub member: Option<&'a AtMember>,
+    /// Keep moving the jobs that arrive, until the command is stopped.
+    pub follows: bool,
+    /// The name of an interrupted transfer from the same source, in case that is not recognized.
+    pub resumes: Option<&'a str>,
 }
 
 impl Order<'_> {
@@ -76,237 +86,233 @@ impl Order<'_> {
     ///
     /// [`MoveError`]. The command can be repeated.
     pub fn run_until(&self, out: &mut dyn Write, is_stopped: &AtomicBool) -> Result<(), MoveError> {
-        let Self { tubes, is_dry_run, is_json, .. } = *self;
-        let mut from = Server::connect(&self.from)?;
-        let mut to = Server::connect(&self.to)?;
+        self.run_with(&Options::default(), out, is_stopped).map_err(Failure::without_transfer)
+    }
+
+    /// Like [`Self::run_until`], with more options.
+    ///
+    /// # Errors
+    ///
+    /// [`Failure`]. The command can be repeated.
+    pub fn run_with(
+        &self,
+        options: &Options<'_>,
+        out: &mut dyn Write,
+        is_stopped: &AtomicBool,
+    ) -> Result<(), Failure<MoveError>> {
+        let (mut from, mut to) = self.connect()?;
+        let target = Target::find(options.member, is_stopped)?;
+        if let Some(name) = options.resumes {
+            target.as_ref().ok_or(TransferError::Unsupported)?.transfer_named(name)?;
+        }
+        if target.is_none() {
+            announce_at_least_once(options.member.is_some(), self.is_json, out)
+                .map_err(MoveError::Print)?;
+        }
+        if !self.is_json {
+            writeln!(out, "Jobs get new ids, and their ages and counters are reset.")
+                .map_err(MoveError::Print)?;
+        }
+        from.warn_of_unknown_tubes(self.tubes)?;
+        if self.is_dry_run {
+            return self.rehearse((&mut from, &mut to), target.as_ref(), out);
+        }
+        let staged = target
+            .as_ref()
+            .map(|target| Staged::open(target, &from, self.tubes, is_stopped))
+            .transpose()?;
+        let mut run = Run {
+            order: self,
+            options,
+            from,
+            to,
+            staged,
+            report: Report::new("moved"),
+            is_stopped,
+        };
+        run.move_through_outages(out)?;
+        Ok(run.staged.iter().try_for_each(Staged::finish)?)
+    }
+
+    fn connect(&self) -> Result<(Source, Server), MoveError> {
+        let (mut from, mut to) = (Server::connect(&self.from)?, Server::connect(&self.to)?);
         // Fails for a client without `look`, before anything else does.
-        let process = from.fields(&Command::Stats)?.text("id").to_owned();
+        from.fields(&Command::Stats)?;
         if self.from.name == self.to.name || is_same_queue(&mut from, &mut to)? {
             return Err(MoveError::Same);
         }
-        if !is_json {
-            writeln!(out, "Jobs get new ids, and their ages and counters are reset.")?;
-        }
-        // An older source at its tube limit refuses this, and must still be emptied.
-        from.ask_all(&probe::declaration())?;
-        let cluster = from.fields(&Command::Stats)?.text("cluster").to_owned();
-        let origin = if cluster.is_empty() { process } else { cluster };
-        // Only a beanpole knows keys, and has failure records. No put follows at the source.
-        let key = Command::Key(PutKey::new(b"move").expect("it has letters"));
-        let has_records = from.ask(&key)? == Reply::Keyed;
-        let mut mover =
-            Mover { from, to, origin, has_records, has_warned: false, busy: None, is_stopped };
-        let (verb, (jobs, sizes)) = match is_dry_run {
-            true => ("Would be moved", mover.rehearse(tubes)?),
-            false => ("Moved", (mover.move_tubes(tubes)? as u64, SizeCheck::default())),
-        };
-        let reserved = mover.count(tubes, &["current-jobs-reserved"])?;
-        let mut json =
-            serde_json::json!({"jobs": jobs, "reserved": reserved, "is_dry_run": is_dry_run});
-        if let Some(sizes) = sizes.json() {
-            json["too_big"] = sizes;
-        }
-        match is_json {
-            true => writeln!(out, "{json}")?,
-            false => write!(
-                out,
-                "{verb}: {jobs}. Not moved, because workers have reserved them: {reserved}.\n{}",
-                sizes.text()
-            )?,
-        }
-        if tubes.is_empty() && !is_dry_run && !mover.is_stopped() && mover.may_have_hidden_jobs()? {
-            stderr::print(
-                "warning: the source still has jobs, and tubes that this client has no permission for. \
-                 Repeat the command with look=* and work=* before you stop the source\n",
-            );
-        }
-        Ok(())
-    }
-}
-
-struct Mover<'a> {
-    from: Server,
-    to: Server,
-    /// The id of the source's cluster, or else of its process: a single server can reuse job ids after a restart.
-    origin: String,
-    /// The source may have failure records, which the protocol cannot carry.
-    has_records: bool,
-    /// Their loss has been reported.
-    has_warned: bool,
-    /// Workers have exhausted the `max_reserved` of a tube in this pass. Other tubes are moved first.
-    busy: Option<MoveError>,
-    is_stopped: &'a AtomicBool,
-}
-
-impl Mover<'_> {
-    fn is_stopped(&self) -> bool {
-        self.is_stopped.load(Ordering::Relaxed)
+        Ok((Source::new(from)?, to))
     }
 
     /// Counts the jobs that the target would accept, and finds those that are too big for it.
-    fn rehearse(&mut self, chosen: &[TubeName]) -> Result<(u64, SizeCheck), MoveError> {
-        let jobs = self.count(chosen, &STATES.map(|(_, key)| key))?;
-        let tubes = self.tubes(chosen)?;
-        let sizes = SizeCheck::run((&mut self.from, &mut self.to), &tubes, jobs)?;
-        Ok((jobs.saturating_sub(sizes.count), sizes))
+    fn rehearse(
+        &self,
+        (from, to): (&mut Source, &mut Server),
+        target: Option<&Target<'_>>,
+        out: &mut dyn Write,
+    ) -> Outcome<()> {
+        let ((counts, reserved), tubes) = (from.counts(self.tubes)?, from.tubes(self.tubes)?);
+        if let Some(target) = target {
+            let mut used = Vec::from_iter(counts.keys().map(|(tube, _)| tube));
+            used.dedup();
+            target.transfers()?.iter().for_each(|transfer| warn(&transfer.to_string()));
+            Report::uncovered(&target.uncovered(&used)?);
+        }
+        let jobs: u64 = counts.values().sum();
+        let sizes = SizeCheck::run((&mut from.server, to), &tubes, jobs)?;
+        let jobs = jobs.saturating_sub(sizes.count);
+        let mut result = json!({"jobs": jobs, "reserved": reserved, "is_dry_run": true});
+        if let Some(sizes) = sizes.json() {
+            result["too_big"] = sizes;
+        }
+        let text = format!(
+            "Would be moved: {jobs}. Not moved, because workers have reserved them: {reserved}.\n{}",
+            sizes.text()
+        );
+        self.print(out, &result, &text)
     }
 
-    /// Warns once, before the first job that may be a dead letter is moved.
-    fn warn_of_origins(&mut self, tube: &TubeName) {
-        if self.has_records && !std::mem::replace(&mut self.has_warned, true) {
-            stderr::print(&format!(
-                "warning: tube {tube} may have dead letters. Moved jobs lose their failure records, \
-                 including their origin: at the target, `tube retry` needs --unknown-to for them\n"
-            ));
-        }
+    fn print(&self, out: &mut dyn Write, result: &serde_json::Value, text: &str) -> Outcome<()> {
+        Ok(if self.is_json { writeln!(out, "{result}") } else { write!(out, "{text}") }
+            .map_err(MoveError::Print)?)
     }
+}
 
-    /// The chosen tubes and the tubes of chosen pools, or all.
-    fn tubes(&mut self, chosen: &[TubeName]) -> Result<Vec<TubeName>, MoveError> {
-        if chosen.is_empty() {
-            return self.from.tubes();
-        }
-        let (mut tubes, mut has_pool) = (chosen.to_vec(), false);
-        for tube in chosen {
-            has_pool |= self.from.pool_of(tube)?.as_ref() == Some(tube);
-        }
-        if has_pool {
-            for tube in self.from.tubes()?.into_iter().filter(|it| !chosen.contains(it)) {
-                if self.from.pool_of(&tube)?.is_some_and(|pool| chosen.contains(&pool)) {
-                    tubes.push(tube);
-                }
-            }
-        }
-        Ok(tubes)
+/// Ends an interrupted transfer whose source no longer exists, and returns how many jobs that has published.
+///
+/// # Errors
+///
+/// [`TransferError`].
+pub fn finish_without_source(member: &AtMember, name: &str) -> Result<u64, TransferError> {
+    let is_stopped = AtomicBool::new(false);
+    let target = Target::find(Some(member), &is_stopped)?.ok_or(TransferError::Unsupported)?;
+    let status = target.transfer_named(name)?;
+    if is_running(&status) {
+        return Err(TransferError::SourceExists(status.source));
     }
+    let (mut transfer, mut report) =
+        (target.open(name, &status.source, &status.host, &[])?, Report::new("moved"));
+    let jobs = transfer.staged_jobs()?;
+    if status.is_import() {
+        // The binlog may turn up again.
+        let numbers = Vec::from_iter(jobs.iter().map(|job| job.id));
+        return transfer.publish_and_record(&numbers).map(|()| numbers.len() as u64);
+    }
+    leftovers::publish_missing(&mut transfer, jobs, &[], &mut report)?;
+    Ok(report.total())
+}
 
-    /// Moves jobs until a pass finds none, because clients may put more meanwhile. Returns how many.
-    fn move_tubes(&mut self, chosen: &[TubeName]) -> Result<usize, MoveError> {
-        self.to.declare_mover()?;
-        let mut moved = 0;
+/// Whether the process that a transfer is named after still answers at its address.
+fn is_running(transfer: &TransferStatus) -> bool {
+    let connection = Connection::open(&ClientPorts::plain(&transfer.source), SOURCE_CHECK_LIMIT);
+    let replies = connection.and_then(|mut it| it.ask_all(&[Command::Stats]));
+    let Ok([Reply::Ok(yaml)]) = replies.as_deref() else { return false };
+    transfer.name.split('-').nth(1) == Some(Fields::read(&String::from_utf8_lossy(yaml)).text("id"))
+}
+
+/// A move in progress.
+struct Run<'a> {
+    order: &'a Order<'a>,
+    options: &'a Options<'a>,
+    from: Source,
+    to: Server,
+    staged: Option<Staged<'a>>,
+    report: Report,
+    is_stopped: &'a AtomicBool,
+}
+
+impl Run<'_> {
+    fn move_through_outages(&mut self, out: &mut dyn Write) -> Outcome<()> {
+        let mut outage = None;
         loop {
-            let before = moved;
-            for tube in self.tubes(chosen)? {
-                if self.is_stopped() {
-                    return Ok(moved);
-                }
-                moved += self.move_tube(&tube)?;
-            }
-            let busy = self.busy.take();
-            if moved == before {
-                return busy.map_or(Ok(moved), Err);
-            }
-        }
-    }
-
-    /// Moves the jobs of a tube, those of each state in their order. Returns how many.
-    fn move_tube(&mut self, tube: &TubeName) -> Result<usize, MoveError> {
-        let stats = self.from.fields(&Command::StatsTube(tube.clone()))?;
-        let mut moved = 0;
-        for (peek, count) in STATES.into_iter().filter(|(_, count)| stats.number(count) > 0) {
-            self.prepare(tube, &peek, count)?;
-            loop {
-                // Before any job is reserved, so that a refusal changes nothing and the probe uses up no TTR.
-                if peek == Command::PeekBuried
-                    && matches!(self.from.ask(&peek)?, Reply::Found { .. })
-                {
-                    self.to.require_reservation(tube)?;
-                }
-                let mut jobs = Vec::new();
-                let moving =
-                    self.take(tube, &peek, &mut jobs).and_then(|()| self.hand_over(tube, &jobs));
-                if let Err(error) = moving {
-                    // Else they would all be ready when the connection ends. Those that were moved are gone.
-                    let _ =
-                        self.from.ask_all(&jobs.iter().map(Taken::put_back).collect::<Vec<_>>());
-                    return Err(error);
-                }
-                if jobs.is_empty() {
-                    break;
-                }
-                moved += jobs.len();
-            }
-        }
-        Ok(moved)
-    }
-
-    /// Selects the tube at both ends, and checks the source's permission for jobs of one state.
-    fn prepare(&mut self, tube: &TubeName, peek: &Command, count: &str) -> Result<(), MoveError> {
-        self.from.use_tube(tube)?;
-        self.to.use_tube(tube)?;
-        for _ in 0..ATTEMPTS_MAX {
-            if matches!(self.from.ask(peek)?, Reply::Found { .. })
-                || self.from.fields(&Command::StatsTube(tube.clone()))?.number(count) == 0
-            {
-                return Ok(());
-            }
-        }
-        Err(self.from.refused_in(tube, peek, &Reply::NotFound))
-    }
-
-    /// Reserves the next jobs that a peek finds, and adds them to `jobs`.
-    fn take(
-        &mut self,
-        tube: &TubeName,
-        peek: &Command,
-        jobs: &mut Vec<Taken>,
-    ) -> Result<(), MoveError> {
-        let clock = SystemClock::new(None);
-        let began = clock.boot_nanos();
-        let (mut bytes, mut time_left) = (0, Duration::MAX);
-        // The last job that could not be reserved, and how often.
-        let mut missed = (0, 0);
-        while jobs.len() < JOBS_MAX
-            && !self.is_stopped()
-            && bytes < JOB_BYTES_MAX
-            && Duration::from_nanos(clock.boot_nanos() - began) < time_left
-            && let Reply::Found { id, .. } = self.from.ask(peek)?
-        {
-            let (before, reply, after) = self.from.reserve_with_stats(id)?;
-            let job = match reply {
-                Reply::Reserved { body, .. } => Taken::new(id, body, &before, &after),
-                // A worker was faster. If the job stays at the head, the permission is missing.
-                Reply::NotFound if missed != (id, ATTEMPTS_MAX) => {
-                    missed = (id, if missed.0 == id { missed.1 + 1 } else { 1 });
-                    continue;
-                }
-                // The rule `max_reserved` limits the size of a batch.
-                Reply::OutOfMemory if !jobs.is_empty() => break,
-                reply @ Reply::OutOfMemory => {
-                    self.busy = Some(self.from.refused_in(tube, &Command::ReserveJob(id), &reply));
-                    break;
-                }
-                reply => return Err(self.from.refused_in(tube, &Command::ReserveJob(id), &reply)),
+            let mut has_advanced = false;
+            // The address may lead to another server by now, even to the target.
+            let connected = if outage.is_some() {
+                self.order.connect().map(|ends| (self.from, self.to) = ends)
+            } else {
+                Ok(())
             };
-            // A rule or an operator has moved it since the peek.
-            if after.text("tube") != tube.as_str() {
-                self.from.ask(&job.put_back())?;
-                continue;
+            let before = self.report.total();
+            let error = match connected
+                .map_err(Failure::from)
+                .and_then(|()| self.move_all(&mut has_advanced, out))
+            {
+                Err(Failure::Command(error)) if self.outlasts(&error) => error,
+                outcome => return outcome,
+            };
+            if has_advanced || self.report.total() > before {
+                outage = None;
             }
-            if job.may_be_dead_letter {
-                self.warn_of_origins(tube);
+            if outage.is_none() && self.staged.is_none() {
+                warn(&format!(
+                    "{error}. Going on at another member. The jobs in transit may arrive twice, or become ready"
+                ));
             }
-            bytes += job.body.len();
-            time_left = time_left.min(Duration::from_secs(job.ttr.into()) / TTR_PART);
-            jobs.push(job);
+            if !outage
+                .get_or_insert_with(|| Patience::new(self.is_stopped))
+                .waits(&error.to_string())
+            {
+                return Err(error.into());
+            }
         }
-        Ok(())
     }
 
-    /// Whether the source has jobs left, and tubes that `list-tubes` hides from this client.
-    fn may_have_hidden_jobs(&mut self) -> Result<bool, MoveError> {
-        let stats = self.from.fields(&Command::Stats)?;
-        let has_jobs = STATES.iter().any(|(_, count)| stats.number(count) > 0);
-        Ok(has_jobs && stats.number("current-tubes") > self.from.tubes()?.len() as u64)
+    /// Whether the move goes on with new connections.
+    fn outlasts(&self, error: &MoveError) -> bool {
+        let MoveError::Server { address, .. } = error else { return false };
+        let has_other_member =
+            |ports: &ClientPorts| ports.name == *address && ports.addresses.len() > 1;
+        self.staged.is_some()
+            || has_other_member(&self.order.from)
+            || has_other_member(&self.order.to)
     }
 
-    /// The sum of these statistics over the tubes of the source.
-    fn count(&mut self, chosen: &[TubeName], keys: &[&str]) -> Result<u64, MoveError> {
-        let mut jobs = 0;
-        for tube in self.tubes(chosen)? {
-            let fields = self.from.fields(&Command::StatsTube(tube))?;
-            jobs += keys.iter().map(|key| fields.number(key)).sum::<u64>();
+    /// Moves jobs until a pass finds none, because clients may put more meanwhile. Sets `has_advanced` after a whole pass.
+    fn move_all(&mut self, has_advanced: &mut bool, out: &mut dyn Write) -> Outcome<()> {
+        let Self { order, options, from, to, staged, report, is_stopped } = self;
+        match staged {
+            Some(staged) => staged.resume((from, report), order.tubes, options.resumes)?,
+            None => to.declare_mover()?,
         }
-        Ok(jobs)
+        let mut idle_passes = 0;
+        while !is_stopped.load(Ordering::Relaxed) {
+            let (began, counts, before) =
+                (since_boot(), from.counts(order.tubes)?.0, report.total());
+            let pause = IDLE_PAUSE.max(since_boot().saturating_sub(began) * IDLE_PAUSE_FACTOR);
+            report.expect(counts.values().sum());
+            let (may_find_more, busy) = match staged {
+                Some(staged) => (staged.pass(from, report, &counts)?, None),
+                None => (false, reserving::pass((from, to), report, &counts, is_stopped)?),
+            };
+            *has_advanced = true;
+            if report.total() > before {
+                idle_passes = 0;
+            } else if options.follows || may_find_more && idle_passes < IDLE_PASSES_MAX {
+                idle_passes = idle_passes.saturating_add(1);
+                std::thread::sleep(pause);
+            } else {
+                busy.map_or(Ok(()), Err)?;
+                break;
+            }
+        }
+        self.sum_up(out)
+    }
+
+    fn sum_up(&mut self, out: &mut dyn Write) -> Outcome<()> {
+        if self.order.tubes.is_empty() && !self.is_stopped.load(Ordering::Relaxed) {
+            self.from.warn_of_hidden_jobs()?;
+        }
+        self.staged.iter().try_for_each(Staged::warn_of_others)?;
+        let ((left, reserved), jobs) = (self.from.counts(self.order.tubes)?, self.report.total());
+        let mut result = json!({"jobs": jobs, "reserved": reserved, "is_dry_run": false});
+        let table = self.report.summary(&left, &self.order.to, &mut result);
+        let others = match left.values().sum::<u64>() {
+            0 => String::new(),
+            others => format!(" Other jobs that are still at the source: {others}."),
+        };
+        let text = format!(
+            "{table}Moved: {jobs}. Not moved, because workers have reserved them: {reserved}.{others}\n"
+        );
+        self.order.print(out, &result, &text)
     }
 }

@@ -135,8 +135,8 @@ impl SizeCheck {
         let mut text: String = self.named.iter().map(name).collect();
         if *count > 0 {
             text += &format!(
-                "Jobs over the target's size limit (-z) of {limit} bytes: {count}. The move would \
-                 stop at the first of them, with JOB_TOO_BIG: raise the limit, or delete them.\n"
+                "Jobs over the target's size limit (-z) of {limit} bytes: {count}. They cannot be \
+                 moved (JOB_TOO_BIG): raise the limit, or delete them.\n"
             );
         }
         if *unchecked > 0 {

@@ -26,6 +26,11 @@ impl Server {
         Ok(Self { address: address.to_owned(), connection })
     }
 
+    /// Its name in messages.
+    pub(super) fn address(&self) -> &str {
+        &self.address
+    }
+
     /// Sends a command and waits for the reply.
     pub(super) fn ask(&mut self, command: &Command) -> Result<Reply, MoveError> {
         let mut replies = self.ask_all(std::slice::from_ref(command))?;
@@ -104,8 +109,27 @@ impl Server {
 
     /// The statistics of jobs, which are empty for those that do not exist.
     pub(super) fn job_stats(&mut self, ids: &[u64]) -> Result<Vec<Fields>, MoveError> {
-        let commands: Vec<_> = ids.iter().copied().map(Command::StatsJob).collect();
-        let replies = self.ask_all(&commands)?;
+        self.all_fields(&Vec::from_iter(ids.iter().copied().map(Command::StatsJob)))
+    }
+
+    /// Sends a command for each job. Returns its reply, with the job's statistics from just before it.
+    pub(super) fn with_stats(
+        &mut self,
+        ids: &[u64],
+        command: fn(u64) -> Command,
+    ) -> Result<Vec<(Fields, Reply)>, MoveError> {
+        let commands =
+            Vec::from_iter(ids.iter().flat_map(|id| [Command::StatsJob(*id), command(*id)]));
+        let (mut replies, mut pairs) = (self.ask_all(&commands)?.into_iter(), Vec::new());
+        while let (Some(stats), Some(reply)) = (replies.next(), replies.next()) {
+            pairs.push((Fields::read(&self.yaml(&commands[0], stats)?), reply));
+        }
+        Ok(pairs)
+    }
+
+    /// Like [`Self::fields`], for several commands.
+    pub(super) fn all_fields(&mut self, commands: &[Command]) -> Result<Vec<Fields>, MoveError> {
+        let replies = self.ask_all(commands)?;
         let fields = |(command, reply)| self.yaml(command, reply).map(|yaml| Fields::read(&yaml));
         commands.iter().zip(replies).map(fields).collect()
     }

@@ -3,8 +3,8 @@
 //! docs/MIGRATION.md lists the cases in which a repetition still duplicates a job.
 
 use super::Mover;
-use super::error::MoveError;
 use super::job::Taken;
+use crate::mover::error::MoveError;
 use beanpole_protocol::admin::PAGE_MAX;
 use beanpole_protocol::{Command, MOVER_TUBE, PutKey, Reply, TubeName};
 use beanpole_system::stderr;
@@ -58,14 +58,14 @@ impl Mover<'_> {
         }
         let deletes: Vec<_> = arrived.iter().copied().map(Command::Delete).collect();
         let mut twice = None;
-        for (id, reply) in arrived.into_iter().zip(self.from.ask_all(&deletes)?) {
+        for (id, reply) in arrived.into_iter().zip(self.from.server.ask_all(&deletes)?) {
             match reply {
                 Reply::Deleted => {}
                 Reply::NotFound if twice.is_none() => twice = Some(MoveError::Twice { id }),
                 Reply::NotFound => {
                     stderr::print(&format!("warning: {}\n", MoveError::Twice { id }))
                 }
-                reply => return Err(self.from.refused(&Command::Delete(id), &reply)),
+                reply => return Err(self.from.server.refused(&Command::Delete(id), &reply)),
             }
         }
         twice.or(refusal).map_or(Ok(()), Err)
@@ -103,8 +103,7 @@ impl Mover<'_> {
 
     /// The key of a put, so that it comes once if the command is repeated. A beanstalkd does not know keys.
     fn key(&self, job: &Taken) -> Command {
-        let letters = self.origin.chars().filter(char::is_ascii_alphanumeric).take(32);
-        let key = format!("{MOVER_TUBE}/{}/{}", String::from_iter(letters), job.id);
+        let key = format!("{MOVER_TUBE}/{}/{}", self.from.origin(), job.id);
         Command::Key(
             PutKey::new(key.as_bytes()).expect("it has letters, digits, dashes and slashes"),
         )

@@ -16,8 +16,6 @@ pub(super) struct Taken {
     /// Seconds until it is ready; 0 unless it was delayed.
     delay: u32,
     pub(super) is_buried: bool,
-    /// It has more attempts than its counters explain, as after a rule has moved it to a dead-letter tube.
-    pub(super) may_be_dead_letter: bool,
     pub(super) body: Bytes,
 }
 
@@ -36,10 +34,7 @@ impl Taken {
         };
         let [priority, ttr, delay] = [after.number("pri"), after.number("ttr"), delay]
             .map(|number| u32::try_from(number).unwrap_or(u32::MAX));
-        let explained: u64 =
-            ["timeouts", "releases", "buries"].map(|it| before.number(it)).iter().sum();
-        let may_be_dead_letter = before.number("reserves") > explained;
-        Self { id, priority, ttr, delay, is_buried, may_be_dead_letter, body }
+        Self { id, priority, ttr, delay, is_buried, body }
     }
 
     /// Creates its copy at the target.

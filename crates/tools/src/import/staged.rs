@@ -1,0 +1,117 @@
+//! Imports jobs exactly once, into a target that can stage them.
+//!
+//! The jobs are numbered tube by tube, in the order in which beanstalkd would deliver or kick them. The step that publishes
+//! a batch also stores the numbers that have arrived, so a repetition needs nothing but the binlog.
+
+use std::collections::BTreeMap;
+
+use roaring::RoaringTreemap;
+
+use super::error::ImportError;
+use super::jobs::delay_of;
+use super::summary::Summary;
+use crate::transfer::{self, BATCH_BYTES_MAX, Failure, Report, Target, Transfer, TransferError};
+use beanpole_binlog::{Job, Log, State, Survey};
+use beanpole_protocol::TubeName;
+use beanpole_protocol::admin::{JobBody, STAGING_ITEMS_MAX, StagingJob, StagingRefusal};
+use beanpole_system::clock::Clock;
+
+/// Imports the jobs that are not there yet. Returns the number of those that were.
+pub(super) fn import(
+    target: &Target<'_>,
+    (log, survey, summary): (&Log, &Survey, &Summary),
+    source: &str,
+    allows_duplicates: bool,
+    clock: &dyn Clock,
+    report: &mut Report,
+) -> Result<u64, Failure<ImportError>> {
+    let (name, sample) =
+        (format!("import-{:032x}", summary.digest), Vec::from_iter(summary.sample.iter().copied()));
+    let related = target.related(&sample)?;
+    if !allows_duplicates && !related.is_empty() && !related.contains(&name) {
+        return Err(TransferError::Changed.into());
+    }
+    let mut transfer = target.open(&name, source, "", &sample)?;
+    transfer.discard_all()?;
+    let mut earlier = RoaringTreemap::new();
+    transfer
+        .done
+        .iter()
+        .for_each(|(first, end)| _ = earlier.insert_range(*first..survey.jobs().min(*end)));
+    if earlier.len() == survey.jobs() {
+        return Ok(earlier.len());
+    }
+    Report::uncovered(&target.uncovered(&Vec::from_iter(summary.tubes.keys()))?);
+    report.expect(survey.jobs() - earlier.len());
+    let tubes: BTreeMap<&TubeName, u32> = summary.tubes.keys().zip(0..).collect();
+    let key = |job: &Job| match job.facts.state {
+        State::Buried => (tubes.get(&job.tube).copied().unwrap_or_default(), true, job.order),
+        _ => (tubes.get(&job.tube).copied().unwrap_or_default(), false, job.facts.id),
+    };
+    let mut importer = Importer { transfer, clock, report, full: None };
+    let (mut batch, mut bytes) = (Vec::new(), 0);
+    for (number, job) in (0..).zip(log.sorted_jobs(survey, key)) {
+        let job = job.map_err(ImportError::from)?;
+        if earlier.contains(number) || importer.full.as_ref() == Some(&job.tube) {
+            continue;
+        }
+        bytes += job.body_bytes;
+        batch.push((number, job));
+        if batch.len() == STAGING_ITEMS_MAX || bytes >= BATCH_BYTES_MAX {
+            importer.send(&std::mem::take(&mut batch))?;
+            bytes = 0;
+        }
+    }
+    importer.send(&batch)?;
+    Ok(earlier.len())
+}
+
+struct Importer<'a> {
+    transfer: Transfer<'a>,
+    clock: &'a dyn Clock,
+    report: &'a mut Report,
+    /// The last tube that had no room. Its other jobs must not overtake the refused one.
+    full: Option<TubeName>,
+}
+
+impl Importer<'_> {
+    fn send(&mut self, batch: &[(u64, Job)]) -> Result<(), TransferError> {
+        let refused = self
+            .transfer
+            .stage(batch.iter().map(|(number, job)| self.described(*number, job)).collect())?;
+        let mut staged = Vec::new();
+        for (number, job) in batch {
+            let Some(why) = refused.get(number) else {
+                staged.push(*number);
+                continue;
+            };
+            self.report.refused(job.facts.id, &job.tube, *why);
+            if *why != StagingRefusal::TooBig {
+                self.full = Some(job.tube.clone());
+            }
+        }
+        self.transfer.publish_and_record(&staged)?;
+        for (_, job) in batch.iter().filter(|(number, _)| !refused.contains_key(number)) {
+            self.report.arrived(&job.tube, state_of(job), 1);
+        }
+        Ok(())
+    }
+
+    fn described(&self, number: u64, job: &Job) -> StagingJob {
+        let mut staged = StagingJob::default();
+        (staged.id, staged.tube) = (number, job.tube.to_string());
+        (staged.priority, staged.ttr) = (job.facts.priority, job.facts.ttr);
+        (staged.delay, staged.is_buried) =
+            (delay_of(job, self.clock), job.facts.state == State::Buried);
+        (staged.bytes, staged.body) = (job.body_bytes, JobBody(job.body.to_vec()));
+        staged
+    }
+}
+
+fn state_of(job: &Job) -> transfer::State {
+    match job.facts.state {
+        State::Ready | State::Deleted => transfer::State::Ready,
+        State::Delayed => transfer::State::Delayed,
+        State::Buried => transfer::State::Buried,
+    }
+}

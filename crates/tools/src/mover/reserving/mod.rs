@@ -1,0 +1,129 @@
+//! Moves jobs at least once, to a target that only speaks the client protocol.
+//!
+//! Each job is reserved at the source, put at the target, and then deleted at the source.
+
+mod hand_over;
+mod job;
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use self::job::Taken;
+use super::error::MoveError;
+use super::server::Server;
+use super::source::{ATTEMPTS_MAX, Source};
+use crate::transfer::{Counts, Report, State};
+use beanpole_protocol::{Command, Reply, TubeName};
+use beanpole_system::clock::{Clock, SystemClock};
+
+/// The most jobs that are under way at once. The target syncs them together.
+const JOBS_MAX: usize = 256;
+
+/// No more jobs are taken when those under way have so many bytes.
+const JOB_BYTES_MAX: usize = 1 << 20;
+
+/// Jobs are taken for at most this part of the shortest TTR among them.
+const TTR_PART: u32 = 4;
+
+/// Moves the jobs of the tubes and states in `counts`. Returns the refusal if workers have exhausted a `max_reserved`.
+pub(super) fn pass(
+    (from, to): (&mut Source, &mut Server),
+    report: &mut Report,
+    counts: &Counts,
+    is_stopped: &AtomicBool,
+) -> Result<Option<MoveError>, MoveError> {
+    let mut mover = Mover { from, to, busy: None, is_stopped };
+    for ((tube, state), count) in counts.iter().take_while(|_| !is_stopped.load(Ordering::Relaxed))
+    {
+        mover.from.select(tube, *state)?;
+        mover.to.use_tube(tube)?;
+        let end = report.total() + count;
+        while report.total() < end
+            && let moved @ 1.. = mover.move_batch(tube, *state)?
+        {
+            report.arrived(tube, *state, moved as u64);
+        }
+    }
+    Ok(mover.busy)
+}
+
+struct Mover<'a> {
+    from: &'a mut Source,
+    to: &'a mut Server,
+    busy: Option<MoveError>,
+    is_stopped: &'a AtomicBool,
+}
+
+impl Mover<'_> {
+    /// Returns how many jobs it has moved.
+    fn move_batch(&mut self, tube: &TubeName, state: State) -> Result<usize, MoveError> {
+        // Before any job is reserved, so that a refusal changes nothing and the probe uses up no TTR.
+        if state == State::Buried
+            && matches!(self.from.server.ask(&state.peek())?, Reply::Found { .. })
+        {
+            self.to.require_reservation(tube)?;
+        }
+        let mut jobs = Vec::new();
+        let moving =
+            self.take(tube, &state.peek(), &mut jobs).and_then(|()| self.hand_over(tube, &jobs));
+        if moving.is_err() {
+            // Else they would all be ready when the connection ends. Those that were moved are gone.
+            let _ = self.from.server.ask_all(&jobs.iter().map(Taken::put_back).collect::<Vec<_>>());
+        }
+        moving.map(|()| jobs.len())
+    }
+
+    /// Reserves the next jobs that a peek finds, and adds them to `jobs`.
+    fn take(
+        &mut self,
+        tube: &TubeName,
+        peek: &Command,
+        jobs: &mut Vec<Taken>,
+    ) -> Result<(), MoveError> {
+        let clock = SystemClock::new(None);
+        let began = clock.boot_nanos();
+        let (mut bytes, mut time_left) = (0, Duration::MAX);
+        // The last job that could not be reserved, and how often.
+        let mut missed = (0, 0);
+        while jobs.len() < JOBS_MAX
+            && !self.is_stopped.load(Ordering::Relaxed)
+            && bytes < JOB_BYTES_MAX
+            && Duration::from_nanos(clock.boot_nanos() - began) < time_left
+            && let Reply::Found { id, .. } = self.from.server.ask(peek)?
+        {
+            let (before, reply, after) = self.from.server.reserve_with_stats(id)?;
+            let job = match reply {
+                Reply::Reserved { body, .. } => Taken::new(id, body, &before, &after),
+                // A worker was faster. If the job stays at the head, the permission is missing.
+                Reply::NotFound if missed != (id, ATTEMPTS_MAX) => {
+                    missed = (id, if missed.0 == id { missed.1 + 1 } else { 1 });
+                    continue;
+                }
+                // The rule `max_reserved` limits the size of a batch.
+                Reply::OutOfMemory if !jobs.is_empty() => break,
+                reply @ Reply::OutOfMemory => {
+                    self.busy =
+                        Some(self.from.server.refused_in(tube, &Command::ReserveJob(id), &reply));
+                    break;
+                }
+                reply => {
+                    return Err(self.from.server.refused_in(
+                        tube,
+                        &Command::ReserveJob(id),
+                        &reply,
+                    ));
+                }
+            };
+            // A rule or an operator has moved it since the peek.
+            if after.text("tube") != tube.as_str() {
+                self.from.server.ask(&job.put_back())?;
+                continue;
+            }
+            self.from.warn_of_dead_letter(&before);
+            bytes += job.body.len();
+            time_left = time_left.min(Duration::from_secs(job.ttr.into()) / TTR_PART);
+            jobs.push(job);
+        }
+        Ok(())
+    }
+}

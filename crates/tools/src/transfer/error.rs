@@ -1,0 +1,77 @@
+//! Why a staged transfer has ended early.
+
+/// Why a staged transfer has ended early. No job is lost in any of these cases.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum TransferError {
+    /// The target has not answered, for this reason.
+    #[error(
+        "{0}\nNo job is lost. Repeat the command when the target is back, on any member or as an operator"
+    )]
+    Unreachable(String),
+    /// The target has kept refusing a request, for this reason.
+    #[error(
+        "the target refuses the transfer: {0}\nNo job is lost. Repeat the command when that is resolved"
+    )]
+    Refused(String),
+    /// Another command has opened the transfer.
+    #[error("a newer command has taken over this transfer. No job is lost")]
+    Fenced,
+    /// Warnings have named jobs that the target cannot take.
+    #[error(
+        "the target did not take the jobs that the warnings name, so they stay at the source. Remove the cause, and repeat the command"
+    )]
+    Incomplete,
+    /// These staged jobs could not be deleted at the source.
+    #[error(
+        "the target has staged jobs that are still at the source, because workers hold them or their tube was not chosen: \
+         {0}. Repeat the command to finish the transfer"
+    )]
+    Held(String),
+    /// The progress of an import would not fit into its transfer.
+    #[error(
+        "the target has refused too many jobs to go on with the others. Remove the cause that the warnings name, and repeat the command"
+    )]
+    TooManyGaps,
+    /// The binlog has changed since an earlier import.
+    #[error(
+        "nothing was imported: this binlog was imported before, wholly or in part, and beanstalkd has changed its jobs \
+         since. Repeat the import from an unchanged copy, or pass --allow-duplicates to import all of its jobs again"
+    )]
+    Changed,
+    /// `--resume` lacks `--from`, but the source answers at this address.
+    #[error(
+        "the source of this transfer is still running, and may have its jobs. Run `beanpole move --from {0}`"
+    )]
+    SourceExists(String),
+    /// `--resume` names a transfer without staged jobs.
+    #[error(
+        "no transfer with the name `{0}` has staged jobs. `beanpole cluster status` lists those that do"
+    )]
+    Unknown(String),
+    /// `--resume` was given for a target that cannot stage jobs.
+    #[error("--resume needs a target of level 5, and the permission admin there")]
+    Unsupported,
+}
+
+/// The error `E` of a command, or one of its transfer.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum Failure<E: std::error::Error> {
+    /// An error that can also occur without a staged transfer.
+    #[error(transparent)]
+    Command(E),
+    /// An error of the transfer.
+    #[error(transparent)]
+    Transfer(#[from] TransferError),
+}
+
+impl<E: std::error::Error> Failure<E> {
+    /// The error of a command that had no member to stage jobs at.
+    pub(crate) fn without_transfer(self) -> E {
+        match self {
+            Self::Command(error) => error,
+            Self::Transfer(error) => unreachable!("there was no transfer: {error}"),
+        }
+    }
+}

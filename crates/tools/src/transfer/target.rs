@@ -1,0 +1,317 @@
+//! Stages and publishes jobs through an operator's requests. Each request is repeated until the cluster answers it.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use tokio::runtime::Runtime;
+
+use super::error::TransferError;
+use super::report::warn;
+use beanpole_admin::{AtMember, Route, is_denied, is_unsupported};
+use beanpole_protocol::TubeName;
+use beanpole_protocol::admin::{
+    JobBody, MESSAGE_BYTES_MAX, Reply, Request, STAGING_ITEMS_MAX, STAGING_PIECE_BYTES_MAX,
+    STAGING_RANGES_MAX, StagingChange, StagingJob, StagingRefusal, StagingReply, StagingRequest,
+    TransferStatus,
+};
+use beanpole_system::clock::since_boot;
+use beanpole_system::{random, task};
+
+/// A batch ends when its bodies have this many bytes.
+pub(crate) const BATCH_BYTES_MAX: u64 = 1 << 20;
+
+/// How long a command waits for a server to return, and its pause between two attempts.
+const OUTAGE_MAX: Duration = Duration::from_secs(60);
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+
+/// A shorter outage, such as a failover, is not worth a warning.
+const OUTAGE_SILENT: Duration = Duration::from_secs(2);
+
+/// After this time without an answer, a request goes to another member.
+const ANSWER_LIMIT: Duration = Duration::from_secs(15);
+
+/// The most JSON of a request beside its jobs, and of a job beside its tube and its body, bytes.
+const REQUEST_BYTES: usize = 1024;
+const JOB_BYTES: usize = 224;
+
+/// A cluster that can stage jobs.
+pub(crate) struct Target<'a> {
+    member: &'a AtMember,
+    runtime: Runtime,
+    is_stopped: &'a AtomicBool,
+}
+
+/// A transfer that this command has opened.
+pub(crate) struct Transfer<'a> {
+    target: &'a Target<'a>,
+    pub(crate) name: String,
+    command: u64,
+    number: u64,
+    /// The jobs that the target has refused since the last batch. They are discarded all the same, because `recover` reads
+    /// the log without its outcomes, and takes them for staged.
+    unstaged: Vec<u64>,
+    /// The ids that [`Self::publish_and_record`] has published, as ranges without their ends.
+    pub(crate) done: Vec<(u64, u64)>,
+}
+
+/// Paces the attempts during one outage.
+pub(crate) struct Patience<'a> {
+    began: Duration,
+    has_warned: bool,
+    is_stopped: &'a AtomicBool,
+}
+
+impl<'a> Target<'a> {
+    /// `None` if the cluster is too old, or the caller is no administrator.
+    pub(crate) fn find(
+        member: Option<&'a AtMember>,
+        is_stopped: &'a AtomicBool,
+    ) -> Result<Option<Self>, TransferError> {
+        let Some(member) = member else { return Ok(None) };
+        let runtime =
+            task::runtime().map_err(|error| TransferError::Unreachable(error.to_string()))?;
+        let target = Self { member, runtime, is_stopped };
+        let is_able = target.ask(StagingRequest::List)? != StagingReply::Unavailable;
+        Ok(is_able.then_some(target))
+    }
+
+    /// The transfers that have staged jobs.
+    pub(crate) fn transfers(&self) -> Result<Vec<TransferStatus>, TransferError> {
+        match self.ask(StagingRequest::List)? {
+            StagingReply::List { transfers } => Ok(transfers),
+            reply => Err(unexpected(&reply)),
+        }
+    }
+
+    /// One of [`Self::transfers`].
+    pub(crate) fn transfer_named(&self, name: &str) -> Result<TransferStatus, TransferError> {
+        self.transfers()?
+            .into_iter()
+            .find(|it| it.name == name)
+            .ok_or_else(|| TransferError::Unknown(name.to_owned()))
+    }
+
+    /// The staged jobs of a transfer, without their bodies.
+    pub(crate) fn staged_jobs(&self, transfer: &str) -> Result<Vec<StagingJob>, TransferError> {
+        let mut all = Vec::new();
+        loop {
+            match self
+                .ask(StagingRequest::Jobs { transfer: transfer.to_owned(), from: all.len() })?
+            {
+                StagingReply::Jobs { jobs } if jobs.len() == STAGING_ITEMS_MAX => all.extend(jobs),
+                StagingReply::Jobs { jobs } => return Ok([all, jobs].concat()),
+                reply => return Err(unexpected(&reply)),
+            }
+        }
+    }
+
+    /// Those of `tubes` that no application may work on.
+    pub(crate) fn uncovered(&self, tubes: &[&TubeName]) -> Result<Vec<String>, TransferError> {
+        let mut all = Vec::new();
+        for tubes in tubes.chunks(STAGING_ITEMS_MAX) {
+            match self.ask(StagingRequest::Uncovered {
+                tubes: tubes.iter().map(ToString::to_string).collect(),
+            })? {
+                StagingReply::Uncovered { tubes } => all.extend(tubes),
+                reply => return Err(unexpected(&reply)),
+            }
+        }
+        Ok(all)
+    }
+
+    /// The imports that have brought jobs of this sample.
+    pub(crate) fn related(&self, sample: &[u64]) -> Result<Vec<String>, TransferError> {
+        match self.ask(StagingRequest::Related { sample: sample.to_vec() })? {
+            StagingReply::Related { transfers } => Ok(transfers),
+            reply => Err(unexpected(&reply)),
+        }
+    }
+
+    /// Opens a transfer, which fences the command that had it.
+    pub(crate) fn open(
+        &self,
+        name: &str,
+        source: &str,
+        host: &str,
+        sample: &[u64],
+    ) -> Result<Transfer<'_>, TransferError> {
+        let mut transfer = Transfer {
+            target: self,
+            name: name.to_owned(),
+            command: random::number(),
+            number: 0,
+            unstaged: Vec::new(),
+            done: Vec::new(),
+        };
+        transfer.step(StagingChange::Open {
+            source: source.to_owned(),
+            host: host.to_owned(),
+            sample: sample.to_vec(),
+        })?;
+        Ok(transfer)
+    }
+
+    fn ask(&self, request: StagingRequest) -> Result<StagingReply, TransferError> {
+        let (request, mut patience) = (Request::Staging(request), Patience::new(self.is_stopped));
+        loop {
+            let asking =
+                async { tokio::time::timeout(ANSWER_LIMIT, self.member.ask(&request)).await };
+            let (why, error): (_, fn(_) -> _) = match task::block_on(&self.runtime, asking) {
+                Ok(Ok(Reply::Staging(reply))) => return Ok(reply),
+                Ok(Ok(reply)) if is_unsupported(&reply) || is_denied(&reply) => {
+                    return Ok(StagingReply::Unavailable);
+                }
+                Ok(Ok(Reply::Refused { reason, .. })) => (reason, TransferError::Refused),
+                Ok(Ok(_)) => return Err(TransferError::Refused("unexpected response".to_owned())),
+                Ok(Err(error)) => (error.to_string(), TransferError::Unreachable),
+                Err(_) => ("the target does not answer".to_owned(), TransferError::Unreachable),
+            };
+            if !patience.waits(&why) {
+                return Err(error(why));
+            }
+            if let Route::Remote(remote) = &self.member.route {
+                task::block_on(&self.runtime, remote.disconnect());
+            }
+        }
+    }
+}
+
+impl Transfer<'_> {
+    /// Stages jobs, and returns those that the target has refused. One that is staged already must come without its body.
+    pub(crate) fn stage(
+        &mut self,
+        jobs: Vec<StagingJob>,
+    ) -> Result<BTreeMap<u64, StagingRefusal>, TransferError> {
+        let (mut refused, mut full) = (BTreeMap::new(), BTreeMap::new());
+        let mut jobs = jobs.into_iter().peekable();
+        while jobs.peek().is_some() {
+            let (mut sent, mut rest) = (Vec::new(), Vec::new());
+            let mut room = MESSAGE_BYTES_MAX as usize - REQUEST_BYTES;
+            while rest.is_empty()
+                && let Some(mut job) = jobs.next_if(|job| json_bytes(job) <= room)
+            {
+                // Workers may have made room since, but this job must not overtake the refused one.
+                if let Some(why) = full.get(&job.tube) {
+                    refused.insert(job.id, *why);
+                    continue;
+                }
+                room -= json_bytes(&job);
+                rest = job.body.0.split_off(job.body.0.len().min(STAGING_PIECE_BYTES_MAX));
+                sent.push(job);
+            }
+            let Some(last) = sent.last().map(|job| job.id) else { continue };
+            let mut tubes: BTreeMap<_, _> =
+                sent.iter().map(|job| (job.id, job.tube.clone())).collect();
+            for (id, why) in self.step(StagingChange::Stage(sent))? {
+                refused.insert(id, why);
+                self.unstaged.push(id);
+                full.extend(
+                    tubes.remove(&id).filter(|_| why != StagingRefusal::TooBig).zip(Some(why)),
+                );
+            }
+            for piece in
+                rest.chunks(STAGING_PIECE_BYTES_MAX).filter(|_| !refused.contains_key(&last))
+            {
+                self.step(StagingChange::Append(JobBody(piece.to_vec())))?;
+            }
+        }
+        Ok(refused)
+    }
+
+    /// Publishes some staged jobs, in this order, and discards others. Up to [`STAGING_ITEMS_MAX`] are one step.
+    pub(crate) fn publish(
+        &mut self,
+        publish: &[u64],
+        discard: &[u64],
+    ) -> Result<(), TransferError> {
+        let discard = [discard, &std::mem::take(&mut self.unstaged)].concat();
+        let (mut publishing, mut discarding) = (publish.iter().copied(), discard.iter().copied());
+        while publishing.len() + discarding.len() > 0 {
+            let publish: Vec<_> = publishing.by_ref().take(STAGING_ITEMS_MAX).collect();
+            let discard = discarding.by_ref().take(STAGING_ITEMS_MAX - publish.len()).collect();
+            self.step(StagingChange::Publish { publish, discard, done: self.done.clone() })?;
+        }
+        Ok(())
+    }
+
+    /// Publishes one batch, and adds its ids to `done` in the same step.
+    pub(crate) fn publish_and_record(&mut self, ids: &[u64]) -> Result<(), TransferError> {
+        let done = merged(&self.done, ids);
+        if done.len() > STAGING_RANGES_MAX {
+            return self.discard_all().and(Err(TransferError::TooManyGaps));
+        }
+        let discard = std::mem::take(&mut self.unstaged);
+        self.step(StagingChange::Publish { publish: ids.to_vec(), discard, done }).map(drop)
+    }
+
+    /// Only for a source that keeps its jobs.
+    pub(crate) fn discard_all(&mut self) -> Result<(), TransferError> {
+        self.publish(&[], &Vec::from_iter(self.staged_jobs()?.iter().map(|job| job.id)))
+    }
+
+    /// Takes the staged jobs of another transfer.
+    pub(crate) fn adopt(&mut self, other: Self) -> Result<(), TransferError> {
+        self.step(StagingChange::Adopt { transfer: other.name, number: other.number }).map(drop)
+    }
+
+    /// Its staged jobs, without their bodies.
+    pub(crate) fn staged_jobs(&self) -> Result<Vec<StagingJob>, TransferError> {
+        self.target.staged_jobs(&self.name)
+    }
+
+    fn step(&mut self, change: StagingChange) -> Result<Vec<(u64, StagingRefusal)>, TransferError> {
+        let (transfer, command, number) = (self.name.clone(), self.command, self.number + 1);
+        match self.target.ask(StagingRequest::Step { transfer, command, number, change })? {
+            StagingReply::Applied { number, refused, done } => {
+                (self.number, self.done) = (number, done);
+                Ok(refused)
+            }
+            reply => Err(unexpected(&reply)),
+        }
+    }
+}
+
+impl<'a> Patience<'a> {
+    pub(crate) fn new(is_stopped: &'a AtomicBool) -> Self {
+        Self { began: since_boot(), has_warned: false, is_stopped }
+    }
+
+    /// Pauses after an attempt has failed for the reason `why`. Returns false if the command should give up.
+    pub(crate) fn waits(&mut self, why: &str) -> bool {
+        let waited = since_boot().saturating_sub(self.began);
+        if waited
+            >= if self.is_stopped.load(Ordering::Relaxed) { OUTAGE_SILENT } else { OUTAGE_MAX }
+        {
+            return false;
+        }
+        if waited >= OUTAGE_SILENT && !std::mem::replace(&mut self.has_warned, true) {
+            warn(&format!("retrying for up to {} s: {why}", OUTAGE_MAX.as_secs()));
+        }
+        std::thread::sleep(RETRY_PAUSE);
+        true
+    }
+}
+
+fn json_bytes(job: &StagingJob) -> usize {
+    JOB_BYTES + job.tube.len() + job.body.0.len().min(STAGING_PIECE_BYTES_MAX).div_ceil(3) * 4
+}
+
+fn unexpected(reply: &StagingReply) -> TransferError {
+    match reply {
+        StagingReply::Fenced => TransferError::Fenced,
+        StagingReply::Unavailable => {
+            TransferError::Refused("this operator no longer has the permission admin".to_owned())
+        }
+        _ => TransferError::Refused("unexpected response".to_owned()),
+    }
+}
+
+/// The fewest ranges that cover `ranges` and `numbers`, which must not overlap.
+fn merged(ranges: &[(u64, u64)], numbers: &[u64]) -> Vec<(u64, u64)> {
+    let mut all = Vec::from_iter(
+        ranges.iter().copied().chain(numbers.iter().map(|number| (*number, number + 1))),
+    );
+    all.sort_unstable();
+    all.chunk_by(|one, next| one.1 == next.0).map(|run| (run[0].0, run[run.len() - 1].1)).collect()
+}

@@ -1,0 +1,59 @@
+//! Single cases of `import --to`.
+
+use super::scene::{Scene, put, source};
+use crate::support::{Machine, Target};
+
+#[test]
+#[ignore = "long: .ci/run long"]
+fn an_import_continues_in_another_directory() {
+    let dir = tempfile::tempdir().unwrap();
+    let Some((mut server, _)) = source(Target::Beanstalkd, Some(dir.path())) else { return };
+    let mut client = server.connect();
+    for _ in 0..50 {
+        client.send("put 0 0 60 1\r\nx\r\n".repeat(1000).as_bytes()).unwrap();
+        (0..1000).for_each(|_| drop(client.reply_line().unwrap()));
+    }
+    server.kill();
+    let (mut scene, line) = (Scene::new(1), format!("import --from {} --to", dir.path().display()));
+    for (max_jobs, code) in [(34_000, 1), (100_000, 0)] {
+        scene.host = Machine::new();
+        scene.expect(&format!("tube set default max_jobs={max_jobs}"), 0, "");
+        scene.expect(&line, code, "");
+    }
+    scene.expect("cluster status", 0, "jobs 50000,");
+}
+
+#[test]
+fn refused_jobs_block_no_others_and_arrive_with_a_repetition() {
+    let dir = tempfile::tempdir().unwrap();
+    let Some((mut server, _)) = source(Target::Beanstalkd, Some(dir.path())) else { return };
+    let mut client = server.connect();
+    for (tube, name, bytes) in
+        [("default", "a", 0), ("z", "big", 200_001), ("default", "b", 0), ("z", "c", 0)]
+    {
+        client.expect_prefix(&format!("use {tube}"), "USING ");
+        put(&mut client, name, (1, 0), bytes);
+    }
+    server.kill();
+    let (scene, line) = (Scene::new(1), format!("import --from {} --to", dir.path().display()));
+    scene.expect("tube set default max_jobs=1", 0, "");
+    let said = scene.expect(&line, 1, "put 2 jobs; 0 were").stderr;
+    assert!(
+        said.contains("job 2 of tube z is not")
+            && said.contains("job 3 and the remaining jobs of tube default"),
+        "{said}"
+    );
+    assert_eq!(scene.take_jobs(), ["a ready 1 1"]);
+    // That changes the files, but not the jobs.
+    server.restart();
+    server.connect().expect_prefix("stats", "OK ");
+    server.kill();
+    scene.expect(&line, 1, "put 1 jobs; 2 were");
+    assert_eq!(scene.take_jobs(), ["b ready 1 1"]);
+    server.restart();
+    server.connect().expect("delete 2", "DELETED");
+    server.kill();
+    scene.expect(&line, 1, "beanstalkd has changed its jobs");
+    assert!(scene.take_jobs().is_empty());
+    scene.expect(&format!("{line} --allow-duplicates"), 1, "put 2 jobs; 0 were");
+}

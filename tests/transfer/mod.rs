@@ -1,0 +1,7 @@
+//! `move` and `import --to` into a cluster that stages their jobs.
+
+mod import_tests;
+mod interruption_tests;
+mod move_tests;
+mod scene;
+mod trap;

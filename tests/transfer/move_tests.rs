@@ -1,0 +1,273 @@
+//! Single cases of `move`.
+
+use rustix::process::Signal;
+
+use super::scene::{Scene, bury, put, source, take_jobs};
+use crate::support::{
+    Client, ClusterOptions, PATIENCE, Random, Server, Target, cluster_options, wait_for_log,
+    wait_until,
+};
+
+/// A target, a source, and the command that moves the jobs through the trap.
+fn start(program: Target) -> Option<(Scene, Server, Client, String)> {
+    let (mut server, address) = source(program, None)?;
+    let (scene, client) = (Scene::new(1), server.connect());
+    let line = format!("move --from {}", scene.trap.before_port(address));
+    Some((scene, server, client, line))
+}
+
+#[test]
+fn a_closed_terminal_or_a_kill_makes_no_job_ready() {
+    let (scene, _server, mut client, line) = start(Target::Beanpole).unwrap();
+    let unstaged = format!("{line} --to {}", scene.target.address(0));
+    for (line, signal) in [(&line, Signal::KILL), (&line, Signal::HUP), (&unstaged, Signal::HUP)] {
+        put(&mut client, "a", (1, 86_400), 0);
+        let mut process = scene.start(line, &["reserve-job ", "delete "], 1);
+        process.signal(signal).unwrap();
+        scene.trap.release(signal == Signal::HUP);
+        process.wait_for_end(PATIENCE).expect("it ends");
+        wait_until("the connection to end", PATIENCE, || {
+            client.ask("stats").unwrap().contains("-jobs-reserved: 0\n")
+        });
+        let said = scene.expect(line, 0, "").stdout;
+        assert_eq!(scene.take_jobs(), ["a delayed-24h 1 1"], "{line}: {signal:?}");
+        assert_eq!(said.contains("at least once"), *line == unstaged);
+    }
+}
+
+#[test]
+#[ignore = "long: .ci/run long"]
+fn a_repeated_move_duplicates_nothing_at_a_busy_target() {
+    let (scene, _server, mut client, line) = start(Target::Beanpole).unwrap();
+    put(&mut client, "a", (1, 0), 0);
+    scene.interrupt(&line, &["delete "], 0);
+    let mut producer = scene.target.client(0);
+    producer.expect_prefix("use other", "USING ");
+    for round in 0..33 {
+        let puts: String = (0..1000)
+            .map(|number| format!("key {round}-{number}\r\nput 0 0 1 0\r\n\r\n"))
+            .collect();
+        producer.send(puts.as_bytes()).unwrap();
+        (0..2000).for_each(|_| drop(producer.reply_line().unwrap()));
+    }
+    scene.expect(&line, 0, "Moved: 1.");
+    assert_eq!(scene.take_jobs(), ["a ready 1 1"]);
+}
+
+#[test]
+fn a_buried_job_needs_no_probe_and_no_reservation_at_the_target() {
+    let (scene, _server, mut client, line) = start(Target::Beanpole).unwrap();
+    let id = put(&mut client, "a", (1, 0), 0);
+    bury(&mut client, id);
+    scene.expect("tube set default coalesce=true max_jobs=2 max_reserved=1", 0, "");
+    let mut worker = scene.target.client(0);
+    put(&mut worker, "held", (1, 0), 0);
+    worker.expect_prefix("reserve", "RESERVED ");
+    scene.expect(
+        &line,
+        0,
+        "TUBE     STATE   MOVED  AT SOURCE  AT TARGET\ndefault  buried  1      0          1\n",
+    );
+    assert!(worker.ask("stats").unwrap().contains("\ntotal-jobs: 2\n"));
+    assert_eq!(scene.take_jobs(), ["a buried 3 1"]);
+}
+
+#[test]
+fn a_misspelled_tube_gets_a_warning() {
+    let (scene, _server, _, line) = start(Target::Beanpole).unwrap();
+    scene.expect(&format!("{line} --tube mial"), 0, "warning: the source has no tube mial");
+}
+
+#[test]
+#[ignore = "long: .ci/run long"]
+fn a_move_goes_on_when_its_member_stops() {
+    let (mut server, address) = source(Target::Beanpole, None).unwrap();
+    let mut scene = Scene::with(ClusterOptions { is_created: true, ..cluster_options() });
+    let profile = scene.target.log_in(scene.target.program(), "ops").unwrap();
+    for delay in [0, 3600] {
+        put(&mut server.connect(), "a", (1, delay), 0);
+    }
+    let line =
+        format!("move --from {} --profile {}", scene.trap.before_port(address), profile.display());
+    let mut process = scene.start(&line, &["delete "], 0);
+    scene.target.terminate(0);
+    scene.trap.release(true);
+    assert!(
+        process.wait_for_end(PATIENCE * 2).is_some_and(|it| it.success()),
+        "{}",
+        scene.host.log()
+    );
+    let log = scene.host.log();
+    assert!(
+        log.contains("Moved: 2.") && log.contains("so their jobs will wait there: default."),
+        "{log}"
+    );
+    scene.target.restart(0);
+    scene.target.wait_in_step();
+    scene.expect("token new app --allow work=default", 0, "");
+    put(&mut server.connect(), "a", (1, 0), 0);
+    assert!(!scene.expect(&line, 0, "Moved: 1.").stderr.contains("will wait there"));
+}
+
+#[test]
+fn scattered_jobs_keep_their_order() {
+    let Some((scene, _server, mut client, line)) = start(Target::Beanstalkd) else { return };
+    let fill = |client: &mut Client| {
+        let (mut random, mut buried) = (Random::new(7), Vec::new());
+        for number in 0..150 {
+            let id =
+                put(client, &number.to_string(), (random.pick(&[1, 1, 1, 2, 3, number]), 0), 0);
+            if random.once_in(5) {
+                buried.insert(random.within(0..buried.len() as u64 + 1) as usize, id);
+            }
+            for _ in 0..if number % 50 == 3 { 2500 } else { 0 } {
+                let id = put(client, "", (0, 0), 0);
+                client.expect(&format!("delete {id}"), "DELETED");
+            }
+        }
+        buried.into_iter().for_each(|id| bury(client, id));
+    };
+    fill(&mut client);
+    let expected = take_jobs(&mut client);
+    fill(&mut client);
+    scene.expect(&line, 0, "Moved: 150.");
+    assert_eq!(scene.take_jobs(), expected);
+}
+
+#[test]
+fn jobs_that_are_too_big_are_named_and_block_no_others() {
+    let (scene, _server, mut client, line) = start(Target::Beanpole).unwrap();
+    for (name, bytes) in [("big", 200_001), ("fits", 200_000)] {
+        let ids = [0, 0, 3600].map(|delay| put(&mut client, name, (1, delay), bytes));
+        bury(&mut client, ids[0]);
+    }
+    let ended = scene.expect(
+        &format!("{line} --json"),
+        1,
+        "job 1 of tube default is not moved, because it exceeds",
+    );
+    assert!(ended.stdout.contains(r#""refused":[1,2,3]"#), "{ended:?}");
+    let jobs = |name, bytes| {
+        ["ready 1", "buried 3", "delayed-1h 1"].map(|it| format!("{name} {it} {bytes}"))
+    };
+    assert_eq!(
+        [scene.take_jobs(), take_jobs(&mut client)],
+        [jobs("fits", 200_000), jobs("big", 200_001)]
+    );
+}
+
+#[test]
+fn the_pause_of_a_move_ends_and_that_of_an_operator_stays() {
+    let Some((scene, _server, mut client, line)) = start(Target::Beanstalkd) else { return };
+    for pause in [0, 900] {
+        client.expect(&format!("pause-tube default {pause}"), "PAUSED");
+        put(&mut client, "a", (1, 0), 0);
+        scene.expect(&line, 0, "Moved: 1.");
+        assert!(client.ask("stats-tube default").unwrap().contains(&format!("\npause: {pause}\n")));
+    }
+}
+
+#[test]
+fn a_restarted_source_keeps_the_job_that_has_reused_an_id() {
+    let Some((scene, mut server, mut client, line)) = start(Target::Beanstalkd) else { return };
+    let id = put(&mut client, "old", (1, 0), 0);
+    scene.interrupt(&line, &["delete "], 1);
+    server.restart();
+    assert_eq!(put(&mut server.connect(), "new", (1, 0), 0), id);
+    scene.expect(&line, 0, "Their ids at the source: 1\n");
+    assert_eq!(scene.take_jobs(), ["old ready 1 3", "new ready 1 3"]);
+}
+
+#[test]
+fn a_staged_batch_is_shown_and_outlives_its_source_and_a_restart() {
+    let (mut scene, mut server, mut client, line) = start(Target::Beanpole).unwrap();
+    put(&mut client, "a", (1, 3600), 0);
+    scene.interrupt(&line, &["delete "], 1);
+    scene.target.kill(0);
+    scene.target.restart(0);
+    scene.target.wait_in_step();
+    let status = scene.expect("cluster status", 0, "has staged 1 job").stdout;
+    let line = format!(
+        "move --resume {}",
+        status.split(' ').find(|word| word.starts_with("move-")).unwrap()
+    );
+    assert!(scene.take_jobs().is_empty());
+    scene.expect(&line, 1, "is still running");
+    wait_until("the batch to count as interrupted", PATIENCE, || {
+        scene.run("cluster status").stdout.contains("interrupted")
+    });
+    scene.expect(
+        &format!("move --to {}", server.address()),
+        1,
+        "the source has jobs that were not moved",
+    );
+    server.kill();
+    scene.expect(&line, 0, "Their ids at the source: 1\n");
+    scene.expect(&line, 1, "no transfer with the name");
+    assert_eq!(scene.take_jobs(), ["a delayed-1h 1 1"]);
+}
+
+#[test]
+fn a_batch_is_left_alone_by_another_source_and_follows_its_job_to_another_tube() {
+    let (from, scene) = (Scene::new(1), Scene::new(1));
+    let line = format!("move --from {}", scene.trap.before_port(from.target.address(0)));
+    put(&mut from.target.client(0), "a", (1, 3600), 0);
+    scene.interrupt(&line, &["delete "], 0);
+    let (_other, address) = source(Target::Beanpole, None).unwrap();
+    scene.expect(&format!("move --from {address}"), 0, "Moved: 0.");
+    from.expect("tube move default --to other --yes", 0, "");
+    scene.expect(&line, 0, "other  delayed  1      0          1\nMoved: 1.");
+}
+
+#[test]
+fn a_new_ready_job_does_not_wait_for_a_backlog_of_buried_ones() {
+    let (scene, _server, mut client, line) = start(Target::Beanpole).unwrap();
+    let ids = [(); 3].map(|()| put(&mut client, "old", (1, 0), 0));
+    ids.into_iter().rev().for_each(|id| bury(&mut client, id));
+    let mut process = scene.start(&line, &["delete "], 0);
+    put(&mut client, "new", (1, 0), 0);
+    // The turn has to take this long.
+    std::thread::sleep(std::time::Duration::from_secs(1));
+    scene.trap.release(true);
+    process.wait_for_end(PATIENCE).expect("it ends");
+    scene.target.client(0).expect("peek-ready", "FOUND 2 3\r\nnew");
+}
+
+#[test]
+#[ignore = "long: .ci/run long"]
+fn a_salvage_keeps_the_jobs_that_were_moved_after_many_refused_ones() {
+    let (mut scene, _server, mut client, line) = start(Target::Beanpole).unwrap();
+    scene.expect("tube set full* max_jobs=1", 0, "");
+    let until = scene.target.status(0).unwrap().applied.unwrap().index;
+    for tube in (0..10).map(|number| format!("full{number}")).chain(["z".to_owned()]) {
+        client.expect_prefix(&format!("use {tube}"), "USING ");
+        (0..256).for_each(|_| _ = put(&mut client, "a", (1, 0), 0));
+    }
+    scene.expect(&line, 1, "Moved: 266.");
+    scene.target.kill(0);
+    scene.host.run(&format!(
+        "recover --from {} --to saved --until {until}",
+        scene.target.data(0).display()
+    ));
+    let (mut saved, _) = source(Target::Beanpole, Some(&scene.host.path("saved"))).unwrap();
+    assert!(saved.connect().ask("stats").unwrap().contains("\ncurrent-jobs-ready: 266\n"));
+}
+
+#[test]
+fn follow_moves_what_arrives_until_it_is_stopped_and_respects_nohup() {
+    let (mut scene, _server, mut client, line) = start(Target::Beanpole).unwrap();
+    scene.host.wrapper = vec!["nohup".into()];
+    let mut process = scene
+        .host
+        .spawn(scene.host.command(&format!("{line} --follow -b")).arg(scene.target.data(0)));
+    wait_for_log(|| scene.host.log(), "Jobs get new ids");
+    let mut worker = scene.target.client(0);
+    for _ in 0..3 {
+        process.signal(Signal::HUP).unwrap();
+        put(&mut client, "a", (1, 0), 0);
+        worker.expect_prefix("reserve", "RESERVED ");
+    }
+    process.signal(Signal::TERM).unwrap();
+    assert!(process.wait_for_end(PATIENCE).is_some_and(|it| it.success()));
+    assert!(scene.host.log().contains("Moved: 3."));
+}
