@@ -1,6 +1,7 @@
 //! A fault before and after each request that changes the source or the target. A fault at a read is the same as one at the
 //! next of those.
 
+use std::io::Write;
 use std::net::SocketAddr;
 
 use rustix::process::Signal;
@@ -85,15 +86,16 @@ fn an_import_survives_every_fault_at_every_step() {
         Fault::SecondCommand,
     ] {
         for point in 0.. {
-            let dir = tempfile::tempdir().unwrap();
+            let dir = tempfile::tempdir().expect("a temporary directory can be made");
             let Some((mut server, _)) = source(Target::Beanstalkd, Some(dir.path())) else {
                 return;
             };
             fill(&mut server.connect());
             server.kill();
             // The first command locks its directory.
-            let copy = tempfile::tempdir().unwrap();
-            std::fs::copy(dir.path().join("binlog.1"), copy.path().join("binlog.1")).unwrap();
+            let copy = tempfile::tempdir().expect("a temporary directory can be made");
+            std::fs::copy(dir.path().join("binlog.1"), copy.path().join("binlog.1"))
+                .expect("there is a binlog");
             let [first, second] =
                 [&dir, &copy].map(|dir| format!("import --from {} --to", dir.path().display()));
             scene.expect("tube set default coalesce=true max_jobs=7", 0, "");
@@ -115,7 +117,7 @@ fn an_import_survives_every_fault_at_every_step() {
 }
 
 fn from_beanstalkd(faults: &[Fault]) {
-    let (_alone, dir) = (alone(), tempfile::tempdir().unwrap());
+    let (_alone, dir) = (alone(), tempfile::tempdir().expect("a temporary directory can be made"));
     let Some((mut server, address)) = source(Target::Beanstalkd, Some(dir.path())) else { return };
     let mut restart = || {
         server.restart();
@@ -128,7 +130,7 @@ fn from_beanstalkd(faults: &[Fault]) {
 fn try_moves(faults: &[Fault], address: SocketAddr, restart: &mut dyn FnMut(), keeps_order: bool) {
     let mut scene = Scene::new(3);
     let line = format!("move --from {}", scene.trap.before_port(address));
-    let connect = || Client::to(address).unwrap();
+    let connect = || Client::to(address).expect("the server answers");
     for &fault in faults {
         for point in 0.. {
             let [r2, r3] = fill(&mut connect());
@@ -145,8 +147,10 @@ fn try_moves(faults: &[Fault], address: SocketAddr, restart: &mut dyn FnMut(), k
             scene.expect("tube set default max_jobs=100", 0, "");
             let result: serde_json::Value =
                 serde_json::from_str(&scene.expect(&format!("{line} --json"), 0, "").stdout)
-                    .unwrap();
-            if has_finished && !result["may_run_twice"].as_array().unwrap().contains(&r2.into()) {
+                    .expect("it is JSON");
+            if has_finished
+                && !result["may_run_twice"].as_array().expect("it is a list").contains(&r2.into())
+            {
                 expected.retain(|job| !job.starts_with("r2 "));
             }
             let mut found = scene.take_jobs();
@@ -158,7 +162,8 @@ fn try_moves(faults: &[Fault], address: SocketAddr, restart: &mut dyn FnMut(), k
             assert!(!scene.run("cluster status").stdout.contains("has staged"), "{context}");
             if caught.is_none() {
                 assert!(point >= 40, "only {point} points");
-                println!("| {fault:?} | {point} points |");
+                writeln!(std::io::stderr(), "| {fault:?} | {point} points |")
+                    .expect("stderr is open");
                 break;
             }
         }
@@ -179,7 +184,11 @@ fn fill(client: &mut Client) -> [u64; 2] {
 
 /// Lets a worker finish a job, if it gets one. That must be a ready one which has not run yet.
 fn work(worker: &mut Client, expected: &mut Vec<String>, context: &str) {
-    let Some((id, body)) = job_in(&worker.ask("reserve-with-timeout 0").unwrap()) else { return };
+    let Some((id, body)) =
+        job_in(&worker.ask("reserve-with-timeout 0").expect("the server answers"))
+    else {
+        return;
+    };
     worker.expect(&format!("delete {id}"), "DELETED");
     let position =
         expected.iter().position(|job| job.starts_with(&format!("{} ready ", body.trim_end())));
@@ -192,12 +201,12 @@ fn finish_and_postpone(
     [r2, r3]: [u64; 2],
     expected: &mut Vec<String>,
 ) -> bool {
-    if job_in(&worker.ask(&format!("reserve-job {r3}")).unwrap()).is_some() {
+    if job_in(&worker.ask(&format!("reserve-job {r3}")).expect("the server answers")).is_some() {
         worker.expect(&format!("release {r3} 4 172800"), "RELEASED");
         expected.retain(|job| !job.starts_with("r3 "));
         expected.push("r3 delayed-48h 4 2".to_owned());
     }
-    worker.ask(&format!("delete {r2}")).unwrap() == "DELETED"
+    worker.ask(&format!("delete {r2}")).expect("the server answers") == "DELETED"
 }
 
 fn inject(
@@ -214,7 +223,7 @@ fn inject(
             process.kill();
             restart();
         }
-        Fault::CloseTerminal => process.signal(Signal::HUP).unwrap(),
+        Fault::CloseTerminal => process.signal(Signal::HUP).expect("it runs"),
         Fault::CutConnection => {}
         Fault::KillLeader => {
             let leader = scene.target.leader();

@@ -29,13 +29,16 @@ impl Scene {
     }
 
     pub(super) fn with(options: ClusterOptions) -> Self {
-        let (mut target, host, trap) =
-            (Cluster::start_with(options).unwrap(), Machine::new(), Arc::<Trap>::default());
+        let (mut target, host, trap) = (
+            Cluster::start_with(options).expect("it starts"),
+            Machine::new(),
+            Arc::<Trap>::default(),
+        );
         let level = Some(newest_level(&host));
         target.wait_for("the newest level", PATIENCE, |it| {
             it.status(0).is_ok_and(|it| it.level >= level)
         });
-        fs::create_dir(host.path("trapped")).unwrap();
+        fs::create_dir(host.path("trapped")).expect("the directory is writable");
         trap.before_member(&host.path("trapped"), target.data(0));
         Self { target, host, trap }
     }
@@ -111,8 +114,9 @@ pub(super) fn put(
     bytes: usize,
 ) -> u64 {
     let body = name.to_owned() + &" ".repeat(bytes.saturating_sub(name.len()));
-    let reply = client.put(&format!("{priority} {delay} 77"), body.as_bytes()).unwrap();
-    reply.strip_prefix("INSERTED ").expect(&reply).parse().unwrap()
+    let reply =
+        client.put(&format!("{priority} {delay} 77"), body.as_bytes()).expect("the server answers");
+    reply.strip_prefix("INSERTED ").expect(&reply).parse().expect("it is a number")
 }
 
 pub(super) fn bury(client: &mut Client, id: u64) {
@@ -125,10 +129,15 @@ pub(super) fn bury(client: &mut Client, id: u64) {
 pub(super) fn take_jobs(client: &mut Client) -> Vec<String> {
     let mut jobs = Vec::new();
     for state in ["ready", "buried", "delayed"] {
-        while let Some((id, body)) = job_in(&client.ask(&format!("peek-{state}")).unwrap()) {
-            let stats = client.ask(&format!("stats-job {id}")).unwrap();
+        while let Some((id, body)) =
+            job_in(&client.ask(&format!("peek-{state}")).expect("the server answers"))
+        {
+            let stats = client.ask(&format!("stats-job {id}")).expect("the server answers");
             let number = |key| {
-                stats.lines().find_map(|line| line.strip_prefix(key)?.parse::<u64>().ok()).unwrap()
+                stats
+                    .lines()
+                    .find_map(|line| line.strip_prefix(key)?.parse::<u64>().ok())
+                    .expect("it is a number")
             };
             assert_eq!(number("ttr: "), 77);
             let hours = if state == "delayed" {

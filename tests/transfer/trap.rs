@@ -44,8 +44,8 @@ impl Trap {
 
     /// An address that leads to a client port.
     pub(super) fn before_port(self: &Arc<Self>, server: SocketAddr) -> SocketAddr {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let (address, trap) = (listener.local_addr().unwrap(), Arc::clone(self));
+        let listener = TcpListener::bind("127.0.0.1:0").expect("the address is free");
+        let (address, trap) = (listener.local_addr().expect("it is bound"), Arc::clone(self));
         thread::spawn(move || {
             for stream in listener.incoming().flatten() {
                 let trap = Arc::clone(&trap);
@@ -57,8 +57,10 @@ impl Trap {
 
     /// Makes `dir` stand for a member's data directory.
     pub(super) fn before_member(self: &Arc<Self>, dir: &Path, data: PathBuf) {
-        let (listener, trap) =
-            (UnixListener::bind(dir.join("admin.sock")).unwrap(), Arc::clone(self));
+        let (listener, trap) = (
+            UnixListener::bind(dir.join("admin.sock")).expect("the address is free"),
+            Arc::clone(self),
+        );
         thread::spawn(move || {
             for stream in listener.incoming().flatten() {
                 let (trap, data) = (Arc::clone(&trap), data.clone());
@@ -101,12 +103,12 @@ impl Trap {
         state.caught = Some(format!("{when} {request:.200}"));
         self.released
             .wait_while(state, |state| state.caught.is_some())
-            .unwrap()
+            .expect("no holder panics")
             .goes_on
             .then_some(())
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap()
+        self.state.lock().expect("no holder panics")
     }
 }

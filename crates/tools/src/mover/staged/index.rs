@@ -85,13 +85,8 @@ impl Index {
         }
     }
 
-    /// Removes the jobs of a line that are no longer there. Returns whether there were any.
-    pub(super) fn remove_stale(
-        &mut self,
-        from: &mut Server,
-        line: &Line,
-    ) -> Result<bool, MoveError> {
-        let before = self.jobs;
+    /// Removes the jobs of a line that are no longer there.
+    pub(super) fn remove_stale(&mut self, from: &mut Server, line: &Line) -> Result<(), MoveError> {
         for keys in Vec::from_iter(self.keys(line, Key::default())).chunks(IDS_MAX as usize) {
             for (key, stats) in
                 keys.iter().zip(from.job_stats(&Vec::from_iter(keys.iter().map(|key| key.1)))?)
@@ -101,7 +96,7 @@ impl Index {
                 }
             }
         }
-        Ok(self.jobs < before)
+        Ok(())
     }
 
     /// Whether no unknown job can stand between two ready ones.
