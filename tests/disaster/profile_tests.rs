@@ -106,6 +106,7 @@ fn an_agent_that_cannot_write_its_files_follows_a_rotation() {
 }
 
 /// Moves a job, and then has another operator move it from a copy of the source's directory. Returns the target's jobs.
+/// The copy stands for a move that ended before its delete, which holds only for puts with keys, at a client address.
 fn move_twice(source: &Machine, line: &str, words: &str) -> u64 {
     let (member, _server) = create();
     let (operator, mut server) = (log_in(&member), serve(source, line, words));
@@ -115,13 +116,15 @@ fn move_twice(source: &Machine, line: &str, words: &str) -> u64 {
     assert!(copied.is_ok_and(|it| it.success()));
     let moving = format!("move --from unix:{}", source.data().join("client.sock").display());
     server = serve(source, line, words);
-    assert_eq!(member.json(&format!("{moving} {MEMBER}"))["jobs"], 1);
+    let socket = member.data().join("client.sock");
+    assert_eq!(member.json(&format!("{moving} --to unix:{}", socket.display()))["jobs"], 1);
     server.end();
     fs::remove_dir_all(source.data())
         .and_then(|()| fs::rename(source.path("copy"), source.data()))
         .expect("they are ours");
     let _server = serve(source, line, words);
-    assert_eq!(operator.json(&format!("{moving} --profile default"))["jobs"], 1);
+    let to = format!("--to tls:127.0.0.1:{}", member.port + 1);
+    assert_eq!(operator.json(&format!("{moving} {to} --profile default"))["jobs"], 1);
     remote_status(&operator)["jobs"].as_u64().expect("a number")
 }
 
