@@ -34,6 +34,7 @@ macro_rules! scenarios {
     };
 }
 
+#[expect(clippy::too_many_lines, reason = "a table with an entry for each scenario")]
 pub fn all() -> Vec<Scenario> {
     scenarios! {
         agents:
