@@ -108,13 +108,13 @@ impl Scene {
     }
 
     /// Starts a member again, and measures the others until it has caught up.
-    fn measure_return(&mut self, what: &str, away: usize, others: [usize; 2]) {
+    fn measure_return(&mut self, what: &str, away: usize, others: [usize; 2], limit: Duration) {
         let applied = |cluster: &Cluster, member| Some(cluster.status(member).ok()?.applied?.index);
         let last = applied(&self.cluster, others[0]).expect("the leader answers");
         self.cluster.spawn(away);
         // The member must not catch up before the measurement begins.
         self.cluster.freeze(away);
-        self.measure(what, (&others, STALL_MAX), || {
+        self.measure(what, (&others, limit), || {
             self.cluster.signal(away, rustix::process::Signal::CONT);
             wait_until("it has caught up", PATIENCE * 4, || {
                 applied(&self.cluster, away) >= Some(last)
@@ -166,7 +166,8 @@ fn fill(client: &mut Client, jobs: u64) {
 fn a_follower_that_returns_from_the_log_stalls_nobody() {
     let Some(mut scene) = Scene::start("--memory 1G") else { return };
     let (away, others) = scene.leave_a_follower_behind(JOBS / 2);
-    scene.measure_return("A returning follower", away, others);
+    // With readahead, a leader that read this log on its main thread would stay below `STALL_MAX`.
+    scene.measure_return("A returning follower", away, others, 2 * LATENCY);
     assert!(!scene.cluster.logs().contains(SENDING), "{}", scene.cluster.logs());
 }
 
@@ -180,7 +181,7 @@ fn a_snapshot_stalls_nobody() {
         fill(&mut scene.cluster.client(others[0]), PIPELINED);
         others.iter().for_each(|member| scene.back_up(*member, name));
     }
-    scene.measure_return("A snapshot", away, others);
+    scene.measure_return("A snapshot", away, others, STALL_MAX);
     assert!(scene.cluster.logs().contains(SENDING), "{}", scene.cluster.logs());
 }
 
