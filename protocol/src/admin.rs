@@ -7,6 +7,7 @@ mod files;
 mod metrics;
 mod problems;
 mod rotation;
+mod setup;
 mod staging;
 mod status;
 #[cfg(test)]
@@ -32,6 +33,7 @@ pub use self::problems::{Findings, Problem};
 pub use self::rotation::{
     KeysReport, NewKeys, RotationReply, RotationRequest, RotationStatus, RotationStep,
 };
+pub use self::setup::{ADVICE_KINDS, Setup, SetupNotes, SetupReply, SetupRequest, Standing};
 pub use self::staging::{
     STAGING_ITEMS_MAX, STAGING_PIECE_BYTES_MAX, STAGING_RANGES_MAX, StagingChange, StagingJob,
     StagingRefusal, StagingReply, StagingRequest, TransferStatus,
@@ -175,6 +177,8 @@ pub enum Request {
     NewestJobs(JobsRequest),
     /// Bring in jobs from another server.
     Staging(StagingRequest),
+    /// Check or complete the setup of the cluster.
+    Setup(SetupRequest),
 }
 
 /// Which checkpoint is wanted.
@@ -313,6 +317,8 @@ pub enum Reply {
     Rotation(RotationReply),
     /// The answer to [`Request::Staging`].
     Staging(StagingReply),
+    /// The answer to [`Request::Setup`].
+    Setup(SetupReply),
     /// It is not done.
     Refused {
         /// Why, for people.

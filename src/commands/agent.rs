@@ -10,7 +10,7 @@ use clap::{ArgGroup, Args};
 use tokio::signal::unix::SignalKind;
 
 use super::connection::{block_on, read_token};
-use super::declared::{self, DeclaredArguments};
+use super::declared::DeclaredArguments;
 use super::demo::end_with_parent;
 use super::error::UsageError;
 use super::exit::{EXIT_ADDRESS, Step, end, failed, print, setup_failed, usage};
@@ -104,6 +104,10 @@ pub(crate) struct Arguments {
     #[arg(long, requires = "join")]
     pub foreground: bool,
 
+    /// Move to an unrelated cluster even while this agent's own cluster is running
+    #[arg(long, conflicts_with_all = MANUAL)]
+    pub force: bool,
+
     // The process with which the agent exits.
     #[arg(long = "end-with-parent", value_name = None, hide = true)]
     pub parent: Option<i32>,
@@ -165,6 +169,7 @@ impl Arguments {
             end_with_parent(parent).map_err(failed)?;
         }
         self.check_listen_address().map_err(usage)?;
+        logging::start(u8::from(self.verbose), LogFormat::Text);
         let profile = match self.prepare().map_err(setup_failed)? {
             Start::Here(profile) => profile,
             Start::Service => {
@@ -177,7 +182,6 @@ impl Arguments {
                 return Ok(());
             }
         };
-        logging::start(u8::from(self.verbose), LogFormat::Text);
         self.serve(std::env::var_os("BEANPOLE_METRICS"), profile).map_err(|error| match error {
             AgentError::Listen { .. } => end(EXIT_ADDRESS, error),
             AgentError::Options(_) | AgentError::Config(_) => usage(error),
@@ -229,7 +233,7 @@ impl Arguments {
         let homeless =
             || SetupError::Invalid("there is no home directory: pass --state-dir DIR".to_owned());
         if let Some(access) = self.declared.access()? {
-            return block_on(join_declared(&dir.ok_or_else(homeless)?, &access));
+            return block_on(join_declared(&dir.ok_or_else(homeless)?, &access, self.force));
         }
         let Some(token) = &self.join else {
             let dir = dir.filter(|dir| Profile::exists(dir)).ok_or_else(missing)?;
@@ -238,7 +242,7 @@ impl Arguments {
         let dir = dir.ok_or_else(homeless)?;
         let token = JoinToken::read(token, Role::Agent)?;
         let is_new = !Profile::has_used(&dir, &token);
-        let profile = block_on(Profile::join(dir.clone(), &token))?;
+        let profile = block_on(Profile::join_or_move(dir.clone(), &token, self.force))?;
         match is_service {
             true => Service::AGENT.start(&dir).map(|()| Start::Service),
             false if is_new && profile.is_followed() => Ok(Start::Running),
@@ -328,12 +332,16 @@ impl Arguments {
 }
 
 /// The first process of a container ignores the signals that it does not handle, and this wait can be long.
-async fn join_declared(dir: &Path, access: &DeclaredAccess) -> Result<Start, SetupError> {
+async fn join_declared(
+    dir: &Path,
+    access: &DeclaredAccess,
+    is_forced: bool,
+) -> Result<Start, SetupError> {
     let mut signals = stop_signals()
         .map_err(|error| SetupError::Refused(format!("cannot install signal handlers: {error}")))?;
     tokio::select! {
         biased;
         () = signals.next() => Ok(Start::Stopped),
-        profile = declared::join(dir, access, true) => Ok(Start::Here(Some(profile?))),
+        profile = Profile::declare_patiently(dir, access, true, is_forced) => Ok(Start::Here(Some(profile?))),
     }
 }

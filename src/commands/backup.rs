@@ -39,8 +39,8 @@ pub(super) struct Arguments {
     #[arg(long)]
     stale: bool,
 
-    /// Then remove older backups of this cluster beside it, so that N remain. If DIR exists or ends in a slash,
-    /// the backup goes into it, named by the time
+    /// Put the backup into DIR, named by the time, and keep the newest N of that series. If DIR neither exists nor
+    /// ends in a slash, it names the backup, and the series has the names that differ from it only in digits
     #[arg(long, value_name = "N")]
     keep: Option<NonZeroUsize>,
 

@@ -15,6 +15,7 @@ use super::connection::{
 use super::exit::{EXIT_DATA_DIR, Step, end, failed, keep_files_private, usage};
 use super::values::NEEDLESS_YES_HELP;
 use beanpole_config::{path_parser, read_dialled};
+use beanpole_setup::HostLock;
 use beanpole_system::chain::Chain;
 use beanpole_tools::import::{Options, Order};
 use beanpole_tools::transfer::Failure;
@@ -103,6 +104,9 @@ impl Arguments {
             Some(None) => Some(remote.cluster_ports(&local)?).unzip(),
             None => (None, None),
         };
+        let dir = self.data_dir.as_deref().filter(|_| !self.dry_run);
+        let host =
+            dir.map(HostLock::of_new_directory).transpose().map_err(|it| end(EXIT_DATA_DIR, it))?;
         let order = Order {
             from: &self.from,
             data_dir: self.data_dir.as_deref(),
@@ -118,7 +122,8 @@ impl Arguments {
                 end(EXIT_DATA_DIR, Chain(&error))
             }
             _ => failed(Chain(&error)),
-        })
+        })?;
+        host.iter().try_for_each(HostLock::give_queue_to_owner).map_err(failed)
     }
 }
 

@@ -8,11 +8,11 @@ use serde_json::json;
 use super::cluster::members::keys_warning;
 use super::connection::block_on;
 use super::exit::{Step, print, say_now, setup_failed};
-use super::new_member::{MemberArguments, Prepared, conclude, configure, must_start, start};
+use super::new_member::{MemberArguments, Prepared, conclude, configure, start};
 use super::values::TOKEN_HELP;
 use beanpole_config::path_parser;
 use beanpole_planted::Bug;
-use beanpole_setup::{DirectoryLock, JoinToken, Role, SetupError, has_left, retire_obsolete};
+use beanpole_setup::{Applied, Choices, JoinToken, Role, SetupError};
 
 /// Make this host a member of a cluster, and start its server
 #[derive(Debug, Args)]
@@ -30,6 +30,10 @@ pub(super) struct Arguments {
     /// Set aside any data that this host had before it got the token, even that of another cluster
     #[arg(long)]
     fresh: bool,
+
+    /// With --replace: replace a running member even while another one is down
+    #[arg(long, requires = "replace")]
+    force: bool,
 
     /// The configuration file to write (default: that of the package, or config.toml in the data directory)
     #[arg(long, value_name = "FILE", value_parser = path_parser(), conflicts_with = "data_dir")]
@@ -51,33 +55,26 @@ impl Arguments {
 
     fn prepare(self) -> Result<Prepared, SetupError> {
         let token = JoinToken::read(&self.token, Role::Member)?;
-        let (layout, address) = self.member.place(self.config, self.data_dir)?;
-        if has_left(&layout, &token) {
-            let must_start = must_start(&layout)?;
-            configure(&layout, &self.member.flags, must_start)?;
+        let (host, address) = self.member.place(self.config, self.data_dir)?;
+        let (layout, mut choices) = (host.layout(), Choices::default());
+        (choices.replaced, choices.is_fresh, choices.is_forced) =
+            (self.replace, self.fresh, self.force);
+        let Applied { must_start, has_left, previous, settings, .. } =
+            block_on(host.join((&address, &token), &choices, self.member.check(layout)?))?;
+        configure(&host, &self.member.flags.agreeing_with(&settings, &layout.config), must_start)?;
+        if has_left {
             let text = "This member was restored or recovered after it used that token, and stays in its new cluster.";
             conclude(
                 text,
                 self.json.then(|| json!({"config": layout.config.display().to_string()})),
             );
-            return start(layout, must_start, |_| Ok(()));
+            return start(host, must_start, |_, _| Ok(()));
         }
-        if let Some(previous) =
-            block_on(retire_obsolete(&layout, &token, self.replace, self.fresh))?
-        {
+        if let Some(previous) = previous {
             say_now(&format!("The previous data of this host is in {}.", previous.display()));
         }
-        let must_start = must_start(&layout)?;
-        let alone = DirectoryLock::take(&layout.data_dir)?;
-        block_on(beanpole_setup::prepare_joining(&layout, &address, &token))?;
-        let settings = block_on(beanpole_setup::settings_to_take(&layout, &token))?;
-        configure(
-            &layout,
-            &self.member.flags.agreeing_with(&settings, &layout.config),
-            must_start,
-        )?;
-        drop(alone);
-        start(layout, must_start, move |layout| {
+        start(host, must_start, move |host, layout| {
+            drop(host);
             let id =
                 block_on(beanpole_setup::join(layout, (&address, &token), self.replace, say_now))?;
             if let Some(removed) = self.replace {

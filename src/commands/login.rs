@@ -6,7 +6,7 @@ use clap::Args;
 use serde_json::json;
 
 use super::connection::{DEFAULT_PROFILE, block_on, profile_dir, read_server};
-use super::declared::{self, DeclaredArguments};
+use super::declared::DeclaredArguments;
 use super::exit::{Step, print, setup_failed, usage};
 use super::values::TOKEN_HELP;
 use beanpole_setup::{JoinToken, Profile, Role, SetupError};
@@ -48,7 +48,7 @@ impl Arguments {
 
     async fn join(&self, dir: &Path) -> Result<Profile, SetupError> {
         if let Some(access) = self.declared.access()? {
-            return declared::join(dir, &access, false).await;
+            return Profile::declare_patiently(dir, &access, false, false).await;
         }
         let token = self.token.as_deref().expect("clap requires it without --peers");
         Profile::join(dir.to_owned(), &JoinToken::read(token, Role::Admin)?.through(&self.server))

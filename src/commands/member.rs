@@ -13,8 +13,7 @@ use futures_util::future::BoxFuture;
 
 use super::connection::block_on;
 use super::exit::{
-    EXIT_ADDRESS, EXIT_DATA_DIR, Step, backup_failed, end, failed, keep_files_private,
-    setup_failed, usage,
+    EXIT_ADDRESS, EXIT_DATA_DIR, Step, backup_failed, end, failed, keep_files_private, usage,
 };
 use super::server::server_failed;
 use crate::http::MetricsPort;
@@ -24,13 +23,13 @@ use crate::signals::stop_signals;
 use beanpole_admin::AdminSocket;
 use beanpole_config::{
     Loaded, LogFormat, MemberFlags, PORT_DEFAULT, Settings, check_new_member, metrics_of_server,
-    open_secret_files, path_parser, read_declaration,
+    path_parser, read_declaration, review_declaration,
 };
 use beanpole_metrics::Board;
-use beanpole_peers::{Fate, Origin, Peers};
+use beanpole_peers::{Declaration, Fate, Peers};
 use beanpole_protocol::admin::{Administrator, ClusterStatus, PHASE_WAITING, Reply, Request};
 use beanpole_protocol::parse_seconds;
-use beanpole_setup::{DeclaredMember, MemberAddress, Replacement, inherit_credentials};
+use beanpole_setup::{DeclaredMember, HostLock, MemberAddress, SetupError};
 use beanpole_system::clock::SystemClock;
 use beanpole_system::disk::RealDisk;
 use beanpole_system::{open_files, task};
@@ -53,9 +52,9 @@ pub(super) struct Arguments {
     #[arg(long, value_name = "FILE", value_parser = path_parser())]
     declaration: PathBuf,
 
-    /// This host, as the peer list has it
+    /// This host, as the peer list has it (default: its host name)
     #[arg(long, value_name = "HOST[:PORT]")]
-    address: String,
+    address: Option<String>,
 
     /// The data directory (default: BEANPOLE_DATA_DIR, or ~/.local/state/beanpole/member)
     #[arg(long, short = 'b', value_name = "DIR", value_parser = path_parser())]
@@ -86,58 +85,94 @@ impl Arguments {
         if self.leave_wait > self.stop_wait {
             return Err(usage("--leave-wait is a part of --stop-wait, and cannot be longer"));
         }
-        let address = MemberAddress::of_peer(&self.address, PORT_DEFAULT).map_err(usage)?;
+
         let declaration = read_declaration(&self.declaration, &[]).map_err(usage)?;
-        let invalid_table = declaration.invalid_table.clone();
-        let peers = Peers::new(address.member(), declaration);
+        let member = self.member(&declaration)?;
+        let peers = Peers::new(member.address.member(), declaration);
         let early = self.flags.before_file(std::env::vars_os()).map_err(usage)?;
         let metrics = metrics_of_server(early.metrics, std::iter::empty(), None).map_err(usage)?;
         // Before a new member takes an id, with which it could not start.
         let life = check_new_member(Path::new(""), &self.flags).map_err(usage)?;
         logging::start(early.verbose, early.log_format.unwrap_or(LogFormat::Text));
-        for file in open_secret_files(&self.declaration) {
-            tracing::warn!(target: "beanpole", "every user can read the secret in {}", file.display());
+        let mistakes = review(&self.declaration, &peers.declaration());
+        if self.check_config {
+            return self.check(&member, &peers.declaration(), mistakes);
         }
+        // A declaration that has started 0.4.0 must still start.
+        mistakes.iter().for_each(|it| tracing::warn!(target: "beanpole", "{it}"));
         open_files::raise_limit();
         block_on(async {
             let mut stop = stop_signals().map_err(failed)?;
-            let member = DeclaredMember::open(self.data_dir.clone(), address).map_err(unusable)?;
+            let host = Arc::new(lock(&member)?);
             // All hosts have the same mistake, so refusing to restart would end in an outage.
-            if let Some(why) = invalid_table {
-                if self.check_config || !member.layout.has_data() {
+            if let Some(why) = &peers.declaration().invalid_table {
+                if !member.layout.has_data() {
                     return Err(usage(why));
                 }
                 let saved = member.saved_clients(&peers.declaration().secret);
                 peers.declare(read_declaration(&self.declaration, &saved));
             }
             self.check_conversion(&member)?;
-            if !self.check_config {
-                // The unit retries after this status, and the other server may be about to end.
-                member.require_no_server().map_err(|error| end(EXIT_ADDRESS, error))?;
-                meet_fate(&member, &peers).await?;
-            }
-            if peers.declaration().peers.len() > 1 {
-                member.require_same_address().map_err(usage)?;
-            }
-            if self.check_config {
-                return Ok(());
-            }
+            prepare_data(&host, &member, &peers).await?;
             task::spawn(reload(Arc::clone(&peers), self.declaration.clone()));
             tokio::select! {
                 () = stop.next() => return Ok(()),
-                ready = bootstrap(&member, &peers, metrics) => ready?,
+                ready = bootstrap(&host, &member, &peers, metrics) => ready?,
             }
-            match member.prepare(life, self.flags.values()) {
+            match member.write_files(&host, life, self.flags.values()) {
                 // A full disk must not keep a member from starting.
                 Err(error) if member.layout.config.exists() => {
                     tracing::warn!(target: "beanpole", "starting with the flags of the last start: {error}");
                 }
                 prepared => prepared.map_err(unusable)?,
             }
+            task::spawn(async move { host.wait_for_server().await });
             task::spawn(save_clients(Arc::clone(&peers), member.clone()));
             let (stop_wait, leave_wait) = (self.stop_wait, self.leave_wait);
             self.serve(member, Declared { peers, stop, stop_wait, leave_wait }).await
         })
+    }
+
+    /// A host that DHCP names is `localhost` early in its boot.
+    fn member(&self, declaration: &Declaration) -> Step<DeclaredMember> {
+        let name =
+            rustix::system::uname().nodename().to_string_lossy().replace("(none)", "localhost");
+        let typed = self.address.as_ref().filter(|it| !it.is_empty());
+        let address =
+            MemberAddress::of_peer(typed.unwrap_or(&name), PORT_DEFAULT).map_err(usage)?;
+        let mut member = DeclaredMember::at(self.data_dir.clone(), address).map_err(unusable)?;
+        let is_unnamed = typed.is_none() && name.split('.').next() == Some("localhost");
+        if is_unnamed && !declaration.peers.contains(&member.address.member()) {
+            let why =
+                "this host has no name yet: wait for it, or pass --address (ADDRESS= for the unit)";
+            member.address = member.last_address().ok_or_else(|| end(EXIT_RESTART, why))?;
+        }
+        Ok(member)
+    }
+
+    /// Changes nothing, and takes no lock.
+    fn check(
+        &self,
+        member: &DeclaredMember,
+        declaration: &Declaration,
+        mut mistakes: Vec<String>,
+    ) -> Step {
+        let (address, peers) = (member.address.member(), &declaration.peers);
+        mistakes.extend(declaration.invalid_table.clone());
+        if !peers.contains(&address) {
+            mistakes.push(format!(
+                "{address} is not in the peer list: {}. List it, or correct --address",
+                peers.join(", ")
+            ));
+        }
+        if !mistakes.is_empty() {
+            return Err(usage(mistakes.join("\n")));
+        }
+        if HostLock::is_interrupted(&member.layout.data_dir) {
+            tracing::warn!(target: "beanpole", "the data directory was not checked: the next start has to finish replacing it");
+            return Ok(());
+        }
+        member.check(peers.len() == 1).map_err(refused).and_then(|()| self.check_conversion(member))
     }
 
     /// A created member must not silently lose its settings.
@@ -178,27 +213,45 @@ impl Arguments {
     }
 }
 
-/// Does what the last process has recorded for the data.
-async fn meet_fate(member: &DeclaredMember, peers: &Peers) -> Step {
-    let Some(fate) = member.recorded().map_err(unusable)? else { return Ok(()) };
-    let previous = match (fate, member.identity()) {
-        (Fate::Recover, Some(identity)) if !peers.may_still_recover(identity).await => {
-            tracing::warn!(target: "beanpole", "not recovering: the word was removed, or the other peers have a quorum");
-            return member.forget_fate().map_err(unusable);
-        }
-        (Fate::Recover, Some((cluster, _))) => {
-            let replacement = Replacement::begin(&member.layout).map_err(setup_failed)?;
-            let (dir, draft) = (&member.layout.data_dir, replacement.draft());
-            let log = |text: &str| tracing::warn!(target: "beanpole", "{text}");
-            let made =
-                backup::recover_in_place(dir, &draft, Some(&backup::confirmation(cluster)), &log);
-            log(&made.map_err(backup_failed)?.text);
-            inherit_credentials(dir, &draft).and_then(|_| replacement.commit())
-        }
-        // A removed member has no job that its cluster lacks, and its data would take the space for the new copy.
-        _ => member.start_over(fate != Fate::Removed),
-    };
-    let place = previous.map_err(unusable)?.map(|it| format!("in {}", it.display()));
+/// Logs the warnings about a declaration, and returns its mistakes.
+fn review(path: &Path, declaration: &Declaration) -> Vec<String> {
+    let review = review_declaration(path, declaration);
+    review.warnings.iter().for_each(|it| tracing::warn!(target: "beanpole", "{it}"));
+    review.mistakes
+}
+
+fn lock(member: &DeclaredMember) -> Step<HostLock> {
+    let locked =
+        HostLock::require_no_server(&member.layout).and_then(|()| HostLock::take(&member.layout));
+    locked.map_err(|error| match error {
+        // The unit retries after this status, and the other process may be about to end.
+        SetupError::Refused(_) => end(EXIT_ADDRESS, error),
+        _ => unusable(error),
+    })
+}
+
+/// Refuses data that cannot serve here, and does what the last process has recorded for it.
+async fn prepare_data(host: &HostLock, member: &DeclaredMember, peers: &Peers) -> Step {
+    let (fate, identity) =
+        (member.recorded().map_err(unusable)?, member.identity().unwrap_or_default());
+    let may_recover = fate == Some(Fate::Recover) && peers.may_still_recover(identity).await;
+    let is_alone = peers.declaration().peers.len() == 1;
+    let plan =
+        host.plan_declared_start(&member.address, is_alone, may_recover).await.map_err(refused)?;
+    let log = |text: &str| tracing::warn!(target: "beanpole", "{text}");
+    if plan.needs_queue() {
+        let (draft, word) = (host.new_draft().map_err(failed)?, backup::confirmation(identity.0));
+        log(&backup::recover_in_place(&member.layout.data_dir, &draft, Some(&word), &log)
+            .map_err(backup_failed)?
+            .text);
+    }
+    let previous = host.carry_out(&plan, 0).map_err(unusable)?.previous;
+    let Some(fate) = fate else { return Ok(()) };
+    if fate == Fate::Recover && !may_recover {
+        log("not recovering: the word was removed, or the other peers have a quorum");
+        return Ok(());
+    }
+    let place = previous.map(|it| format!("in {}", it.display()));
     tracing::warn!(target: "beanpole", "{fate}: its previous data is {}", place.as_deref().unwrap_or("deleted"));
     Ok(())
 }
@@ -208,12 +261,19 @@ async fn reload(peers: Arc<Peers>, path: PathBuf) {
     let mut last = None;
     loop {
         tokio::time::sleep(RELOAD_INTERVAL).await;
-        let (path, before) = (path.clone(), peers.declaration());
+        let (file, before) = (path.clone(), peers.declaration());
         // The disk may hang.
-        if let Ok(read) = task::blocking(move || read_declaration(&path, &before.clients)).await {
+        if let Ok(read) = task::blocking(move || read_declaration(&file, &before.clients)).await {
             // A file that is being written can be valid without its last tables.
             if last.replace(read.clone()).as_ref() == Some(&read) {
+                let (file, changed) =
+                    (path.clone(), read.clone().ok().filter(|it| *it != *peers.declaration()));
                 peers.declare(read);
+                if let Some(new) = changed {
+                    let mistakes =
+                        task::blocking(move || review(&file, &new)).await.unwrap_or_default();
+                    mistakes.iter().for_each(|it| tracing::warn!(target: "beanpole", "{it}"));
+                }
             }
         }
     }
@@ -235,10 +295,20 @@ async fn save_clients(peers: Arc<Peers>, member: DeclaredMember) {
 }
 
 /// Waits until the data directory belongs to a cluster, and meanwhile answers health checks and `cluster status`.
-async fn bootstrap(member: &DeclaredMember, peers: &Arc<Peers>, metrics: Option<String>) -> Step {
-    let keys = {
-        let (member, peers) = (member.clone(), Arc::clone(peers));
-        move |origin| take_keys(member.clone(), Arc::clone(&peers), origin)
+async fn bootstrap(
+    host: &Arc<HostLock>,
+    member: &DeclaredMember,
+    peers: &Arc<Peers>,
+    metrics: Option<String>,
+) -> Step {
+    let keys = |origin| -> BoxFuture<'static, Result<(), String>> {
+        let (host, member, declaration) = (Arc::clone(host), member.clone(), peers.declaration());
+        Box::pin(async move {
+            member
+                .receive_keys(&host, origin, &declaration.secret)
+                .await
+                .map_err(|it| it.to_string())
+        })
     };
     let (dir, listen) = (&member.layout.data_dir, member.address.member_listen());
     let joined = async {
@@ -253,7 +323,7 @@ async fn bootstrap(member: &DeclaredMember, peers: &Arc<Peers>, metrics: Option<
     if member.layout.has_data() {
         return joined.await;
     }
-    let _alone = member.claim_directory().map_err(unusable)?;
+
     let metrics = metrics.unwrap_or_else(|| member.address.default_metrics());
     let port = MetricsPort::bind(&metrics).map_err(|error| cannot_listen(&metrics, &error))?;
     let board = Arc::new(Board::new(Arc::new(SystemClock::new(None))));
@@ -267,19 +337,6 @@ async fn bootstrap(member: &DeclaredMember, peers: &Arc<Peers>, metrics: Option<
         joined = joined => joined,
         never = answering => match never {},
     }
-}
-
-fn take_keys(
-    member: DeclaredMember,
-    peers: Arc<Peers>,
-    origin: Origin,
-) -> BoxFuture<'static, Result<(), String>> {
-    Box::pin(async move {
-        member
-            .take_keys(origin, &peers.declaration().secret)
-            .await
-            .map_err(|error| error.to_string())
-    })
 }
 
 impl Administrator for Waiting {
@@ -306,6 +363,10 @@ fn duration(text: &str) -> Result<Duration, String> {
     parse_seconds(text)
         .map(|seconds| Duration::from_secs(seconds.into()))
         .map_err(|error| error.to_string())
+}
+
+fn refused(error: SetupError) -> ExitCode {
+    if matches!(error, SetupError::Invalid(_)) { usage(error) } else { unusable(error) }
 }
 
 fn unusable(error: impl Display) -> ExitCode {

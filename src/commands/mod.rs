@@ -26,6 +26,7 @@ mod login;
 mod member;
 mod monitor;
 mod mover;
+mod new_cluster;
 mod new_member;
 mod order;
 pub(crate) mod pages;
@@ -33,7 +34,6 @@ mod point;
 mod recover;
 mod restore;
 pub(crate) mod server;
-mod successor;
 #[cfg(test)]
 mod tests;
 pub(crate) mod token;

@@ -12,8 +12,8 @@ use super::server;
 use beanpole_config::{MemberFlags, PORT_DEFAULT, check_new_member};
 use beanpole_planted::Bug;
 use beanpole_setup::{
-    Layout, MemberAddress, NewInvitation, Replacement, Role, Service, SetupError, establish,
-    has_peers, is_running_as_member, recovery_key,
+    HostLock, Layout, MemberAddress, NewInvitation, Role, Service, SetupError, establish,
+    has_peers, recovery_key,
 };
 use beanpole_system::stderr;
 
@@ -44,16 +44,16 @@ pub(super) struct Prepared {
     /// The files of a server that this process has to run; `None` if another process does.
     foreground: Option<Layout>,
     /// Waits for the server, and makes it a voter.
-    settle: Box<dyn FnOnce() -> Result<(), SetupError> + Send>,
+    finish: Box<dyn FnOnce() -> Result<(), SetupError> + Send>,
 }
 
 impl MemberArguments {
-    /// Where the member's files are, and its address.
+    /// Locks the member's files, and returns its address.
     pub(super) fn place(
         &self,
         config: Option<PathBuf>,
         data_dir: Option<PathBuf>,
-    ) -> Result<(Layout, MemberAddress), SetupError> {
+    ) -> Result<(HostLock, MemberAddress), SetupError> {
         let address = MemberAddress::new(&self.address, self.port)?;
         let layout = Layout::choose(config, data_dir, self.foreground)?;
         self.check(&layout)?;
@@ -63,10 +63,7 @@ impl MemberArguments {
                  the unit, set data_dir in /etc/beanpole/config.toml instead: see Files in docs/REFERENCE.md.",
             );
         }
-        if Replacement::is_interrupted(&layout.data_dir) {
-            drop(Replacement::begin(&layout)?);
-        }
-        Ok((layout, address))
+        Ok((HostLock::take(&layout)?, address))
     }
 
     /// Refuses settings with which the server would not start. Returns the configured lifetime of certificates, seconds.
@@ -79,13 +76,13 @@ impl MemberArguments {
 impl Prepared {
     /// Completes the set-up of the member, beside its server if that runs in this process.
     pub(super) fn run(self, bug: Option<Bug>) -> Step {
-        let Self { foreground, settle } = self;
+        let Self { foreground, finish } = self;
         let Some(layout) = foreground else {
-            return settle().map_err(setup_failed);
+            return finish().map_err(setup_failed);
         };
         let is_member = layout.has_data();
         let Layout { config, data_dir, .. } = layout;
-        std::thread::spawn(move || match settle() {
+        std::thread::spawn(move || match finish() {
             Ok(()) => {}
             // The others may need this member for their quorum.
             Err(error) if is_member => {
@@ -105,53 +102,40 @@ impl Prepared {
     }
 }
 
-/// False if an earlier attempt has started the server.
-pub(super) fn must_start(layout: &Layout) -> Result<bool, SetupError> {
-    match block_on(is_running_as_member(layout)) {
-        Some(false) if !layout.is_service => Err(SetupError::Refused(format!(
-            "a server is running in {}: stop it, and repeat this command",
-            layout.data_dir.display()
-        ))),
-        Some(_) if layout.is_service && !Service::MEMBER.is_active() => {
-            Err(SetupError::Refused(format!(
-                "a server other than the unit beanpole is running in {}: disable it, and repeat this command. If it has \
-             replaced beanstalkd, run `apt remove beanpole-beanstalkd`, which keeps the jobs",
-                layout.data_dir.display()
-            )))
-        }
-        // A server that has not joined may have the address of a failed attempt.
-        Some(true) if layout.is_service && !layout.has_data() => Ok(true),
-        is_member => Ok(is_member != Some(true)),
-    }
-}
-
 /// Adds settings to the configuration file, which a running server does not read again.
 pub(super) fn configure(
-    layout: &Layout,
+    host: &HostLock,
     flags: &MemberFlags,
     must_start: bool,
 ) -> Result<(), SetupError> {
-    layout.configure(flags.values())?;
+    host.configure(flags.values())?;
     if !must_start && !flags.values().is_empty() {
         say_now("The server is already running: changed settings apply from its next start.");
     }
     Ok(())
 }
 
-/// Starts the systemd unit, if the member has one.
+/// Starts the systemd unit, if the member has one. `finish` gets the lock once the server runs.
 pub(super) fn start(
-    layout: Layout,
+    host: HostLock,
     must_start: bool,
-    settle: impl FnOnce(&Layout) -> Result<(), SetupError> + Send + 'static,
+    finish: impl FnOnce(HostLock, &Layout) -> Result<(), SetupError> + Send + 'static,
 ) -> Result<Prepared, SetupError> {
+    let layout = host.layout().clone();
     match layout.is_service {
         true if must_start => layout.start_service()?,
-        // The certificate was written again, by root.
+        // Root may have written some.
         true => layout.hand_over()?,
         false => {}
     }
     let foreground = (must_start && !layout.is_service).then(|| layout.clone());
-    Ok(Prepared { foreground, settle: Box::new(move || settle(&layout)) })
+    Ok(Prepared {
+        foreground,
+        finish: Box::new(move || {
+            block_on(host.wait_for_server());
+            finish(host, &layout)
+        }),
+    })
 }
 
 /// Waits for the first member of a cluster, and prints the recovery key and the command for the other members. With

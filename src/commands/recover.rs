@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 
 use super::exit::{Step, keep_files_private, say, setup_failed};
-use super::successor::report_copy;
+use super::new_cluster::copy;
 use beanpole_config::path_parser;
 use beanpole_setup::Layout;
 use beanpole_tools::backup;
@@ -31,6 +31,10 @@ pub(super) struct Arguments {
     #[arg(long, value_name = "INDEX")]
     until: Option<u64>,
 
+    /// Go on even if the cluster is running with a quorum. Its agents then leave it, and its newer jobs, behind
+    #[arg(long)]
+    force: bool,
+
     /// Print the result as one line of JSON
     #[arg(long)]
     json: bool,
@@ -40,7 +44,7 @@ impl Arguments {
     pub(super) fn run(self) -> Step {
         keep_files_private();
         let old = Layout::of_member(None, Some(self.from.clone()), true).map_err(setup_failed)?;
-        let made = backup::recover_damaged(&self.from, &self.to, self.until, &say);
-        report_copy(made, &old, &self.to, self.json)
+        let write = || backup::recover_damaged(&self.from, &self.to, self.until, &say);
+        copy((&old, &self.to), write, self.force, self.json)
     }
 }

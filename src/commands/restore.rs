@@ -4,21 +4,19 @@ use std::path::{Path, PathBuf};
 
 use clap::{ArgGroup, Args};
 
+use super::connection::block_on;
 use super::exit::{
     Step, backup_failed, failed, keep_files_private, report, say, setup_failed, usage,
 };
+use super::new_cluster::{NewCluster, with_start};
 use super::new_member::configure;
-use super::successor::{Successor, with_start};
 use beanpole_config::{
     MemberFlags, PORT_DEFAULT, check_new_member, data_dir_of_server, path_parser, shell_word,
 };
 use beanpole_planted::Bug;
-use beanpole_setup::{
-    DeclaredMember, Keys, Layout, MemberAddress, Replacement, Restore, prepare_restored,
-    read_recovery_key,
-};
+use beanpole_setup::{Choices, HostLock, Keys, Layout, MemberAddress, read_recovery_key};
 use beanpole_tls::{KeyFiles, RecoveryKey};
-use beanpole_tools::backup::{self, Restoration};
+use beanpole_tools::backup::{self, Outcome, Restoration};
 
 /// Restore a backup as a new cluster, or into a data directory
 #[derive(Debug, Args)]
@@ -54,6 +52,10 @@ pub(super) struct Arguments {
     /// Restore even if this member was restored before. Without this, a repeated command only starts it
     #[arg(long, requires = "address")]
     again: bool,
+
+    /// Go on even if the cluster is running with a quorum. Its agents then leave it, and its newer jobs, behind
+    #[arg(long, requires = "address")]
+    force: bool,
 
     /// The data directory (default with --address: that of the package, or ~/.local/state/beanpole/member)
     #[arg(long, short = 'b', value_name = "DIR", value_parser = path_parser())]
@@ -102,27 +104,24 @@ impl Arguments {
             self.foreground || self.trial,
         );
         let layout = layout.map_err(setup_failed)?;
-        if DeclaredMember::has_run_in(&layout.data_dir) && !self.no_start {
-            return Err(usage(
-                "this is a declared member: pass --address and --no-start, and see Lost disks in docs/DECLARED.md. If \
-                 it no longer is one, delete declared.toml in its data directory",
-            ));
-        }
-        let successor = match &self.address {
-            Some(host) => self.create_member(layout, host)?,
-            None => self.replace_data(layout)?,
+        let host = HostLock::take(&layout).map_err(setup_failed)?;
+        let restored = match &self.address {
+            Some(name) => self.create_member(host, name)?,
+            None => self.replace_data(host)?,
         };
         match self.trial {
-            _ if self.no_start => successor.leave_stopped(self.json),
-            true => successor.start_trial(self.json, bug),
-            false => successor.start(self.foreground, self.json, bug),
+            _ if self.no_start => restored.leave_stopped(self.json),
+            true => restored.start_trial(self.json, bug),
+            false => restored.start(self.foreground, self.json, bug),
         }
     }
 
     fn only_write(&self, dir: &Path) -> Step {
+        let host = HostLock::of_new_directory(dir).map_err(setup_failed)?;
         let restoration = Restoration::begin(&self.from, dir).map_err(backup_failed)?;
         let has_keys = restoration.keys().is_some();
         let mut outcome = restoration.finish().map_err(backup_failed)?.outcome(dir, true);
+        host.give_queue_to_owner().map_err(setup_failed)?;
         let dir = shell_word(dir);
         let command = match has_keys {
             false => format!("beanpole --data-dir {dir}"),
@@ -134,20 +133,11 @@ impl Arguments {
     }
 
     /// For a single server, or a cluster that was set up by hand.
-    fn replace_data(&self, layout: Layout) -> Step<Successor> {
-        if !layout.config.exists() {
-            return Err(usage(format!(
-                "{} does not exist: pass --address to create it",
-                layout.config.display()
-            )));
-        }
+    fn replace_data(&self, host: HostLock) -> Step<NewCluster> {
+        let (layout, plan) =
+            (host.layout(), block_on(host.plan_data_restore()).map_err(setup_failed)?);
         if self.data_dir.is_some() {
             return Err(usage("without --address, pass either --config or --data-dir"));
-        }
-        if layout.is_created() {
-            return Err(usage(
-                "this host was set up by `cluster create` or `join`: pass --address HOST",
-            ));
         }
         let variable = std::env::var_os("BEANPOLE_DATA_DIR");
         if !layout.is_service
@@ -158,47 +148,57 @@ impl Arguments {
                 layout.config.display()
             )));
         }
-        let replacement = Replacement::begin(&layout).map_err(setup_failed)?;
-        let restored =
-            Restoration::begin(&self.from, &replacement.draft()).and_then(Restoration::finish);
+        let draft = host.new_draft().map_err(setup_failed)?;
+        let restored = Restoration::begin(&self.from, &draft).and_then(Restoration::finish);
         let outcome = restored.map_err(backup_failed)?.outcome(&layout.data_dir, true);
-        Ok(Successor { outcome, previous: replacement.commit().map_err(setup_failed)?, layout })
+        Ok(NewCluster {
+            outcome,
+            previous: host.carry_out(&plan, 0).map_err(setup_failed)?.previous,
+            host,
+        })
     }
 
-    fn create_member(&self, layout: Layout, host: &str) -> Step<Successor> {
-        let key = self.key()?;
+    fn create_member(&self, host: HostLock, name: &str) -> Step<NewCluster> {
+        let (key, layout, mut choices) = (self.key()?, host.layout(), Choices::default());
+        (choices.is_trial, choices.is_again, choices.is_declared) =
+            (self.trial, self.again, self.no_start);
+        (choices.is_forced, choices.is_port_given) = (self.force, self.port.is_some());
         let configured_life = check_new_member(&layout.config, &self.flags).map_err(usage)?;
-        layout.check_for_restore(self.trial).map_err(setup_failed)?;
-        let replacement = Replacement::begin(&layout).map_err(setup_failed)?;
-        let restoration =
-            Restoration::begin(&self.from, &replacement.draft()).map_err(backup_failed)?;
-        let (cluster, sealed) = (restoration.cluster().to_owned(), restoration.keys().cloned());
-        let restore = Restore::new(&layout, &cluster, restoration.entry());
-        let keys = self.keys(&restore, &restoration, key.as_ref())?;
-        let life = sealed.as_ref().and_then(|it| u32::try_from(it.certificate_seconds).ok());
-        let life = life.unwrap_or(configured_life);
-        let (settings, old) = sealed.map(|it| (it.settings, it.addresses)).unwrap_or_default();
-        let port = self.port.or_else(|| restore.old_port(host, &old).filter(|_| !self.trial));
         let address =
-            MemberAddress::new(host, port.unwrap_or(PORT_DEFAULT)).map_err(setup_failed)?;
+            MemberAddress::new(name, self.port.unwrap_or(PORT_DEFAULT)).map_err(setup_failed)?;
+        let draft = block_on(host.begin_restore(&address, &choices)).map_err(setup_failed)?;
+        let restoration = Restoration::begin(&self.from, &draft).map_err(backup_failed)?;
+        let (sealed, unsealed) = (restoration.keys(), unseal(&restoration, key.as_ref())?);
+        let life = sealed
+            .and_then(|it| u32::try_from(it.certificate_seconds).ok())
+            .unwrap_or(configured_life);
+        let settings = sealed.map(|it| it.settings.clone()).unwrap_or_default();
         let flags = self.flags.clone().agreeing_with(&settings, &layout.config);
         check_new_member(&layout.config, &flags).map_err(usage)?;
-        // A supervisor that repeats the command must not undo what has happened since.
-        if !self.again && restore.is_repeated(key.is_some()).map_err(setup_failed)? {
-            drop(restoration);
-            restore.resume(&address, life).map_err(setup_failed)?;
-            configure(&layout, &flags, true).map_err(setup_failed)?;
-            let text = "This member already comes from that backup, and starts with the data that it has now. To go \
+        let facts = (restoration.cluster(), restoration.entry(), sealed);
+        let plan =
+            block_on(host.plan_restore((&address, &choices), facts, unsealed, backup::members_of))
+                .map_err(setup_failed)?;
+        let outcome =
+            plan.restored().map(|it| self.write_queue(restoration, it, layout)).transpose()?;
+        let previous = host.carry_out(&plan, life).map_err(setup_failed)?.previous;
+        configure(&host, &flags, true).map_err(setup_failed)?;
+        let repeated = "This member already comes from that backup, and starts with the data that it has now. To go \
                         back to the backup, pass --again.";
-            return Ok(Successor::unchanged(layout, text));
-        }
-        // Its peers would then have data too, and go on as a second cluster.
-        if self.no_start && !self.again && layout.has_data() {
-            return Err(usage(format!(
-                "{} has a queue: stop all peers and empty their data directories before a restore, or pass --again",
-                layout.data_dir.display()
-            )));
-        }
+        Ok(match outcome {
+            Some(outcome) => NewCluster { host, outcome, previous },
+            None => NewCluster::unchanged(host, repeated),
+        })
+    }
+
+    /// Writes the jobs into the draft, and says what becomes of the hosts.
+    fn write_queue(
+        &self,
+        restoration: Restoration,
+        (address, keys): (String, Keys),
+        layout: &Layout,
+    ) -> Step<Outcome> {
+        let old = restoration.keys().map(|it| it.addresses.clone()).unwrap_or_default();
         let keeps_hosts = matches!(keys, Keys::Unsealed(_) | Keys::Local);
         let mut outcome = restoration
             .finish_member(keeps_hosts)
@@ -208,13 +208,13 @@ impl Arguments {
             // The lines after the first list tokens, on which a trial has no effect.
             outcome.text = outcome.text.lines().take(1).collect();
         }
-        outcome.text += &format!("\n{}", self.described(&keys).replace("HOST", &address.member()));
+        outcome.text += &format!("\n{}", self.described(&keys).replace("HOST", &address));
         if keeps_hosts && !old.is_empty() {
             outcome.text += &format!(
                 "\nThe old members were at {}. This one is at {}. Hosts that joined after the backup{} must join \
                  again: see Restore in docs/RECOVERY.md.",
                 old.join(", "),
-                address.member(),
+                address,
                 if matches!(keys, Keys::Local) {
                     ""
                 } else {
@@ -222,11 +222,12 @@ impl Arguments {
                 }
             );
         }
-        restore.write_credentials(&keys, &replacement.draft()).map_err(setup_failed)?;
-        let previous = replacement.commit().map_err(setup_failed)?;
-        prepare_restored(&layout, &address, life).map_err(setup_failed)?;
-        configure(&layout, &flags, true).map_err(setup_failed)?;
-        Ok(Successor { layout, outcome, previous })
+        let lost = outcome.json["revoked"].as_array().map_or(0, Vec::len);
+        if matches!(keys, Keys::New) && lost > 0 && !old.is_empty() {
+            outcome.text += "\nwarning: the invited hosts that are listed above lose their access. To keep it, stop this \
+                             member, and repeat this command with --recovery-key KEY --again.";
+        }
+        Ok(outcome)
     }
 
     fn key(&self) -> Step<Option<RecoveryKey>> {
@@ -237,46 +238,6 @@ impl Arguments {
             ));
         }
         self.recovery_key.as_deref().map(read_recovery_key).transpose().map_err(setup_failed)
-    }
-
-    /// Decides which keys the member gets. A key that was given must fit, even in a trial.
-    fn keys(
-        &self,
-        restore: &Restore<'_>,
-        backup: &Restoration,
-        key: Option<&RecoveryKey>,
-    ) -> Step<Keys> {
-        let unsealed = match (key, backup.keys()) {
-            (None, _) => None,
-            (Some(_), None) => {
-                return Err(failed(
-                    "this backup contains no keys, because it was made by a release before 0.4.0 or of a server that \
-                     was set up by hand: repeat the command without --recovery-key",
-                ));
-            }
-            (Some(key), Some(sealed)) if key.id() != sealed.key_id => {
-                return Err(failed(format!(
-                    "wrong recovery key: this backup needs the one that begins with beanpole-recovery-{}, not with \
-                     beanpole-recovery-{}. Each `cluster rotate` replaces the key",
-                    sealed.key_id,
-                    key.id()
-                )));
-            }
-            (Some(key), Some(sealed)) => {
-                let files = KeyFiles::unseal(&sealed.sealed, backup.cluster(), key);
-                Some(files.ok_or_else(|| {
-                    failed("the keys in this backup are damaged: use another backup")
-                })?)
-            }
-        };
-        Ok(match unsealed {
-            _ if self.trial => Keys::Trial,
-            // Undoing a rotation would lock out the hosts that have followed it, and readmit removed members.
-            Some(files) if restore.has_newer_keys(&files) => Keys::Local,
-            Some(files) => Keys::Unsealed(files),
-            None if restore.has_local_keys(backup.keys().map(|it| it.ca.as_str())) => Keys::Local,
-            None => Keys::New,
-        })
     }
 
     fn described(&self, keys: &Keys) -> &'static str {
@@ -308,4 +269,33 @@ impl Arguments {
             }
         }
     }
+}
+
+/// A key that was given must fit, even in a trial.
+fn unseal(backup: &Restoration, key: Option<&RecoveryKey>) -> Step<Option<KeyFiles>> {
+    Ok(match (key, backup.keys()) {
+        (None, _) => None,
+        (Some(_), None) => {
+            return Err(failed(
+                "this backup contains no keys, because it was made by a release before 0.4.0 or of a server that \
+                     was set up by hand: repeat the command without --recovery-key",
+            ));
+        }
+        (Some(key), Some(sealed)) if key.id() != sealed.key_id => {
+            return Err(failed(format!(
+                "wrong recovery key: this backup needs the one that begins with beanpole-recovery-{}, not with \
+                     beanpole-recovery-{}. Each `cluster rotate` replaces the key",
+                sealed.key_id,
+                key.id()
+            )));
+        }
+        (Some(key), Some(sealed)) => {
+            let files = KeyFiles::unseal(&sealed.sealed, backup.cluster(), key);
+            Some(
+                files.ok_or_else(|| {
+                    failed("the keys in this backup are damaged: use another backup")
+                })?,
+            )
+        }
+    })
 }

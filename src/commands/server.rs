@@ -16,7 +16,7 @@ use crate::logging;
 use crate::server::{self, RunError};
 use beanpole_config::{AddedSettings, Loaded, NumberError, PathError, Settings, path_parser};
 use beanpole_planted::{self as planted, Bug};
-use beanpole_setup::Replacement;
+use beanpole_setup::HostLock;
 use beanpole_system::chain::Chain;
 use beanpole_system::stderr;
 
@@ -166,9 +166,7 @@ fn serve(arguments: &Arguments, bug: Option<Bug>) -> Step {
     if arguments.check_config {
         return check_config(&loaded);
     }
-    if let Some(dir) =
-        loaded.config.data_dir.as_deref().filter(|it| Replacement::is_interrupted(it))
-    {
+    if let Some(dir) = loaded.config.data_dir.as_deref().filter(|it| HostLock::is_interrupted(it)) {
         let why = "was being replaced when `restore`, `cluster recover` or `join` was interrupted: repeat that command";
         return Err(end(EXIT_DATA_DIR, format!("{} {why}", dir.display())));
     }

@@ -5,7 +5,8 @@
 //! instead, and `answering` serves both kinds of connection. `client` has a method for
 //! each request, and `formation` waits for members that become a cluster. [`text`] makes untrusted text safe to show,
 //! and [`table`] formats replies.
-//! [`inheritance`] compares the rules of overlapping patterns. `job_class` and `job_arguments` read the bodies of
+//! [`inheritance`] compares the rules of overlapping patterns, and [`membership`] and `rule_warnings` find likely mistakes.
+//! `job_class` and `job_arguments` read the bodies of
 //! frameworks, with the parser in [`php`].
 //!
 //! [`beanpole_protocol::admin`] defines the messages. Implementations of its trait
@@ -18,8 +19,10 @@ mod formation;
 pub mod inheritance;
 mod job_arguments;
 mod job_class;
+pub mod membership;
 pub mod php;
 mod remote;
+mod rule_warnings;
 mod socket;
 mod survey;
 pub mod table;
@@ -32,7 +35,9 @@ pub use formation::{PEER_CONTACT_MAX, ask_to_the_end, status_when};
 pub use job_arguments::JobArguments;
 pub use job_class::{PARSED_BODY_BYTES_MAX, job_class};
 pub use remote::{
-    CA_REQUEST, FORMER_CAS_REQUEST, GREETING_WITHOUT_QUORUM, Remote, fetch_ca, fetch_former_cas,
+    CA_REQUEST, FORMER_CAS_REQUEST, GREETING_WITHOUT_QUORUM, Remote, STANDING_REQUEST, fetch_ca,
+    fetch_former_cas, fetch_standing,
 };
+pub use rule_warnings::rule_warnings;
 pub use socket::AdminSocket;
 pub use survey::survey;

@@ -15,7 +15,7 @@ use tokio::time::timeout;
 use super::ask::{AskError, exchange, limit_of, read_line, reply_in};
 use beanpole_json::decode_reply;
 use beanpole_protocol::Credentials;
-use beanpole_protocol::admin::{MESSAGE_BYTES_MAX, Reply, Request};
+use beanpole_protocol::admin::{MESSAGE_BYTES_MAX, Reply, Request, SetupReply, Standing};
 use beanpole_system::connect_error::vagueness;
 use beanpole_system::endpoint::{Endpoint, Unreached};
 use beanpole_system::net::Socket;
@@ -26,6 +26,9 @@ pub const CA_REQUEST: u8 = b'?';
 
 /// Like [`CA_REQUEST`], for the certificates of the CAs that rotations have replaced.
 pub const FORMER_CAS_REQUEST: u8 = b'<';
+
+/// Like [`CA_REQUEST`], for the member's [`Standing`] as a line of JSON.
+pub const STANDING_REQUEST: u8 = b'=';
 
 /// The greeting of a member that accepts the token, but serves no clients.
 pub const GREETING_WITHOUT_QUORUM: &str = "authenticated, without a quorum";
@@ -155,6 +158,14 @@ pub async fn fetch_ca(address: &str) -> io::Result<String> {
 /// The member cannot be reached.
 pub async fn fetch_former_cas(address: &str) -> io::Result<String> {
     fetch_text(address, FORMER_CAS_REQUEST).await
+}
+
+/// Like [`fetch_ca`], for the member's standing. `None` if it cannot be reached, or is older than 0.5.0.
+pub async fn fetch_standing(address: &str) -> Option<Standing> {
+    match decode_reply(fetch_text(address, STANDING_REQUEST).await.ok()?.as_bytes()) {
+        Ok(Reply::Setup(SetupReply::Standing(standing))) => Some(standing),
+        _ => None,
+    }
 }
 
 async fn fetch_text(address: &str, request: u8) -> io::Result<String> {

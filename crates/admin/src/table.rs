@@ -81,6 +81,10 @@ fn status_text(status: &ClusterStatus) -> String {
     text.extend(status.transfers.iter().map(|transfer| format!("\n{transfer}")));
     let problems = status.members.iter().filter_map(|member| member.problem.as_ref());
     text.extend(problems.map(|problem| format!("\nWARNING: {problem}")));
+    let advice = |Problem { kind, text, fix }: &Problem| {
+        format!("\nADVICE ({kind}): {text}\n    fix: {fix}")
+    };
+    text.extend(status.advisories.iter().map(advice));
     text
 }
 
@@ -88,9 +92,14 @@ fn status_text(status: &ClusterStatus) -> String {
 fn outlook_text(status: &ClusterStatus) -> String {
     let next = status.level.unwrap_or_default() + 1;
     if let Some(seconds) = status.level_rises_in_seconds {
-        let minutes = seconds.div_ceil(60);
+        let left = if seconds > 2 * 3600 {
+            format!("{} h", seconds.div_ceil(3600))
+        } else {
+            format!("{} min", seconds.div_ceil(60))
+        };
+        let who = if status.members.len() > 1 { "each member" } else { "this server" };
         return format!(
-            "\nlevel {next} is activated in {minutes} min: until then this server can be downgraded"
+            "\nlevel {next} is activated in {left}: until then {who} can be downgraded"
         );
     }
     let holds_back = |HoldsBack { member, version }: &HoldsBack| match version {
@@ -276,6 +285,8 @@ mod tests {
                 HoldsBack { member: 3, version: None },
             ],
             level_rises_in_seconds: None,
+            setup: None,
+            advisories: Vec::new(),
             members: vec![
                 member(1, Role::Leader, Contact::Heard),
                 member(2, Role::Learner, Contact::Here),

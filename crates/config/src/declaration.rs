@@ -14,7 +14,7 @@ use beanpole_setup::{DeclaredAccess, MemberAddress};
 use beanpole_system::disk::read_small_file;
 use beanpole_system::text::decode;
 
-const FILE_BYTES_MAX: u64 = 256 << 10;
+pub(crate) const FILE_BYTES_MAX: u64 = 256 << 10;
 const PEERS_MAX: usize = 9;
 const REPORTED_TABLES_MAX: usize = 8;
 
@@ -62,15 +62,18 @@ pub fn read_declaration(path: &Path, before: &[DeclaredClient]) -> Result<Declar
 
 /// The secret files of a declaration that every user can read.
 pub fn open_secret_files(path: &Path) -> Vec<PathBuf> {
+    let is_open =
+        |it: &PathBuf| read_small_file(it, FILE_BYTES_MAX).is_ok_and(|it| it.mode & 0o004 != 0);
+    secret_files(path).into_iter().filter(is_open).collect()
+}
+
+pub(crate) fn secret_files(path: &Path) -> Vec<PathBuf> {
     let Ok(File { secret_file, agents, operators, .. }) = read(path) else { return Vec::new() };
     let of_clients = agents
         .into_values()
         .chain(operators.into_values())
         .filter_map(|it| Some(it.get("secret_file")?.as_str()?.into()));
-    let files = of_clients.chain([secret_file]).map(|file| path.with_file_name("").join(file));
-    files
-        .filter(|it| read_small_file(it, FILE_BYTES_MAX).is_ok_and(|it| it.mode & 0o004 != 0))
-        .collect()
+    of_clients.chain([secret_file]).map(|file| path.with_file_name("").join(file)).collect()
 }
 
 fn read(path: &Path) -> Result<File, String> {

@@ -17,6 +17,7 @@ mod checkpointing;
 pub mod codec;
 mod cold;
 mod compaction;
+mod downgrade_window;
 mod error;
 mod founding;
 mod history;

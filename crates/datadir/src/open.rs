@@ -32,6 +32,7 @@ use crate::checkpointing::{CheckpointLimits, Checkpointer, KeptCheckpoint};
 use crate::codec::{self, DecodeError, Vote};
 use crate::cold::{ColdRuns, Evictor};
 use crate::compaction::Compaction;
+use crate::downgrade_window::DowngradeWindow;
 use crate::error::OpenError;
 use crate::history::{History, Start};
 use crate::log_format::follow_format;
@@ -115,6 +116,7 @@ pub(crate) struct Files {
     lives: Arc<ShortLives>,
     /// The incarnation with which the process began.
     started: u64,
+    window: DowngradeWindow,
     history: Arc<History>,
     clock: Arc<dyn Clock>,
     pub(crate) context: ReceiverContext,
@@ -213,6 +215,7 @@ impl Store {
             None => self.incarnation().max(known) + 1,
         };
         self.incarnation.store(next, Ordering::Release);
+        self.files.iter().for_each(|files| files.window.save(self.level().0, next));
         Ok(next)
     }
 
@@ -234,6 +237,11 @@ impl Store {
     /// there.
     pub fn level(&self) -> Level {
         Level(self.level.load(Ordering::Relaxed))
+    }
+
+    /// What is left of the day after an upgrade; `None` if the directory is marked for the newest level.
+    pub fn downgrade_window(&self) -> Option<Duration> {
+        self.files.as_ref().filter(|_| self.level() < Level::NEWEST).map(|it| it.window.left())
     }
 
     /// Marks the directory for `level`. Returns false if nothing had to be written. Blocks.
@@ -322,6 +330,7 @@ impl Opening {
         let Restored { mut state, chosen, cold, listed } = restored;
         let incarnation = self.directory.lock().raise_incarnation()?;
         self.directory.lock().set_complete()?;
+        let window = self.downgrade_window(identity.incarnation);
         let history = Arc::new(self.history(incarnation, &recovered, chosen.as_ref()));
         state.evictor = self.evictor(&cold);
         let compaction =
@@ -358,6 +367,7 @@ impl Opening {
                 directory: self.directory,
                 lives: self.lives,
                 started: incarnation,
+                window,
                 history,
                 clock: self.clock,
                 context,
@@ -386,6 +396,14 @@ impl Opening {
             align_log(&wal, &mut recovered, applied)?;
         }
         Ok((wal, recovered, restored))
+    }
+
+    fn downgrade_window(&self, last_incarnation: u64) -> DowngradeWindow {
+        let (disk, clock) = (Arc::clone(&self.disk), Arc::clone(&self.clock));
+        let window = DowngradeWindow::read(disk, self.dir.clone(), clock, last_incarnation);
+        let Identity { format, incarnation, .. } = self.directory.lock().identity();
+        window.save(format, incarnation);
+        window
     }
 
     /// Refuses a directory that is incomplete, and logs the start of a new one.

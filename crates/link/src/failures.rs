@@ -28,6 +28,10 @@ struct Tally {
 impl Failures {
     /// Member 0 is a process that is to join.
     pub(super) fn record(&self, member: u64, address: &str, error: &DialError) {
+        // The founder of a restored cluster has no address in the snapshot that a new member receives first.
+        if address.is_empty() {
+            return;
+        }
         let (cause, now) = (cause(error), SystemClock::new(None).boot_nanos());
         let due = self.0.lock().entry((member, cause)).or_default().count(now);
         if let Some(suppressed) = due {

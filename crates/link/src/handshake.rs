@@ -22,6 +22,9 @@ pub const PROTOCOL_VERSION: u16 = 1;
 const NO_MEMBER: u64 = 0;
 
 const MAGIC: &[u8; 4] = b"bnpl";
+
+/// The first byte of each connection from a member to another one.
+pub const LINK_BYTE: u8 = MAGIC[0];
 const NONCE_BYTES: usize = 32;
 const PROOF_BYTES: usize = 32;
 const GREETING_BYTES: usize = 8 + NONCE_BYTES;

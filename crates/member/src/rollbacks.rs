@@ -65,13 +65,11 @@ impl Rollbacks {
     }
 }
 
-/// The cause and the remedy, for operators.
+/// The cause, for operators. The remedy depends on the setup.
 pub fn explanation(member: u64) -> String {
     format!(
         "member {member} must not vote: its data directory was rolled back and lacks log entries that \
-         it had acknowledged. Get a token with `beanpole cluster invite`, and run `beanpole join TOKEN \
-         --address HOST --replace {member}` on its host. With a manual set-up, empty the directory, start \
-         it, and run `beanpole cluster replace {member} ADDRESS` on another member"
+         it had acknowledged. It has to be replaced"
     )
 }
 

@@ -6,15 +6,17 @@ use std::path::Path;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
 use tokio::time::sleep;
 
 use crate::formation::{Step, decide};
 use crate::peers::{Peers, ROUND, SHORT_ROUND, Source};
 use crate::report::{Answer, Promise, Question};
 use crate::wire;
-use beanpole_link::{Guests, MemberPort, Secret};
+use beanpole_link::{Guests, LINK_BYTE, MemberPort, Secret};
 use beanpole_storage::Owner;
 use beanpole_storage::identity::{self, DataDirectory};
+use beanpole_system::clock::{Clock, SystemClock};
 use beanpole_system::disk::{Disk, remove_if_there, replace_file};
 use beanpole_system::random;
 use beanpole_system::simulated::reached;
@@ -22,6 +24,9 @@ use beanpole_tls::Stream;
 
 const PROMISE: &str = "promise";
 const PROMISE_BYTES_MAX: u64 = 1 << 10;
+
+/// Members probe each other twice per second, so after this time each has dialed.
+const CONTACT_NANOS_MAX: u64 = 1_200_000_000;
 
 /// The id of a cluster's first member.
 const FOUNDER: u64 = 1;
@@ -41,7 +46,34 @@ pub type Keys<'a> = &'a (dyn Fn(Origin) -> BoxFuture<'static, Result<(), String>
 
 /// Answers questions while the data directory is empty, and closes all other connections.
 #[derive(Debug)]
-struct Empty(Arc<Peers>);
+struct Empty {
+    peers: Arc<Peers>,
+    /// Boot times, nanoseconds.
+    listens_since: u64,
+    /// The last member that has looked for a peer here, and when.
+    caller: Mutex<Option<(String, u64)>>,
+}
+
+impl Empty {
+    /// Holds up a formation while a cluster that the declaration does not reach may expect a member here.
+    fn guard(&self, step: Step) -> Step {
+        if !matches!(step, Step::Propose | Step::Promise(_) | Step::Form) {
+            return step;
+        }
+        match &*self.caller.lock() {
+            Some((caller, at)) if now() < at + 2 * CONTACT_NANOS_MAX => Step::Wait(format!(
+                "a running cluster expects a member at this address, and calls it from {caller}, so no new one is \
+                 formed. List the peers of that cluster, or stop them"
+            )),
+            _ if now() < self.listens_since + CONTACT_NANOS_MAX => Step::Pause,
+            _ => step,
+        }
+    }
+}
+
+fn now() -> u64 {
+    SystemClock::new(None).boot_nanos()
+}
 
 impl Peers {
     /// Returns when the data directory `dir` has an identity, so that a server can start there. Until then, it answers
@@ -59,23 +91,33 @@ impl Peers {
         if !identity::is_there(&*disk, dir)? {
             identity::refuse_foreign_data(&*disk, dir).map_err(io::Error::other)?;
             disk.create_dir(dir)?;
+            let lock = identity::lock(&*disk, dir).map_err(io::Error::other)?;
             *self.promise.lock() = read_promise(&*disk, dir)?;
             let port = MemberPort::bind(listen).await?;
-            let (port, nobody) =
-                (port.with_guests(Arc::new(Empty(Arc::clone(self)))), Secret::random());
+            let empty = Arc::new(Empty {
+                peers: Arc::clone(self),
+                listens_since: now(),
+                caller: Mutex::default(),
+            });
+            let (port, nobody) = (port.with_guests(Arc::clone(&empty) as _), Secret::random());
             let owner = tokio::select! {
-                owner = self.find_owner((&*disk, dir), keys) => owner?,
+                owner = self.find_owner((&*disk, dir), keys, &empty) => owner?,
                 _ = port.next_join(&nobody) => unreachable!("every connection is a guest"),
             };
             // From here on, nobody may be told that this peer is empty.
-            drop(port);
+            drop((port, lock));
             DataDirectory::open(Arc::clone(&disk), dir, owner, false).map_err(io::Error::other)?;
             self.note(Source::Membership, None);
         }
         self.set_promise((&*disk, dir), None)
     }
 
-    async fn find_owner(&self, place: (&dyn Disk, &Path), keys: Keys<'_>) -> io::Result<Owner> {
+    async fn find_owner(
+        &self,
+        place: (&dyn Disk, &Path),
+        keys: Keys<'_>,
+        empty: &Empty,
+    ) -> io::Result<Owner> {
         let mut enrolled = None;
         loop {
             let (declaration, promise) = (self.declaration(), self.promise.lock().clone());
@@ -83,25 +125,28 @@ impl Peers {
             if declaration != self.declaration() {
                 continue;
             }
-            let outcome = match decide(&self.address, &declaration, promise.as_ref(), &survey) {
-                Step::Propose => {
-                    let cluster = format!("{:016x}{:016x}", random::number(), random::number());
-                    let founder = self.address.clone();
-                    self.set_promise(place, Some(Promise { cluster, founder }))?;
-                    Ok(None)
-                }
-                Step::Promise(promise) => {
-                    self.set_promise(place, Some(promise)).map(|()| Ok(None))?
-                }
-                Step::Release => self.set_promise(place, None).map(|()| Ok(None))?,
-                Step::Pause => Ok(None),
-                Step::Form => form(promise, keys).await.map(Some),
-                Step::Join { cluster, leader, ca } => {
-                    let joined = self.join((&cluster, &leader, &ca), &mut enrolled, keys).await;
-                    joined.map(Some).map_err(|why| format!("cannot join through {leader}: {why}"))
-                }
-                Step::Wait(why) => Err(why),
-            };
+            let outcome =
+                match empty.guard(decide(&self.address, &declaration, promise.as_ref(), &survey)) {
+                    Step::Propose => {
+                        let cluster = format!("{:016x}{:016x}", random::number(), random::number());
+                        let founder = self.address.clone();
+                        self.set_promise(place, Some(Promise { cluster, founder }))?;
+                        Ok(None)
+                    }
+                    Step::Promise(promise) => {
+                        self.set_promise(place, Some(promise)).map(|()| Ok(None))?
+                    }
+                    Step::Release => self.set_promise(place, None).map(|()| Ok(None))?,
+                    Step::Pause => Ok(None),
+                    Step::Form => form(promise, keys).await.map(Some),
+                    Step::Join { cluster, leader, ca } => {
+                        let joined = self.join((&cluster, &leader, &ca), &mut enrolled, keys).await;
+                        joined
+                            .map(Some)
+                            .map_err(|why| format!("cannot join through {leader}: {why}"))
+                    }
+                    Step::Wait(why) => Err(why),
+                };
             self.note(
                 Source::Membership,
                 outcome.as_ref().err().map(|why| format!("waiting: {why}")),
@@ -183,11 +228,16 @@ impl Guests for Empty {
 
     fn receive(self: Arc<Self>, stream: Stream) -> BoxFuture<'static, ()> {
         Box::pin(async move {
+            if stream.first_byte().await.is_ok_and(|it| it == Some(LINK_BYTE)) {
+                let peer = stream.peer();
+                let host = peer.rsplit_once(':').map_or(peer.as_str(), |it| it.0);
+                *self.caller.lock() = Some((host.to_owned(), now()));
+            }
             let answer = async |asker, question| match (asker, question) {
-                (0, Question::Report { .. }) => Answer::Report(self.0.report(None)),
+                (0, Question::Report { .. }) => Answer::Report(self.peers.report(None)),
                 _ => Answer::Refused("it has not joined a cluster yet".to_owned()),
             };
-            drop(wire::serve(stream, &self.0.declaration().secrets(), answer).await);
+            drop(wire::serve(stream, &self.peers.declaration().secrets(), answer).await);
         })
     }
 }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use beanpole_protocol::TubePattern;
-use beanpole_system::text::hex;
+use beanpole_system::text::{decode, hex};
 
 /// The smallest cluster that survives a failure.
 pub(crate) const CORE_PEERS: usize = 3;
@@ -107,9 +107,21 @@ impl DeclaredSecret {
     ///
     /// A text for people: it is too short.
     pub fn new(text: &str) -> Result<Self, String> {
-        let text = text.trim();
-        match text.len() {
-            SECRET_BYTES_MIN.. => Ok(Self(Sha256::digest(text).into())),
+        Self::of_bytes(text.trim().as_bytes())
+    }
+
+    /// Like [`Self::new`] for a text file. Any other file counts with all its bytes.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::new`].
+    pub fn of_file(bytes: &[u8]) -> Result<Self, String> {
+        decode(bytes).map_or_else(|_| Self::of_bytes(bytes), |text| Self::new(&text))
+    }
+
+    fn of_bytes(bytes: &[u8]) -> Result<Self, String> {
+        match bytes.len() {
+            SECRET_BYTES_MIN.. => Ok(Self(Sha256::digest(bytes).into())),
             found => Err(format!(
                 "it has {found} bytes, and at least {SECRET_BYTES_MIN} are required: create one with `openssl rand \
                  -hex 32`"

@@ -14,6 +14,15 @@ use beanpole_protocol::{TubePattern, canonical_rule};
 type Values = BTreeMap<String, String>;
 
 impl Declaration {
+    /// The changes that give an empty queue the declared rules, in the leader's order.
+    pub fn rule_changes(&self) -> Vec<RulesChange> {
+        let change = |(pattern, values): (TubePattern, &Values)| RulesChange {
+            pattern: pattern.to_string(),
+            values: values.clone(),
+        };
+        in_order(&self.tubes).into_iter().map(change).collect()
+    }
+
     /// Whether the leader would undo this change.
     pub fn contradicts(&self, change: &RulesChange) -> bool {
         let Some(declared) = self.tubes.get(&change.pattern) else { return false };

@@ -139,6 +139,14 @@ pub fn batch(id: EntryId, bytes: &Bytes) -> io::Result<Option<Batch>> {
     Ok(Some(command.batch().clone()))
 }
 
+/// The member addresses in an entry that changes the membership.
+pub fn member_addresses(id: EntryId, bytes: &Bytes) -> Option<Vec<String>> {
+    let Payload::Membership(membership) = &decode_entry(id, bytes).ok()?.payload else {
+        return None;
+    };
+    Some(membership.nodes().map(|(_, node)| node.addr.clone()).collect())
+}
+
 /// Decodes an entry and encodes it again, which gives the same bytes if this version wrote them.
 /// For tests of the format outside this crate.
 ///

@@ -43,7 +43,7 @@ use beanpole_member::session_host;
 pub use beanpole_member::{Lease, LeaseState, Outbox, OwnIncarnation, Signature, Timing};
 pub use beanpole_storage::wal::SyncPolicy;
 pub use cluster::{Administration, Delegate, MemberFigures, Refusal, invited, until};
-pub use encoding::{DecodeError, batch, recode_entry};
+pub use encoding::{DecodeError, batch, member_addresses, recode_entry};
 pub use failures::FailureFigures;
 pub use node::{ClusterOptions, Ended, Node, Opened, StartError};
 pub use proposer::Stopped;

@@ -243,6 +243,7 @@ impl Opened {
             bound: OnceLock::new(),
             processes: Mutex::default(),
             clone_warnings: Throttle::default(),
+            others_window: Default::default(),
             rolled_back: Notify::new(),
             disk_health: Mutex::default(),
             want_catch_up: Notify::new(),

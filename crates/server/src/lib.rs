@@ -69,5 +69,6 @@ pub use builder::{BoundServer, BuildError, ServerBuilder};
 pub use error::ServerError;
 pub use keyring::{Keyring, KeyringState};
 pub use listener::{BindError, Ports};
+pub use operator::refusals_of_rules;
 pub use options::{Address, ClusterConfig, Enrolment, Machine, Options, TlsConfig};
 pub use server::Server;

@@ -26,6 +26,9 @@ pub(crate) const KEY: &str = "member.key";
 pub(crate) const SECRET: &str = "secret";
 pub(crate) const TOKENS: &str = "tokens";
 
+/// The generated configuration file of a declared member, in its data directory.
+pub(crate) const DECLARED_CONFIG: &str = "declared.toml";
+
 /// The Unix socket for local clients, in the data directory.
 pub const CLIENT_SOCKET: &str = "client.sock";
 
@@ -106,6 +109,14 @@ impl MemberAddress {
         })
     }
 
+    pub(crate) fn on_port(&self, base_port: u16) -> Self {
+        Self { host: self.host.clone(), base_port }
+    }
+
+    pub(crate) fn member_port(&self) -> u16 {
+        self.base_port + MEMBER_PORT_OFFSET
+    }
+
     fn with_port(&self, host: &str, offset: u16) -> String {
         let port = self.base_port + offset;
         if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
@@ -136,8 +147,12 @@ fn resolves_to_ipv6_only(host: &str) -> bool {
     !addresses.is_empty() && addresses.iter().all(|it| it.is_ipv6())
 }
 
+pub(crate) fn find(path: &Path) -> Result<Option<Table>, SetupError> {
+    find_text(path)?.map(|text| text.parse().map_err(|error| invalid(path, &error))).transpose()
+}
+
 fn read(path: &Path) -> Result<Table, SetupError> {
-    find_text(path)?.unwrap_or_default().parse().map_err(|error| invalid(path, &error))
+    Ok(find(path)?.unwrap_or_default())
 }
 
 fn invalid(path: &Path, error: &dyn Error) -> SetupError {
@@ -170,21 +185,6 @@ pub(crate) fn address_options(config: &Path) -> Result<String, SetupError> {
 /// The value of `--port` that gives this member address.
 pub(crate) fn base_port(address: &str) -> Option<u16> {
     address.rsplit_once(':')?.1.parse::<u16>().ok()?.checked_sub(MEMBER_PORT_OFFSET)
-}
-
-/// Refuses a file with a manual set-up, whose certificates and tokens would stop working.
-pub(crate) fn check(config: &Path) -> Result<(), SetupError> {
-    let table = read(config)?;
-    let is_manual =
-        |key: &&String| ["cluster", "tokens"].contains(&key.as_str()) || key.starts_with("tls_");
-    match table.keys().find(is_manual).filter(|_| !table.contains_key("tls_ca_key")) {
-        None => Ok(()),
-        Some(key) => Err(SetupError::Refused(format!(
-            "{} already sets `{key}`: remove the TLS, token and cluster settings, or keep the manual set-up and \
-             use `beanpole cluster init` and `add`",
-            config.display()
-        ))),
-    }
 }
 
 /// Writes the file. An earlier one is saved beside it, because some of its settings are replaced.
@@ -254,6 +254,9 @@ fn edit<'a>(
     let edit = Edit { disabled: &DROPPED, settings, heading: HEADING, table: ("cluster", cluster) };
     let text = find_text(config)?.unwrap_or_default();
     let edited = edit.apply(&text).map_err(|error| invalid(config, &error))?;
+    if edited == text {
+        return Ok(());
+    }
     // Configuration management tools often install the file as a link.
     let may_follow =
         config.parent().is_some_and(|dir| OpenDir::open(dir).is_ok_and(|it| it.is_trusted()));

@@ -3,24 +3,18 @@
 use std::cmp::Reverse;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::future::join_all;
 
-use super::declared_member::credentials;
+use super::cluster::Cluster;
+use super::enrolment::{Leaving, admit, enrol};
 use super::error::{SetupError, cannot};
-use super::files::{Directory, find_text};
-use super::succession::{CA, CERTIFICATE, KEY};
-use beanpole_admin::Remote;
+use super::files::{Directory, FILE_BYTES_MAX};
+use super::renewal::CA;
 use beanpole_peers::{DeclaredSecret, Introduction, introduction};
-use beanpole_protocol::admin::{AccessReply, AccessRequest, Reply, Request};
-use beanpole_tls::{KeyFiles, Tls, new_key, signing_request};
-
-/// The other files of a profile.
-pub(crate) const TOKEN: &str = "token";
-pub(crate) const MEMBERS: &str = "members";
-
-const ASK_LIMIT: Duration = Duration::from_secs(3);
+use beanpole_protocol::Credentials;
+use beanpole_system::disk::read_small_file;
+use beanpole_tls::Tls;
 
 /// How a declared agent or operator finds its cluster, and proves who it is.
 #[derive(Clone, Debug)]
@@ -29,6 +23,8 @@ pub struct DeclaredAccess {
     peers: Vec<String>,
     /// Read at each use, so that the secret can be replaced.
     secret_file: PathBuf,
+    /// The secret if that is a pipe, which can be read only once.
+    piped: Option<DeclaredSecret>,
 }
 
 impl DeclaredAccess {
@@ -38,7 +34,8 @@ impl DeclaredAccess {
     ///
     /// The file has no secret.
     pub fn new(peers: Vec<String>, secret_file: PathBuf) -> Result<Self, SetupError> {
-        Self::read_secret(&secret_file).map(|_| Self { peers, secret_file })
+        let piped = Some(Self::read_secret(&secret_file)?).filter(|_| !secret_file.is_file());
+        Ok(Self { peers, secret_file, piped })
     }
 
     /// Reads a file with a declared secret.
@@ -47,10 +44,9 @@ impl DeclaredAccess {
     ///
     /// It cannot be read, or is too short.
     pub fn read_secret(path: &Path) -> Result<DeclaredSecret, SetupError> {
-        let missing = || cannot("read", path)(std::io::ErrorKind::NotFound.into());
-        let text = find_text(path).and_then(|text| text.ok_or_else(missing));
-        let text = text.map_err(|error| SetupError::Invalid(error.to_string()))?;
-        DeclaredSecret::new(&text).map_err(|why| {
+        let file = read_small_file(path, FILE_BYTES_MAX).map_err(cannot("read", path));
+        let file = file.map_err(|error| SetupError::Invalid(error.to_string()))?;
+        DeclaredSecret::of_file(&file.bytes).map_err(|why| {
             SetupError::Invalid(format!("invalid secret in {}: {why}", path.display()))
         })
     }
@@ -63,42 +59,23 @@ impl DeclaredAccess {
     }
 
     /// Writes the CA, a certificate, the members and the token into the profile in `dir`.
-    pub(crate) async fn enrol(&self, dir: &Directory) -> Result<(), SetupError> {
-        let secret = Self::read_secret(&self.secret_file)?;
-        let (address, Introduction { name, ca, generation, members, .. }) =
-            self.newest(&secret).await?;
-        let known = KeyFiles::generation_in(&dir.0)?;
-        if generation < known {
-            return Err(SetupError::Refused(format!(
-                "{address} belongs to a cluster that a restore or recovery has superseded. If it is the right one, \
-                 delete all files in {}/, and start again",
-                // systemd makes the state directory a link.
-                dir.0.canonicalize().as_ref().unwrap_or(&dir.0).display()
-            )));
-        }
+    pub(crate) async fn enrol(&self, dir: &Directory, leaving: Leaving) -> Result<(), SetupError> {
+        let secret = self.piped.clone().map_or_else(|| Self::read_secret(&self.secret_file), Ok)?;
+        let (address, Introduction { name, ca, members, .. }) =
+            self.newest(&secret, dir.find_lossy(CA)?).await?;
         let tls = Arc::new(Tls::trusting(address, &ca)?);
-        let remote = Remote::new(vec![address.clone()], tls, credentials(&name, &secret)?);
-        let key = dir.keep(KEY, || Ok(new_key()))?;
-        let renew =
-            AccessRequest::Renew { name: String::new(), signing_request: signing_request(&key)? };
-        let certificate = match remote.ask(&Request::Access(renew), Some(ASK_LIMIT)).await? {
-            Reply::Access(AccessReply::Client { certificate, .. }) => certificate,
-            reply => return Err(SetupError::of_reply(reply)),
-        };
-        for (file, text) in [
-            (CA, ca),
-            (CERTIFICATE, certificate),
-            (MEMBERS, members.join("\n")),
-            (KeyFiles::GENERATION, format!("{generation}\n")),
-            (TOKEN, format!("{name} {}\n", secret.token())),
-        ] {
-            dir.write(file, &text)?;
-        }
-        Ok(())
+        let cluster =
+            Cluster::at(credentials(&name, &secret)?, (ca, tls), vec![address.clone()]).await?;
+        let cluster = Cluster { listed: Some(members), is_declared: true, ..cluster };
+        enrol(dir, admit(dir, cluster, leaving, false).await?, None).await
     }
 
-    /// The answer of a member with the highest generation.
-    async fn newest(&self, secret: &DeclaredSecret) -> Result<(&String, Introduction), SetupError> {
+    /// The answer of a member with the highest generation, if possible with the `known` CA.
+    async fn newest(
+        &self,
+        secret: &DeclaredSecret,
+        known: Option<String>,
+    ) -> Result<(&String, Introduction), SetupError> {
         let answers =
             join_all(self.peers.iter().map(|address| introduction(address, secret))).await;
         let (mut found, mut errors) = (Vec::new(), Vec::new());
@@ -108,7 +85,14 @@ impl DeclaredAccess {
                 Err(why) => errors.push(format!("{address}: {why}")),
             }
         }
-        let newest = found.into_iter().min_by_key(|(_, it)| Reverse(it.generation));
+        let newest = found
+            .into_iter()
+            .min_by_key(|(_, it)| (Reverse(it.generation), Some(&it.ca) != known.as_ref()));
         newest.ok_or_else(|| SetupError::Refused(errors.join("; ")))
     }
+}
+
+pub(crate) fn credentials(name: &str, secret: &DeclaredSecret) -> Result<Credentials, SetupError> {
+    Credentials::new(format!("{name} {}", secret.token()).as_bytes())
+        .map_err(|error| SetupError::Invalid(error.to_string()))
 }

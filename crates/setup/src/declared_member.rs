@@ -5,38 +5,25 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::configuration::{self, CA_KEY, MemberAddress, SECRET};
+use super::configuration::{self, DECLARED_CONFIG, MemberAddress, SECRET};
+use super::declared_client::credentials;
 use super::directory_lock::DirectoryLock;
 use super::error::{SetupError, cannot};
 use super::files::{Directory, create_private_dir, replace_private};
-use super::inheritance::RESTORED_FROM;
+use super::host::{FATE, HostLock, Mark, check_declared, compat, fate_line, fate_of};
 use super::layout::Layout;
-use super::member::{ADDRESS, create_keys, finish, save_keys};
-use super::replacement::Replacement;
 use beanpole_admin::Remote;
 use beanpole_peers::{
     Declaration, DeclaredClient, DeclaredSecret, Fate, MEMBER_TOKEN_NAME, Origin,
 };
-use beanpole_protocol::Credentials;
 use beanpole_protocol::admin::{AccessRequest, Request};
-use beanpole_storage::error::Fault;
 use beanpole_storage::identity;
-use beanpole_system::disk::{Disk, RealDisk, remove_if_there};
+use beanpole_system::disk::{Disk, RealDisk};
 use beanpole_tls::SealingKey;
 use beanpole_tls::Tls;
 
-const CONFIG: &str = "declared.toml";
 const HEADING: &str =
     "# `beanpole member` writes this file at each start. Change its flags or variables instead.\n";
-
-/// This file has the fate of the data, which the next start carries out: the server's threads may outlive it.
-const FATE: &str = "fate";
-const FATES: [(Fate, &str); 4] = [
-    (Fate::Removed, "removed"),
-    (Fate::RolledBack, "rolled-back"),
-    (Fate::Superseded, "superseded"),
-    (Fate::Recover, "recover"),
-];
 
 /// Among the credentials: the last valid agents and operators, as JSON.
 const CLIENTS: &str = "declared-clients";
@@ -54,56 +41,35 @@ pub struct DeclaredMember {
 }
 
 impl DeclaredMember {
-    /// Completes an interrupted replacement of the data directory's contents.
+    /// Changes no file.
     ///
     /// # Errors
     ///
-    /// The directory has a queue without the keys of a cluster, or cannot be used.
-    pub fn open(data_dir: Option<PathBuf>, address: MemberAddress) -> Result<Self, SetupError> {
+    /// There is no such data directory, nor a default.
+    pub fn at(data_dir: Option<PathBuf>, address: MemberAddress) -> Result<Self, SetupError> {
         let mut layout = Layout::choose(None, data_dir, true)?;
-        layout.config = layout.data_dir.join(CONFIG);
-        layout.require_own_credentials()?;
-        if Replacement::is_interrupted(&layout.data_dir) {
-            drop(Replacement::begin(&layout)?);
-        }
-        if layout.has_data() && layout.credentials().find(CA_KEY)?.is_none() {
-            return Err(SetupError::Refused(format!(
-                "{} has a queue, but not the keys of a cluster. If it is a single server's, run `beanpole cluster \
-                 create` on it once. If it is a member's with a manual setup, use an empty directory, and `beanpole \
-                 move` the jobs",
-                layout.data_dir.display()
-            )));
-        }
+        layout.config = layout.data_dir.join(DECLARED_CONFIG);
         Ok(Self { layout, address })
+    }
+
+    /// Makes the refusals of a start, and changes nothing. `is_alone` says that it is the only listed peer.
+    ///
+    /// # Errors
+    ///
+    /// The directory has a queue without the keys of a cluster, or that of another address.
+    pub fn check(&self, is_alone: bool) -> Result<(), SetupError> {
+        check_declared(&self.layout, &self.address, is_alone)
+    }
+
+    /// The address with which it has last run, if it has a queue.
+    pub fn last_address(&self) -> Option<MemberAddress> {
+        let recorded = self.layout.credentials().read(Mark::Address.file()).ok();
+        MemberAddress::of_peer(&recorded.filter(|_| self.layout.has_data())?, 0).ok()
     }
 
     /// Whether `beanpole member` has run in this data directory.
     pub fn has_run_in(dir: &Path) -> bool {
-        dir.join(CONFIG).exists()
-    }
-
-    /// Refuses a second start, which would rewrite the files of the running member.
-    ///
-    /// # Errors
-    ///
-    /// The data directory is in use.
-    pub fn require_no_server(&self) -> Result<(), SetupError> {
-        match identity::check_before_open(&self.layout.data_dir, false) {
-            Err(error) if matches!(error.fault, Fault::Locked) => {
-                Err(SetupError::Refused(error.to_string()))
-            }
-            _ => Ok(()),
-        }
-    }
-
-    /// Creates the data directory, and keeps other peers and restores out of it until the result is dropped.
-    ///
-    /// # Errors
-    ///
-    /// It is in use, or cannot be written.
-    pub fn claim_directory(&self) -> Result<DirectoryLock, SetupError> {
-        create_private_dir(&self.layout.data_dir)?;
-        DirectoryLock::take(&self.layout.data_dir)
+        dir.join(DECLARED_CONFIG).exists()
     }
 
     /// Gives an empty member its keys. `secret` is the bootstrap secret.
@@ -111,14 +77,14 @@ impl DeclaredMember {
     /// # Errors
     ///
     /// The leader does not hand them out, or a file cannot be written.
-    pub async fn take_keys(
+    pub async fn receive_keys(
         &self,
+        host: &HostLock,
         origin: Origin,
         secret: &DeclaredSecret,
     ) -> Result<(), SetupError> {
-        let stale = self.layout.credentials().0;
-        RealDisk.remove_dir_all(&stale).map_err(cannot("remove", &stale))?;
-        let Origin::Leader(leader, ca) = &origin else { return create_keys(&self.layout) };
+        create_private_dir(&self.layout.data_dir)?;
+        let Origin::Leader(leader, ca) = &origin else { return host.take_declared_keys(None) };
         let tls = Arc::new(Tls::trusting(leader, ca)?);
         let remote = Remote::new(
             vec![leader.to_owned()],
@@ -129,7 +95,7 @@ impl DeclaredMember {
         let request =
             Request::Access(AccessRequest::Redeem { invitation, claim, signing_request: None });
         let reply = remote.ask(&request, Some(ASK_LIMIT)).await?;
-        save_keys(&self.layout, (ca, tls.generations().highest()), reply).map(drop)
+        host.take_declared_keys(Some((ca, tls.generations().highest(), reply)))
     }
 
     /// Writes the certificate and the configuration file, with these `settings`, of a member that has its keys.
@@ -137,8 +103,9 @@ impl DeclaredMember {
     /// # Errors
     ///
     /// A file cannot be written. The previous configuration file is then unchanged.
-    pub fn prepare(
+    pub fn write_files(
         &self,
+        host: &HostLock,
         certificate_seconds: u32,
         settings: &BTreeMap<&str, toml::Value>,
     ) -> Result<(), SetupError> {
@@ -146,8 +113,14 @@ impl DeclaredMember {
         let draft = Layout { config: config.with_extension("draft"), ..self.layout.clone() };
         // With this key, the file counts as generated, and no copy of it is kept.
         replace_private(&draft.config, &format!("{HEADING}tls_ca_key = \"\"\n"))?;
-        finish(&draft, &self.address, certificate_seconds)
-            .and_then(|()| draft.configure(settings))?;
+        host.certify(&self.address, certificate_seconds)?;
+        configuration::write(
+            &draft.config,
+            (&draft.data_dir, &keys),
+            &self.address,
+            certificate_seconds,
+        )?;
+        draft.configure(settings)?;
         // A volume driver may have opened all files to the group, and the server refuses such a secret.
         keys.write(SECRET, &keys.read(SECRET)?)?;
         RealDisk.rename(&draft.config, config).map_err(cannot("write", config))
@@ -186,7 +159,9 @@ impl DeclaredMember {
     /// The created member at this address has another data directory, whose jobs would be left behind.
     pub fn converted_config(&self) -> Result<Option<PathBuf>, SetupError> {
         let dir = &self.layout.data_dir;
-        if Self::has_run_in(dir) || self.layout.credentials().path(RESTORED_FROM).exists() {
+        if Self::has_run_in(dir)
+            || self.layout.credentials().path(Mark::RestoredFrom.file()).exists()
+        {
             return Ok(None);
         }
         let is_here = |config: &PathBuf| {
@@ -211,31 +186,6 @@ impl DeclaredMember {
         }
     }
 
-    /// Refuses data that belongs at another address. The other members would keep dialing that one.
-    ///
-    /// # Errors
-    ///
-    /// The address has changed.
-    pub fn require_same_address(&self) -> Result<(), SetupError> {
-        let (dir, keys) = (&self.layout.data_dir, self.layout.credentials());
-        let old = match keys.find(ADDRESS)? {
-            // 0.3.0 did not record it. A packaged configuration file may be unreadable.
-            None if !Self::has_run_in(dir) => Layout::of_member(None, Some(dir.clone()), true)
-                .and_then(|created| configuration::address(&created.config))
-                .unwrap_or_default(),
-            recorded => recorded,
-        };
-        match old.filter(|old| self.layout.has_data() && *old != self.address.member()) {
-            None => Ok(()),
-            Some(old) => Err(SetupError::Refused(format!(
-                "{} has the data of the member {old}: pass that address, and list it. To rename a member, list the \
-                 new name on all hosts and empty its directory. If all other members are lost, delete {} instead",
-                dir.display(),
-                keys.path(ADDRESS).display()
-            ))),
-        }
-    }
-
     /// The ids of its cluster and of itself, unless it is empty or corrupt.
     pub fn identity(&self) -> Option<(u128, u64)> {
         let owner = identity::read(&RealDisk, &self.layout.data_dir).ok()??.owner;
@@ -247,13 +197,14 @@ impl DeclaredMember {
         self.layout.data_dir.join("rolled-back").exists()
     }
 
-    /// Records what the next start has to do with the data.
+    /// Records what the next start has to do with the data. The threads of the server may outlive it, so this
+    /// process cannot do that itself.
     ///
     /// # Errors
     ///
     /// The file cannot be written.
     pub fn record(&self, fate: Fate) -> Result<(), SetupError> {
-        let line = FATES.iter().find(|it| it.0 == fate).and_then(|(_, word)| self.fate_line(word));
+        let line = self.identity().map(|identity| fate_line(fate, identity));
         replace_private(&self.layout.data_dir.join(FATE), &line.unwrap_or_default())
     }
 
@@ -261,44 +212,65 @@ impl DeclaredMember {
     ///
     /// # Errors
     ///
-    /// The file cannot be read or removed.
+    /// The file cannot be read.
     pub fn recorded(&self) -> Result<Option<Fate>, SetupError> {
-        let dir = Directory(self.layout.data_dir.clone());
-        let Some(line) = dir.find(FATE)? else { return Ok(None) };
-        let fate = FATES.iter().find(|(_, word)| self.fate_line(word).as_ref() == Some(&line));
-        if fate.is_none() {
-            self.forget_fate()?;
+        fate_of(&self.layout)
+    }
+}
+
+/// The procedures of 0.4.0, whose callers have no [`HostLock`]. The program uses none of them.
+impl DeclaredMember {
+    /// Like [`Self::at`] and [`Self::check`], and completes an interrupted exchange.
+    pub fn open(data_dir: Option<PathBuf>, address: MemberAddress) -> Result<Self, SetupError> {
+        let member = Self::at(data_dir, address)?;
+        if HostLock::is_interrupted(&member.layout.data_dir) {
+            HostLock::take(&member.layout)?;
         }
-        Ok(fate.map(|(fate, _)| *fate))
+        member.check(true).map(|()| member)
+    }
+
+    /// Refuses a second start.
+    pub fn require_no_server(&self) -> Result<(), SetupError> {
+        HostLock::require_no_server(&self.layout)
+    }
+
+    /// Creates the data directory, and keeps other commands out of it until the result is dropped.
+    pub fn claim_directory(&self) -> Result<DirectoryLock, SetupError> {
+        create_private_dir(&self.layout.data_dir)
+            .and_then(|()| DirectoryLock::take(&self.layout.data_dir))
+    }
+
+    /// See [`Self::receive_keys`].
+    pub async fn take_keys(
+        &self,
+        origin: Origin,
+        secret: &DeclaredSecret,
+    ) -> Result<(), SetupError> {
+        self.receive_keys(&HostLock::held_by_caller(&self.layout), origin, secret).await
+    }
+
+    /// See [`Self::write_files`].
+    pub fn prepare(
+        &self,
+        certificate_seconds: u32,
+        settings: &BTreeMap<&str, toml::Value>,
+    ) -> Result<(), SetupError> {
+        self.write_files(&HostLock::held_by_caller(&self.layout), certificate_seconds, settings)
+    }
+
+    /// See [`Self::check`].
+    pub fn require_same_address(&self) -> Result<(), SetupError> {
+        self.check(false).map_err(|error| SetupError::Refused(error.to_string()))
     }
 
     /// Undoes [`Self::record`].
-    ///
-    /// # Errors
-    ///
-    /// The file cannot be removed.
     pub fn forget_fate(&self) -> Result<(), SetupError> {
-        let path = self.layout.data_dir.join(FATE);
-        remove_if_there(&RealDisk, &path).map_err(cannot("remove", &path))
-    }
-
-    fn fate_line(&self, word: &str) -> Option<String> {
-        self.identity().map(|(cluster, member)| format!("{word} {cluster:032x} {member}\n"))
+        Directory(self.layout.data_dir.clone()).remove(FATE)
     }
 
     /// Empties the data directory. Returns where its contents are, if they `are_kept`.
-    ///
-    /// # Errors
-    ///
-    /// A server is running there, or an error of the disk.
     pub fn start_over(&self, are_kept: bool) -> Result<Option<PathBuf>, SetupError> {
-        match Replacement::begin(&self.layout)?.commit()? {
-            Some(previous) if !are_kept => RealDisk
-                .remove_dir_all(&previous)
-                .map(|()| None)
-                .map_err(cannot("remove", &previous)),
-            previous => Ok(previous),
-        }
+        compat::start_over(&self.layout, are_kept)
     }
 }
 
@@ -306,11 +278,6 @@ impl DeclaredMember {
 /// is not on it.
 fn clients_key(secret: &DeclaredSecret) -> SealingKey {
     SealingKey::derive("beanpole", &secret.token(), CLIENTS)
-}
-
-pub(crate) fn credentials(name: &str, secret: &DeclaredSecret) -> Result<Credentials, SetupError> {
-    Credentials::new(format!("{name} {}", secret.token()).as_bytes())
-        .map_err(|error| SetupError::Invalid(error.to_string()))
 }
 
 #[cfg(test)]

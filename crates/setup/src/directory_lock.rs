@@ -30,7 +30,10 @@ impl DirectoryLock {
         match lock_dir(dir, FlockOperation::NonBlockingLockExclusive) {
             Ok(_locked) => Ok(Self { _locked, created }),
             Err(error) if error.kind() == ErrorKind::WouldBlock => {
-                Err(SetupError::Refused(format!("another process is using {}", dir.display())))
+                Err(SetupError::Refused(format!(
+                    "another process is using {}: wait for that command, or stop the member that waits there",
+                    dir.display()
+                )))
             }
             Err(error) => Err(cannot("lock", dir)(error)),
         }

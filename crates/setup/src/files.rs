@@ -14,7 +14,7 @@ use beanpole_system::disk::{Disk, RealDisk, read_small_file};
 use beanpole_system::text::decode;
 
 /// The largest file, bytes.
-const FILE_BYTES_MAX: u64 = 1 << 20;
+pub(crate) const FILE_BYTES_MAX: u64 = 1 << 20;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Directory(pub(crate) PathBuf);
@@ -25,8 +25,19 @@ impl Directory {
     }
 
     pub(crate) fn find(&self, name: &str) -> Result<Option<String>, SetupError> {
-        let read = |dir: OpenDir| dir.read(name.as_ref(), FILE_BYTES_MAX as usize);
-        text_of(OpenDir::open(&self.0).and_then(read), &self.path(name))
+        text_of(self.bytes(name), &self.path(name))
+    }
+
+    /// For a file that a command can replace if it is corrupt.
+    pub(crate) fn find_lossy(&self, name: &str) -> Result<Option<String>, SetupError> {
+        let lossy = |bytes: Vec<u8>| {
+            decode(&bytes).unwrap_or_else(|_| char::REPLACEMENT_CHARACTER.into()).into_bytes()
+        };
+        text_of(self.bytes(name).map(lossy), &self.path(name))
+    }
+
+    fn bytes(&self, name: &str) -> io::Result<Vec<u8>> {
+        OpenDir::open(&self.0)?.read(name.as_ref(), FILE_BYTES_MAX as usize)
     }
 
     pub(crate) fn read(&self, name: &str) -> Result<String, SetupError> {
@@ -40,8 +51,10 @@ impl Directory {
     }
 
     pub(crate) fn remove(&self, name: &str) -> Result<(), SetupError> {
-        let removed = OpenDir::open(&self.0).and_then(|dir| dir.remove(name.as_ref()));
-        removed.map_err(cannot("remove", &self.path(name)))
+        match OpenDir::open(&self.0).and_then(|dir| dir.remove(name.as_ref())) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            removed => removed.map_err(cannot("remove", &self.path(name))),
+        }
     }
 
     /// The contents of a file, which `make` gives if it does not exist yet.

@@ -60,15 +60,7 @@ impl Service {
     /// The user is missing, systemd fails, or the process exits at once.
     pub fn start(self, dir: &Path) -> Result<(), SetupError> {
         self.hand_over(dir)?;
-        for verb in ["enable", "restart"] {
-            let status = Command::new("systemctl").args(["--quiet", verb, self.0]).status();
-            if !status.map_err(cannot("run", "systemctl".as_ref()))?.success() {
-                let unit = self.0;
-                return Err(SetupError::Refused(format!(
-                    "cannot {verb} {unit}: see `journalctl -u {unit}`"
-                )));
-            }
-        }
+        ["enable", "restart"].into_iter().try_for_each(|verb| self.control(verb))?;
         // systemd reports success as soon as the program has been executed.
         for _ in 0..START_LOOKS {
             std::thread::sleep(START_LOOK_PAUSE);
@@ -81,6 +73,17 @@ impl Service {
             }
         }
         Ok(())
+    }
+
+    pub(crate) fn control(self, verb: &str) -> Result<(), SetupError> {
+        let (unit, status) =
+            (self.0, Command::new("systemctl").args(["--quiet", verb, self.0]).status());
+        match status.map_err(cannot("run", "systemctl".as_ref()))?.success() {
+            true => Ok(()),
+            false => Err(SetupError::Refused(format!(
+                "cannot {verb} {unit}: see `journalctl -u {unit}`"
+            ))),
+        }
     }
 
     /// Whether its process is running.
@@ -207,28 +210,7 @@ impl Layout {
         self.credentials().path(ROTATION).exists()
     }
 
-    /// Refuses to restore a member over a manual set-up, and a trial over any member or queue.
-    ///
-    /// # Errors
-    ///
-    /// The reason.
-    pub fn check_for_restore(&self, is_trial: bool) -> Result<(), SetupError> {
-        if is_trial && (self.has_data() || self.config.exists()) {
-            return Err(SetupError::Refused(format!(
-                "a trial must not replace the server in {}: pass a new --data-dir, and a --port that is free",
-                self.data_dir.display()
-            )));
-        }
-        configuration::check(&self.config).map_err(|error| match error {
-            SetupError::Refused(_) => SetupError::Refused(format!(
-                "{} has a manual set-up: restore with --config and without --address",
-                self.config.display()
-            )),
-            other => other,
-        })
-    }
-
-    /// Copies the configuration file into the data directory `to` of a successor. Returns the options with which
+    /// Copies the configuration file into the data directory `to` of a recovery. Returns the options with which
     /// `cluster create` keeps its address.
     ///
     /// # Errors

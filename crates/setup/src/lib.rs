@@ -1,36 +1,34 @@
-//! Sets up the hosts of a secure cluster from a join token. The result is ordinary files and settings.
+//! Sets up the hosts of a secure cluster. The result is ordinary files and settings.
 //!
-//! `token` is the join token, and `redeem` uses it, with `retries`. `member` prepares a member in its `layout`, with a
-//! `configuration`, and `settle` makes it a voter once it runs. `profile` has the credentials of an agent or an
-//! operator. `files` writes each file atomically, and every step can be repeated after an interruption.
-//!
-//! After a disaster, a `replacement` exchanges the contents of a data directory, and `inheritance` gives them the keys.
-//! `rejoin` decides what `join` does with a directory that has data.
-//! A key rotation changes a member's `rotation_files`, and `succession` moves a profile to the new CA.
+//! `host` plans and makes every change of a member's files, in its `layout` and with its `configuration`, and `startup`
+//! makes it a voter once it runs. A `profile` has the credentials of an agent or an operator, which come from `enrolment`
+//! and `renewal`. Both kinds of host find their `cluster` with a join `token`, and judge it by the rule in `trust`.
 //! `declared_member` and `declared_client` take a declared secret in place of a join token.
+//!
+//! `files` writes each file atomically, and every command can be repeated after an interruption. A key rotation changes
+//! a member's `rotation_files`.
 
+mod cluster;
 mod configuration;
 mod declared_client;
 mod declared_member;
 mod directory_lock;
+mod enrolment;
 mod error;
 mod files;
-mod inheritance;
+mod host;
 mod layout;
-mod member;
 mod member_list;
 mod open_dir;
 mod profile;
-mod redeem;
-mod rejoin;
-mod replacement;
+mod renewal;
 mod retries;
 mod rotation_files;
 mod seen_files;
-mod settle;
-mod succession;
+mod startup;
 mod token;
 mod toml_editor;
+mod trust;
 
 pub use configuration::{CLIENT_SOCKET, MEMBER_PORT_OFFSET, MemberAddress};
 pub use declared_client::DeclaredAccess;
@@ -38,15 +36,17 @@ pub use declared_member::DeclaredMember;
 pub use directory_lock::DirectoryLock;
 pub use error::SetupError;
 pub use files::replace_private;
-pub use inheritance::{Keys, Restore, inherit_credentials, read_recovery_key};
-pub use layout::{Layout, Service, state_dir};
-pub use member::{prepare_first, prepare_joining, prepare_restored};
-pub use profile::Profile;
-pub use rejoin::{has_left, retire_obsolete};
-pub use replacement::Replacement;
-pub use rotation_files::RotationFiles;
-pub use settle::{
-    establish, found, has_peers, is_running_as_member, join, recovery_key, settings_to_take,
-    wait_until_serving,
+pub use host::compat::{
+    Replacement, Restore, has_left, inherit_credentials, prepare_first, prepare_joining,
+    prepare_restored, retire_obsolete,
 };
-pub use token::{JoinToken, NewInvitation, Role, Secret};
+#[cfg(any(test, feature = "model"))]
+pub use host::model;
+pub use host::{Applied, Choices, HostLock, Keys, Plan, is_running_as_member};
+pub use layout::{Layout, Service, state_dir};
+pub use profile::Profile;
+pub use rotation_files::RotationFiles;
+pub use startup::{
+    establish, found, has_peers, join, recovery_key, settings_to_take, wait_until_serving,
+};
+pub use token::{JoinToken, NewInvitation, Role, Secret, read_recovery_key};

@@ -33,7 +33,7 @@ impl MemberList {
     }
 
     /// The list that a member has reported; `None` if it is not fit to replace this one.
-    pub(crate) fn successor(&self, reported: Vec<MemberAddresses>) -> Option<Self> {
+    pub(crate) fn updated(&self, reported: Vec<MemberAddresses>) -> Option<Self> {
         let mut members: Vec<_> = reported.into_iter().map(valid).collect::<Option<_>>()?;
         // A new leader knows the client address of a member only once it has heard it.
         for member in members.iter_mut().filter(|it| it.client_address.is_none()) {
@@ -89,12 +89,12 @@ mod tests {
         let list = MemberList::parse("a:11390 a:11301\n");
         let reported = |address: &str, client: &str| {
             let (address, client_address) = (address.to_owned(), Some(client.to_owned()));
-            list.successor(vec![MemberAddresses { address, client_address }])
+            list.updated(vec![MemberAddresses { address, client_address }])
         };
         for address in ["", "b", ":11390", "b c:11390", "b:"] {
             assert_eq!(reported(address, "b:11301"), None, "{address:?}");
         }
-        assert_eq!(list.successor(Vec::new()), None);
+        assert_eq!(list.updated(Vec::new()), None);
         assert_eq!(reported("a:11390", ""), Some(list.clone()));
         assert_eq!(reported("b:1", "c:2").unwrap().text(), "b:1 c:2\n");
     }

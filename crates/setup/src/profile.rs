@@ -10,15 +10,19 @@ use std::time::Duration;
 use rustix::fs::FlockOperation;
 use tokio::time::{sleep, timeout};
 
-use super::declared_client::{DeclaredAccess, MEMBERS, TOKEN};
+use super::cluster::Cluster;
+use super::declared_client::DeclaredAccess;
 use super::directory_lock::DirectoryLock;
+use super::enrolment::{
+    JOIN_TOKEN, Leaving, MEMBERS, OTHER_ADDRESSES, TOKEN, admit, answering_member, enrol,
+    read_other_addresses, save_join_token,
+};
 use super::error::SetupError;
 use super::files::{Directory, lock_dir};
 use super::member_list::MemberList;
-use super::redeem::Pinned;
-use super::retries::Retries;
+use super::renewal::{CA, CERTIFICATE, KEY, follow_ca, renew};
+use super::retries::{Patience, if_refused_or_unanswered, if_unanswered};
 use super::seen_files::SeenFiles;
-use super::succession::{CA, CERTIFICATE, KEY, follow_ca, renew};
 use super::token::{JoinToken, Role};
 use beanpole_admin::{Remote, survey};
 use beanpole_client::{Client, Credentials, Security};
@@ -26,16 +30,12 @@ use beanpole_protocol::admin::{
     AccessReply, AccessRequest, MemberAddresses, Reply, Request, Revocation,
 };
 use beanpole_system::random;
-use beanpole_tls::{Files, Generations, KeyFiles, Tls, is_replaced, new_key, signing_request};
+use beanpole_tls::{Files, Generations, KeyFiles, Tls};
 
-/// Member addresses that the user has given and the cluster does not list, such as public ones.
-const OTHER_ADDRESSES: &str = "other-addresses";
 /// The name of the invitation. It is written last, so a profile with it is complete.
 const JOINED: &str = "joined";
 /// Stands for that name in a profile from a declared secret.
 const DECLARED: &str = "declared";
-/// An agent's join token, for when its own token has expired or was lost in a restore.
-const JOIN_TOKEN: &str = "join-token";
 /// The files that `point` and a new invitation change under a running agent.
 const FOLLOWED_FILES: [&str; 4] = [TOKEN, MEMBERS, OTHER_ADDRESSES, KeyFiles::GENERATION];
 
@@ -125,15 +125,31 @@ impl Profile {
     ///
     /// The token is refused, and nothing has changed; or a file cannot be written.
     pub async fn join(dir: PathBuf, token: &JoinToken) -> Result<Self, SetupError> {
+        Self::join_or_move(dir, token, false).await
+    }
+
+    /// Like [`Self::join`]. If `is_forced`, an agent also leaves a running cluster for an unrelated one.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::join`].
+    pub async fn join_or_move(
+        dir: PathBuf,
+        token: &JoinToken,
+        is_forced: bool,
+    ) -> Result<Self, SetupError> {
+        let leaving = Leaving::of(token.command() == Role::Agent.command(), is_forced);
         let _alone = match (!Self::exists(&dir)).then(|| DirectoryLock::take(&dir)).transpose() {
             // A running agent holds a shared lock, also after its directory was emptied.
             Err(_) if lock_dir(&dir, FlockOperation::NonBlockingLockShared).is_ok() => None,
             taken => taken?,
         };
         if Self::has_used(&dir, token) {
-            return Self::open(dir)?.resume(token).await;
+            return Self::open(dir)?.resume(token, leaving).await;
         }
-        Self::enrol(Directory(dir), Pinned::find(token).await?, token).await
+        let dir = Directory(dir);
+        Self::enrol(&dir, admit(&dir, Cluster::find(token).await?, leaving, true).await?, token)
+            .await
     }
 
     /// Creates a profile with a declared secret. If `dir` has one from such a secret and no member answers, an agent
@@ -147,14 +163,41 @@ impl Profile {
         access: &DeclaredAccess,
         reuse: bool,
     ) -> Result<Self, SetupError> {
-        let dir = Directory(dir);
-        let is_reusable = reuse && dir.find(JOINED)?.as_deref() == Some(DECLARED);
-        let enrolled = access.enrol(&dir).await;
+        Self::declare_once(Directory(dir), access, Leaving::of(reuse, false)).await
+    }
+
+    /// Like [`Self::declare`], with retries. `is_forced` is as for [`Self::join_or_move`].
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::declare`].
+    pub async fn declare_patiently(
+        dir: &Path,
+        access: &DeclaredAccess,
+        is_agent: bool,
+        is_forced: bool,
+    ) -> Result<Self, SetupError> {
+        let attempt = || {
+            Self::declare_once(Directory(dir.to_owned()), access, Leaving::of(is_agent, is_forced))
+        };
+        Patience::declared(is_agent).retry(if_refused_or_unanswered, attempt).await
+    }
+
+    async fn declare_once(
+        dir: Directory,
+        access: &DeclaredAccess,
+        leaving: Leaving,
+    ) -> Result<Self, SetupError> {
+        let is_reusable =
+            leaving != Leaving::ForUnrelated && dir.find(JOINED)?.as_deref() == Some(DECLARED);
+        let enrolled = access.enrol(&dir, leaving).await;
         let mut profile = match enrolled {
             Err(error) if !is_reusable => return Err(error),
             _ => Self { declared: Some(access.clone()), ..Self::open(dir.0)? },
         };
-        if enrolled.is_ok() {
+        if let Err(error) = enrolled {
+            tracing::warn!(target: "beanpole", "starting with the saved credentials: {error}");
+        } else {
             // The client addresses follow from the member addresses, if this fails.
             drop(timeout(ASK_LIMIT, profile.update(profile.shuffled_addresses())).await);
             profile.dir.write(JOINED, DECLARED)?;
@@ -163,20 +206,15 @@ impl Profile {
     }
 
     /// A service starts even if it is refused, because a restore or a new invitation can end that.
-    async fn resume(mut self, token: &JoinToken) -> Result<Self, SetupError> {
+    async fn resume(mut self, token: &JoinToken, leaving: Leaving) -> Result<Self, SetupError> {
         // A fleet's invitation keeps its name when it gets a new secret, CA or addresses.
         let is_changed = self.dir.find(JOIN_TOKEN)?.is_some_and(|saved| saved != token.reveal());
-        if is_changed && !self.reaches_cluster().await {
+        if is_changed && answering_member(&self.dir).await.is_none() {
+            let find =
+                async { admit(&self.dir, Cluster::find_once(token).await?, leaving, false).await };
             // The old join token stays until then, so that the next start tries again.
-            let Ok(Ok(cluster)) = timeout(ASK_LIMIT, Pinned::find_once(token)).await else {
-                return Ok(self);
-            };
-            if cluster.generation() < self.tls.generations().highest()
-                || is_replaced(&cluster.ca, &self.dir.read(CERTIFICATE)?)
-            {
-                return Ok(self);
-            }
-            return Self::enrol(self.dir, cluster, token).await;
+            let Ok(Ok(cluster)) = timeout(REJOIN_LIMIT, find).await else { return Ok(self) };
+            return Self::enrol(&self.dir, cluster, token).await;
         }
         // The directory may be read-only.
         drop(save_join_token(&self.dir, token));
@@ -186,16 +224,11 @@ impl Profile {
         }
     }
 
-    async fn reaches_cluster(&self) -> bool {
-        let Ok(tls) = self.anonymous() else { return false };
-        matches!(timeout(ASK_LIMIT, survey(&self.member_addresses(), &tls)).await, Ok(Ok(_)))
-    }
-
     /// Gets a new token with the declared secret, or with the saved join token. It asks `addresses`, because
     /// the members that those name may be gone.
     async fn rejoin(&mut self, addresses: Vec<String>) -> Result<(), SetupError> {
         if let Some(access) = &self.declared {
-            access.with_members(addresses).enrol(&self.dir).await?;
+            access.with_members(addresses).enrol(&self.dir, Leaving::IfGone).await?;
             self.tls.use_unsaved(None);
             self.tls.reload()?;
             return self.reread();
@@ -204,16 +237,11 @@ impl Profile {
         let saved = self.dir.find(JOIN_TOKEN)?.ok_or_else(|| refused("there is no join token"))?;
         let token = JoinToken::read(&saved, Role::Agent)?;
         let trust = (self.dir.read(CA)?, self.anonymous()?);
-        let cluster = Pinned::at(&token, trust, addresses).await?;
-        let request = signing_request(&self.dir.read(KEY)?)?;
-        let redeemed = timeout(REJOIN_LIMIT, cluster.redeem(&self.dir, Some(request))).await;
-        match redeemed.map_err(|_| refused("the cluster has not answered in time"))? {
-            Ok((AccessReply::Client { name, certificate }, secret)) => {
-                self.dir.write(CERTIFICATE, &certificate)?;
-                self.dir.write(TOKEN, &format!("{name} {}\n", secret.text()))?;
-                self.reread()
-            }
-            Ok((reply, _)) => Err(SetupError::of_reply(Reply::Access(reply))),
+        let cluster =
+            Cluster { listed: None, ..Cluster::at(token.credentials(), trust, addresses).await? };
+        let enrolled = timeout(REJOIN_LIMIT, enrol(&self.dir, cluster, Some(&token))).await;
+        match enrolled.map_err(|_| refused("the cluster has not answered in time"))? {
+            Ok(()) => self.reread(),
             // A restore can make the cluster forget both the host and its revocation.
             Err(SetupError::Refused(why)) if why.starts_with(Revocation::HOST_REFUSAL) => {
                 self.dir.remove(JOIN_TOKEN).and(Err(SetupError::Refused(why)))
@@ -223,37 +251,16 @@ impl Profile {
     }
 
     async fn enrol(
-        dir: Directory,
-        cluster: Pinned<'_>,
+        dir: &Directory,
+        cluster: Cluster,
         token: &JoinToken,
     ) -> Result<Self, SetupError> {
-        let cluster = cluster.without_replaced_ca(&dir).await?;
-        let key = dir.find(KEY)?.unwrap_or_else(new_key);
-        let (reply, secret) = cluster.redeem(&dir, Some(signing_request(&key)?)).await?;
-        let AccessReply::Client { name, certificate } = reply else {
-            return Err(SetupError::of_reply(Reply::Access(reply)));
+        enrol(dir, cluster, Some(token)).await?;
+        let update = || async {
+            let mut profile = Self::open(dir.0.clone())?;
+            profile.update(profile.shuffled_addresses()).await.map(|()| profile)
         };
-        let (line, members) = (format!("{name} {}\n", secret.text()), cluster.addresses.join("\n"));
-        save_join_token(&dir, token)?;
-        for (file, text) in [
-            (KEY, &key),
-            (CA, &cluster.ca),
-            (CERTIFICATE, &certificate),
-            (MEMBERS, &members),
-            (KeyFiles::GENERATION, &format!("{}\n", cluster.generation())),
-            // Last, because a running agent then reads the others again.
-            (TOKEN, &line),
-        ] {
-            dir.write(file, text)?;
-        }
-        // Its connection holds one of the member's few slots.
-        drop(cluster);
-        let (mut profile, mut retries) = (Self::open(dir.0)?, Retries::of(token));
-        while let Err(error) = profile.update(profile.shuffled_addresses()).await {
-            if !matches!(error, SetupError::Unanswered(_)) || !retries.wait(&error).await {
-                return Err(error);
-            }
-        }
+        let profile = Patience::of(token).retry(if_unanswered, update).await?;
         profile.dir.write(JOINED, &token.name())?;
         Ok(profile)
     }
@@ -402,7 +409,7 @@ impl Profile {
     }
 
     fn remember(&mut self, reported: Vec<MemberAddresses>) -> Result<(), SetupError> {
-        let Some(members) = self.members.successor(reported) else { return Ok(()) };
+        let Some(members) = self.members.updated(reported) else { return Ok(()) };
         let text = members.text();
         self.members = members;
         // Compared with the file, which may be damaged.
@@ -505,19 +512,6 @@ fn warn_once(logged: &mut String, what: &str, result: Result<(), SetupError>) {
         tracing::warn!(target: "beanpole", "{what}: {error}");
     }
     *logged = error;
-}
-
-/// Only agents join again by themselves.
-fn save_join_token(dir: &Directory, token: &JoinToken) -> Result<(), SetupError> {
-    match token.command() == Role::Agent.command() {
-        true => dir.write(JOIN_TOKEN, &token.reveal()),
-        false => Ok(()),
-    }
-}
-
-fn read_other_addresses(dir: &Directory) -> Result<Vec<String>, SetupError> {
-    let text = dir.find(OTHER_ADDRESSES)?.unwrap_or_default();
-    Ok(text.split_whitespace().map(str::to_owned).collect())
 }
 
 fn read_token(dir: &Directory) -> Result<Credentials, SetupError> {

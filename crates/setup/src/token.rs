@@ -12,6 +12,7 @@ use beanpole_protocol::Credentials;
 use beanpole_protocol::admin::{AccessReply, AccessRequest, Invitation, Reply, Request};
 use beanpole_system::random;
 use beanpole_system::text::{decode, hex};
+use beanpole_tls::RecoveryKey;
 
 const PREFIX: &str = "beanpole-";
 
@@ -176,7 +177,7 @@ impl NewInvitation {
 }
 
 /// The text of an argument that is a secret itself, names a file with it, or is `-` for standard input.
-pub(crate) fn read_argument(argument: &str, is_literal: bool) -> Option<String> {
+fn read_argument(argument: &str, is_literal: bool) -> Option<String> {
     match argument {
         "-" => {
             let mut bytes = Vec::new();
@@ -186,6 +187,27 @@ pub(crate) fn read_argument(argument: &str, is_literal: bool) -> Option<String> 
         _ if is_literal => Some(argument.to_owned()),
         path => find_text(Path::new(path)).ok().flatten(),
     }
+}
+
+/// A file may have all that a command has printed, also as JSON, or the assignment of a variable.
+fn words(text: Option<&str>) -> impl Iterator<Item = &str> {
+    text.unwrap_or_default().split(|it: char| it.is_whitespace() || "\"'=".contains(it))
+}
+
+/// Reads a recovery key from an argument: the key itself, a file with it, or `-` for standard input.
+///
+/// # Errors
+///
+/// It is no such key. The message never repeats the argument.
+pub fn read_recovery_key(argument: &str) -> Result<RecoveryKey, SetupError> {
+    let is_literal =
+        words(Some(argument)).any(RecoveryKey::is_meant_by) && !Path::new(argument).is_file();
+    let invalid = "invalid recovery key: expected the whole key that `beanpole cluster recovery-key` has printed, a \
+                   readable file that contains it, or - for standard input";
+    let text = read_argument(argument, is_literal);
+    words(text.as_deref())
+        .find_map(RecoveryKey::parse)
+        .ok_or_else(|| SetupError::Invalid(invalid.to_owned()))
 }
 
 fn name_of(id: &str) -> String {
@@ -232,9 +254,7 @@ impl JoinToken {
         let text = read_argument(argument, argument.contains(PREFIX) && argument.contains('@'));
         let invalid = "invalid join token: expected the whole token that `beanpole cluster invite` has printed, \
                        a readable file that contains it, or - for standard input";
-        // A file may have the whole printed command.
-        let words = text.iter().flat_map(|text| text.split_whitespace());
-        let token = words.map(|word| word.trim_matches(['\'', '"'])).find_map(Self::parse);
+        let token = words(text.as_deref()).find_map(Self::parse);
         match token.ok_or_else(|| SetupError::Invalid(invalid.to_owned()))? {
             token if token.role == role => Ok(token),
             Self { role, .. } => Err(SetupError::Invalid(format!(

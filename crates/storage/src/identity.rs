@@ -232,7 +232,11 @@ pub fn check_before_open(path: &Path, must_exist: bool) -> Result<(), StorageErr
     }
 }
 
-pub(crate) fn lock(disk: &dyn Disk, path: &Path) -> Result<Arc<dyn DiskLock>, StorageError> {
+/// Locks the directory as a running server does.
+///
+/// # Errors
+/// When another server has it, or an error of the disk.
+pub fn lock(disk: &dyn Disk, path: &Path) -> Result<Arc<dyn DiskLock>, StorageError> {
     let file = path.join(LOCK_NAME);
     match disk.lock(&file) {
         Err(error) if error.kind() == ErrorKind::WouldBlock => {

@@ -37,7 +37,7 @@ pub use generation::Generations;
 pub use holder::Holder;
 pub use identity::{Clients, Encryption, Tls};
 pub use issuer::{IssueError, Issuer, fingerprint, new_key, signing_request};
-pub use lineage::{certificates, is_replaced};
+pub use lineage::{PREDECESSORS_MAX, certificates, is_replaced, predecessors};
 pub use recovery::{KeyFiles, RecoveryKey};
 pub use sealing::SealingKey;
 pub use stream::Stream;

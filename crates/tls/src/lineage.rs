@@ -5,7 +5,7 @@
 //! successor, and its own certificate.
 
 /// The most predecessors that are kept. Verifiers limit the length of a chain, rustls to six intermediates.
-const PREDECESSORS_MAX: usize = 4;
+pub const PREDECESSORS_MAX: usize = 4;
 
 const BEGIN: &str = "-----BEGIN CERTIFICATE-----";
 const END: &str = "-----END CERTIFICATE-----\n";
@@ -15,8 +15,8 @@ pub(super) fn cross_signed(key: &str) -> String {
     certificates(key).step_by(2).collect()
 }
 
-/// The certificates of the predecessors themselves.
-pub(super) fn predecessors(key: &str) -> impl Iterator<Item = &str> {
+/// The certificates of the predecessors themselves, from the text of a CA's key.
+pub fn predecessors(key: &str) -> impl Iterator<Item = &str> {
     certificates(key).skip(1).step_by(2)
 }
 

@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 /// Something that an operator should fix.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 pub struct Problem {
-    /// `unreachable`, `dns`, `certificate`, `settings`, `disk-slow` or `disk-full`.
+    /// `unreachable`, `dns`, `certificate`, `settings`, `disk-slow` or `disk-full`. Advice has
+    /// [its own kinds](super::ADVICE_KINDS).
     pub kind: String,
     /// What is wrong, for people.
     pub text: String,

@@ -96,6 +96,9 @@ pub struct RotationStatus {
     pub hosts_behind: Vec<String>,
     /// The number of all such hosts.
     pub hosts_behind_count: usize,
+    /// The first names of the hosts that another rotation may lock out.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub hosts_at_risk: Vec<String>,
     /// The fleets whose join tokens were derived from a former secret, and admit no more hosts.
     pub fleets_to_renew: Vec<String>,
     /// Whether the cluster has a declaration, whose clients are not among the hosts.
@@ -117,6 +120,9 @@ pub struct KeysReport {
     pub recipients: BTreeSet<u64>,
     /// The hosts that have reported the newer of these CAs to it.
     pub followers: BTreeSet<String>,
+    /// The hosts that have reported an earlier CA, which outlasts another rotation.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub recent: BTreeSet<String>,
     /// How many agents and Rust clients are connected to it.
     #[serde(default)]
     pub trunks: u32,

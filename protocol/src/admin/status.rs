@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
+use super::problems::Problem;
+use super::setup::Setup;
 use super::staging::TransferStatus;
 
 /// How a cluster is, as one member sees it.
@@ -34,7 +36,7 @@ pub struct ClusterStatus {
     /// version that it ran before. Only a leader knows.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub level_held_back_by: Vec<HoldsBack>,
-    /// When the level of a server without others rises. Until then it can go back, too.
+    /// When the level rises. Until then, each member can be downgraded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub level_rises_in_seconds: Option<u64>,
     /// All members, in order of their ids; empty while the process waits.
@@ -48,6 +50,12 @@ pub struct ClusterStatus {
     /// The transfers of `move` and `import` that have staged jobs. `jobs` does not count those.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub transfers: Vec<TransferStatus>,
+    /// How the answering member was set up; `None` before 0.5.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub setup: Option<Setup>,
+    /// The advice about that setup. Unlike a problem, it does not mean that anything has failed.
+    #[serde(default)]
+    pub advisories: Vec<Problem>,
 }
 
 /// A member that does not know the next level, as far as the leader was told.

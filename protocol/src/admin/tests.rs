@@ -94,6 +94,7 @@ fn requests_are_those_that_releases_send() {
             let change = StagingChange::Stage(vec![StagingJob::default()]);
             Request::Staging(StagingRequest::Step { transfer: "move-1".into(), command: 7, number: 2, change })
         },
+        "setup": Request::Setup(_) => Request::Setup(SetupRequest::FinishUpgrade),
     });
     check(include_str!("golden/requests.txt"), requests);
 }
@@ -189,6 +190,7 @@ fn replies_are_those_that_releases_send() {
             let refused = vec![(9, StagingRefusal::TooBig)];
             Reply::Staging(StagingReply::Applied { number: 2, refused, done: vec![(0, 9)] })
         },
+        "setup": Reply::Setup(_) => Reply::Setup(SetupReply::Standing(Standing::default())),
     });
     check(include_str!("golden/replies.txt"), replies);
 }

@@ -3,11 +3,9 @@
 use clap::Args;
 use serde_json::json;
 
-use crate::commands::connection::ConnectionArguments;
+use crate::commands::connection::{ConnectionArguments, block_on};
 use crate::commands::exit::{Step, setup_failed};
-use crate::commands::new_member::{
-    MemberArguments, Prepared, configure, invite_members, must_start, start,
-};
+use crate::commands::new_member::{MemberArguments, Prepared, configure, invite_members, start};
 use beanpole_config::certificate_seconds;
 use beanpole_planted::Bug;
 use beanpole_setup::SetupError;
@@ -30,15 +28,14 @@ impl Arguments {
 
     fn prepare(self, connection: ConnectionArguments) -> Result<Prepared, SetupError> {
         let ConnectionArguments { local, json, .. } = connection;
-        let (layout, address) = self.member.place(local.config, local.data_dir)?;
-        let must_start = must_start(&layout)?;
-        let life = self.certificate_life.unwrap_or(self.member.check(&layout)?);
-        let alone = beanpole_setup::DirectoryLock::take(&layout.data_dir)?;
-        beanpole_setup::prepare_first(&layout, &address, life)?;
-        configure(&layout, &self.member.flags, must_start)?;
-        drop(alone);
-        start(layout, must_start, move |layout| {
-            invite_members(layout, must_start && !layout.is_service, json.then(|| json!({})))
+        let (host, address) = self.member.place(local.config, local.data_dir)?;
+        let life = self.certificate_life.unwrap_or(self.member.check(host.layout())?);
+        let must_start = block_on(host.create(&address, life))?.must_start;
+        configure(&host, &self.member.flags, must_start)?;
+        start(host, must_start, move |host, layout| {
+            let is_own = must_start && !layout.is_service;
+            block_on(host.initialize(is_own))?;
+            invite_members(layout, is_own, json.then(|| json!({})))
         })
     }
 }

@@ -17,10 +17,13 @@ const ADMIN_PERMISSIONS: [&str; 5] = ["admin", "put=*", "work=*", "look=*", "man
 /// The permission of a read-only operator.
 const INSPECT: &str = "inspect";
 
+/// The permission of a backup host.
+const BACKUP: &str = "backup";
+
 /// After how many seconds without a use the token of a fleet's host expires, unless `--idle` is given.
 const IDLE_SECONDS_DEFAULT: u32 = 24 * 3600;
 
-/// Print the command that makes another host a member, an agent, an operator or a monitor
+/// Print the command that makes another host a member, an agent, an operator, a monitor or a backup host
 #[derive(Debug, Args)]
 pub(crate) struct Arguments {
     /// Invite an agent instead of a member. Its token gets this name, and NAME-2 and so on for further uses
@@ -39,6 +42,10 @@ pub(crate) struct Arguments {
     /// Invite a Prometheus host, which can read only metrics and member addresses
     #[arg(long, value_name = "NAME", value_parser = read_name, conflicts_with_all = ["agent", "admin", "allow"])]
     monitor: Option<String>,
+
+    /// Invite a host that can take backups, but can neither read the recovery key nor change anything
+    #[arg(long, value_name = "NAME", value_parser = read_name, conflicts_with_all = ["agent", "admin", "monitor", "allow"])]
+    backup: Option<String>,
 
     /// With --admin: the operator can see tubes, jobs and the cluster's status, but change nothing
     #[arg(long)]
@@ -73,7 +80,8 @@ impl Arguments {
     }
 
     fn invite(self, target: &Target, is_json: bool) -> Result<(), SetupError> {
-        let Self { agent, mut allow, admin, read_only, fleet, idle, expires, uses, .. } = self;
+        let Self { agent, mut allow, admin, backup, read_only, fleet, idle, expires, uses, .. } =
+            self;
         let (role, client) = match (agent, admin) {
             (Some(name), _) => (Role::Agent, Some((name, allow))),
             (None, Some(name)) if read_only || !allow.is_empty() => {
@@ -86,7 +94,10 @@ impl Arguments {
             (None, Some(name)) => {
                 (Role::Admin, Some((name, ADMIN_PERMISSIONS.map(str::to_owned).to_vec())))
             }
-            (None, None) => (Role::Member, None),
+            (None, None) => match backup {
+                Some(name) => (Role::Admin, Some((name, vec![BACKUP.to_owned()]))),
+                None => (Role::Member, None),
+            },
         };
         let mut invitation = NewInvitation::new(role, client, expires, uses);
         if fleet {
@@ -101,12 +112,13 @@ impl Arguments {
     fn check(&self) -> Result<(), &'static str> {
         let (is_agent, is_admin) = (self.agent.is_some(), self.admin.is_some());
         let is_look = |it: &String| it.to_ascii_lowercase().starts_with("look=");
-        let is_for_operators =
-            |it: &String| ["admin", INSPECT].iter().any(|word| it.eq_ignore_ascii_case(word));
+        let is_for_operators = |it: &String| {
+            ["admin", INSPECT, BACKUP].iter().any(|word| it.eq_ignore_ascii_case(word))
+        };
         let faults = [
             (
                 is_agent && self.allow.iter().any(is_for_operators),
-                "an agent cannot have the permission admin or inspect: use --admin NAME",
+                "an agent cannot have the permission admin or inspect, nor backup: use --admin NAME or --backup NAME",
             ),
             (
                 is_admin && !self.allow.iter().all(is_look),
@@ -151,6 +163,11 @@ fn request(target: &Target, invitation: &NewInvitation) -> Result<Reply, SetupEr
         Reply::Refused { reason, .. } if is_new(&reason) => Reply::refused(
             "this invitation needs members of version 0.4.0 or later: upgrade all of them",
         ),
+        Reply::Refused { reason, .. } if reason.contains("invalid permission `backup`") => {
+            Reply::refused(
+                "a backup host needs level 5: upgrade all members, and run `beanpole cluster finish-upgrade`",
+            )
+        }
         reply => reply,
     })
 }

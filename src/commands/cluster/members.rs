@@ -5,10 +5,18 @@ use clap::Args;
 use super::exchange::Exchange;
 use crate::commands::answer::CommandError;
 use crate::commands::exit::say_now;
+use beanpole_admin::membership::obstacle_to_removal;
 use beanpole_config::read_dialled;
 use beanpole_protocol::admin::{
-    AccessReply, AccessRequest, ClusterStatus, Contact, Reply, Request, Role,
+    AccessReply, AccessRequest, ClusterStatus, Contact, Reply, Request, Role, Setup,
 };
+
+const FORCE_HELP: &str =
+    "Go on even if that member is running while another one is down, or is in a peer list";
+
+/// How often the status is read again before a refusal, and the pause in between. A member may just have stopped or returned.
+const RECHECKS_MAX: u32 = 6;
+const RECHECK_PAUSE: std::time::Duration = std::time::Duration::from_millis(500);
 
 /// Add a new node to the cluster
 #[derive(Debug, Default, Args)]
@@ -24,6 +32,9 @@ pub(crate) struct Remove {
     /// Its id
     #[arg(value_name = "ID")]
     pub member: u64,
+
+    #[arg(long, help = FORCE_HELP)]
+    pub force: bool,
 }
 
 /// Replace a member with a new node
@@ -36,6 +47,9 @@ pub(crate) struct Replace {
     /// The member address of the new node, HOST:PORT
     #[arg(value_name = "ADDRESS", value_parser = read_dialled)]
     pub address: String,
+
+    #[arg(long, help = FORCE_HELP)]
+    pub force: bool,
 }
 
 /// Transfer leadership to another member
@@ -55,12 +69,18 @@ impl Add {
 impl Remove {
     pub(super) async fn run(&self, exchange: &mut Exchange<'_>) -> Result<bool, CommandError> {
         // Beforehand, because a member that removes itself exits.
-        let before = exchange.ask(Request::Status).await?;
+        let before = match check(exchange, self.member, self.force).await? {
+            Ok(status) => status,
+            Err(refusal) => return exchange.show(&refusal),
+        };
         let has_ca_key = has_ca_key(exchange).await?;
         let is_done = exchange.ask_and_show(Request::Remove { member: self.member }).await?;
-        if let (Reply::Status(before), true) = (before, is_done)
-            && let Some(warning) = fragility(&before, self.member)
-        {
+        if is_done && before.setup == Some(Setup::Declared) {
+            say_now(
+                "note: unless you also remove it from the peer list, `peers`, its host joins again when it runs",
+            );
+        }
+        if is_done && let Some(warning) = fragility(&before, self.member) {
             say_now(&warning);
         }
         if is_done {
@@ -72,6 +92,9 @@ impl Remove {
 
 impl Replace {
     pub(super) async fn run(&self, exchange: &mut Exchange<'_>) -> Result<bool, CommandError> {
+        if let Err(refusal) = check(exchange, self.member, self.force).await? {
+            return exchange.show(&refusal);
+        }
         let request = Request::Replace { member: self.member, address: self.address.clone() };
         let has_ca_key = has_ca_key(exchange).await?;
         let is_done = exchange.ask_and_show(request).await?;
@@ -86,6 +109,27 @@ impl Transfer {
     pub(super) async fn run(&self, exchange: &mut Exchange<'_>) -> Result<bool, CommandError> {
         exchange.ask_and_show(Request::Transfer { to: self.to }).await
     }
+}
+
+/// The status before `member` leaves, or the refusal if that is probably a mistake.
+async fn check(
+    exchange: &Exchange<'_>,
+    member: u64,
+    is_forced: bool,
+) -> Result<Result<ClusterStatus, Reply>, CommandError> {
+    let mut why = String::new();
+    for _ in 0..RECHECKS_MAX {
+        // The change itself gets the same refusal.
+        let Reply::Status(status) = exchange.ask(Request::Status).await? else {
+            return Ok(Ok(ClusterStatus::default()));
+        };
+        match obstacle_to_removal(&status, member).filter(|_| !is_forced) {
+            Some(obstacle) => why = obstacle,
+            None => return Ok(Ok(status)),
+        }
+        tokio::time::sleep(RECHECK_PAUSE).await;
+    }
+    Ok(Err(Reply::refused(why)))
 }
 
 async fn has_ca_key(exchange: &Exchange<'_>) -> Result<bool, CommandError> {

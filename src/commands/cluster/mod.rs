@@ -2,6 +2,7 @@
 
 pub(crate) mod certificates;
 mod create;
+mod dismiss;
 mod exchange;
 pub(crate) mod init;
 mod invite;
@@ -24,7 +25,7 @@ use super::connection::{ConnectionArguments, block_on};
 use super::exit::Step;
 use beanpole_admin::AtMember;
 use beanpole_planted::Bug;
-use beanpole_protocol::admin::Request;
+use beanpole_protocol::admin::{Request, SetupRequest};
 
 /// Create, inspect and change a cluster
 #[derive(Debug, Args)]
@@ -44,7 +45,7 @@ pub(super) struct Arguments {
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     Init(init::Arguments),
-    /// Show the members, the leader, replication progress, and problems with their fixes
+    /// Show the members, the leader, replication progress, and problems and advice with their fixes
     Status,
     Add(members::Add),
     Remove(members::Remove),
@@ -64,6 +65,9 @@ pub(crate) enum Command {
     Create(create::Arguments),
     Invite(invite::Arguments),
     Rotate(rotate::Arguments),
+    Dismiss(dismiss::Arguments),
+    /// Activate the features of this release now instead of a day after the upgrade, which then cannot be undone
+    FinishUpgrade,
 }
 
 impl Arguments {
@@ -113,6 +117,10 @@ impl Command {
                 Self::Check => exchange.ask_and_show(Request::Check).await,
                 Self::Memory => exchange.ask_and_show(Request::Memory).await,
                 Self::History => exchange.ask_and_show(Request::History).await,
+                Self::Dismiss(it) => it.run(exchange).await,
+                Self::FinishUpgrade => {
+                    exchange.ask_and_show(Request::Setup(SetupRequest::FinishUpgrade)).await
+                }
                 Self::Limits(it) => it.run(exchange).await,
                 Self::Recover(_)
                 | Self::RecoveryKey

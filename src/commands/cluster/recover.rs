@@ -4,12 +4,12 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use crate::commands::connection::{ConnectionArguments, LocalArguments};
+use crate::commands::connection::{ConnectionArguments, LocalArguments, block_on};
 use crate::commands::exit::{Step, backup_failed, keep_files_private, say, setup_failed, usage};
-use crate::commands::successor::{Successor, report_copy};
+use crate::commands::new_cluster::{NewCluster, copy};
 use beanpole_config::{data_dir_of_server, path_parser};
 use beanpole_planted::Bug;
-use beanpole_setup::{DeclaredMember, Layout, Replacement, inherit_credentials};
+use beanpole_setup::{HostLock, Layout};
 use beanpole_tools::backup::{self, BackupError};
 
 /// Create a new cluster from a surviving member after permanent loss of quorum
@@ -25,6 +25,10 @@ pub(crate) struct Arguments {
     /// The confirmation code that a run without this flag prints
     #[arg(long, value_name = "WORD")]
     confirm: Option<String>,
+
+    /// Go on even if the cluster is running with a quorum. Its agents then leave it, and its newer jobs, behind
+    #[arg(long)]
+    force: bool,
 
     /// Run the server in this process, even if the systemd unit is installed
     #[arg(long, conflicts_with = "to")]
@@ -49,11 +53,11 @@ impl Arguments {
         let Some(to) = &self.to else {
             return self.in_place(layout)?.start(self.foreground, connection.json, bug);
         };
-        let made = backup::recover_member(&layout.data_dir, to, self.confirm.as_deref(), &say);
-        report_copy(made, &layout, to, connection.json)
+        let write = || backup::recover_member(&layout.data_dir, to, self.confirm.as_deref(), &say);
+        copy((&layout, to), write, self.force, connection.json)
     }
 
-    fn in_place(&self, layout: Layout) -> Step<Successor> {
+    fn in_place(&self, layout: Layout) -> Step<NewCluster> {
         let dir = &layout.data_dir;
         if !dir.exists() {
             return Err(usage(format!(
@@ -61,38 +65,22 @@ impl Arguments {
                 dir.display()
             )));
         }
-        if DeclaredMember::has_run_in(dir) {
-            return Err(usage(
-                "this is a declared member: start it, and start the lost peers empty or remove them from its peer list. \
-                 It then logs the word for `recover` in its declaration. If it is too damaged to start, use --to DIR. \
-                 If it no longer is one, delete declared.toml \
-                 in its data directory",
-            ));
-        }
-        if Layout::has_credentials(dir) && !layout.config.exists() {
-            return Err(usage(format!(
-                "{} does not exist: pass the member's --config FILE",
-                layout.config.display()
-            )));
-        }
-        if layout.is_created() && layout.is_moved() {
-            return Err(usage(format!(
-                "{} names another data directory than {}: move the directory back, or pass --to DIR",
-                layout.config.display(),
-                dir.display()
-            )));
-        }
-        let replacement = Replacement::begin(&layout).map_err(setup_failed)?;
-        let mut words = replacement.former_clusters().into_iter().map(backup::confirmation);
-        if words.any(|word| self.confirm == Some(word)) {
+        let host = HostLock::take(&layout).map_err(setup_failed)?;
+        let is_confirmed = |cluster| self.confirm == Some(backup::confirmation(cluster));
+        let plan = block_on(host.plan_recovery(is_confirmed, self.force, backup::members_of))
+            .map_err(setup_failed)?;
+        if !plan.needs_queue() {
             let text =
                 "This member has already left that cluster, and keeps the data that it has now.";
-            return Ok(Successor::unchanged(layout, text));
+            return Ok(NewCluster::unchanged(host, text));
         }
-        let draft = replacement.draft();
+        let draft = host.new_draft().map_err(setup_failed)?;
         let made = backup::recover_in_place(dir, &draft, self.confirm.as_deref(), &say);
         let outcome = made.map_err(backup_failed)?;
-        inherit_credentials(dir, &draft).map_err(setup_failed)?;
-        Ok(Successor { outcome, previous: replacement.commit().map_err(setup_failed)?, layout })
+        Ok(NewCluster {
+            outcome,
+            previous: host.carry_out(&plan, 0).map_err(setup_failed)?.previous,
+            host,
+        })
     }
 }

@@ -44,6 +44,10 @@ pub(crate) struct Arguments {
     /// Only show which members and hosts have not followed yet
     #[arg(long, conflicts_with = "wait")]
     status: bool,
+
+    /// Go on even if that locks out hosts which have missed the last four rotations
+    #[arg(long, conflicts_with = "status")]
+    force: bool,
 }
 
 impl Arguments {
@@ -67,6 +71,7 @@ impl Arguments {
         }
         // This repeats only when a member has been removed, so it ends.
         loop {
+            self.refuse_lockout(connection, status.clone())?;
             let recipients;
             (status, recipients) = self.rotate(connection, status)?;
             if recipients.is_subset(&status.members) {
@@ -75,6 +80,31 @@ impl Arguments {
             say_now("A member that has received the new keys was removed since: rotating again.");
         }
         announce(connection, &status)
+    }
+
+    /// Members that have just restarted learn only at the next poll of a running agent which CA it trusts.
+    fn refuse_lockout(&self, connection: &ConnectionArguments, mut status: RotationStatus) -> Step {
+        let is_safe =
+            |it: &RotationStatus| self.force || it.is_under_way || it.hosts_at_risk.is_empty();
+        for second in 0..self.wait {
+            if is_safe(&status) {
+                break;
+            }
+            if second == 0 {
+                say_now("Waiting for hosts to report their CA.");
+            }
+            sleep(Duration::from_secs(1));
+            status = ask_patiently(connection, RotationRequest::Status)?;
+        }
+        if is_safe(&status) {
+            return Ok(());
+        }
+        Err(failed(format!(
+            "another rotation may lock out these hosts, which are not known to have followed any of the last four: \
+             {}. Start or upgrade each agent, run any command on each operator's host, and use `beanpole token revoke \
+             NAME` for those that are gone. To rotate anyway, pass --force",
+            status.hosts_at_risk.join(", ")
+        )))
     }
 
     /// Replaces `status.ca`. Also returns the members that may have received the new keys.
@@ -198,8 +228,7 @@ fn laggards(status: &RotationStatus) -> String {
         let more = if unnamed > 0 { format!(" and {unnamed} more") } else { String::new() };
         text += &format!(
             "These hosts have not followed yet: {}{more}.\nEach follows when it next connects, from version 0.4.0. \
-             Until then it also trusts the old CA. Revoke those that are gone.\n\
-             A host that misses five rotations is locked out, even a running agent of 0.3.0: revoke it and invite it again.\n",
+             Until then it also trusts the old CA. Revoke those that are gone.\n",
             status.hosts_behind.join(", ")
         );
     }

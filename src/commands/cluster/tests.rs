@@ -95,7 +95,7 @@ fn the_commands_are_read_with_their_values() {
     }
     for (line, expected) in [
         ("status", "Status"),
-        ("remove 3", "Remove(Remove { member: 3 })"),
+        ("remove 3", "Remove(Remove { member: 3, force: false })"),
         ("transfer", "Transfer(Transfer { to: None })"),
         ("transfer 2", "Transfer(Transfer { to: Some(2) })"),
     ] {

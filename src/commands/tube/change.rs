@@ -10,8 +10,8 @@ use tokio::time::sleep;
 
 use beanpole_admin::RequestError;
 use beanpole_protocol::admin::{
-    JobChange, JobChangeRequest, JobSelection, JobSort, JobStatus, JobsChanged, JobsRequest,
-    PAGE_MAX, TubesRequest,
+    FailedSelection, JobChange, JobChangeRequest, JobSelection, JobSort, JobStatus, JobsChanged,
+    JobsRequest, PAGE_MAX, TubesRequest,
 };
 use beanpole_protocol::{TubeName, TubePattern};
 
@@ -131,6 +131,7 @@ pub(super) async fn change(
     Options { is_dry_run, is_confirmed, rate }: Options,
 ) -> Result<Outcome, RequestError> {
     let selection = changeable(selection, &change)?;
+    warn_of_failed_jobs(member, &selection, &change).await;
     let done = done(&change);
     if is_dry_run {
         let count = count(member, &selection, &change).await?;
@@ -159,6 +160,24 @@ pub(super) async fn change(
         say(&format!("jobs {done} before the interruption: {}\n", changed.jobs));
     }
     ended.map(|()| Outcome::Changed { changed, done })
+}
+
+async fn warn_of_failed_jobs(member: &Member, selection: &JobSelection, change: &JobChange) {
+    if !matches!(change, JobChange::Kick | JobChange::MoveTo(_)) {
+        return;
+    }
+    let failed = member
+        .client
+        .failed(FailedSelection { tubes: selection.tubes.clone(), ..FailedSelection::default() })
+        .await;
+    let is_selected =
+        |tube: &str| TubePattern::new(&selection.tubes).ok().is_none_or(|it| it.matches(tube));
+    if failed.is_ok_and(|it| it.groups.iter().any(|group| is_selected(&group.tube))) {
+        say(
+            "warning: there are failed jobs here. This command keeps their number of attempts, so Laravel may fail them \
+             again without running them. `beanpole tube retry` resets it\n",
+        );
+    }
 }
 
 /// Sends steps until there are no more jobs, or somebody stops it: `next` is left then.

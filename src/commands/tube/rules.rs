@@ -107,6 +107,9 @@ impl Set {
         let dropped = inheritance::dropped(&change, &before);
         let after = member.client.change_rules(change).await?;
         self.warn_of_remaining(&after);
+        let own = after.iter().filter(|it| it.pattern == tubes.as_str());
+        own.flat_map(|it| beanpole_admin::rule_warnings(&it.values))
+            .for_each(|it| say(&format!("warning: {it}\n")));
         Ok(RulesReport { dropped, ..report(member, after, Some(tubes)).await })
     }
 

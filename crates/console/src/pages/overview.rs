@@ -33,6 +33,7 @@ const WAIT_NOTICED: u64 = 10;
 struct Page {
     frame: Frame,
     troubles: Vec<Problem>,
+    advice: Vec<beanpole_protocol::admin::Problem>,
     jobs: Vec<(&'static str, String, &'static str)>,
     connections: Vec<(&'static str, String)>,
     graphs: Graphs,
@@ -86,6 +87,7 @@ pub(crate) async fn show(visit: &Visit) -> Result<Answer, Failure> {
     let unattended = unattended(visit, by_wait.as_ref().map_or(&[], |page| &page.tubes)).await;
     let frame = Frame::new(visit, "Overview", "/").live();
     let shown = Page {
+        advice: status.iter().flat_map(|it| it.advisories.clone()).collect(),
         troubles: troubles(&frame, status, &by_wait, &by_buried, &unattended, (refused, &causes)),
         frame,
         jobs: vec![

@@ -19,6 +19,7 @@ use beanpole_system::disk::{DiskLock, RealDisk, share_lock};
 use beanpole_system::random;
 use bytes::Bytes;
 
+use crate::codec::{self, SnapshotMeta};
 use crate::error::OpenError;
 use crate::open::FIRST_MEMBER;
 use crate::restore::{read_runs, verify_queue};
@@ -66,6 +67,18 @@ impl Salvage {
     /// When a server uses the directory, it is that of a newer version, nothing in it says whose it is, or an error of
     /// the disk.
     pub fn survey(dir: &Path, decode: Decode, until: Option<u64>) -> Result<Self, OpenError> {
+        let mut salvage = Self::open(dir, decode, until)?;
+        salvage.survey_checkpoints()?;
+        salvage.survey_log()?;
+        if let Some(index) = until
+            && (salvage.base == Base::Remains || !salvage.has_entry(index)?)
+        {
+            return Err(OpenError::Until { index });
+        }
+        Ok(salvage)
+    }
+
+    fn open(dir: &Path, decode: Decode, until: Option<u64>) -> Result<Self, OpenError> {
         let lock = match share_lock(&dir.join("lock")) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
@@ -83,7 +96,7 @@ impl Salvage {
             Background::start(BackgroundOptions { rate_bytes_per_second: u64::MAX, now });
         let background = background.map_err(OpenError::Thread)?;
         let (dir, checkpoints, base) = (dir.to_owned(), Vec::new(), Base::Remains);
-        let mut salvage = Self {
+        Ok(Self {
             dir,
             owner,
             damage,
@@ -95,15 +108,34 @@ impl Salvage {
             until,
             background,
             _lock: lock,
+        })
+    }
+
+    /// The member addresses in the newest membership of a directory that can be read. `decode` finds those in an
+    /// entry of the log.
+    pub fn member_addresses(
+        dir: &Path,
+        decode: fn(EntryId, &Bytes) -> Option<Vec<String>>,
+    ) -> Option<Vec<String>> {
+        let salvage = Self::open(dir, |_, _| Ok(None), None).ok()?;
+        let checkpoints = salvage.checkpoints(None);
+        let of_checkpoint = |index: u64| {
+            let reader = checkpoints.read(salvage.owner.cluster, index).ok()?;
+            let meta: SnapshotMeta = codec::decode("checkpoint", &reader.info().head.meta).ok()?;
+            Some((index, meta.membership.addresses.into_values().collect()))
         };
-        salvage.survey_checkpoints()?;
-        salvage.survey_log()?;
-        if let Some(index) = until
-            && (salvage.base == Base::Remains || !salvage.has_entry(index)?)
-        {
-            return Err(OpenError::Until { index });
-        }
-        Ok(salvage)
+        let of_log =
+            salvage.log.remnants().map_while(Result::ok).filter_map(|it| match it.content {
+                Content::Entry(id, bytes) => Some((id.index, decode(id, &bytes)?)),
+                _ => None,
+            });
+        let all = checkpoints
+            .list()
+            .unwrap_or_default()
+            .into_iter()
+            .filter_map(of_checkpoint)
+            .chain(of_log);
+        all.max_by_key(|(index, _)| *index).map(|(_, addresses)| addresses)
     }
 
     /// The cluster to which the directory belongs.

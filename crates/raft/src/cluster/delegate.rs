@@ -4,14 +4,19 @@
 use futures_util::future::BoxFuture;
 
 use super::refusal::Refusal;
-use beanpole_protocol::admin::{Findings, Reply, Request};
+use beanpole_protocol::admin::{Findings, Reply, Request, Setup};
 
 /// Executes the operators' changes that concern tubes and jobs rather than the cluster itself.
 pub trait Delegate: Send + Sync {
     /// Executes a change. Called only on the leader, also for requests that another member
-    /// forwarded. The exception is a step of a key rotation, which each member takes itself.
+    /// forwarded. The exception is what each member does itself: a step of a key rotation, or a merge of notes.
     fn change<'a>(&'a self, request: &'a Request) -> BoxFuture<'a, Result<Reply, Refusal>>;
 
     /// The settings and problems that only the server knows. Called on every member, with its id.
     fn findings(&self, member: u64) -> Findings;
+
+    /// Decides which commands a fix names.
+    fn setup(&self) -> Setup {
+        Setup::Manual
+    }
 }

@@ -36,12 +36,13 @@ use beanpole_member::reachability::Reachability;
 use beanpole_member::rollbacks::Rollbacks;
 use beanpole_member::timing::Timing;
 use beanpole_member::versions::MemberInfo;
+use beanpole_protocol::admin::Setup;
 use beanpole_queue::MemberId;
 use beanpole_system::throttle::Throttle;
 
 /// The reason that a removed member gives when it exits.
 pub(crate) const REMOVED: &str = "this member was removed from its cluster. To reuse the host, empty its data \
-                                  directory, or run `beanpole join --fresh` with a new token";
+                                  directory, and add it like a new one";
 
 /// One member's view of its cluster, shared by all of its tasks.
 pub(crate) struct Cluster {
@@ -79,6 +80,8 @@ pub(crate) struct Cluster {
     /// For each member, the process id from its last accepted handshake. Used to detect clones.
     pub(crate) processes: Mutex<BTreeMap<u64, Option<u64>>>,
     pub(crate) clone_warnings: Throttle,
+    /// The longest downgrade window that the other members have last reported to this leader, seconds.
+    pub(crate) others_window: AtomicU64,
     /// Notified when this member detects that its own data directory was rolled back.
     pub(crate) rolled_back: Notify,
     /// The health of the disk as of the last tick.
@@ -194,5 +197,19 @@ impl Cluster {
             }
             self.failed.notified().await;
         }
+    }
+}
+
+impl Cluster {
+    /// `None` in the first moments after a start.
+    pub(super) fn setup(&self) -> Option<Setup> {
+        Some(self.delegate.get()?.upgrade()?.setup())
+    }
+
+    /// The cause and the remedy, for operators.
+    pub(super) fn explain_rollback(&self, member: u64) -> String {
+        let how = self.setup().map(|it| it.how_to_replace(member));
+        let how = how.as_deref().unwrap_or("`beanpole cluster status` on another member says how");
+        format!("{}: {how}", beanpole_member::rollbacks::explanation(member))
     }
 }

@@ -373,6 +373,10 @@ impl Access {
         self.rights.read().is_admin()
     }
 
+    pub(crate) fn takes_backups(&self) -> bool {
+        self.rights.read().takes_backups()
+    }
+
     pub(crate) fn reads_metrics(&self) -> bool {
         self.rights.read().reads_metrics()
     }

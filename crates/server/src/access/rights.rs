@@ -32,8 +32,11 @@ const INSPECT: &str = "inspect";
 /// The permission to read metrics on the member port, which a monitor has.
 const METRICS: &str = "metrics";
 
+/// The permission to take backups, and nothing else.
+const BACKUP: &str = "backup";
+
 /// The permissions without tubes.
-pub(super) const PLAIN_WORDS: [&str; 3] = [ADMIN, INSPECT, METRICS];
+pub(super) const PLAIN_WORDS: [&str; 4] = [ADMIN, INSPECT, METRICS, BACKUP];
 
 /// Rights, each for the tubes of one pattern, and permissions without tubes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -44,7 +47,7 @@ pub struct Rights(Vec<(Right, TubePattern)>, BTreeSet<&'static str>);
 pub enum RightsError {
     /// It has another form.
     #[error(
-        "invalid permission `{0}`: expected put=TUBE,.. or the same with work, look or manage, or admin, inspect or metrics"
+        "invalid permission `{0}`: expected put=TUBE,.. or the same with work, look or manage, or admin, inspect, metrics or backup"
     )]
     Form(String),
     /// No tube can match.
@@ -88,6 +91,10 @@ impl Rights {
     /// One of its permissions without tubes. They all need a token.
     pub(super) fn plain_word(&self) -> Option<&'static str> {
         self.1.first().copied()
+    }
+
+    pub(crate) fn takes_backups(&self) -> bool {
+        self.1.contains(BACKUP)
     }
 
     pub(crate) fn reads_metrics(&self) -> bool {

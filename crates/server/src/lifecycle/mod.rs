@@ -16,7 +16,7 @@ use tokio::task::JoinSet;
 pub(super) use self::control::{Control, Stage};
 use crate::context::{MemberFacts, ServerContext, Slots};
 use crate::error::{OPEN_SOCKET, ServerError};
-use crate::listener::{Listeners, Port, Ports, refuse_waiting_member};
+use crate::listener::{Listeners, Port, Ports};
 use crate::metrics::{keep_copied, keep_posted};
 use crate::operator::{Operator, Probes, Remote};
 use crate::options::Machine;
@@ -137,6 +137,7 @@ impl Lifecycle {
         remote: Option<Arc<Remote>>,
         probes: Option<Arc<Probes>>,
     ) {
+        task::spawn_in(&mut self.tasks, Arc::clone(operator).keep_notes_shared());
         if let Some(probes) = probes {
             task::spawn_in(&mut self.tasks, probes.answer_with(operator));
         }
@@ -150,9 +151,6 @@ impl Lifecycle {
     /// The identity to give the data directory if it is new. A future member waits here until it creates or joins a
     /// cluster. Returns `None` if it is stopped meanwhile.
     async fn owner(&self, ports: &Ports) -> Result<Option<Owner>, ServerError> {
-        if let Some(dir) = self.real_data_dir() {
-            refuse_waiting_member(&dir).map_err(OpenError::from).map_err(StartError::from)?;
-        }
         let Settings { cluster: Some(cluster), data_dir: Some(dir), must_exist: false, .. } =
             &self.settings
         else {
@@ -167,6 +165,7 @@ impl Lifecycle {
             .map_err(StartError::from)?;
         self.board.enter(PHASE_WAITING);
         disk.create_dir(dir).map_err(ServerError::cannot("create the data directory"))?;
+        let _lock = identity::lock(disk, dir).map_err(OpenError::from).map_err(StartError::from)?;
         self.write_port_file(&ports.plain);
         let port = ports.members.as_ref().expect("a member has a port for the others");
         let is_created = self.settings.enrolment.is_some();
@@ -182,13 +181,9 @@ impl Lifecycle {
         listeners.open()?;
         let mut posting = JoinSet::new();
         if self.settings.posts_metrics {
-            let (board, server, lease) =
-                (&self.board, &listeners.server, Arc::clone(&listeners.lease));
-            task::spawn_in(&mut posting, keep_copied(Arc::clone(board), operator));
-            task::spawn_in(
-                &mut posting,
-                keep_posted(Arc::clone(board), Arc::clone(server), node.administration(), lease),
-            );
+            let (board, lease) = (&self.board, Arc::clone(&listeners.lease));
+            task::spawn_in(&mut posting, keep_copied(Arc::clone(board), Arc::clone(&operator)));
+            task::spawn_in(&mut posting, keep_posted(Arc::clone(board), operator, lease));
         }
         tracing::info!(target: "beanpole", "ready, listening on {}", listeners.names());
         self.control.stage.send_replace(Stage::Ready);

@@ -10,7 +10,9 @@ use super::control::{Control, Stage};
 use crate::options::ClusterConfig;
 use beanpole_admin::AdminSocket;
 use beanpole_link::{DialError, ExpectedMember, LocalIdentity, MemberPort, Purpose, dial};
-use beanpole_protocol::admin::{Administrator, ClusterStatus, PHASE_WAITING, Reply, Request};
+use beanpole_protocol::admin::{
+    Administrator, ClusterStatus, PHASE_WAITING, Reply, Request, Setup,
+};
 use beanpole_raft::first_member;
 use beanpole_storage::Owner;
 
@@ -34,7 +36,13 @@ pub(super) async fn member(
     let expected = port.expected();
     let administrator =
         Arc::new(Waiting { init: Arc::clone(&init), us, address, expected, is_created });
-    tracing::info!(target: "beanpole", "waiting: {}", administrator.advice());
+    match is_created {
+        // This is part of every `cluster create` and `join`.
+        true => {
+            tracing::info!(target: "beanpole", "waiting: this node has not joined a cluster yet")
+        }
+        false => tracing::info!(target: "beanpole", "waiting: {}", administrator.advice()),
+    }
     control.answer_with(Some(Arc::clone(&administrator) as _));
     control.stage.send_replace(Stage::Joining);
     let begun = async {
@@ -67,6 +75,11 @@ impl Waiting {
     fn advice(&self) -> String {
         let address = &self.address;
         match self.expected.id() {
+            Some(member) if self.is_created => format!(
+                "a running cluster expects its member {member} at this address, but the data directory is empty. Put \
+                 its data back, or {}",
+                Setup::Created.how_to_replace(member)
+            ),
             Some(member) => format!(
                 "a running cluster expects its member {member} at this address, but the data \
                  directory is empty. Put its data back, or run `beanpole cluster replace {member} \

@@ -10,5 +10,5 @@ mod socket;
 
 pub(crate) use listeners::{Listeners, Port};
 pub use ports::Ports;
-pub(crate) use second_start::{PortsError, refuse_waiting_member};
+pub(crate) use second_start::PortsError;
 pub use socket::BindError;

@@ -42,9 +42,7 @@ impl Ports {
         // A Unix socket replaces that of a running server, so an accidental second start must fail before it is bound.
         let (with_tls, members) = (tls_port(settings)?, member_port(settings).await?);
         let _turn = match (&settings.listen, &settings.data_dir, &inherited) {
-            (Address::Unix(path), Some(dir), None) => {
-                claim_socket(path, dir, settings.must_exist).await?
-            }
+            (Address::Unix(path), Some(dir), None) => claim_socket(path, dir, settings).await?,
             _ => None,
         };
         let plain = Port::new(Bound::new(&settings.listen, inherited)?, None);

@@ -13,10 +13,9 @@ use rustix::io::Errno;
 use socket2::Type;
 
 use super::socket::{BindError, connect_unix};
-use beanpole_protocol::admin::SOCKET_NAME;
-use beanpole_storage::error::{Fault, Part, StorageError};
+use crate::settings::Settings;
+use beanpole_storage::error::StorageError;
 use beanpole_storage::identity;
-use beanpole_system::disk::RealDisk;
 
 /// How often a start tries the lock of the socket's directory.
 const LOCK_ATTEMPTS_MAX: u32 = 100;
@@ -40,14 +39,16 @@ pub(crate) enum PortsError {
 pub(super) async fn claim_socket(
     socket: &Path,
     dir: &Path,
-    must_exist: bool,
+    settings: &Settings,
 ) -> Result<Option<OwnedFd>, PortsError> {
-    let turn = lock_parent(socket).await;
+    // A setup command keeps the data directory locked while its member starts. The member's TCP ports, which are bound
+    // already, exclude a second start.
+    let is_set_up = settings.enrolment.is_some() && socket.parent() == Some(dir);
+    let turn = if is_set_up { None } else { lock_parent(socket).await };
     for _ in 0..SOCKET_CHECKS_MAX {
         // This comes first: a server that listens has its lock already.
         let is_undecided = is_bound_but_closed(socket);
-        identity::check_before_open(dir, must_exist)?;
-        refuse_waiting_member(dir)?;
+        identity::check_before_open(dir, settings.must_exist)?;
         if !is_undecided {
             return Ok(turn);
         }
@@ -55,15 +56,6 @@ pub(super) async fn claim_socket(
     }
     let source = io::Error::new(io::ErrorKind::AddrInUse, "another server is starting or stopping");
     Err(BindError::Bind { address: format!("unix:{}", socket.display()), source }.into())
-}
-
-/// Refuses a directory on the real disk in which another server waits for its cluster. That one has no lock yet.
-pub(crate) fn refuse_waiting_member(dir: &Path) -> Result<(), StorageError> {
-    let is_empty = matches!(identity::is_there(&RealDisk, dir), Ok(false));
-    match is_empty && connect_unix(&dir.join(SOCKET_NAME), Type::STREAM).is_ok() {
-        true => Err(Part::Directory.fault(dir, Fault::Locked)),
-        false => Ok(()),
-    }
 }
 
 /// A stale socket refuses connections too. Only one that a process has bound rejects another socket type.

@@ -6,10 +6,12 @@ use std::time::Duration;
 
 use super::{backlog, rate_limited};
 use crate::context::{Authenticator, COUNTED, ServerContext};
+use crate::operator::Operator;
 use beanpole_metrics::{Board, Family};
+use beanpole_protocol::admin::ADVICE_KINDS;
 use beanpole_protocol::admin::{Contact, LimitStatus, LimitsStatus};
 use beanpole_queue::Counters;
-use beanpole_raft::{Administration, FailureFigures, Lease, MemberFigures};
+use beanpole_raft::{FailureFigures, Lease, MemberFigures};
 use beanpole_system::endpoint::failed_lookups;
 use beanpole_system::memory::Memory;
 
@@ -17,31 +19,35 @@ use beanpole_system::memory::Memory;
 const COPY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Posts the phase and the metrics of this member every second, and whenever the lease changes.
-pub(crate) async fn keep_posted(
-    board: Arc<Board>,
-    server: Arc<ServerContext>,
-    member: Administration,
-    lease: Arc<Lease>,
-) {
+pub(crate) async fn keep_posted(board: Arc<Board>, operator: Arc<Operator>, lease: Arc<Lease>) {
+    let Operator { server, member, .. } = &*operator;
     let mut lease_state = lease.watch();
     let is_rate_limited = AtomicBool::new(false);
     let posting = async {
         loop {
             let figures = member.figures();
-            let mut families = of_server(&server, &figures.counters);
+            let mut families = of_server(server, &figures.counters);
             families.extend(member.read(backlog::families));
             families.push(Family::gauge(
                 "backlog_rate_limited",
                 "1 if rate rules hold back all ready jobs of the backlog.",
                 is_rate_limited.load(Ordering::Relaxed),
             ));
-            families.extend(of_member(&server, &figures));
+            families.extend(of_member(server, &figures));
+            let advice = operator.advice(&figures.status);
+            let kinds = ADVICE_KINDS.map(|kind| (kind, advice.iter().any(|it| it.kind == kind)));
+            families.push(Family::gauges(
+                "advice",
+                "1 if this member has this advice about the setup.",
+                "kind",
+                kinds,
+            ));
             board.post(figures.status.phase, families);
             // `changed` cannot fail, because this function keeps the lease alive.
             drop(tokio::time::timeout(COPY_INTERVAL, lease_state.changed()).await);
         }
     };
-    tokio::join!(posting, rate_limited::keep_checked(&member, &is_rate_limited));
+    tokio::join!(posting, rate_limited::keep_checked(member, &is_rate_limited));
 }
 
 /// The metrics of the replicated queue, which are the same on all members, and of this member's connections.

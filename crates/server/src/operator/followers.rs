@@ -17,6 +17,8 @@ pub(super) struct Host {
     pub(super) trusts: Option<String>,
     /// The CA of the last certificate that it got here.
     pub(super) certified_by: Option<String>,
+    /// It has asked for the members, as every agent does after it has reported its CA.
+    pub(super) has_polled: bool,
 }
 
 impl Followers {
@@ -32,6 +34,20 @@ impl Followers {
 
     pub(super) fn host(&self, name: &str) -> Host {
         self.0.lock().get(name).cloned().unwrap_or_default()
+    }
+
+    /// The agents before 0.4.0. Only their permissions all have tubes.
+    pub(super) fn old_agents(&self, book: &CredentialBook) -> Vec<String> {
+        let is_agent = |name: &str| {
+            book.entries
+                .get(name)
+                .is_some_and(|it| it.is_invited() && it.allow.split(' ').all(|it| it.contains('=')))
+        };
+        let hosts = self.0.lock();
+        let old = hosts
+            .iter()
+            .filter(|(name, host)| host.has_polled && host.trusts.is_none() && is_agent(name));
+        old.map(|(name, _)| name.clone()).collect()
     }
 
     pub(super) fn trusting(&self, ca: &str) -> BTreeSet<String> {

@@ -5,9 +5,10 @@
 //! `findings` looks for problems. `remote` authenticates callers on the member port, who may see only `visible` tubes.
 //! `access`, `revoking` and `fleets` change tokens as `credentials` decides.
 //! `rotation` replaces the cluster's keys, and `followers` remembers which hosts have the new CA. `declared`
-//! connects the member to its peer list.
+//! connects the member to its peer list. `advice` checks the setup, with the help of `notes`.
 
 mod access;
+mod advice;
 mod changes;
 mod credentials;
 mod declared;
@@ -19,6 +20,7 @@ mod followers;
 mod jobs;
 mod last_backup;
 mod metrics;
+mod notes;
 mod pool_checks;
 mod recovery;
 mod remote;
@@ -44,12 +46,15 @@ use self::visible::Visible;
 use super::context::ServerContext;
 use crate::settings::Settings;
 use beanpole_metrics::Board;
-use beanpole_protocol::admin::{Administrator, Findings, RefusedPuts, Reply, Request};
+use beanpole_protocol::admin::{
+    Administrator, Findings, RefusedPuts, Reply, Request, Setup, SetupRequest,
+};
 use beanpole_raft::{Administration, Delegate, Refusal, Scope};
 use beanpole_system::disk::Disk;
 
 pub(crate) use declared::Probes;
 pub(crate) use remote::Remote;
+pub use rule_checks::refusals_of_rules;
 pub(crate) use state::{Operator, SLICE_PAUSE};
 
 impl Administrator for Operator {
@@ -65,12 +70,19 @@ impl Delegate for Operator {
         self.own_findings(member)
     }
 
+    fn setup(&self) -> Setup {
+        self.own_setup()
+    }
+
     fn change<'a>(&'a self, request: &'a Request) -> BoxFuture<'a, Result<Reply, Refusal>> {
         Box::pin(async move {
             match request {
                 Request::ChangeJobs(change) => self.change_jobs(change).await,
                 Request::Access(request) => self.change_access(request).await,
                 Request::Rotation(request) => self.rotation_for_member(request).await,
+                Request::Setup(SetupRequest::Notes { notes }) => {
+                    Ok(self.receive_notes(notes.clone()).await)
+                }
                 Request::Put(put) => self.put(put).await,
                 Request::ChangeRules(change) => self.change_rules(change).await,
                 Request::Staging(step) => self.take_step(step).await,
@@ -99,6 +111,11 @@ impl Operator {
         let last_backup = LastBackup { disk: Arc::clone(&disk), dir: settings.data_dir.clone() };
         server.local().backed_up_at_ms.store(last_backup.read().unwrap_or(0), Ordering::Relaxed);
         let operator = Arc::new(Self {
+            notes: notes::Notes::read(
+                Arc::clone(&disk),
+                settings.data_dir.clone(),
+                member.local_status().cluster,
+            ),
             server,
             member,
             board,
@@ -143,10 +160,13 @@ impl Operator {
             Request::ClientAddress => Reply::ClientAddress { address: self.client_address.clone() },
             Request::Metrics(request) => self.metrics(request).await.map_err(Refusal::Request)?,
             Request::Rotation(request) => self.rotation(request).await?,
+            Request::Status => self.status().await,
+            Request::Setup(request) => self.setup_request(request).await,
             Request::Refusals => self.refusals(visible),
             Request::BackedUp { at_ms } => {
                 self.server.local().backed_up_at_ms.store(at_ms, Ordering::Relaxed);
                 self.last_backup.save(at_ms).await;
+                self.note_backup().await;
                 Reply::Done { text: "noted".to_owned() }
             }
             Request::Stats { tubes } => self.stats(&tubes, visible)?,

@@ -8,8 +8,6 @@ use beanpole_system::task;
 use beanpole_tls::{KeyFiles, fingerprint};
 
 const SUPERSEDED: &str = "this cluster was superseded by a restore or recovery";
-const SUPERSEDED_FIX: &str = "stop its members instead of replacing any, and run `beanpole join` on their hosts with a \
-                              token of the new cluster";
 
 impl Operator {
     pub(super) async fn recovery_key(&self) -> Result<AccessReply, Refusal> {
@@ -57,14 +55,22 @@ impl Operator {
     /// restore may have been a mistake.
     pub(super) fn require_newest_generation(&self) -> Result<(), Refusal> {
         match self.is_superseded() {
-            true => Err(Refusal::Request(format!("{SUPERSEDED}: {SUPERSEDED_FIX}"))),
+            true => Err(Refusal::Request(format!("{SUPERSEDED}: {}", self.superseded_fix()))),
             false => Ok(()),
         }
     }
 
     pub(super) fn generation_problem(&self, member: u64) -> Option<Problem> {
         let text = || format!("member {member} has found that {SUPERSEDED}");
-        self.is_superseded().then(|| Problem::new("superseded", text(), SUPERSEDED_FIX))
+        self.is_superseded().then(|| Problem::new("superseded", text(), &self.superseded_fix()))
+    }
+
+    fn superseded_fix(&self) -> String {
+        let how = match self.peers {
+            Some(_) => "start them with empty data directories",
+            None => "run `beanpole join` on their hosts with a token of the new cluster",
+        };
+        format!("stop its members instead of replacing any, and {how}")
     }
 
     fn is_superseded(&self) -> bool {

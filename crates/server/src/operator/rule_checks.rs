@@ -2,7 +2,7 @@
 
 use beanpole_protocol::admin::{MESSAGE_BYTES_MAX, PatternRules, Reply, RulesChange};
 use beanpole_protocol::{InvalidTubePattern, RuleError, TubePattern, TubeRule, TubeRules};
-use beanpole_queue::{Queue, RULE_PATTERNS_MAX};
+use beanpole_queue::{Batch, LogicalTime, Nobody, Part, Queue, RULE_PATTERNS_MAX};
 
 use super::pool_checks::{self, PoolError};
 use beanpole_member::schedule::{Schedule, ScheduleError};
@@ -105,6 +105,21 @@ pub(super) fn changed(
     Ok((pattern, rules))
 }
 
+/// Makes these changes to an empty queue. Returns the pattern and the reason for each that `tube set` would refuse.
+pub fn refusals_of_rules(changes: &[RulesChange]) -> Vec<(String, String)> {
+    let (mut queue, mut refusals) = (Queue::new(), Vec::new());
+    for change in changes {
+        match changed(&queue, change) {
+            Ok((pattern, rules)) => {
+                let parts = vec![Part::Rules { pattern, rules, minute: 0 }];
+                queue.apply(&Batch { now: LogicalTime(0), parts }, &mut Nobody);
+            }
+            Err(error) => refusals.push((change.pattern.clone(), error.to_string())),
+        }
+    }
+    refusals
+}
+
 /// Checks the rules of a pattern against each other.
 fn check(pattern: &TubePattern, rules: &TubeRules) -> Result<(), RulesError> {
     match rules.schedule() {
@@ -142,7 +157,6 @@ fn check(pattern: &TubePattern, rules: &TubeRules) -> Result<(), RulesError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use beanpole_queue::{Batch, LogicalTime, Nobody, Part};
 
     fn change(pattern: &str, rules: &[(&str, &str)]) -> RulesChange {
         let values = rules.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned()));

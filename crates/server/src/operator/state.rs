@@ -8,6 +8,7 @@ use std::time::Duration;
 use super::files::Checkpoints;
 use super::followers::Followers;
 use super::last_backup::LastBackup;
+use super::notes::Notes;
 use super::tube_row::PoolWaits;
 use crate::context::ServerContext;
 use crate::keyring::Keyring;
@@ -46,6 +47,7 @@ pub(crate) struct Operator {
     pub(super) client_address: String,
     pub(super) checkpoints: Checkpoints,
     pub(super) last_backup: LastBackup,
+    pub(super) notes: Notes,
     /// The last result of [`Self::pool_waits`], and when it expires.
     pub(super) cached_pool_waits: parking_lot::Mutex<(PoolWaits, LogicalTime)>,
     /// Held while tokens or invitations change.

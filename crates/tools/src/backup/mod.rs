@@ -31,4 +31,4 @@ pub use error::BackupError;
 pub use restore::Restoration;
 pub use restored::{Outcome, Restored};
 pub use retention::newest_in;
-pub use salvage::confirmation;
+pub use salvage::{confirmation, members_of};

@@ -21,6 +21,8 @@ use beanpole_system::disk::{Disk, RealDisk, open_seekable, remove_if_there};
 /// How many names are tried for backups that begin within one second.
 const NAMES_MAX: u32 = 100;
 
+const TIME_SHAPE: &str = "0000-00-00-000000";
+
 /// No backup takes this long.
 const ABANDONED_SECONDS: u64 = 24 * 3600;
 
@@ -47,7 +49,7 @@ pub(super) fn destination(to: &Path) -> Result<PathBuf, BackupError> {
     Err(failed("name a backup in", to)(ErrorKind::AlreadyExists.into()))
 }
 
-/// Removes backups of the same cluster beside the `new` one, so that `keep` remain. Returns their paths.
+/// Removes backups of the same cluster and series beside the `new` one, so that `keep` remain. Returns their paths.
 pub(super) fn prune(
     new: &Path,
     note: &BackupNote,
@@ -56,7 +58,9 @@ pub(super) fn prune(
     let dir = parent(new);
     let names = RealDisk.list(dir).map_err(failed("list", dir))?;
     let others = names.iter().filter(|name| Some(name.as_ref()) != new.file_name());
+    let own = series(&new.file_name().unwrap_or_default().to_string_lossy());
     let mut older: Vec<_> = others
+        .filter(|name| series(name) == own)
         .map(|name| dir.join(name))
         .filter_map(|path| Some((note_of(&path)?, path)))
         // A backup without a quorum may lack jobs that an earlier one has.
@@ -73,6 +77,16 @@ pub(super) fn prune(
         _ => Ok(path),
     };
     removed.map(remove).collect()
+}
+
+/// What the names of one series of backups have in common: all except their digits.
+fn series(name: &str) -> String {
+    let shape = name.replace(|it: char| it.is_ascii_digit(), "0");
+    match shape.strip_prefix(TIME_SHAPE) {
+        // The command has named it, possibly as one of several within a second.
+        Some("" | "-0" | "-00") => TIME_SHAPE.to_owned(),
+        _ => shape.replace('0', ""),
+    }
 }
 
 /// A total order, so that concurrent commands cannot each take the other's backup for the older one.

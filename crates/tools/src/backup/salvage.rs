@@ -66,6 +66,11 @@ pub(super) fn recover_member(
     Ok(Restored { complete_to_ms, ..made })
 }
 
+/// The member addresses that a stopped member has last known. There are none if its directory cannot be read.
+pub fn members_of(dir: &Path) -> Vec<String> {
+    Salvage::member_addresses(dir, beanpole_raft::member_addresses).unwrap_or_default()
+}
+
 /// The word that confirms the loss of this cluster.
 pub fn confirmation(cluster: u128) -> String {
     format!("lost-{:08x}", cluster >> 96)

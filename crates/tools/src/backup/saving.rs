@@ -96,14 +96,16 @@ fn tar_file(asker: &Asker<'_>, to: &Path, is_stale: bool) -> Result<Saved, Backu
     disk.create_dir(dir).map_err(failed("create", dir))?;
     // Another command may be writing to the same name.
     let own = Unpacked::empty(dir)?;
-    let draft = DraftFile::create(&disk, own.dir.join("draft"));
-    let mut draft = draft.map_err(failed("create", to))?;
+    let path = own.dir.join("draft");
+    let mut draft = DraftFile::resume(&disk, path.clone()).map_err(failed("create", to))?;
     let mut out = BufWriter::with_capacity(PIECE_BYTES_MAX, Appended(&mut draft));
     let saved = stream(asker, is_stale, &mut out)?;
     drop(out);
-    let jobs = Some(verified_jobs(draft.path())?);
+    // A mounted object store has the file only once it is closed.
+    drop(draft);
+    let jobs = Some(verified_jobs(&path)?);
     require_new()?;
-    draft.publish(&dir.join(to.file_name().unwrap_or_default())).map_err(failed("write", to))?;
+    disk.rename(&path, to).and_then(|()| disk.sync_dir(dir)).map_err(failed("write", to))?;
     Ok(Saved { jobs, ..saved })
 }
 

@@ -50,7 +50,9 @@ pub enum TransferError {
     )]
     Unknown(String),
     /// `--resume` was given for a target that cannot stage jobs.
-    #[error("--resume needs a target of level 5, and the permission admin there")]
+    #[error(
+        "--resume needs a target of level 5 (`beanpole cluster finish-upgrade`), and the permission admin there"
+    )]
     Unsupported,
 }
 

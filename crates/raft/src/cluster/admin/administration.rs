@@ -13,13 +13,16 @@ use tokio::time::timeout;
 use crate::cluster::Cluster;
 use crate::cluster::refusal::{LEADER_TIMEOUT, POLL, Refusal, until};
 use crate::cluster::rpc::messages::kind;
+use crate::cluster::rpc::queries::ask_admin;
 use beanpole_link::{Caller, Purpose};
 use beanpole_member::early::Scope;
-use beanpole_protocol::admin::{LimitsRequest, REQUEST_LIMIT, Reply, Request, RotationRequest};
-use beanpole_queue::LimitsChange;
+use beanpole_protocol::admin::{
+    LimitsRequest, REQUEST_LIMIT, Reply, Request, RotationRequest, SetupReply, SetupRequest,
+};
+use beanpole_queue::{Level, LimitsChange};
 use beanpole_system::task;
 
-/// The timeout for a status or usage request to another member.
+/// The timeout for a status request to another member.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The most retries while there is no leader. At intervals of [`POLL`], they take two seconds.
@@ -41,7 +44,14 @@ impl Cluster {
             Request::Findings => return Reply::Findings(self.findings().await),
             Request::History => return self.history_status().await,
             Request::Checkpoint(request) => self.checkpoint(request).await,
+            Request::Setup(SetupRequest::FinishUpgrade) => {
+                match self.require_members(Level::NEWEST).await {
+                    Ok(()) => self.ask_leader_patiently(&request, true).await,
+                    Err(refusal) => Err(refusal),
+                }
+            }
             Request::Waits
+            | Request::Setup(_)
             | Request::Stats { .. }
             | Request::Tubes(_)
             | Request::PooledTubes { .. }
@@ -89,16 +99,15 @@ impl Cluster {
 
     /// Asks all members for their usage. Those that are unreachable or older than 0.3.0 are left out.
     async fn usage(&self) -> Reply {
-        let ask = async |(member, address): (u64, String)| {
-            let body = beanpole_json::encode_request(&Request::Usage).ok()?;
-            let asked = self.links.ask((member, &address), Purpose::Control, kind::ADMIN, body);
-            let answer = timeout(STATUS_TIMEOUT, asked).await.ok()??;
-            match beanpole_json::decode_reply(&answer.body) {
-                Ok(Reply::Usage { members }) if answer.kind == kind::ADMIN => {
-                    members.first().copied()
-                }
-                _ => None,
-            }
+        let ask = async |(member, address): (u64, String)| match ask_admin(
+            self,
+            (member, &address),
+            &Request::Usage,
+        )
+        .await?
+        {
+            Reply::Usage { members } => members.first().copied(),
+            _ => None,
         };
         let others = join_all(self.others().into_iter().map(ask)).await;
         Reply::Usage { members: others.into_iter().flatten().chain([self.own_usage()]).collect() }
@@ -156,7 +165,13 @@ impl Cluster {
             Request::Status => Reply::Status(self.own_status()),
             Request::Usage => Reply::Usage { members: vec![self.own_usage()] },
             Request::Findings => Reply::Findings(self.findings().await),
-            request @ Request::Rotation(RotationRequest::Report | RotationRequest::Take(_)) => {
+            Request::Setup(SetupRequest::DowngradeWindow) => {
+                Reply::Setup(SetupReply::DowngradeWindow {
+                    seconds_left: self.store.downgrade_window().map(|it| it.as_secs()),
+                })
+            }
+            request @ (Request::Rotation(RotationRequest::Report | RotationRequest::Take(_))
+            | Request::Setup(SetupRequest::Notes { .. })) => {
                 let delegate = self.delegate.get().and_then(Weak::upgrade)?;
                 delegate.change(&request).await.unwrap_or_else(Reply::from)
             }
@@ -225,6 +240,7 @@ impl Cluster {
             Request::Remove { member } => self.remove(*member).await?,
             Request::Replace { member, address } => self.replace(*member, address).await?,
             Request::Transfer { to } => self.hand_over(*to).await?,
+            Request::Setup(SetupRequest::FinishUpgrade) => self.finish_upgrade().await?,
             Request::Limits(limits) => {
                 self.set_limits(change_of(*limits)).await?;
                 return Ok(Reply::Limits(self.limits_status()));

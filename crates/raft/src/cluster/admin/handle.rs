@@ -10,6 +10,7 @@ use tokio::time::timeout;
 use super::report::MemberFigures;
 use crate::cluster::Cluster;
 use crate::cluster::delegate::Delegate;
+use crate::cluster::membership::level::LAST_IMMEDIATE;
 use crate::cluster::membership::reconfiguration::{CHANGE_TIMEOUT, PROPOSED_AGAIN_AFTER};
 use crate::cluster::refusal::{LEADER_TIMEOUT, Refusal, until};
 use crate::cluster::rpc::messages::kind;
@@ -155,6 +156,11 @@ impl Administration {
         self.cluster.level()
     }
 
+    /// Whether an older release can still open this member's data directory.
+    pub fn can_be_downgraded(&self) -> bool {
+        self.cluster.store.downgrade_window().is_some()
+    }
+
     /// Refuses a request that needs level `needed` while a member that may become leader runs an
     /// older version.
     pub fn require_members(&self, needed: Level) -> BoxFuture<'_, Result<(), Refusal>> {
@@ -230,7 +236,7 @@ impl Administration {
         Box::pin(self.cluster.correct_address())
     }
 
-    /// Prepares a single server to become a cluster: ends the window in which it can be downgraded,
+    /// Prepares a single server to become a cluster: raises it to the level that invitations need,
     /// and records its address in the membership, which has none yet if it began as a standalone
     /// server.
     pub async fn prepare_to_invite(&self) {
@@ -239,11 +245,11 @@ impl Administration {
         if !self.cluster.others().is_empty() {
             return;
         }
-        if let Ok(Err(error)) = task::blocking(move || store.raise_level(Level::NEWEST)).await {
-            return tracing::warn!(%error, "cannot mark the data directory for the newest level");
+        if let Ok(Err(error)) = task::blocking(move || store.raise_level(LAST_IMMEDIATE)).await {
+            return tracing::warn!(%error, "cannot mark the data directory for the level of invitations");
         }
         // The level rises in steps. An invitation that came between two would be stored in an older form.
-        until(LEVEL_WAIT, || self.level() == Level::NEWEST).await;
+        until(LEVEL_WAIT, || self.level() >= self.cluster.store.level()).await;
     }
 
     /// Registers the [`Delegate`] that changes tubes and jobs while this member leads. Only the

@@ -13,7 +13,7 @@ use crate::cluster::Cluster;
 use crate::cluster::rpc::messages::kind;
 use beanpole_link::{Caller, DialError, Purpose};
 use beanpole_member::disk_health::DiskHealth;
-use beanpole_protocol::admin::{Findings, Problem, Reply, Request};
+use beanpole_protocol::admin::{Findings, Problem, Reply, Request, Setup};
 use beanpole_system::endpoint::{Endpoint, Unreached};
 
 /// How long a member may take to examine itself. Together with [`DIAL_TIMEOUT`], it must fit into
@@ -25,13 +25,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_millis(2500);
 const SLOW_SYNC: Duration = Duration::from_millis(100);
 const SYNCS_MIN: u64 = 100;
 
-const UNREACHABLE_FIX: &str = "start that member, or check its log, the firewall and the certificates. If it is \
-                               lost, run `beanpole cluster invite`, and `beanpole join --replace ID` on a new host \
-                               (declared cluster: start it empty; manual setup: `beanpole cluster replace`)";
-const NO_QUORUM_FIX: &str = "start that member with its own data, or check its log, the firewall and the \
-                             certificates. Without a quorum, no member can be invited. If a majority is lost for \
-                             good, stop this member and run `beanpole cluster recover` (declared cluster: start the \
-                             others empty, and see this member's log)";
+const CHECKS: &str = "check its log, the firewall and the certificates";
 const DNS_FIX: &str =
     "check the DNS record and for a slow name server, or add the name to /etc/hosts";
 const SETTINGS_FIX: &str = "use one value on all members, and restart them one at a time";
@@ -52,7 +46,7 @@ impl Cluster {
         let (own, others) = tokio::join!(self.findings(), others);
         let all: BTreeMap<u64, Findings> =
             others.into_iter().flatten().chain([(self.member(), own)]).collect();
-        let links = |kind, verb, fix, of: fn(&Findings) -> &Vec<(u64, String)>| {
+        let links = |kind, verb, fix: &str, of: fn(&Findings) -> &Vec<(u64, String)>| {
             let failures = all.iter().flat_map(|(id, it)| of(it).iter().map(|link| (link, *id)));
             let problem = |((target, cause), members): (&(u64, String), String)| {
                 let address = self.address_of(*target).unwrap_or_default();
@@ -61,8 +55,18 @@ impl Cluster {
             };
             grouped(failures).map(problem).collect::<Vec<_>>()
         };
-        let unreachable_fix =
-            if self.reaches_quorum(&all[&self.member()]) { UNREACHABLE_FIX } else { NO_QUORUM_FIX };
+        let setup = self.setup().unwrap_or(Setup::Manual);
+        let unreachable_fix = &match self.reaches_quorum(&all[&self.member()]) {
+            true => format!(
+                "start that member, or {CHECKS}. If its data is lost, {}",
+                setup.how_to_replace("ID")
+            ),
+            false => format!(
+                "start that member with its own data, or {CHECKS}. Without a quorum, no member can be added. If a \
+                 majority is lost for good, {}",
+                setup.how_to_recover()
+            ),
+        };
         [
             links("unreachable", "reach", unreachable_fix, |it| &it.unreachable),
             links("dns", "resolve", DNS_FIX, |it| &it.unresolved),

@@ -9,7 +9,7 @@ use crate::failures::FailureFigures;
 use beanpole_datadir::{CheckpointMade, Start};
 use beanpole_member::failure_detector::Liveness;
 use beanpole_member::lease::{LeaseState, ticks};
-use beanpole_member::rollbacks;
+
 use beanpole_member::roster::Members;
 use beanpole_protocol::admin::{
     AppliedStatus, CheckpointStatus, ClusterStatus, Contact, HistoryStatus, LimitStatus,
@@ -129,6 +129,8 @@ impl Cluster {
             term,
             phase: self.phase().to_owned(),
             advice: None,
+            setup: None,
+            advisories: Vec::new(),
             jobs: Some(jobs),
             applied: applied.map(|index| AppliedStatus { index, digest: format!("{digest:016x}") }),
             level: Some(self.level().0),
@@ -165,7 +167,7 @@ impl Cluster {
             lag_entries: matched.map(|matched| last.saturating_sub(matched)),
             is_in_step: self.leads().then(|| self.is_in_step(id)),
             version,
-            problem: self.rollbacks.contains(id).then(|| rollbacks::explanation(id)),
+            problem: self.rollbacks.contains(id).then(|| self.explain_rollback(id)),
         }
     }
 

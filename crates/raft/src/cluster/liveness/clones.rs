@@ -38,7 +38,7 @@ impl Cluster {
         let address = self.address_of(member).unwrap_or_default();
         let reason = format!(
             "the process at {host} is a clone of member {member}, which is running at {address}. To \
-             make it a new member, empty its data directory, start it, and run `beanpole cluster add`"
+             make it a new member, empty its data directory, and add it like a new host"
         );
         if let Some(suppressed) = self.clone_warnings.due() {
             tracing::warn!(target: "beanpole", suppressed, "connection rejected: {reason}");

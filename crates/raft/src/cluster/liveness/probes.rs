@@ -19,7 +19,6 @@ use crate::cluster::rpc::messages::{self, Probe, kind};
 use crate::roles::Roles;
 use beanpole_link::{Peer, Purpose};
 use beanpole_member::lease::ticks;
-use beanpole_member::rollbacks;
 use beanpole_system::chain::Chain;
 use beanpole_system::task;
 
@@ -75,7 +74,7 @@ pub(in crate::cluster) async fn exit_after_rollback(cluster: Arc<Cluster>) {
     let others = cluster.others();
     let probes = join_all(others.iter().map(|(member, address)| cluster.probe(*member, address)));
     timeout(cluster.timing.answer_limit(), probes).await.ok();
-    cluster.fail(&rollbacks::explanation(cluster.member()));
+    cluster.fail(&cluster.explain_rollback(cluster.member()));
     std::future::pending().await
 }
 

@@ -2,6 +2,7 @@
 //! Levels let releases be mixed during a rolling upgrade.
 //!
 //! The leader raises the level once every other member runs a version that supports the next one.
+//! From level 5 on, it first waits for a day, or until an operator finishes the upgrade.
 //! There are two phases. First, each member marks its data directory, so that no older version can
 //! start in it. Then a log entry activates the level. A member that was downgraded in the meantime
 //! refuses to mark its directory, which blocks the change. A crash between the phases leaves
@@ -14,17 +15,18 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use crate::cluster::Cluster;
-use crate::cluster::refusal::Refusal;
+use crate::cluster::refusal::{Refusal, until};
 use crate::cluster::rpc::messages::{self, LevelMessage, kind};
 use crate::cluster::rpc::queries;
 use crate::types::{Entry, Payload};
 use beanpole_link::{Caller, Frame, LinkError};
 use beanpole_member::lease::TICK;
 use beanpole_member::versions::{FIRST_VERSION, MemberInfo, TooOld, known_by};
-use beanpole_protocol::admin::{Contact, HoldsBack};
+use beanpole_protocol::admin::{Contact, HoldsBack, Reply, Request, SetupReply, SetupRequest};
 use beanpole_queue::{Level, Part};
 use beanpole_storage::error::StorageError;
 use beanpole_storage::identity;
@@ -44,8 +46,13 @@ const MARK_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a joining node may take to report its version.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How long a single server keeps the old level after an upgrade, so that it can be downgraded. A
-/// cluster needs no such window: leaving one member on the old version holds the level back.
+/// The last level that a cluster activates without waiting for a day.
+pub(in crate::cluster) const LAST_IMMEDIATE: Level = Level(4);
+
+/// How long the level may take to rise once an operator has finished the upgrade.
+const FINISH_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Up to [`LAST_IMMEDIATE`], how long a single server keeps the old level, so that it can be downgraded.
 const TRIAL: Duration = Duration::from_secs(60 * 60);
 
 #[derive(Debug, thiserror::Error)]
@@ -67,6 +74,8 @@ struct Facts {
     marked: Level,
     /// The uptime of this process.
     age: Duration,
+    /// The longest downgrade window of any member.
+    window: Duration,
     /// The version of each other member; `None` if it is unreachable.
     others: BTreeMap<u64, Option<String>>,
 }
@@ -92,9 +101,14 @@ impl Facts {
         if !held_back.is_empty() {
             return Decision::HeldBack(held_back);
         }
-        // No older version can start in a marked directory, so a downgrade is impossible anyway.
-        let trial = if is_alone && self.marked < self.next { TRIAL } else { Duration::ZERO };
-        match trial.saturating_sub(self.age) {
+        let left = match () {
+            // No older version can start in a marked directory, so a downgrade is impossible anyway.
+            () if self.marked >= self.next => Duration::ZERO,
+            () if self.next > LAST_IMMEDIATE => self.window,
+            () if is_alone => TRIAL.saturating_sub(self.age),
+            () => Duration::ZERO,
+        };
+        match left {
             Duration::ZERO => Decision::Raise,
             left => Decision::Wait(left),
         }
@@ -106,6 +120,10 @@ pub(in crate::cluster) async fn run(cluster: Arc<Cluster>) {
     cluster.replica.opened().await;
     let mut logged = String::new();
     while let Some(next) = cluster.level().next() {
+        if next > LAST_IMMEDIATE.max(cluster.store.level()) && !cluster.have_windows_ended().await {
+            tokio::time::sleep(RETRY).await;
+            continue;
+        }
         if cluster.leads_a_majority() && cluster.decide_on_level() == Some(Decision::Raise) {
             // A concurrent membership change or a leader change is transient, and not worth a
             // warning.
@@ -154,20 +172,66 @@ impl Cluster {
         }
     }
 
+    /// On the leader, asks all members for their downgrade windows. One that has a marked directory ends them all,
+    /// because an earlier leader has then begun to raise the level.
+    async fn have_windows_ended(&self) -> bool {
+        if !matches!(self.decide_on_level(), Some(Decision::Raise | Decision::Wait(_))) {
+            return false;
+        }
+        let request = Request::Setup(SetupRequest::DowngradeWindow);
+        let (others, mut longest) = (self.all_others(), 0);
+        for (member, address) in &others {
+            match queries::ask_admin(self, (*member, address), &request).await {
+                Some(Reply::Setup(SetupReply::DowngradeWindow { seconds_left: Some(left) })) => {
+                    longest = longest.max(left)
+                }
+                Some(Reply::Setup(SetupReply::DowngradeWindow { seconds_left: None })) => {
+                    return self.mark_directory(Level::NEWEST).await.is_ok();
+                }
+                _ => return false,
+            }
+        }
+        self.others_window.store(longest, Ordering::Relaxed);
+        self.decide_on_level() == Some(Decision::Raise)
+    }
+
+    /// On the leader, ends the downgrade windows, and waits for the newest level.
+    pub(in crate::cluster) async fn finish_upgrade(&self) -> Result<String, Refusal> {
+        let newest = Level::NEWEST;
+        // A new leader may not have had contact with the others yet.
+        let held_back = || match self.facts(newest).decide() {
+            Decision::HeldBack(members) if self.level() < newest => Some(named(&members)),
+            _ => None,
+        };
+        until(HELLO_TIMEOUT, || held_back().is_none()).await;
+        if let Some(way_on) = held_back() {
+            return Err(Refusal::LevelTooLow { needed: newest.0, way_on });
+        }
+        self.mark_directory(newest).await.map_err(|error| Refusal::Log(error.to_string()))?;
+        let risen = tokio::time::timeout(FINISH_TIMEOUT, self.level_is(newest)).await;
+        risen.map_err(|_| Refusal::TimedOut("raising the level"))?;
+        Ok(format!("level {} is active: older releases can no longer open this data", newest.0))
+    }
+
     /// Decides whether to raise the level. `None` if it is already the newest, or this member does
     /// not lead.
     fn decide_on_level(&self) -> Option<Decision> {
         let next = self.level().next().filter(|_| self.leads())?;
+        Some(self.facts(next).decide())
+    }
+
+    fn facts(&self, next: Level) -> Facts {
+        let others_window = Duration::from_secs(self.others_window.load(Ordering::Relaxed));
         let version = |member: u64| {
             self.failure_detector.version(member).filter(|_| self.contact(member) == Contact::Heard)
         };
-        let facts = Facts {
+        Facts {
             next,
+            window: self.store.downgrade_window().unwrap_or_default().max(others_window),
             marked: self.store.level(),
             age: TICK * u32::try_from(self.lease.tick()).unwrap_or(u32::MAX),
             others: self.all_others().into_keys().map(|id| (id, version(id))).collect(),
-        };
-        Some(facts.decide())
+        }
     }
 
     /// The members that hold the level back or, if there are none, the seconds until it is raised.
@@ -197,7 +261,11 @@ impl Cluster {
         let way_on = match self.level_outlook() {
             (held_back_by, _) if !held_back_by.is_empty() => named(&held_back_by),
             (_, Some(left)) => {
-                format!("it is activated in {left} s, and until then this server can be downgraded")
+                format!(
+                    "it is activated in {} min, and until then the upgrade can be undone. To activate it now, run \
+                     `beanpole cluster finish-upgrade`",
+                    left.div_ceil(60)
+                )
             }
             (_, None) => "try again in a moment".to_owned(),
         };
@@ -375,7 +443,7 @@ mod tests {
     /// The next level is 2.
     fn decide(marked: u32, age: Duration, others: &[(u64, Option<&str>)]) -> Decision {
         let others = others.iter().map(|(id, version)| (*id, version.map(str::to_owned))).collect();
-        Facts { next: Level(2), marked: Level(marked), age, others }.decide()
+        Facts { next: Level(2), marked: Level(marked), age, window: HOUR, others }.decide()
     }
 
     fn held_back(members: &[(u64, Option<&str>)]) -> Decision {

@@ -12,6 +12,7 @@ use crate::proposer::Estimates;
 use crate::reads::{ReadIndex, confirmed_for};
 use beanpole_link::{Caller, Frame, Purpose};
 use beanpole_member::early::Scope;
+use beanpole_protocol::admin::{Reply, Request};
 use beanpole_queue::LogicalTime;
 
 /// Gets the read index from the leader, which may be this member. `None` if the request fails.
@@ -135,6 +136,24 @@ impl Cluster {
         let Some((leader, address)) = self.other_leader() else { return };
         ask(self, (leader, &address), kind::GOODBYE).await;
     }
+}
+
+/// Sends a quick admin request over a pooled link. `None` if there is no answer in time.
+pub(in crate::cluster) async fn ask_admin(
+    cluster: &Cluster,
+    member: (u64, &str),
+    request: &Request,
+) -> Option<Reply> {
+    const LIMIT: Duration = Duration::from_secs(1);
+    let asked = cluster.links.ask(
+        member,
+        Purpose::Control,
+        kind::ADMIN,
+        beanpole_json::encode_request(request).ok()?,
+    );
+    let answer =
+        tokio::time::timeout(LIMIT, asked).await.ok()?.filter(|it| it.kind == kind::ADMIN)?;
+    beanpole_json::decode_reply(&answer.body).ok()
 }
 
 #[cfg(test)]

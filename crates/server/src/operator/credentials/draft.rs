@@ -44,10 +44,13 @@ impl Facts<'_> {
     }
 
     pub(super) fn require_issuers(&self, what: &str) -> Result<(), String> {
-        let level = Level::CREDENTIAL_ISSUERS.0;
-        self.has_issuers().then_some(()).ok_or_else(|| {
+        self.require(Level::CREDENTIAL_ISSUERS, what)
+    }
+
+    fn require(&self, Level(level): Level, what: &str) -> Result<(), String> {
+        (self.level.0 >= level).then_some(()).ok_or_else(|| {
             format!(
-                "{what} needs level {level}: upgrade all members, and see `beanpole cluster status`"
+                "{what} needs level {level}: upgrade all members, and run `beanpole cluster finish-upgrade`"
             )
         })
     }
@@ -242,6 +245,9 @@ pub(super) fn credential(
     let rights = Rights::read(allow.iter().map(String::as_str)).map_err(|it| it.to_string())?;
     if rights.inspected().is_some() {
         facts.require_issuers("a read-only operator")?;
+    }
+    if rights.takes_backups() {
+        facts.require(Level::BACKUP_PERMISSION, "the permission backup")?;
     }
     if rights.reads_metrics() {
         facts.require_issuers("a monitor, or the permission metrics,")?;

@@ -26,13 +26,14 @@ use crate::context::first_line;
 use crate::options::TlsConfig;
 use crate::settings::Settings;
 use beanpole_admin::{
-    CA_REQUEST, FORMER_CAS_REQUEST, GREETING_WITHOUT_QUORUM, answer_all, write_reply,
+    CA_REQUEST, FORMER_CAS_REQUEST, GREETING_WITHOUT_QUORUM, STANDING_REQUEST, answer_all,
+    write_reply,
 };
 use beanpole_link::Guests;
 use beanpole_metrics::Cause;
 use beanpole_protocol::Credentials;
 use beanpole_protocol::admin::{
-    AccessReply, Administrator, MetricsReply, PHASE_SERVING, Reply, Request,
+    self, AccessReply, Administrator, MetricsReply, PHASE_SERVING, Reply, Request, SetupReply,
 };
 use beanpole_system::task;
 use beanpole_system::throttle::Throttle;
@@ -101,12 +102,7 @@ impl Remote {
     async fn greet(self: Arc<Self>, mut stream: Stream) -> Option<()> {
         let operator = self.operator()?;
         if stream.first_byte().await.ok()? != Some(FIRST_BYTE) {
-            let (request, keys) = (stream.read_u8().await.ok()?, operator.current_enrolment()?);
-            let text: String = match request {
-                CA_REQUEST => keys.issuer.certificate().to_owned(),
-                _ => keys.issuer.predecessors().collect(),
-            };
-            return stream.write_all(text.as_bytes()).await.ok();
+            return answer_stranger(stream, &operator).await;
         }
         if !operator.server.operator_handshakes.admit(&stream).await {
             return None;
@@ -172,7 +168,7 @@ impl Remote {
 
 impl Guests for Remote {
     fn accepts(&self, first_byte: u8) -> bool {
-        [FIRST_BYTE, CA_REQUEST, FORMER_CAS_REQUEST].contains(&first_byte)
+        [FIRST_BYTE, CA_REQUEST, FORMER_CAS_REQUEST, STANDING_REQUEST].contains(&first_byte)
     }
 
     fn receive(self: Arc<Self>, stream: Stream) -> BoxFuture<'static, ()> {
@@ -206,8 +202,14 @@ impl Caller {
                 || names.declared_hash(self.credentials.name()).is_some();
             let is_certified =
                 self.is_certified && self.holder.iter().all(|it| names.of_holder(it).is_ok());
-            let reads_metrics = access.reads_metrics();
-            return Some(Standing::Token { power, reads_metrics, is_invited, is_certified });
+            let (reads_metrics, takes_backups) = (access.reads_metrics(), access.takes_backups());
+            return Some(Standing::Token {
+                power,
+                reads_metrics,
+                takes_backups,
+                is_invited,
+                is_certified,
+            });
         }
         entry.filter(|it| it.is_invitation() && !is_stale(it, operator.wall_seconds()))?;
         Some(match self.has_claimed_membership.load(Ordering::Relaxed) {
@@ -273,4 +275,25 @@ impl Administrator for Caller {
             })
         })
     }
+}
+
+/// Answers the requests that need neither TLS nor a token.
+async fn answer_stranger(mut stream: Stream, operator: &Operator) -> Option<()> {
+    let (request, keys) = (stream.read_u8().await.ok()?, operator.current_enrolment()?);
+    let text: String = match request {
+        STANDING_REQUEST => {
+            let (status, mut standing) =
+                (operator.member.local_status(), admin::Standing::default());
+            (standing.cluster, standing.has_quorum) =
+                (status.cluster, status.phase == PHASE_SERVING);
+            (standing.generation, standing.is_declared) =
+                (keys.issuer.generation(), operator.peers.is_some());
+            return write_reply(&mut stream, &Reply::Setup(SetupReply::Standing(standing)))
+                .await
+                .ok();
+        }
+        CA_REQUEST => keys.issuer.certificate().to_owned(),
+        _ => keys.issuer.predecessors().collect(),
+    };
+    stream.write_all(text.as_bytes()).await.ok()
 }

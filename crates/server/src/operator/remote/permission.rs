@@ -1,7 +1,9 @@
 //! Which requests a remote caller may send.
 
 use crate::operator::visible::Visible;
-use beanpole_protocol::admin::{AccessRequest, MetricsRequest, Request, RotationRequest};
+use beanpole_protocol::admin::{
+    AccessRequest, MetricsRequest, Request, RotationRequest, SetupRequest,
+};
 
 /// How a caller has authenticated.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -10,6 +12,8 @@ pub(super) enum Standing {
         power: Power,
         /// It has the permission `metrics`.
         reads_metrics: bool,
+        /// It has the permission `backup`.
+        takes_backups: bool,
         /// An invitation has created the token, or it is declared.
         is_invited: bool,
         /// The caller has a client certificate that is not revoked, or the member requires none.
@@ -49,6 +53,8 @@ enum Need {
     TubeMetrics,
     /// Like `Admin`, but also for a joining member. That has the CA key and the cluster secret, so it gains nothing.
     Membership,
+    /// Like `Admin`, but the permission `backup` is enough. The keys in a backup are encrypted.
+    Backup,
     Admin,
 }
 
@@ -84,13 +90,13 @@ impl Need {
             Request::Add { .. } | Request::Replace { .. } | Request::Remove { .. } => {
                 Self::Membership
             }
+            Request::Setup(SetupRequest::Members) => Self::Invitation,
+            Request::Checkpoint(_) | Request::Files(_) | Request::BackedUp { .. } => Self::Backup,
             Request::Init
             | Request::InitWith { .. }
             | Request::Transfer { .. }
-            | Request::Checkpoint(_)
             | Request::Rotation(_)
-            | Request::Files(_)
-            | Request::BackedUp { .. }
+            | Request::Setup(_)
             | Request::Limits(_)
             | Request::ChangeJobs(_)
             | Request::Put(_)
@@ -123,7 +129,9 @@ impl Need {
 /// reason to show to the user.
 pub(super) fn check(standing: Standing, request: &Request) -> Result<Visible, &'static str> {
     let (need, no_tubes) = (Need::of(request), Visible::Only(Vec::new()));
-    let Standing::Token { power, reads_metrics, is_invited, is_certified } = standing else {
+    let Standing::Token { power, reads_metrics, takes_backups, is_invited, is_certified } =
+        standing
+    else {
         let is_member = standing == Standing::JoiningMember;
         return match need {
             Need::Invitation => Ok(no_tubes),
@@ -138,12 +146,13 @@ pub(super) fn check(standing: Standing, request: &Request) -> Result<Visible, &'
         }
         (Need::Token | Need::InvitedToken, _) => return Ok(no_tubes),
         (Need::Metrics | Need::TubeMetrics, _) if reads_metrics => Visible::All,
+        (Need::Backup, _) if takes_backups => Visible::All,
         (_, Power::Nothing) => return Err("this token lacks the permission admin"),
         (Need::TubeMetrics, Power::Read(Visible::Only(_))) => {
             return Err("this operator may not see all tubes");
         }
         (Need::Read | Need::Metrics | Need::TubeMetrics, Power::Read(visible)) => visible,
-        (Need::Membership | Need::Admin, Power::Read(_)) => {
+        (Need::Membership | Need::Backup | Need::Admin, Power::Read(_)) => {
             return Err("this operator is read-only");
         }
         (_, Power::Admin) => Visible::All,
@@ -158,11 +167,7 @@ pub(super) fn check(standing: Standing, request: &Request) -> Result<Visible, &'
 pub(super) fn needs_quorum(request: &Request) -> bool {
     let is_exempt = matches!(
         request,
-        Request::Checkpoint(_)
-            | Request::Files(_)
-            | Request::BackedUp { .. }
-            | Request::Rotation(RotationRequest::Status)
-            | Request::Access(AccessRequest::Tokens { .. })
+        Request::Rotation(RotationRequest::Status) | Request::Access(AccessRequest::Tokens { .. })
     );
     !is_exempt && matches!(Need::of(request), Need::Admin | Need::Membership)
 }

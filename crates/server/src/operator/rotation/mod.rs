@@ -23,7 +23,7 @@ use beanpole_queue::{Credential, Level};
 use beanpole_raft::Refusal;
 use beanpole_system::text::hex;
 use beanpole_system::{random, task};
-use beanpole_tls::fingerprint;
+use beanpole_tls::{PREDECESSORS_MAX, fingerprint};
 
 /// The length of a new secret before it is written in hexadecimal.
 const SECRET_BYTES: usize = 32;
@@ -116,6 +116,9 @@ impl Operator {
         let Some(keys) = self.current_enrolment().filter(|_| !is_declared) else { return reply };
         let (host, ca) =
             (self.followers.host(name), || Some(fingerprint(keys.issuer.certificate())));
+        if matches!(reply, Reply::Access(AccessReply::Members { .. })) {
+            self.followers.note(&self.credentials(), name, |host| host.has_polled = true);
+        }
         match &mut reply {
             Reply::Access(AccessReply::Client { .. }) => {
                 self.followers.note(&self.credentials(), name, |host| host.certified_by = ca());
@@ -225,11 +228,15 @@ impl Operator {
             state.pending.is_some() || state.installed.issuer.predecessors().next().is_some();
         let book = self.credentials();
         let hosts = book.entries.iter().filter(|(_, it)| was_rotated && it.is_invited());
-        let status = plan::status(&own, &reports, hosts.map(|(name, _)| name.clone()).collect());
+        let hosts: Vec<String> = hosts.map(|(name, _)| name.clone()).collect();
+        let drops_a_ca = state.installed.issuer.predecessors().count() == PREDECESSORS_MAX;
+        let hosts_at_risk = if drops_a_ca { plan::at_risk(&reports, &hosts) } else { Vec::new() };
+        let status = plan::status(&own, &reports, hosts);
         let fleets = book.entries.iter().filter_map(|(name, it)| self.outdated_fleet(name, it));
         Ok(RotationStatus {
             fleets_to_renew: fleets.take(plan::NAMED_MAX).collect(),
             is_declared: self.peers.is_some(),
+            hosts_at_risk,
             ..status
         })
     }
@@ -263,7 +270,9 @@ impl Operator {
         let ca = fingerprint(installed.issuer.certificate());
         let next = pending.as_ref().map(|it| (fingerprint(&it.ca), it.step));
         let followers = self.followers.trusting(next.as_ref().map_or(&ca, |next| &next.0));
+        let kept = installed.issuer.predecessors().take(PREDECESSORS_MAX - 1);
         Ok(KeysReport {
+            recent: kept.flat_map(|it| self.followers.trusting(&fingerprint(it))).collect(),
             ca,
             next,
             recipients: pending.map(|it| it.recipients).unwrap_or_default(),
@@ -280,6 +289,9 @@ impl Operator {
         taken.flatten().map_err(|why| format!("cannot take its step: {why}"))?;
         if before != self.report().map(|it| it.next) {
             tracing::info!(target: "beanpole", ?step, "took a step of the key rotation");
+            if step == RotationStep::Trust {
+                self.note_rotation().await;
+            }
         }
         Ok(())
     }

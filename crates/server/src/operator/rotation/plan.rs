@@ -80,9 +80,17 @@ pub(super) fn status(
         hosts_behind_count: hosts.len(),
         hosts_behind: hosts.into_iter().take(NAMED_MAX).collect(),
         fleets_to_renew: Vec::new(),
+        hosts_at_risk: Vec::new(),
         is_declared: false,
         trunks: answered(reports).map(|it| it.trunks).max().unwrap_or(0),
     }
+}
+
+/// The first of `hosts` that are not known to trust a CA which outlasts another rotation.
+pub(super) fn at_risk(reports: &Reports, hosts: &[String]) -> Vec<String> {
+    let safe: BTreeSet<&String> =
+        answered(reports).flat_map(|it| it.followers.iter().chain(&it.recent)).collect();
+    hosts.iter().filter(|it| !safe.contains(it)).take(NAMED_MAX / 4).cloned().collect()
 }
 
 /// The last step to `goal` that a member has taken.

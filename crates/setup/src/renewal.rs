@@ -20,7 +20,7 @@ pub(crate) const KEY: &str = "client.key";
 
 const ASK_LIMIT: Duration = Duration::from_secs(3);
 
-/// Reports the profile's CA, and adopts its successor if there is one. `tls` has the profile's files.
+/// Reports the profile's CA, and adopts a newer one if there is any. `tls` has the profile's files.
 pub(crate) async fn follow_ca(
     dir: &Directory,
     remote: &Remote,
@@ -28,31 +28,36 @@ pub(crate) async fn follow_ca(
 ) -> Result<(), SetupError> {
     // Another process may have moved this profile. The renewal deals with an unusable certificate.
     drop(tls.reload());
-    let Some(ca) = successor(remote, &dir.read(CA)?).await? else { return Ok(()) };
+    let Some(ca) = newer_ca(remote, &dir.read(CA)?).await? else { return Ok(()) };
     // The certificate comes first, because it is valid under both CAs.
     renew(dir, remote, tls).await?;
     dir.write(CA, &ca)?;
     tls.reload()?;
     tracing::info!(target: "beanpole", "the cluster's CA was rotated: now trusting only the new one");
-    successor(remote, &ca).await.map(drop)
+    newer_ca(remote, &ca).await.map(drop)
 }
 
 /// Gets a new certificate. It is used even if it cannot be saved, so that a full disk does not cut this host off.
 pub(crate) async fn renew(dir: &Directory, remote: &Remote, tls: &Tls) -> Result<(), SetupError> {
-    let signing_request = signing_request(&dir.read(KEY)?)?;
-    let renew = Request::Access(AccessRequest::Renew { name: String::new(), signing_request });
-    let certificate = match remote.ask(&renew, Some(ASK_LIMIT)).await? {
-        Reply::Access(AccessReply::Client { certificate, .. }) => certificate,
-        reply => return Err(SetupError::of_reply(reply)),
-    };
+    let certificate = certificate(remote, &dir.read(KEY)?).await?;
     let saved = dir.write(CERTIFICATE, &certificate);
     tls.use_unsaved(saved.is_err().then_some(&certificate));
     tls.reload()?;
     saved
 }
 
+/// Has the cluster certify `key` for the caller's token.
+pub(crate) async fn certificate(remote: &Remote, key: &str) -> Result<String, SetupError> {
+    let renew =
+        AccessRequest::Renew { name: String::new(), signing_request: signing_request(key)? };
+    match remote.ask(&Request::Access(renew), Some(ASK_LIMIT)).await? {
+        Reply::Access(AccessReply::Client { certificate, .. }) => Ok(certificate),
+        reply => Err(SetupError::of_reply(reply)),
+    }
+}
+
 /// A refusal is no error, because members before 0.4.0 do not know the request.
-async fn successor(remote: &Remote, ca: &str) -> Result<Option<String>, SetupError> {
+async fn newer_ca(remote: &Remote, ca: &str) -> Result<Option<String>, SetupError> {
     let follow = RotationRequest::Follow { name: String::new(), ca: fingerprint(ca) };
     Ok(match remote.ask(&Request::Rotation(follow), Some(ASK_LIMIT)).await? {
         Reply::Rotation(RotationReply::Follow { successor }) => successor,

@@ -1,58 +1,72 @@
-//! Verifies a cluster by the hash in a join token, and spends one of the token's uses.
+//! A cluster that a host has verified, by the hash in a join token or by a declared secret.
 
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::error::SetupError;
 use super::files::Directory;
-use super::retries::Retries;
-use super::succession::{CA, CERTIFICATE};
+use super::retries::{Patience, if_unanswered};
 use super::token::{JoinToken, Secret};
+use super::trust::Lineage;
 use beanpole_admin::{AskError, Remote, fetch_ca, fetch_former_cas, survey};
-use beanpole_protocol::admin::{AccessReply, AccessRequest, Reply, Request};
+use beanpole_protocol::Credentials;
+use beanpole_protocol::admin::{
+    AccessReply, AccessRequest, ClusterStatus, Reply, Request, SetupRequest,
+};
 use beanpole_system::disk::{RealDisk, remove_if_there};
-use beanpole_tls::{KeyFiles, Tls, certificates, fingerprint, is_replaced};
+use beanpole_tls::{Tls, certificates, fingerprint};
 
-/// A cluster whose CA is the one that a join token pins.
-pub(crate) struct Pinned<'a> {
-    token: &'a JoinToken,
+/// Follows the name of an invitation in the name of the file with a host's claim on it.
+pub(crate) const CLAIM_SUFFIX: &str = ".claim";
+
+const ASK_LIMIT: Duration = Duration::from_secs(5);
+
+pub(crate) struct Cluster {
     pub(crate) ca: String,
     pub(crate) tls: Arc<Tls>,
+    pub(crate) credentials: Credentials,
+    /// The first has answered.
     pub(crate) addresses: Vec<String>,
+    /// The member addresses for a profile; `None` if it has them already.
+    pub(crate) listed: Option<Vec<String>>,
+    pub(crate) is_declared: bool,
     pub(crate) remote: Remote,
 }
 
-impl<'a> Pinned<'a> {
+impl Cluster {
     /// The newest generation of the cluster at these member addresses, whose CA the caller has verified. Lost members
-    /// that have returned would issue a token that their successors do not know.
+    /// that have returned would issue a token that the restored cluster does not know.
     pub(crate) async fn at(
-        token: &'a JoinToken,
+        credentials: Credentials,
         (ca, tls): (String, Arc<Tls>),
         mut addresses: Vec<String>,
     ) -> Result<Self, SetupError> {
         let newest = survey(&addresses, &tls).await?;
         addresses.sort_by_key(|it| !newest.contains(it));
-        let remote = Remote::new(addresses.clone(), Arc::clone(&tls), token.credentials());
-        Ok(Self { token, ca, tls, addresses, remote })
+        let remote = Remote::new(addresses.clone(), Arc::clone(&tls), credentials.clone());
+        Ok(Self {
+            ca,
+            tls,
+            credentials,
+            listed: Some(addresses.clone()),
+            addresses,
+            is_declared: false,
+            remote,
+        })
     }
 
-    pub(crate) async fn find(token: &'a JoinToken) -> Result<Self, SetupError> {
-        let mut retries = Retries::of(token);
-        loop {
-            match Self::find_once(token).await {
-                Err(SetupError::Unanswered(why)) if retries.wait(&why).await => {}
-                found => return found,
-            }
-        }
+    pub(crate) async fn find(token: &JoinToken) -> Result<Self, SetupError> {
+        Patience::of(token).retry(if_unanswered, || Self::find_once(token)).await
     }
 
-    pub(crate) async fn find_once(token: &'a JoinToken) -> Result<Self, SetupError> {
+    pub(crate) async fn find_once(token: &JoinToken) -> Result<Self, SetupError> {
         let (mut errors, mut stranger) = (Vec::new(), None);
         for address in &token.addresses {
             match pinned_or_current_ca(address, token).await? {
                 Ok(ca) if fingerprint(&ca) == token.ca => {
                     let tls = Arc::new(Tls::trusting(address, &ca)?);
-                    return Self::at(token, (ca, tls), token.addresses.clone()).await;
+                    return Self::at(token.credentials(), (ca, tls), token.addresses.clone()).await;
                 }
                 Ok(ca) if ca.is_empty() => {
                     errors.push("it is not a member, or issues no certificates".to_owned())
@@ -72,31 +86,34 @@ impl<'a> Pinned<'a> {
         Err(AskError::Nobody { path: token.addresses.join(", ").into(), source }.into())
     }
 
-    /// If the profile in `dir` has followed a rotation that replaced the pinned CA, the members must prove that they
-    /// have the profile's CA. They could be disks from before the rotation.
-    pub(crate) async fn without_replaced_ca(self, dir: &Directory) -> Result<Self, SetupError> {
-        // A restore from before the rotation also has the old CA, but a higher generation.
-        if self.generation() > KeyFiles::generation_in(&dir.0).unwrap_or(0)
-            || !dir.find(CERTIFICATE)?.is_some_and(|chain| is_replaced(&self.ca, &chain))
-        {
-            return Ok(self);
-        }
-        let ca = dir.read(CA)?;
-        let tls = Arc::new(Tls::trusting(CA, &ca)?);
-        Self::at(self.token, (ca, tls), self.addresses).await.map_err(|_| {
-            SetupError::Refused(format!(
-                "this join token leads to a CA that a rotation has replaced: use a current token. To trust that CA \
-                 again, empty {}",
-                dir.0.display()
-            ))
-        })
+    /// The same members, if they can prove that they have this CA.
+    pub(crate) async fn verified_by(self, ca: String) -> Result<Self, SetupError> {
+        let (tls, Self { listed, is_declared, .. }) =
+            (Arc::new(Tls::trusting(&self.addresses[0], &ca)?), &self);
+        let verified =
+            Self::at(self.credentials.clone(), (ca, tls), self.addresses.clone()).await?;
+        Ok(Self { listed: listed.clone(), is_declared: *is_declared, ..verified })
     }
 
-    /// Whether `ca` is its CA, or one that a rotation has replaced.
-    pub(crate) async fn has_had(&self, ca: &str) -> bool {
-        // The first address is the one that has answered.
-        let former = fetch_former_cas(&self.remote.addresses()[0]);
-        self.ca == ca || former.await.is_ok_and(|text| certificates(&text).any(|it| it == ca))
+    pub(crate) async fn lineage(&self) -> Lineage {
+        // Releases before 0.4.0 have no rotations, and do not know the request.
+        let all = fetch_former_cas(&self.addresses[0]).await.unwrap_or_default();
+        // A token may pin one of them. The newest is first.
+        let newer = certificates(&all).position(|it| it == self.ca).map_or(0, |place| place + 1);
+        Lineage {
+            is_declared: self.is_declared,
+            ..Lineage::of(&self.ca, certificates(&all).skip(newer), self.generation())
+        }
+    }
+
+    /// `None` before 0.5.0. Any other failure recurs when the token is redeemed.
+    pub(crate) async fn members(&self) -> Option<ClusterStatus> {
+        let reply = self.remote.ask(&Request::Setup(SetupRequest::Members), Some(ASK_LIMIT)).await;
+        if let Ok(Reply::Status(status)) = reply {
+            return Some(status);
+        }
+        self.remote.disconnect().await;
+        None
     }
 
     /// The generation of the members that have answered so far.
@@ -108,30 +125,32 @@ impl<'a> Pinned<'a> {
     /// before it is sent, so that a repeated command is recognised. A refusal removes what was created for it.
     pub(crate) async fn redeem(
         &self,
+        token: &JoinToken,
         dir: &Directory,
         signing_request: Option<String>,
     ) -> Result<(AccessReply, Secret), SetupError> {
-        let file = claim_file(self.token);
-        let is_repeated = dir.find(&file)?.is_some();
+        let file = claim_file(token);
+        let mut is_repeated = dir.find(&file)?.is_some();
         let created: Vec<_> = dir.0.ancestors().take_while(|it| !it.exists()).collect();
         let secret = Secret(dir.keep(&file, || Ok(Secret::random(32).0))?);
-        let (invitation, claim) = (self.token.name(), secret.hash());
+        let (invitation, claim) = (token.name(), secret.hash());
         let request = Request::Access(AccessRequest::Redeem { invitation, claim, signing_request });
-        let mut retries = Retries::of(self.token);
-        let reply = loop {
-            match self.remote.ask(&request, None).await {
-                Ok(Reply::Access(reply)) => return Ok((reply, secret)),
-                Ok(Reply::Refused { reason, is_under_way: true })
-                    if retries.wait(&reason).await => {}
-                Err(why) if retries.wait(&why).await => {}
-                reply => break reply?,
-            }
+        let why_again = |reply: &Result<Reply, AskError>| {
+            let why = match reply {
+                Ok(Reply::Refused { reason, is_under_way: true }) => reason.clone(),
+                Ok(_) => return None,
+                Err(error) => error.to_string(),
+            };
+            is_repeated = true;
+            Some(why)
         };
-        // If it is under way, as after a failover, the use may have been spent.
-        if !is_repeated
-            && !retries.has_waited()
-            && matches!(reply, Reply::Refused { is_under_way: false, .. })
-        {
+        let reply =
+            match Patience::of(token).retry(why_again, || self.remote.ask(&request, None)).await? {
+                Reply::Access(reply) => return Ok((reply, secret)),
+                other => other,
+            };
+        // An earlier attempt, as before a failover, may have spent the use.
+        if !is_repeated {
             drop(remove_if_there(&RealDisk, &dir.path(&file)));
             created.into_iter().for_each(|dir| _ = rustix::fs::rmdir(dir));
         }
@@ -141,7 +160,7 @@ impl<'a> Pinned<'a> {
 
 /// The name of the file with this host's claim on `token`.
 pub(crate) fn claim_file(token: &JoinToken) -> String {
-    format!("{}.claim", token.name())
+    format!("{}{CLAIM_SUFFIX}", token.name())
 }
 
 /// The CA of the member at `address`, or the predecessor that `token` pins. That has cross-signed the current one, so a

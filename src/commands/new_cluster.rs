@@ -5,33 +5,34 @@ use std::path::{Path, PathBuf};
 use serde_json::json;
 
 use super::connection::block_on;
-use super::exit::{Step, print, report, say_now, setup_failed};
+use super::exit::{Step, backup_failed, print, report, say_now, setup_failed};
 use super::new_member::{conclude, invite_members, start};
 use beanpole_config::shell_word;
 use beanpole_planted::Bug;
-use beanpole_setup::{Layout, establish, inherit_credentials, wait_until_serving};
-use beanpole_tools::backup::{BackupError, Outcome};
+use beanpole_setup::{HostLock, Layout, Plan, establish, wait_until_serving};
+use beanpole_tools::backup::{self, BackupError, Outcome};
 
 /// A data directory whose contents have been replaced.
-pub(super) struct Successor {
-    pub(super) layout: Layout,
+pub(super) struct NewCluster {
+    pub(super) host: HostLock,
     /// What it contains.
     pub(super) outcome: Outcome,
     /// Where the previous contents are.
     pub(super) previous: Option<PathBuf>,
 }
 
-impl Successor {
+impl NewCluster {
     /// The result of a repeated command, which has replaced nothing.
-    pub(super) fn unchanged(layout: Layout, text: &str) -> Self {
-        Self { layout, outcome: Outcome { text: text.to_owned(), json: json!({}) }, previous: None }
+    pub(super) fn unchanged(host: HostLock, text: &str) -> Self {
+        Self { host, outcome: Outcome { text: text.to_owned(), json: json!({}) }, previous: None }
     }
 
     /// Runs a trial. Its recovery key is not shown, because it could be mistaken for the real one.
     pub(super) fn start_trial(self, is_json: bool, bug: Option<Bug>) -> Step {
-        let Self { layout, outcome: Outcome { text, json }, .. } = self;
+        let Self { host, outcome: Outcome { text, json }, .. } = self;
         say_now(&text);
-        let settle = move |layout: &Layout| {
+        let finish = move |host: HostLock, layout: &Layout| {
+            drop(host);
             block_on(establish(layout))?;
             let dir = shell_word(&layout.data_dir);
             let text = format!(
@@ -40,12 +41,13 @@ impl Successor {
             conclude(&text, is_json.then_some(json));
             Ok(())
         };
-        start(layout, true, settle).map_err(setup_failed)?.run(bug)
+        start(host, true, finish).map_err(setup_failed)?.run(bug)
     }
 
     /// Reports the result, and starts nothing.
     pub(super) fn leave_stopped(self, is_json: bool) -> Step {
-        let Self { layout, mut outcome, previous } = self;
+        let Self { host, mut outcome, previous } = self;
+        let layout = host.layout();
         if layout.is_service {
             layout.hand_over().map_err(setup_failed)?;
         }
@@ -59,7 +61,8 @@ impl Successor {
 
     /// Starts the server. Without `must_run`, one that was set up by hand and has no unit is left to its operator.
     pub(super) fn start(self, must_run: bool, is_json: bool, bug: Option<Bug>) -> Step {
-        let Self { layout, outcome: Outcome { text, mut json }, previous } = self;
+        let Self { host, outcome: Outcome { text, mut json }, previous } = self;
+        let layout = host.layout();
         say_now(&text);
         if let Some(previous) = &previous {
             say_now(&format!(
@@ -70,13 +73,14 @@ impl Successor {
         json["previous"] = json!(previous.map(|it| it.display().to_string()));
         let is_created = Layout::has_credentials(&layout.data_dir);
         if !(is_created || layout.is_service || must_run && layout.config.exists()) {
-            let command = server_command(&layout);
+            let command = server_command(layout);
             say_now("Start the server, and in a cluster `add` the others with empty directories:");
             json["start"] = command.as_str().into();
             print(&format!("{}\n", if is_json { json.to_string() } else { command }));
             return Ok(());
         }
-        let settle = move |layout: &Layout| {
+        let finish = move |host: HostLock, layout: &Layout| {
+            drop(host);
             if is_created {
                 return invite_members(layout, true, is_json.then_some(json));
             }
@@ -87,19 +91,22 @@ impl Successor {
             );
             Ok(())
         };
-        start(layout, true, settle).map_err(setup_failed)?.run(bug)
+        start(host, true, finish).map_err(setup_failed)?.run(bug)
     }
 }
 
-/// Reports the new directory `to`, which was made from that of `old`, and gives it the credentials.
-pub(super) fn report_copy(
-    made: Result<Outcome, BackupError>,
-    old: &Layout,
-    to: &Path,
+/// Makes the new directory `to` with the credentials of `old`, and the queue that `write` puts there.
+pub(super) fn copy(
+    (old, to): (&Layout, &Path),
+    write: impl FnOnce() -> Result<Outcome, BackupError>,
+    is_forced: bool,
     is_json: bool,
 ) -> Step {
-    let Ok(mut outcome) = made else { return report(made, is_json) };
-    let command = match inherit_credentials(&old.data_dir, to).map_err(setup_failed)? {
+    let plan = block_on(Plan::copy(old, is_forced, backup::members_of)).map_err(setup_failed)?;
+    let new = HostLock::of_new_directory(to).map_err(setup_failed)?;
+    let mut outcome = write().map_err(backup_failed)?;
+    new.carry_out(&plan, 0).map_err(setup_failed)?;
+    let command = match Layout::has_credentials(to) {
         false => format!("beanpole --data-dir {}", shell_word(to)),
         true => {
             outcome.text += "\nIt has the old keys and a higher generation: once it runs, agents and operators \
@@ -108,6 +115,7 @@ pub(super) fn report_copy(
             format!("beanpole cluster create {options} --data-dir {}", shell_word(to))
         }
     };
+    new.give_queue_to_owner().map_err(setup_failed)?;
     report(Ok(with_start(outcome, &command)), is_json)
 }
 

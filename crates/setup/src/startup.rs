@@ -1,55 +1,22 @@
 //! Makes a member whose server has just been started a voter of its cluster.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use tokio::time::sleep;
 
+use super::cluster::Cluster;
 use super::configuration::MemberAddress;
 use super::error::{SetupError, cannot};
+use super::host::{HostLock, Mark};
 use super::layout::Layout;
-use super::member::NEW_CA;
-use super::redeem::Pinned;
+use super::retries::{Patience, if_refused_or_unanswered};
 use super::token::{JoinToken, NewInvitation};
-use beanpole_admin::{AskError, PEER_CONTACT_MAX, ask_to_the_end, ask_within, status_when};
+use beanpole_admin::{AskError, PEER_CONTACT_MAX, ask_to_the_end, status_when};
 use beanpole_protocol::admin::{
-    AccessReply, AccessRequest, ClusterStatus, Contact, MetricsReply, MetricsRequest, PHASE_ENDING,
-    PHASE_REPLAYING, PHASE_SERVING, PHASE_WAITING, REPEATED_MAX, Reply, Request,
+    AccessReply, AccessRequest, ClusterStatus, Contact, PHASE_REPLAYING, PHASE_SERVING,
+    PHASE_WAITING, REPEATED_MAX, Reply, Request,
 };
 use beanpole_system::disk::{RealDisk, remove_if_there};
-
-/// How often a step is tried that the cluster refuses or does not answer, and the pause in between. That outlasts a
-/// failover, and another member that joins at the same time.
-const ATTEMPTS_MAX: u32 = 30;
-const PAUSE: Duration = Duration::from_millis(500);
-
-/// How long the local server may take to say what it is.
-const LOOK_LIMIT: Duration = Duration::from_secs(5);
-
-/// Whether the server in this layout runs with the settings that were written for it; `None` if none runs.
-/// It waits for the end of a server that is stopping.
-pub async fn is_running_as_member(layout: &Layout) -> Option<bool> {
-    let ask = async |request| ask_within(&layout.data_dir, &request, LOOK_LIMIT).await.ok();
-    for _ in 0..ATTEMPTS_MAX {
-        match ask(Request::Metrics(MetricsRequest::Summary)).await {
-            Some(Reply::Metrics(MetricsReply::Summary(it)))
-                if it.health.starts_with(PHASE_ENDING) =>
-            {
-                sleep(PAUSE).await;
-            }
-            _ => break,
-        }
-    }
-    if matches!(ask(Request::Status).await?, Reply::Status(status) if status.phase == PHASE_WAITING)
-    {
-        return Some(true);
-    }
-    let members = ask(Request::Access(AccessRequest::Members)).await?;
-    Some(matches!(
-        members,
-        Reply::Access(AccessReply::Members { certificate_seconds: Some(_), .. })
-    ))
-}
 
 /// Creates the cluster unless it exists, and stores an invitation. A repeated call renews that while it is open.
 ///
@@ -69,17 +36,39 @@ pub async fn found(layout: &Layout, invitation: &NewInvitation) -> Result<JoinTo
 ///
 /// As [`found`].
 pub async fn establish(layout: &Layout) -> Result<(), SetupError> {
-    let dir = &layout.data_dir;
-    if status(layout, |it| it.phase != PHASE_REPLAYING).await?.phase == PHASE_WAITING {
-        sleep(PEER_CONTACT_MAX).await;
-        if let Reply::Refused { reason, .. } = ask_to_the_end(dir, &Request::Init, |_| {}).await?
-            && status(layout, |_| true).await?.phase == PHASE_WAITING
-        {
-            return Err(SetupError::Refused(reason));
-        }
-    }
+    initialize(layout, false).await?;
     wait_until_serving(layout).await?;
     revoke_hosts_of_old_ca(layout).await
+}
+
+impl HostLock {
+    /// Lets the server that has just been started create its cluster, unless it has one. `is_own` says that it runs
+    /// in this process. [`Self::create`] has then found its port free, and listened there for other members.
+    ///
+    /// # Errors
+    ///
+    /// The server does not come up, or refuses.
+    pub async fn initialize(self, is_own: bool) -> Result<(), SetupError> {
+        match self.layout().has_data() {
+            true => Ok(()),
+            false => initialize(self.layout(), is_own).await,
+        }
+    }
+}
+
+async fn initialize(layout: &Layout, has_listened: bool) -> Result<(), SetupError> {
+    if status(layout, |it| it.phase != PHASE_REPLAYING).await?.phase != PHASE_WAITING {
+        return Ok(());
+    }
+    if !has_listened {
+        sleep(PEER_CONTACT_MAX).await;
+    }
+    match ask_to_the_end(&layout.data_dir, &Request::Init, |_| {}).await? {
+        Reply::Refused { reason, .. } if status(layout, |_| true).await?.phase == PHASE_WAITING => {
+            Err(SetupError::Refused(reason))
+        }
+        _ => status(layout, |it| it.phase != PHASE_WAITING).await.map(drop),
+    }
 }
 
 /// Whether the cluster of the server that has just been started has other members. This needs no quorum.
@@ -121,7 +110,7 @@ pub async fn settings_to_take(
         return Ok(BTreeMap::new());
     }
     patiently(async || {
-        match Pinned::find(token).await?.redeem(&layout.credentials(), None).await? {
+        match Cluster::find(token).await?.redeem(token, &layout.credentials(), None).await? {
             (AccessReply::Member { settings, .. }, _) => Ok(settings),
             (reply, _) => Err(SetupError::of_reply(Reply::Access(reply))),
         }
@@ -164,8 +153,8 @@ pub async fn join(
             (false, Some(member)) => Request::Replace { member, address: address.member() },
             (false, None) => Request::Add { address: address.member() },
         };
-        let cluster = Pinned::find(token).await?;
-        cluster.redeem(&layout.credentials(), None).await?;
+        let cluster = Cluster::find(token).await?;
+        cluster.redeem(token, &layout.credentials(), None).await?;
         match cluster.remote.ask(&request, None).await? {
             Reply::Done { .. } => Ok(None),
             Reply::Refused { reason, is_under_way: true } => Ok(Some(reason)),
@@ -195,7 +184,7 @@ pub async fn wait_until_serving(layout: &Layout) -> Result<(), SetupError> {
 
 /// Frees their names. Their tokens must also end because a token is enough to get a certificate from the new CA.
 async fn revoke_hosts_of_old_ca(layout: &Layout) -> Result<(), SetupError> {
-    let mark = layout.credentials().path(NEW_CA);
+    let mark = layout.credentials().path(Mark::NewCa.file());
     if !mark.exists() {
         return Ok(());
     }
@@ -220,14 +209,10 @@ fn is_needed(own: &ClusterStatus, member: u64) -> bool {
         && own.members.iter().any(|it| it.id == member && is_up(it.contact))
 }
 
-async fn patiently<T>(step: impl AsyncFn() -> Result<T, SetupError>) -> Result<T, SetupError> {
-    for _ in 1..ATTEMPTS_MAX {
-        match step().await {
-            Err(SetupError::Refused(_) | SetupError::Unanswered(_)) => sleep(PAUSE).await,
-            result => return result,
-        }
-    }
-    step().await
+async fn patiently<T, F: Future<Output = Result<T, SetupError>>>(
+    step: impl Fn() -> F,
+) -> Result<T, SetupError> {
+    Patience::FAILOVER.retry(if_refused_or_unanswered, step).await
 }
 
 async fn status(

@@ -1,0 +1,207 @@
+//! Lets the cluster check its own setup. This gathers the facts from local state, and `rules` turns them into advice.
+
+mod rules;
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+
+use self::rules::{Advice, Anonymous, Backup, Facts, advise};
+use super::notes::{BACKED_UP, ROTATED};
+use super::state::Operator;
+use crate::access::{Right, hash};
+use beanpole_protocol::admin::{
+    ADVICE_KINDS, ClusterStatus, PHASE_SERVING, Problem, Reply, Request, Role, Setup, SetupNotes,
+    SetupReply, SetupRequest,
+};
+use beanpole_queue::Credential;
+use beanpole_system::text::hex;
+use beanpole_tls::fingerprint;
+
+/// A fleet's invitation is reported this long before it expires, seconds.
+const FLEET_NOTICE: u64 = 7 * 86_400;
+
+/// The pause between two exchanges of notes, and how long a member may take for one.
+const SHARE_INTERVAL: Duration = Duration::from_secs(60);
+const SHARE_TIMEOUT: Duration = Duration::from_secs(2);
+const START_PAUSE: Duration = Duration::from_millis(250);
+
+impl Operator {
+    pub(super) fn own_setup(&self) -> Setup {
+        match (&self.peers, &self.first_enrolment) {
+            (Some(_), _) => Setup::Declared,
+            (None, Some(_)) => Setup::Created,
+            (None, None) => Setup::Manual,
+        }
+    }
+
+    /// The cluster's status, with this member's advice.
+    pub(super) async fn status(&self) -> Reply {
+        let mut reply = self.member.administer(Request::Status).await;
+        if let Reply::Status(status) = &mut reply {
+            (status.setup, status.advisories) = (Some(self.own_setup()), self.advice(status));
+        }
+        reply
+    }
+
+    /// All that is not dismissed. There is none during an outage, when it would distract from the problems.
+    pub(crate) fn advice(&self, status: &ClusterStatus) -> Vec<Problem> {
+        let is_shown = |it: &Advice| {
+            status.phase == PHASE_SERVING && self.notes.get(&it.shown.kind) != Some(digest(it))
+        };
+        advise(&self.facts(status)).into_iter().filter(is_shown).map(|it| it.shown).collect()
+    }
+
+    pub(super) async fn setup_request(&self, request: SetupRequest) -> Reply {
+        match request {
+            SetupRequest::FinishUpgrade => self.member.administer(Request::Setup(request)).await,
+            SetupRequest::Dismiss { kind, is_undone } => self.dismiss(&kind, is_undone).await,
+            SetupRequest::Members => match self.status().await {
+                Reply::Status(ClusterStatus { leader, members, setup, .. }) => {
+                    Reply::Status(ClusterStatus {
+                        leader,
+                        members,
+                        setup,
+                        ..ClusterStatus::default()
+                    })
+                }
+                other => other,
+            },
+            _ => Reply::refused("only members send this request"),
+        }
+    }
+
+    async fn dismiss(&self, kind: &str, is_undone: bool) -> Reply {
+        if !ADVICE_KINDS.contains(&kind) {
+            return Reply::refused(format!(
+                "invalid kind of advice: expected {}",
+                ADVICE_KINDS.join(", ")
+            ));
+        }
+        let found = advise(&self.facts(&self.member.local_status()))
+            .into_iter()
+            .find(|it| it.shown.kind == kind);
+        let (value, result) = match found {
+            _ if is_undone => (String::new(), "is no longer dismissed"),
+            Some(advice) => (digest(&advice), "is dismissed until its cause changes"),
+            None => {
+                return Reply::Done {
+                    text: format!("the advice {kind} does not apply now, so nothing was dismissed"),
+                };
+            }
+        };
+        self.note(kind, value).await;
+        Reply::Done { text: format!("the advice {kind} {result}") }
+    }
+
+    pub(super) async fn note_backup(&self) {
+        self.note(BACKED_UP, self.ca_fingerprint()).await;
+    }
+
+    /// Each member does this when it receives new keys, which no member that was removed before can have.
+    pub(super) async fn note_rotation(&self) {
+        let removed = self.removed_count();
+        self.notes.merge([(ROTATED.to_owned(), (removed, removed.to_string()))].into()).await;
+    }
+
+    async fn note(&self, key: &str, value: String) {
+        self.notes.set(key, value, self.member.wall().as_millis() as u64).await;
+        self.share_notes().await;
+    }
+
+    pub(super) async fn receive_notes(&self, notes: SetupNotes) -> Reply {
+        self.notes.merge(notes).await;
+        Reply::Setup(SetupReply::Notes { notes: self.notes.all() })
+    }
+
+    /// Catches up with the notes that were made while this member was away. Never completes.
+    pub(crate) async fn keep_notes_shared(self: Arc<Self>) {
+        // 0.4.0 recorded only the time of a backup, so its keys are known only if they have never changed.
+        if self.server.local().backed_up_at_ms.load(Ordering::Relaxed) > 0 {
+            let was_rotated = self
+                .current_enrolment()
+                .is_some_and(|it| it.issuer.predecessors().next().is_some());
+            let ca = if was_rotated { String::new() } else { self.ca_fingerprint() };
+            self.notes.merge([(BACKED_UP.to_owned(), (0, ca))].into()).await;
+        }
+        loop {
+            while self.member.local_status().phase != PHASE_SERVING {
+                tokio::time::sleep(START_PAUSE).await;
+            }
+            self.share_notes().await;
+            tokio::time::sleep(SHARE_INTERVAL).await;
+        }
+    }
+
+    async fn share_notes(&self) {
+        let request = Request::Setup(SetupRequest::Notes { notes: self.notes.all() });
+        let ask = |member| {
+            tokio::time::timeout(
+                SHARE_TIMEOUT,
+                self.member.ask_member(member, &request, SHARE_TIMEOUT),
+            )
+        };
+        for reply in join_all(self.member.other_members().into_iter().map(ask)).await {
+            if let Ok(Some(Reply::Setup(SetupReply::Notes { notes }))) = reply {
+                self.notes.merge(notes).await;
+            }
+        }
+    }
+
+    fn facts(&self, status: &ClusterStatus) -> Facts {
+        let (book, ca) = (self.credentials(), self.ca_fingerprint());
+        let backup = match self.notes.get(BACKED_UP) {
+            None if self.checkpoints.dir.is_some() => Backup::Missing,
+            Some(then) if then != ca && !ca.is_empty() => Backup::OldKeys(ca),
+            _ => Backup::Current,
+        };
+        let ending_fleet = |(name, entry): (&String, &Credential)| {
+            let fleet = entry.invitation().filter(|it| it.idle_seconds.is_some())?;
+            let is_ending = fleet.expires_at < self.wall_seconds() + FLEET_NOTICE
+                || self.outdated_fleet(name, entry).is_some();
+            fleet.client.filter(|_| is_ending)
+        };
+        let rotated_out: u64 = self.notes.get(ROTATED).and_then(|it| it.parse().ok()).unwrap_or(0);
+        let voters = status.members.iter().filter(|it| it.role != Role::Learner).count();
+        Facts {
+            setup: self.own_setup(),
+            voters: (!self.settings.is_empty()).then_some(voters),
+            may_form: self.peers.as_ref().is_some_and(|it| it.declaration().may_form),
+            backup,
+            removed: Some(self.removed_count()).filter(|it| *it > rotated_out),
+            fleets: book.entries.iter().filter_map(ending_fleet).collect(),
+            anonymous: self.anonymous(),
+            old_level: self.member.can_be_downgraded().then(|| self.member.level().0),
+            old_agents: self.followers.old_agents(&book),
+        }
+    }
+
+    fn anonymous(&self) -> Option<Anonymous> {
+        let Some(names) = self.names() else {
+            let is_open =
+                self.client_address.parse::<SocketAddr>().is_ok_and(|it| !it.ip().is_loopback());
+            return is_open.then_some(Anonymous::NoTokens);
+        };
+        let has_access =
+            names.of_stranger(false).has(&[Right::Put, Right::Work, Right::Look, Right::Manage]);
+        has_access.then(|| Anonymous::InFile(names.path().display().to_string()))
+    }
+
+    fn removed_count(&self) -> u64 {
+        self.member.read(|queue, _| {
+            (queue.next_member().0 - 1).saturating_sub(queue.members().count() as u64)
+        })
+    }
+
+    /// Empty without a CA key.
+    fn ca_fingerprint(&self) -> String {
+        self.current_enrolment().map(|it| fingerprint(it.issuer.certificate())).unwrap_or_default()
+    }
+}
+
+fn digest(advice: &Advice) -> String {
+    hex(&hash(&advice.cause)[..8])
+}

@@ -1,0 +1,89 @@
+//! What the advice has to remember: the last backup, the last key rotation, and what an operator has dismissed.
+//!
+//! The notes are not in the log, because they must work in the day after an upgrade, when the log can take no new
+//! records. Members merge them instead, in any order. A lost note only brings advice back.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use beanpole_protocol::admin::{ADVICE_KINDS, SetupNotes};
+use beanpole_system::disk::{Disk, replace_file};
+use beanpole_system::task;
+
+/// The CA at the time of the last backup. The key of a dismissal is the kind of its advice.
+pub(super) const BACKED_UP: &str = "backed-up";
+/// The number of members that had been removed when the last rotation began.
+pub(super) const ROTATED: &str = "rotated";
+
+/// The id of the cluster, and then a line with the key, the version and the value of each note.
+const FILE: &str = "advice";
+const FILE_BYTES_MAX: usize = 2048;
+const VALUE_BYTES_MAX: usize = 64;
+
+pub(super) struct Notes {
+    place: Option<(Arc<dyn Disk>, PathBuf)>,
+    cluster: String,
+    notes: Mutex<SetupNotes>,
+    saving: tokio::sync::Mutex<()>,
+}
+
+impl Notes {
+    pub(super) fn read(disk: Arc<dyn Disk>, dir: Option<PathBuf>, cluster: String) -> Self {
+        let mut bytes = [0; FILE_BYTES_MAX];
+        let length =
+            dir.as_ref().and_then(|it| disk.open(&it.join(FILE)).ok()?.read_at(&mut bytes, 0).ok());
+        let text = String::from_utf8_lossy(&bytes[..length.unwrap_or(0)]);
+        let note = |line: &str| {
+            let (key, (version, value)) =
+                line.split_once(' ').and_then(|it| Some((it.0, it.1.split_once(' ')?)))?;
+            Some((key.to_owned(), (version.parse().ok()?, value.to_owned())))
+        };
+        let notes =
+            text.strip_prefix(&cluster).unwrap_or_default().lines().filter_map(note).collect();
+        Self {
+            place: dir.map(|dir| (disk, dir)),
+            cluster,
+            notes: Mutex::new(notes),
+            saving: Default::default(),
+        }
+    }
+
+    pub(super) fn all(&self) -> SetupNotes {
+        self.notes.lock().clone()
+    }
+
+    pub(super) fn get(&self, key: &str) -> Option<String> {
+        self.notes.lock().get(key).map(|(_, value)| value.clone())
+    }
+
+    /// `now_ms` makes it win over an earlier note that has not arrived yet.
+    pub(super) async fn set(&self, key: &str, value: String, now_ms: u64) {
+        let version = self.notes.lock().get(key).map_or(0, |it| it.0.saturating_add(1)).max(now_ms);
+        self.merge([(key.to_owned(), (version, value))].into()).await;
+    }
+
+    pub(super) async fn merge(&self, mut others: SetupNotes) {
+        {
+            let mut own = self.notes.lock();
+            let is_known =
+                |key: &str| ADVICE_KINDS.contains(&key) || [BACKED_UP, ROTATED].contains(&key);
+            others.retain(|key, note| {
+                is_known(key) && note.1.len() <= VALUE_BYTES_MAX && own.get(key) < Some(note)
+            });
+            own.extend(others.clone());
+        }
+        let Some((disk, dir)) = self.place.clone().filter(|_| !others.is_empty()) else { return };
+        let _alone = self.saving.lock().await;
+        let mut text = format!("{}\n", self.cluster);
+        text.extend(
+            self.all().iter().map(|(key, (version, value))| format!("{key} {version} {value}\n")),
+        );
+        if let Ok(Err(error)) =
+            task::blocking(move || replace_file(&*disk, &dir, FILE, text.as_bytes())).await
+        {
+            tracing::warn!(%error, "cannot save which advice is resolved or dismissed");
+        }
+    }
+}

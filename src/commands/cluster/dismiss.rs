@@ -1,0 +1,30 @@
+//! `beanpole cluster dismiss`.
+
+use clap::Args;
+
+use super::exchange::Exchange;
+use crate::commands::answer::CommandError;
+use beanpole_protocol::admin::{ADVICE_KINDS, Request, SetupRequest};
+
+/// Hide a piece of advice in `cluster status` until its cause changes
+#[derive(Debug, Args)]
+pub(crate) struct Arguments {
+    /// Its kind, as `cluster status` shows it
+    #[arg(value_name = "KIND", value_parser = ADVICE_KINDS)]
+    kind: String,
+
+    /// Show it again
+    #[arg(long)]
+    undo: bool,
+}
+
+impl Arguments {
+    pub(super) async fn run(&self, exchange: &mut Exchange<'_>) -> Result<bool, CommandError> {
+        exchange
+            .ask_and_show(Request::Setup(SetupRequest::Dismiss {
+                kind: self.kind.clone(),
+                is_undone: self.undo,
+            }))
+            .await
+    }
+}
