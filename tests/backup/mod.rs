@@ -8,6 +8,7 @@ mod load;
 mod recover_tests;
 mod retention_tests;
 mod salvage_tests;
+mod upload_tests;
 
 use std::path::Path;
 use std::process::Command;

@@ -7,7 +7,7 @@ use std::process::Command;
 
 use super::{run, run_well};
 use crate::import::scene::server;
-use crate::support::{Target, left_out, run_to_end};
+use crate::support::{Machine, Target, left_out, run_to_end};
 
 fn names(dir: &Path) -> Vec<String> {
     let entries = fs::read_dir(dir).expect("it exists");
@@ -22,24 +22,24 @@ fn keep_removes_only_older_backups_of_the_same_cluster() {
     let scratch = tempfile::tempdir().unwrap();
     let [data, other, all] = ["data", "other", "backups"].map(|name| scratch.path().join(name));
     let mut servers = [&data, &other].map(|dir| server(Target::Beanpole, dir, &[]));
-    run_well(&["backup"], &[("-b", &other), ("--to", &all.join("a-other"))]);
-    for name in ["z", "y.tar", "x", "w"] {
+    run_well(&["backup"], &[("-b", &other), ("--to", &all.join("n1"))]);
+    for name in ["n9", "n8.tar", "n7", "n6"] {
         servers[0].connect().put("0 0 60", b"job").unwrap();
         run_well(&["backup"], &[("-b", &data), ("--to", &all.join(name))]);
     }
     fs::write(all.join("notes.tar"), "not a backup").unwrap();
-    fs::write(all.join("x/README"), "an operator's note").unwrap();
-    symlink("z", all.join("first")).unwrap();
+    fs::write(all.join("n7/README"), "an operator's note").unwrap();
+    symlink("n9", all.join("first")).unwrap();
 
-    let said = run_well(&["backup", "--keep", "2"], &[("-b", &data), ("--to", &all.join("v"))]);
-    assert!(said.contains("Jobs: 4,") && said.contains("y.tar"), "{said}");
-    assert_eq!(names(&all), ["a-other", "first", "notes.tar", "v", "w", "x"]);
-    assert_eq!(names(&all.join("x")), ["README"]);
+    let said = run_well(&["backup", "--keep", "2"], &[("-b", &data), ("--to", &all.join("n5"))]);
+    assert!(said.contains("Jobs: 4,") && said.contains("n9"), "{said}");
+    assert_eq!(names(&all), ["first", "n1", "n5", "n6", "n7", "n8.tar", "notes.tar"]);
+    assert_eq!(names(&all.join("n7")), ["README"]);
 
     servers[0].kill();
-    let failed = run(&["backup", "--keep", "1"], &[("-b", &data), ("--to", &all.join("u"))]);
+    let failed = run(&["backup", "--keep", "1"], &[("-b", &data), ("--to", &all.join("n4"))]);
     assert_eq!(failed.code, Some(69));
-    run_well(&["backup"], &[("check", &all.join("w"))]);
+    run_well(&["backup"], &[("check", &all.join("n6"))]);
 }
 
 #[test]
@@ -104,18 +104,18 @@ fn keep_spares_a_later_backup_of_the_same_entry_and_sweeps_old_leftovers() {
     let scratch = tempfile::tempdir().unwrap();
     let [data, all] = ["data", "backups"].map(|name| scratch.path().join(name));
     let _server = server(Target::Beanpole, &data, &[]);
-    for name in ["concurrent", "killed", "running", "beanpole-unpacked-1"] {
+    for name in ["new2", "killed", "running", "beanpole-unpacked-1"] {
         run_well(&["backup"], &[("-b", &data), ("--to", &all.join(name))]);
     }
     let note = |name: &str| all.join(name).join("backup.json");
     let text = fs::read_to_string(note("beanpole-unpacked-1")).unwrap();
-    fs::write(note("concurrent"), text.replace("now_at_ms\": ", "now_at_ms\": 1")).unwrap();
+    fs::write(note("new2"), text.replace("now_at_ms\": ", "now_at_ms\": 1")).unwrap();
     for name in ["killed", "running"] {
         fs::rename(note(name), note(name).with_extension("new")).unwrap();
     }
     fs::File::open(all.join("killed")).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
     run_well(&["backup", "--keep", "1"], &[("-b", &data), ("--to", &all.join("new"))]);
-    assert_eq!(names(&all), ["beanpole-unpacked-1", "concurrent", "new", "running"]);
+    assert_eq!(names(&all), ["beanpole-unpacked-1", "new", "new2", "running"]);
 
     fs::write(all.join("truncated.tar"), "").unwrap();
     let refused = run(&["restore", "--newest"], &[("--from", &all), ("-b", &all.join("data"))]);
@@ -148,4 +148,24 @@ fn a_failed_backup_leaves_no_directory_among_the_others() {
     let [data, all] = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let ended = run(&["backup", "--keep", "1"], &[("-b", data.path()), ("--to", all.path())]);
     assert!(ended.code != Some(0) && names(all.path()).is_empty(), "{ended:?}");
+}
+
+#[test]
+fn the_nightly_backup_spares_one_that_an_operator_has_named() {
+    let (host, _server) = Machine::created("");
+    for to in [
+        "before-upgrade",
+        "2026-01-31",
+        " --keep 1",
+        " --keep 1",
+        "by-hand --keep 1",
+        "1.tar",
+        "2.tar --keep 1",
+    ] {
+        host.output(&format!("backup --to all/{to}"));
+    }
+    let mut left = names(&host.path("all"));
+    assert_eq!(left.len(), 5, "{left:?}");
+    left.retain(|it| it.len() < "2026-01-31-120000".len());
+    assert_eq!(left, ["2.tar", "2026-01-31", "before-upgrade", "by-hand"]);
 }

@@ -3,4 +3,5 @@
 mod client_tests;
 mod disaster_tests;
 mod membership_tests;
+mod mistake_tests;
 mod scene;

@@ -1,5 +1,7 @@
 //! A cluster from `cluster create` is restored or recovered, and its agents and operators follow.
 
+mod advice_tests;
+mod mistake_tests;
 mod profile_tests;
 mod recover_tests;
 mod restore_tests;

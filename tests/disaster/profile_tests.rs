@@ -6,8 +6,7 @@ use std::path::Path;
 use rcgen::{CertificateParams, Issuer, KeyPair, date_time_ymd};
 
 use super::scene::{
-    App, FOUNDED, MEMBER, READY, STARTED, address, back_up, create, join, log_in, remote_status,
-    serve, start,
+    App, FOUNDED, MEMBER, READY, STARTED, address, back_up, log_in, remote_status, start,
 };
 use crate::support::{Machine, PATIENCE, wait_for_log, wait_until};
 
@@ -27,7 +26,7 @@ fn certify(profile: &Path, member: &Machine, name: &str, year: i32) {
 
 #[test]
 fn a_profile_is_renewed_however_the_server_is_named() {
-    let (member, _server) = create();
+    let (member, _server) = Machine::created("");
     let (operator, address) = (log_in(&member), address(&member));
     let expire = || certify(&operator.path("beanpole/profiles/default"), &member, "ops", 2001);
     expire();
@@ -38,7 +37,7 @@ fn a_profile_is_renewed_however_the_server_is_named() {
 
 #[test]
 fn a_certificate_that_is_not_valid_yet_is_renewed() {
-    let (member, _server) = create();
+    let (member, _server) = Machine::created("");
     let (mut app, operator) = (App::join(&member), log_in(&member));
     certify(&operator.path("beanpole/profiles/default"), &member, "ops", 2200);
     assert_eq!(remote_status(&operator)["jobs"], 0);
@@ -50,7 +49,7 @@ fn a_certificate_that_is_not_valid_yet_is_renewed() {
 
 #[test]
 fn a_restored_member_never_reports_an_empty_address() {
-    let (member, mut server) = create();
+    let (member, mut server) = Machine::created("");
     let restore = back_up(&member);
     server.kill();
     fs::rename(member.data(), member.path("old")).unwrap();
@@ -69,7 +68,7 @@ fn a_restored_member_never_reports_an_empty_address() {
 
 #[test]
 fn an_agent_repairs_a_list_of_members_with_an_empty_address() {
-    let (member, _server) = create();
+    let (member, _server) = Machine::created("");
     let mut app = App::join(&member);
     let intact = fs::read_to_string(app.file("members")).unwrap();
     app.agent.kill();
@@ -84,7 +83,7 @@ fn an_agent_repairs_a_list_of_members_with_an_empty_address() {
 fn an_operator_logs_in_although_each_lookup_takes_five_seconds() {
     let (member, mut operator) = (Machine::new(), Machine::new());
     let line = format!("cluster create --address localhost --port {} --foreground", member.port);
-    let _server = serve(&member, &line, FOUNDED);
+    let _server = member.serve(&line, FOUNDED);
     let library = operator.path("slow_lookup.so");
     let mut compiler = operator.program("cc".as_ref());
     compiler.args(["-shared", "-fPIC", "-o"]).arg(&library);
@@ -96,7 +95,7 @@ fn an_operator_logs_in_although_each_lookup_takes_five_seconds() {
 
 #[test]
 fn an_agent_that_cannot_write_its_files_follows_a_rotation() {
-    let (member, _server) = create();
+    let (member, _server) = Machine::created("");
     let app = App::join(&member);
     app.put();
     fs::create_dir(app.file("client.pem.new")).unwrap();
@@ -108,21 +107,21 @@ fn an_agent_that_cannot_write_its_files_follows_a_rotation() {
 /// Moves a job, and then has another operator move it from a copy of the source's directory. Returns the target's jobs.
 /// The copy stands for a move that ended before its delete, which holds only for puts with keys, at a client address.
 fn move_twice(source: &Machine, line: &str, words: &str) -> u64 {
-    let (member, _server) = create();
-    let (operator, mut server) = (log_in(&member), serve(source, line, words));
+    let (member, _server) = Machine::created("");
+    let (operator, mut server) = (log_in(&member), source.serve(line, words));
     source.output(&format!("tube put mail x {MEMBER}"));
     server.end();
     let copied = source.program("cp".as_ref()).args(["-a", "beanpole/member", "copy"]).status();
     assert!(copied.is_ok_and(|it| it.success()));
     let moving = format!("move --from unix:{}", source.data().join("client.sock").display());
-    server = serve(source, line, words);
+    server = source.serve(line, words);
     let socket = member.data().join("client.sock");
     assert_eq!(member.json(&format!("{moving} --to unix:{}", socket.display()))["jobs"], 1);
     server.end();
     fs::remove_dir_all(source.data())
         .and_then(|()| fs::rename(source.path("copy"), source.data()))
         .expect("they are ours");
-    let _server = serve(source, line, words);
+    let _server = source.serve(line, words);
     let to = format!("--to tls:127.0.0.1:{}", member.port + 1);
     assert_eq!(operator.json(&format!("{moving} {to} --profile default"))["jobs"], 1);
     remote_status(&operator)["jobs"].as_u64().expect("a number")
@@ -141,9 +140,9 @@ fn a_repeated_move_recognizes_the_jobs_of_a_cluster_but_not_of_a_copied_server()
 
 #[test]
 fn an_operator_passes_over_a_member_without_a_quorum() {
-    let (first, _server) = create();
+    let (first, _server) = Machine::created("");
     let (operator, second) = (log_in(&first), Machine::new());
-    join(&second, &first, "").kill();
+    second.join(&first, "").kill();
     // With another secret, it is cut off from the first.
     first.output(&format!("cluster remove 2 {MEMBER}"));
     fs::write(second.data().join("credentials/secret"), "x".repeat(64)).unwrap();
@@ -157,8 +156,8 @@ fn an_operator_passes_over_a_member_without_a_quorum() {
 
 #[test]
 fn a_backup_passes_over_a_member_that_cannot_write_a_checkpoint() {
-    let ((first, _server), second) = (create(), Machine::new());
-    let (_other, operator) = (join(&second, &first, ""), log_in(&first));
+    let ((first, _server), second) = (Machine::created(""), Machine::new());
+    let (_other, operator) = (second.join(&first, ""), log_in(&first));
     let checkpoints = first.data().join("checkpoints");
     fs::remove_dir_all(&checkpoints).and_then(|()| fs::write(&checkpoints, "")).unwrap();
     let servers = format!("--server {},{}", address(&first), address(&second));

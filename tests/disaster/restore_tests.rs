@@ -3,14 +3,14 @@
 use std::fs;
 
 use super::scene::{
-    AGENT_INVITATION, App, FOUNDED, MEMBER, READY, address, back_up, create, expect_refusal,
-    heir_of, join, log_in, recovery, recovery_key, remote_status, serve, start, status,
+    AGENT_INVITATION, App, FOUNDED, MEMBER, READY, address, back_up, expect_refusal, heir_of,
+    log_in, recovery_key, remote_status, start, status,
 };
 use crate::support::{Machine, PATIENCE, wait_for_log, wait_until};
 
 #[test]
 fn with_the_key_and_one_old_address_agents_and_operators_continue_untouched() {
-    let (lost, mut server) = create();
+    let (lost, mut server) = Machine::created("");
     let (mut app, operator, key) = (App::join(&lost), log_in(&lost), recovery_key(&lost));
     assert!(lost.log().contains(&key), "`create` prints it");
     app.put();
@@ -22,8 +22,8 @@ fn with_the_key_and_one_old_address_agents_and_operators_continue_untouched() {
     let (first, second) = (Machine::new(), heir_of(&lost));
     fs::write(first.path("key"), format!("{key}\r\n")).unwrap();
     let line = format!("restore --from {} --recovery-key key", operator.path("remote").display());
-    let _first = serve(&first, &first.on_loopback(&line), FOUNDED);
-    let _second = join(&second, &first, "");
+    let _first = first.serve(&first.on_loopback(&line), FOUNDED);
+    let _second = second.join(&first, "");
     let token = |host: &Machine| {
         host.log().split_once(FOUNDED).unwrap().1.split('@').next().unwrap().to_owned()
     };
@@ -41,13 +41,13 @@ fn with_the_key_and_one_old_address_agents_and_operators_continue_untouched() {
 
 #[test]
 fn one_command_points_a_running_agent_and_an_operator_at_a_new_address() {
-    let (lost, mut server) = create();
+    let (lost, mut server) = Machine::created("");
     let (app, operator, key) = (App::join(&lost), log_in(&lost), recovery_key(&lost));
     let restore = back_up(&lost);
     server.kill();
-    let (heir, (stranger, _stranger)) = (Machine::new(), create());
+    let (heir, (stranger, _stranger)) = (Machine::new(), Machine::created(""));
     let _server =
-        serve(&heir, &heir.on_loopback(&format!("{restore} --recovery-key {key}")), FOUNDED);
+        heir.serve(&heir.on_loopback(&format!("{restore} --recovery-key {key}")), FOUNDED);
 
     let members = fs::read(app.file("members")).unwrap();
     assert_eq!(app.machine.run(&format!("point {}", address(&stranger))).code, Some(69));
@@ -64,7 +64,7 @@ fn one_command_points_a_running_agent_and_an_operator_at_a_new_address() {
 
 #[test]
 fn a_large_tokens_file_does_not_cost_a_backup_its_keys() {
-    let (lost, mut server) = create();
+    let (lost, mut server) = Machine::created("");
     let (operator, key) = (log_in(&lost), recovery_key(&lost));
     let tokens = lost.data().join("credentials/tokens");
     fs::write(&tokens, fs::read_to_string(&tokens).unwrap() + &"#\n".repeat(32 << 10)).unwrap();
@@ -73,14 +73,14 @@ fn a_large_tokens_file_does_not_cost_a_backup_its_keys() {
 
     let heir = heir_of(&lost);
     let _server =
-        serve(&heir, &heir.on_loopback(&format!("{restore} --recovery-key {key}")), FOUNDED);
+        heir.serve(&heir.on_loopback(&format!("{restore} --recovery-key {key}")), FOUNDED);
     assert!(heir.log().contains("lacks the tokens file"), "{}", heir.log());
     assert_eq!(remote_status(&operator)["cluster"], status(&heir)["cluster"]);
 }
 
 #[test]
 fn a_backup_without_keys_does_not_displace_one_with_them() {
-    let (member, _server) = create();
+    let (member, _server) = Machine::created("");
     member.output(&format!("backup --to backups/1 {MEMBER}"));
     // The running server does not read this file again, except for a backup.
     fs::remove_file(member.data().join("credentials/ca.key")).unwrap();
@@ -97,12 +97,12 @@ fn a_backup_without_keys_does_not_displace_one_with_them() {
 fn a_new_host_gets_the_settings_of_the_lost_cluster() {
     let lost = Machine::new();
     let create = lost.on_loopback("cluster create -z 256K --certificate-life 2d");
-    let mut server = serve(&lost, &create, FOUNDED);
+    let mut server = lost.serve(&create, FOUNDED);
     let (restore, key) =
         (back_up(&lost) + " --address 127.0.0.1 --foreground", recovery_key(&lost));
     server.kill();
     let heir = Machine::new();
-    drop(serve(&heir, &restore, FOUNDED));
+    drop(heir.serve(&restore, FOUNDED));
     for change in [format!("--recovery-key \"{key}\""), format!("--port {}", lost.port + 2)] {
         expect_refusal(&heir, &format!("{restore} {change}"), "pass --again");
     }
@@ -114,7 +114,7 @@ fn a_new_host_gets_the_settings_of_the_lost_cluster() {
 
 #[test]
 fn a_backup_reveals_no_key_and_a_wrong_key_changes_nothing() {
-    let ((member, mut server), (other, _other)) = (create(), create());
+    let ((member, mut server), (other, _other)) = (Machine::created(""), Machine::created(""));
     let (restore, key) = (back_up(&member), recovery_key(&member));
     let note = fs::read_to_string(member.path("backup/backup.json")).unwrap();
     for name in ["ca.key", "secret"] {
@@ -147,14 +147,14 @@ fn a_backup_reveals_no_key_and_a_wrong_key_changes_nothing() {
 
 #[test]
 fn without_the_key_each_host_is_invited_again_under_its_old_name() {
-    let (lost, mut server) = create();
+    let (lost, mut server) = Machine::created("");
     let (mut app, operator) = (App::join(&lost), log_in(&lost));
     app.put();
     let restore = back_up(&lost);
     server.kill();
     let heir = heir_of(&lost);
     heir.output(&format!("{restore} {MEMBER}"));
-    let _server = serve(&heir, &heir.on_loopback("cluster create"), FOUNDED);
+    let _server = heir.serve(&heir.on_loopback("cluster create"), FOUNDED);
     assert_eq!(operator.run("cluster status --profile default").code, Some(69));
 
     let token = heir.invite(AGENT_INVITATION);
@@ -168,7 +168,7 @@ fn without_the_key_each_host_is_invited_again_under_its_old_name() {
 
 #[test]
 fn a_restore_lists_the_credentials_that_it_brings_back() {
-    let (member, _server) = create();
+    let (member, _server) = Machine::created("");
     member.output(&format!("token new shop --allow put=mail {MEMBER}"));
     member.invite(MEMBER);
     member.invite(&format!("--admin late --expires 1s {MEMBER}"));
@@ -185,7 +185,7 @@ fn a_restore_lists_the_credentials_that_it_brings_back() {
 
 #[test]
 fn a_restore_in_place_keeps_the_old_data_and_repeating_it_loses_nothing() {
-    let (member, mut server) = create();
+    let (member, mut server) = Machine::created("");
     let app = App::join(&member);
     let restore = member.on_loopback(&back_up(&member));
     app.put();
@@ -194,7 +194,7 @@ fn a_restore_in_place_keeps_the_old_data_and_repeating_it_loses_nothing() {
 
     // The keys are on this host.
     for (options, jobs) in [("", 0), ("", 1), (" --again", 0)] {
-        let _server = serve(&member, &format!("{restore}{options}"), FOUNDED);
+        let _server = member.serve(&format!("{restore}{options}"), FOUNDED);
         assert_eq!(status(&member)["jobs"], jobs);
         app.put();
     }
@@ -202,8 +202,8 @@ fn a_restore_in_place_keeps_the_old_data_and_repeating_it_loses_nothing() {
     assert!(member.data().join("previous-2/wal").exists());
     assert!(!member.data().join("previous-3").exists());
 
-    drop(serve(&member, &recovery(&member), FOUNDED));
-    let mut server = serve(&member, &restore, FOUNDED);
+    drop(member.serve(&member.recovery(), FOUNDED));
+    let mut server = member.serve(&restore, FOUNDED);
     assert_eq!(status(&member)["jobs"], 1);
     fs::remove_dir_all(member.path("backup")).unwrap();
     back_up(&member);
@@ -213,7 +213,7 @@ fn a_restore_in_place_keeps_the_old_data_and_repeating_it_loses_nothing() {
 
 #[test]
 fn a_trial_attracts_no_agent_even_at_the_address_of_a_member() {
-    let (member, mut server) = create();
+    let (member, mut server) = Machine::created("");
     let (app, key) = (App::join(&member), recovery_key(&member));
     app.put();
     let trial = member.on_loopback(&format!("{} --recovery-key {key} --trial", back_up(&member)));
@@ -222,7 +222,7 @@ fn a_trial_attracts_no_agent_even_at_the_address_of_a_member() {
 
     let bench = heir_of(&member);
     expect_refusal(&bench, &format!("{trial} --config production.toml"), "--config");
-    let mut tried = serve(&bench, &trial, "The trial is running");
+    let mut tried = bench.serve(&trial, "The trial is running");
     assert!(!["beanpole-recovery-", FOUNDED, "old CA"].iter().any(|it| bench.log().contains(it)));
     assert_eq!(status(&bench)["jobs"], 1);
     assert_ne!(recovery_key(&bench), key);
@@ -239,7 +239,7 @@ fn a_single_server_is_restored_in_place() {
     let host = Machine::new();
     let config = format!("data_dir = \"data\"\nlisten = \"127.0.0.1\"\nport = {}\n", host.port);
     fs::write(host.path("config.toml"), config).unwrap();
-    let mut server = serve(&host, "--config config.toml", READY);
+    let mut server = host.serve("--config config.toml", READY);
     host.output("tube put mail kept -b data");
     host.output("backup --to backup -b data");
     host.output("tube put mail later -b data");
@@ -247,14 +247,14 @@ fn a_single_server_is_restored_in_place() {
     fs::write(host.path("empty.toml"), "").unwrap();
     expect_refusal(&host, "restore --from backup --config empty.toml", "has no `data_dir`");
     let line = "restore --from backup --config config.toml --foreground";
-    let _server = serve(&host, line, "The server is running");
+    let _server = host.serve(line, "The server is running");
     assert_eq!(host.json("cluster status -b data")["jobs"], 1);
     assert!(host.path("data/previous-1/identity").exists());
 }
 
 #[test]
 fn a_backup_has_the_secret_and_the_tokens_that_the_settings_name() {
-    let (lost, mut server) = create();
+    let (lost, mut server) = Machine::created("");
     server.kill();
     let config = lost.data().join("config.toml");
     let files = [("secret", "a secret that was changed by hand"), ("tokens", "# moved\n")];
@@ -265,8 +265,8 @@ fn a_backup_has_the_secret_and_the_tokens_that_the_settings_name() {
         fs::write(&config, fs::read_to_string(&config).unwrap().replace(&old, name)).unwrap();
     }
     let (_lost, heir) = (start(&lost, READY), Machine::new());
-    let restore = format!("{} --recovery-key {}", back_up(&lost), recovery_key(&lost));
-    let _heir = serve(&heir, &heir.on_loopback(&restore), FOUNDED);
+    let restore = format!("{} --force --recovery-key {}", back_up(&lost), recovery_key(&lost));
+    let _heir = heir.serve(&heir.on_loopback(&restore), FOUNDED);
     for (name, text) in files {
         assert_eq!(fs::read_to_string(heir.data().join("credentials").join(name)).unwrap(), text);
     }
@@ -274,7 +274,7 @@ fn a_backup_has_the_secret_and_the_tokens_that_the_settings_name() {
 
 #[test]
 fn the_hosts_of_the_old_ca_end_however_the_member_is_started() {
-    let (lost, _server) = create();
+    let (lost, _server) = Machine::created("");
     let (_operator, heir) = (log_in(&lost), Machine::new());
     let place = format!("--address 127.0.0.1 --port {} {MEMBER}", heir.port);
     heir.output(&format!("{} --no-start {place}", back_up(&lost)));

@@ -1,8 +1,8 @@
 //! Disasters before and after a key rotation.
 
 use super::scene::{
-    App, FOUNDED, JOINED, MEMBER, READY, back_up, create, heir_of, join, joining, log_in, recovery,
-    recovery_key, remote_status, serve, status,
+    App, FOUNDED, JOINED, MEMBER, READY, back_up, heir_of, log_in, recovery_key, remote_status,
+    status,
 };
 use crate::support::Machine;
 use beanpole_admin::ask_to_the_end;
@@ -10,7 +10,7 @@ use beanpole_protocol::admin::{Request, RotationRequest};
 
 #[test]
 fn a_backup_after_a_rotation_needs_the_new_key_and_serves_hosts_of_both_cas() {
-    let (lost, mut server) = create();
+    let (lost, mut server) = Machine::created("");
     let (mut app, operator, old_key) = (App::join(&lost), log_in(&lost), recovery_key(&lost));
     app.put();
     app.agent.kill();
@@ -25,7 +25,7 @@ fn a_backup_after_a_rotation_needs_the_new_key_and_serves_hosts_of_both_cas() {
     let with = |key: &str| heir.on_loopback(&format!("{restore} --recovery-key {key}"));
     let refused = heir.run(&with(&old_key));
     assert!(refused.code != Some(0) && refused.stderr.contains("recovery key"), "{refused:?}");
-    let _server = serve(&heir, &with(key), FOUNDED);
+    let _server = heir.serve(&with(key), FOUNDED);
     app.restart();
     app.put();
     assert_eq!(remote_status(&operator)["jobs"], 2);
@@ -33,7 +33,7 @@ fn a_backup_after_a_rotation_needs_the_new_key_and_serves_hosts_of_both_cas() {
 
 #[test]
 fn restoring_an_earlier_backup_on_a_member_does_not_undo_the_rotation() {
-    let (member, mut server) = create();
+    let (member, mut server) = Machine::created("");
     let (operator, old_key) = (log_in(&member), recovery_key(&member));
     let cancelled = member.invite(MEMBER);
     let id = cancelled.split('-').nth(3).unwrap();
@@ -44,42 +44,42 @@ fn restoring_an_earlier_backup_on_a_member_does_not_undo_the_rotation() {
     server.kill();
 
     let line = member.on_loopback(&format!("{restore} --recovery-key {old_key}"));
-    let mut server = serve(&member, &line, FOUNDED);
+    let mut server = member.serve(&line, FOUNDED);
     assert_eq!(recovery_key(&member), key);
     assert!(!operator.output("token list --profile default").contains(id));
     server.kill();
 
     // Only the CA's predecessors still connect this host with the backup.
     std::fs::remove_dir_all(member.data().join("previous-1")).unwrap();
-    let _server = serve(&member, &member.on_loopback(&format!("{restore} --again")), FOUNDED);
+    let _server = member.serve(&member.on_loopback(&format!("{restore} --again")), FOUNDED);
     assert_eq!(recovery_key(&member), key);
     assert_eq!(remote_status(&operator)["cluster"], status(&member)["cluster"]);
 }
 
 #[test]
 fn a_recovered_cluster_keeps_its_generation_in_a_rotation_and_takes_back_a_lost_member() {
-    let ((lost, server), survivor) = (create(), Machine::new());
-    let line = joining(&survivor, &lost);
-    let servers = [server, serve(&survivor, &line, JOINED)];
+    let ((lost, server), survivor) = (Machine::created(""), Machine::new());
+    let line = survivor.joining(&lost);
+    let servers = [server, survivor.serve(&line, JOINED)];
     let operator = log_in(&survivor);
     drop(servers);
-    let recover = recovery(&survivor);
-    let mut recovered = serve(&survivor, &recover, FOUNDED);
+    let recover = survivor.recovery();
+    let mut recovered = survivor.serve(&recover, FOUNDED);
     operator.output("cluster rotate --profile default");
     assert_eq!(remote_status(&operator)["cluster"], status(&survivor)["cluster"]);
     recovered.kill();
-    let _recovered = serve(&survivor, &line, READY);
-    let mut rejoined = join(&lost, &survivor, "");
+    let _recovered = survivor.serve(&line, READY);
+    let mut rejoined = lost.join(&survivor, "");
     survivor.output(&format!("cluster remove {} {MEMBER}", status(&lost)["this_member"]));
     rejoined.kill();
     operator.output("cluster rotate --profile default");
-    let _rotated_out = join(&lost, &survivor, "");
+    let _rotated_out = lost.join(&survivor, "");
     assert_eq!(status(&lost)["cluster"], status(&survivor)["cluster"]);
 }
 
 #[tokio::test]
 async fn a_restore_keeps_an_unfinished_rotation_and_invites_nobody() {
-    let (member, mut server) = create();
+    let (member, mut server) = Machine::created("");
     let (operator, key) = (log_in(&member), recovery_key(&member));
     let restore = member.on_loopback(&format!("{} --recovery-key {key}", back_up(&member)));
     let ca = member.json(&format!("cluster rotate --status {MEMBER}"))["ca"]
@@ -94,7 +94,7 @@ async fn a_restore_keeps_an_unfinished_rotation_and_invites_nobody() {
     remote_status(&operator);
     server.kill();
 
-    let _server = serve(&member, &restore, "a key rotation is unfinished");
+    let _server = member.serve(&restore, "a key rotation is unfinished");
     assert!(!member.log().contains(FOUNDED) && !member.log().contains(&key));
     operator.output("cluster rotate --profile default");
 }

@@ -30,7 +30,7 @@ pub(super) struct Agent {
 }
 
 impl Members {
-    /// Starts each member with its own configuration file, and waits until the level has risen.
+    /// Starts each member with its own configuration file, and finishes the upgrade.
     pub(super) fn start(left: &Left) -> Self {
         Self::start_with(left, |_| "--config beanpole/member/config.toml".to_owned())
     }
@@ -40,8 +40,9 @@ impl Members {
         let machines = ["1", "2", "3"].map(|host| machine(left, host));
         let servers = [0, 1, 2].map(|at| machines[at].spawn(&mut server(&machines[at], &line(at))));
         let members = Self { servers, machines };
+        members.machines.iter().for_each(|it| drop(wait_for_log(|| it.log(), "ready, listening")));
+        members.machines[0].output("cluster finish-upgrade -b beanpole/member");
         for machine in &members.machines {
-            wait_for_log(|| machine.log(), "ready, listening");
             let status = || machine.json("cluster status -b beanpole/member");
             wait_until("the level has risen", PATIENCE, || status()["level"] == NEWEST);
             assert_eq!(format_of(&machine.data()), NEWEST, "{}", left.name);

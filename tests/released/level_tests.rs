@@ -9,8 +9,8 @@ use serde_json::{Value, json};
 
 use super::{Left, NEWEST, format_of};
 use crate::support::{
-    Client, Cluster, ClusterOptions, PATIENCE, Server, ServerOptions, Target, cluster_command,
-    cluster_options, run_to_end, tube_command, wait_for_log, wait_until,
+    Client, Cluster, ClusterOptions, Machine, PATIENCE, Server, ServerOptions, Target,
+    cluster_command, cluster_options, run_to_end, tube_command, wait_for_log, wait_until,
 };
 
 fn status(directory: &Path) -> Value {
@@ -81,7 +81,7 @@ fn dead_letters_of_format_2_have_an_unknown_origin_and_can_be_retried_after_the_
     assert_eq!(format_of(&data), 2);
     drop(server);
 
-    // With a second member, the level rises at once.
+    // With a second member, level 4 comes at once.
     let mut cluster =
         Cluster::waiting(ClusterOptions { members: 2, ..cluster_options() }).expect("it starts");
     cluster.kill(0);
@@ -89,7 +89,7 @@ fn dead_letters_of_format_2_have_an_unknown_origin_and_can_be_retried_after_the_
     fs::rename(Left::of_format(2, "rules").data(1), cluster.data(0)).expect("both are temporary");
     cluster.restart(0);
     cluster.add(0, 1).unwrap_or_else(|why| panic!("{why}\n{}", cluster.logs()));
-    cluster.wait_for("the level to rise", PATIENCE, |it| status(&it.data(0))["level"] == NEWEST);
+    cluster.wait_for("the level to rise", PATIENCE, |it| status(&it.data(0))["level"] == 4);
     let buried = tube(&cluster.data(0), "retry * --yes");
     assert_eq!(buried.stdout, "jobs retried: 4\n");
     assert!(buried.stderr.contains("unknown origin are skipped"), "{buried:?}");
@@ -191,6 +191,9 @@ fn level_rises_when_all_members_know_it_and_no_older_version_can_start_then() {
     cluster.restart(0);
     assert_eq!(format_of(&cluster.data(0)), 1);
     cluster.add(0, 1).unwrap_or_else(|why| panic!("{why}\n{}", cluster.logs()));
+    let finished =
+        run_to_end(&mut cluster_command(&cluster.data(1), &["finish-upgrade"])).expect("it ends");
+    assert_eq!(finished.code, Some(0), "{finished:?}");
     for member in [0, 1] {
         cluster.wait_for("the level to rise", PATIENCE, |it| {
             status(&it.data(member))["level"] == NEWEST
@@ -200,4 +203,63 @@ fn level_rises_when_all_members_know_it_and_no_older_version_can_start_then() {
     wait_for_log(|| cluster.log(0), "can no longer use this data directory");
     let tubes = cluster.client(1).ask("list-tubes").expect("the member serves");
     assert!(tubes.contains("tube-1"), "{tubes}");
+}
+
+/// Moves the start of a stopped member's day. With `was_downgraded`, another release has run there since.
+fn rewrite_day(host: &Machine, seconds_earlier: u64, was_downgraded: bool) {
+    let path = host.data().join("upgrade");
+    let line = fs::read_to_string(&path).expect("the day has begun");
+    let words: Vec<u64> = line.split_whitespace().flat_map(str::parse).collect();
+    let line = format!(
+        "{} {} {}\n",
+        words[0],
+        words[1] - u64::from(was_downgraded),
+        words[2] - seconds_earlier
+    );
+    fs::write(path, line).expect("it is ours");
+}
+
+#[test]
+fn the_level_rises_a_day_after_the_last_member_supports_it() {
+    const DAY: u64 = 86_400;
+    let (left, hosts) = (Left::of_format(4, "pools"), [Machine::new(), Machine::new()]);
+    fs::create_dir_all(hosts[0].data())
+        .and_then(|()| fs::rename(left.data(1), hosts[0].data()))
+        .unwrap();
+    let mut servers = [hosts[0].create(""), hosts[1].join(&hosts[0], "")];
+    let refused = hosts[1].run("cluster invite --backup nightly");
+    assert!(refused.stderr.contains("cluster finish-upgrade"), "{refused:?}");
+    assert!(hosts[1].output("cluster status").contains("ADVICE (upgrade)"));
+    for (member, earlier, was_downgraded, hours) in [
+        (1, 0, false, 24),
+        (0, DAY, false, 24),
+        (1, DAY / 2, false, 12),
+        (1, DAY, true, 24),
+        (1, DAY, false, 0),
+    ] {
+        assert_eq!(hosts.each_ref().map(|it| format_of(&it.data())), [4, 4]);
+        servers[member].kill();
+        if earlier > 0 {
+            rewrite_day(&hosts[member], earlier, was_downgraded);
+        }
+        servers[member] =
+            hosts[member].serve("--config beanpole/member/config.toml", "ready, listening");
+        wait_until(&format!("{hours} hours are left"), PATIENCE, || {
+            let status = status(&hosts[0].data());
+            let left = status["level_rises_in_seconds"].as_u64().map(|it| it.div_ceil(3600));
+            if hours == 0 { status["level"] == NEWEST } else { left == Some(hours) }
+        });
+    }
+    assert!(!hosts[1].output("cluster status").contains("ADVICE (upgrade)"));
+}
+
+#[test]
+fn a_single_server_waits_for_a_day_or_for_the_command() {
+    let left = Left::of_format(4, "pools");
+    let (_server, data) = (left.single(), left.data(1));
+    assert!(status(&data)["level_rises_in_seconds"].as_u64().unwrap() > 86_000);
+    for _ in 0..2 {
+        assert_eq!(run_to_end(&mut left.command("cluster finish-upgrade")).unwrap().code, Some(0));
+        assert_eq!((status(&data)["level"].clone(), format_of(&data)), (NEWEST.into(), NEWEST));
+    }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use beanpole_chaos::testbed::slow_fsync;
 use serde_json::{Value, json};
 
-use super::scene::{Scene, start, text};
+use super::scene::{Scene, text};
 use crate::import::scene::server;
 use crate::support::{Machine, Server, ServerOptions, Target};
 
@@ -20,11 +20,9 @@ fn problems(status: &Value, kind: &str) -> Vec<String> {
 
 #[test]
 fn other_settings_a_full_disk_and_an_unreachable_member_are_reported() {
-    let (scene, second) = (Scene::start(), Machine::new());
-    let token = scene.operator.json("cluster invite")["token"].clone();
     let variables = [("BEANPOLE_JOB_SIZE_MAX", "1000"), ("BEANPOLE_DISK_FREE_MIN", "1000T")];
-    let join = format!("join {} --address 127.0.0.1", token.as_str().expect("a token"));
-    let (mut server, port) = start(&second, &join, &variables, "This host is member 2");
+    let (scene, second) = (Scene::start(), Machine::with_variables(&variables));
+    let (mut server, port) = (second.join(&scene.member, ""), second.port);
     let status = scene.operator.json("cluster status");
     let expected = "the setting job_size_max differs: 1000 on member 2; 65535 on member 1";
     assert_eq!(problems(&status, "settings"), [expected]);
@@ -71,7 +69,10 @@ fn a_name_that_no_longer_resolves_is_reported_although_its_link_works() {
     let scene = Scene::with(&variables);
     let token = scene.member.json("cluster invite")["token"].clone();
     let join = format!("join {} --address second.test", token.as_str().expect("a token"));
-    let (_server, port) = start(&second, &join, &variables, "This host is member 2");
+    let host = Machine::with_variables(&variables);
+    let port = host.port;
+    let _server =
+        host.serve(&format!("{join} --port {port} --foreground"), "This host is member 2");
     assert_eq!(json!(problems(&scene.member.json("cluster status"), "dns")), json!([]));
 
     fs::remove_file(record).expect("it was written");

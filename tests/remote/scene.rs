@@ -3,20 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use crate::support::{Machine, PORT_OFFSETS, Process, wait_for_log};
-
-/// Runs `cluster create` or `join` until it has printed `words`. Returns the server and its base port.
-pub(super) fn start(
-    machine: &Machine,
-    line: &str,
-    variables: &[(&str, &str)],
-    words: &str,
-) -> (Process, u16) {
-    let mut command = machine.command(&format!("{line} --port {} --foreground", machine.port));
-    let process = machine.spawn(command.envs(variables.iter().copied()));
-    wait_for_log(|| machine.log(), words);
-    (process, machine.port)
-}
+use crate::support::{Machine, PORT_OFFSETS, Process};
 
 pub(super) struct Scene {
     _server: Process,
@@ -33,13 +20,8 @@ impl Scene {
 
     /// The member gets these environment variables.
     pub(super) fn with(variables: &[(&str, &str)]) -> Self {
-        let (member, operator) = (Machine::new(), Machine::new());
-        let (server, port) = start(
-            &member,
-            "cluster create --address 127.0.0.1 --certificate-life 1h",
-            variables,
-            "beanpole join ",
-        );
+        let (member, operator) = (Machine::with_variables(variables), Machine::new());
+        let (server, port) = (member.create("--certificate-life 1h"), member.port);
         assert_eq!(
             operator.json(&format!("login {}", member.invite("--admin ops")))["name"],
             "ops"

@@ -5,7 +5,7 @@ use std::time::Duration;
 use beanpole_setup::{JoinToken, Profile, Role};
 use serde_json::json;
 
-use super::scene::{AGENT_READY, CREATED, first_member, printed_token};
+use super::scene::{AGENT_READY, CREATED, printed_token};
 use crate::support::{Client, Machine, PATIENCE, Process, wait_for_log, wait_until};
 
 const FLEET: &str = "--agent web --allow put=* --fleet";
@@ -41,7 +41,7 @@ fn put(host: &Machine) {
 
 #[test]
 fn a_fleet_is_renewed_and_one_host_or_all_are_revoked() {
-    let ((member, _server), machines) = (first_member(""), [(); 3].map(|()| Machine::new()));
+    let ((member, _server), machines) = (Machine::created(""), [(); 3].map(|()| Machine::new()));
     let token = member.invite(FLEET);
     let mut agents = machines.each_ref().map(|host| agent(host, &token));
     assert_eq!(member.invite(FLEET), token, "a launch template keeps working");
@@ -63,7 +63,7 @@ fn a_fleet_is_renewed_and_one_host_or_all_are_revoked() {
 
 #[test]
 fn the_token_of_a_stopped_host_expires_and_the_host_joins_again() {
-    let ((member, _server), machines) = (first_member(""), [(); 2].map(|()| Machine::new()));
+    let ((member, _server), machines) = (Machine::created(""), [(); 2].map(|()| Machine::new()));
     let token = member.invite(&format!("{FLEET} --idle 2s"));
     let mut agents = machines.each_ref().map(|host| agent(host, &token));
     agents[1].kill();
@@ -81,7 +81,8 @@ fn the_token_of_a_stopped_host_expires_and_the_host_joins_again() {
 
 #[test]
 fn hosts_join_the_restored_cluster_although_its_backup_lacks_them() {
-    let ((old, server), [new, early, late]) = (first_member(""), [(); 3].map(|()| Machine::new()));
+    let ((old, server), [new, early, late]) =
+        (Machine::created(""), [(); 3].map(|()| Machine::new()));
     let token = old.invite(FLEET);
     old.output("backup --to copy");
     let _early = agent(&early, &token);
@@ -102,7 +103,7 @@ fn hosts_join_the_restored_cluster_although_its_backup_lacks_them() {
 
 #[test]
 fn a_host_that_has_lost_its_cluster_takes_the_renewed_join_token() {
-    let ((member, _server), host) = (first_member(""), Machine::new());
+    let ((member, _server), host) = (Machine::created(""), Machine::new());
     drop(agent(&host, &member.invite(FLEET)));
     (0..5).for_each(|_| drop(member.output("cluster rotate --wait 0")));
     let _agent = agent(&host, &member.invite(FLEET));
@@ -112,7 +113,7 @@ fn a_host_that_has_lost_its_cluster_takes_the_renewed_join_token() {
 
 #[test]
 fn more_hosts_can_be_invited_under_a_name_and_spent_invitations_are_not_listed() {
-    let (member, _server) = first_member("");
+    let (member, _server) = Machine::created("");
     let before = names(&member);
     for _ in 0..2 {
         let token = member.invite("--admin web --uses 2");
@@ -124,7 +125,7 @@ fn more_hosts_can_be_invited_under_a_name_and_spent_invitations_are_not_listed()
 
 #[test]
 fn a_repeated_create_adds_no_invitation() {
-    let (member, _server) = first_member("");
+    let (member, _server) = Machine::created("");
     let before = names(&member);
     let printed = member.output(&member.on_loopback("cluster create"));
     assert_eq!(names(&member), before);
@@ -133,7 +134,7 @@ fn a_repeated_create_adds_no_invitation() {
 
 #[tokio::test]
 async fn more_agents_join_at_once_than_a_member_serves_at_a_time() {
-    let ((member, _server), home) = (first_member(""), Machine::new());
+    let ((member, _server), home) = (Machine::created(""), Machine::new());
     let token = member.invite("--agent web --allow put=* --uses 48");
     let token = JoinToken::read(&token, Role::Agent).unwrap();
     let mut joins = tokio::task::JoinSet::new();
@@ -148,7 +149,7 @@ async fn more_agents_join_at_once_than_a_member_serves_at_a_time() {
 
 #[test]
 fn an_agent_keeps_trying_to_join_while_the_cluster_is_down() {
-    let ((member, mut server), host) = (first_member(""), Machine::new());
+    let ((member, mut server), host) = (Machine::created(""), Machine::new());
     let token = member.invite("--agent web --allow put=*");
     server.kill();
     let mut agent = host.spawn(&mut host.command(&agent_line(&host, &token)));
@@ -160,7 +161,7 @@ fn an_agent_keeps_trying_to_join_while_the_cluster_is_down() {
 
 #[test]
 fn an_older_join_token_does_not_take_a_host_back_to_the_old_ca() {
-    let ((member, server), mut old, host) = (first_member(""), Machine::new(), Machine::new());
+    let ((member, server), mut old, host) = (Machine::created(""), Machine::new(), Machine::new());
     let (token, key) = (member.invite(FLEET), member.output("cluster recovery-key"));
     member.output("backup --to copy");
     member.output("cluster rotate");
@@ -176,7 +177,7 @@ fn an_older_join_token_does_not_take_a_host_back_to_the_old_ca() {
 
 #[test]
 fn another_invitation_does_not_take_a_host_back_to_a_disk_from_before_a_rotation() {
-    let ((member, mut server), host) = (first_member(""), Machine::new());
+    let ((member, mut server), host) = (Machine::created(""), Machine::new());
     let token = member.invite(FLEET);
     let start = || member.start("--config beanpole/member/config.toml", "ready, listening");
     server.end();
@@ -194,7 +195,7 @@ fn another_invitation_does_not_take_a_host_back_to_a_disk_from_before_a_rotation
 
 #[test]
 fn an_invitation_from_before_a_rotation_works_on_a_host_that_has_the_new_ca() {
-    let ((member, _server), host) = (first_member(""), Machine::new());
+    let ((member, _server), host) = (Machine::created(""), Machine::new());
     let token = member.invite("--agent web --allow put=*");
     member.output("cluster rotate");
     drop(agent(&host, &member.invite(&FLEET.replace("web", "other"))));

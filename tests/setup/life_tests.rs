@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use beanpole_chaos::testbed::Hosts;
 
-use super::scene::{AGENT, AGENT_READY, CREATED, JOINED, PhpLoad, first_member, printed_token};
+use super::scene::{AGENT, AGENT_READY, CREATED, JOINED, PhpLoad, printed_token};
 use crate::support::{Machine, Process, free_port, left_out, now};
 
 const NAMES: [&str; 8] =
@@ -87,7 +87,7 @@ fn certificates_of_one_minute_renew_under_load_and_across_failovers() {
     if !PhpLoad::is_installed() {
         return left_out("a secure cluster with PHP clients: pheanstalk is not installed");
     }
-    let (first, server) = first_member("--certificate-life 1m");
+    let (first, server) = Machine::created("--certificate-life 1m");
     let token = printed_token(&first);
     let (members, app, ops) =
         ([first, Machine::new(), Machine::new()], Machine::new(), Machine::new());

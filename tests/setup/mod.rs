@@ -11,3 +11,4 @@ mod scene;
 mod settings_tests;
 mod start_tests;
 mod token_tests;
+mod walk_tests;

@@ -12,7 +12,7 @@ use beanpole_tls::{Stream, Tls};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::scene::{AGENT, first_member};
+use super::scene::AGENT;
 use crate::support::{Client, Machine, PATIENCE, free_port, now, wait_for_log};
 
 /// It has a line for each variant of `Request`, or its own test does not compile.
@@ -78,7 +78,7 @@ fn without_certificate(member: &Machine) -> Arc<Tls> {
 
 #[tokio::test]
 async fn each_remote_request_needs_its_permission() {
-    let (member, _server) = first_member("");
+    let (member, _server) = Machine::created("");
     let profile = |options: &str| {
         let (machine, token) = (Machine::new(), member.invite(options));
         machine.output(&format!("login {}", token.replacen("-agent-", "-admin-", 1)));
@@ -141,7 +141,7 @@ async fn each_remote_request_needs_its_permission() {
 
 #[tokio::test]
 async fn connections_are_bounded_in_size_time_and_number_before_authentication() {
-    let (member, server) = first_member("");
+    let (member, server) = Machine::created("");
     let (port, operator) = (member.port + 90, Machine::new());
     operator.output(&format!("login {}", member.invite("--admin ops")));
     let (tls, address) = (without_certificate(&member), format!("127.0.0.1:{port}"));

@@ -3,13 +3,13 @@
 use tokio::io::AsyncWriteExt;
 
 use super::revocation_tests::{http_status, profile, received, send};
-use super::scene::{AGENT, AGENT_READY, first_member, logged_in};
+use super::scene::{AGENT, AGENT_READY};
 use crate::support::{Client, Machine, free_port};
 
 #[tokio::test]
 async fn a_read_only_operator_sees_only_their_tubes_and_changes_nothing() {
-    let (member, _server) = first_member("");
-    let viewer = logged_in(&member, "--admin viewer --allow look=mail*");
+    let (member, _server) = Machine::created("");
+    let viewer = member.log_in("--admin viewer --allow look=mail*");
     let mut workers = Vec::new();
     // Each tube gets a buried, a reserved and a ready job: 1 to 3, and 4 to 6.
     for tube in ["mail", "hidden"] {
@@ -55,14 +55,14 @@ async fn a_read_only_operator_sees_only_their_tubes_and_changes_nothing() {
         shown.contains("mail-pool") && !shown.contains("hidden") && !shown.contains("pool_tubes"),
         "{shown}"
     );
-    let all = logged_in(&member, "--admin auditor --read-only");
+    let all = member.log_in("--admin auditor --read-only");
     assert!(all.output("tube job 6").contains("body-of-hidden"));
 }
 
 #[tokio::test]
 async fn read_only_operators_cannot_use_up_the_connections_of_agents() {
-    let ((member, _server), host) = (first_member(""), Machine::new());
-    let viewer = profile(&logged_in(&member, "--admin viewer --read-only"));
+    let ((member, _server), host) = (Machine::created(""), Machine::new());
+    let viewer = profile(&member.log_in("--admin viewer --read-only"));
     let line = format!("auth viewer {}\r\n", viewer.credentials.token());
     let mut open = Vec::new();
     for _ in 0..16 {
@@ -80,7 +80,7 @@ async fn read_only_operators_cannot_use_up_the_connections_of_agents() {
 
 #[test]
 fn an_option_without_effect_is_refused_or_reported() {
-    let ((member, _server), host) = (first_member(""), Machine::new());
+    let ((member, _server), host) = (Machine::created(""), Machine::new());
     for (line, cause) in [
         ("cluster invite --admin a --allow put=*", "only look"),
         ("cluster invite --allow look=*", "--allow needs"),

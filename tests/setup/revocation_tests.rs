@@ -12,7 +12,7 @@ use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 
-use super::scene::{JOINED, first_member, logged_in, printed_token};
+use super::scene::{JOINED, printed_token};
 use crate::support::{Machine, PATIENCE, wait_until};
 
 pub(super) fn profile(machine: &Machine) -> Profile {
@@ -44,15 +44,15 @@ pub(super) async fn http_status(profile: &Profile, member: &Machine, path: &str)
 
 #[tokio::test]
 async fn a_member_that_restarts_alone_enforces_the_revocations_in_its_log() {
-    let ((first, mut server), second) = (first_member(""), Machine::new());
+    let ((first, mut server), second) = (Machine::created(""), Machine::new());
     let mut other =
         second.start(&second.on_loopback(&format!("join {}", printed_token(&first))), JOINED);
-    let bob = logged_in(&first, "--admin bob");
+    let bob = first.log_in("--admin bob");
     first.output("tube put mail confidential");
     // Bob is in this checkpoint, and his revocation only in the log.
     first.output("backup --to copy");
     first.output("token revoke bob");
-    let alice = logged_in(&first, "--admin alice");
+    let alice = first.log_in("--admin alice");
     server.kill();
     other.kill();
 
@@ -90,8 +90,8 @@ async fn a_member_that_restarts_alone_enforces_the_revocations_in_its_log() {
 
 #[tokio::test]
 async fn a_token_is_attributed_to_the_operator_who_created_it() {
-    let (member, _server) = first_member("");
-    let (bob, _alice) = (logged_in(&member, "--admin bob"), logged_in(&member, "--admin alice"));
+    let (member, _server) = Machine::created("");
+    let (bob, _alice) = (member.log_in("--admin bob"), member.log_in("--admin alice"));
     member.output("token new billing --allow put=orders");
     bob.output("token new shop --allow put=orders");
     let forged = AccessRequest::NewTokenBy {
@@ -111,9 +111,9 @@ async fn a_token_is_attributed_to_the_operator_who_created_it() {
 
 #[tokio::test]
 async fn a_revoked_certificate_opens_no_port_even_when_its_name_is_used_again() {
-    let (member, _server) = first_member("");
+    let (member, _server) = Machine::created("");
     let (home, root) =
-        (logged_in(&member, "--admin bob"), member.output("token new root --allow admin"));
+        (member.log_in("--admin bob"), member.output("token new root --allow admin"));
     let (bob, shop) = (profile(&home), member.output("token new shop --allow put=orders"));
     let as_shop = format!("auth {}\r\n", shop.trim());
     let mut client = send(&bob, member.port + 1, &as_shop).await;
@@ -126,7 +126,7 @@ async fn a_revoked_certificate_opens_no_port_even_when_its_name_is_used_again() 
     let report = home.output("token revoke bob");
     assert!(report.starts_with("revoked bob\nan administrator may"), "{report}");
     assert!(report.ends_with("run `beanpole cluster rotate`\n"), "{report}");
-    let successor = logged_in(&member, "--admin bob");
+    let successor = member.log_in("--admin bob");
     for path in ["/metrics", "/metrics/tubes", "/"] {
         assert_eq!(http_status(&bob, &member, path).await, "403", "{path}");
     }
@@ -144,8 +144,8 @@ async fn a_revoked_certificate_opens_no_port_even_when_its_name_is_used_again() 
 
 #[tokio::test]
 async fn a_certificate_of_the_last_release_does_not_pass_for_a_later_token_of_its_name() {
-    let (member, _server) = first_member("");
-    let bob = logged_in(&member, "--admin bob");
+    let (member, _server) = Machine::created("");
+    let bob = member.log_in("--admin bob");
     let [ca, ca_key] = ["ca.pem", "ca.key"]
         .map(|name| fs::read_to_string(member.data().join("credentials").join(name)).unwrap());
     let issuer = Issuer::new(ca, ca_key, Duration::from_secs(3600)).unwrap();
@@ -160,10 +160,10 @@ async fn a_certificate_of_the_last_release_does_not_pass_for_a_later_token_of_it
 
 #[test]
 fn a_revocation_cancels_the_operators_invitations_and_lists_the_redeemed_ones() {
-    let (member, _server) = first_member("");
+    let (member, _server) = Machine::created("");
     let (bob, login) = (Machine::new(), format!("login {}", member.invite("--admin bob")));
     bob.output(&login);
-    let (open, carol) = (bob.json("cluster invite"), logged_in(&bob, "--admin carol"));
+    let (open, carol) = (bob.json("cluster invite"), bob.log_in("--admin carol"));
     let tokens = member.json("token list");
     let indirect = carol.json("cluster invite");
 
@@ -189,7 +189,7 @@ fn a_revocation_cancels_the_operators_invitations_and_lists_the_redeemed_ones() 
 
 #[test]
 fn a_revocation_names_the_members_that_do_not_have_it() {
-    let ((first, _server), others) = (first_member(""), [Machine::new(), Machine::new()]);
+    let ((first, _server), others) = (Machine::created(""), [Machine::new(), Machine::new()]);
     let join = format!("join {}", printed_token(&first));
     let mut servers = others.each_ref().map(|it| it.start(&it.on_loopback(&join), JOINED));
     first.output("token new shop --allow put=orders");

@@ -16,7 +16,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use super::scene::{AGENT, AGENT_READY, CREATED, JOINED, PhpLoad, first_member, printed_token};
+use super::scene::{AGENT, AGENT_READY, CREATED, JOINED, PhpLoad, printed_token};
 use crate::support::{
     Machine, PATIENCE, Process, cluster_command, cluster_of, free_port, left_out, run_to_end,
     wait_for_log, wait_until,
@@ -107,7 +107,7 @@ fn contains(dir: &Path, text: &str) -> bool {
 
 #[tokio::test]
 async fn the_disk_of_a_removed_member_controls_the_cluster_until_the_keys_are_rotated() {
-    let ((first, _server), removed) = (first_member(""), Machine::new());
+    let ((first, _server), removed) = (Machine::created(""), Machine::new());
     let (used, unused) = (printed_token(&first), first.invite(""));
     let _second = join(&removed, &used);
     let warning = first.run("cluster remove 2").stderr;
@@ -149,7 +149,7 @@ async fn the_disk_of_a_removed_member_controls_the_cluster_until_the_keys_are_ro
 
 #[test]
 fn hosts_and_join_tokens_that_have_missed_rotations_follow_later() {
-    let (member, mut server) = first_member("");
+    let (member, mut server) = Machine::created("");
     let (ops, laptop, late) =
         (operator(&member, "ops"), operator(&member, "laptop"), Machine::new());
     let token = member.invite("--admin late");
@@ -172,7 +172,7 @@ fn hosts_and_join_tokens_that_have_missed_rotations_follow_later() {
 
 #[tokio::test]
 async fn a_member_that_crashes_between_two_key_files_completes_the_step() {
-    let (member, mut server) = first_member("");
+    let (member, mut server) = Machine::created("");
     let ops = operator(&member, "ops");
     for (next, damage) in [("sign", "member.key"), ("retire", "ca.pem")] {
         step(&member).await;
@@ -207,7 +207,7 @@ async fn a_rotation_under_load_survives_the_loss_of_the_leader_after_each_step()
     if !PhpLoad::is_installed() {
         return left_out("a rotation with PHP clients: pheanstalk is not installed");
     }
-    let (first, server) = first_member("");
+    let (first, server) = Machine::created("");
     let token = printed_token(&first);
     let (members, app, late) =
         ([first, Machine::new(), Machine::new()], Machine::new(), Machine::new());
@@ -253,7 +253,7 @@ async fn a_rotation_under_load_survives_the_loss_of_the_leader_after_each_step()
 #[tokio::test]
 #[ignore = "long: .ci/run long"]
 async fn a_rotation_that_follows_the_end_of_an_interrupted_one_waits_for_hosts() {
-    let (first, mut leader) = first_member("");
+    let (first, mut leader) = Machine::created("");
     let (token, followers) = (printed_token(&first), [Machine::new(), Machine::new()]);
     let _servers = followers.each_ref().map(|machine| join(machine, &token));
     let (_host_that_is_off, shell) = (operator(&first, "ops"), Machine::new());
@@ -273,7 +273,7 @@ async fn a_rotation_that_follows_the_end_of_an_interrupted_one_waits_for_hosts()
 
 #[tokio::test]
 async fn keys_that_a_member_had_before_its_removal_are_replaced_again() {
-    let ((first, _server), removed) = (first_member(""), Machine::new());
+    let ((first, _server), removed) = (Machine::created(""), Machine::new());
     let _second = join(&removed, &printed_token(&first));
     step(&first).await;
     assert!(first.run("cluster status").stdout.contains("has not finished a key rotation"));

@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use crate::support::{Machine, PATIENCE, Process, wait_for_log};
 
-pub(super) const CREATED: &str = "beanpole join ";
-pub(super) const JOINED: &str = "This host is member ";
+pub(super) use crate::support::{CREATED, JOINED};
+
 pub(super) const AGENT_READY: &str = "listening";
 
 pub(super) const AGENT: &str = "--agent app --allow put=lasting work=lasting";
@@ -23,21 +23,6 @@ const PUT_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The worker needs two commits per job, so on a slow machine it would fall ever further behind the producer.
 const BACKLOG_MAX: u64 = 10;
-
-/// A cluster of one member on the loopback interface.
-pub(super) fn first_member(options: &str) -> (Machine, Process) {
-    let machine = Machine::new();
-    let line = machine.on_loopback(format!("cluster create {options}").trim_end());
-    let server = machine.start(&line, CREATED);
-    (machine, server)
-}
-
-/// The machine of an operator whom `inviter` has invited with these options.
-pub(super) fn logged_in(inviter: &Machine, options: &str) -> Machine {
-    let machine = Machine::new();
-    machine.output(&format!("login {}", inviter.invite(options)));
-    machine
-}
 
 /// The join token that `cluster create` has printed.
 pub(super) fn printed_token(machine: &Machine) -> String {

@@ -4,7 +4,7 @@ use std::fs;
 use std::net::{TcpListener, TcpStream};
 use std::os::unix::fs::symlink;
 
-use super::scene::{CREATED, JOINED, first_member, printed_token};
+use super::scene::{CREATED, JOINED, printed_token};
 use crate::support::Machine;
 
 fn configuration(machine: &Machine) -> String {
@@ -32,7 +32,7 @@ fn a_joining_member_takes_the_settings_that_must_agree() {
 
 #[test]
 fn create_saves_the_flags_of_the_server_and_a_repetition_keeps_them() {
-    let (machine, mut server) = first_member("-z 1M --memory 200M --certificate-life 2d");
+    let (machine, mut server) = Machine::created("-z 1M --memory 200M --certificate-life 2d");
     assert_eq!(machine.json("cluster memory")["budget"], 200 << 20);
     server.kill();
     let _server = machine.start(&machine.on_loopback("cluster create"), CREATED);
@@ -107,7 +107,7 @@ fn an_operator_keeps_using_the_only_address_that_works_from_outside() {
 
 #[test]
 fn create_makes_no_second_cluster_where_peers_expect_a_member() {
-    let (first, mut server) = first_member("");
+    let (first, mut server) = Machine::created("");
     let second = Machine::new();
     let _second =
         second.start(&second.on_loopback(&format!("join {}", printed_token(&first))), JOINED);
@@ -117,10 +117,7 @@ fn create_makes_no_second_cluster_where_peers_expect_a_member() {
         drop((fs::remove_file(&path), fs::remove_dir_all(&path)));
     }
     let refused = first.run(&first.on_loopback("cluster create"));
-    assert!(
-        refused.code == Some(1) && refused.stderr.contains("cluster replace 1 "),
-        "{refused:?}"
-    );
+    assert!(refused.code == Some(1) && refused.stderr.contains("--replace ID"), "{refused:?}");
     fs::remove_dir_all(first.data()).unwrap();
     let refused = first.run(&first.on_loopback("cluster create"));
     assert!(refused.code == Some(1) && refused.stderr.contains("--replace ID"), "{refused:?}");

@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use rustix::net::{AddressFamily, SocketAddrUnix, SocketType};
 
-use super::scene::{AGENT, AGENT_READY, CREATED, JOINED, first_member, printed_token};
+use super::scene::{AGENT, AGENT_READY, CREATED, JOINED, printed_token};
 use crate::support::{Client, Machine, PATIENCE, Process, wait_for_log, wait_until};
 
 #[test]
 fn a_second_start_leaves_the_unix_socket_of_a_member_alone() {
-    let (member, _server) = first_member("");
+    let (member, _server) = Machine::created("");
     let ended = member.run("--config beanpole/member/config.toml");
     assert_eq!(ended.code, Some(111), "{ended:?}");
     let mut client = Client::unix(&member.data().join("client.sock")).unwrap();
@@ -22,7 +22,7 @@ fn a_second_start_leaves_the_unix_socket_of_a_member_alone() {
 
 #[test]
 fn a_corrected_port_moves_all_ports() {
-    let ((first, _server), second) = (first_member(""), Machine::new());
+    let ((first, _server), second) = (Machine::created(""), Machine::new());
     let join = format!("join {}", printed_token(&first));
     let ended = second.run(&first.on_loopback(&join));
     assert_eq!(ended.code, Some(111), "{ended:?}");
@@ -32,7 +32,7 @@ fn a_corrected_port_moves_all_ports() {
 
 #[test]
 fn the_only_member_moves_all_ports_after_its_address_was_deleted() {
-    let ((member, mut server), free) = (first_member(""), Machine::new());
+    let ((member, mut server), free) = (Machine::created(""), Machine::new());
     server.kill();
     let config = member.data().join("config.toml");
     let text = fs::read_to_string(&config).unwrap();
@@ -116,7 +116,7 @@ fn simultaneous_setup_commands_leave_one_set_of_keys() {
 
 #[test]
 fn a_setup_command_writes_nothing_while_another_one_does() {
-    let ((first, _server), other) = (first_member(""), Machine::new());
+    let ((first, _server), other) = (Machine::created(""), Machine::new());
     let dir = File::open(other.path(".")).unwrap();
     dir.lock().unwrap();
     for line in [
@@ -144,7 +144,7 @@ fn stop_slowly(machine: &Machine, server: &Process, socket: &Path) -> Client {
 
 #[test]
 fn create_starts_a_member_whose_server_is_still_stopping() {
-    let (member, server) = first_member("");
+    let (member, server) = Machine::created("");
     let _client = stop_slowly(&member, &server, &member.data().join("client.sock"));
     let _again = member.start(&member.on_loopback("cluster create"), "ready, listening");
 }
@@ -159,7 +159,7 @@ fn a_server_with_other_data_gets_the_unix_socket_after_a_slow_stop() {
 
 #[test]
 fn a_running_agent_does_not_block_a_join_in_its_emptied_directory() {
-    let ((first, _server), app) = (first_member(""), Machine::new());
+    let ((first, _server), app) = (Machine::created(""), Machine::new());
     let join = |token| format!("agent --join {token} --state-dir state --listen 127.0.0.1:0");
     let _agent = app.start(&join(first.invite(AGENT)), AGENT_READY);
     let is_followed = || File::open(app.path("state")).unwrap().try_lock().is_err();

@@ -4,12 +4,12 @@ use std::fs;
 use std::thread::sleep;
 use std::time::Duration;
 
-use super::scene::{AGENT, AGENT_READY, CREATED, JOINED, first_member, printed_token};
+use super::scene::{AGENT, AGENT_READY, CREATED, JOINED, printed_token};
 use crate::support::{Client, Machine, PATIENCE, now, run_to_end};
 
 #[test]
 fn a_wrong_expired_used_or_revoked_join_token_is_explained_and_changes_nothing() {
-    let ((first, _server), (stranger, _other)) = (first_member(""), first_member(""));
+    let ((first, _server), (stranger, _other)) = (Machine::created(""), Machine::created(""));
     let expired = first.invite("--expires 1s");
     let (good, used, agent) = (first.invite(""), first.invite("--admin ops"), first.invite(AGENT));
     Machine::new().output(&format!("login {used}"));
@@ -109,7 +109,7 @@ fn create_keeps_the_jobs_of_a_single_server_and_a_revocation_reaches_every_membe
 
 #[test]
 fn a_mistaken_repetition_changes_nothing() {
-    let ((first, _server), second) = (first_member(""), Machine::new());
+    let ((first, _server), second) = (Machine::created(""), Machine::new());
     let join = second.on_loopback(&format!("join {}", printed_token(&first)));
     let _second = second.start(&join, JOINED);
     let linked = Machine::new();
@@ -132,7 +132,7 @@ fn a_mistaken_repetition_changes_nothing() {
 
 #[test]
 fn a_revocation_covers_open_invitations_and_named_credentials_beat_a_profile() {
-    let ((first, _server), ops) = (first_member(""), Machine::new());
+    let ((first, _server), ops) = (Machine::created(""), Machine::new());
     let token = first.invite("--admin bob --uses 2");
     ops.output(&format!("login {token}"));
     fs::write(ops.path("viewer"), first.output("token new w-2 --allow look=*")).unwrap();

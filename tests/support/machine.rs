@@ -1,8 +1,9 @@
 //! A host for the set-up commands: a state directory of its own, and optionally a wrapper such as a network namespace.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::fs::{self, File};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -17,6 +18,13 @@ use super::{Ended, Process, Target, is_port_free, run_to_end, wait_for_log};
 /// The ports of a member, from its base port: TLS clients, metrics and members.
 pub(crate) const PORT_OFFSETS: [u16; 3] = [1, 80, 90];
 
+/// What the first member of a cluster, and a member that has joined, print when they are ready.
+pub(crate) const CREATED: &str = "beanpole join ";
+pub(crate) const JOINED: &str = "This host is member ";
+
+/// Names the member of a [`Machine`], and not one that is installed on this host.
+pub(crate) const MEMBER: &str = "-b beanpole/member";
+
 /// The ports of all machines so far. A port that is free may belong to a member that is stopped, or not started yet.
 static TAKEN: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
 
@@ -30,6 +38,8 @@ pub(crate) struct Machine {
     home: TempDir,
     /// The words before each program.
     pub(crate) wrapper: Vec<OsString>,
+    /// The environment variables of each program.
+    pub(crate) variables: Vec<(String, String)>,
     /// The base port of its member.
     pub(crate) port: u16,
 }
@@ -46,6 +56,7 @@ impl Machine {
         Self {
             home: tempfile::tempdir().expect("a temporary directory can be made"),
             wrapper: Vec::new(),
+            variables: Vec::new(),
             port: port.expect("some ports are free"),
         }
     }
@@ -63,13 +74,13 @@ impl Machine {
         let mut words = self.wrapper.iter().map(Path::new).chain([program]);
         let mut command = Command::new(words.next().expect("there is the program"));
         command.args(words).current_dir(self.home.path());
-        command.env("XDG_STATE_HOME", self.home.path());
+        command.env("XDG_STATE_HOME", self.home.path()).envs(self.variables.clone());
         command
     }
 
     pub(crate) fn command(&self, line: &str) -> Command {
         let mut command = self.program(&Target::Beanpole.program().expect("it was built"));
-        command.args(line.split(' '));
+        command.args(line.trim_end().split(' '));
         command
     }
 
@@ -116,6 +127,94 @@ impl Machine {
 
     pub(crate) fn log(&self) -> String {
         fs::read_to_string(self.path("log")).unwrap_or_default()
+    }
+}
+
+/// The setup commands, for members on the loopback interface. Each returns its server when that is ready.
+impl Machine {
+    /// A new host that is the only member of its cluster.
+    pub(crate) fn created(options: &str) -> (Self, Process) {
+        let machine = Self::new();
+        let server = machine.create(options);
+        (machine, server)
+    }
+
+    pub(crate) fn with_variables(variables: &[(&str, &str)]) -> Self {
+        let mut machine = Self::new();
+        machine.variables.extend(
+            variables.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())),
+        );
+        machine
+    }
+
+    #[track_caller]
+    pub(crate) fn create(&self, options: &str) -> Process {
+        self.serve(&format!("{} {options}", self.on_loopback("cluster create")), CREATED)
+    }
+
+    /// The command that joins the cluster of `member`, with a new token.
+    pub(crate) fn joining(&self, member: &Self) -> String {
+        self.on_loopback(&format!("join {}", member.invite(MEMBER)))
+    }
+
+    #[track_caller]
+    pub(crate) fn join(&self, member: &Self, options: &str) -> Process {
+        self.serve(&format!("{} {}", self.joining(member), options.trim()), JOINED)
+    }
+
+    #[track_caller]
+    pub(crate) fn restore(&self, backup: &Path, key: &str) -> Process {
+        let line = format!("restore --from {} --recovery-key {}", backup.display(), key.trim());
+        self.serve(&self.on_loopback(&line), CREATED)
+    }
+
+    /// The command that recovers its stopped member in place.
+    pub(crate) fn recovery(&self) -> String {
+        self.confirmed(&format!("cluster recover {MEMBER} --foreground"))
+    }
+
+    /// The command with the word that it asks for.
+    pub(crate) fn confirmed(&self, recover: &str) -> String {
+        let refusal = self.run(recover).stderr;
+        let word = refusal.split_whitespace().find(|word| word.starts_with("lost-"));
+        format!("{recover} --confirm {}", word.unwrap_or_else(|| panic!("no word: {refusal}")))
+    }
+
+    /// The machine of an operator whom this one has invited with these options.
+    pub(crate) fn log_in(&self, options: &str) -> Self {
+        let machine = Self::new();
+        machine.output(&format!("login {}", self.invite(options)));
+        machine
+    }
+
+    /// Like [`Self::start`]. Small log segments spare the disk.
+    #[track_caller]
+    pub(crate) fn serve(&self, line: &str, words: &str) -> Process {
+        let server = self.spawn(self.command(line).env("BEANPOLE_SEGMENT_SIZE_MAX", "1M"));
+        wait_for_log(|| self.log(), words);
+        server
+    }
+
+    /// The checksum of each file below its state directory.
+    pub(crate) fn files(&self) -> BTreeMap<PathBuf, u64> {
+        let (mut files, mut open) = (BTreeMap::new(), vec![self.path("beanpole")]);
+        while let Some(path) = open.pop() {
+            open.extend(fs::read_dir(&path).into_iter().flatten().flatten().map(|it| it.path()));
+            files.extend(
+                fs::read(&path).map(|bytes| {
+                    (path, BuildHasherDefault::<DefaultHasher>::new().hash_one(bytes))
+                }),
+            );
+        }
+        files
+    }
+
+    /// Runs a command that must fail with these words, and change no file of a stopped host.
+    #[track_caller]
+    pub(crate) fn expect_harmless_refusal(&self, line: &str, words: &str) {
+        let (before, ended) = (self.files(), self.run(line));
+        assert!(ended.code != Some(0) && format!("{ended:?}").contains(words), "{line}: {ended:?}");
+        assert_eq!(self.files(), before, "{line}");
     }
 }
 

@@ -27,7 +27,7 @@ pub(crate) use cluster::{
 };
 pub(crate) use host::{Contender, Host};
 pub(crate) use log::wait_for_log;
-pub(crate) use machine::{Machine, PORT_OFFSETS, base_ports};
+pub(crate) use machine::{CREATED, JOINED, MEMBER, Machine, PORT_OFFSETS, base_ports};
 pub(crate) use missing::{can_trace, left_out, number_from_environment};
 pub(crate) use relay::Relay;
 pub(crate) use server::{Ended, Target, run_to_end};

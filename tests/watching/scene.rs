@@ -24,27 +24,19 @@ pub(super) struct Served {
 
 impl Member {
     pub(super) fn first(options: &str) -> Self {
-        Self::start(
-            Machine::new(),
-            format!("cluster create {options}").trim_end(),
-            "beanpole join ",
-        )
+        let (machine, server) = Machine::created(options);
+        Self { server, machine }
     }
 
     /// Another member of this one's cluster.
     pub(super) fn invite(&self, options: &str) -> Self {
-        let line = format!("join {} {options}", self.machine.invite(""));
-        Self::start(Machine::new(), line.trim_end(), "This host is member ")
+        let machine = Machine::new();
+        Self { server: machine.join(&self.machine, options), machine }
     }
 
     /// The first member of a restored cluster.
     pub(super) fn restore(machine: Machine, backup: &Path, key: &str) -> Self {
-        let line = format!("restore --from {} --recovery-key {}", backup.display(), key.trim());
-        Self::start(machine, &line, "beanpole join ")
-    }
-
-    fn start(machine: Machine, line: &str, words: &str) -> Self {
-        Self { server: machine.start(&machine.on_loopback(line), words), machine }
+        Self { server: machine.restore(backup, key), machine }
     }
 
     /// Its member address.
@@ -61,9 +53,7 @@ impl Member {
 
     /// The console of a new operator, whom `cluster invite --admin` gets these arguments for.
     pub(super) fn console(&self, operator: &str) -> Served {
-        let machine = Machine::new();
-        machine.output(&format!("login {}", self.machine.invite(&format!("--admin {operator}"))));
-        Served::start(machine, "console")
+        Served::start(self.machine.log_in(&format!("--admin {operator}")), "console")
     }
 }
 

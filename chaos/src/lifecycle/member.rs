@@ -91,6 +91,27 @@ impl Member {
         retry(|| self.host.run(&[arguments, &["--data-dir", &self.host.path(DATA)]].concat()))
     }
 
+    /// Deletes the data directory of a stopped member.
+    pub(super) fn lose_disk(self) -> Result<Host> {
+        std::fs::remove_dir_all(self.host.path(DATA))?;
+        Ok(self.host)
+    }
+
+    /// Runs a setup command that must fail with these words.
+    pub(super) fn expect_refusal(host: &Host, command: &[&str], words: &str) -> Result<()> {
+        let (address, data) = (host.address(), host.path(DATA));
+        let address: &[&str] =
+            if command.contains(&"recover") { &[] } else { &["--address", &address] };
+        let printed =
+            host.attempt(&[command, address, &["--data-dir", &data, "--foreground"]].concat())?;
+        ensure!(
+            !printed.is_success && printed.stderr.contains(words),
+            "expected {words:?} from {command:?}: {}",
+            printed.stderr
+        );
+        Ok(())
+    }
+
     fn set_up(host: Host, command: &[&str]) -> Result<(Self, Value)> {
         let (address, data) = (host.address(), host.path(DATA));
         let options = ["--address", &address, "--data-dir", &data, "--foreground", "--json"];

@@ -2,7 +2,8 @@
 //!
 //! Each `host` is a network namespace. The `member`s, the `application`s (Laravel behind an agent), the `monitor`
 //! (Prometheus) and the `operator` use only the commands of the manual. `world` sets them up, and looks at them after
-//! each step. The steps are in `routine` and `disasters`. What happens goes into a `history`, which `checks` judge.
+//! each step. The steps are in `routine`, `mistakes` and `disasters`.
+//! What happens goes into a `history`, which `checks` judge.
 
 mod application;
 mod checks;
@@ -11,6 +12,7 @@ mod disasters;
 mod history;
 mod host;
 mod member;
+mod mistakes;
 mod monitor;
 mod operator;
 mod options;
@@ -26,7 +28,7 @@ use anyhow::{Context, Result};
 use crate::check::Verdict;
 use crate::clock::now;
 use crate::testbed::{self, Random, php};
-use options::Step::{Fleet, Pools, Recover, Replace, Restore, Revoke, Rotate};
+use options::Step::{Fleet, Mistakes, Pools, Recover, Replace, Restore, Revoke, Rotate};
 use world::World;
 
 pub(crate) use options::{Lifecycle, Step};
@@ -75,6 +77,7 @@ fn live(world: &mut World, steps: &[Step], out: &mut dyn Write) -> Result<()> {
             Revoke => routine::revoke,
             Rotate => routine::rotate,
             Pools => routine::restart_pools,
+            Mistakes => mistakes::make_mistakes,
             Recover => disasters::recover,
             Restore => disasters::restore,
         };

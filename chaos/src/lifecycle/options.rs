@@ -22,6 +22,8 @@ pub(crate) enum Step {
     Recover,
     /// All members are lost, and the last backup is restored on new hosts.
     Restore,
+    /// An operator runs commands on the wrong host, twice, and against the healthy cluster.
+    Mistakes,
 }
 
 /// The options of a run.

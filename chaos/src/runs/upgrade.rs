@@ -235,9 +235,26 @@ impl Fleet {
         as_fault(stage, name, member, |cluster| replace(cluster, member, program))
     }
 
-    /// After the upgrade, the level rises. Then the released version must refuse the data directory of a
-    /// member.
+    /// After the upgrade, a member can still go back. Once it is finished, the level rises, and the released version
+    /// must refuse the data directory.
     fn judge_level(&self, stage: &mut Stage<'_, Cluster>) -> Result<()> {
+        let undone = stage.random.index(MEMBERS);
+        as_fault(stage, "downgrade", undone, |cluster| {
+            [&self.released, &self.current].iter().try_for_each(|it| {
+                terminate(cluster, undone).and_then(|()| start(cluster, undone, it))
+            })
+        })?;
+        let finish = |cluster: &mut Cluster| {
+            let mut command = std::process::Command::new(&self.current);
+            crate::testbed::run(
+                command.args(["cluster", "finish-upgrade", "-b"]).arg(cluster.data(0)),
+            )
+            .is_ok()
+        };
+        stage
+            .subject
+            .wait_until("the upgrade to be finished", UP_WITHIN, finish)
+            .map_err(|why| anyhow!(why))?;
         let has_risen = |cluster: &mut Cluster| {
             (0..MEMBERS).all(|member| level(cluster, member) > Some(self.released_level))
         };

@@ -37,7 +37,7 @@ const JSON_COMMANDS: [&str; 20] = [
 const MEMBER: &str = "-b beanpole/member";
 
 /// For a member at which job 1 has failed and job 2 is reserved. In this order, each of them has a result.
-const MEMBER_COMMANDS: [&str; 26] = [
+const MEMBER_COMMANDS: [&str; 28] = [
     "tube failed",
     "tube failed --summary",
     "tube job 1",
@@ -62,6 +62,8 @@ const MEMBER_COMMANDS: [&str; 26] = [
     "backup --to backup",
     "cluster recovery-key",
     "cluster history",
+    "cluster dismiss no-redundancy",
+    "cluster finish-upgrade",
     "cluster check",
     "cluster init",
 ];
