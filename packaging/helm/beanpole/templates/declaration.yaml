@@ -31,7 +31,8 @@ data:
     {{- if .Values.backup.enabled }}
     [operators.backup]
     secret_file = "backup"
-    allow = ["admin"]
+    {{- /* An upgrade of the chart alone keeps the image, and 0.4 lacks the narrower permission. */}}
+    allow = [{{ ternary "admin" "backup" (hasPrefix "0.4." (toString .Values.image.tag)) | quote }}]
     {{- end }}
     {{- range $pattern, $rules := .Values.tubes }}
     [tubes.{{ toJson $pattern }}]
