@@ -6,6 +6,7 @@
 //! Applications need only [`client`], which is also the much smaller crate `beanpole-client`. The hidden modules keep
 //! the paths that 0.2.0 exports, and get no new items: see `compat`.
 
+mod activation;
 mod commands;
 mod compat;
 #[doc(hidden)]

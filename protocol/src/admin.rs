@@ -22,7 +22,8 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 pub use self::access::{
-    AccessReply, AccessRequest, Invitation, MemberAddresses, Revocation, SecretText, TokenStatus,
+    AccessReply, AccessRequest, Invitation, MemberAddresses, PermissionsReport, Revocation,
+    SecretText, TokenStatus,
 };
 pub use self::failed::{
     FailedGroup, FailedSelection, FailedSummary, FailureReason, FailureStatus, TRASH_PREFIX,

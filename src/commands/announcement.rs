@@ -15,8 +15,12 @@ pub(super) fn announce(
     (seconds, uses): (u32, Option<u32>),
     json: Option<Value>,
 ) {
-    let address = if role == Role::Member { " --address HOST" } else { "" };
-    let command = format!("{} {}{address}", token.command(), shell_word(token.reveal().as_ref()));
+    let flags = match role {
+        Role::Member => " --address HOST",
+        _ if token.command() == Role::Agent.command() => " --fail-after 5s",
+        _ => "",
+    };
+    let command = format!("{} {}{flags}", token.command(), shell_word(token.reveal().as_ref()));
     if let Some(mut json) = json {
         (json["name"], json["token"]) = (token.name().into(), token.reveal().into());
         (json["seconds"], json["uses"]) = (seconds.into(), uses.into());

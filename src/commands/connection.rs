@@ -251,7 +251,7 @@ impl RemoteArguments {
         if profile.is_some() || token_file.is_none() && has_default_profile() {
             let profile = fresh_profile(profile, &addresses)?;
             if addresses.is_empty() {
-                addresses = profile.member_addresses();
+                addresses = profile.preferred_addresses();
             }
             return Ok(Target::Remote {
                 addresses,

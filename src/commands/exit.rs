@@ -8,6 +8,7 @@ use std::process::ExitCode;
 use std::sync::OnceLock;
 
 use beanpole_admin::RequestError;
+use beanpole_admin::membership::ADDRESS_ADVICE;
 use beanpole_setup::SetupError;
 use beanpole_system::chain::Chain;
 use beanpole_system::stderr;
@@ -67,6 +68,7 @@ pub(super) fn setup_status(error: &SetupError) -> u8 {
     match error {
         SetupError::Invalid(_) => EXIT_USAGE,
         SetupError::Unanswered(_) => EXIT_NOBODY,
+        SetupError::Refused(why) if why.ends_with(ADDRESS_ADVICE) => EXIT_ADDRESS,
         _ => EXIT_FAILED,
     }
 }

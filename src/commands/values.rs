@@ -34,3 +34,10 @@ pub(crate) fn read_right(text: &str) -> Result<String, RightsError> {
 pub(crate) fn read_tube(typed: &str) -> Result<TubeName, InvalidTubeName> {
     TubeName::new(typed.as_bytes())
 }
+
+/// Reads the answer to a question.
+pub(crate) fn is_yes(input: &mut impl std::io::BufRead) -> bool {
+    let mut line = String::new();
+    let read = input.read_line(&mut line);
+    read.is_ok() && matches!(line.trim().to_lowercase().as_str(), "y" | "yes")
+}

@@ -14,7 +14,7 @@ pub mod agent {
     ///
     /// [`AgentError`].
     pub fn run(arguments: &AgentArguments, metrics: Option<OsString>) -> Result<(), AgentError> {
-        arguments.converted().serve(metrics, None)
+        arguments.converted().serve(metrics)
     }
 }
 

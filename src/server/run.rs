@@ -2,9 +2,7 @@
 
 use std::sync::Arc;
 
-use listenfd::ListenFd;
 use nix::unistd::{Gid, Uid, User};
-use socket2::Socket;
 
 use super::process::{Declared, RunError, ServerSignals};
 use crate::http::{CONNECTIONS_MAX, MetricsPort, include_file_metrics};
@@ -55,7 +53,7 @@ pub(crate) async fn serve(
     let machine = Machine::default();
     let clock = Arc::clone(&machine.clock);
     let mut builder = builder(&config, added).peers(peers).machine(machine);
-    if let Some(socket) = inherited()? {
+    if let Some(socket) = crate::activation::inherited_socket().map_err(BindError::Inherited)? {
         builder = builder.inherited_socket(socket);
     }
     // These come first: a start that fails here must not have replaced a running server's Unix socket.
@@ -117,20 +115,6 @@ fn console(config: &Config, server: &Server, clock: Arc<dyn Clock>) -> Arc<Conso
         connected.connect(administrator);
     }));
     console
-}
-
-/// The socket of the service manager, if there is one.
-fn inherited() -> Result<Option<Socket>, BindError> {
-    let mut sockets = ListenFd::from_env();
-    if sockets.len() > 1 {
-        tracing::warn!("more than one socket inherited: only the first is used");
-    }
-    match sockets.take_tcp_listener(0) {
-        Ok(listener) => Ok(listener.map(Socket::from)),
-        Err(_) => {
-            Ok(sockets.take_unix_listener(0).map_err(BindError::Inherited)?.map(Socket::from))
-        }
-    }
 }
 
 /// Binds the port for metrics, if there is to be one.

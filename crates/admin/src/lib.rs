@@ -21,6 +21,7 @@ mod job_arguments;
 mod job_class;
 pub mod membership;
 pub mod php;
+mod race;
 mod remote;
 mod rule_warnings;
 mod socket;
@@ -34,10 +35,11 @@ pub use client::{AtMember, Client, Refused, RequestError, Route, Transport};
 pub use formation::{PEER_CONTACT_MAX, ask_to_the_end, status_when};
 pub use job_arguments::JobArguments;
 pub use job_class::{PARSED_BODY_BYTES_MAX, job_class};
+pub use race::{HEAD_START, Race, gather};
 pub use remote::{
     CA_REQUEST, FORMER_CAS_REQUEST, GREETING_WITHOUT_QUORUM, Remote, STANDING_REQUEST, fetch_ca,
     fetch_former_cas, fetch_standing,
 };
 pub use rule_warnings::rule_warnings;
 pub use socket::AdminSocket;
-pub use survey::survey;
+pub use survey::{survey, survey_briefly};

@@ -2,6 +2,9 @@
 
 use beanpole_protocol::admin::{ClusterStatus, Contact, MemberStatus, Role, Setup};
 
+/// Ends the refusal of an address that is in use, which has an exit code of its own.
+pub const ADDRESS_ADVICE: &str = "pass this host's own --address, or another --port";
+
 /// Why `member` should be neither removed nor replaced, unless the operator insists.
 pub fn obstacle_to_removal(status: &ClusterStatus, member: u64) -> Option<String> {
     let voters = || status.members.iter().filter(|it| it.role != Role::Learner);
@@ -30,10 +33,7 @@ pub fn obstacle_to_join(
     // Only a leader knows who is running.
     status.leader?;
     if let Some(it) = status.members.iter().find(|it| it.address == address && is_up(it)) {
-        return Some(format!(
-            "member {} is running at {address}: pass this host's own --address",
-            it.id
-        ));
+        return Some(format!("member {} is running at {address}: {ADDRESS_ADVICE}", it.id));
     }
     let member = replaced?;
     if status.members.iter().all(|it| it.id != member) {

@@ -13,6 +13,7 @@ use tokio::sync::Mutex;
 use tokio::time::timeout;
 
 use super::ask::{AskError, exchange, limit_of, read_line, reply_in};
+use super::race::{GRACE, HEAD_START, Race};
 use beanpole_json::decode_reply;
 use beanpole_protocol::Credentials;
 use beanpole_protocol::admin::{MESSAGE_BYTES_MAX, Reply, Request, SetupReply, Standing};
@@ -46,6 +47,7 @@ pub struct Remote {
     addresses: Vec<String>,
     tls: Arc<Tls>,
     credentials: Credentials,
+    head_start: Duration,
     /// The last connection, with its address.
     open: Mutex<Option<(String, Stream)>>,
 }
@@ -53,7 +55,14 @@ pub struct Remote {
 impl Remote {
     /// `addresses` are member addresses, HOST:PORT. Nothing is connected yet.
     pub fn new(addresses: Vec<String>, tls: Arc<Tls>, credentials: Credentials) -> Self {
-        Self { addresses, tls, credentials, open: Mutex::default() }
+        Self { addresses, tls, credentials, head_start: HEAD_START, open: Mutex::default() }
+    }
+
+    /// Tries one member at a time. That suits the background requests of a fleet, which would otherwise multiply
+    /// the TLS handshakes of members that are slow already.
+    #[must_use]
+    pub fn without_racing(self) -> Self {
+        Self { head_start: CONNECT_LIMIT, ..self }
     }
 
     /// The member addresses.
@@ -110,15 +119,19 @@ impl Remote {
     /// is preferred, and then one with a quorum.
     async fn connect(&self) -> Result<(String, Stream, Reply), AskError> {
         let (mut cut_off, mut refused, mut errors) = (None, None, Vec::new());
-        for address in &self.addresses {
-            match dial(address, |stream| self.authenticate(stream, address)).await {
+        let mut race = Race::new(self.addresses.iter().map(|it| self.attempt(it)), self.head_start);
+        loop {
+            // With a member that has no quorum in hand, the others are probably down.
+            let limit = if cut_off.is_some() { self.head_start.max(GRACE) } else { Duration::MAX };
+            let Ok(Some((address, result))) = timeout(limit, race.next()).await else { break };
+            match result {
                 Ok((stream, Reply::Done { text })) if text == GREETING_WITHOUT_QUORUM => {
-                    cut_off.get_or_insert((address.clone(), stream, Reply::Done { text }));
+                    cut_off.get_or_insert((address, stream, Reply::Done { text }));
                 }
                 Ok((stream, reply @ Reply::Done { .. })) => {
-                    return Ok((address.clone(), stream, reply));
+                    return Ok((address, stream, reply));
                 }
-                Ok((stream, reply)) => refused = Some((address.clone(), stream, reply)),
+                Ok((stream, reply)) => refused = Some((address, stream, reply)),
                 Err(error) => errors.push(error.to_string()),
             }
         }
@@ -127,6 +140,10 @@ impl Remote {
         cut_off
             .or(refused)
             .ok_or_else(|| AskError::Nobody { path: self.addresses.join(", ").into(), source })
+    }
+
+    async fn attempt(&self, address: &str) -> (String, io::Result<(Stream, Reply)>) {
+        (address.to_owned(), dial(address, |stream| self.authenticate(stream, address)).await)
     }
 
     async fn authenticate(&self, mut stream: Stream, address: &str) -> io::Result<(Stream, Reply)> {

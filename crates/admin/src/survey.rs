@@ -4,15 +4,10 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::task::JoinSet;
-use tokio::time::timeout;
-
 use super::ask::AskError;
+use super::race::{GRACE, HEAD_START, gather};
 use super::remote::dial;
 use beanpole_tls::{Stream, Tls};
-
-/// How long the other addresses may take, once one has answered.
-const GRACE: Duration = Duration::from_secs(1);
 
 /// The member addresses that answer with the highest generation, the fastest first. Afterwards, `tls` refuses lower
 /// ones. The first answer is not enough, because the members of an older generation can have a quorum of their own.
@@ -21,29 +16,31 @@ const GRACE: Duration = Duration::from_secs(1);
 ///
 /// None answers with a generation that `tls` accepts.
 pub async fn survey(addresses: &[String], tls: &Arc<Tls>) -> Result<Vec<String>, AskError> {
-    let mut probes = JoinSet::new();
-    for address in addresses {
-        probes.spawn(probe(address.clone(), Arc::clone(tls)));
+    survey_within(addresses, tls, GRACE).await
+}
+
+/// Like [`survey`], for routine use: it hardly waits for a minority of the addresses.
+///
+/// # Errors
+///
+/// As [`survey`].
+pub async fn survey_briefly(addresses: &[String], tls: &Arc<Tls>) -> Result<Vec<String>, AskError> {
+    survey_within(addresses, tls, HEAD_START).await
+}
+
+async fn survey_within(
+    addresses: &[String],
+    tls: &Arc<Tls>,
+    after_majority: Duration,
+) -> Result<Vec<String>, AskError> {
+    let probes = addresses.iter().map(|it| probe(it.clone(), Arc::clone(tls))).collect();
+    let (found, errors) = gather(probes, after_majority).await;
+    if found.is_empty() {
+        let mut errors = Vec::from_iter(errors.iter().map(ToString::to_string));
+        errors.dedup();
+        let source = io::Error::other(errors.join("; "));
+        return Err(AskError::Nobody { path: addresses.join(", ").into(), source });
     }
-    let (mut found, mut errors) = (Vec::new(), Vec::new());
-    while found.is_empty() {
-        match probes.join_next().await {
-            Some(Ok(Ok(member))) => found.push(member),
-            Some(Ok(Err(error))) => errors.push(error.to_string()),
-            Some(Err(error)) => errors.push(error.to_string()),
-            None => {
-                errors.dedup();
-                let source = io::Error::other(errors.join("; "));
-                return Err(AskError::Nobody { path: addresses.join(", ").into(), source });
-            }
-        }
-    }
-    let others = async {
-        while let Some(probed) = probes.join_next().await {
-            found.extend(probed.ok().and_then(Result::ok));
-        }
-    };
-    let _is_late = timeout(GRACE, others).await;
     let highest = found.iter().map(|(_, generation)| *generation).max();
     Ok(found.into_iter().filter(|(_, it)| Some(*it) == highest).map(|(it, _)| it).collect())
 }

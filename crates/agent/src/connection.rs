@@ -1,25 +1,24 @@
 //! One connection of a client library: passes its commands to a session, and the replies back in order.
 
-use std::collections::VecDeque;
 use std::io;
+use std::net::SocketAddr;
 use std::pin::pin;
-use std::sync::Arc;
 use std::time::Duration;
 
 use beanpole_protocol::{Command, CommandDecoder, Request};
 use bytes::{Bytes, BytesMut};
-use tokio::io::Interest;
 use tokio::sync::watch;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
+use super::account::Account;
+use super::agent::{Agent, Mark, Phase, SHORT_CONNECTION_MAX};
 use super::library::Library;
-use beanpole_client::{Client, ClientError, Pending, Session};
-use beanpole_metrics::RefusalCounters;
+use super::replies::{Replies, Source, reserves};
+use beanpole_client::{ClientError, Session};
+use beanpole_system::clock::since_boot;
 use beanpole_system::net::{READ_BYTES_MAX, Socket};
-use beanpole_system::receipts::Resets;
 
-/// The most unanswered commands of one connection.
-const PENDING_MAX: usize = 64;
+const INTERNAL_ERROR: Bytes = Bytes::from_static(b"INTERNAL_ERROR\r\n");
 
 /// The first bytes of each reply with a list of tubes.
 const LIST_BEGINS: &[u8] = b"OK ";
@@ -27,8 +26,8 @@ const LIST_BEGINS: &[u8] = b"OK ";
 /// How often an agent that stops checks whether a session waits.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The largest body as long as no member has told its limit, bytes.
-const JOB_SIZE_MAX_DEFAULT: u32 = 65_535;
+/// The largest body that any member accepts, bytes. It applies if none has told its limit, which the session checks later.
+const JOB_SIZE_MAX: u32 = 64 << 20;
 
 /// Why a connection has ended.
 #[derive(Debug, thiserror::Error)]
@@ -47,94 +46,112 @@ pub(super) enum End {
     Session(#[from] ClientError),
 }
 
+/// A connection that has just been accepted.
+pub(super) struct Arrival {
+    peer: SocketAddr,
+    at: Duration,
+    unfinished: Mark,
+    phase: watch::Receiver<Phase>,
+}
+
+impl Arrival {
+    pub(super) fn new(agent: &Agent, peer: SocketAddr) -> Self {
+        let mut unfinished = Mark::default();
+        agent.unfinished.set(&mut unfinished, true);
+        Self { peer, at: since_boot(), unfinished, phase: agent.phase.subscribe() }
+    }
+
+    /// Completes when a connection that has sent nothing must be closed.
+    async fn until_stopped(&mut self) {
+        drop(self.phase.wait_for(|it| *it != Phase::Serving).await);
+        let left = (self.at + SHORT_CONNECTION_MAX).saturating_sub(since_boot());
+        drop(timeout(left, self.phase.wait_for(|it| *it == Phase::Stopping)).await);
+        self.unfinished = Mark::default();
+        drop(self.phase.wait_for(|it| *it == Phase::Stopping).await);
+    }
+}
+
 /// Serves a library until it leaves, its session ends, or the agent stops. Accepted commands are answered
 /// before the agent stops, except for one that waits.
-pub(super) async fn serve(
-    socket: &Socket,
-    client: Client,
-    resets: Arc<Resets>,
-    mut stops: watch::Receiver<bool>,
-    refusals: &RefusalCounters,
-) -> End {
-    let first = tokio::select! {
-        first = Library::greet(socket) => first,
-        _ = stops.wait_for(|stops| *stops) => return End::Stopped,
+pub(super) async fn serve(socket: &Socket, agent: &Agent, mut arrival: Arrival) -> End {
+    let (library, session) = match open(socket, agent, &mut arrival).await {
+        Ok(opened) => opened,
+        Err(end) => return end,
     };
-    let library = match first {
-        Ok(Some(library)) => library,
-        Ok(None) => return End::Left,
-        Err(error) => return error.into(),
-    };
-    // A connection without a command needs no session.
-    let session = tokio::select! {
-        session = client.proxy_session() => session,
-        _ = socket.ready(Interest::ERROR) => return End::Left,
-    };
-    let session = match session {
-        Ok(session) => session,
-        Err(error) => return error.into(),
-    };
-    let size_max = match client.job_size_max() {
-        0 => JOB_SIZE_MAX_DEFAULT,
+    let size_max = match agent.client.job_size_max() {
+        0 => JOB_SIZE_MAX,
         known => known,
     };
-    let decoder = CommandDecoder::new(size_max);
-    let pending = VecDeque::new();
     let mut connection = Connection {
-        session,
-        resets,
-        decoder,
+        agent,
+        session: &session,
+        decoder: CommandDecoder::new(size_max),
         library,
-        stops,
-        pending,
-        refusals,
+        account: Account::new(agent, arrival.at),
+        arrival,
+        is_draining: false,
+        replies: Replies::default(),
         unaccepted: None,
     };
-    let end = match connection.serve().await {
-        Ok(end) | Err(end) => end,
-    };
+    let (Ok(end) | Err(end)) = connection.serve().await;
     if matches!(end, End::Socket(_)) {
         connection.complete_changes().await;
     }
     connection.report_unreceived(&end);
+    drop(connection);
     match end {
-        End::Stopped => connection.session.hand_back().await,
-        _ => connection.session.close().await,
+        End::Stopped => session.hand_back().await,
+        _ => session.close().await,
     }
     end
 }
 
+/// Waits for the first input, because a connection without a command needs no session, and then for the session.
+async fn open<'a>(
+    socket: &'a Socket,
+    agent: &Agent,
+    arrival: &mut Arrival,
+) -> Result<(Library<'a>, Session), End> {
+    let mut library = tokio::select! {
+        biased;
+        first = Library::greet(socket) => first?.ok_or(End::Left)?,
+        () = arrival.until_stopped() => return Err(End::Stopped),
+    };
+    let session = until_timed_out(&mut library, None, agent.client.proxy_session()).await??;
+    if library.is_ending {
+        session.end_input();
+    }
+    Ok((library, session))
+}
+
+/// Waits for `result`, unless the library gives up. Its commands must not be sent then, because it may repeat them.
+async fn until_timed_out<T>(
+    library: &mut Library<'_>,
+    session: Option<&Session>,
+    result: impl Future<Output = T>,
+) -> Result<T, End> {
+    let mut result = pin!(result);
+    while !library.has_timed_out {
+        tokio::select! {
+            biased;
+            result = &mut result => return Ok(result),
+            more = library.more(session) => more?,
+        }
+    }
+    Err(End::Left)
+}
+
 struct Connection<'a> {
-    refusals: &'a RefusalCounters,
-    session: Session,
-    /// The jobs after whose replies connections of this agent were reset.
-    resets: Arc<Resets>,
+    agent: &'a Agent,
+    session: &'a Session,
     decoder: CommandDecoder,
     library: Library<'a>,
-    /// Whether the agent stops.
-    stops: watch::Receiver<bool>,
-    /// Unanswered commands, in order.
-    pending: VecDeque<Unanswered>,
+    account: Account<'a>,
+    arrival: Arrival,
+    is_draining: bool,
+    replies: Replies,
     /// The decoded command that waits for the session. If the connection fails meanwhile, no later one may overtake it.
     unaccepted: Option<Request>,
-}
-
-/// A command that was passed to the session.
-struct Unanswered {
-    reply: Pending,
-    /// The reply is a list of tubes, which may take long.
-    brings_list: bool,
-    effect: Effect,
-}
-
-/// What a command does, as far as that matters when its library has gone.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Effect {
-    /// It makes a change that outlasts the session.
-    Lasting,
-    /// It needs its library, and so does everything behind it.
-    Interactive,
-    Passing,
 }
 
 /// How much of the input was accepted.
@@ -148,77 +165,99 @@ enum Accepted {
     Quit,
 }
 
-impl Effect {
-    fn of(request: &Request) -> Self {
-        use Command::{Bury, Delete, Kick, KickJob, PauseTube, Put, Release};
-        use Command::{Quit, Reserve, ReserveJob, ReserveWithTimeout};
-        let Request::Command(command) = request else { return Self::Passing };
-        match command {
-            Put { .. } | Delete(_) | Release { .. } | Bury { .. } => Self::Lasting,
-            Kick(_) | KickJob(_) | PauseTube { .. } => Self::Lasting,
-            Reserve | ReserveWithTimeout(_) | ReserveJob(_) | Quit => Self::Interactive,
-            _ => Self::Passing,
-        }
-    }
-}
-
-impl Unanswered {
-    /// Passes a command to the session.
-    async fn of(session: &Session, request: Request) -> Result<Self, ClientError> {
-        let brings_list =
-            matches!(request, Request::Command(Command::ListTubes | Command::ListTubesWatched));
-        let effect = Effect::of(&request);
-        Ok(Self { reply: session.request(request).await?, brings_list, effect })
-    }
-}
-
 impl Connection<'_> {
     async fn serve(&mut self) -> Result<End, End> {
         loop {
-            if *self.stops.borrow() {
+            if self.follow_phase() == Phase::Stopping {
                 self.answer_rest_but_waits().await?;
                 return Ok(End::Stopped);
             }
             match self.accept_commands().await? {
                 Accepted::Quit => {
                     self.library.is_over = true;
-                    self.answer_rest().await?;
-                    return Ok(End::Left);
+                    return self.answer_rest().await;
                 }
-                Accepted::All if self.library.has_ended => {
-                    self.answer_rest().await?;
-                    return Ok(End::Left);
-                }
+                Accepted::All if self.library.has_ended => return self.answer_rest().await,
                 Accepted::All | Accepted::Some => {}
             }
-            tokio::select! {
-                biased;
-                reply = next_reply(&mut self.pending) => {
-                    let reply = reply?;
-                    self.write(reply).await?;
-                }
-                more = self.library.more(&self.session) => more?,
-                changed = self.stops.changed() => {
-                    if changed.is_err() {
-                        return Ok(End::Stopped);
-                    }
-                }
+            if let Some(reply) = self.next_event().await? {
+                self.write(reply).await?;
             }
         }
+    }
+
+    /// Waits for input, a reply, or the progress of a stop. Returns the reply, if it was one.
+    async fn next_event(&mut self) -> Result<Option<Bytes>, End> {
+        if self.is_draining {
+            // Boxed, so that its timers take no memory in the usual case.
+            return Box::pin(self.next_event_of_drain()).await;
+        }
+        tokio::select! {
+            biased;
+            answered = self.replies.next() => return Ok(answered?.map(|it| self.account.record(it))),
+            more = self.library.more(Some(self.session)) => more?,
+            _ = self.arrival.phase.changed() => {}
+        }
+        Ok(None)
+    }
+
+    async fn next_event_of_drain(&mut self) -> Result<Option<Bytes>, End> {
+        let Self { agent, session, library, account, arrival, replies, .. } = self;
+        // A worker's next command may be the one that finishes its job.
+        let is_blocked =
+            !library.bytes.is_empty() || matches!(replies.first(), Some(Command::ReserveJob(_)));
+        if library.is_ending || is_blocked && !account.holdings.is_empty() {
+            replies.end_wait(true);
+        }
+        let busy_for = account.busy_until.saturating_sub(since_boot());
+        let is_busy = !busy_for.is_zero() && !replies.has_reserve();
+        let may_get_job = replies.may_bring_job() && !agent.client.is_failing_fast();
+        agent
+            .unfinished
+            .set(&mut arrival.unfinished, is_busy || may_get_job || !self.decoder.is_idle());
+        tokio::select! {
+            biased;
+            answered = replies.next() => {
+                // It counts until the reply is written, and the next look at it.
+                agent.unfinished.set(&mut arrival.unfinished, true);
+                return Ok(answered?.map(|it| account.record(it)));
+            }
+            more = library.more(Some(session)) => more?,
+            _ = arrival.phase.changed() => {}
+            is_deadline_near = account.holdings.check_oldest(session) => {
+                if is_deadline_near? {
+                    replies.warn_of_deadline();
+                }
+            }
+            () = sleep(busy_for), if is_busy => {}
+        }
+        Ok(None)
+    }
+
+    /// Returns the agent's phase. At the start of a drain, ends the reserves that wait at a member.
+    fn follow_phase(&mut self) -> Phase {
+        let phase = *self.arrival.phase.borrow_and_update();
+        if phase == Phase::Draining && !std::mem::replace(&mut self.is_draining, true) {
+            if self.replies.may_bring_job() {
+                self.replies.note_cancelled_reserves();
+                self.session.end_input();
+            }
+            if !self.account.holdings.is_empty() {
+                let (peer, jobs) = (self.arrival.peer, self.account.holdings.named());
+                tracing::info!(target: "beanpole", %peer, jobs, "waiting for a worker");
+            }
+        }
+        phase
     }
 
     /// Lets the accepted changes of a library that has gone take effect, because closing the session would drop those
     /// that a member has postponed. A library may send `use` and `put`, and close without reading.
     async fn complete_changes(&mut self) {
-        let is_interactive = |it: &Unanswered| it.effect == Effect::Interactive;
-        if !self.pending.iter().any(is_interactive) {
+        if !self.replies.has_reserve() {
             self.accept_rest().await;
         }
-        let before_reserve = self.pending.iter().take_while(|it| !is_interactive(it)).enumerate();
-        let lasting = before_reserve.filter(|(_, it)| it.effect == Effect::Lasting);
-        let Some((last, _)) = lasting.last() else { return };
-        for _ in 0..=last {
-            if next_reply(&mut self.pending).await.is_err() {
+        for _ in 0..self.replies.count_until_last_change() {
+            if self.replies.next().await.is_err() {
                 return;
             }
         }
@@ -226,17 +265,18 @@ impl Connection<'_> {
 
     /// Accepts the commands that arrived before the connection failed, up to one that would reserve a job.
     async fn accept_rest(&mut self) {
-        while self.pending.len() < PENDING_MAX && !self.library.is_over {
+        while self.replies.has_room() && !self.library.is_over {
             let next = self.unaccepted.take();
             let request = match next.or_else(|| self.decoder.next_request(&mut self.library.bytes))
             {
-                Some(request) if Effect::of(&request) == Effect::Interactive => return,
+                Some(Request::Command(command)) if reserves(&command) => return,
                 Some(request) => request,
                 None if self.library.read_rest() => continue,
                 None => return,
             };
-            let Ok(unanswered) = Unanswered::of(&self.session, request).await else { return };
-            self.pending.push_back(unanswered);
+            // The session also refuses `quit`.
+            let Ok(reply) = self.session.request(request.clone()).await else { return };
+            self.replies.push(request, Source::Session(reply));
         }
     }
 
@@ -249,41 +289,67 @@ impl Connection<'_> {
             End::Socket(error) => receipts.closed(Some(error.kind())),
             End::Stopped | End::Session(_) => receipts.closed(None),
         }
-        self.session.set_unreceived(receipts.unreceived(&self.resets), receipts.may_be_read());
+        self.session
+            .set_unreceived(receipts.unreceived(&self.agent.resets), receipts.may_be_read());
     }
 
     /// Accepts the commands that have arrived, as far as there is room.
     async fn accept_commands(&mut self) -> Result<Accepted, End> {
-        while self.pending.len() < PENDING_MAX {
+        while self.replies.has_room() {
             let Some(request) = self.decoder.next_request(&mut self.library.bytes) else {
                 return Ok(Accepted::All);
             };
-            if matches!(request, Request::Command(Command::Quit)) {
-                return Ok(Accepted::Quit);
+            let own_reply = match &request {
+                Request::Command(Command::Quit) => return Ok(Accepted::Quit),
+                Request::Command(command) if reserves(command) => {
+                    self.account.busy_until = Duration::ZERO;
+                    self.is_draining.then_some(Source::Withheld)
+                }
+                Request::Command(put @ Command::Put { .. }) if !self.account.has_put => {
+                    self.reply_to_original(put).await?.map(Source::Known)
+                }
+                Request::Command(_) => None,
+                Request::Refused(refusal) => {
+                    self.agent.libraries.refusals.report_input(*refusal);
+                    None
+                }
+            };
+            match own_reply {
+                Some(source) => self.replies.push(request, source),
+                None => self.ask(request).await?,
             }
-            if let Request::Refused(refusal) = &request {
-                self.refusals.report_input(*refusal);
-            }
-            let pending = self.ask(request).await?;
-            self.pending.push_back(pending);
         }
         Ok(Accepted::Some)
     }
 
+    /// The result of the abandoned put that this one repeats. `None` if there is none, or it has made no job.
+    async fn reply_to_original(&mut self, put: &Command) -> Result<Option<Bytes>, End> {
+        let may_repeat = self.replies.is_empty() && !self.account.has_keys;
+        let original =
+            may_repeat.then(|| self.agent.abandoned.take(&self.account.used, put, self.arrival.at));
+        let Some(original) = original.flatten() else { return Ok(None) };
+        let reply = until_timed_out(&mut self.library, Some(self.session), original).await?;
+        Ok(Some(reply.unwrap_or(INTERNAL_ERROR))
+            .filter(|it| it.starts_with(b"INSERTED ") || *it == INTERNAL_ERROR))
+    }
+
     /// Passes a command to the session. While the session has no room for it, sends replies to the library.
-    async fn ask(&mut self, request: Request) -> Result<Unanswered, End> {
-        let Self { session, library, pending, unaccepted, .. } = self;
+    async fn ask(&mut self, request: Request) -> Result<(), End> {
+        let Self { session, library, replies, account, unaccepted, .. } = self;
         *unaccepted = Some(request.clone());
-        let mut asked = pin!(Unanswered::of(session, request));
+        let mut asked = pin!(session.request(request));
         loop {
             tokio::select! {
                 biased;
-                unanswered = &mut asked => {
-                    *unaccepted = None;
-                    return Ok(unanswered?);
+                reply = &mut asked => {
+                    replies.push(unaccepted.take().expect("it was just set"), Source::Session(reply?));
+                    return Ok(());
                 }
-                reply = next_reply(pending) => library.answer(&reply?).await?,
-                more = library.more(session) => more?,
+                answered = replies.next() => {
+                    let Some(answered) = answered? else { continue };
+                    library.answer(&account.record(answered)).await?;
+                }
+                more = library.more(Some(session)) => more?,
             }
         }
     }
@@ -307,63 +373,73 @@ impl Connection<'_> {
 
     /// Takes and notes the next reply, if it has arrived.
     fn take_ready(&mut self) -> Result<Option<Bytes>, End> {
-        let Some(Unanswered { reply, brings_list, effect }) = self.pending.pop_front() else {
-            return Ok(None);
-        };
-        match reply.take() {
-            Ok(reply) => Ok(Some(reply.inspect(|reply| self.library.note(reply))?)),
-            Err(reply) => {
-                self.pending.push_front(Unanswered { reply, brings_list, effect });
-                Ok(None)
-            }
-        }
+        let reply = self.replies.take()?.map(|it| self.account.record(it));
+        Ok(reply.inspect(|reply| self.library.note(reply)))
     }
 
     /// Sends all further replies to a library that sends no more commands. The first bytes of a list are sent
     /// before the list has arrived: whether such a library is gone shows only when the agent sends something.
-    async fn answer_rest(&mut self) -> Result<(), End> {
-        while let Some(first) = self.pending.front() {
-            let begun = if first.brings_list { LIST_BEGINS } else { &[] };
+    async fn answer_rest(&mut self) -> Result<End, End> {
+        if self.library.has_timed_out && self.replies.ends_with_only_put() {
+            self.abandon_put().await?;
+        }
+        while !self.replies.is_empty() {
+            let brings_list = matches!(
+                self.replies.first(),
+                Some(Command::ListTubes | Command::ListTubesWatched)
+            );
+            let begun = if brings_list { LIST_BEGINS } else { &[] };
             self.library.socket.write_all(begun).await?;
-            let reply = self.next_reply_or_end().await?;
+            let reply = loop {
+                self.follow_phase();
+                if let Some(reply) = self.next_event().await? {
+                    break reply;
+                }
+            };
             let rest = reply.strip_prefix(begun).ok_or(io::ErrorKind::InvalidData);
             self.library.answer(rest.map_err(io::Error::from)?).await?;
         }
-        Ok(())
+        Ok(End::Left)
     }
 
-    async fn next_reply_or_end(&mut self) -> Result<Bytes, End> {
-        loop {
-            tokio::select! {
-                biased;
-                reply = next_reply(&mut self.pending) => return Ok(reply?),
-                more = self.library.more(&self.session) => more?,
-            }
+    /// Withdraws the put for which the library has stopped waiting. In an outage, its reply is kept for a repetition.
+    async fn abandon_put(&mut self) -> Result<(), End> {
+        self.session.withdraw_puts();
+        if let Some(put @ Command::Put { body, .. }) = self.replies.first()
+            && !(body.is_empty() || self.account.has_keys || self.agent.client.is_served())
+        {
+            let repetition = self.agent.abandoned.add(self.account.used.clone(), put.clone());
+            drop(self.replies.next().await?.map(|it| repetition.send(it.reply)));
         }
+        Ok(())
     }
 
     /// Sends all further replies, except for those of commands that wait.
     async fn answer_rest_but_waits(&mut self) -> Result<(), End> {
         loop {
-            while let Some(reply) = self.take_ready()? {
-                self.library.write(&reply).await?;
+            self.replies.end_wait(false);
+            // After a drain, no job may be handed out.
+            if self.is_draining
+                && self.replies.may_bring_job()
+                && self.replies.first().is_some_and(reserves)
+            {
+                return Ok(());
             }
-            if self.pending.is_empty() || self.session.waits() {
+            if let Some(reply) = self.take_ready()? {
+                self.library.write(&reply).await?;
+                continue;
+            }
+            let is_withheld = self.is_draining && self.replies.first().is_some_and(reserves);
+            if self.replies.is_empty() || self.session.waits() || is_withheld {
                 return Ok(());
             }
             // While a session moves to another member, `waits` is false even if its command waits again soon.
             // So this checks again after a moment.
-            if let Ok(reply) = timeout(CHECK_INTERVAL, next_reply(&mut self.pending)).await {
-                self.library.answer(&reply?).await?;
+            if let Ok(answered) = timeout(CHECK_INTERVAL, self.replies.next()).await
+                && let Some(answered) = answered?
+            {
+                self.library.answer(&self.account.record(answered)).await?;
             }
         }
     }
-}
-
-/// The next reply. Never completes if no command is unanswered. Cancel-safe.
-async fn next_reply(pending: &mut VecDeque<Unanswered>) -> Result<Bytes, ClientError> {
-    let Some(first) = pending.front_mut() else { return std::future::pending().await };
-    let reply = (&mut first.reply).await;
-    pending.pop_front();
-    reply
 }

@@ -4,13 +4,20 @@
 //! When a member fails, the session moves to another, and the library notices only a pause. The agent stores
 //! nothing: if it crashes, its sessions end when their leases expire.
 //!
-//! `listener` accepts connections, and `connection` serves one of them through its `library`.
+//! `listener` accepts connections and leads through the phases of a stop. `connection` serves one of them through its
+//! `library`, and keeps its unanswered commands in `replies` and its reserved jobs in `holdings`.
 //! `figures` are for the metrics port.
 
+mod abandoned;
+mod account;
+mod agent;
 mod connection;
+mod denial;
 mod figures;
+mod holdings;
 mod library;
 mod listener;
+mod replies;
 
 pub use figures::{Figures, Libraries};
-pub use listener::serve;
+pub use listener::{serve, serve_and_drain};

@@ -15,6 +15,9 @@ use beanpole_system::receipts::Receipts;
 /// A `reserve` that is unanswered for this long counts as blocked.
 const WAIT_MIN: Duration = Duration::from_millis(50);
 
+/// A library that leaves after waiting this long for a reply has timed out. One that wants no reply leaves at once.
+const TIMEOUT_MIN: Duration = Duration::from_millis(900);
+
 /// The library's end of a connection.
 pub(super) struct Library<'a> {
     /// Input that is not decoded yet.
@@ -23,7 +26,9 @@ pub(super) struct Library<'a> {
     /// The library has sent `quit`: further input is thrown away.
     pub(super) is_over: bool,
     /// The library will send no more, and the session was told. Some input may not be read yet.
-    is_ending: bool,
+    pub(super) is_ending: bool,
+    /// The input has ended long after its last command.
+    pub(super) has_timed_out: bool,
     /// All input is read.
     pub(super) has_ended: bool,
     /// When input last arrived.
@@ -40,6 +45,7 @@ impl<'a> Library<'a> {
             socket,
             is_over: false,
             is_ending: false,
+            has_timed_out: false,
             has_ended: false,
             heard_at: since_boot(),
             receipts: Receipts::default(),
@@ -78,7 +84,7 @@ impl<'a> Library<'a> {
     /// Reads more input, and tells the session when the library will send no more: otherwise the `reserve` of a
     /// library that is gone would wait for ever. If the buffer is full, waits only for the end of the input.
     /// Cancel-safe.
-    pub(super) async fn more(&mut self, session: &Session) -> io::Result<()> {
+    pub(super) async fn more(&mut self, session: Option<&Session>) -> io::Result<()> {
         if self.is_over {
             self.bytes.clear();
         }
@@ -90,10 +96,11 @@ impl<'a> Library<'a> {
             return Ok(());
         } else {
             self.has_ended = true;
+            self.has_timed_out = !self.is_ending && since_boot() >= self.heard_at + TIMEOUT_MIN;
         }
         self.is_ending = true;
         self.receipts.input_ended(self.is_waiting());
-        session.end_input();
+        session.inspect(|session| session.end_input());
         Ok(())
     }
 
@@ -119,7 +126,7 @@ impl<'a> Library<'a> {
 }
 
 /// The id in a `RESERVED` reply.
-fn reserved_job(reply: &[u8]) -> Option<u64> {
+pub(super) fn reserved_job(reply: &[u8]) -> Option<u64> {
     let id = reply.strip_prefix(b"RESERVED ")?.split(|byte| *byte == b' ').next()?;
     std::str::from_utf8(id).ok()?.parse().ok()
 }

@@ -1,20 +1,22 @@
-//! Accepts the connections of client libraries.
+//! Accepts the connections of client libraries until the agent has drained or is stopped.
 
-use std::net::Shutdown;
+use std::convert::Infallible;
+use std::net::{Shutdown, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::Semaphore;
+use tokio::time::{sleep, timeout};
 
-use super::connection;
+use super::agent::{Agent, Phase, SHORT_CONNECTION_MAX};
+use super::connection::{self, Arrival, End};
 use super::figures::Libraries;
 use beanpole_client::Client;
-use beanpole_metrics::RefusalCounters;
+use beanpole_system::clock::since_boot;
 use beanpole_system::listener::Listener;
 use beanpole_system::net::Socket;
-use beanpole_system::receipts::Resets;
 use beanpole_system::task;
 
 /// The most connections at a time.
@@ -23,8 +25,12 @@ const CONNECTIONS_MAX: usize = 20_000;
 /// The pause after a connection could not be accepted. Trying again at once would use up the processor.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// How long a clean stop waits for the last replies.
+/// How long a clean stop waits for the last replies, and how long if only the agent's own can come.
 const STOP_MAX: Duration = Duration::from_secs(5);
+const STOP_IN_OUTAGE_MAX: Duration = Duration::from_millis(100);
+
+/// How often a drain logs that it is still waiting.
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Serves client libraries through `client` until `stop` completes. Then it closes all sessions, so that their
 /// reserved jobs are ready again at once.
@@ -34,71 +40,121 @@ pub fn serve(
     libraries: Arc<Libraries>,
     stop: BoxFuture<'_, ()>,
 ) -> BoxFuture<'_, ()> {
-    Box::pin(serve_until(listener, client, libraries, stop))
+    serve_and_drain(listener, client, libraries, Box::pin(std::future::pending()), stop)
 }
 
-async fn serve_until(
+/// Like [`serve`], but it also stops after a drain, which begins when `drain` completes with its time limit.
+///
+/// A draining agent hands out no jobs, and serves all other commands until no job is reserved. Then it accepts no more
+/// connections, and gives the newest a moment to finish.
+pub fn serve_and_drain<'a>(
     listener: Listener,
     client: Client,
     libraries: Arc<Libraries>,
-    stop: BoxFuture<'_, ()>,
-) {
-    let slots = Arc::new(Semaphore::new(CONNECTIONS_MAX));
-    let resets = Arc::new(Resets::default());
-    let (stopping, stops) = watch::channel(false);
-    tokio::select! {
-        () = accept(&listener, (&client, &resets), (&slots, &libraries), &stops) => {}
-        () = stop => {}
-    }
-    tracing::info!(target: "beanpole", "ending");
-    stopping.send_replace(true);
-    // Sessions that take longer to close end when their leases expire.
-    let all = u32::try_from(CONNECTIONS_MAX).expect("CONNECTIONS_MAX fits into 32 bits");
-    drop(tokio::time::timeout(STOP_MAX, slots.acquire_many(all)).await);
+    drain: BoxFuture<'a, Duration>,
+    stop: BoxFuture<'a, ()>,
+) -> BoxFuture<'a, ()> {
+    let (agent, slots) =
+        (Arc::new(Agent::new(client, libraries)), Arc::new(Semaphore::new(CONNECTIONS_MAX)));
+    Box::pin(async move {
+        let port = Port { listener, agent, slots };
+        tokio::select! {
+            biased;
+            () = stop => {}
+            () = async { port.drain(port.accept_until(drain).await).await } => {}
+        }
+        port.stop().await;
+    })
 }
 
-async fn accept(
-    listener: &Listener,
-    (client, resets): (&Client, &Arc<Resets>),
-    (slots, libraries): (&Arc<Semaphore>, &Arc<Libraries>),
-    stops: &watch::Receiver<bool>,
-) {
-    loop {
-        let slot = Arc::clone(slots).acquire_owned().await.expect("the semaphore is never closed");
-        match listener.accept().await {
-            Ok((socket, peer)) => {
-                tracing::debug!(%peer, "connected");
-                let libraries = Arc::clone(libraries);
-                libraries.accepted.fetch_add(1, Ordering::Relaxed);
-                let (client, resets, stops) = (client.clone(), Arc::clone(resets), stops.clone());
-                task::spawn(async move {
-                    let end = serve_one(socket, client, resets, stops, &libraries.refusals).await;
-                    if matches!(end, connection::End::Session(_))
-                        && let Some(suppressed) = libraries.lost_log.due()
-                    {
-                        tracing::warn!(%peer, suppressed, "closed a client connection: {end}");
-                    }
-                    tracing::debug!(%peer, %end, "gone");
-                    libraries.gone.fetch_add(1, Ordering::Relaxed);
-                    drop(slot);
-                });
+struct Port {
+    listener: Listener,
+    agent: Arc<Agent>,
+    slots: Arc<Semaphore>,
+}
+
+impl Port {
+    async fn drain(&self, limit: Duration) {
+        let Agent { phase, holders, unfinished, .. } = &*self.agent;
+        tracing::info!(target: "beanpole", "draining: waiting up to {limit:?} for reserved jobs, or for a second signal");
+        phase.send_replace(Phase::Draining);
+        let deadline = since_boot() + limit;
+        let left = || deadline.saturating_sub(since_boot());
+        loop {
+            let released =
+                self.accept_until(timeout(left().min(LOG_INTERVAL), holders.until_none())).await;
+            if released.is_ok() || left().is_zero() {
+                // New connections wait in the kernel for the next process.
+                drop(timeout(SHORT_CONNECTION_MAX, unfinished.until_none()).await);
             }
-            Err(error) => {
-                tracing::warn!(%error, "cannot accept a connection");
-                tokio::time::sleep(ACCEPT_PAUSE).await;
+            // A job may have been on its way to a worker.
+            match (holders.count(), left()) {
+                (0, _) => return,
+                (workers, Duration::ZERO) => {
+                    return tracing::warn!(
+                        target: "beanpole",
+                        workers,
+                        "the drain has timed out, so reserved jobs go to other workers: raise --drain-timeout"
+                    );
+                }
+                (workers, left) => {
+                    tracing::info!(target: "beanpole", workers, seconds_left = left.as_secs(), "still draining")
+                }
+            }
+        }
+    }
+
+    async fn stop(&self) {
+        tracing::info!(target: "beanpole", "ending");
+        self.agent.phase.send_replace(Phase::Stopping);
+        // Sessions that take longer to close end when their leases expire.
+        let limit = if self.agent.client.is_failing_fast() { STOP_IN_OUTAGE_MAX } else { STOP_MAX };
+        let all = u32::try_from(CONNECTIONS_MAX).expect("CONNECTIONS_MAX fits into 32 bits");
+        drop(timeout(limit, self.slots.acquire_many(all)).await);
+    }
+
+    async fn accept_until<T>(&self, end: impl Future<Output = T>) -> T {
+        tokio::select! {
+            biased;
+            result = end => result,
+            never = self.accept() => match never {},
+        }
+    }
+
+    async fn accept(&self) -> Infallible {
+        loop {
+            let slot = Arc::clone(&self.slots)
+                .acquire_owned()
+                .await
+                .expect("the semaphore is never closed");
+            match self.listener.accept().await {
+                Ok((socket, peer)) => {
+                    tracing::debug!(%peer, "connected");
+                    let (agent, arrival) =
+                        (Arc::clone(&self.agent), Arrival::new(&self.agent, peer));
+                    agent.libraries.accepted.fetch_add(1, Ordering::Relaxed);
+                    task::spawn(async move {
+                        serve_one(socket, peer, &agent, arrival).await;
+                        drop(slot);
+                    });
+                }
+                Err(error) => {
+                    tracing::warn!(%error, "cannot accept a connection");
+                    sleep(ACCEPT_PAUSE).await;
+                }
             }
         }
     }
 }
 
-async fn serve_one(
-    socket: Socket,
-    client: Client,
-    resets: Arc<Resets>,
-    stops: watch::Receiver<bool>,
-    refusals: &RefusalCounters,
-) -> connection::End {
-    let end = connection::serve(&socket, client, resets, stops, refusals).await;
+async fn serve_one(socket: Socket, peer: SocketAddr, agent: &Agent, arrival: Arrival) {
+    let end = connection::serve(&socket, agent, arrival).await;
     socket.shutdown(Shutdown::Write);
-    end
+    if matches!(end, End::Session(_))
+        && let Some(suppressed) = agent.libraries.lost_log.due()
+    {
+        tracing::warn!(%peer, suppressed, "closed a client connection: {end}");
+    }
+    tracing::debug!(%peer, %end, "gone");
+    agent.libraries.gone.fetch_add(1, Ordering::Relaxed);
 }

@@ -2,8 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-
-use beanpole_protocol::trunk::Token;
+use std::time::Duration;
 
 use super::error::{ClientError, End};
 use super::members::Tasks;
@@ -11,7 +10,6 @@ use super::options::{Options, OptionsError};
 use super::security::Security;
 use super::session::Session;
 use super::state::{Members, Proxy, SharedSession};
-use beanpole_system::random;
 
 /// A client of one cluster.
 ///
@@ -49,7 +47,45 @@ impl Client {
     ) -> Result<Self, OptionsError> {
         let addresses: Vec<String> = addresses.into_iter().map(Into::into).collect();
         options.check(addresses.len())?;
-        Ok(Self(Arc::new(Tasks::start(Members::new(addresses, options, security)))))
+        Ok(Self(Arc::new(Tasks::start(Members::new(addresses, options, security, None)))))
+    }
+
+    /// Creates the client of a proxy, which may have to accept connections before it knows its cluster.
+    /// [`Self::set_security`] and [`Self::set_members`] connect it.
+    ///
+    /// Once no member has served for `fail_after`, its [proxy sessions](Self::proxy_session) answer `use` themselves.
+    /// They refuse a put with `DRAINING` if it will never be carried out, and with `INTERNAL_ERROR` if that is unknown.
+    /// A session that has neither watched nor reserved then outlasts any outage, and keeps its tube.
+    ///
+    /// # Errors
+    ///
+    /// [`OptionsError`] if an option is out of range.
+    pub fn for_proxy(options: Options, fail_after: Option<Duration>) -> Result<Self, OptionsError> {
+        options.check(1)?;
+        Ok(Self(Arc::new(Tasks::start(Members::new(
+            Vec::new(),
+            options,
+            Security::default(),
+            fail_after,
+        )))))
+    }
+
+    /// Whether any member answers at the moment.
+    #[must_use]
+    pub fn is_served(&self) -> bool {
+        self.0.members.has_answering()
+    }
+
+    /// Whether an outage has reached the limit that [`Self::for_proxy`] has set.
+    #[must_use]
+    pub fn is_failing_fast(&self) -> bool {
+        self.0.members.outage.is_failing()
+    }
+
+    /// The name of the token with which the client authenticates.
+    #[must_use]
+    pub fn token_name(&self) -> Option<String> {
+        self.0.members.security.borrow().credentials.as_ref().map(|it| it.name().to_owned())
     }
 
     /// Opens a session on the leader. If that is unknown or has no room, it takes the member with
@@ -77,17 +113,15 @@ impl Client {
     ///
     /// The same as for [`Self::session`], but they may surface with the first command instead.
     pub async fn proxy_session(&self) -> Result<Session, ClientError> {
-        self.open(Some(Proxy::new(Arc::clone(&self.0.members.order)))).await
+        self.open(Some(Proxy::new(&self.0.members))).await
     }
 
     async fn open(&self, proxy: Option<Proxy>) -> Result<Session, ClientError> {
-        let mut token = [0; 16];
-        random::fill(&mut token);
         let members = &self.0.members;
-        let (shared, begun) =
-            SharedSession::new(Token::new(token), members.options().lease_millis(), proxy);
+        let (shared, begun) = SharedSession::new(members.options().lease_millis(), proxy);
         let session = Session::new(Arc::clone(&shared), Arc::clone(&self.0));
-        members.carry(shared);
+        members.carry(Arc::clone(&shared));
+        shared.follow_outage();
         begun.await.unwrap_or(Err(End::Closed))?;
         Ok(session)
     }

@@ -48,6 +48,7 @@ mod error;
 mod members;
 mod options;
 mod order;
+mod outage;
 mod pace;
 #[cfg(not(feature = "tls"))]
 mod plaintext;

@@ -21,7 +21,7 @@ use super::options::Options;
 use super::pace::Backoff;
 use super::security::Security;
 use super::shared::AttachOutcome;
-use super::state::{Detached, Members, Roster, SharedSession, Trunk};
+use super::state::{Detached, Members, Outage, Roster, SharedSession, Trunk};
 use super::trunk::{DialError, Dialled, dial};
 use beanpole_system::endpoint::Endpoint;
 use beanpole_system::random::{self, jittered};
@@ -61,7 +61,10 @@ pub(super) struct Tasks {
 impl Tasks {
     /// Starts the tasks: one for each connection, and one that watches them all.
     pub(super) fn start(members: Arc<Members>) -> Self {
-        let watch = task::spawn(Arc::clone(&members).watch()).abort_handle();
+        let watched = Arc::clone(&members);
+        let watch =
+            task::spawn(async move { tokio::join!(watched.watch(), watched.time_outages()) })
+                .abort_handle();
         let tasks = Self { members, handles: Mutex::new(vec![watch]) };
         tasks.keep_all();
         tasks
@@ -100,8 +103,14 @@ impl Drop for Tasks {
 }
 
 impl Members {
-    pub(super) fn new(addresses: Vec<String>, options: Options, security: Security) -> Arc<Self> {
+    pub(super) fn new(
+        addresses: Vec<String>,
+        options: Options,
+        security: Security,
+        fail_after: Option<Duration>,
+    ) -> Arc<Self> {
         Arc::new(Self {
+            outage: Outage::new(fail_after),
             addresses: watch::Sender::new(addresses),
             view: watch::Sender::default(),
             fleet_size: AtomicU32::new(0),
@@ -303,7 +312,7 @@ impl Members {
     }
 
     /// Ends sessions that were detached for too long, and moves some to members with few. Never completes.
-    pub(super) async fn watch(self: Arc<Self>) {
+    pub(super) async fn watch(&self) {
         let mut denied_rounds = 0;
         loop {
             sleep(jittered(ROUND)).await;
@@ -333,6 +342,9 @@ impl Members {
     }
 
     fn next_to_settle(&self) -> Option<(Detached, Arc<Trunk>)> {
+        if self.outage.avoids_silent_members() {
+            return None;
+        }
         let mut roster = self.roster.lock();
         if roster.detached.is_empty() {
             return None;
@@ -344,14 +356,17 @@ impl Members {
 
     fn add(&self, trunk: &Arc<Trunk>) {
         self.roster.lock().trunks.push(Arc::clone(trunk));
+        self.note_service(Duration::ZERO);
         self.settle();
     }
 
     fn remove(&self, trunk: &Arc<Trunk>) {
         self.losses.fetch_add(1, Ordering::Relaxed);
         self.roster.lock().trunks.retain(|other| !Arc::ptr_eq(other, trunk));
+        self.note_service(Duration::ZERO);
         let orphans: Vec<_> =
             trunk.close().into_iter().filter(|session| session.lose(trunk)).collect();
+        orphans.iter().for_each(SharedSession::follow_outage);
         let detached = orphans.into_iter().map(|session| Detached { session, rounds: 0 });
         self.roster.lock().detached.extend(detached);
         self.settle();
@@ -364,7 +379,11 @@ impl Members {
         let detached = std::mem::take(&mut self.roster.lock().detached);
         let (mut waiting, mut expired) = (VecDeque::new(), Vec::new());
         for mut detached in detached.into_iter().filter(|it| !it.session.has_ended()) {
-            detached.rounds = detached.rounds.saturating_add(1);
+            detached.session.follow_outage();
+            detached.rounds = match detached.session.outlasts_outage() {
+                true => 0,
+                false => detached.rounds.saturating_add(1),
+            };
             match u64::from(detached.rounds) > rounds_max {
                 true => expired.push(detached.session),
                 false => waiting.push_back(detached),

@@ -8,14 +8,15 @@ use beanpole_protocol::trunk::ReservedStats;
 use beanpole_system::clock::since_boot;
 
 use super::core::{Ask, Topic};
-use super::order::{Act, Order, Route};
+use super::order::{Act, Route};
 use super::reservation::Reservation;
-use super::state::{Proxy, SessionState, SharedSession};
+use super::state::{Members, Proxy, SessionState, SharedSession};
 
 impl Proxy {
-    pub(super) fn new(order: Arc<Order>) -> Self {
+    pub(super) fn new(members: &Members) -> Self {
+        let (order, outage) = (Arc::clone(&members.order), Arc::clone(&members.outage));
         let changes = VecDeque::new();
-        Self { order, changes, end: None, reservation: None, is_new: true }
+        Self { outage, order, changes, end: None, reservation: None, is_new: true }
     }
 }
 
@@ -24,7 +25,9 @@ impl SharedSession {
     pub(super) async fn wait_for_others(&self, ask: &Ask) {
         let (order, own, is_new) = {
             let state = self.state.lock();
-            let Some(proxy) = &state.proxy else { return };
+            let Some(proxy) = state.proxy.as_ref().filter(|it| !it.outage.is_failing()) else {
+                return;
+            };
             (Arc::clone(&proxy.order), state.route(), proxy.is_new)
         };
         let matters = |act, route: Route| {
@@ -36,6 +39,12 @@ impl SharedSession {
             }
         };
         order.settled(matters).await;
+    }
+
+    /// Whether the session waits for a member without a limit, because its user is not kept waiting.
+    pub(super) fn outlasts_outage(&self) -> bool {
+        let state = self.state.lock();
+        state.fails_fast() && state.core.is_idle_producer() && state.begins.is_none()
     }
 
     /// Keeps the statistics of the job that the session has just reserved.
@@ -51,6 +60,10 @@ impl SharedSession {
 }
 
 impl SessionState {
+    pub(super) fn fails_fast(&self) -> bool {
+        self.proxy.as_ref().is_some_and(|it| it.outage.fail_after.is_some())
+    }
+
     /// Takes on a command. A proxy's session answers it if it can.
     pub(super) fn push(&mut self, ask: Ask) {
         let Some(proxy) = &mut self.proxy else { return self.core.push(ask) };

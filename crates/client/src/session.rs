@@ -96,6 +96,12 @@ impl Session {
         self.shared.end_input();
     }
 
+    /// Sends no put from now on, because a proxy's client has given up waiting, and may repeat it. Each is answered
+    /// with `DRAINING`, unless a member has carried it out already. No other command may follow.
+    pub fn withdraw_puts(&self) {
+        self.shared.withdraw_puts();
+    }
+
     /// True if the oldest unanswered command is a reserve that has been sent to a member.
     pub fn waits(&self) -> bool {
         self.shared.waits()

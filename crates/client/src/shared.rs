@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use beanpole_protocol::trunk::{ChannelNumber, ClientFrame, MemberFrame, Token};
 use beanpole_system::clock::{Clock as _, SystemClock};
-use beanpole_system::task;
+use beanpole_system::{random, task};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, oneshot};
@@ -43,12 +43,11 @@ pub(super) enum AttachOutcome {
 impl SharedSession {
     /// A session that no member knows yet. The receiver gets whether it has begun.
     pub(super) fn new(
-        token: Token,
         lease_millis: u32,
         proxy: Option<Proxy>,
     ) -> (Arc<Self>, oneshot::Receiver<Result<(), End>>) {
         let (begins, begun) = oneshot::channel();
-        let mut core = SessionCore::new(token, lease_millis);
+        let mut core = SessionCore::new(new_token(), lease_millis);
         if proxy.is_some() {
             core.enable_predictions();
         }
@@ -96,6 +95,23 @@ impl SharedSession {
         let mut state = self.state.lock();
         if state.end.is_none() {
             state.core.end_input();
+            self.go_on(&mut state);
+        }
+    }
+
+    /// Answers what must not wait, if the proxy is failing fast.
+    pub(super) fn follow_outage(self: &Arc<Self>) {
+        let mut state = self.state.lock();
+        if state.fails_fast() && state.attachment.is_none() {
+            self.send(&mut state);
+        }
+    }
+
+    /// No put is sent from now on.
+    pub(super) fn withdraw_puts(self: &Arc<Self>) {
+        let mut state = self.state.lock();
+        if state.end.is_none() {
+            state.core.withdraw_puts();
             self.go_on(&mut state);
         }
     }
@@ -224,13 +240,7 @@ impl SharedSession {
         if !state.attachment.as_ref().is_some_and(is_here) {
             return;
         }
-        // A recovered cluster has the jobs of its predecessor, but none of its sessions.
-        let is_same_cluster =
-            state.opened_in.zip(trunk.cluster).is_none_or(|(old, new)| old == new);
-        if matches!(frame, MemberFrame::Lapsed { .. })
-            && let Some(until) = state.recent_until
-            && state.core.reopen(is_same_cluster && boot_nanos() < until)
-        {
+        if matches!(frame, MemberFrame::Lapsed { .. }) && state.survive_lapse(trunk) {
             return self.find_another(&mut state, members);
         }
         if state.core.is_inquiring()
@@ -348,6 +358,9 @@ impl SharedSession {
                 let Some(frame) = state.core.next_frame() else { break };
                 attachment.trunk.push(&frame);
             }
+        } else if state.proxy.as_ref().is_some_and(|it| it.outage.is_failing()) {
+            state.begin();
+            state.core.fail_fast();
         }
     }
 
@@ -388,6 +401,15 @@ impl SharedSession {
 }
 
 impl SessionState {
+    /// Prepares to open the session again, or a new one in its place, if its user cannot notice that.
+    fn survive_lapse(&mut self, trunk: &Trunk) -> bool {
+        // A recovered cluster has the jobs of its predecessor, but none of its sessions.
+        let is_same_cluster = self.opened_in.zip(trunk.cluster).is_none_or(|(old, new)| old == new);
+        self.recent_until
+            .is_some_and(|until| self.core.reopen(is_same_cluster && boot_nanos() < until))
+            || self.fails_fast() && self.core.renew(new_token())
+    }
+
     /// Tells the user that the session takes commands.
     fn begin(&mut self) {
         if let Some(begins) = self.begins.take() {
@@ -419,4 +441,10 @@ impl SessionState {
 /// Unlike tokio's clock, this one keeps running while the machine is suspended.
 fn boot_nanos() -> u64 {
     SystemClock::new(None).boot_nanos()
+}
+
+fn new_token() -> Token {
+    let mut token = [0; 16];
+    random::fill(&mut token);
+    Token::new(token)
 }

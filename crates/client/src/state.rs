@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize};
+use std::time::Duration;
 
 use beanpole_protocol::trunk::{ChannelNumber, ClusterView, Offer};
 use bytes::{Bytes, BytesMut};
@@ -46,6 +47,24 @@ pub(super) struct Members {
     pub(super) dial_failures: AtomicU64,
     /// See [`Client::cut_off_by_tls`](crate::Client::cut_off_by_tls).
     pub(super) cut_off_by_tls: Notify,
+    pub(super) outage: Arc<Outage>,
+}
+
+/// Whether a client is served, and when its proxy gives up waiting.
+#[derive(Debug)]
+pub(super) struct Outage {
+    pub(super) fail_after: Option<Duration>,
+    pub(super) service: watch::Sender<Service>,
+}
+
+/// Whether any member answers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Service {
+    Served,
+    /// None has since this boot time.
+    LostAt(Duration),
+    /// None has for too long. Silent connections are closed, so that every session is detached.
+    Failing,
 }
 
 /// The connections, and the sessions that have none.
@@ -161,6 +180,7 @@ pub(super) struct SessionState {
 /// What only the session of a proxy has.
 #[derive(Debug)]
 pub(super) struct Proxy {
+    pub(super) outage: Arc<Outage>,
     pub(super) order: Arc<Order>,
     /// Its opening and its predicted changes, oldest first.
     pub(super) changes: VecDeque<Unconfirmed>,

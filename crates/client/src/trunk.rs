@@ -234,6 +234,7 @@ impl Trunk {
             biased;
             () = dialled_with.superseded(&self.stream) => TrunkEnd::Superseded,
             _ = security.changed() => TrunkEnd::NewCredentials,
+            () = members.outage.until_failing(), if members.outage.fail_after.is_some() => TrunkEnd::Silent,
             end = self.serve(members, rest) => end,
         }
     }

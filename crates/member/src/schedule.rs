@@ -3,16 +3,18 @@
 //! Only the leader evaluates a schedule, and the log has the resulting turn. So members with different time zone
 //! databases cannot diverge. The log also has the turn's local time, so that they agree on which runs are done.
 
+use std::iter::successors;
 use std::time::Duration;
 
 use beanpole_protocol::admin::ScheduleStatus;
 use beanpole_protocol::{TubeName, TubeRules};
 use beanpole_queue::{Level, Part, Queue};
-use croner::Cron;
 use croner::errors::CronError;
 use croner::parser::{CronParser, FixedTimeRule, Seconds, Year};
-use jiff::tz::TimeZone;
-use jiff::{Timestamp, ZonedDateTime};
+use croner::{Cron, JobType};
+use jiff::civil::DateTime;
+use jiff::tz::{AmbiguousOffset, TimeZone};
+use jiff::{SignedDuration, Timestamp, ZonedDateTime};
 
 use crate::zones::{UTC, Zones};
 
@@ -79,7 +81,7 @@ impl Schedule {
         let Ok(schedule) = Self::of(rules)? else { return Some(status) };
         // After the clock was set back, nothing runs until the last turn has passed again.
         let after = minute_of(wall).0.max(schedule.done_until(queue, tube).unwrap_or(0));
-        let turns = std::iter::successors(Some(after), |turn| schedule.next_turn(*turn));
+        let turns = successors(Some(after), |turn| schedule.next_turn(*turn));
         let turns: Vec<u64> = turns.skip(1).take(NEXT_RUNS).collect();
         Some(ScheduleStatus {
             last_run: queue.last_run(tube).and_then(|turn| schedule.local_text(turn)),
@@ -162,12 +164,47 @@ impl Schedule {
 
     /// The last turn that is not after `minute`.
     fn last_turn(&self, minute: u64) -> Option<u64> {
-        turn_at(&self.cron.find_previous_occurrence(&self.local(minute)?, true).ok()?)
+        let now = self.local(minute)?;
+        if !self.has_fixed_times() {
+            return turn_at(&self.cron.find_previous_occurrence(&now, true).ok()?);
+        }
+        // When the clock has been set back, it has already shown later times.
+        let repeated = match self.zone.to_ambiguous_timestamp(now.datetime()).offset() {
+            AmbiguousOffset::Fold { before, after } => before.duration_since(after),
+            _ => SignedDuration::ZERO,
+        };
+        let latest = self
+            .cron
+            .find_previous_occurrence(&now.datetime().checked_add(repeated).ok()?, true)
+            .ok();
+        let times = successors(latest, |it| self.cron.find_previous_occurrence(it, false).ok());
+        times.map_while(|it| self.first_turn_at(it)).find(|turn| *turn <= minute)
     }
 
     /// The first turn after `minute`.
     fn next_turn(&self, minute: u64) -> Option<u64> {
-        turn_at(&self.cron.find_next_occurrence(&self.local(minute)?, false).ok()?)
+        let now = self.local(minute)?;
+        if !self.has_fixed_times() {
+            return turn_at(&self.cron.find_next_occurrence(&now, false).ok()?);
+        }
+        let times =
+            successors(Some(now.datetime()), |it| self.cron.find_next_occurrence(it, false).ok());
+        times.skip(1).map_while(|it| self.first_turn_at(it)).find(|turn| *turn > minute)
+    }
+
+    /// Such a schedule is searched in local time, because the library skips a gap that ends on another day.
+    fn has_fixed_times(&self) -> bool {
+        self.cron.determine_job_type() == JobType::FixedTime
+    }
+
+    /// The first minute at which the zone's clock shows `time` or a later one.
+    fn first_turn_at(&self, time: DateTime) -> Option<u64> {
+        let ambiguous = self.zone.to_ambiguous_timestamp(time);
+        let mut at = ambiguous.earlier().ok()?;
+        if matches!(ambiguous.offset(), AmbiguousOffset::Gap { .. }) {
+            at = self.zone.following(at).next()?.timestamp();
+        }
+        Some(u64::try_from(at.as_second()).ok()? / MINUTE)
     }
 
     fn local(&self, minute: u64) -> Option<ZonedDateTime> {
@@ -242,6 +279,42 @@ mod tests {
     fn text(minute: u64) -> String {
         let time = Timestamp::from_second(i64::try_from(minute * 60).expect("it fits"));
         time.expect("it is a time").strftime("%F %R").to_string()
+    }
+
+    #[test]
+    fn a_fixed_time_runs_once_at_every_transition_of_every_zone() {
+        let (start, mut checked): (Timestamp, _) = ("2026-01-01 00:00Z".parse().unwrap(), 0);
+        for name in jiff::tz::db().available() {
+            let zone = TimeZone::get(name.as_str()).unwrap();
+            for transition in zone.following(start).take(4) {
+                let at = u64::try_from(transition.timestamp().as_second()).unwrap() / MINUTE;
+                let clock = Schedule::read("* * * * *", zone.clone()).unwrap();
+                let shown = |minute| clock.local(minute).unwrap().datetime();
+                for offset in [-59, -15, 0, 1, 31, 61] {
+                    let time = shown(at - 1) + SignedDuration::from_mins(offset);
+                    let text = format!(
+                        "{} {} {} {} *",
+                        time.minute(),
+                        time.hour(),
+                        time.day(),
+                        time.month()
+                    );
+                    let schedule = Schedule::read(&text, zone.clone()).unwrap();
+                    let run = (at - 70..).find(|minute| shown(*minute) >= time).unwrap();
+                    assert_eq!(schedule.next_turn(run - 1), Some(run), "{text} in {name}");
+                    assert!(schedule.last_turn(run - 1) < Some(run - 1440), "{text} in {name}");
+                    for later in [0, 20, 60, 200] {
+                        assert_eq!(schedule.last_turn(run + later), Some(run), "{text} in {name}");
+                        assert!(
+                            schedule.next_turn(run + later) > Some(run + 1440),
+                            "{text} in {name}"
+                        );
+                    }
+                    checked += 1;
+                }
+            }
+        }
+        assert!(checked > 1000 || TimeZone::get("America/Nuuk").is_err());
     }
 
     #[test]

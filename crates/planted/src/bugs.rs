@@ -153,4 +153,10 @@ bugs! {
     // Overlapping log writes.
     AckOutOfOrder, "ack-out-of-order", "Q1",
         "the log acknowledges a write while an earlier one is still in flight";
+
+    // Agents that stop or fail fast.
+    DrainEndsEarly, "drain-ends-early", "Q16",
+        "a draining agent exits while a worker holds a job";
+    SentPutRefused, "sent-put-refused", "Q15",
+        "an agent refuses a put with `DRAINING` although it has sent it";
 }

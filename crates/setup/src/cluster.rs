@@ -10,6 +10,7 @@ use super::retries::{Patience, if_unanswered};
 use super::token::{JoinToken, Secret};
 use super::trust::Lineage;
 use beanpole_admin::{AskError, Remote, fetch_ca, fetch_former_cas, survey};
+use beanpole_admin::{HEAD_START, Race};
 use beanpole_protocol::Credentials;
 use beanpole_protocol::admin::{
     AccessReply, AccessRequest, ClusterStatus, Reply, Request, SetupRequest,
@@ -62,8 +63,13 @@ impl Cluster {
 
     pub(crate) async fn find_once(token: &JoinToken) -> Result<Self, SetupError> {
         let (mut errors, mut stranger) = (Vec::new(), None);
-        for address in &token.addresses {
-            match pinned_or_current_ca(address, token).await? {
+        let attempts = token
+            .addresses
+            .iter()
+            .map(|it| async move { (it, pinned_or_current_ca(it, token).await) });
+        let mut race = Race::new(attempts, HEAD_START);
+        while let Some((address, ca)) = race.next().await {
+            match ca? {
                 Ok(ca) if fingerprint(&ca) == token.ca => {
                     let tls = Arc::new(Tls::trusting(address, &ca)?);
                     return Self::at(token.credentials(), (ca, tls), token.addresses.clone()).await;

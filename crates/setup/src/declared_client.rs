@@ -4,13 +4,12 @@ use std::cmp::Reverse;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use futures_util::future::join_all;
-
 use super::cluster::Cluster;
 use super::enrolment::{Leaving, admit, enrol};
 use super::error::{SetupError, cannot};
 use super::files::{Directory, FILE_BYTES_MAX};
 use super::renewal::CA;
+use beanpole_admin::{HEAD_START, gather};
 use beanpole_peers::{DeclaredSecret, Introduction, introduction};
 use beanpole_protocol::Credentials;
 use beanpole_system::disk::read_small_file;
@@ -76,15 +75,19 @@ impl DeclaredAccess {
         secret: &DeclaredSecret,
         known: Option<String>,
     ) -> Result<(&String, Introduction), SetupError> {
-        let answers =
-            join_all(self.peers.iter().map(|address| introduction(address, secret))).await;
-        let (mut found, mut errors) = (Vec::new(), Vec::new());
-        for (address, answer) in self.peers.iter().zip(answers) {
-            match answer {
-                Ok(introduction) => found.push((address, introduction)),
-                Err(why) => errors.push(format!("{address}: {why}")),
-            }
-        }
+        let attempts = self
+            .peers
+            .iter()
+            .map(|address| async move {
+                introduction(address, secret)
+                    .await
+                    .map(|it| (address, it))
+                    .map_err(|why| format!("{address}: {why}"))
+            })
+            .collect();
+        let (found, mut errors) = gather(attempts, HEAD_START).await;
+        // A retry logs only an error that differs.
+        errors.sort();
         let newest = found
             .into_iter()
             .min_by_key(|(_, it)| (Reverse(it.generation), Some(&it.ca) != known.as_ref()));

@@ -11,7 +11,7 @@ use super::files::Directory;
 use super::member_list::MemberList;
 use super::renewal::{CA, CERTIFICATE, KEY, certificate};
 use super::token::{JoinToken, Role};
-use super::trust::{Lineage, Relation, compare};
+use super::trust::{Lineage, Relation, compare, compare_keys};
 use beanpole_admin::survey;
 use beanpole_protocol::admin::{AccessReply, Reply};
 use beanpole_tls::{Generations, KeyFiles, Tls, is_replaced, new_key, signing_request};
@@ -64,7 +64,15 @@ pub(crate) async fn admit(
     let (place, address) =
         (dir.0.canonicalize().unwrap_or_else(|_| dir.0.clone()), cluster.addresses[0].clone());
     let place = place.display();
-    match (compare(&known, &cluster.lineage().await), leaving) {
+    let offered = cluster.lineage().await;
+    // Whoever has a replaced CA can claim any generation. Only a new invitation or a declared secret vouches for that.
+    let relation = match compare(&known, &offered) {
+        Relation::Successor if !is_invited_anew && !offered.is_declared => {
+            compare_keys(&known, &offered)
+        }
+        relation => relation,
+    };
+    match (relation, leaving) {
         (Relation::Same | Relation::Rotated | Relation::Successor, _)
         | (Relation::Unrelated, Leaving::ForUnrelated)
         | (Relation::Unrelated | Relation::Superseded, Leaving::Always) => Ok(cluster),
@@ -76,7 +84,7 @@ pub(crate) async fn admit(
             ))
         }),
         (Relation::Superseded, _) if is_invited_anew && answering_member(dir).await.is_none() => Ok(cluster),
-(Relation::Superseded, _) => Err(SetupError::Refused(format!(
+        (Relation::Superseded, _) => Err(SetupError::Refused(format!(
             "{address} belongs to a cluster that a restore or recovery has superseded. If it is the right one, delete \
              all files in {place}/, and start again"
         ))),

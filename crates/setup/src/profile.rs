@@ -24,7 +24,7 @@ use super::renewal::{CA, CERTIFICATE, KEY, follow_ca, renew};
 use super::retries::{Patience, if_refused_or_unanswered, if_unanswered};
 use super::seen_files::SeenFiles;
 use super::token::{JoinToken, Role};
-use beanpole_admin::{Remote, survey};
+use beanpole_admin::{Remote, survey, survey_briefly};
 use beanpole_client::{Client, Credentials, Security};
 use beanpole_protocol::admin::{
     AccessReply, AccessRequest, MemberAddresses, Reply, Request, Revocation,
@@ -66,6 +66,8 @@ pub struct Profile {
     pub credentials: Credentials,
     members: MemberList,
     other_addresses: Vec<String>,
+    /// The member addresses that answered the last refresh.
+    answering: Vec<String>,
     /// Takes the place of a saved join token.
     declared: Option<DeclaredAccess>,
 }
@@ -98,6 +100,7 @@ impl Profile {
             tls,
             members,
             other_addresses,
+            answering: Vec::new(),
             declared: None,
         })
     }
@@ -114,8 +117,16 @@ impl Profile {
 
     /// Whether a running process has announced that it follows changes of this profile.
     pub fn is_followed(&self) -> bool {
-        let locked = lock_dir(&self.dir.0, FlockOperation::NonBlockingLockExclusive);
-        locked.is_err_and(|error| error.kind() == ErrorKind::WouldBlock)
+        Self::has_follower(&self.dir.0)
+    }
+
+    /// Like [`Self::is_followed`], for a directory whose profile may be missing.
+    pub fn has_follower(dir: &Path) -> bool {
+        let is_blocked =
+            |how| lock_dir(dir, how).is_err_and(|error| error.kind() == ErrorKind::WouldBlock);
+        // A command that is creating the profile has an exclusive lock.
+        is_blocked(FlockOperation::NonBlockingLockExclusive)
+            && !is_blocked(FlockOperation::NonBlockingLockShared)
     }
 
     /// Creates a profile with a join token. If `dir` has one from the same token, that is used, also while
@@ -270,6 +281,13 @@ impl Profile {
         [self.other_addresses.clone(), self.members.member_addresses()].concat()
     }
 
+    /// Like [`Self::member_addresses`], but those that did not answer the last refresh come last.
+    pub fn preferred_addresses(&self) -> Vec<String> {
+        let mut addresses = self.member_addresses();
+        addresses.sort_by_key(|it| !self.answering.contains(it));
+        addresses
+    }
+
     /// The member addresses that the cluster lists: one for each member.
     pub fn listed_addresses(&self) -> Vec<String> {
         self.members.member_addresses()
@@ -319,6 +337,9 @@ impl Profile {
     pub async fn refresh_also_at(&mut self, addresses: &[String]) -> Result<(), SetupError> {
         self.reread()?;
         let mut all = self.member_addresses();
+        if addresses.is_empty() {
+            return self.update_or_rejoin(survey_briefly(&all, &self.anonymous()?).await?).await;
+        }
         all.retain(|it| !addresses.contains(it));
         all.extend_from_slice(addresses);
         self.point_at(&all).await
@@ -330,7 +351,11 @@ impl Profile {
     ///
     /// As [`Self::refresh`]. The members of another cluster or an older generation count as not answering.
     pub async fn point_at(&mut self, addresses: &[String]) -> Result<(), SetupError> {
-        let newest = survey(addresses, &self.anonymous()?).await?;
+        self.update_or_rejoin(survey(addresses, &self.anonymous()?).await?).await
+    }
+
+    async fn update_or_rejoin(&mut self, newest: Vec<String>) -> Result<(), SetupError> {
+        self.answering.clone_from(&newest);
         match self.update(newest.clone()).await {
             Err(SetupError::Refused(_)) if self.rejoin(newest.clone()).await.is_ok() => {
                 self.update(newest).await
@@ -342,7 +367,7 @@ impl Profile {
     /// Learns the newest generation. Otherwise an agent's first sessions would go to whichever member answers first.
     pub async fn find_generation(&self) {
         if let Ok(tls) = self.anonymous() {
-            drop(timeout(START_LIMIT, survey(&self.member_addresses(), &tls)).await);
+            drop(timeout(START_LIMIT, survey_briefly(&self.member_addresses(), &tls)).await);
         }
     }
 
@@ -383,7 +408,14 @@ impl Profile {
 
     /// Asks the first of `addresses` that answers for the members, and for a certificate if one is due.
     async fn update(&mut self, addresses: Vec<String>) -> Result<(), SetupError> {
-        let remote = Remote::new(addresses, self.anonymous()?, self.credentials.clone());
+        self.update_from(self.remote(addresses)?).await
+    }
+
+    fn remote(&self, addresses: Vec<String>) -> Result<Remote, SetupError> {
+        Ok(Remote::new(addresses, self.anonymous()?, self.credentials.clone()))
+    }
+
+    async fn update_from(&mut self, remote: Remote) -> Result<(), SetupError> {
         // A file that cannot be written must not hold up the later steps.
         let followed = match follow_ca(&self.dir, &remote, &self.tls).await {
             unsaved @ Err(SetupError::File { .. }) => unsaved,
@@ -426,7 +458,7 @@ impl Profile {
         if self.client_addresses().len() < self.listed_addresses().len() {
             self.find_generation().await;
         }
-        self.update(self.shuffled_addresses()).await
+        self.update_from(self.remote(self.shuffled_addresses())?.without_racing()).await
     }
 
     /// Keeps the profile and the members of an agent's `client` up to date. Never completes.

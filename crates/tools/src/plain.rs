@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
 use std::os::unix::net::UnixStream;
-use std::sync::Arc;
+use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use bytes::BytesMut;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::runtime::Runtime;
 
+use beanpole_admin::HEAD_START;
 use beanpole_client::Security;
 use beanpole_protocol::{AUTHORIZED, Command, Credentials, DENIED, Reply, ReplyDecoder, TubeName};
 use beanpole_system::connect_error::vagueness;
@@ -21,9 +22,9 @@ use beanpole_tls::Tls;
 const READ_BYTES: usize = 64 << 10;
 
 /// A TCP connection or a Unix socket.
-trait Stream: Read + Write {}
+trait Stream: Read + Write + Send {}
 
-impl<S: Read + Write> Stream for S {}
+impl<S: Read + Write + Send> Stream for S {}
 
 /// The client ports of one queue.
 #[derive(Clone, Debug)]
@@ -124,11 +125,11 @@ pub(crate) struct Connection {
 impl Connection {
     /// Connects to the first port that accepts. Each attempt, and each read and write, may take `limit`.
     pub(crate) fn open(ports: &ClientPorts, limit: Duration) -> io::Result<Self> {
-        let mut dialled = Err(io::Error::other("no client address is known"));
-        for address in &ports.addresses {
-            dialled = dialled.or_else(|_| dial(address, ports, limit));
-        }
-        Ok(Self { stream: dialled?, input: BytesMut::new(), replies: ReplyDecoder::default() })
+        Ok(Self {
+            stream: dial_any(ports, limit)?,
+            input: BytesMut::new(),
+            replies: ReplyDecoder::default(),
+        })
     }
 
     /// Sends commands together and waits for all replies.
@@ -175,6 +176,31 @@ impl Connection {
 pub(crate) fn tube_names(yaml: &str) -> Vec<TubeName> {
     let names = yaml.lines().filter_map(|line| line.strip_prefix("- "));
     names.filter_map(|name| TubeName::new(name.trim_matches('"').as_bytes()).ok()).collect()
+}
+
+/// Races the addresses, because a frozen member accepts connections too. An attempt that loses ends within `limit`.
+fn dial_any(ports: &ClientPorts, limit: Duration) -> io::Result<Box<dyn Stream>> {
+    if let [address] = &ports.addresses[..] {
+        return dial(address, ports, limit);
+    }
+    let (sender, results) = mpsc::channel();
+    let mut dialled = Err(io::Error::other("no client address is known"));
+    for address in ports.addresses.clone() {
+        let (sender, ports) = (sender.clone(), ports.clone());
+        std::thread::Builder::new()
+            .spawn(move || drop(sender.send(dial(&address, &ports, limit))))?;
+        dialled = results.recv_timeout(HEAD_START).unwrap_or(dialled);
+        if dialled.is_ok() {
+            return dialled;
+        }
+    }
+    drop(sender);
+    while dialled.is_err()
+        && let Ok(next) = results.recv()
+    {
+        dialled = next;
+    }
+    dialled
 }
 
 fn dial(address: &str, ports: &ClientPorts, limit: Duration) -> io::Result<Box<dyn Stream>> {

@@ -87,6 +87,17 @@ pub enum AccessRequest {
         /// Its permissions.
         allow: Vec<String>,
     },
+    /// Replace the permissions of a token, or of the hosts that were invited under one name.
+    SetPermissions {
+        /// The name of a token. If there is none, the client name in an invitation.
+        name: String,
+        /// The new permissions.
+        allow: Vec<String>,
+        /// Change all hosts that were invited under that name, even if one of them has the name itself.
+        all: bool,
+        /// Only report what would change.
+        is_dry_run: bool,
+    },
 }
 
 /// An invitation to join the cluster.
@@ -173,6 +184,33 @@ pub enum AccessReply {
     },
     /// The answer to [`AccessRequest::Retire`].
     Revoked(Revocation),
+    /// The answer to [`AccessRequest::SetPermissions`].
+    PermissionsSet(PermissionsReport),
+}
+
+/// What a change of permissions does. Each list has only its first few items.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct PermissionsReport {
+    /// The new permissions.
+    pub allow: String,
+    /// The names of the tokens and invitations that change.
+    pub changed: Vec<String>,
+    /// How many of them there are.
+    pub changed_count: u64,
+    /// The permissions that any of them gains.
+    pub gained: Vec<String>,
+    /// The permissions that any of them loses, wholly or in part.
+    pub lost: Vec<String>,
+    /// The workers whose connections are closed, also behind an agent.
+    pub closed: Vec<String>,
+    /// How many of them there are.
+    pub closed_count: u64,
+    /// The invitations that are cancelled, because their issuer is no longer an administrator.
+    pub cancelled: Vec<String>,
+    /// How many other hosts were invited under the same name, and keep other permissions.
+    pub others_count: u64,
 }
 
 /// What a revocation has ended, and what it has not. Each list has names.

@@ -6,9 +6,10 @@ use serde_json::json;
 
 use crate::commands::announcement::announce;
 use crate::commands::connection::{ConnectionArguments, Target, block_on};
-use crate::commands::exit::{Step, setup_failed, usage};
+use crate::commands::exit::{Step, say_now, setup_failed, usage};
 use crate::commands::values::{read_name, read_right};
-use beanpole_protocol::admin::Reply;
+use beanpole_config::shell_word;
+use beanpole_protocol::admin::{AccessReply, AccessRequest, Reply, Request};
 use beanpole_protocol::parse_seconds;
 use beanpole_setup::{NewInvitation, Role, SetupError};
 
@@ -99,11 +100,14 @@ impl Arguments {
                 None => (Role::Member, None),
             },
         };
-        let mut invitation = NewInvitation::new(role, client, expires, uses);
+        let mut invitation = NewInvitation::new(role, client.clone(), expires, uses);
         if fleet {
             invitation = invitation.for_fleet(idle.unwrap_or(IDLE_SECONDS_DEFAULT));
         }
         let token = invitation.token(request(target, &invitation)?)?;
+        if let Some((name, allow)) = client.filter(|_| fleet || uses > 1) {
+            warn_of_earlier_hosts(target, &name, allow);
+        }
         announce(&token, role, (expires, (!fleet).then_some(uses)), is_json.then(|| json!({})));
         Ok(())
     }
@@ -170,4 +174,21 @@ fn request(target: &Target, invitation: &NewInvitation) -> Result<Reply, SetupEr
         }
         reply => reply,
     })
+}
+
+/// Says so if hosts that have joined as `name` have other permissions than this invitation.
+fn warn_of_earlier_hosts(target: &Target, name: &str, allow: Vec<String>) {
+    let words = Vec::from_iter(allow.iter().map(|it| shell_word(it.as_ref()))).join(" ");
+    let request =
+        AccessRequest::SetPermissions { name: name.to_owned(), allow, all: true, is_dry_run: true };
+    if let Ok(Reply::Access(AccessReply::PermissionsSet(plan))) =
+        block_on(target.member().ask(&Request::Access(request)))
+        && !(plan.gained.is_empty() && plan.lost.is_empty())
+    {
+        say_now(&format!(
+            "warning: the hosts that have already joined as {name} keep their old permissions. To change them too, run \
+             `beanpole token set {} --all --allow {words}`",
+            shell_word(name.as_ref())
+        ));
+    }
 }

@@ -4,13 +4,14 @@ mod file;
 mod list;
 pub(crate) mod new;
 mod revoke;
+mod set;
 
 use clap::{Args, Subcommand};
 
 use super::connection::ConnectionArguments;
 use super::exit::Step;
 
-/// Create, list and revoke the tokens of clients
+/// Create, list, change and revoke the tokens of clients
 #[derive(Debug, Args)]
 #[command(disable_help_subcommand = true)]
 pub(super) struct Arguments {
@@ -25,6 +26,7 @@ pub(super) struct Arguments {
 enum Command {
     New(new::Arguments),
     List(list::Arguments),
+    Set(set::Arguments),
     Revoke(revoke::Arguments),
 }
 
@@ -33,6 +35,7 @@ impl Arguments {
         match self.command {
             Command::New(it) => it.run(&self.connection),
             Command::List(it) => it.run(&self.connection),
+            Command::Set(it) => it.run(&self.connection),
             Command::Revoke(it) => it.run(&self.connection),
         }
     }

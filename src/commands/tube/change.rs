@@ -1,6 +1,6 @@
 //! `tube clear`, `kick`, `bury`, `move` and `copy`. They change jobs step by step, after saying how many and asking.
 
-use std::io::{BufRead, IsTerminal, stdin};
+use std::io::{IsTerminal, stdin};
 use std::num::NonZeroU32;
 use std::time::Duration;
 
@@ -17,6 +17,7 @@ use beanpole_protocol::{TubeName, TubePattern};
 
 use super::member::Member;
 use super::selection::Choice;
+use crate::commands::values::is_yes;
 use crate::commands::values::read_tube;
 use beanpole_tools::progress::say;
 
@@ -299,12 +300,6 @@ fn done(change: &JobChange) -> String {
         JobChange::MoveTo(tube) => format!("moved to {tube}"),
         JobChange::CopyTo(tube) => format!("copied to {tube}"),
     }
-}
-
-fn is_yes(input: &mut impl BufRead) -> bool {
-    let mut line = String::new();
-    let read = input.read_line(&mut line);
-    read.is_ok() && matches!(line.trim().to_lowercase().as_str(), "y" | "yes")
 }
 
 #[cfg(test)]

@@ -121,6 +121,10 @@ impl Ask {
         self.kind == Kind::Read
     }
 
+    pub(super) fn is_of_worker(&self) -> bool {
+        self.kind == Kind::Reserve || matches!(self.topic, Topic::Watch(_) | Topic::Ignore(_))
+    }
+
     /// The key that it gives to the next put.
     pub(super) fn key(&self) -> Option<&PutKey> {
         match &self.kind {
@@ -196,14 +200,20 @@ impl Entry {
             || self.is_replay && !self.prediction.as_ref().is_some_and(|it| it.is_binding)
     }
 
-    /// Whether it has to wait for the reply to `earlier`. A `watch` that is refused or changes nothing is not in the
-    /// log, so its lost reply could not be recovered once the watch list has changed.
+    /// Whether it has to wait for the reply to `earlier`, because that reply could not be recovered after a move once
+    /// this command has run.
     pub(super) fn awaits(&self, earlier: &Self) -> bool {
-        matches!(
-            (&earlier.ask.topic, &self.ask.topic),
-            (Topic::Watch(_), Topic::Watch(_) | Topic::Ignore(_))
-        ) && !earlier.is_replay
-            && earlier.unanswered_number().is_some()
+        let destroys_reply = match (&earlier.ask.topic, &self.ask.topic) {
+            // A change that is refused or changes nothing is not in the log, and its reply depends on the watch list.
+            (Topic::Watch(_) | Topic::Ignore(_), Topic::Watch(_) | Topic::Ignore(_)) => true,
+            // A reserve is sent again if the session no longer has its job. Only another reserve may run before that.
+            _ => earlier.ask.kind == Kind::Reserve && self.ask.kind != Kind::Reserve,
+        };
+        destroys_reply && !earlier.is_replay && earlier.unanswered_number().is_some()
+    }
+
+    pub(super) fn is_put(&self) -> bool {
+        matches!(self.ask.kind, Kind::Put { .. })
     }
 
     /// Whether it is to be sent, and has had no effect so far.

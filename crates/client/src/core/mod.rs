@@ -12,6 +12,7 @@
 
 mod closing;
 mod entry;
+mod failing;
 mod journal;
 mod prediction;
 mod resumption;
@@ -75,6 +76,9 @@ pub(super) struct SessionCore {
     unreceived: Option<Box<Unreceived>>,
     /// The session has lapsed, and members are asked to open it if its opening was lost.
     is_inquiring: bool,
+    /// It has watched or reserved, so a new session cannot take its place. Only a proxy's session tracks that.
+    is_worker: bool,
+    has_withdrawn_puts: bool,
 }
 
 /// What a closing session reports to each member that it reaches.
@@ -193,6 +197,8 @@ impl SessionCore {
             is_closing: false,
             unreceived: None,
             is_inquiring: false,
+            is_worker: false,
+            has_withdrawn_puts: false,
         }
     }
 
@@ -422,6 +428,9 @@ impl SessionCore {
 
     fn next_command(&mut self, channel: ChannelNumber) -> Option<ClientFrame> {
         self.refuse_too_big();
+        if self.has_withdrawn_puts {
+            self.refuse_unsent_puts();
+        }
         self.repair_tubes();
         let (at, payload) = self.next_to_send()?;
         let number = match self.entries[at].progress {

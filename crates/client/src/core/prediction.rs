@@ -27,7 +27,7 @@ impl SessionCore {
     }
 
     /// Like [`Self::attach`], but commands follow at once. Returns `None`, and changes nothing, unless this is the first
-    /// attempt of a session that predicts.
+    /// attempt of a session that predicts, and it has no commands yet.
     ///
     /// From now on the session counts as begun, because its commands may be applied.
     pub(crate) fn open_in_epoch(
@@ -36,7 +36,7 @@ impl SessionCore {
         job_size_max: u32,
         epoch: u64,
     ) -> Option<ClientFrame> {
-        if self.tubes.is_none() || self.was_attached {
+        if self.tubes.is_none() || self.was_attached || !self.entries.is_empty() {
             return None;
         }
         self.attach(channel, job_size_max);
@@ -54,6 +54,7 @@ impl SessionCore {
         ask: Ask,
         offer: Option<&Offer>,
     ) -> Option<ClientFrame> {
+        self.is_worker |= ask.is_of_worker();
         let may_predict = self.awaits_nothing() && self.entries.len() < UNCONFIRMED_MAX;
         let reply = self.tubes.as_mut().and_then(|tubes| {
             tubes.follow(offer);

@@ -26,6 +26,8 @@ pub(super) struct Tubes {
     is_default_in_doubt: bool,
     /// The refusal because of which the session uses another tube.
     use_refusal: Option<Bytes>,
+    /// No member has been sent the last `use`, so the replies to earlier ones do not end the `use_refusal`.
+    is_use_assumed: bool,
     /// The refusal because of which the session watches other tubes.
     watch_refusal: Option<Bytes>,
     /// Tubes that the session could not ignore, because each was its only one. There is one for each refused `watch`.
@@ -41,9 +43,30 @@ impl Tubes {
             keeps_default: false,
             is_default_in_doubt: false,
             use_refusal: None,
+            is_use_assumed: false,
             watch_refusal: None,
             unignored: Vec::new(),
         }
+    }
+
+    /// The tubes of a new session that takes the place of this producer's.
+    pub(super) fn renewed(&self) -> Self {
+        let mut tubes = Self::new();
+        tubes.assume(&Topic::Use(self.used.clone()));
+        tubes
+    }
+
+    /// Answers `use` or `list-tube-used` without a member. The `use` is sent before the next command that depends on it.
+    pub(super) fn assume(&mut self, topic: &Topic) -> Option<Bytes> {
+        match topic {
+            Topic::Use(_) => {
+                (self.use_refusal, self.is_use_assumed) =
+                    (Some(written(&Reply::InternalError)), true)
+            }
+            Topic::ListUsed => {}
+            _ => return None,
+        }
+        self.apply(topic)
     }
 
     /// Notes the permissions under which the next command is sent.
@@ -79,7 +102,7 @@ impl Tubes {
         let is_counted = reply.starts_with(b"WATCHING ") || reply.starts_with(b"NOT_IGNORED");
         match topic {
             Topic::Use(tube) if reply.starts_with(b"USING ") => {
-                (self.used, self.use_refusal) = (tube.clone(), None);
+                (self.used, self.use_refusal, self.is_use_assumed) = (tube.clone(), None, false);
             }
             Topic::Watch(_) | Topic::Ignore(_) if is_counted && self.watch_refusal.is_some() => {
                 self.note_unignored(topic, reply);
@@ -106,7 +129,7 @@ impl Tubes {
     pub(super) fn observe_repeated(&mut self, topic: &Topic, reply: &Bytes, has_succeeded: bool) {
         match topic {
             Topic::Use(tube) if has_succeeded => {
-                drop(self.use_refusal.take_if(|_| *tube == self.used))
+                drop(self.use_refusal.take_if(|_| *tube == self.used && !self.is_use_assumed))
             }
             Topic::Use(_) => self.use_refusal = Some(reply.clone()),
             _ if has_succeeded => {}
@@ -134,7 +157,7 @@ impl Tubes {
     /// one of these is refused.
     pub(super) fn repair(&mut self, topic: &Topic) -> Vec<Command> {
         if *topic == Topic::UsedTube {
-            self.use_refusal = None;
+            (self.use_refusal, self.is_use_assumed) = (None, false);
             return vec![Command::Use(self.used.clone())];
         }
         self.watch_refusal = None;

@@ -50,9 +50,14 @@ impl Trunk {
             let last = self.last_pong.load(Ordering::Relaxed);
             if last != answered {
                 (answered, unanswered, is_given_up) = (last, 0, false);
-                self.is_silent.store(false, Ordering::Relaxed);
+                if self.is_silent.swap(false, Ordering::Relaxed) {
+                    members.note_service(Duration::ZERO);
+                    members.settle();
+                }
             } else if unanswered >= rounds {
-                self.is_silent.store(true, Ordering::Relaxed);
+                if !self.is_silent.swap(true, Ordering::Relaxed) {
+                    members.note_service(limit + pause);
+                }
                 let is_hopeless = unanswered >= rounds.saturating_mul(LIMITS_WITHOUT_OTHERS);
                 is_given_up |= is_hopeless || members.has_answering();
                 if is_given_up && !self.is_worth_keeping(members, pause * unanswered) {

@@ -4,7 +4,7 @@
 //! another tube between that check and the op's entry, so the op carries the permitted tubes as a
 //! precondition.
 
-use beanpole_protocol::{Reply, TubeName, TubePattern};
+use beanpole_protocol::{MOVER_TUBE, Reply, TubeName, TubePattern};
 
 use crate::ids::{JobId, SessionId};
 use crate::log::{JobCommand, TokenHash, Wait};
@@ -24,6 +24,19 @@ pub struct SessionScope<'a> {
     pub is_waiting: bool,
 }
 
+impl SessionScope<'_> {
+    /// The tubes for which the session needs the permission `work` to go on.
+    pub fn needed_tubes(&self) -> impl Iterator<Item = &TubeName> {
+        // A forbidden `default` or marker is harmless until the next `reserve`, which checks it.
+        let is_harmless = |tube: &TubeName| ["default", MOVER_TUBE].contains(&tube.as_str());
+        self.watched
+            .iter()
+            .filter(move |tube| self.is_waiting || !is_harmless(tube))
+            .chain(&self.reserved)
+            .copied()
+    }
+}
+
 impl Queue {
     /// The tube of a job, if the job exists.
     pub fn tube_of_job(&self, job: JobId) -> Option<&TubeName> {
@@ -32,8 +45,13 @@ impl Queue {
 
     /// The scope of the leased session with this token, if the session exists.
     pub fn session_scope(&self, token: &TokenHash) -> Option<SessionScope<'_>> {
-        let session = self.session(*self.leases.by_token.get(token)?);
-        Some(SessionScope {
+        Some(self.scope_of_session(*self.leases.by_token.get(token)?))
+    }
+
+    /// The scope of a session, which must exist.
+    pub fn scope_of_session(&self, id: SessionId) -> SessionScope<'_> {
+        let session = self.session(id);
+        SessionScope {
             watched: session
                 .persisted
                 .watched
@@ -46,7 +64,7 @@ impl Queue {
                 .filter_map(|(_, job)| self.tube_of_job(*job))
                 .collect(),
             is_waiting: matches!(session.persisted.blocked_by, BlockedBy::Reserve { .. }),
-        })
+        }
     }
 
     pub(super) fn run_scoped(

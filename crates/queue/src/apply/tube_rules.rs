@@ -21,7 +21,8 @@ use crate::ids::{JobId, LogicalTime, SessionId, TubeId};
 use crate::level::Level;
 use crate::state::work::Work;
 use crate::state::{
-    Failure, FailureCause, FailureEvent, Fate, JobState, Order, Queue, ReadySince, Timer, tally,
+    Failure, FailureCause, FailureEvent, Fate, JobState, Order, Queue, ReadySince, Shelf, Timer,
+    tally,
 };
 
 /// The fractional part of the golden ratio, times 2^64.
@@ -35,6 +36,9 @@ pub(super) enum EndedBy {
     /// A server, or the cause is unknown.
     Server,
 }
+
+/// The most jobs of one state that a put looks at for one to be coalesced with. All members must agree on it.
+const COALESCING_LOOKS_MAX: usize = 32;
 
 impl Queue {
     /// The patterns that have rules, highest precedence first.
@@ -164,23 +168,50 @@ impl Queue {
         delay: u32,
         by: Option<SessionId>,
     ) -> Option<JobId> {
-        let tube = self.tube(tube);
+        let (tube_id, tube) = (tube, self.tube(tube));
         if !*tube.rules.as_ref()?.coalesce()? || by.is_some_and(|session| self.is_mover(session)) {
             return None;
         }
         let due = self.after_seconds(delay);
         let delayed = || tube.first(Order::Delayed).filter(|(until, _)| *until <= due.0);
-        let (_, id) = tube.first(Order::Ready).or_else(delayed)?;
-        // The new request must not expire with the age of the old one.
-        if tube.has_expiry() {
+        let (_, mut id) = tube.first(Order::Ready).or_else(delayed)?;
+        let (skips_received, has_expiry) =
+            (self.level >= Level::COALESCING_SKIPS_RECEIVED, tube.has_expiry());
+        // A worker that has outlasted its TTR can still delete its job, and a framework may fail a retry without running it.
+        if skips_received && self.find_job(id)?.tallies.reserves > 0 {
+            id = self.unreceived_job(tube_id, due)?;
+        }
+        // The new request must not expire, or be cleared, with the age of the old one.
+        if skips_received || has_expiry {
             let now = self.clock;
             self.load(id);
+            let since = match self.job(id).state {
+                JobState::Ready { .. } if has_expiry => Some(now),
+                JobState::Ready { since: Some(ReadySince::Recorded(_)) } => None,
+                // The tube's wait still counts from the first put, or a stalled tube would raise no alert.
+                JobState::Ready { .. } => Some(self.job(id).due().min(now)),
+                _ => None,
+            };
             self.job_mut(id).created = now;
-            if matches!(self.job(id).state, JobState::Ready { .. }) {
-                self.move_job(id, JobState::Ready { since: Some(ReadySince::Recorded(now)) });
+            if let Some(since) = since {
+                self.move_job(id, JobState::Ready { since: Some(ReadySince::Recorded(since)) });
             }
         }
         Some(id)
+    }
+
+    /// A job that no worker has received, among the first that are ready or are delayed until `due` at the latest.
+    fn unreceived_job(&self, tube: TubeId, due: LogicalTime) -> Option<JobId> {
+        [Order::Ready, Order::Delayed].into_iter().find_map(|order| {
+            let mut first = self
+                .jobs_behind(Shelf { tube, order }, (0, JobId(0)))
+                .into_iter()
+                .take(COALESCING_LOOKS_MAX);
+            let found = first.find(|((key, _), job)| {
+                job.tallies.reserves == 0 && (order == Order::Ready || *key <= due.0)
+            });
+            found.map(|((_, id), _)| id)
+        })
     }
 
     /// Describes a failure of a hot job in its current tube.

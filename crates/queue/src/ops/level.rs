@@ -96,6 +96,9 @@ impl Level {
     /// Tokens can have the permission `backup`.
     pub const BACKUP_PERMISSION: Self = Self(5);
 
+    /// A put is coalesced only with a job that no worker has received, and always restarts its age.
+    pub(crate) const COALESCING_SKIPS_RECEIVED: Self = Self(5);
+
     /// Pools, rate limits, coalescing and jitter.
     pub(crate) const DELIVERY_RULES: Self = Self(4);
 

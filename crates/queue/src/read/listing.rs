@@ -72,7 +72,7 @@ impl Queue {
 
     /// The next hot and cold jobs of one tube and order, after the position `behind`. Fewer than
     /// [`LISTED_JOBS_MAX`] mean that there are no more.
-    pub(super) fn jobs_behind(&self, shelf: Shelf, behind: Place) -> Vec<(Place, Job)> {
+    pub(crate) fn jobs_behind(&self, shelf: Shelf, behind: Place) -> Vec<(Place, Job)> {
         let tube = self.tube(shelf.tube);
         let hot = tube.hot_behind(shelf.order, behind);
         let mut jobs: Vec<(Place, Job)> =

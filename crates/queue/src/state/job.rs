@@ -267,7 +267,7 @@ impl Job {
         self.state = JobState::Ready { since };
     }
 
-    fn due(&self) -> LogicalTime {
+    pub(crate) fn due(&self) -> LogicalTime {
         self.created.after(Duration::from_secs(u64::from(self.delay)))
     }
 

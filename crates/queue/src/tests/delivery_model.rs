@@ -197,16 +197,21 @@ impl Run {
         let id = said.split([' ', ',']).nth(2).unwrap().parse().unwrap();
         let due = self.model.now + delay * SECOND;
         let tube = self.model.tube(tube);
-        if by != MOVER
-            && tube.rules.get("coalesce") == Some(&"true")
-            && tube.due_by(due).next().is_some()
-        {
-            assert!(tube.due_by(due).any(|it| it.1 == id), "job {id} cannot stand for this put");
+        let unreceived = tube
+            .due_by(due)
+            .filter(|it| !tube.jobs[&it.1].was_received)
+            .map(|it| it.1)
+            .collect::<Vec<_>>();
+        if by != MOVER && tube.rules.get("coalesce") == Some(&"true") && !unreceived.is_empty() {
+            assert!(unreceived.contains(&id), "job {id} cannot stand for this put");
             self.reached.insert("coalesced");
         } else {
             assert!(id > self.last_job, "the put was lost to job {id}");
             self.last_job = id;
-            tube.jobs.insert(id, Job { priority, failures: 0, state: State::Due(due) });
+            tube.jobs.insert(
+                id,
+                Job { priority, failures: 0, was_received: false, state: State::Due(due) },
+            );
         }
         self.judge(&said, self.model.now);
     }

@@ -89,7 +89,7 @@ impl Rights {
     }
 
     /// One of its permissions without tubes. They all need a token.
-    pub(super) fn plain_word(&self) -> Option<&'static str> {
+    pub(crate) fn plain_word(&self) -> Option<&'static str> {
         self.1.first().copied()
     }
 
@@ -99,6 +99,23 @@ impl Rights {
 
     pub(crate) fn reads_metrics(&self) -> bool {
         self.1.contains(METRICS)
+    }
+
+    /// Those of these permissions that `others` do not include, as words.
+    pub(crate) fn beyond(&self, others: &Self) -> Vec<String> {
+        let tubes =
+            self.0.iter().filter(|(right, pattern)| !others.cover(&[*right], pattern.as_str()));
+        let words = tubes
+            .map(|it| Self(vec![it.clone()], BTreeSet::new()).to_string().trim_start().to_owned());
+        let is_implied = |word: &&&str| **word != ADMIN && others.is_admin();
+        words
+            .chain(
+                self.1
+                    .difference(&others.1)
+                    .filter(|it| !is_implied(it))
+                    .map(|it| (*it).to_owned()),
+            )
+            .collect()
     }
 
     /// Whether these permit everything that `others` do.

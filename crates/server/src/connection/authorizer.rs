@@ -302,10 +302,7 @@ impl Authorizer {
 
     /// Whether the client may resume a session, which may have started with other permissions.
     pub(super) fn may_resume(&self, scope: &SessionScope<'_>, local: &LocalCounters) -> bool {
-        // A forbidden `default` or marker is harmless until the next `reserve`, which checks it.
-        let is_harmless = |tube: &TubeName| is_default(tube) || tube.as_str() == MOVER_TUBE;
-        let watched = scope.watched.iter().filter(|tube| scope.is_waiting || !is_harmless(tube));
-        let forbidden = watched.chain(&scope.reserved).find(|tube| !self.access.allows(WORK, tube));
+        let forbidden = scope.needed_tubes().find(|tube| !self.access.allows(WORK, tube));
         let Some(tube) = forbidden.filter(|_| !planted::is(Bug::ResumeUnauthorised)) else {
             return true;
         };

@@ -91,6 +91,9 @@ impl Operator {
                 });
             }
             AccessRequest::Retire { name, all } => return self.revoke(name, *all).await,
+            AccessRequest::SetPermissions { name, is_dry_run, .. } => {
+                return self.set_permissions(name, *is_dry_run, &request).await;
+            }
             AccessRequest::Invite(invitation) => return self.invite(invitation, &request).await,
             AccessRequest::InviteFleet { invitation, .. } => {
                 self.member.require_members(Level::CREDENTIAL_ISSUERS).await?;
@@ -144,7 +147,7 @@ impl Operator {
         Err(Refusal::Busy)
     }
 
-    fn decide(
+    pub(super) fn decide(
         &self,
         book: &CredentialBook,
         request: &AccessRequest,

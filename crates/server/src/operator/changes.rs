@@ -164,7 +164,8 @@ impl Operator {
         let listing =
             self.member.read(|queue, _| Listing::new(queue, &pattern, &Visible::All, None));
         self.each_tube_named(&listing, None, usize::MAX, |tube| names.push(tube.stats.name)).await;
-        if names.is_empty() && self.member.level() >= Level::OPERATOR_PAUSES {
+        let is_unknown = names.is_empty();
+        if is_unknown && self.member.level() >= Level::OPERATOR_PAUSES {
             names.extend(pattern.name());
         }
         for tubes in names.chunks(STEP_MAX) {
@@ -178,13 +179,17 @@ impl Operator {
         }
         let (tubes, are, were) =
             if changed == 1 { ("tube", "is", "was") } else { ("tubes", "are", "were") };
-        Ok(Reply::Done {
-            text: match seconds {
-                0 => format!("{changed} paused {tubes} {were} resumed"),
-                &u32::MAX => format!("{changed} {tubes} {are} paused until resumed"),
-                _ => format!("{changed} {tubes} {are} paused for {seconds} s"),
-            },
-        })
+        let mut text = match seconds {
+            0 => format!("{changed} paused {tubes} {were} resumed"),
+            &u32::MAX => format!("{changed} {tubes} {are} paused until resumed"),
+            _ => format!("{changed} {tubes} {are} paused for {seconds} s"),
+        };
+        if is_unknown && changed > 0 {
+            text += &format!(
+                ", but there was no such tube yet: check the name {pattern} with `beanpole tube list`"
+            );
+        }
+        Ok(Reply::Done { text })
     }
 
     /// Puts a job, also in the place of another.

@@ -4,6 +4,7 @@
 
 mod draft;
 mod invitations;
+mod permissions;
 mod revocation;
 #[cfg(test)]
 mod tests;
@@ -13,6 +14,7 @@ use beanpole_protocol::admin::AccessRequest;
 use beanpole_queue::{CredentialBook, CredentialsChange, TokenRecord};
 
 pub(super) use self::draft::{Facts, idle_of, is_issuer, is_stale, uses_left};
+pub(super) use self::permissions::{LISTED_MAX, permissions_report, rights_of};
 pub(super) use self::revocation::{nothing_to_revoke, revocation};
 
 /// The change for a request, and the name of the entry that it is about. A request that has been carried out already
@@ -39,6 +41,9 @@ pub(super) fn decide(
         }
         AccessRequest::Revoke { name } => revocation::revoke(&mut draft, name, false),
         AccessRequest::Retire { name, all } => revocation::revoke(&mut draft, name, *all),
+        AccessRequest::SetPermissions { name, allow, all, .. } => {
+            permissions::set(&mut draft, name, allow, *all)?
+        }
         AccessRequest::NoteUse { used, unused } => {
             draft.note_use(used, unused);
             String::new()

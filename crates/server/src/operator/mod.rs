@@ -21,6 +21,7 @@ mod jobs;
 mod last_backup;
 mod metrics;
 mod notes;
+mod permitting;
 mod pool_checks;
 mod recovery;
 mod remote;

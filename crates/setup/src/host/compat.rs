@@ -54,7 +54,9 @@ pub async fn prepare_joining(
         return Err(Refusal::Occupied.explain(layout));
     }
     // Only a new member learns the lifetime of certificates here.
-    decision.steps.retain(|it| !matches!(it, Step::Certify | Step::Configure) || !state.has_identity());
+    decision
+        .steps
+        .retain(|it| !matches!(it, Step::Certify | Step::Configure) || !state.has_identity());
     host.apply(&decision, material).await.map(drop)
 }
 

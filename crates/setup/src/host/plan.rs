@@ -84,7 +84,9 @@ fn join(intent: &Join, state: &HostState, offered: &Offered) -> Planned {
         if state.mark(Mark::Origin) == Some(JOIN) && state.mark(Mark::Invitation).is_none() {
             steps.push(write(Mark::Invitation, invitation));
         }
-        if !state.has_started() || state.configured_address() != Some(&address.member()) { steps.extend(completion(address, state, false)); }
+        if !state.has_started() || state.configured_address() != Some(&address.member()) {
+            steps.extend(completion(address, state, false));
+        }
         return Ok(decision(steps, must_start(state)?));
     }
     let must_start = must_start(state)?;
@@ -417,7 +419,9 @@ fn require_same_address(address: &MemberAddress, state: &HostState) -> Planned<(
 /// The address that other members would keep dialing, and that a certificate for `new` would not cover.
 fn other_address<'a>(new: &MemberAddress, state: &'a HostState) -> Option<&'a str> {
     // The only member moves by deleting the address from its configuration file. One that has joined has peers.
-    let recorded = state.mark(Mark::Address).filter(|_| state.is_declared || state.mark(Mark::Origin) == Some(JOIN));
+    let recorded = state
+        .mark(Mark::Address)
+        .filter(|_| state.is_declared || state.mark(Mark::Origin) == Some(JOIN));
     let old = if state.is_declared { recorded } else { state.configured_address().or(recorded) };
     let is_fixed =
         state.has_started() || matches!(state.server, Server::Running { is_unit: false, .. });

@@ -79,7 +79,7 @@ impl Refusal {
             ),
             Self::Members(why) => why.clone(),
             Self::ServerRunning => format!(
-                "a server is running in {dir}: stop it{}, and repeat this command",
+                "{dir} is in use, because a server is running in it: stop it{}, and repeat this command",
                 if layout.is_service { " with `systemctl stop beanpole beanpole-member`" } else { "" }
             ),
             Self::InPlaceOfUnit => format!(

@@ -192,7 +192,14 @@ impl Asker {
             // A tube can be gone by this time.
             tubes.extend(self.yaml(Command::StatsTube(name))?);
         }
-        Ok(Figures { left_out, ..Figures::read(at, &stats, &tubes, details) })
+        let mut figures = Figures { left_out, ..Figures::read(at, &stats, &tubes, details) };
+        // This connection uses and watches `default`, as every new one does.
+        if let Some(tube) = figures.tubes.get_mut("default") {
+            for key in ["current-watching", "current-using"] {
+                tube.add(key, tube.number(key).saturating_sub(1));
+            }
+        }
+        Ok(figures)
     }
 
     /// The body of the reply; `None` if it has none.

@@ -169,7 +169,7 @@ impl Report {
         }
         warn(&format!(
             "no agent of the target has the permission `work` for these tubes, so their jobs will wait there: {names}. \
-             An agent gets it from its invitation, for example with --allow 'work={first}'"
+             Give it to an agent with `beanpole token set` or in its invitation, for example with --allow 'work={first}'"
         ));
     }
 

@@ -28,6 +28,7 @@ pub(super) enum State {
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Job {
+    pub(super) was_received: bool,
     pub(super) priority: u32,
     pub(super) failures: u64,
     pub(super) state: State,
@@ -174,6 +175,7 @@ impl Model {
     pub(super) fn reserve(&mut self, id: u64) {
         let now = self.now;
         self.job(id).state = State::Reserved;
+        self.job(id).was_received = true;
         self.binding(self.tube_of(id)).for_each(|by| self.tube(by).count_delivery(now));
         self.forget_idle_tubes();
     }

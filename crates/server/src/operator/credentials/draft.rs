@@ -242,6 +242,11 @@ pub(super) fn credential(
     facts: &Facts<'_>,
 ) -> Result<Credential, String> {
     let hash = hash_of(hash).ok_or("invalid hash: expected sha256: and 64 hexadecimal digits")?;
+    Ok(Credential { hash, allow: checked_permissions(allow, facts)?, kind })
+}
+
+/// The text that is stored for these permissions.
+pub(super) fn checked_permissions(allow: &[String], facts: &Facts<'_>) -> Result<String, String> {
     let rights = Rights::read(allow.iter().map(String::as_str)).map_err(|it| it.to_string())?;
     if rights.inspected().is_some() {
         facts.require_issuers("a read-only operator")?;
@@ -256,7 +261,7 @@ pub(super) fn credential(
     if allow.len() > ALLOW_BYTES_MAX {
         return Err(format!("the permissions exceed {ALLOW_BYTES_MAX} bytes: use patterns with *"));
     }
-    Ok(Credential { hash, allow, kind })
+    Ok(allow)
 }
 
 pub(super) fn check_name(name: &str) -> Result<(), String> {
@@ -272,6 +277,7 @@ pub(super) fn check_name(name: &str) -> Result<(), String> {
 
 pub(super) fn taken(name: &str) -> String {
     format!(
-        "the token {name} already exists: choose another name, or run `beanpole token revoke {name}`"
+        "the token {name} already exists: to change its permissions, run `beanpole token set {name} --allow ..`. Another \
+         host needs another name"
     )
 }

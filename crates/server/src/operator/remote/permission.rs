@@ -116,6 +116,7 @@ impl Need {
             | AccessRequest::Tokens { .. }
             | AccessRequest::Revoke { .. }
             | AccessRequest::Retire { .. }
+            | AccessRequest::SetPermissions { .. }
             | AccessRequest::Invite(_)
             | AccessRequest::InviteFleet { .. }
             | AccessRequest::RecoveryKey

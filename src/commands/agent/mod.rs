@@ -1,14 +1,21 @@
 //! `beanpole agent`: the process around `beanpole_agent`, with its files, ports and signals.
 
+mod fail_after;
+mod port;
+mod stopping;
+
 use std::ffi::OsString;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{ArgGroup, Args};
-use tokio::signal::unix::SignalKind;
+use sd_notify::NotifyState;
 
+use self::fail_after::FailAfter;
+use self::port::Port;
+use self::stopping::stop_requests;
 use super::connection::{block_on, read_token};
 use super::declared::DeclaredArguments;
 use super::demo::end_with_parent;
@@ -16,7 +23,7 @@ use super::error::UsageError;
 use super::exit::{EXIT_ADDRESS, Step, end, failed, print, setup_failed, usage};
 use super::values::{TOKEN_HELP, seconds_up_to};
 use crate::http::MetricsPort;
-use crate::signals::{Signals, stop_signals};
+use crate::signals::stop_signals;
 use crate::{logging, reload};
 use beanpole_agent::{Figures, Libraries};
 use beanpole_client::{Client, Options, OptionsError, Security};
@@ -25,15 +32,19 @@ use beanpole_config::{
     tls_of_agent,
 };
 use beanpole_metrics::Board;
+use beanpole_protocol::parse_seconds;
 use beanpole_setup::{DeclaredAccess, JoinToken, Profile, Role, Service, SetupError, state_dir};
 use beanpole_system::clock::SystemClock;
-use beanpole_system::listener::Listener;
 use beanpole_system::open_files;
 use beanpole_system::task;
 use beanpole_tls::{FileError, Files, Tls};
 
 const LISTEN_DEFAULT: &str = "127.0.0.1:11300";
 const LEASE_SECONDS_DEFAULT: u64 = 10;
+const DRAIN_SECONDS_DEFAULT: u32 = 60;
+
+/// The longest drain, seconds.
+const DRAIN_SECONDS_MAX: u32 = 3600;
 
 /// The flags of an agent's manual set-up.
 const MANUAL: [&str; 6] =
@@ -54,6 +65,15 @@ pub(crate) struct Arguments {
     /// Session timeout, from 1s to 60s
     #[arg(long, value_name = "SECONDS", default_value_t = LEASE_SECONDS_DEFAULT, value_parser = seconds_up_to::<60>)]
     pub lease: u64,
+
+    /// Refuse puts with DRAINING once no member has served for TIME, such as 5s. With `off`, clients wait. --join saves it
+    /// (default: the saved value, or off)
+    #[arg(long, value_name = "TIME", value_parser = FailAfter::parse)]
+    pub fail_after: Option<FailAfter>,
+
+    /// After SIGTERM, how long to wait for workers to finish their jobs, at most 1h
+    #[arg(long, value_name = "TIME", default_value_t = DRAIN_SECONDS_DEFAULT, value_parser = read_drain_timeout)]
+    pub drain_timeout: u32,
 
     /// Serve metrics and health checks by HTTP at ADDR: HOST:PORT, or a port of 127.0.0.1 (default:
     /// BEANPOLE_METRICS, or off)
@@ -151,16 +171,42 @@ pub enum AgentError {
     },
 }
 
-/// Who runs the agent.
-enum Start {
-    /// This process, with a profile or with the flags of a manual set-up.
-    Here(Option<Profile>),
-    /// The systemd unit, which has been started.
-    Service,
-    /// An agent that is already running, and follows the changed profile.
-    Running,
-    /// Nobody: a signal has ended the wait for the cluster.
-    Stopped,
+/// Where an agent gets its members and credentials.
+enum Source {
+    /// The flags of a manual set-up.
+    Flags,
+    Saved(PathBuf),
+    Declared(PathBuf, DeclaredAccess),
+    Token(PathBuf, JoinToken),
+}
+
+/// Why the command has failed.
+enum Failure {
+    Setup(SetupError),
+    Agent(AgentError),
+}
+
+impl From<SetupError> for Failure {
+    fn from(error: SetupError) -> Self {
+        Self::Setup(error)
+    }
+}
+
+impl From<AgentError> for Failure {
+    fn from(error: AgentError) -> Self {
+        Self::Agent(error)
+    }
+}
+
+/// What a serving process needs besides its flags and its profile.
+struct Launch {
+    /// `None` if it is not open yet.
+    port: Option<Port>,
+    fail_after: FailAfter,
+    /// Whether SIGTERM begins a drain.
+    drains: bool,
+    /// The value of `BEANPOLE_METRICS`.
+    metrics: Option<OsString>,
 }
 
 impl Arguments {
@@ -169,24 +215,59 @@ impl Arguments {
             end_with_parent(parent).map_err(failed)?;
         }
         self.check_listen_address().map_err(usage)?;
+        self.start().inspect_err(|_| Port::release()).map_err(|failure| match failure {
+            Failure::Setup(error) => setup_failed(error),
+            Failure::Agent(error @ AgentError::Listen { .. }) => end(EXIT_ADDRESS, error),
+            Failure::Agent(error @ (AgentError::Options(_) | AgentError::Config(_))) => {
+                usage(error)
+            }
+            Failure::Agent(error) => failed(error),
+        })
+    }
+
+    fn start(&self) -> Result<(), Failure> {
+        let inherited = Port::inherited(&self.listen).map_err(|error| self.cannot_listen(error))?;
         logging::start(u8::from(self.verbose), LogFormat::Text);
-        let profile = match self.prepare().map_err(setup_failed)? {
-            Start::Here(profile) => profile,
-            Start::Service => {
+        let (source, is_service) = self.source()?;
+        if let Source::Token(dir, token) = &source {
+            if is_service {
+                block_on(self.profile(&source))?;
+                Service::AGENT.start(dir)?;
                 print("The agent is running as the systemd unit beanpole-agent.\n");
                 return Ok(());
             }
-            Start::Stopped => return Ok(()),
-            Start::Running => {
+            if !Profile::has_used(dir, token) && Profile::has_follower(dir) {
+                let before = FailAfter::saved_in(dir).ok();
+                block_on(self.profile(&source))?;
                 print("The running agent takes the new credentials within seconds.\n");
+                if before != FailAfter::saved_in(dir).ok() {
+                    print("--fail-after takes effect when it is restarted.\n");
+                }
                 return Ok(());
             }
+        }
+        let fail_after = match (self.fail_after, &source) {
+            (None, Source::Saved(dir) | Source::Token(dir, _)) => FailAfter::saved_in(dir)?,
+            (flag, _) => flag.unwrap_or_default(),
         };
-        self.serve(std::env::var_os("BEANPOLE_METRICS"), profile).map_err(|error| match error {
-            AgentError::Listen { .. } => end(EXIT_ADDRESS, error),
-            AgentError::Options(_) | AgentError::Config(_) => usage(error),
-            _ => failed(error),
-        })
+        // Clients must get their answers while the agent is still looking for its cluster. And systemd starts the
+        // workers when it is told that the port is open.
+        let is_early = fail_after.0.is_some() || std::env::var_os("NOTIFY_SOCKET").is_some();
+        let port = match inherited {
+            None if is_early => {
+                Some(Port::bind(&self.listen).map_err(|error| self.cannot_listen(error))?)
+            }
+            port => port,
+        };
+        let metrics = std::env::var_os("BEANPOLE_METRICS");
+        let launch = Launch { port, fail_after, drains: self.parent.is_none(), metrics };
+        if launch.port.is_some() {
+            return self.launch(launch, async { Ok(self.profile(&source).await?) });
+        }
+        match block_on(self.profile_unless_stopped(&source))? {
+            Some(profile) => self.launch(launch, async { Ok(profile) }),
+            None => Ok(()),
+        }
     }
 
     /// Refuses an agent that would connect to itself.
@@ -200,15 +281,16 @@ impl Arguments {
         )))
     }
 
-    /// Joins the cluster, or opens the profile of an earlier `--join`, unless the flags name the members.
-    fn prepare(&self) -> Result<Start, SetupError> {
+    /// Also returns whether the systemd unit is to run the agent.
+    fn source(&self) -> Result<(Source, bool), SetupError> {
         if !self.members.is_empty() {
-            return Ok(Start::Here(None));
+            return Ok((Source::Flags, false));
         }
         // The unit would not get these flags.
         let has_flags = self.listen != LISTEN_DEFAULT
             || self.metrics.is_some()
             || self.lease != LEASE_SECONDS_DEFAULT
+            || self.drain_timeout != DRAIN_SECONDS_DEFAULT
             || self.verbose;
         // systemd sets the variable for the unit's own process.
         let named = self
@@ -232,56 +314,118 @@ impl Arguments {
         };
         let homeless =
             || SetupError::Invalid("there is no home directory: pass --state-dir DIR".to_owned());
-        if let Some(access) = self.declared.access()? {
-            return block_on(join_declared(&dir.ok_or_else(homeless)?, &access, self.force));
-        }
-        let Some(token) = &self.join else {
-            let dir = dir.filter(|dir| Profile::exists(dir)).ok_or_else(missing)?;
-            return Ok(Start::Here(Some(Profile::open(dir)?)));
+        let source = match (self.declared.access()?, &self.join) {
+            (Some(access), _) => Source::Declared(dir.ok_or_else(homeless)?, access),
+            (None, Some(token)) => {
+                Source::Token(dir.ok_or_else(homeless)?, JoinToken::read(token, Role::Agent)?)
+            }
+            (None, None) => {
+                Source::Saved(dir.filter(|dir| Profile::exists(dir)).ok_or_else(missing)?)
+            }
         };
-        let dir = dir.ok_or_else(homeless)?;
-        let token = JoinToken::read(token, Role::Agent)?;
-        let is_new = !Profile::has_used(&dir, &token);
-        let profile = block_on(Profile::join_or_move(dir.clone(), &token, self.force))?;
-        match is_service {
-            true => Service::AGENT.start(&dir).map(|()| Start::Service),
-            false if is_new && profile.is_followed() => Ok(Start::Running),
-            false => Ok(Start::Here(Some(profile))),
+        Ok((source, is_service))
+    }
+
+    /// Joins the cluster, or opens the profile of an earlier `--join`, unless the flags name the members.
+    async fn profile(&self, source: &Source) -> Result<Option<Profile>, SetupError> {
+        Ok(Some(match source {
+            Source::Flags => return Ok(None),
+            Source::Saved(dir) => Profile::open(dir.clone())?,
+            Source::Declared(dir, access) => {
+                Profile::declare_patiently(dir, access, true, self.force).await?
+            }
+            Source::Token(dir, token) => {
+                let profile = Profile::join_or_move(dir.clone(), token, self.force).await?;
+                self.fail_after.map(|it| it.save_in(dir)).transpose()?;
+                profile
+            }
+        }))
+    }
+
+    /// The first process of a container ignores the signals that it does not handle, and a declared agent can wait long.
+    async fn profile_unless_stopped(
+        &self,
+        source: &Source,
+    ) -> Result<Option<Option<Profile>>, Failure> {
+        if !matches!(source, Source::Declared(..)) {
+            return Ok(Some(self.profile(source).await?));
+        }
+        let mut signals = stop_signals().map_err(cannot_handle_signals)?;
+        tokio::select! {
+            biased;
+            () = signals.next() => Ok(None),
+            profile = self.profile(source) => Ok(Some(profile?)),
         }
     }
 
-    /// Serves client libraries until SIGTERM or SIGINT. Then all sessions are closed, so that their reserved jobs
-    /// are ready again at once. `metrics` is the value of `BEANPOLE_METRICS`. A `profile` replaces the members, the
-    /// TLS files and the token, and is kept up to date.
-    pub(crate) fn serve(
+    /// Serves client libraries with the flags of a manual set-up until SIGTERM or SIGINT, without a drain. `metrics` is the
+    /// value of `BEANPOLE_METRICS`.
+    pub(crate) fn serve(&self, metrics: Option<OsString>) -> Result<(), AgentError> {
+        self.launch(
+            Launch { port: None, fail_after: FailAfter(None), drains: false, metrics },
+            async { Ok(None) },
+        )
+    }
+
+    /// Serves client libraries until a signal. It connects to the cluster when `profile` completes.
+    fn launch<E: From<AgentError>>(
         &self,
-        metrics: Option<OsString>,
-        profile: Option<Profile>,
-    ) -> Result<(), AgentError> {
+        launch: Launch,
+        profile: impl Future<Output = Result<Option<Profile>, E>>,
+    ) -> Result<(), E> {
         // Other variables may be those of a server on the same machine.
-        let variable = metrics.map(|address| ("BEANPOLE_METRICS".into(), address));
-        let metrics = metrics_of_server(self.metrics.clone(), variable.into_iter(), None)?;
+        let variable = launch.metrics.map(|address| ("BEANPOLE_METRICS".into(), address));
+        let metrics = metrics_of_server(self.metrics.clone(), variable.into_iter(), None)
+            .map_err(AgentError::from)?;
         open_files::raise_limit();
         let runtime = task::runtime()
             .map_err(|source| AgentError::System { what: "start the runtime", source })?;
-        task::block_on(&runtime, self.serve_until_signal(metrics, profile))
+        task::block_on(&runtime, async {
+            let (drain, stop) = stop_requests(launch.drains.then_some(self.drain_timeout))
+                .map_err(cannot_handle_signals)?;
+            let port = launch.port.map_or_else(|| Port::bind(&self.listen), Ok);
+            let (listener, address) =
+                port.and_then(Port::into_listener).map_err(|error| self.cannot_listen(error))?;
+            let options = Options { lease: Duration::from_secs(self.lease), ..Options::default() };
+            let client =
+                Client::for_proxy(options, launch.fail_after.0).map_err(AgentError::from)?;
+            let libraries = Arc::new(Libraries::default());
+            drop(sd_notify::notify(&[NotifyState::Ready]));
+            let served = beanpole_agent::serve_and_drain(
+                listener,
+                client.clone(),
+                Arc::clone(&libraries),
+                drain,
+                stop,
+            );
+            let connected = async {
+                let profile = profile.await?;
+                let _follower = profile.as_ref().and_then(Profile::announce_follower);
+                let members = self.connect((&client, libraries), profile, metrics).await?;
+                tracing::info!(target: "beanpole", members, "ready, listening on {address}");
+                std::future::pending().await
+            };
+            tokio::select! {
+                biased;
+                failure = connected => failure,
+                () = served => Ok(()),
+            }
+        })
     }
 
-    async fn serve_until_signal(
+    /// Connects the client and opens the metrics port. A `profile` replaces the members, the TLS files and the token,
+    /// and is kept up to date. Returns the members.
+    async fn connect(
         &self,
-        metrics: Option<String>,
+        (client, libraries): (&Client, Arc<Libraries>),
         profile: Option<Profile>,
-    ) -> Result<(), AgentError> {
-        let options = Options { lease: Duration::from_secs(self.lease), ..Options::default() };
-        let mut signals = Signals::new(&[SignalKind::terminate(), SignalKind::interrupt()])
-            .map_err(|source| AgentError::System { what: "install signal handlers", source })?;
-        let listen = |source| AgentError::Listen { address: self.listen.clone(), source };
-        let (listener, address) = Listener::bind(&self.listen).await.map_err(listen)?;
+        metrics: Option<String>,
+    ) -> Result<String, AgentError> {
         let tls = self.tls_files().map(Tls::open).transpose()?.map(Arc::new);
         let tls = profile.as_ref().map(|it| Arc::clone(&it.tls)).or(tls);
         tls.iter().flat_map(|tls| tls.warnings()).for_each(|text| tracing::warn!("{text}"));
         reload::start(tls.as_ref(), None, &beanpole_config::AddedSettings::default())
-            .map_err(|source| AgentError::System { what: "install signal handlers", source })?;
+            .map_err(cannot_handle_signals)?;
         let mut security = Security::default();
         if let Some(tls) = &tls {
             security = security.tls(Arc::clone(tls));
@@ -292,16 +436,15 @@ impl Arguments {
             security = security.credentials(token);
         }
         let mut members = self.members.clone();
-        let _follower = profile.as_ref().and_then(Profile::announce_follower);
         if let Some(profile) = &profile {
             profile.find_generation().await;
             (members, security) = (profile.client_addresses(), profile.security());
         }
-        let client = Client::connect_with(members.clone(), options, security)?;
+        client.set_security(security);
+        client.set_members(&members)?;
         // The profile's certificate is for a client only, so metrics are served without TLS.
         let tls = tls.filter(|_| profile.is_none());
         drop(profile.map(|profile| task::spawn(profile.follow(client.clone()))));
-        let libraries = Arc::new(Libraries::default());
         if let Some(address) = metrics {
             let board = Arc::new(Board::of_agent(Arc::new(SystemClock::new(None))));
             MetricsPort::bind(&address)
@@ -309,16 +452,14 @@ impl Arguments {
                     port.start(Arc::clone(&board), tls.as_ref().and_then(tls_of_agent), None)
                 })
                 .map_err(|source| AgentError::Listen { address, source })?;
-            let figures = Figures::new(client.clone(), Arc::clone(&libraries));
+            let figures = Figures::new(client.clone(), libraries);
             drop(task::spawn(figures.keep_posted(board)));
         }
-        tracing::info!(
-            target: "beanpole",
-            members = members.join(","),
-            "ready, listening on {address}"
-        );
-        beanpole_agent::serve(listener, client, libraries, Box::pin(signals.next())).await;
-        Ok(())
+        Ok(members.join(","))
+    }
+
+    fn cannot_listen(&self, source: io::Error) -> AgentError {
+        AgentError::Listen { address: self.listen.clone(), source }
     }
 
     /// The files of TLS; `None` without it.
@@ -331,17 +472,13 @@ impl Arguments {
     }
 }
 
-/// The first process of a container ignores the signals that it does not handle, and this wait can be long.
-async fn join_declared(
-    dir: &Path,
-    access: &DeclaredAccess,
-    is_forced: bool,
-) -> Result<Start, SetupError> {
-    let mut signals = stop_signals()
-        .map_err(|error| SetupError::Refused(format!("cannot install signal handlers: {error}")))?;
-    tokio::select! {
-        biased;
-        () = signals.next() => Ok(Start::Stopped),
-        profile = Profile::declare_patiently(dir, access, true, is_forced) => Ok(Start::Here(Some(profile?))),
-    }
+fn cannot_handle_signals(source: io::Error) -> AgentError {
+    AgentError::System { what: "install signal handlers", source }
+}
+
+fn read_drain_timeout(text: &str) -> Result<u32, String> {
+    let seconds = parse_seconds(text).map_err(|error| error.to_string())?;
+    (seconds <= DRAIN_SECONDS_MAX)
+        .then_some(seconds)
+        .ok_or_else(|| "expected a duration from 0s to 1h".to_owned())
 }

@@ -1,0 +1,79 @@
+//! What the connections of one agent share.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::watch;
+
+use super::abandoned::AbandonedPuts;
+use super::figures::Libraries;
+use beanpole_client::Client;
+use beanpole_system::receipts::Resets;
+use beanpole_system::throttle::Throttle;
+
+/// A connection of at most this age is probably a web request's, which a stop lets finish. A worker gets as long to
+/// dispatch after its last job.
+pub(super) const SHORT_CONNECTION_MAX: Duration = Duration::from_secs(3);
+
+pub(super) struct Agent {
+    pub(super) client: Client,
+    pub(super) libraries: Arc<Libraries>,
+    /// The jobs after whose replies connections were reset.
+    pub(super) resets: Resets,
+    pub(super) abandoned: AbandonedPuts,
+    pub(super) denial_log: Throttle,
+    pub(super) phase: watch::Sender<Phase>,
+    /// The connections that hold jobs.
+    pub(super) holders: Census,
+    /// The connections that should not be closed yet. All count until they have noticed the drain.
+    pub(super) unfinished: Census,
+}
+
+/// How far a stop has come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Phase {
+    Serving,
+    /// No job is handed out.
+    Draining,
+    /// No command is accepted.
+    Stopping,
+}
+
+/// Counts the connections that have a [`Mark`].
+#[derive(Default)]
+pub(super) struct Census(watch::Sender<()>);
+
+/// Whether a connection counts in a [`Census`]. It stops counting when this is dropped.
+#[derive(Default)]
+pub(super) struct Mark(Option<watch::Receiver<()>>);
+
+impl Agent {
+    pub(super) fn new(client: Client, libraries: Arc<Libraries>) -> Self {
+        Self {
+            client,
+            libraries,
+            resets: Resets::default(),
+            abandoned: AbandonedPuts::default(),
+            denial_log: Throttle::default(),
+            phase: watch::Sender::new(Phase::Serving),
+            holders: Census::default(),
+            unfinished: Census::default(),
+        }
+    }
+}
+
+impl Census {
+    pub(super) fn set(&self, mark: &mut Mark, counts: bool) {
+        if counts != mark.0.is_some() {
+            mark.0 = counts.then(|| self.0.subscribe());
+        }
+    }
+
+    pub(super) fn count(&self) -> usize {
+        self.0.receiver_count()
+    }
+
+    pub(super) async fn until_none(&self) {
+        self.0.closed().await;
+    }
+}

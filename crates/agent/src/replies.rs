@@ -1,0 +1,192 @@
+//! The unanswered commands of one connection, and where their replies come from.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use beanpole_protocol::{Command, Request};
+use bytes::Bytes;
+use futures_util::FutureExt;
+use tokio::task::coop::unconstrained;
+use tokio::time::sleep;
+
+use super::abandoned::BODY_BYTES_MAX;
+use beanpole_client::{ClientError, Pending};
+use beanpole_system::clock::since_boot;
+
+/// The most unanswered commands of one connection.
+const PENDING_MAX: usize = 64;
+
+const TIMED_OUT: Bytes = Bytes::from_static(b"TIMED_OUT\r\n");
+const NOT_FOUND: Bytes = Bytes::from_static(b"NOT_FOUND\r\n");
+const DEADLINE_SOON: Bytes = Bytes::from_static(b"DEADLINE_SOON\r\n");
+
+/// Unanswered commands, in order.
+#[derive(Default)]
+pub(super) struct Replies {
+    pending: VecDeque<Unanswered>,
+    /// The agent has ended the session's reserves, so their `TIMED_OUT` comes too early for the library.
+    are_reserves_cancelled: bool,
+}
+
+struct Unanswered {
+    /// `None` for input that is no command. A large put has lost its body.
+    command: Option<Command>,
+    source: Source,
+    /// When a reserve times out, as a boot time.
+    deadline: Option<Duration>,
+}
+
+/// Where a reply comes from.
+pub(super) enum Source {
+    Session(Pending),
+    /// A reserve during a drain. It waits in the agent as it would at an empty tube.
+    Withheld,
+    Known(Bytes),
+}
+
+/// A command with its reply.
+pub(super) struct Answered {
+    pub(super) command: Option<Command>,
+    pub(super) reply: Bytes,
+}
+
+/// Whether the command can bring a job.
+pub(super) fn reserves(command: &Command) -> bool {
+    matches!(command, Command::Reserve | Command::ReserveWithTimeout(_) | Command::ReserveJob(_))
+}
+
+/// Whether it makes a change that outlasts the session.
+fn lasts(command: &Command) -> bool {
+    use Command::{Bury, Delete, Kick, KickJob, PauseTube, Put, Release};
+    matches!(
+        command,
+        Put { .. }
+            | Delete(_)
+            | Release { .. }
+            | Bury { .. }
+            | Kick(_)
+            | KickJob(_)
+            | PauseTube { .. }
+    )
+}
+
+impl Unanswered {
+    fn reserves(&self) -> bool {
+        self.command.as_ref().is_some_and(reserves)
+    }
+
+    fn reply_without_job(&self) -> Bytes {
+        if matches!(self.command, Some(Command::ReserveJob(_))) { NOT_FOUND } else { TIMED_OUT }
+    }
+}
+
+impl Replies {
+    pub(super) fn push(&mut self, request: Request, source: Source) {
+        let mut command =
+            if let Request::Command(command) = request { Some(command) } else { None };
+        let mut deadline = None;
+        match &mut command {
+            Some(Command::Put { body, .. }) if body.len() > BODY_BYTES_MAX => *body = Bytes::new(),
+            Some(Command::ReserveWithTimeout(seconds)) => {
+                deadline = Some(since_boot() + Duration::from_secs((*seconds).into()))
+            }
+            _ => {}
+        }
+        self.pending.push_back(Unanswered { command, source, deadline });
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.pending.is_empty()
+    }
+
+    /// Whether another command may be accepted. None may overtake a withheld reserve.
+    pub(super) fn has_room(&self) -> bool {
+        self.pending.len() < PENDING_MAX
+            && !self.pending.back().is_some_and(|it| matches!(it.source, Source::Withheld))
+    }
+
+    /// The command that is answered next.
+    pub(super) fn first(&self) -> Option<&Command> {
+        self.pending.front()?.command.as_ref()
+    }
+
+    pub(super) fn has_reserve(&self) -> bool {
+        self.pending.iter().any(Unanswered::reserves)
+    }
+
+    /// Whether a member can still answer with a job.
+    pub(super) fn may_bring_job(&self) -> bool {
+        self.pending.iter().any(|it| it.reserves() && matches!(it.source, Source::Session(_)))
+    }
+
+    /// Whether the last command is the only put, as when a library waits for each put's reply.
+    pub(super) fn ends_with_only_put(&self) -> bool {
+        let first =
+            self.pending.iter().position(|it| matches!(it.command, Some(Command::Put { .. })));
+        first.is_some_and(|place| place + 1 == self.pending.len())
+    }
+
+    /// How many replies there are up to that of the last lasting change before any reserve.
+    pub(super) fn count_until_last_change(&self) -> usize {
+        let before_reserve = self.pending.iter().take_while(|it| !it.reserves()).zip(1..);
+        before_reserve
+            .filter(|(it, _)| it.command.as_ref().is_some_and(lasts))
+            .last()
+            .map_or(0, |(_, count)| count)
+    }
+
+    pub(super) fn note_cancelled_reserves(&mut self) {
+        self.are_reserves_cancelled = true;
+    }
+
+    /// Lets a withheld reserve end now. One without a timeout ends only if `is_forced`, because its library expects a job.
+    pub(super) fn end_wait(&mut self, is_forced: bool) {
+        if let Some(it) = self.withheld().filter(|it| is_forced || it.deadline.is_some()) {
+            it.source = Source::Known(it.reply_without_job());
+        }
+    }
+
+    /// Ends a withheld reserve, because another job of the connection is about to time out.
+    pub(super) fn warn_of_deadline(&mut self) {
+        if let Some(it) = self.withheld() {
+            it.source = Source::Known(DEADLINE_SOON);
+        }
+    }
+
+    fn withheld(&mut self) -> Option<&mut Unanswered> {
+        self.pending.back_mut().filter(|it| matches!(it.source, Source::Withheld))
+    }
+
+    /// The next reply, or `None` if a cancelled reserve has become a withheld one instead. Never completes if no command
+    /// is unanswered. Cancel-safe.
+    pub(super) async fn next(&mut self) -> Result<Option<Answered>, ClientError> {
+        let is_last = self.pending.len() == 1;
+        let Some(first) = self.pending.front_mut() else { return std::future::pending().await };
+        let reply = match &mut first.source {
+            Source::Session(reply) => match reply.await {
+                Ok(reply) if self.are_reserves_cancelled && is_last && reply == TIMED_OUT => {
+                    first.source = Source::Withheld;
+                    return Ok(None);
+                }
+                reply => reply,
+            },
+            Source::Withheld => {
+                match first.deadline {
+                    _ if !is_last => {}
+                    // Boxed, because few connections ever need this timer.
+                    Some(deadline) => Box::pin(sleep(deadline.saturating_sub(since_boot()))).await,
+                    None => std::future::pending().await,
+                }
+                Ok(first.reply_without_job())
+            }
+            Source::Known(reply) => Ok(reply.clone()),
+        };
+        let command = self.pending.pop_front().and_then(|it| it.command);
+        Ok(Some(Answered { command, reply: reply? }))
+    }
+
+    /// The next reply, if it has arrived.
+    pub(super) fn take(&mut self) -> Result<Option<Answered>, ClientError> {
+        unconstrained(self.next()).now_or_never().unwrap_or(Ok(None))
+    }
+}

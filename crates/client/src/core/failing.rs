@@ -1,0 +1,69 @@
+//! What a proxy's session does when its user must not wait for a member any longer.
+
+use beanpole_planted::{self as planted, Bug};
+use beanpole_protocol::Reply;
+use beanpole_protocol::trunk::Token;
+
+use super::entry::{Entry, Progress};
+use super::{Input, SessionCore};
+
+impl SessionCore {
+    /// Refuses the puts that no member has, and answers the next command if it is a put or concerns only the used tube.
+    /// The session must be detached: the next `resume` then ignores the commands that are given up.
+    pub(crate) fn fail_fast(&mut self) {
+        self.refuse_unsent_puts();
+        let Some(next) = self.entries.iter_mut().find(|it| !it.is_replay) else { return };
+        if matches!(next.progress, Progress::Answered(_)) {
+            return;
+        }
+        if next.is_put() {
+            let claims_refusal = planted::is(Bug::SentPutRefused);
+            next.answer_with(if claims_refusal { &Reply::Draining } else { &Reply::InternalError });
+        } else if let Some(reply) = self.tubes.as_mut().and_then(|it| it.assume(&next.ask().topic))
+        {
+            *next = Entry::local(reply);
+        }
+    }
+
+    /// Refuses each put instead of sending it, now or after a move.
+    pub(crate) fn withdraw_puts(&mut self) {
+        self.has_withdrawn_puts = true;
+        self.refuse_unsent_puts();
+    }
+
+    pub(super) fn refuse_unsent_puts(&mut self) {
+        let unsent = self.entries.iter_mut().filter(|it| it.is_put() && it.is_unapplied());
+        unsent.for_each(|put| put.answer_with(&Reply::Draining));
+    }
+
+    /// Whether the session has no state but its used tube, and its user waits for nothing.
+    pub(crate) fn is_idle_producer(&self) -> bool {
+        !self.is_worker && !self.is_closing && self.entries.iter().all(|it| it.is_replay)
+    }
+
+    /// Replaces the lapsed session of a producer by a new one with the same tube. Returns false if it is no producer's.
+    pub(crate) fn renew(&mut self, token: Token) -> bool {
+        let Some(tubes) = self.tubes.as_ref().filter(|_| !self.is_worker && !self.is_closing)
+        else {
+            return false;
+        };
+        let mut entries = std::mem::take(&mut self.entries);
+        entries.retain(|it| !it.is_replay);
+        for entry in entries.iter_mut().filter(|it| !matches!(it.progress, Progress::Answered(_))) {
+            match entry.is_in_doubt() {
+                true => entry.answer_with(&Reply::InternalError),
+                false => *entry = Entry::new(entry.ask().clone()),
+            }
+        }
+        *self = Self {
+            entries,
+            tubes: Some(Box::new(tubes.renewed())),
+
+            key: self.key.take(),
+            input: if self.input == Input::Open { Input::Open } else { Input::Ended },
+            has_withdrawn_puts: self.has_withdrawn_puts,
+            ..Self::new(token, self.lease_millis)
+        };
+        true
+    }
+}

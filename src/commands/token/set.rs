@@ -1,0 +1,150 @@
+//! `beanpole token set`.
+
+use std::io::{IsTerminal, stdin, stdout};
+
+use clap::Args;
+use serde_json::json;
+
+use crate::commands::answer::{CommandError, answered, print, show};
+use crate::commands::connection::{ConnectionArguments, block_on};
+use crate::commands::exit::{Step, say, say_now};
+use crate::commands::values::{is_yes, read_right};
+use beanpole_admin::table::shown;
+use beanpole_admin::{AtMember, is_unsupported};
+use beanpole_protocol::admin::{AccessReply, AccessRequest, PermissionsReport, Reply, Request};
+
+/// Replace the permissions of a host, an operator or a fleet, without a restart
+#[derive(Debug, Args)]
+pub(super) struct Arguments {
+    /// The name of a token in `token list`, or of a fleet
+    #[arg(value_name = "NAME")]
+    name: String,
+
+    /// All permissions that it shall have: put, work, look or manage with tube patterns, or admin. An operator with only
+    /// `look` is read-only
+    #[arg(long, value_name = "PERMISSION=TUBE,..", required = true, value_parser = read_right, num_args = 1..)]
+    allow: Vec<String>,
+
+    /// Also change the other hosts that were invited as NAME, and their invitation
+    #[arg(long)]
+    all: bool,
+
+    /// Show what would change, and change nothing
+    #[arg(long)]
+    dry_run: bool,
+
+    /// Do not ask at a terminal before removing a permission
+    #[arg(long, short)]
+    yes: bool,
+}
+
+impl Arguments {
+    pub(super) fn run(self, connection: &ConnectionArguments) -> Step {
+        let member = connection.target()?.member();
+        answered(block_on(self.set(&member, connection.json)))
+    }
+
+    async fn set(&self, member: &AtMember, is_json: bool) -> Result<bool, CommandError> {
+        // It is easy to mistake --allow for an addition.
+        if !self.dry_run
+            && !self.yes
+            && stdin().is_terminal()
+            && let Ok(plan) = self.ask(member, true).await?
+            && !plan.lost.is_empty()
+        {
+            say_now(&self.described(&plan, true));
+            say("Continue? [y/N] ");
+            if !is_yes(&mut stdin().lock()) {
+                return show(
+                    &Reply::refused("not confirmed: nothing was changed"),
+                    is_json,
+                    shown,
+                    &mut stdout(),
+                );
+            }
+        }
+        match self.ask(member, self.dry_run).await? {
+            Ok(report) => {
+                let mut json = json!(report);
+                json["dry_run"] = self.dry_run.into();
+                let text =
+                    |_: &_| shown(&Reply::Done { text: self.described(&report, self.dry_run) });
+                print(&json, is_json, text, &mut stdout()).map(|()| true)
+            }
+            Err(refusal) => show(&refusal, is_json, shown, &mut stdout()),
+        }
+    }
+
+    async fn ask(
+        &self,
+        member: &AtMember,
+        is_dry_run: bool,
+    ) -> Result<Result<PermissionsReport, Reply>, CommandError> {
+        let (name, allow, all) = (self.name.clone(), self.allow.clone(), self.all);
+        Ok(
+            match member
+                .ask(&Request::Access(AccessRequest::SetPermissions {
+                    name,
+                    allow,
+                    all,
+                    is_dry_run,
+                }))
+                .await?
+            {
+                Reply::Access(AccessReply::PermissionsSet(report)) => Ok(report),
+                reply if is_unsupported(&reply) => Err(Reply::refused(
+                    "`token set` needs members of version 0.5.0 or later: upgrade all of them",
+                )),
+                reply => Err(reply),
+            },
+        )
+    }
+
+    fn described(&self, report: &PermissionsReport, is_plan: bool) -> String {
+        let (name, allow) = (&self.name, &report.allow);
+        let mut lines = vec![match (report.changed_count, is_plan) {
+            (0, _) => format!("{name} already has the permissions {allow}"),
+            (_, true) => format!("{name} would have the permissions {allow}"),
+            (_, false) => format!("{name} now has the permissions {allow}"),
+        }];
+        if report.changed.iter().any(|it| it != name) {
+            lines.push(format!(
+                "tokens and invitations: {}",
+                listed(&report.changed, report.changed_count, ", ")
+            ));
+        }
+        let lists = [
+            ("added", &report.gained),
+            ("removed", &report.lost),
+            ("cancelled invitations", &report.cancelled),
+        ];
+        lines.extend(
+            lists
+                .iter()
+                .filter(|(_, it)| !it.is_empty())
+                .map(|(title, it)| format!("{title}: {}", it.join(" "))),
+        );
+        if report.lost.iter().any(|it| it.contains('=')) {
+            let closes = if is_plan { "would close" } else { "closes" };
+            lines.push(match report.closed_count {
+                0 => format!("This {closes} its direct client connections, but none behind an agent."),
+                count => format!(
+                    "This {closes} its direct client connections, and these workers, whose jobs become ready again:\n  {}",
+                    listed(&report.closed, count, "\n  ")
+                ),
+            });
+        }
+        if report.others_count > 0 {
+            lines.push(format!("Other hosts that were invited as {name} keep their permissions: pass --all to change them too."));
+        }
+        lines.join("\n")
+    }
+}
+
+/// The `first` of `count` items.
+fn listed(first: &[String], count: u64, separator: &str) -> String {
+    match count.saturating_sub(first.len() as u64) {
+        0 => first.join(separator),
+        more => format!("{}{separator}and {more} more", first.join(separator)),
+    }
+}
