@@ -55,7 +55,9 @@ const COVERAGE: [&str; 33] = [
 const LEFT_OUT: [Bug; 2] = [Bug::MemoryUnbounded, Bug::RunCrcIgnored];
 
 /// A scenario must catch these, because random seeds allow what they do, or rarely provoke it.
-const SCRIPTED: [Bug; 12] = [
+const SCRIPTED: [Bug; 14] = [
+    Bug::DrainEndsEarly,
+    Bug::SentPutRefused,
     Bug::FormsWithoutAll,
     Bug::DeadAtOnce,
     Bug::DeposedSelects,

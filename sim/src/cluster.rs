@@ -259,6 +259,17 @@ impl Cluster {
 
     /// Starts an agent for all members. `token` is `NAME TOKEN`.
     pub async fn start_agent(&self, machine: usize, token: Option<&str>) -> Result<()> {
+        self.start_agent_with(machine, token, None, std::future::pending()).await
+    }
+
+    /// Like [`Self::start_agent`], with `--fail-after`. The agent drains and exits when `drain` completes.
+    pub async fn start_agent_with(
+        &self,
+        machine: usize,
+        token: Option<&str>,
+        fail_after: Option<Duration>,
+        drain: impl Future<Output = Duration> + Send + 'static,
+    ) -> Result<()> {
         let members: Vec<_> = self.members().iter().map(|it| self.name(*it, CLIENT_PORT)).collect();
         let mut security = Security::default();
         if let Some(token) = token {
@@ -267,15 +278,15 @@ impl Cluster {
         let running = Running::new(&self.hosts[machine].machine, None);
         let started = running.process.spawn(async move {
             let (listener, _) = Listener::bind(&address(machine).to_string()).await?;
-            let client =
-                beanpole_client::Client::connect_with(members, Default::default(), security)?;
-            let serving = beanpole_agent::serve(
-                listener,
-                client,
-                Arc::default(),
-                Box::pin(std::future::pending()),
-            );
-            beanpole_system::task::spawn(serving);
+            let client = beanpole_client::Client::for_proxy(Default::default(), fail_after)?;
+            client.set_security(security);
+            client.set_members(&members)?;
+            let (drain, stop) = (Box::pin(drain), Box::pin(std::future::pending()));
+            beanpole_system::task::spawn(async move {
+                beanpole_agent::serve_and_drain(listener, client, Arc::default(), drain, stop)
+                    .await;
+                Process::current().end(Ending::Kill);
+            });
             Ok(())
         });
         self.hosts[machine].running.replace(Some(Rc::new(running)));

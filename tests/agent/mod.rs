@@ -1,5 +1,10 @@
 //! Tests of the agent: client libraries with one address, while members fail and return.
 
+mod drain_tests;
+mod failing_tests;
+mod host;
 mod leaving_tests;
 mod moving_tests;
+mod permission_tests;
+mod pipeline_tests;
 mod serving_tests;

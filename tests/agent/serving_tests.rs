@@ -63,7 +63,7 @@ fn jobs_are_ready_at_once_when_their_agent_stops() {
     holder.send(b"reserve\r\ntouch 1\r\n").expect("it reads");
     assert!(holder.is_silent_for(Duration::from_millis(200)));
     let began = now();
-    assert!(agent.terminate().success());
+    assert!(agent.interrupt().success());
     assert!(now() - began < Duration::from_secs(4), "it waited as well");
     let mut other = cluster.client(0);
     other.expect("reserve-with-timeout 3", "RESERVED 1 4\r\nheld");

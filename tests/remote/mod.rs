@@ -2,5 +2,6 @@
 
 mod backup_tests;
 mod client_port_tests;
+mod frozen_tests;
 mod problem_tests;
 mod scene;

@@ -2,6 +2,7 @@
 
 mod note_tests;
 mod schedule_tests;
+mod surprise_tests;
 mod unreceived_tests;
 
 use std::time::Duration;
@@ -62,7 +63,7 @@ fn members_and_agents_that_end_make_no_job_fail() {
         cluster.restart(member);
         cluster.wait_in_step();
     }
-    agent.terminate();
+    agent.interrupt();
     let mut client = cluster.client(0);
     for _ in 0..held.len() {
         let reserved = client.ask("reserve-with-timeout 20").expect("a reply");

@@ -88,7 +88,7 @@ fn hosts_join_the_restored_cluster_although_its_backup_lacks_them() {
     let _early = agent(&early, &token);
     let (copy, key) = (old.path("copy"), old.output("cluster recovery-key"));
     let restore = format!("restore --from {} --recovery-key {}", copy.display(), key.trim());
-    let _restored = new.start(&new.on_loopback(&restore), CREATED);
+    let _restored = new.start(&new.on_loopback(&format!("{restore} --force")), CREATED);
     let address = format!("127.0.0.1:{}", new.port + 90);
 
     // The old member is the first in the token, and still serves.
@@ -105,7 +105,7 @@ fn hosts_join_the_restored_cluster_although_its_backup_lacks_them() {
 fn a_host_that_has_lost_its_cluster_takes_the_renewed_join_token() {
     let ((member, _server), host) = (Machine::created(""), Machine::new());
     drop(agent(&host, &member.invite(FLEET)));
-    (0..5).for_each(|_| drop(member.output("cluster rotate --wait 0")));
+    (0..5).for_each(|_| drop(member.output("cluster rotate --wait 0 --force")));
     let _agent = agent(&host, &member.invite(FLEET));
     put(&host);
     assert_eq!(hosts(&member), ["web-1"]);

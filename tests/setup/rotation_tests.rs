@@ -157,7 +157,7 @@ fn hosts_and_join_tokens_that_have_missed_rotations_follow_later() {
     for _ in 0..2 {
         assert_eq!(ops.json("cluster rotate --wait 0s")["hosts_behind"], json!(["laptop"]));
     }
-    assert!(ops.output("cluster rotate --status").contains("misses five rotations is locked out"));
+    assert!(ops.output("cluster rotate --status").contains("have not followed yet: laptop"));
     // A container repeats its command at each start.
     server.kill();
     let _server = member.start(&member.on_loopback("cluster create"), CREATED);

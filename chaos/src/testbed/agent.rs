@@ -159,6 +159,16 @@ impl Agent {
         Ok(Self { process, address, flags, log: log.to_owned(), _scratch: None })
     }
 
+    /// Stops it with SIGINT, which skips the drain.
+    ///
+    /// # Panics
+    ///
+    /// It does not end.
+    pub fn interrupt(&mut self) -> ExitStatus {
+        self.process.signal(Signal::INT).expect("the agent is running");
+        self.process.wait_for_end(PATIENCE).expect("the agent ends")
+    }
+
     /// Stops it with SIGTERM, and starts `program` with the same files. It gets a new address.
     ///
     /// # Errors

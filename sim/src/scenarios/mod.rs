@@ -1,6 +1,7 @@
 //! Scripts for known cases. Any change of the code gives a seed another meaning, so a bug is kept here, not as a seed.
 //! The seed of a scenario chooses only its timing.
 
+mod agent_outages;
 mod agents;
 mod clients;
 mod cuts;
@@ -37,6 +38,9 @@ macro_rules! scenarios {
 #[expect(clippy::too_many_lines, reason = "a table with an entry for each scenario")]
 pub fn all() -> Vec<Scenario> {
     scenarios! {
+        agent_outages:
+            a_drain_starts_no_job_twice,
+            a_refused_put_never_appears;
         agents:
             each_habit_takes_the_fewest_round_trips_whichever_member_leads,
             a_delayed_web_request_is_not_applied_again,

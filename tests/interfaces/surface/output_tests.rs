@@ -37,7 +37,7 @@ const JSON_COMMANDS: [&str; 20] = [
 const MEMBER: &str = "-b beanpole/member";
 
 /// For a member at which job 1 has failed and job 2 is reserved. In this order, each of them has a result.
-const MEMBER_COMMANDS: [&str; 28] = [
+const MEMBER_COMMANDS: [&str; 30] = [
     "tube failed",
     "tube failed --summary",
     "tube job 1",
@@ -55,6 +55,8 @@ const MEMBER_COMMANDS: [&str; 28] = [
     "token new shop --allow put=mail --offline",
     "cluster invite --agent app --allow put=mail",
     "token list",
+    "token set shop --allow put=sms",
+    "token set nobody --allow put=sms",
     "token revoke shop",
     "token revoke nobody",
     "top --once",

@@ -1,0 +1,199 @@
+//! An agent drains, or fails fast, under load and at random moments.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use anyhow::{Result, bail, ensure};
+use tokio::sync::oneshot;
+use tokio::try_join;
+
+use super::clients::three;
+use crate::client::{Client, id_in};
+use crate::cluster::{AGENT, Cluster, until};
+use crate::world::{millis, network, pick, sleep, within};
+
+/// `--fail-after`, and the longest time that members take to stop serving, milliseconds.
+const FAIL_AFTER: u64 = 3_000;
+const DETECTION_MAX: u64 = 3_000;
+
+const TUBES: [&str; 3] = ["default", "a", "b"];
+
+/// Every started job is finished, none starts long after the signal, and every put is answered or has no effect.
+pub(super) async fn a_drain_starts_no_job_twice() -> Result<()> {
+    let cluster = three().await?;
+    let (signal, signalled) = oneshot::channel();
+    cluster
+        .start_agent_with(AGENT, None, None, async { signalled.await.unwrap_or_default() })
+        .await?;
+    let (jobs, signalled_at) = (RefCell::new(BTreeSet::new()), Cell::new(u64::MAX));
+    let (inserted, pace) = (Cell::new(0), pick(&[100, 2_000]));
+    let produce = async {
+        let mut client = cluster.client(AGENT).await?;
+        while client.put("0 0 600", "x").await.is_ok() {
+            inserted.set(inserted.get() + 1);
+            sleep(within(0..pace)).await;
+        }
+        Ok(())
+    };
+    let work = async |reserve: &str| {
+        let mut client = cluster.client(AGENT).await?;
+        loop {
+            let asked_at = millis();
+            let Ok(reply) = client.ask(reserve).await else { return Ok(()) };
+            if reply == "TIMED_OUT" && reserve != "reserve" {
+                sleep(50).await;
+                continue;
+            }
+            let job = id_in(&reply, "RESERVED")?;
+            ensure!(asked_at <= signalled_at.get(), "job {job} was handed out during the drain");
+            ensure!(jobs.borrow_mut().insert(job), "job {job} has started twice");
+            sleep(within(0..6_000)).await;
+            client.expect(&format!("delete {job}"), "DELETED").await?;
+        }
+    };
+    let stop = async {
+        sleep(within(1_000..5_000)).await;
+        let (leader, kill_at) = (cluster.leader().await?, within(0..3));
+        (kill_at == 0).then(|| cluster.kill(leader));
+        sleep(within(0..300)).await;
+        signalled_at.set(millis());
+        ensure!(signal.send(Duration::from_secs(60)).is_ok());
+        sleep(within(0..3_000)).await;
+        (kill_at == 1).then(|| cluster.kill(leader));
+        until("the agent exits", async || (!cluster.is_running(AGENT)).then_some(())).await?;
+        ensure!(millis() - signalled_at.get() < 12_000, "the drain has outlasted its jobs");
+        Ok(())
+    };
+    try_join!(
+        produce,
+        work("reserve"),
+        work("reserve-with-timeout 0"),
+        work("reserve-with-timeout 2"),
+        stop
+    )?;
+    sleep(2_000).await;
+    let left = jobs_by_body(&cluster).await?.remove("x").unwrap_or_default().len();
+    let (done, inserted) = (jobs.borrow().len(), inserted.get());
+    ensure!(
+        done + left == inserted,
+        "{inserted} jobs were put, {done} are done and {left} are left"
+    );
+    Ok(())
+}
+
+/// The tube and the first word of the reply of each put, by its body.
+type Puts = RefCell<BTreeMap<String, (&'static str, String)>>;
+
+/// Also: puts are answered promptly, connections stay open, and each job is in its connection's tube.
+pub(super) async fn a_refused_put_never_appears() -> Result<()> {
+    let cluster = three().await?;
+    let limit = Some(Duration::from_millis(FAIL_AFTER));
+    cluster.start_agent_with(AGENT, None, limit, std::future::pending()).await?;
+    let (puts, is_over) = (Puts::default(), Cell::new(false));
+    let produce = async |name: &str, uses_in: u64, reconnects_in: u64| {
+        let (mut client, mut tube) = (cluster.client(AGENT).await?, "default");
+        for number in 0.. {
+            let (is_last, began) = (is_over.get(), millis());
+            if within(0..reconnects_in) == 0 {
+                (client, tube) = (cluster.client(AGENT).await?, "default");
+            }
+            if number == 0 || within(0..uses_in) == 0 {
+                tube = pick(&TUBES);
+                client.expect(&format!("use {tube}"), "USING").await?;
+            }
+            let body = format!("{name}-{number}");
+            let reply = put(&mut client, &body).await?;
+            ensure!(
+                millis() - began < FAIL_AFTER + DETECTION_MAX,
+                "{body} has waited too long for {reply}"
+            );
+            ensure!(!is_last || reply == "INSERTED", "{body} got {reply} after the outage");
+            sleep(within(0..if reply == "INSERTED" { 60 } else { 600 })).await;
+            puts.borrow_mut().insert(body, (tube, reply));
+            if is_last {
+                break;
+            }
+        }
+        Ok(())
+    };
+    let outages = async {
+        for _ in 0..2 {
+            sleep(within(0..1_500)).await;
+            outage(&cluster).await?;
+        }
+        is_over.set(true);
+        Ok(())
+    };
+    try_join!(
+        produce("lasting", u64::MAX, u64::MAX),
+        produce("changing", 2, u64::MAX),
+        produce("web", 1, 1),
+        outages
+    )?;
+    let mut jobs = jobs_by_body(&cluster).await?;
+    ensure!(puts.borrow().values().any(|(_, reply)| reply == "DRAINING"), "no put was refused");
+    for (body, (tube, reply)) in puts.take() {
+        match (reply.as_str(), &jobs.remove(&body).unwrap_or_default()[..]) {
+            ("DRAINING" | "INTERNAL_ERROR", []) => {}
+            ("INSERTED" | "INTERNAL_ERROR", [found]) if *found == tube => {}
+            (_, found) => {
+                bail!("{body} for the tube {tube} got {reply}, and has jobs in {found:?}")
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Takes away two or all members, or the agent's way to them, which makes its sessions lapse.
+async fn outage(cluster: &Cluster) -> Result<()> {
+    let victims = pick(&[cluster.members(), cluster.others(pick(&cluster.members()))]);
+    let (kind, length) = (within(0..3), pick(&[8_000, 15_000, 75_000]));
+    match kind {
+        0 => victims.iter().for_each(|it| cluster.kill(*it)),
+        1 => victims.iter().for_each(|it| cluster.set_frozen(*it, true)),
+        _ => network::change(
+            |from, to| {
+                [from, to].contains(&AGENT)
+                    && [from, to].iter().any(|it| cluster.members().contains(it))
+            },
+            |way| way.is_cut = true,
+        ),
+    }
+    sleep(length).await;
+    match kind {
+        0 => victims.iter().for_each(|it| cluster.spawn(*it)),
+        1 => victims.iter().for_each(|it| cluster.set_frozen(*it, false)),
+        _ => network::heal(),
+    }
+    cluster.until_all_serve().await?;
+    sleep(5_000).await;
+    Ok(())
+}
+
+async fn put(client: &mut Client, body: &str) -> Result<String> {
+    match client.put("0 0 600", body).await {
+        Ok(_) => Ok("INSERTED".to_owned()),
+        Err(error) => match error.root_cause().to_string() {
+            refusal if ["DRAINING", "INTERNAL_ERROR"].contains(&refusal.as_str()) => Ok(refusal),
+            _ => Err(error),
+        },
+    }
+}
+
+/// Reserves all ready jobs, and returns their tubes.
+async fn jobs_by_body(cluster: &Cluster) -> Result<BTreeMap<String, Vec<&'static str>>> {
+    let (mut client, mut jobs) =
+        (cluster.client(cluster.leader().await?).await?, BTreeMap::<_, Vec<_>>::new());
+    for tube in TUBES {
+        client.expect(&format!("watch {tube}"), "WATCHING").await?;
+        loop {
+            client.send("reserve-with-timeout 1").await?;
+            match client.reply_with_body().await? {
+                (line, _) if line == "TIMED_OUT" => break,
+                (_, body) => jobs.entry(String::from_utf8(body)?).or_default().push(tube),
+            }
+        }
+    }
+    Ok(jobs)
+}

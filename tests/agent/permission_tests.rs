@@ -1,0 +1,87 @@
+//! Permissions that change under a running agent.
+
+use std::time::Duration;
+
+use serde_json::json;
+
+use super::host::AppHost;
+use crate::support::{Machine, PATIENCE};
+
+fn joined(token: &str) -> AppHost {
+    AppHost::start(&format!("--foreground --join {token}"))
+}
+
+#[test]
+fn an_agent_logs_the_permission_that_a_refused_command_lacks() {
+    let (member, _server) = Machine::created("");
+    let host = joined(&member.invite("--agent app --allow put=mail.*"));
+    host.client().expect("put 0 0 60 1\r\nx", "UNKNOWN_COMMAND");
+    host.wait_for_log("the token app lacks the permission put=default");
+}
+
+#[test]
+fn permissions_change_in_place_and_close_only_the_workers_that_lose_them() {
+    let (member, _server) = Machine::created("");
+    let host = joined(&member.invite("--agent app --allow put=mail work=mail"));
+    let refusal = member.run("cluster invite --agent app --allow put=*").stderr;
+    assert!(refusal.contains("token set app") && !refusal.contains("revoke"), "{refusal}");
+    let [mut producer, mut mail, mut sms] = [(); 3].map(|()| host.client());
+    producer.expect("use sms", "UNKNOWN_COMMAND");
+    assert!(
+        member
+            .output("token set app --allow put=* work=mail,sms")
+            .contains("added: put=* work=sms")
+    );
+    producer.expect("use sms", "USING sms");
+    for (worker, tube) in [(&mut mail, "mail"), (&mut sms, "sms")] {
+        worker.expect(&format!("watch {tube}"), "WATCHING 2");
+        worker.expect("reserve-with-timeout 0", "TIMED_OUT");
+        worker.send(b"reserve\r\n").unwrap();
+    }
+    let plan = member.json("token set app --allow put=* work=sms --dry-run");
+    assert_eq!((&plan["lost"], &plan["closed_count"]), (&json!(["work=mail"]), &json!(1)));
+    assert!(!mail.is_closed_within(Duration::from_millis(500)));
+    assert!(
+        member
+            .output("token set app --allow put=* work=sms")
+            .contains("a worker of app on the tube mail")
+    );
+    assert!(mail.is_closed_within(PATIENCE));
+    producer.expect("put 0 0 60 1\r\nx", "INSERTED 1");
+    assert_eq!(sms.reply_line().unwrap(), "RESERVED 1 1\r\nx");
+    assert_eq!(member.json("token set app --allow put=* work=sms")["changed_count"], 0);
+    assert_eq!(member.run("token set app --allow admin").code, Some(1));
+}
+
+#[test]
+fn a_fleet_is_told_that_its_hosts_keep_their_permissions_and_changes_as_a_whole() {
+    let (member, _server) = Machine::created("");
+    let token = member.invite("--agent web --allow put=* --fleet");
+    let early = joined(&token);
+    assert!(
+        !member.run("cluster invite --agent web --allow put=* --fleet").stderr.contains("warning")
+    );
+    let told = member.run("cluster invite --agent web --allow put=mail --fleet").stderr;
+    assert!(
+        told.contains("keep their old permissions") && told.contains("token set web"),
+        "{told}"
+    );
+    assert_eq!(member.json("token set web --allow put=sms")["changed_count"], 2);
+    for host in [early, joined(&token)] {
+        host.client().expect("use mail", "UNKNOWN_COMMAND");
+        host.client().expect("use sms", "USING sms");
+    }
+}
+
+#[test]
+fn an_operator_who_becomes_read_only_loses_their_invitations() {
+    let (member, _server) = Machine::created("");
+    let operator = member.log_in("--admin ops");
+    let spare = operator.invite("--admin spare");
+    assert!(member.output("token set ops --allow look=*").contains("cancelled invitations"));
+    operator.output("tube list");
+    assert_eq!(operator.run("token set ops --allow admin").code, Some(1));
+    assert_eq!(Machine::new().run(&format!("login {spare}")).code, Some(1));
+    member.output("token set ops --allow admin");
+    operator.output("tube pause default");
+}
