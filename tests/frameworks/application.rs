@@ -1,5 +1,6 @@
 //! Installs a PHP application with the configuration that the manual shows.
 
+use std::fs;
 use std::path::Path;
 
 use beanpole_chaos::testbed::manual::{repository_file, snippet, snippet_with_port};
@@ -39,6 +40,17 @@ impl Framework {
                 );
             }
         }
+    }
+
+    /// Configures the application in `dir` for another tube than `default`.
+    pub(super) fn set_tube(self, dir: &Path, tube: &str) {
+        let (file, setting) = match self {
+            Self::Laravel => ("config/queue.php", "'BEANSTALKD_QUEUE', 'default'"),
+            Self::Symfony => ("config/packages/messenger.yaml", "tube_name: default"),
+        };
+        let text = fs::read_to_string(dir.join(file)).expect("it is installed");
+        assert!(text.contains(setting), "{text}");
+        php::write(dir, file, &text.replace(setting, &setting.replace("default", tube)));
     }
 
     /// The script that runs its commands.

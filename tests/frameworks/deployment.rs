@@ -54,6 +54,8 @@ impl Deployment {
         );
         let port = free_port();
         framework.install(dir.path(), port);
+        // In `default`, a client that forgets its tube would go unnoticed.
+        framework.set_tube(dir.path(), "mail.send");
         let mut deployment = Self {
             workers: Vec::new(),
             producer: None,

@@ -21,13 +21,21 @@ class SendMail implements Contracts\Queue\ShouldQueue
     {
         perform($this->name, self::dispatch(...));
     }
+
+    public function failed(): void
+    {
+        file_put_contents('failed', "$this->name\n", FILE_APPEND | LOCK_EX);
+    }
 }
 
-class Handler extends Foundation\Exceptions\Handler
+class AppServiceProvider extends Illuminate\Support\ServiceProvider
 {
-    public function register(): void
+    public function boot(): void
     {
         require './reportable.php';
+        if (function_exists('boot_workload')) {
+            boot_workload();
+        }
     }
 }
 
@@ -41,7 +49,7 @@ class Kernel extends Foundation\Console\Kernel
 
 $app = new Foundation\Application(__DIR__);
 $app->singleton(Contracts\Console\Kernel::class, Kernel::class);
-$app->singleton(Contracts\Debug\ExceptionHandler::class, Handler::class);
+$app->singleton(Contracts\Debug\ExceptionHandler::class, Foundation\Exceptions\Handler::class);
 $app->afterBootstrapping(Foundation\Bootstrap\LoadConfiguration::class, fn () => config([
     'app.providers' => [
         Illuminate\Bus\BusServiceProvider::class,
@@ -50,6 +58,7 @@ $app->afterBootstrapping(Foundation\Bootstrap\LoadConfiguration::class, fn () =>
         Illuminate\Filesystem\FilesystemServiceProvider::class,
         Illuminate\Queue\QueueServiceProvider::class,
         Foundation\Providers\ConsoleSupportServiceProvider::class,
+        AppServiceProvider::class,
     ],
     'cache' => ['default' => 'array', 'stores' => ['array' => ['driver' => 'array']]],
     'logging' => ['default' => 'stderr', 'channels' => ['stderr' => ['driver' => 'errorlog']]],

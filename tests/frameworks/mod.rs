@@ -3,6 +3,9 @@
 
 mod application;
 mod deployment;
+mod failure_tests;
 mod fairness_tests;
+mod outage_tests;
 mod restart_tests;
 mod retry_tests;
+mod site;

@@ -16,10 +16,11 @@ enum Restart {
 }
 
 /// The crash of the agent comes first, because its jobs return only when their leases expire.
+/// SIGINT stops it without waiting for the job that a worker holds.
 const RESTARTS: [Restart; 5] = [
     Restart::Agent(Signal::KILL),
     Restart::Leader(Signal::KILL),
-    Restart::Agent(Signal::TERM),
+    Restart::Agent(Signal::INT),
     Restart::Followers(Signal::KILL),
     Restart::Leader(Signal::TERM),
 ];
@@ -62,9 +63,14 @@ fn process_jobs(framework: Framework) -> Deployment {
         }
     }
     app.dispatch(["poison-0".to_owned()]);
-    app.wait_until("the poison job is dead-lettered", |app| jobs_in(app, "stats-tube failed") == 1);
+    // Laravel counts crashes, and gives up before the rule does.
+    let dead_letters = u64::from(matches!(framework, Framework::Symfony));
+    app.wait_until("the poison job has failed", |app| match framework {
+        Framework::Laravel => app.names("failed").contains("poison-0"),
+        Framework::Symfony => jobs_in(app, "stats-tube failed") == 1,
+    });
     roll_call(&mut app, "end");
-    app.wait_until("all other jobs are deleted", |app| jobs_in(app, "stats") == 1);
+    app.wait_until("all other jobs are deleted", |app| jobs_in(app, "stats") == dead_letters);
 
     let (requested, done) = (app.names("requested"), app.names("done"));
     assert_eq!(requested.difference(&done).collect::<Vec<_>>(), ["poison-0"], "jobs were lost");

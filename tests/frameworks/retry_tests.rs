@@ -29,12 +29,7 @@ impl Application {
     fn start(framework: Framework, scratch: &Path, server: &Server, tube: &str) -> Self {
         let dir = scratch.join(tube);
         framework.install(&dir, server.port().expect("it listens on TCP"));
-        for config in ["config/queue.php", "config/packages/messenger.yaml"].map(|it| dir.join(it))
-        {
-            if let Ok(text) = fs::read_to_string(&config) {
-                fs::write(config, text.replace("mail.send", tube)).expect("it is writable");
-            }
-        }
+        framework.set_tube(&dir, tube);
         fs::write(dir.join("requested"), JOBS.join("\n")).expect("it is writable");
         succeed(&mut shell(&dir, &format!("php {} produce", framework.console())));
         Self { framework, dir, worker: None }
@@ -42,8 +37,8 @@ impl Application {
 
     fn supervise(&mut self) {
         if self.worker.as_mut().is_none_or(|worker| worker.ended().is_some()) {
-            // The lowest value that `max_failures=3` allows: a job that kept its attempts would not run again.
-            let line = self.framework.worker().replace("--tries=5", "--tries=3");
+            // With `max_failures=3`, the rule gives up first, and a job that kept its attempts would not run again.
+            let line = self.framework.worker();
             assert!(matches!(self.framework, Framework::Symfony) || line.contains("--tries=3"));
             let log = File::create(self.dir.join("worker.log")).expect("it is writable");
             self.worker =

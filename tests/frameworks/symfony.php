@@ -7,12 +7,15 @@ use Symfony\Bundle\FrameworkBundle;
 use Symfony\Component\Console\Command\Command;
 use Symfony\Component\DependencyInjection\Loader\Configurator\ContainerConfigurator;
 use Symfony\Component\HttpKernel;
-use Symfony\Component\Messenger\Handler\MessageHandlerInterface;
+use Symfony\Component\Messenger\Bridge\Doctrine\Transport as Doctrine;
 use Symfony\Component\Messenger\MessageBusInterface;
+use Symfony\Component\Messenger\Transport;
 
+require_once 'Doctrine/DBAL/autoload.php';
 require_once 'Symfony/Bundle/FrameworkBundle/autoload.php';
 require_once 'Symfony/Component/Console/autoload.php';
 require_once 'Symfony/Component/Messenger/Bridge/Beanstalkd/autoload.php';
+require_once 'Symfony/Component/Messenger/Bridge/Doctrine/autoload.php';
 require_once 'Symfony/Component/Yaml/autoload.php';
 require './workload.php';
 
@@ -23,7 +26,7 @@ class SendMail
     }
 }
 
-class Handler implements MessageHandlerInterface
+class Handler
 {
     public function __construct(private MessageBusInterface $bus)
     {
@@ -37,6 +40,22 @@ class Handler implements MessageHandlerInterface
     public function dispatch(string $name): void
     {
         $this->bus->dispatch(new SendMail($name));
+    }
+}
+
+// Connects Symfony's Doctrine transport to SQLite. A full application has DoctrineBundle for that.
+class DatabaseTransports implements Transport\TransportFactoryInterface
+{
+    public function supports(string $dsn, array $options): bool
+    {
+        return str_starts_with($dsn, 'doctrine://');
+    }
+
+    public function createTransport(string $dsn, array $options, Transport\Serialization\SerializerInterface $serializer): Transport\TransportInterface
+    {
+        $database = \Doctrine\DBAL\DriverManager::getConnection(['driver' => 'pdo_sqlite', 'path' => 'database.sqlite']);
+        $connection = new Doctrine\Connection(Doctrine\Connection::buildConfiguration($dsn), $database);
+        return new Doctrine\DoctrineTransport($connection, $serializer);
     }
 }
 
@@ -58,7 +77,8 @@ class Kernel extends HttpKernel\Kernel
     {
         $container->extension('framework', ['secret' => 'test', 'router' => ['utf8' => true]]);
         $container->import('./config/packages/messenger.yaml');
-        $container->services()->set(Handler::class)->autowire()->autoconfigure()->public();
+        $container->services()->set(Handler::class)->autowire()->tag('messenger.message_handler')->public();
+        $container->services()->set(DatabaseTransports::class)->tag('messenger.transport_factory');
     }
 
     protected function configureRoutes(\Symfony\Component\Routing\Loader\Configurator\RoutingConfigurator $routes): void

@@ -31,6 +31,9 @@ function perform(string $name, callable $dispatch): void
         record('crashed', "$name " . hrtime(true));
         posix_kill(getmypid(), SIGKILL);
     }
+    if ($kind === 'rejected' && !file_exists('fixed')) {
+        throw new RuntimeException('every attempt fails');
+    }
     if ($kind === 'hold') {
         // A worker that has dispatched a job has sent `use`, which changes how pheanstalk reconnects.
         $dispatch("child-$name");

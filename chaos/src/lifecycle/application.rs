@@ -55,7 +55,8 @@ impl Application {
     }
 
     pub(super) fn start_workers(&mut self) -> Result<()> {
-        let line = snippet("# Run a Laravel worker");
+        // Unlike in the manual, the tube rule must give up first, because the run checks its dead letters.
+        let line = snippet("# Run a Laravel worker") + " --tries=5";
         let workers = (0..self.worker_count).map(|_| command(&self.host, &line));
         self.workers = Some(supervise(workers.collect::<Result<_>>()?));
         Ok(())
@@ -121,6 +122,7 @@ fn command(host: &Host, line: &str) -> Result<Command> {
     let mut words = line.split_whitespace();
     let mut command = host.command(words.next().context("a command is empty")?);
     let log = File::options().append(true).open(host.log("php.log"))?;
+    command.env("BEANSTALKD_QUEUE", WORKED_TUBE);
     command.args(words).stdout(log.try_clone()?).stderr(log);
     Ok(command)
 }

@@ -28,7 +28,8 @@ pub fn install_laravel(dir: &Path, port: u16) {
     write(dir, "bootstrap/cache/.keep", "");
     write(dir, "config/app.php", "<?php return [];");
     write(dir, "config/queue.php", &format!("<?php return [{queue}];"));
-    write(dir, "reportable.php", &format!("<?php {}", snippet("// app/Exceptions/Handler.php")));
+    let provider = snippet("// app/Providers/AppServiceProvider.php");
+    write(dir, "reportable.php", &format!("<?php {provider}"));
 }
 
 /// Writes a file of the application in `dir`.
