@@ -6,7 +6,7 @@ use clap::{ArgGroup, Args};
 
 use super::connection::block_on;
 use super::exit::{
-    Step, backup_failed, failed, keep_files_private, report, say, setup_failed, usage,
+    Step, backup_failed, failed, keep_files_private, report, say, say_now, setup_failed, usage,
 };
 use super::new_cluster::{NewCluster, with_start};
 use super::new_member::configure;
@@ -54,7 +54,7 @@ pub(super) struct Arguments {
     again: bool,
 
     /// Go on even if the cluster is running with a quorum. Its agents then leave it, and its newer jobs, behind
-    #[arg(long, requires = "address")]
+    #[arg(long, requires = "in_place")]
     force: bool,
 
     /// The data directory (default with --address: that of the package, or ~/.local/state/beanpole/member)
@@ -135,7 +135,7 @@ impl Arguments {
     /// For a single server, or a cluster that was set up by hand.
     fn replace_data(&self, host: HostLock) -> Step<NewCluster> {
         let (layout, plan) =
-            (host.layout(), block_on(host.plan_data_restore()).map_err(setup_failed)?);
+            (host.layout(), block_on(host.plan_data_restore(self.force)).map_err(setup_failed)?);
         if self.data_dir.is_some() {
             return Err(usage("without --address, pass either --config or --data-dir"));
         }
@@ -179,6 +179,12 @@ impl Arguments {
         let plan =
             block_on(host.plan_restore((&address, &choices), facts, unsealed, backup::members_of))
                 .map_err(setup_failed)?;
+        if let Some(address) = &plan.survivor {
+            say_now(&format!(
+                "warning: a member of the backup's cluster is still running at {address}, and may have newer jobs. To \
+                 keep those, stop this host, and recover that member instead: see docs/RECOVERY.md."
+            ));
+        }
         let outcome =
             plan.restored().map(|it| self.write_queue(restoration, it, layout)).transpose()?;
         let previous = host.carry_out(&plan, life).map_err(setup_failed)?.previous;

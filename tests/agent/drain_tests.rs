@@ -116,3 +116,36 @@ fn connections_wait_at_an_inherited_socket_for_the_next_agent() {
         assert!(agent.wait_for_end(PATIENCE).is_some());
     }
 }
+
+#[test]
+fn a_drain_waits_for_a_run_that_has_outlasted_its_ttr() {
+    let cluster = cluster_of(1);
+    let host = AppHost::before(&cluster, "");
+    let mut worker = holder(&host, 1);
+    host.signal(Signal::TERM);
+    assert!(!worker.is_closed_within(Duration::from_secs(2)));
+    host.client().expect("reserve-job 1", "OUT_OF_MEMORY");
+    worker.expect("delete 1", "DELETED");
+}
+
+#[test]
+fn a_drain_that_times_out_counts_no_failure_for_a_worker_that_waits_for_more() {
+    let cluster = cluster_of(1);
+    assert!(
+        crate::support::tube_command(&cluster.data(0), &["set", "default", "max_failures=1"])
+            .output()
+            .unwrap()
+            .status
+            .success()
+    );
+    let mut host = AppHost::before(&cluster, "--drain-timeout 4s");
+    let mut worker = holder(&host, 600);
+    worker.expect("put 0 0 3 1\r\ny", "INSERTED 2");
+    worker.expect_prefix("reserve", "RESERVED 2");
+    worker.send(b"reserve\r\n").unwrap();
+    assert!(worker.is_silent_for(MOMENT));
+    host.signal(Signal::TERM);
+    assert_eq!(worker.reply_line().unwrap(), "DEADLINE_SOON");
+    host.expect_exit();
+    cluster.client(0).expect_prefix("reserve-with-timeout 3", "RESERVED 1 ");
+}

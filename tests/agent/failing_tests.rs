@@ -122,3 +122,19 @@ fn a_put_that_is_repeated_after_a_timeout_makes_one_job() {
     repeat_put(&mut cluster, &host, "sent", Duration::ZERO);
     repeat_put(&mut cluster, &host, "late", Duration::from_secs(3));
 }
+
+#[test]
+fn a_late_half_close_withdraws_a_single_put_but_not_a_batch() {
+    let mut cluster = cluster_of(1);
+    let host = AppHost::before(&cluster, "");
+    cluster.kill(0);
+    sleep(Duration::from_millis(300));
+    let (mut single, mut batch) = (host.client(), host.client());
+    single.send(format!("{PUT}\r\n").as_bytes()).unwrap();
+    batch.send(format!("{PUT}\r\n{PUT}\r\n").as_bytes()).unwrap();
+    sleep(Duration::from_millis(1500));
+    single.half_close().and(batch.half_close()).unwrap();
+    cluster.restart(0);
+    assert_eq!(single.reply_line().unwrap(), "DRAINING");
+    (1..=2).for_each(|job| assert_eq!(batch.reply_line().unwrap(), format!("INSERTED {job}")));
+}

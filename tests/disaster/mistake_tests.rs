@@ -152,3 +152,25 @@ fn a_queue_that_root_writes_belongs_to_the_owner_of_its_directory() {
         assert_eq!(member.path("theirs").join(name).metadata().unwrap().uid(), 65534, "{name}");
     }
 }
+
+#[test]
+fn a_restore_in_the_place_of_a_running_manual_clusters_member_is_refused() {
+    let (mut cluster, machine) = (crate::support::cluster_of(3), Machine::new());
+    let (data, config) = (cluster.data(0), cluster.data(0).with_file_name("config.toml"));
+    machine.output(&format!("backup -b {} --to copy", data.display()));
+    cluster.kill(0);
+    let restore = format!("restore --from copy --config {}", config.display());
+    let refusal = machine.run(&restore);
+    assert!(refusal.code == Some(1) && refusal.stderr.contains("cluster replace"), "{refusal:?}");
+    (1..3).for_each(|member| cluster.kill(member));
+    machine.output(&restore);
+}
+
+#[test]
+fn a_member_does_not_remove_a_running_one_by_join_while_another_is_dead() {
+    let (([first, second, _third], _servers), fourth) = (three(), Machine::new());
+    fourth.join(&first, "").kill();
+    wait_until("it is noticed", PATIENCE, || status(&first)["members"][3]["contact"] == "dead");
+    let refusal = second.run(&format!("{} --replace 3", second.joining(&first)));
+    assert!(refusal.stderr.contains("member 3 is running"), "{refusal:?}");
+}

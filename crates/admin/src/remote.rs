@@ -135,11 +135,15 @@ impl Remote {
                 Err(error) => errors.push(error.to_string()),
             }
         }
+        // An agent shuffles the addresses, and logs only an error that differs from the last.
+        let mut addresses = self.addresses.clone();
+        addresses.sort();
+        errors.sort();
         errors.dedup();
         let source = io::Error::other(errors.join("; "));
         cut_off
             .or(refused)
-            .ok_or_else(|| AskError::Nobody { path: self.addresses.join(", ").into(), source })
+            .ok_or_else(|| AskError::Nobody { path: addresses.join(", ").into(), source })
     }
 
     async fn attempt(&self, address: &str) -> (String, io::Result<(Stream, Reply)>) {

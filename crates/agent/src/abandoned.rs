@@ -1,15 +1,15 @@
-//! Puts whose library has timed out during an outage, although a member may have them.
+//! Puts whose library has timed out, although a member may have them.
 //!
 //! Symfony and pheanstalk then reconnect at once, and repeat the put. The repetition takes over the result of the
 //! original, which nobody else has got, so that a successful dispatch has one job.
 
-use std::collections::VecDeque;
 use std::time::Duration;
 
 use beanpole_protocol::{Command, TubeName};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
+use tokio::time::sleep;
 
 use beanpole_system::clock::since_boot;
 
@@ -21,11 +21,11 @@ pub(super) const BODY_BYTES_MAX: usize = 256 << 10;
 /// connection may be a new request, whose job must run after it.
 const RECONNECT_MAX: Duration = Duration::from_millis(500);
 
-/// No connection waits this long for a member.
-const KEPT_MAX: Duration = Duration::from_mins(2);
+/// How long a repetition may take to arrive once the cluster has answered the original.
+const REPETITION_MAX: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
-pub(super) struct AbandonedPuts(Mutex<VecDeque<Abandoned>>);
+pub(super) struct AbandonedPuts(Mutex<Vec<Abandoned>>);
 
 struct Abandoned {
     at: Duration,
@@ -35,15 +35,25 @@ struct Abandoned {
 }
 
 impl AbandonedPuts {
-    /// Keeps a put. The result takes its reply.
-    pub(super) fn add(&self, tube: TubeName, put: Command) -> oneshot::Sender<Bytes> {
-        let (sender, reply) = oneshot::channel();
-        let mut puts = self.0.lock();
-        if puts.len() == PUTS_MAX {
-            puts.pop_front();
+    /// Offers the `reply` of a put to its repetition. Returns it if none comes.
+    pub(super) async fn offer(
+        &self,
+        tube: &TubeName,
+        put: Command,
+        reply: impl Future<Output = Option<Bytes>>,
+    ) -> Option<Bytes> {
+        if self.0.lock().len() >= PUTS_MAX {
+            return reply.await;
         }
-        puts.push_back(Abandoned { at: since_boot(), tube, put, reply });
-        sender
+        let ((sender, offered), at) = (oneshot::channel(), since_boot());
+        self.0.lock().push(Abandoned { at, tube: tube.clone(), put: put.clone(), reply: offered });
+        let reply = reply.await;
+        let is_refused = reply.as_ref().is_some_and(|it| it.starts_with(b"DRAINING"));
+        drop(reply.map(|it| sender.send(it)));
+        if !is_refused {
+            sleep(REPETITION_MAX).await;
+        }
+        self.remove(|it| it.at == at && (&it.tube, &it.put) == (tube, &put))?.await.ok()
     }
 
     /// The reply to the put that this one repeats, if there is one.
@@ -53,12 +63,14 @@ impl AbandonedPuts {
         put: &Command,
         connected_at: Duration,
     ) -> Option<oneshot::Receiver<Bytes>> {
-        let mut puts = self.0.lock();
-        puts.retain(|it| since_boot() < it.at + KEPT_MAX);
-        let is_repeated = |it: &Abandoned| {
+        self.remove(|it| {
             it.at.abs_diff(connected_at) <= RECONNECT_MAX && (&it.tube, &it.put) == (tube, put)
-        };
-        let place = puts.iter().position(is_repeated)?;
-        puts.remove(place).map(|it| it.reply)
+        })
+    }
+
+    fn remove(&self, is_meant: impl Fn(&Abandoned) -> bool) -> Option<oneshot::Receiver<Bytes>> {
+        let mut puts = self.0.lock();
+        let place = puts.iter().position(is_meant)?;
+        Some(puts.remove(place).reply)
     }
 }

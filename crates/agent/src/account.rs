@@ -41,7 +41,9 @@ impl<'a> Account<'a> {
         let Some(command) = command else { return reply };
         let is = |word: &str| reply.starts_with(word.as_bytes());
         match command {
-            _ if is("UNKNOWN_COMMAND") => denial::explain(self.agent, &command, &self.used),
+            _ if is("UNKNOWN_COMMAND") => {
+                denial::explain(&self.agent.denial_log, &self.agent.client, &command, &self.used)
+            }
             Command::Use(tube) if is("USING ") => self.used = tube,
             Command::Key(_) => self.has_keys = true,
             Command::Put { .. } => {

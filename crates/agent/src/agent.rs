@@ -6,10 +6,10 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 use super::abandoned::AbandonedPuts;
+use super::denial::DenialLog;
 use super::figures::Libraries;
 use beanpole_client::Client;
 use beanpole_system::receipts::Resets;
-use beanpole_system::throttle::Throttle;
 
 /// A connection of at most this age is probably a web request's, which a stop lets finish. A worker gets as long to
 /// dispatch after its last job.
@@ -21,9 +21,9 @@ pub(super) struct Agent {
     /// The jobs after whose replies connections were reset.
     pub(super) resets: Resets,
     pub(super) abandoned: AbandonedPuts,
-    pub(super) denial_log: Throttle,
+    pub(super) denial_log: DenialLog,
     pub(super) phase: watch::Sender<Phase>,
-    /// The connections that hold jobs.
+    /// The connections that hold jobs, or may be about to get one.
     pub(super) holders: Census,
     /// The connections that should not be closed yet. All count until they have noticed the drain.
     pub(super) unfinished: Census,
@@ -54,7 +54,7 @@ impl Agent {
             libraries,
             resets: Resets::default(),
             abandoned: AbandonedPuts::default(),
-            denial_log: Throttle::default(),
+            denial_log: DenialLog::default(),
             phase: watch::Sender::new(Phase::Serving),
             holders: Census::default(),
             unfinished: Census::default(),

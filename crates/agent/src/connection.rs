@@ -18,10 +18,15 @@ use beanpole_client::{ClientError, Session};
 use beanpole_system::clock::since_boot;
 use beanpole_system::net::{READ_BYTES_MAX, Socket};
 
+const DRAINING: Bytes = Bytes::from_static(b"DRAINING\r\n");
+const OUT_OF_MEMORY: Bytes = Bytes::from_static(b"OUT_OF_MEMORY\r\n");
 const INTERNAL_ERROR: Bytes = Bytes::from_static(b"INTERNAL_ERROR\r\n");
 
 /// The first bytes of each reply with a list of tubes.
 const LIST_BEGINS: &[u8] = b"OK ";
+
+/// How long a drain waits for a member to end a reserve. That takes longer only in an outage.
+const CANCEL_MAX: Duration = Duration::from_secs(5);
 
 /// How often an agent that stops checks whether a session waits.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
@@ -90,6 +95,7 @@ pub(super) async fn serve(socket: &Socket, agent: &Agent, mut arrival: Arrival) 
         account: Account::new(agent, arrival.at),
         arrival,
         is_draining: false,
+        cancelled_by: Duration::ZERO,
         replies: Replies::default(),
         unaccepted: None,
     };
@@ -98,6 +104,13 @@ pub(super) async fn serve(socket: &Socket, agent: &Agent, mut arrival: Arrival) 
         connection.complete_changes().await;
     }
     connection.report_unreceived(&end);
+    // Otherwise the member would take the drain's cancellation for a worker that has left, whose jobs have failed.
+    if matches!(end, End::Stopped)
+        && !connection.cancelled_by.is_zero()
+        && !connection.account.holdings.is_empty()
+    {
+        session.reopen_input();
+    }
     drop(connection);
     match end {
         End::Stopped => session.hand_back().await,
@@ -117,28 +130,11 @@ async fn open<'a>(
         first = Library::greet(socket) => first?.ok_or(End::Left)?,
         () = arrival.until_stopped() => return Err(End::Stopped),
     };
-    let session = until_timed_out(&mut library, None, agent.client.proxy_session()).await??;
+    let session = library.read_until(None, agent.client.proxy_session()).await??;
     if library.is_ending {
         session.end_input();
     }
     Ok((library, session))
-}
-
-/// Waits for `result`, unless the library gives up. Its commands must not be sent then, because it may repeat them.
-async fn until_timed_out<T>(
-    library: &mut Library<'_>,
-    session: Option<&Session>,
-    result: impl Future<Output = T>,
-) -> Result<T, End> {
-    let mut result = pin!(result);
-    while !library.has_timed_out {
-        tokio::select! {
-            biased;
-            result = &mut result => return Ok(result),
-            more = library.more(session) => more?,
-        }
-    }
-    Err(End::Left)
 }
 
 struct Connection<'a> {
@@ -149,6 +145,8 @@ struct Connection<'a> {
     account: Account<'a>,
     arrival: Arrival,
     is_draining: bool,
+    /// Until this boot time, a drain waits for the end of the reserves that it has cancelled. Zero if there were none.
+    cancelled_by: Duration,
     replies: Replies,
     /// The decoded command that waits for the session. If the connection fails meanwhile, no later one may overtake it.
     unaccepted: Option<Request>,
@@ -204,17 +202,16 @@ impl Connection<'_> {
     async fn next_event_of_drain(&mut self) -> Result<Option<Bytes>, End> {
         let Self { agent, session, library, account, arrival, replies, .. } = self;
         // A worker's next command may be the one that finishes its job.
-        let is_blocked =
-            !library.bytes.is_empty() || matches!(replies.first(), Some(Command::ReserveJob(_)));
-        if library.is_ending || is_blocked && !account.holdings.is_empty() {
+        if library.is_ending || !library.bytes.is_empty() && !account.holdings.is_empty() {
             replies.end_wait(true);
         }
         let busy_for = account.busy_until.saturating_sub(since_boot());
         let is_busy = !busy_for.is_zero() && !replies.has_reserve();
-        let may_get_job = replies.may_bring_job() && !agent.client.is_failing_fast();
-        agent
-            .unfinished
-            .set(&mut arrival.unfinished, is_busy || may_get_job || !self.decoder.is_idle());
+        let cancelling_for = self.cancelled_by.saturating_sub(since_boot());
+        let may_get_job =
+            replies.may_bring_job() && !cancelling_for.is_zero() && !agent.client.is_failing_fast();
+        account.holdings.set_expecting(may_get_job);
+        agent.unfinished.set(&mut arrival.unfinished, is_busy || !self.decoder.is_idle());
         tokio::select! {
             biased;
             answered = replies.next() => {
@@ -224,12 +221,13 @@ impl Connection<'_> {
             }
             more = library.more(Some(session)) => more?,
             _ = arrival.phase.changed() => {}
-            is_deadline_near = account.holdings.check_oldest(session) => {
+            is_deadline_near = account.holdings.check_next(session) => {
                 if is_deadline_near? {
                     replies.warn_of_deadline();
                 }
             }
             () = sleep(busy_for), if is_busy => {}
+            () = sleep(cancelling_for), if may_get_job => {}
         }
         Ok(None)
     }
@@ -240,6 +238,7 @@ impl Connection<'_> {
         if phase == Phase::Draining && !std::mem::replace(&mut self.is_draining, true) {
             if self.replies.may_bring_job() {
                 self.replies.note_cancelled_reserves();
+                self.cancelled_by = since_boot() + CANCEL_MAX;
                 self.session.end_input();
             }
             if !self.account.holdings.is_empty() {
@@ -303,10 +302,19 @@ impl Connection<'_> {
                 Request::Command(Command::Quit) => return Ok(Accepted::Quit),
                 Request::Command(command) if reserves(command) => {
                     self.account.busy_until = Duration::ZERO;
-                    self.is_draining.then_some(Source::Withheld)
+                    self.account.holdings.note_reserve(!self.is_draining);
+                    self.is_draining.then(|| match command {
+                        // It never waits, and `NOT_FOUND` would be untrue.
+                        Command::ReserveJob(_) => Source::Known(OUT_OF_MEMORY),
+                        _ => Source::Withheld,
+                    })
                 }
                 Request::Command(put @ Command::Put { .. }) if !self.account.has_put => {
-                    self.reply_to_original(put).await?.map(Source::Known)
+                    let original = self.reply_to_original(put).await?;
+                    let is_abandoned = self.library.has_timed_out
+                        && self.library.bytes.is_empty()
+                        && !self.replies.has_put();
+                    original.or(is_abandoned.then_some(DRAINING)).map(Source::Known)
                 }
                 Request::Command(_) => None,
                 Request::Refused(refusal) => {
@@ -328,7 +336,7 @@ impl Connection<'_> {
         let original =
             may_repeat.then(|| self.agent.abandoned.take(&self.account.used, put, self.arrival.at));
         let Some(original) = original.flatten() else { return Ok(None) };
-        let reply = until_timed_out(&mut self.library, Some(self.session), original).await?;
+        let reply = self.library.read_until(Some(self.session), original).await?;
         Ok(Some(reply.unwrap_or(INTERNAL_ERROR))
             .filter(|it| it.starts_with(b"INSERTED ") || *it == INTERNAL_ERROR))
     }
@@ -380,8 +388,9 @@ impl Connection<'_> {
     /// Sends all further replies to a library that sends no more commands. The first bytes of a list are sent
     /// before the list has arrived: whether such a library is gone shows only when the agent sends something.
     async fn answer_rest(&mut self) -> Result<End, End> {
-        if self.library.has_timed_out && self.replies.ends_with_only_put() {
-            self.abandon_put().await?;
+        if self.library.has_timed_out && !self.library.is_over && self.replies.ends_with_only_put()
+        {
+            Box::pin(self.abandon_put()).await?;
         }
         while !self.replies.is_empty() {
             let brings_list = matches!(
@@ -402,16 +411,21 @@ impl Connection<'_> {
         Ok(End::Left)
     }
 
-    /// Withdraws the put for which the library has stopped waiting. In an outage, its reply is kept for a repetition.
+    /// Withdraws the put for which the library has stopped waiting. Its reply goes to a repetition. If there is none, the
+    /// library gets it after all, because it may only have half-closed its connection.
     async fn abandon_put(&mut self) -> Result<(), End> {
         self.session.withdraw_puts();
-        if let Some(put @ Command::Put { body, .. }) = self.replies.first()
-            && !(body.is_empty() || self.account.has_keys || self.agent.client.is_served())
-        {
-            let repetition = self.agent.abandoned.add(self.account.used.clone(), put.clone());
-            drop(self.replies.next().await?.map(|it| repetition.send(it.reply)));
+        let put = match self.replies.first() {
+            Some(put @ Command::Put { body, .. }) if !body.is_empty() && !self.account.has_keys => {
+                put.clone()
+            }
+            _ => return Ok(()),
+        };
+        let reply = async { Some(self.replies.next().await.ok()??.reply) };
+        match self.agent.abandoned.offer(&self.account.used, put, reply).await {
+            Some(reply) => Ok(self.library.answer(&reply).await?),
+            None => Ok(()),
         }
-        Ok(())
     }
 
     /// Sends all further replies, except for those of commands that wait.

@@ -1,15 +1,37 @@
 //! Explains in the log why a member has answered a valid command with `UNKNOWN_COMMAND`, which libraries cannot do.
 
 use beanpole_protocol::{Command, TubeName};
+use parking_lot::Mutex;
 
-use super::agent::Agent;
+use beanpole_client::Client;
+use beanpole_system::throttle::Throttle;
 
-/// Logs the permission that `command` lacks, at most once a second. `used` is the tube of its connection.
-pub(super) fn explain(agent: &Agent, command: &Command, used: &TubeName) {
+/// The most permissions whose first refusal is logged whatever the rate.
+const FIRST_MAX: usize = 64;
+
+/// Limits the log to a line a second, but so that a frequent refusal does not hide the others.
+#[derive(Default)]
+pub(super) struct DenialLog {
+    logged: Mutex<Vec<String>>,
+    throttle: Throttle,
+}
+
+impl DenialLog {
+    /// How many lines were suppressed, if this one is due.
+    fn due(&self, missing: &str) -> Option<u64> {
+        let mut logged = self.logged.lock();
+        let is_first = logged.len() < FIRST_MAX && logged.iter().all(|it| it != missing);
+        logged.extend(is_first.then(|| missing.to_owned()));
+        if is_first { Some(0) } else { self.throttle.due() }
+    }
+}
+
+/// Logs the permission that `command` lacks. `used` is the tube of its connection.
+pub(super) fn explain(log: &DenialLog, client: &Client, command: &Command, used: &TubeName) {
     let Some(missing) = missing_permission(command, used) else { return };
-    let Some(suppressed) = agent.denial_log.due() else { return };
+    let Some(suppressed) = log.due(&missing) else { return };
     let word = command.name().as_str();
-    match agent.client.token_name() {
+    match client.token_name() {
         Some(name) => tracing::warn!(
             target: "beanpole",
             suppressed,

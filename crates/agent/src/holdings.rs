@@ -17,14 +17,18 @@ const JOBS_MAX: usize = 1024;
 /// The most jobs that a log line names.
 const LOGGED_JOBS_MAX: usize = 10;
 
-/// The pause between two checks. It is well below the second in which a `reserve` gets `DEADLINE_SOON`.
+/// The time in which each job is checked once. It is well below the second in which a `reserve` gets `DEADLINE_SOON`.
 const CHECK_PAUSE: Duration = Duration::from_millis(300);
 
 pub(super) struct Holdings<'a> {
     agent: &'a Agent,
-    /// Oldest first.
+    /// Oldest first, until the checks rotate them.
     jobs: VecDeque<u64>,
     mark: Mark,
+    /// A member may be about to send it a job.
+    is_expecting: bool,
+    /// It has asked for a job since it got its last one. Until then it is working, even beyond a TTR.
+    has_asked_again: bool,
     check: Option<(u64, Pending)>,
     check_at: Duration,
 }
@@ -35,6 +39,8 @@ impl<'a> Holdings<'a> {
             agent,
             jobs: VecDeque::new(),
             mark: Mark::default(),
+            is_expecting: false,
+            has_asked_again: false,
             check: None,
             check_at: Duration::ZERO,
         }
@@ -49,12 +55,28 @@ impl<'a> Holdings<'a> {
             self.jobs.pop_front();
         }
         self.jobs.push_back(job);
-        self.agent.holders.set(&mut self.mark, !planted::is(Bug::DrainEndsEarly));
+        self.has_asked_again = false;
+        self.count();
     }
 
     pub(super) fn remove(&mut self, job: u64) {
         self.jobs.retain(|it| *it != job);
-        self.agent.holders.set(&mut self.mark, !self.jobs.is_empty());
+        self.count();
+    }
+
+    pub(super) fn note_reserve(&mut self, is_sent: bool) {
+        self.has_asked_again = true;
+        self.set_expecting(self.is_expecting || is_sent);
+    }
+
+    pub(super) fn set_expecting(&mut self, is_expecting: bool) {
+        self.is_expecting = is_expecting;
+        self.count();
+    }
+
+    fn count(&mut self) {
+        let holds = !self.jobs.is_empty() && !planted::is(Bug::DrainEndsEarly);
+        self.agent.holders.set(&mut self.mark, holds || self.is_expecting);
     }
 
     /// The first few ids, for the log.
@@ -62,14 +84,21 @@ impl<'a> Holdings<'a> {
         Vec::from_iter(self.jobs.iter().take(LOGGED_JOBS_MAX).map(u64::to_string)).join(",")
     }
 
-    /// Asks the cluster for the oldest job, and forgets it unless it is still reserved: its TTR may have expired, or an
-    /// operator may have taken it. Returns whether its deadline is near. Never completes without jobs. Cancel-safe.
-    pub(super) async fn check_oldest(&mut self, session: &Session) -> Result<bool, ClientError> {
+    /// Asks the cluster for the next job in turn, and forgets it unless it is still reserved: its TTR may have expired, or an
+    /// operator may have taken it. Returns whether its deadline is near. Never completes while the worker is busy. Cancel-safe.
+    pub(super) async fn check_next(&mut self, session: &Session) -> Result<bool, ClientError> {
         let (job, reply) = match &mut self.check {
             Some(check) => check,
             None => {
-                let Some(&job) = self.jobs.front() else { return std::future::pending().await };
+                let Some(&job) = self.jobs.front().filter(|_| self.has_asked_again) else {
+                    return std::future::pending().await;
+                };
                 sleep(self.check_at.saturating_sub(since_boot())).await;
+                // In an outage, a put would wait behind the check.
+                while !self.agent.client.is_served() {
+                    sleep(CHECK_PAUSE).await;
+                }
+                self.jobs.rotate_left(1);
                 self.check
                     .insert((job, session.request(Request::Command(Command::StatsJob(job))).await?))
             }
@@ -84,7 +113,7 @@ impl<'a> Holdings<'a> {
             self.remove(job);
             return Ok(false);
         }
-        self.check_at = since_boot() + CHECK_PAUSE;
+        self.check_at = since_boot() + CHECK_PAUSE / self.jobs.len().max(1) as u32;
         Ok(stats.contains("\ntime-left: 0\n") && self.jobs.contains(&job))
     }
 }

@@ -104,6 +104,22 @@ impl<'a> Library<'a> {
         Ok(())
     }
 
+    /// Reads input while it waits for `result`, and so notices when the library gives up.
+    pub(super) async fn read_until<T>(
+        &mut self,
+        session: Option<&Session>,
+        result: impl Future<Output = T>,
+    ) -> io::Result<T> {
+        let mut result = std::pin::pin!(result);
+        loop {
+            tokio::select! {
+                biased;
+                result = &mut result => return Ok(result),
+                more = self.more(session) => more?,
+            }
+        }
+    }
+
     /// Reads input that the kernel still has of a failed connection. Returns false if there is none.
     pub(super) fn read_rest(&mut self) -> bool {
         let read = append_read(&mut self.bytes, READ_BYTES_MAX, |it| self.socket.try_read(it));

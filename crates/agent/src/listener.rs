@@ -29,6 +29,8 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 const STOP_MAX: Duration = Duration::from_secs(5);
 const STOP_IN_OUTAGE_MAX: Duration = Duration::from_millis(100);
 
+const DRAIN_MIN: Duration = Duration::from_millis(100);
+
 /// How often a drain logs that it is still waiting.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -57,51 +59,50 @@ pub fn serve_and_drain<'a>(
     let (agent, slots) =
         (Arc::new(Agent::new(client, libraries)), Arc::new(Semaphore::new(CONNECTIONS_MAX)));
     Box::pin(async move {
-        let port = Port { listener, agent, slots };
+        let port = Port { agent, slots };
         tokio::select! {
             biased;
             () = stop => {}
-            () = async { port.drain(port.accept_until(drain).await).await } => {}
+            () = port.serve_and_drain(listener, drain) => {}
         }
         port.stop().await;
     })
 }
 
 struct Port {
-    listener: Listener,
     agent: Arc<Agent>,
     slots: Arc<Semaphore>,
 }
 
 impl Port {
-    async fn drain(&self, limit: Duration) {
+    async fn serve_and_drain(&self, listener: Listener, drain: BoxFuture<'_, Duration>) {
+        let limit = self.accept_until(&listener, drain).await;
         let Agent { phase, holders, unfinished, .. } = &*self.agent;
         tracing::info!(target: "beanpole", "draining: waiting up to {limit:?} for reserved jobs, or for a second signal");
         phase.send_replace(Phase::Draining);
-        let deadline = since_boot() + limit;
+        // Even with a limit of zero, connections need a moment to report that they hold nothing.
+        let deadline = since_boot() + limit.max(DRAIN_MIN);
         let left = || deadline.saturating_sub(since_boot());
-        loop {
-            let released =
-                self.accept_until(timeout(left().min(LOG_INTERVAL), holders.until_none())).await;
-            if released.is_ok() || left().is_zero() {
-                // New connections wait in the kernel for the next process.
-                drop(timeout(SHORT_CONNECTION_MAX, unfinished.until_none()).await);
+        while self
+            .accept_until(&listener, timeout(left().min(LOG_INTERVAL), holders.until_none()))
+            .await
+            .is_err()
+        {
+            let workers = holders.count();
+            if left().is_zero() {
+                tracing::warn!(target: "beanpole", workers, "the drain has timed out, so reserved jobs go to other workers: raise --drain-timeout");
+                break;
             }
-            // A job may have been on its way to a worker.
-            match (holders.count(), left()) {
-                (0, _) => return,
-                (workers, Duration::ZERO) => {
-                    return tracing::warn!(
-                        target: "beanpole",
-                        workers,
-                        "the drain has timed out, so reserved jobs go to other workers: raise --drain-timeout"
-                    );
-                }
-                (workers, left) => {
-                    tracing::info!(target: "beanpole", workers, seconds_left = left.as_secs(), "still draining")
-                }
-            }
+            let cause = if self.agent.client.is_served() {
+                ""
+            } else {
+                ": no member answers, so no job can be finished"
+            };
+            tracing::info!(target: "beanpole", workers, seconds_left = left().as_secs(), "still draining{cause}");
         }
+        // New connections wait for the next process if a supervisor keeps the socket, and are refused otherwise.
+        drop(listener);
+        drop(timeout(SHORT_CONNECTION_MAX, unfinished.until_none()).await);
     }
 
     async fn stop(&self) {
@@ -113,21 +114,21 @@ impl Port {
         drop(timeout(limit, self.slots.acquire_many(all)).await);
     }
 
-    async fn accept_until<T>(&self, end: impl Future<Output = T>) -> T {
+    async fn accept_until<T>(&self, listener: &Listener, end: impl Future<Output = T>) -> T {
         tokio::select! {
             biased;
             result = end => result,
-            never = self.accept() => match never {},
+            never = self.accept(listener) => match never {},
         }
     }
 
-    async fn accept(&self) -> Infallible {
+    async fn accept(&self, listener: &Listener) -> Infallible {
         loop {
             let slot = Arc::clone(&self.slots)
                 .acquire_owned()
                 .await
                 .expect("the semaphore is never closed");
-            match self.listener.accept().await {
+            match listener.accept().await {
                 Ok((socket, peer)) => {
                     tracing::debug!(%peer, "connected");
                     let (agent, arrival) =

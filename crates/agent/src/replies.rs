@@ -17,7 +17,6 @@ use beanpole_system::clock::since_boot;
 const PENDING_MAX: usize = 64;
 
 const TIMED_OUT: Bytes = Bytes::from_static(b"TIMED_OUT\r\n");
-const NOT_FOUND: Bytes = Bytes::from_static(b"NOT_FOUND\r\n");
 const DEADLINE_SOON: Bytes = Bytes::from_static(b"DEADLINE_SOON\r\n");
 
 /// Unanswered commands, in order.
@@ -74,10 +73,6 @@ impl Unanswered {
     fn reserves(&self) -> bool {
         self.command.as_ref().is_some_and(reserves)
     }
-
-    fn reply_without_job(&self) -> Bytes {
-        if matches!(self.command, Some(Command::ReserveJob(_))) { NOT_FOUND } else { TIMED_OUT }
-    }
 }
 
 impl Replies {
@@ -119,6 +114,10 @@ impl Replies {
         self.pending.iter().any(|it| it.reserves() && matches!(it.source, Source::Session(_)))
     }
 
+    pub(super) fn has_put(&self) -> bool {
+        self.pending.iter().any(|it| matches!(it.command, Some(Command::Put { .. })))
+    }
+
     /// Whether the last command is the only put, as when a library waits for each put's reply.
     pub(super) fn ends_with_only_put(&self) -> bool {
         let first =
@@ -142,7 +141,7 @@ impl Replies {
     /// Lets a withheld reserve end now. One without a timeout ends only if `is_forced`, because its library expects a job.
     pub(super) fn end_wait(&mut self, is_forced: bool) {
         if let Some(it) = self.withheld().filter(|it| is_forced || it.deadline.is_some()) {
-            it.source = Source::Known(it.reply_without_job());
+            it.source = Source::Known(TIMED_OUT);
         }
     }
 
@@ -177,7 +176,7 @@ impl Replies {
                     Some(deadline) => Box::pin(sleep(deadline.saturating_sub(since_boot()))).await,
                     None => std::future::pending().await,
                 }
-                Ok(first.reply_without_job())
+                Ok(TIMED_OUT)
             }
             Source::Known(reply) => Ok(reply.clone()),
         };

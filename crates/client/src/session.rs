@@ -39,7 +39,7 @@ use super::state::SharedSession;
 pub struct Session {
     shared: Arc<SharedSession>,
     /// Keeps the client's connections open.
-    _tasks: Arc<Tasks>,
+    tasks: Arc<Tasks>,
 }
 
 /// A job, as returned by a reserve or a peek.
@@ -71,7 +71,7 @@ pub struct Pending(oneshot::Receiver<Result<Bytes, End>>);
 
 impl Session {
     pub(super) fn new(shared: Arc<SharedSession>, tasks: Arc<Tasks>) -> Self {
-        Self { shared, _tasks: tasks }
+        Self { shared, tasks }
     }
 
     /// Submits a parsed request, as a proxy would. Returns once the command is queued, without
@@ -94,6 +94,13 @@ impl Session {
     /// as one that a proxy had received but not yet submitted.
     pub fn end_input(&self) {
         self.shared.end_input();
+    }
+
+    /// Undoes [`Self::end_input`]. A member cannot forget that for one channel, so the session is resumed on another.
+    pub fn reopen_input(&self) {
+        if self.shared.reopen_input() {
+            self.tasks.members.carry(Arc::clone(&self.shared));
+        }
     }
 
     /// Sends no put from now on, because a proxy's client has given up waiting, and may repeat it. Each is answered

@@ -107,6 +107,13 @@ impl SharedSession {
         }
     }
 
+    /// Returns whether the session has left its connection for that, and needs another.
+    pub(super) fn reopen_input(&self) -> bool {
+        let mut state = self.state.lock();
+        state.core.reopen_input();
+        state.attachment.is_some() && self.leave(&mut state)
+    }
+
     /// No put is sent from now on.
     pub(super) fn withdraw_puts(self: &Arc<Self>) {
         let mut state = self.state.lock();

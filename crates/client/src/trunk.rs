@@ -385,15 +385,13 @@ impl Channels {
 
 #[cfg(test)]
 mod tests {
-    use beanpole_protocol::trunk::Token;
-
     use super::*;
 
     #[test]
     fn channel_numbers_start_over_and_skip_those_in_use() {
         let mut channels = Channels { last: u32::MAX - 1, ..Channels::default() };
         for number in [1, 3] {
-            let (session, _) = SharedSession::new(Token::new([0; 16]), 1000, None);
+            let (session, _) = SharedSession::new(1000, None);
             channels.by_number.insert(ChannelNumber(number), session);
         }
         assert_eq!([(); 3].map(|()| channels.next_number().0), [u32::MAX, 2, 4]);

@@ -202,10 +202,12 @@ fn is_voter(own: &ClusterStatus) -> bool {
     matches!(&own.voters[..], [voters] if voters.contains(&own.this_member))
 }
 
-/// Whether `member` is a running voter without which the cluster would survive no failure.
+/// Whether `member` is a running voter without which the cluster would survive no failure, or while another is down.
 fn is_needed(own: &ClusterStatus, member: u64) -> bool {
     let is_up = |contact| matches!(contact, Contact::Here | Contact::Heard);
-    own.voters.iter().any(|it| it.contains(&member) && it.len() <= 3)
+    let is_any_down =
+        own.members.iter().any(|it| matches!(it.contact, Contact::Silent | Contact::Dead));
+    own.voters.iter().any(|it| it.contains(&member) && (it.len() <= 3 || is_any_down))
         && own.members.iter().any(|it| it.id == member && is_up(it.contact))
 }
 

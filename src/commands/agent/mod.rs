@@ -337,6 +337,9 @@ impl Arguments {
             Source::Token(dir, token) => {
                 let profile = Profile::join_or_move(dir.clone(), token, self.force).await?;
                 self.fail_after.map(|it| it.save_in(dir)).transpose()?;
+                if self.fail_after.is_none() && FailAfter::saved_in(dir)?.0.is_none() {
+                    tracing::info!(target: "beanpole", "producers will wait during an outage: to refuse their puts instead, add --fail-after 5s");
+                }
                 profile
             }
         }))

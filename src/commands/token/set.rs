@@ -126,13 +126,14 @@ impl Arguments {
         );
         if report.lost.iter().any(|it| it.contains('=')) {
             let closes = if is_plan { "would close" } else { "closes" };
-            lines.push(match report.closed_count {
-                0 => format!("This {closes} its direct client connections, but none behind an agent."),
-                count => format!(
-                    "This {closes} its direct client connections, and these workers, whose jobs become ready again:\n  {}",
-                    listed(&report.closed, count, "\n  ")
-                ),
-            });
+            lines.push(format!(
+"This {closes} its direct client connections. Behind an agent, it {closes} those that watch a tube without the permission `work`."));
+            if report.closed_count > 0 {
+                let workers = listed(&report.closed, report.closed_count, "\n  ");
+                lines.push(format!(
+                    "These workers are affected, and their jobs become ready again:\n  {workers}"
+                ));
+            }
         }
         if report.others_count > 0 {
             lines.push(format!("Other hosts that were invited as {name} keep their permissions: pass --all to change them too."));

@@ -49,6 +49,8 @@ pub(super) struct Entry {
     prediction: Option<Box<Prediction>>,
     /// The changes that it depends on were repeated for it.
     pub(super) has_tried_repair: bool,
+    /// The session already has the job that it names, so no reserve before it brings that job.
+    pub(super) names_received_job: bool,
 }
 
 #[derive(Debug)]
@@ -166,6 +168,7 @@ impl Entry {
             is_replay: false,
             prediction: None,
             has_tried_repair: false,
+            names_received_job: false,
         }
     }
 
@@ -206,10 +209,27 @@ impl Entry {
         let destroys_reply = match (&earlier.ask.topic, &self.ask.topic) {
             // A change that is refused or changes nothing is not in the log, and its reply depends on the watch list.
             (Topic::Watch(_) | Topic::Ignore(_), Topic::Watch(_) | Topic::Ignore(_)) => true,
-            // A reserve is sent again if the session no longer has its job. Only another reserve may run before that.
+            // A reserve is sent again if the session no longer has its job. The usual commands of a pipelining worker can
+            // neither cause that, nor change the meaning of the repetition.
+            (Topic::WatchedTubes, _)
+                if self.names_received_job || self.is_put() || self.ask.kind == Kind::Use =>
+            {
+                false
+            }
             _ => earlier.ask.kind == Kind::Reserve && self.ask.kind != Kind::Reserve,
         };
         destroys_reply && !earlier.is_replay && earlier.unanswered_number().is_some()
+    }
+
+    /// The job that it changes.
+    pub(super) fn named_job(&self) -> Option<u64> {
+        (self.ask.kind == Kind::Job).then(|| id_in(&self.ask.payload))?
+    }
+
+    /// The job that its reply brings.
+    pub(super) fn reserved_job(&self) -> Option<u64> {
+        let Progress::Answered(reply) = &self.progress else { return None };
+        reply.starts_with(b"RESERVED ").then(|| id_in(reply))?
     }
 
     pub(super) fn is_put(&self) -> bool {
@@ -437,4 +457,9 @@ pub(super) fn written(reply: &Reply) -> Bytes {
     let mut payload = BytesMut::new();
     reply.encode(&mut payload);
     payload.freeze()
+}
+
+/// The second word of a command or a reply.
+fn id_in(line: &[u8]) -> Option<u64> {
+    std::str::from_utf8(line.split(u8::is_ascii_whitespace).nth(1)?).ok()?.parse().ok()
 }

@@ -41,6 +41,9 @@ pub(super) const UNDER_WAY_MAX: usize = 32;
 /// The most payload under way beside that of the first command under way, in bytes.
 pub(super) const UNDER_WAY_BYTES_MAX: usize = 128 << 10;
 
+/// The most received jobs that are remembered. A command on another one only waits longer.
+const RECEIVED_MAX: usize = 128;
+
 /// A session.
 #[derive(Debug)]
 pub(super) struct SessionCore {
@@ -59,6 +62,8 @@ pub(super) struct SessionCore {
     /// Commands whose replies were not taken, in order.
     entries: VecDeque<Entry>,
     journal: Journal,
+    /// The last jobs that the user has received, and has not named in a command since. Newest first.
+    received: VecDeque<u64>,
     /// The key for the next `put`.
     key: Option<PutKey>,
     /// The tube of the last successful `use` whose reply was taken.
@@ -187,6 +192,7 @@ impl SessionCore {
             tubes: None,
             entries: VecDeque::new(),
             journal: Journal::default(),
+            received: VecDeque::new(),
             key: None,
             used: None,
             next_number: 1,
@@ -214,7 +220,14 @@ impl SessionCore {
             // One command, so that the key cannot be lost on the way to another member.
             ask.set_key(key);
         }
-        self.entries.push_back(Entry::new(ask));
+        let mut entry = Entry::new(ask);
+        if let Some(place) =
+            entry.named_job().and_then(|job| self.received.iter().position(|it| *it == job))
+        {
+            self.received.remove(place);
+            entry.names_received_job = true;
+        }
+        self.entries.push_back(entry);
     }
 
     /// The user sends no more commands: those that wait for a job, or would, end with `TIMED_OUT`.
@@ -222,6 +235,10 @@ impl SessionCore {
         if self.input == Input::Open {
             self.input = Input::Ended;
         }
+    }
+
+    pub(super) fn reopen_input(&mut self) {
+        self.input = Input::Open;
     }
 
     /// The session is to end; what is under way is not to be answered any more.
@@ -375,6 +392,14 @@ impl SessionCore {
         self.tubes.take_if(|tubes| !tubes.observe(&entry.ask().topic, &mut reply));
         if let Some(tube) = entry.used_tube() {
             self.used = Some(tube.clone());
+        }
+        // A command that is already waiting may give this job up again.
+        if let Some(job) = entry
+            .reserved_job()
+            .filter(|job| self.entries.iter().all(|it| it.named_job() != Some(*job)))
+        {
+            self.received.truncate(RECEIVED_MAX - 1);
+            self.received.push_front(job);
         }
         if self.entries.is_empty() {
             // Most sessions do nothing most of the time.

@@ -99,6 +99,9 @@ impl Level {
     /// A put is coalesced only with a job that no worker has received, and always restarts its age.
     pub(crate) const COALESCING_SKIPS_RECEIVED: Self = Self(5);
 
+    /// Members that support this level know `token set`. It writes no new record, so the level need not be active.
+    pub const PERMISSION_CHANGES: Self = Self(5);
+
     /// Pools, rate limits, coalescing and jitter.
     pub(crate) const DELIVERY_RULES: Self = Self(4);
 

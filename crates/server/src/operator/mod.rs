@@ -165,6 +165,8 @@ impl Operator {
             Request::Setup(request) => self.setup_request(request).await,
             Request::Refusals => self.refusals(visible),
             Request::BackedUp { at_ms } => {
+                // A time in the future would silence the alert about old backups.
+                let at_ms = at_ms.min(self.member.wall().as_millis() as u64);
                 self.server.local().backed_up_at_ms.store(at_ms, Ordering::Relaxed);
                 self.last_backup.save(at_ms).await;
                 self.note_backup().await;

@@ -12,6 +12,7 @@ use super::state::{HostState, Queue};
 use crate::cluster::Cluster;
 use crate::configuration::MemberAddress;
 use crate::error::SetupError;
+use crate::files::find_text;
 use crate::layout::Layout;
 use crate::retries::Patience;
 use crate::token::JoinToken;
@@ -52,6 +53,8 @@ pub struct Plan {
     unsealed: Option<KeyFiles>,
     /// The host whose credentials a new directory gets.
     source: Option<Layout>,
+    /// The address of a member of the backup's cluster that is running without a quorum.
+    pub survivor: Option<String>,
 }
 
 impl Plan {
@@ -187,8 +190,8 @@ impl HostLock {
     }
 
     /// Plans a restore for a single server or a manual setup.
-    pub async fn plan_data_restore(&self) -> Result<Plan, SetupError> {
-        self.decide(Intent::RestoreData, offer(false), |_| Vec::new()).await
+    pub async fn plan_data_restore(&self, is_forced: bool) -> Result<Plan, SetupError> {
+        self.decide(Intent::RestoreData, offer(is_forced), |_| Vec::new()).await
     }
 
     /// Plans a new cluster from this member's queue. `is_confirmed` tells whether the operator has given up a cluster.
@@ -275,12 +278,22 @@ async fn decide(
     members: ReadMembers,
 ) -> Result<Plan, SetupError> {
     if let Err(Refusal::NeedsNeighbors(own)) = plan(intent, state, &offered) {
+        let own = own.or_else(|| manual_address(layout));
         let mut known = members(&layout.data_dir);
         known.extend(offered.backup.iter().flat_map(|it| it.addresses.clone()));
         offered.neighbors = Some(neighbors::find(own.as_ref(), known).await);
     }
     let decision = plan(intent, state, &offered).map_err(|it| it.explain(layout))?;
-    Ok(Plan { decision, unsealed: None, source: None })
+    let answers = offered.neighbors.into_iter().flat_map(|it| it.answers);
+    let mut survivors = answers.filter(|it| {
+        !it.has_quorum && offered.backup.as_ref().is_some_and(|backup| backup.cluster == it.cluster)
+    });
+    Ok(Plan {
+        decision,
+        unsealed: None,
+        source: None,
+        survivor: survivors.next().map(|it| it.address),
+    })
 }
 
 /// Makes the refusals of a declared start, whether or not the member is running. It changes nothing.
@@ -341,4 +354,12 @@ pub(super) fn backup(
         is_unsealed: unsealed.is_some(),
         addresses: Vec::new(),
     }
+}
+
+/// The member address in a configuration that was written by hand.
+fn manual_address(layout: &Layout) -> Option<MemberAddress> {
+    let config: toml_edit::DocumentMut = find_text(&layout.config).ok()??.parse().ok()?;
+    ["listen", "address"]
+        .iter()
+        .find_map(|key| MemberAddress::of_peer(config.get("cluster")?.get(key)?.as_str()?, 0).ok())
 }

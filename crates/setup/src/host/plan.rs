@@ -18,10 +18,17 @@ pub(super) fn plan(intent: &Intent, state: &HostState, offered: &Offered) -> Pla
         Intent::Create(address) => return create(address, state, offered),
         Intent::Join(intent) => return join(intent, state, offered),
         Intent::Restore(intent) => return restore(intent, state, offered),
-        Intent::RestoreData => restore_data(state)?,
+        Intent::RestoreData => restore_data(state, offered)?,
         Intent::Recover { confirmed } => recover(*confirmed, state, offered)?,
         Intent::Copy => {
-            require_stopped(state).and_then(|()| require_lost(state, offered))?;
+            require_stopped(state).and_then(|()| require_lost(state, offered)).map_err(
+                |refusal| match refusal {
+                    Refusal::Healthy { address, .. } | Refusal::Expected(address) => {
+                        Refusal::CopyOfHealthy(address)
+                    }
+                    other => other,
+                },
+            )?;
             inherited_keys(state, offered)
         }
         Intent::Declared { address, is_alone, may_recover } => {
@@ -178,11 +185,13 @@ fn restore(intent: &Restore, state: &HostState, offered: &Offered) -> Planned {
     )?;
     let keys = if intent.is_trial { KeySource::Trial } else { key_source(backup, state) };
     if keys != KeySource::Trial {
-        // Only the hosts of a declared cluster follow a new CA.
+        let is_called = offered.neighbors.as_ref().is_some_and(|it| it.caller.is_some());
+        // Only the hosts of a declared cluster follow a new CA, whichever backup it comes with.
         let is_harmed = |it: &Neighbor| {
             let is_of_backup = it.cluster == backup.cluster
                 || backup.lineage.iter().any(|known| descends(known, it));
-            is_of_backup && (keys != KeySource::New || it.lineage.is_declared)
+            is_of_backup && (keys != KeySource::New || it.lineage.is_declared || intent.is_declared)
+                || intent.is_declared && it.lineage.is_declared && is_called
                 || is_own(it, state, keys == KeySource::Local)
         };
         require_no_quorum(Some(address), is_harmed, keys != KeySource::New, offered)?;
@@ -286,11 +295,17 @@ pub(super) fn restored_keys(
     steps
 }
 
-fn restore_data(state: &HostState) -> Planned<Vec<Step>> {
+fn restore_data(state: &HostState, offered: &Offered) -> Planned<Vec<Step>> {
     refuse_if(state.is_declared, Refusal::DeclaredForRestore)?;
     refuse_if(state.config == Config::Missing, Refusal::NoConfig("--address to create it"))?;
     refuse_if(matches!(state.config, Config::Created { .. }), Refusal::Created)?;
-    require_stopped(state).map(|()| vec![Step::Draft { has_queue: true }, Step::Commit])
+    require_stopped(state)?;
+    // The agents of a manual setup use whatever answers at a member's address.
+    if matches!(state.config, Config::Manual(_)) && !offered.is_forced {
+        let neighbors = offered.neighbors.as_ref().ok_or(Refusal::NeedsNeighbors(None))?;
+        neighbors.caller.clone().map_or(Ok(()), |it| Err(Refusal::ExpectedByManual(it)))?;
+    }
+    Ok(vec![Step::Draft { has_queue: true }, Step::Commit])
 }
 
 fn recover(confirmed: Option<u128>, state: &HostState, offered: &Offered) -> Planned<Vec<Step>> {

@@ -14,6 +14,9 @@ pub(super) enum Refusal {
 
     /// A running member at this IP address looks for a peer here.
     Expected(String),
+    ExpectedByManual(String),
+    /// Like `Healthy`, for a command that starts nothing.
+    CopyOfHealthy(String),
     /// The cluster that would be superseded has a quorum.
     Healthy {
         address: String,
@@ -69,13 +72,24 @@ impl Refusal {
             Self::NeedsCluster | Self::NeedsBackup | Self::NeedsNeighbors(_) => format!("another command has changed {dir}: repeat this one"),
             Self::Expected(caller) => format!(
                 "no cluster was created: a running cluster expects a member at this address, and calls it from \
-                 {caller}. {REJOIN}. Otherwise, stop the members of that cluster"
+                 {caller}. {REJOIN}. If that cluster has no quorum, `beanpole cluster status` on a member tells how \
+                 to recover it. Otherwise, stop the members of that cluster"
             ),
             Self::Healthy { address, is_declared } => format!(
                 "nothing was changed, because the cluster is running with a quorum at {address}. This command would \
                  start a second one, and agents would leave the newer jobs behind. {}. To replace the whole cluster, \
                  stop its members first, or pass --force",
                 if *is_declared { "If this host has lost its data, start it with an empty data directory" } else { REJOIN }
+            ),
+            Self::ExpectedByManual(caller) => format!(
+                "nothing was changed, because a running member at {caller} expects its peer on this host, and agents \
+                 would use both clusters. If this host has lost its data, start it empty, and run `beanpole cluster \
+                 replace` on another member. To replace the whole cluster, stop its members first, or pass --force"
+            ),
+            Self::CopyOfHealthy(address) => format!(
+                "nothing was written, because the cluster is running with a quorum at {address}. The copy would have its \
+                 keys, and would take its agents when started as a member. Replace a damaged member instead, as \
+                 `beanpole cluster status` explains. To make the copy anyway, pass --force"
             ),
             Self::Members(why) => why.clone(),
             Self::ServerRunning => format!(

@@ -64,6 +64,11 @@ pub fn back_up_and_prune(
     };
     text += &format!("\n{}", described(&note));
     text.extend(removed.iter().map(|path| format!("\nRemoved {path}.")));
+    if let Some(count @ 1..) = keep.map(|_| retention::count_spared(to, &note)) {
+        text += &format!(
+            "\nBackups that --keep leaves alone, because their names differ in more than digits: {count}."
+        );
+    }
     let mut json = note_json(&note);
     (json["path"], json["removed"]) = (to.display().to_string().into(), removed.into());
     (json["jobs"], json["bytes"]) = (jobs.into(), bytes.into());

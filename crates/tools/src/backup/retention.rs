@@ -79,6 +79,16 @@ pub(super) fn prune(
     removed.map(remove).collect()
 }
 
+/// How many backups of the same cluster beside the `new` one belong to another series, and so are never pruned.
+pub(super) fn count_spared(new: &Path, note: &BackupNote) -> usize {
+    let (dir, own) = (parent(new), series(&new.file_name().unwrap_or_default().to_string_lossy()));
+    let others =
+        RealDisk.list(dir).unwrap_or_default().into_iter().filter(|name| series(name) != own);
+    others
+        .filter(|name| note_of(&dir.join(name)).is_some_and(|it| it.cluster == note.cluster))
+        .count()
+}
+
 /// What the names of one series of backups have in common: all except their digits.
 fn series(name: &str) -> String {
     let shape = name.replace(|it: char| it.is_ascii_digit(), "0");
