@@ -242,7 +242,8 @@ fn changes_go_on_step_by_step_until_no_job_is_left() {
     let (is_done, said) =
         member.command(&["move", "mail", "--to", "sms", "--state", "buried", "--yes"]);
     assert_eq!((is_done, said.as_str()), (true, "jobs moved to sms: 3\n"));
-    let steps = std::mem::take(&mut *member.fake.changes.lock());
+    let mut steps = std::mem::take(&mut *member.fake.changes.lock());
+    assert!(matches!(steps.remove(0), Request::Failed(_)), "it looks for failed jobs first");
     let after = |request: &Request| match request {
         Request::ChangeJobs(JobChangeRequest {
             change: JobChange::MoveTo(to),

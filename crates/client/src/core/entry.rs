@@ -315,7 +315,7 @@ impl Entry {
             Kind::Put { .. } => Some(Reply::OutOfMemory),
             Kind::Use | Kind::Kick => Some(Reply::UnknownCommand),
             Kind::Job => Some(Reply::NotFound),
-            // An empty poll. Sent again, it would take a job from the tubes of a later `watch`.
+            // An empty poll. Sent again, it could take the job of a later `put`.
             Kind::Reserve if self.ask.payload == "reserve-with-timeout 0\r\n" => {
                 Some(Reply::TimedOut)
             }

@@ -82,7 +82,7 @@ struct Run {
 
 impl Run {
     fn new(seed: u64) -> Self {
-        let player = super::play("! level 4\n! rules p.* pool=p");
+        let player = super::play("! level 5\n! rules p.* pool=p");
         let mut model = Model::new(player.now.0);
         model.set_rules("p.*", [("pool", "p")].into());
         let (workers, cold, reached) = Default::default();

@@ -105,13 +105,17 @@ fn a_committed_opening_is_never_repeated() {
 }
 
 #[test]
-fn an_empty_poll_is_not_repeated_behind_a_later_watch() {
+fn an_empty_poll_is_not_repeated_behind_a_later_command() {
     let mut core = attached();
-    core.push(ask(Command::ReserveWithTimeout(0)));
-    core.push(ask(Command::Watch(tube("w"))));
+    for command in
+        [Command::ReserveWithTimeout(0), Command::Use(tube("u")), Command::Watch(tube("w"))]
+    {
+        core.push(ask(command));
+    }
     assert_eq!(sent(&mut core).len(), 2);
-    move_to(&mut core, 0, 2, None, &[(2, "WATCHING 2")]);
-    assert_eq!(replies(&mut core), ["TIMED_OUT", "WATCHING 2"]);
+    move_to(&mut core, 0, 2, None, &[(2, "USING")]);
+    assert_eq!(replies(&mut core), ["TIMED_OUT", "USING u"]);
+    assert_eq!(sent(&mut core), ["3 2 watch w"]);
 }
 
 #[test]

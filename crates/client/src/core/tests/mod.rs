@@ -211,8 +211,9 @@ fn a_reserve_that_waits_goes_on_waiting() {
     sent(&mut core);
     assert!(!core.is_quiet());
     move_to(&mut core, 0, 1, Some(1), &[]);
-    assert_eq!(sent(&mut core), ["3 0 delete 1"]);
+    assert_eq!(sent(&mut core), [""; 0]);
     reply(&mut core, 1, "RESERVED 1 1\r\na");
+    assert_eq!(sent(&mut core), ["2 1 delete 1"]);
     assert_eq!(replies(&mut core), ["RESERVED 1 1\r\na"]);
 }
 
@@ -230,8 +231,21 @@ fn the_body_of_a_job_that_is_held_is_asked_for() {
         assert_eq!(sent(&mut core), ["1 0 peek 9"]);
         reply(&mut core, 1, "FOUND 9 1\r\na");
         assert_eq!(replies(&mut core), ["RESERVED 9 1\r\na"]);
-        assert_eq!(sent(&mut core), ["3 2 delete 1"]);
+        assert_eq!(sent(&mut core), ["2 1 delete 1"]);
     }
+}
+
+#[test]
+fn only_a_command_on_a_received_job_is_sent_behind_a_reserve() {
+    let mut core = attached();
+    core.push(ask(Command::Reserve));
+    sent(&mut core);
+    reply(&mut core, 1, "RESERVED 7 1\r\na");
+    replies(&mut core);
+    for command in [Command::Reserve, Command::Delete(7), Command::Delete(8)] {
+        core.push(ask(command));
+    }
+    assert_eq!(sent(&mut core), ["2 1 reserve", "3 1 delete 7"]);
 }
 
 #[test]
@@ -287,8 +301,9 @@ fn the_end_of_input_is_told_though_commands_cannot_be_sent_before_a_wait_is_over
         core.push(ask(command));
     }
     core.end_input();
-    assert_eq!(sent(&mut core), ["1 0 reserve", "2 0 list-tube-used", "stop"]);
+    assert_eq!(sent(&mut core), ["1 0 reserve", "stop"]);
     reply(&mut core, 1, "TIMED_OUT");
+    assert_eq!(sent(&mut core), ["2 1 list-tube-used"]);
     reply(&mut core, 2, "USING default");
     assert_eq!(sent(&mut core), ["3 2 put 0 0 1 1", "4 2 reserve"]);
 }
