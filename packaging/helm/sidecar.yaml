@@ -5,6 +5,8 @@ kind: Pod
 metadata:
   name: shop
 spec:
+  # The application and then the agent stop within this time. It allows 60 s for a running job, and 15 s for the agent.
+  terminationGracePeriodSeconds: 75
   securityContext:
     runAsNonRoot: true
     runAsUser: 10001
@@ -19,14 +21,11 @@ spec:
         - --peers=beanpole-0.beanpole-members.$(NAMESPACE).svc,beanpole-1.beanpole-members.$(NAMESPACE).svc,beanpole-2.beanpole-members.$(NAMESPACE).svc
         - --secret-file=/etc/beanpole/secret
         - --state-dir=/var/lib/beanpole/agent
+        - --fail-after=5s
       env:
         - name: NAMESPACE
           valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
-      startupProbe:
-        exec: {command: [beanpole, health, --ready]}
-        periodSeconds: 1
-        timeoutSeconds: 5
-        failureThreshold: 300
+      # There is no probe, because it would keep the application from starting during an outage of the queue.
       securityContext:
         allowPrivilegeEscalation: false
         capabilities: {drop: [ALL]}

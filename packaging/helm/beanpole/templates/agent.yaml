@@ -56,6 +56,8 @@ spec:
     spec:
       {{- include "beanpole.pod" . | nindent 6 }}
       {{- include "beanpole.placement" $agent | nindent 6 }}
+      # The preStop hook takes 5 s, and the agent needs less than 15 s after its drain.
+      terminationGracePeriodSeconds: {{ add ($agent.drainSeconds | default 60) 20 }}
       topologySpreadConstraints:
         - topologyKey: kubernetes.io/hostname
           maxSkew: 1
@@ -73,13 +75,19 @@ spec:
             - --peers={{ include "beanpole.firstPeers" . }}
             - --secret-file=/etc/beanpole/secret
             - --state-dir=/var/lib/beanpole/agent
+            {{- with $agent.failAfter }}
+            - --fail-after={{ . }}
+            {{- end }}
+            {{- with $agent.drainSeconds }}
+            - --drain-timeout={{ int . }}s
+            {{- end }}
           ports:
             - {name: beanstalk, containerPort: 11300}
             - {name: metrics, containerPort: 11380}
           # New connections keep arriving until every node has learnt that this pod is stopping.
           lifecycle:
             preStop: {sleep: {seconds: 5}}
-          # There is no liveness probe, because the port opens only when the cluster has formed.
+          # There is no liveness probe, because the metrics port opens only when the cluster has formed.
           readinessProbe:
             httpGet: {path: /readyz, port: metrics}
             periodSeconds: 2
