@@ -1,5 +1,5 @@
-# A Debian that runs systemd in a container, for packaging/test and packaging/manual. They set WORK, the container's
-# directory ROOT, and NSPAWN, the options for its network and mounts.
+# A Debian that runs systemd in a container, for packaging/test, packaging/manual and packaging/restarts. They set WORK,
+# the container's directory ROOT, and NSPAWN, the options for its network and mounts.
 
 # The pids of systemd-nspawn and of the container's systemd.
 container='' init=''
@@ -48,6 +48,18 @@ unpack() {
     rm -rf "$ROOT"
     mkdir -p "$ROOT"
     tar -C "$ROOT" -xf "$WORK/debian.tar"
+}
+
+# Puts copies of these packages, with a later version, into the container's /root.
+pack_next_version() {
+    local package version
+    for package; do
+        rm -rf "$WORK/next"
+        dpkg-deb --raw-extract "$package" "$WORK/next"
+        version=$(dpkg-deb --field "$package" Version)
+        sed -i "s/$version/$version+next/" "$WORK/next/DEBIAN/control"
+        dpkg-deb --root-owner-group -Znone --build "$WORK/next" "$ROOT/root" >/dev/null
+    done
 }
 
 # The container's own cgroups. Two systemds in one would stop each other's services.
