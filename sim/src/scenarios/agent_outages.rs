@@ -11,7 +11,7 @@ use tokio::try_join;
 use super::clients::three;
 use crate::client::{Client, id_in};
 use crate::cluster::{AGENT, Cluster, until};
-use crate::world::{millis, network, pick, sleep, within};
+use crate::world::{millis, network, pick, shuffle, sleep, within};
 
 /// `--fail-after`, and the longest time that members take to stop serving, milliseconds.
 const FAIL_AFTER: u64 = 3_000;
@@ -147,7 +147,9 @@ pub(super) async fn a_refused_put_never_appears() -> Result<()> {
 
 /// Takes away two or all members, or the agent's way to them, which makes its sessions lapse.
 async fn outage(cluster: &Cluster) -> Result<()> {
-    let victims = pick(&[cluster.members(), cluster.others(pick(&cluster.members()))]);
+    let mut victims = cluster.members();
+    shuffle(&mut victims);
+    victims.truncate(pick(&[2, 3]));
     let (kind, length) = (within(0..3), pick(&[8_000, 15_000, 75_000]));
     match kind {
         0 => victims.iter().for_each(|it| cluster.kill(*it)),
