@@ -99,7 +99,8 @@ fn without_formation_empty_peers_wait_for_a_restore_which_running_agents_follow(
 fn a_created_cluster_becomes_a_declared_one_and_keeps_its_jobs() {
     let mut scene = Scene::new(3);
     let first = &scene.hosts[0];
-    let mut server = first.start(&first.on_loopback("cluster create -z 1M"), "beanpole join ");
+    let mut server =
+        first.start(&first.on_loopback("cluster create -z 1M"), crate::support::CREATED);
     first.output("tube put mail x");
     server.end();
     let declaration = scene.shared.path("cluster.toml");

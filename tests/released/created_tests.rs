@@ -54,7 +54,7 @@ fn an_upgraded_cluster_has_a_recovery_key_and_survives_its_loss() {
 
         let line = restore_line(&operator.path("backup"), key.trim(), PEERS[1]);
         let _server = heir.spawn(&mut server(&heir, &line));
-        wait_for_log(|| heir.log(), "beanpole join ");
+        wait_for_log(|| heir.log(), crate::support::CREATED);
         let mut client = agent.connect();
         client.expect("watch app", "WATCHING 2");
         let reserved = client.ask("reserve-with-timeout 0").expect("the agent answers");
@@ -69,7 +69,7 @@ fn a_backup_without_its_keys_becomes_a_cluster_whose_hosts_can_be_invited_again(
         let heir = Machine::new();
         let line = format!("restore --from {}", left.home.path().join("backup").display());
         let _server = heir.spawn(&mut server(&heir, &heir.on_loopback(&line)));
-        wait_for_log(|| heir.log(), "beanpole join ");
+        wait_for_log(|| heir.log(), crate::support::CREATED);
         assert!(heir.log().contains("end with the old CA:\n  app "), "{}", heir.log());
         assert!(heir.json("cluster status -b beanpole/member")["jobs"].as_u64() > Some(0));
         heir.invite("--agent app --allow put=app -b beanpole/member");

@@ -36,7 +36,7 @@ fn a_backup_and_its_recovery_key_serve_the_same_agent_and_operator_again() {
         assert!(refused.code == Some(1) && refused.stderr.contains("recovery key"), "{refused:?}");
 
         let _server = heir.spawn(&mut server(&heir, &line("recovery key")));
-        wait_for_log(|| heir.log(), "beanpole join ");
+        wait_for_log(|| heir.log(), crate::support::CREATED);
         Agent::start(&left, "").expect_work();
         let tokens = machine(&left, "operator").output("token list --profile default");
         assert!(tokens.contains("late-shop") && !tokens.contains("late-revoked"), "{tokens}");

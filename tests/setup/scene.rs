@@ -27,7 +27,8 @@ const BACKLOG_MAX: u64 = 10;
 /// The join token that `cluster create` has printed.
 pub(super) fn printed_token(machine: &Machine) -> String {
     let log = machine.log();
-    let command = log.lines().find_map(|line| line.strip_prefix(CREATED)).expect("it was printed");
+    let command =
+        log.lines().find_map(|line| line.strip_prefix("beanpole join ")).expect("it was printed");
     command.split(' ').next().expect("a token").trim_matches('\'').to_owned()
 }
 

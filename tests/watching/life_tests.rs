@@ -80,8 +80,8 @@ fn a_monitor_and_a_console_follow_a_restore_by_themselves_or_when_pointed() {
     let mut second = Member::restore(same_address, &backup, &key);
     expect_served(&second, &monitor, &ann);
 
-    let third = Member::restore(Machine::new(), &backup, &key);
     second.server.kill();
+    let third = Member::restore(Machine::new(), &backup, &key);
     for host in [&monitor, &console] {
         host.machine.output(&format!("point {}", third.address()));
     }

@@ -303,13 +303,16 @@ mod tests {
                     let run = (at - 70..).find(|minute| shown(*minute) >= time).unwrap();
                     assert_eq!(schedule.next_turn(run - 1), Some(run), "{text} in {name}");
                     assert!(schedule.last_turn(run - 1) < Some(run - 1440), "{text} in {name}");
-                    for later in [0, 20, 60, 200] {
-                        assert_eq!(schedule.last_turn(run + later), Some(run), "{text} in {name}");
-                        assert!(
-                            schedule.next_turn(run + later) > Some(run + 1440),
-                            "{text} in {name}"
-                        );
-                    }
+                    let later = [0, 20, 60, 200].map(|minutes| run + minutes);
+                    assert_eq!(
+                        later.map(|it| schedule.last_turn(it)),
+                        [Some(run); 4],
+                        "{text} in {name}"
+                    );
+                    assert!(
+                        later.iter().all(|it| schedule.next_turn(*it) > Some(run + 1440)),
+                        "{text} in {name}"
+                    );
                     checked += 1;
                 }
             }

@@ -3,7 +3,7 @@
 //! In Raft, followers talk only to the leader, so they would first connect to each other when it
 //! has failed. Instead, each member probes all others. That keeps the links for votes open and the
 //! addresses cached, and reveals a DNS, firewall or certificate problem while there is still a
-//! leader. Probes also carry the evidence for [`rollbacks`].
+//! leader. Probes also carry the evidence for `rollbacks`.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
