@@ -190,7 +190,10 @@ fn restore(intent: &Restore, state: &HostState, offered: &Offered) -> Planned {
         let is_harmed = |it: &Neighbor| {
             let is_of_backup = it.cluster == backup.cluster
                 || backup.lineage.iter().any(|known| descends(known, it));
-            is_of_backup && (keys != KeySource::New || it.lineage.is_declared || intent.is_declared)
+            // A member before 0.5.0 does not say whether it is declared.
+            let may_be_declared =
+                it.lineage.is_declared || it.cluster.is_empty() && intent.is_declared;
+            is_of_backup && (keys != KeySource::New || may_be_declared)
                 || intent.is_declared && it.lineage.is_declared && is_called
                 || is_own(it, state, keys == KeySource::Local)
         };
