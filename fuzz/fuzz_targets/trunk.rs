@@ -6,7 +6,7 @@
 
 use beanpole_protocol::trunk::{
     ClientFrame, ClientFrameDecoder, FrameError, Incoming, LocalAnswer, MemberFrame,
-    MemberFrameDecoder, UnreceivedReport,
+    MemberFrameDecoder, Note, UnreceivedReport,
 };
 use bytes::BytesMut;
 use libfuzzer_sys::fuzz_target;
@@ -19,6 +19,7 @@ fuzz_target!(|data: &[u8]| {
     check(input, cut, client_decoder, ClientFrame::encode);
     check(input, cut, member_decoder, MemberFrame::encode);
     let _report = UnreceivedReport::parse(&[b"unreceived ", input, b"\r\n"].concat());
+    let _note = Note::parse(&[b"note ", input, b"\r\n"].concat());
     let payload = input.to_vec().into();
     assert!(LocalAnswer::parse(&payload).is_none_or(|answer| answer.payload() == payload));
     // Views and offers may have words that are ignored, so only the independence of the packets can be checked.

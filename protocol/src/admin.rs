@@ -2,11 +2,14 @@
 //! Unix socket [`SOCKET_NAME`] in the member's data directory.
 
 mod access;
+mod clients;
 mod failed;
 mod files;
+mod finished;
 mod metrics;
 mod problems;
 mod rotation;
+mod series;
 mod setup;
 mod staging;
 mod status;
@@ -19,21 +22,27 @@ use std::future::Future;
 use std::pin::Pin;
 use std::time::Duration;
 
+use crate::tube_pattern::TubePattern;
 use serde::{Deserialize, Serialize};
 
 pub use self::access::{
     AccessReply, AccessRequest, Invitation, MemberAddresses, PermissionsReport, Revocation,
     SecretText, TokenStatus,
 };
+pub use self::clients::{ClientKey, ClientStatus, ClientsPage};
 pub use self::failed::{
     FailedGroup, FailedSelection, FailedSummary, FailureReason, FailureStatus, TRASH_PREFIX,
 };
 pub use self::files::{FILE_PIECE_BYTES_MAX, FilePiece, FilesReply, FilesRequest, SealedKeys};
+pub use self::finished::{
+    FinishedJob, FinishedPage, FinishedRequest, FinishedSort, Moment, Period,
+};
 pub use self::metrics::{METRICS_BYTES_MAX, MetricsReply, MetricsRequest, MetricsSummary};
 pub use self::problems::{Findings, Problem};
 pub use self::rotation::{
     KeysReport, NewKeys, RotationReply, RotationRequest, RotationStatus, RotationStep,
 };
+pub use self::series::{Mark, Point, Series, Span};
 pub use self::setup::{ADVICE_KINDS, Setup, SetupNotes, SetupReply, SetupRequest, Standing};
 pub use self::staging::{
     STAGING_ITEMS_MAX, STAGING_PIECE_BYTES_MAX, STAGING_RANGES_MAX, StagingChange, StagingJob,
@@ -180,6 +189,55 @@ pub enum Request {
     Staging(StagingRequest),
     /// Check or complete the setup of the cluster.
     Setup(SetupRequest),
+    /// List the records of deleted jobs, page by page.
+    Finished(FinishedRequest),
+    /// Report the series of the console's graphs.
+    Series {
+        /// How far back they go.
+        span: Span,
+    },
+    /// List the agents, operators and monitors of all members, page by page.
+    Clients {
+        /// The last client of the previous page.
+        after: Option<ClientKey>,
+    },
+    /// Like [`Self::ChangeJobs`], and the records of deleted jobs name the operator.
+    ChangeJobsBy {
+        /// The change.
+        step: JobChangeRequest,
+        /// The name. A member replaces it with that of a remote caller's token.
+        operator: String,
+    },
+    /// One member asks another for what only that one may know.
+    Share(ShareRequest),
+}
+
+/// A request that a member answers without asking others.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(tag = "what", rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum ShareRequest {
+    /// Like [`Request::Finished`].
+    Finished {
+        /// The records.
+        request: FinishedRequest,
+        /// The tubes that the operator may see; `None` for all.
+        visible: Option<Vec<TubePattern>>,
+        /// What the sender lacks.
+        periods: Vec<Period>,
+    },
+    /// Like [`Request::Series`].
+    Series {
+        /// How far back they go.
+        span: Span,
+        /// The sender's marks, which the receiver adds to its own.
+        marks: Vec<Mark>,
+    },
+    /// Like [`Request::Clients`].
+    Clients {
+        /// The last client of the previous page.
+        after: Option<ClientKey>,
+    },
 }
 
 /// Which checkpoint is wanted.
@@ -320,6 +378,12 @@ pub enum Reply {
     Staging(StagingReply),
     /// The answer to [`Request::Setup`].
     Setup(SetupReply),
+    /// The answer to [`Request::Finished`].
+    Finished(FinishedPage),
+    /// The answer to [`Request::Series`].
+    Series(Series),
+    /// The answer to [`Request::Clients`].
+    Clients(ClientsPage),
     /// It is not done.
     Refused {
         /// Why, for people.
@@ -396,4 +460,7 @@ pub trait Administrator: Send + Sync {
     /// Answers one request. May be dropped at any point: the work then goes on or is given up, as
     /// whoever implements this decides, and the cluster is whole in both cases.
     fn execute(&self, request: Request) -> Pin<Box<dyn Future<Output = Reply> + Send + '_>>;
+
+    /// Receives the release that the caller has reported with a request.
+    fn note_version(&self, _version: &str) {}
 }

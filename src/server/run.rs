@@ -89,6 +89,12 @@ fn builder(config: &Config, added: &AddedSettings) -> ServerBuilder {
         .segment_size_max(config.segment_size_max)
         .segment_size_reported(config.segment_size_typed)
         .memory(config.memory)
+        // Without an admin socket or a console, nobody could read the records.
+        .finished_memory(if config.data_dir.is_some() || config.console {
+            added.finished_memory
+        } else {
+            Some(0)
+        })
         .disk_free_min(config.disk_free_min)
         .checkpoint_log_min(config.checkpoint_log_min)
         .checkpoint_ops_max(config.checkpoint_ops_max)

@@ -256,6 +256,30 @@ const scenarios = {
     await page.getByText("No failed jobs.").waitFor();
   },
 
+  /** A worker has deleted jobs 1 and 2. The class of job 2 is markup, and so is the version of an agent. */
+  async finished(page) {
+    await logIn(page);
+    await page.getByRole("listitem").filter({ hasText: "Member 1 started" }).waitFor();
+    await link(page, "Finished").click();
+    await page.getByText("</code><img src=x onerror=alert(1)>").waitFor();
+    await inspect(page, "finished");
+    await firstRow(page).click();
+    await page.getByText(/Job 2 was deleted .* by 127\.0\.0\.1:\d+, after waiting .* at its first attempt/).waitFor();
+    await page.getByText("</code><img src=x onerror=alert(1)>").waitFor();
+    await inspect(page, "record");
+    await link(page, "Finished").click();
+    await page.getByLabel("Class contains").fill("sendmail");
+    await button(page, "Search").click();
+    await page.waitForURL(/sendmail/);
+    assert.deepStrictEqual(await page.getByRole("rowheader").allInnerTexts(), ["1"]);
+    await page.getByLabel("Or job ID").fill("3");
+    await button(page, "Search").click();
+    await page.getByText("never issued").waitFor();
+    await link(page, "Clients").click();
+    await page.getByRole("cell", { name: "<script>alert(1)</script>" }).waitFor();
+    await inspect(page, "clients");
+  },
+
   /** Many tubes, one of which, `mail`, has half of all jobs. The last of all jobs has a script. */
   async large(page) {
     await logIn(page);
@@ -276,7 +300,7 @@ const scenarios = {
 };
 
 /** The error that a scenario brings about. */
-const EXPECTED = { kill: /ERR_CONNECTION_/, tour: /status of 400/ };
+const EXPECTED = { kill: /ERR_CONNECTION_/, tour: /status of 400/, finished: /status of 409/ };
 
 (async () => {
   const args = ["--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking",

@@ -189,6 +189,25 @@ fn a_pool_is_opened_and_its_failed_jobs_are_handled_on_a_phone() {
 
 #[test]
 #[ignore = "long: .ci/run long"]
+fn a_finished_job_is_explained_and_its_class_stays_text() {
+    let dir = tempfile::tempdir().expect("a temporary directory can be made");
+    let (mut server, port) = guarded(dir.path());
+    let (mut worker, mut trunk) = (server.connect(), server.connect());
+    for (tube, class) in
+        [("mail", r"App\\Jobs\\SendMail"), (ODD_TUBE, "</code><img src=x onerror=alert(1)>")]
+    {
+        let id = put(&mut server, tube, format!(r#"{{"displayName":"{class}"}}"#).as_bytes())
+            .expect("it is served");
+        worker.expect_prefix(&format!("reserve-job {id}"), "RESERVED");
+        worker.expect(&format!("delete {id}"), "DELETED");
+    }
+    trunk.expect_prefix("trunk 1", "TRUNK");
+    trunk.expect("do 1 1 0 40\r\nnote version <script>alert(1)</script>\r\nping 1", "pong 1");
+    Person::start("finished", port).into_iter().for_each(Person::finish);
+}
+
+#[test]
+#[ignore = "long: .ci/run long"]
 fn a_large_queue_is_searched_and_changed() {
     let jobs = number_from_environment("BEANPOLE_JOBS").unwrap_or(JOBS);
     let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("cargo makes it");

@@ -40,6 +40,13 @@ fn permissions_secrets_and_rules_follow_the_declaration() {
     let scene = Scene::formed(3);
     let agent = scene.agent();
     agent.connect().expect(PUT, "INSERTED 1");
+    let clients = scene.command(0, "cluster clients");
+    assert!(
+        clients
+            .lines()
+            .any(|line| ["app", "agent", "connected", "put=*"].iter().all(|it| line.contains(it))),
+        "{clients}"
+    );
     scene.declare(
         3,
         &format!("{}[tubes.mail]\nmax_jobs = 1\nexpire = '60m'", APP.replace("put=*", "put=mail")),

@@ -19,7 +19,7 @@ const TLS: &[&str] = &["--tls-certificate SCRATCH/tls/a.pem --tls-key SCRATCH/tl
 const CONSOLE: &[&str] =
     &["--metrics 127.0.0.1:11380 --console --console-password SCRATCH/password"];
 
-const SETTINGS: [Setting; 42] = [
+const SETTINGS: [Setting; 43] = [
     (
         "data_dir",
         "\"SCRATCH/data\"",
@@ -47,6 +47,7 @@ const SETTINGS: [Setting; 42] = [
     ("job_size_max", "1000", &["-z 1000", "-Vz1000", "--job-size-max 1000"]),
     ("segment_size_max", "2000000", &["-s 2000000", "--segment-size-max 2000000"]),
     ("memory", "268435456", &["--memory 268435456", "--memory 256M", "--memory 262144k"]),
+    ("finished_memory", "1048576", &["--finished-memory 1M"]),
     ("disk_free_min", "16777216", &["--disk-free-min 16777216", "--disk-free-min 16m"]),
     ("checkpoint_log_min", "1073741824", &["--checkpoint-log-min 1G"]),
     ("checkpoint_ops_max", "1001", &["--checkpoint-ops-max 1001"]),

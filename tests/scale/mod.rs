@@ -6,6 +6,7 @@
 
 mod crowd_tests;
 mod failed_tests;
+mod finished_tests;
 mod measure;
 mod move_tests;
 mod pool_tests;

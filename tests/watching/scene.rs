@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use crate::console::Visitor;
 use crate::metrics::{Answer, get, send};
-use crate::support::{Machine, Process, wait_for_log};
+use crate::support::{Client, Machine, PATIENCE, Process, wait_for_log};
 
 pub(super) struct Member {
     pub(super) server: Process,
@@ -44,6 +44,32 @@ impl Member {
         format!("127.0.0.1:{}", self.machine.port + 90)
     }
 
+    pub(super) fn restart(&mut self) {
+        self.server =
+            self.machine.serve("--config beanpole/member/config.toml", "ready, listening");
+    }
+
+    /// Sends a request to its admin socket.
+    pub(super) fn ask(&self, request: &Value) -> Value {
+        let mut socket = Client::unix(&self.machine.data().join("admin.sock")).expect("it listens");
+        socket.send(format!("{request}\n").as_bytes()).expect("it reads");
+        serde_json::from_slice(&socket.line(b"\n", PATIENCE).expect("it answers"))
+            .expect("it is JSON")
+    }
+
+    pub(super) fn agent(&self, name: &str) -> Served {
+        let (machine, token) = (
+            Machine::new(),
+            self.machine.invite(&format!("--agent {name} --allow put=* --allow work=*")),
+        );
+        let port = machine.port + 1;
+        let process = machine.start(
+            &format!("agent --join {token} --listen 127.0.0.1:{port} --foreground"),
+            "ready, listening",
+        );
+        Served { process, machine, port }
+    }
+
     pub(super) fn monitor(&self) -> Served {
         let command = self.machine.output("cluster invite --monitor prometheus");
         let token = command.trim().strip_prefix("beanpole monitor --join ").expect("the command");
@@ -68,6 +94,10 @@ impl Served {
         let (_, rest) = printed.split_once("http://127.0.0.1:").expect("it was printed");
         served.port = rest.split('/').next().and_then(|it| it.parse().ok()).expect("a port");
         served
+    }
+
+    pub(super) fn connect(&self) -> Client {
+        Client::tcp(self.port).expect("the agent listens")
     }
 
     pub(super) fn stdout(&self) -> String {

@@ -12,6 +12,9 @@ use beanpole_protocol::admin::{
     RotationRequest, StagingChange, StagingRequest,
 };
 
+/// How a remote caller's first request begins. Members before 0.5.0 ignore that field.
+pub(super) const VERSION_FIELD: &str = r#"{"client_version":""#;
+
 /// A connection is closed if it sends nothing, or does not read its reply, for this long.
 const IDLE_MAX: Duration = Duration::from_secs(60);
 
@@ -80,11 +83,14 @@ fn is_logged(request: &Request) -> bool {
         | Request::Schedules
         | Request::Rotation(RotationRequest::Status | RotationRequest::Follow { .. })
         | Request::Usage
+        | Request::Finished(_)
+        | Request::Series { .. }
+        | Request::Clients { .. }
         | Request::Rules => false,
         Request::Staging(step) => {
             matches!(step, StagingRequest::Step { change: StagingChange::Open { .. }, .. })
         }
-        Request::ChangeJobs(step) => step.after.is_none(),
+        Request::ChangeJobs(step) | Request::ChangeJobsBy { step, .. } => step.after.is_none(),
         _ => true,
     }
 }
@@ -106,6 +112,12 @@ async fn answer(line: &[u8], administrator: &dyn Administrator, caller: &str) ->
         Ok(request) => request,
         Err(error) => return Reply::refused(format!("invalid request: {error}")),
     };
+    let version = line
+        .strip_prefix(VERSION_FIELD.as_bytes())
+        .and_then(|rest| rest.split(|it| *it == b'"').next());
+    if let Some(version) = version {
+        administrator.note_version(&String::from_utf8_lossy(version));
+    }
     if is_logged(&request) {
         tracing::info!(target: "beanpole", caller, request = %logged(&request), "admin request");
     }

@@ -8,6 +8,7 @@ use socket2::SockAddr;
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
 
+use super::answering::VERSION_FIELD;
 use super::socket::too_long;
 use beanpole_json::{decode_reply, encode_request};
 use beanpole_protocol::admin::{
@@ -108,7 +109,7 @@ async fn ask_at(path: PathBuf, request: &Request) -> Result<Reply, AskError> {
         io::ErrorKind::WouldBlock => AskError::Stuck { path: path.clone() },
         _ => nobody(source),
     })?;
-    let line = exchange(&mut stream, request)
+    let line = exchange(&mut stream, request, false)
         .await
         .map_err(|source| AskError::Broken { path: path.clone(), source })?;
     reply_in(&line, path)
@@ -138,8 +139,13 @@ pub fn is_denied(reply: &Reply) -> bool {
 pub(super) async fn exchange(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     request: &Request,
+    names_version: bool,
 ) -> io::Result<Vec<u8>> {
     let mut line = encode_request(request)?;
+    let start = format!(r#"{VERSION_FIELD}{}","#, env!("CARGO_PKG_VERSION"));
+    if names_version && ((line.len() + start.len()) as u64) < MESSAGE_BYTES_MAX {
+        line.splice(..1, start.bytes());
+    }
     line.push(b'\n');
     stream.write_all(&line).await?;
     let is_long = matches!(request, Request::Metrics(_));

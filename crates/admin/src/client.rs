@@ -8,12 +8,16 @@ use std::time::Duration;
 use super::ask::{AskError, ask_within, is_unsupported, limit_of};
 use super::remote::Remote;
 use beanpole_protocol::admin::{
-    AccessReply, AccessRequest, ClusterStatus, FailedSelection, FailedSummary, JobChangeRequest,
-    JobDetails, JobRequest, JobsChanged, JobsPage, JobsRequest, MemberAddresses, MemberUsage,
-    MetricsReply, MetricsRequest, MetricsSummary, PatternRules, PauseRequest, PoolView, Problem,
-    PutRequest, REPEATED_MAX, RecentRefusals, RefusedPuts, Reply, Request, RulesChange,
-    ScheduleStatus, TubeStatus, TubesPage, TubesRequest, WorkersPage,
+    AccessReply, AccessRequest, ClientKey, ClientsPage, ClusterStatus, FailedSelection,
+    FailedSummary, FinishedPage, FinishedRequest, JobChangeRequest, JobDetails, JobRequest,
+    JobsChanged, JobsPage, JobsRequest, MemberAddresses, MemberUsage, MetricsReply, MetricsRequest,
+    MetricsSummary, PatternRules, PauseRequest, PoolView, Problem, PutRequest, REPEATED_MAX,
+    RecentRefusals, RefusedPuts, Reply, Request, RulesChange, ScheduleStatus, Series, Span,
+    TubeStatus, TubesPage, TubesRequest, WorkersPage,
 };
+
+/// How every release begins its refusal to show a job that is not in the queue.
+const NO_JOB: &str = "there is no job ";
 
 /// The member has refused a request, for this reason.
 #[derive(Debug)]
@@ -106,6 +110,14 @@ impl Transport for AtMember {
     }
 }
 
+impl Transport for &AtMember {
+    type Error = RequestError;
+
+    async fn send(&self, request: Request) -> Result<Reply, RequestError> {
+        Ok(self.ask(&request).await?)
+    }
+}
+
 /// Sends requests to one member. Each method fails with the transport's error, also for a refusal.
 #[derive(Debug)]
 pub struct Client<T>(pub T);
@@ -165,6 +177,12 @@ impl<T: Transport> Client<T> {
         /// The YAML of `stats`, and of `stats-tube` for those of the tubes that exist.
         stats(tubes: Vec<String>) -> (String, Vec<String>):
             Request::Stats { tubes }, Reply::Stats { server, tubes } => (server, tubes);
+        /// One page of the records of deleted jobs.
+        finished(request: FinishedRequest) -> FinishedPage: Request::Finished(request), Reply::Finished(page) => page;
+        /// The series of the console's graphs.
+        series(span: Span) -> Series: Request::Series { span }, Reply::Series(series) => series;
+        /// One page of agents, operators and monitors.
+        clients_after(after: Option<ClientKey>) -> ClientsPage: Request::Clients { after }, Reply::Clients(page) => page;
         /// The numbers of failed jobs.
         failed(selection: FailedSelection) -> FailedSummary:
             Request::Failed(selection), Reply::Failed(summary) => summary;
@@ -283,6 +301,14 @@ impl<T: Transport> Client<T> {
             }
             progress(all.looked_at);
         }
+    }
+
+    /// What is known about a job for which [`Self::job`] was refused with `reason`. `None` if that has another cause than
+    /// the job's absence, or the member has no answer.
+    pub async fn record_of(&self, id: u64, reason: &str) -> Option<FinishedPage> {
+        let mut request = reason.starts_with(NO_JOB).then(FinishedRequest::default)?;
+        request.id = Some(id);
+        self.finished(request).await.ok()
     }
 
     /// A job with its body, or with about the first `bytes_max` of it.

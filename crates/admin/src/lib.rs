@@ -4,7 +4,7 @@
 //! requests are not checked further. `socket` is its server, and `ask` sends one request. `remote` sends them over TLS
 //! instead, and `answering` serves both kinds of connection. `client` has a method for
 //! each request, and `formation` waits for members that become a cluster. [`text`] makes untrusted text safe to show,
-//! and [`table`] formats replies.
+//! and [`table`], [`finished`] and [`clients`] format replies.
 //! [`inheritance`] compares the rules of overlapping patterns, and [`membership`] and `rule_warnings` find likely mistakes.
 //! `job_class` and `job_arguments` read the bodies of
 //! frameworks, with the parser in [`php`].
@@ -15,6 +15,8 @@
 mod answering;
 mod ask;
 mod client;
+pub mod clients;
+pub mod finished;
 mod formation;
 pub mod inheritance;
 mod job_arguments;
@@ -34,7 +36,7 @@ pub use ask::{AskError, ask_within, is_denied, is_unsupported};
 pub use client::{AtMember, Client, Refused, RequestError, Route, Transport};
 pub use formation::{PEER_CONTACT_MAX, ask_to_the_end, status_when};
 pub use job_arguments::JobArguments;
-pub use job_class::{PARSED_BODY_BYTES_MAX, job_class};
+pub use job_class::{PARSED_BODY_BYTES_MAX, escaped_class, job_class, unescaped_class};
 pub use race::{HEAD_START, Race, gather};
 pub use remote::{
     CA_REQUEST, FORMER_CAS_REQUEST, GREETING_WITHOUT_QUORUM, Remote, STANDING_REQUEST, fetch_ca,

@@ -89,7 +89,9 @@ impl Remote {
                 && stream.peer_generation() >= self.tls.generations().highest()
         };
         tokio::task::yield_now().await;
-        let (address, mut stream) = match open.take().filter(is_open) {
+        let kept = open.take().filter(is_open);
+        let is_first = kept.is_none();
+        let (address, mut stream) = match kept {
             Some(open) => open,
             None => match self.connect().await? {
                 (address, stream, Reply::Done { .. }) => (address, stream),
@@ -97,7 +99,7 @@ impl Remote {
             },
         };
         let (path, limit) = (PathBuf::from(&address), limit.unwrap_or_else(|| limit_of(request)));
-        let line = match timeout(limit, exchange(&mut stream, request)).await {
+        let line = match timeout(limit, exchange(&mut stream, request, is_first)).await {
             Ok(Ok(line)) => line,
             Ok(Err(source)) => return Err(AskError::Broken { path, source }),
             Err(_) => return Err(AskError::TimedOut { path, limit }),

@@ -131,6 +131,9 @@ async fn open<'a>(
         () = arrival.until_stopped() => return Err(End::Stopped),
     };
     let session = library.read_until(None, agent.client.proxy_session()).await??;
+    if let Some(address) = socket.peer_address() {
+        session.set_peer(address);
+    }
     if library.is_ending {
         session.end_input();
     }

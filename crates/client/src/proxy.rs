@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use beanpole_protocol::trunk::ReservedStats;
+use beanpole_protocol::trunk::{Note, ReservedStats};
 use beanpole_system::clock::since_boot;
 
 use super::core::{Ask, Topic};
@@ -16,7 +16,7 @@ impl Proxy {
     pub(super) fn new(members: &Members) -> Self {
         let (order, outage) = (Arc::clone(&members.order), Arc::clone(&members.outage));
         let changes = VecDeque::new();
-        Self { outage, order, changes, end: None, reservation: None, is_new: true }
+        Self { outage, order, changes, end: None, reservation: None, is_new: true, peer: None }
     }
 }
 
@@ -87,6 +87,20 @@ impl SessionState {
         };
         if let (Some(frame), Some(trunk)) = (counted, trunk) {
             trunk.push_lazily(&frame);
+        }
+    }
+
+    /// Tells the member the address of a worker, once for each channel and before its first reserve.
+    pub(super) fn introduce(&mut self) {
+        if let Some(attachment) =
+            self.attachment.as_mut().filter(|it| !it.is_introduced && self.core.is_worker())
+        {
+            attachment.is_introduced = true;
+            let accepts_notes = attachment.trunk.offer().is_some_and(|offer| offer.accepts_notes);
+            if let Some(peer) = self.proxy.as_ref().and_then(|it| it.peer).filter(|_| accepts_notes)
+            {
+                attachment.trunk.push(&Note::Peer(peer).frame(attachment.channel));
+            }
         }
     }
 

@@ -88,6 +88,11 @@ impl Session {
         Ok(Pending(self.shared.ask(ask).await?))
     }
 
+    /// Sets the address of a proxy's client, by which operators can tell its workers apart. Call it before the first command.
+    pub fn set_peer(&self, address: std::net::SocketAddr) {
+        self.shared.state.lock().proxy.iter_mut().for_each(|proxy| proxy.peer = Some(address));
+    }
+
     /// Signals the end of input, like half-closing a connection.
     ///
     /// A blocked `reserve` is answered with `TIMED_OUT`. So is a later one that finds no job, such

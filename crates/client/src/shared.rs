@@ -170,7 +170,12 @@ impl SharedSession {
             state.recent_until = trunk.answers_early.then_some(until);
             state.opened_in = trunk.cluster;
         }
-        state.attachment = Some(Attachment { trunk: Arc::clone(trunk), channel, is_asking: true });
+        state.attachment = Some(Attachment {
+            trunk: Arc::clone(trunk),
+            channel,
+            is_asking: true,
+            is_introduced: false,
+        });
         trunk.push(&frame);
         if is_usable {
             // The proxy has a command to send, and the writer's task comes after it.
@@ -347,6 +352,7 @@ impl SharedSession {
 
     /// Passes frames to the connection, and replies to those who wait for them.
     fn send(self: &Arc<Self>, state: &mut SessionState) {
+        state.introduce();
         self.send_frames(state);
         // A command may have had to wait for the replies before it.
         while state.deliver() {

@@ -4,6 +4,7 @@
 //! That of the members is taken alone.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize};
 use std::time::Duration;
@@ -188,6 +189,8 @@ pub(super) struct Proxy {
     pub(super) reservation: Option<Box<Reservation>>,
     /// It has had no command yet.
     pub(super) is_new: bool,
+    /// The address of its user.
+    pub(super) peer: Option<SocketAddr>,
 }
 
 /// Where a session is carried.
@@ -197,6 +200,8 @@ pub(super) struct Attachment {
     pub(super) channel: ChannelNumber,
     /// The member has not said yet whether it carries it.
     pub(super) is_asking: bool,
+    /// The member has been told the address of the worker.
+    pub(super) is_introduced: bool,
 }
 
 /// A command whose reply somebody waits for.

@@ -12,6 +12,7 @@ use serde::{Deserialize, Deserializer, Serialize, forward_to_deserialize_any};
 
 use super::issuing::Issuing;
 use super::keyring::MemberKeyring;
+use super::number::read_size;
 use super::path::path_parser;
 use super::settings::{is_default, lossy};
 
@@ -22,6 +23,10 @@ pub struct AddedSettings {
     /// Format statistics like this beanstalkd version (default 1.13); 1.12 does not quote names
     #[arg(long, value_name = "VERSION")]
     pub stats_format: Option<StatsFormat>,
+
+    /// The part of --memory for the records of finished jobs; 0 turns them off (default: 2%, at most 256M)
+    #[arg(long, value_name = "BYTES", value_parser = read_size, help_heading = "Limits")]
+    pub finished_memory: Option<u64>,
 
     /// Serve metrics and the console to other hosts without TLS, even with --tls-only or --tls-verify-clients
     #[arg(long, help_heading = "Security")]

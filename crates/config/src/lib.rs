@@ -56,7 +56,7 @@ use beanpole_server::limits::{
     CHECKPOINT_LOG_MIN_FLOOR, CHECKPOINT_OPS_MAX_FLOOR, DISK_FREE_MIN_FLOOR,
     SEGMENT_SIZE_MAX_FLOOR, job_size_most,
 };
-use beanpole_system::memory::{BUDGET_FLOOR_BYTES, Machine};
+use beanpole_system::memory::{BUDGET_FLOOR_BYTES, Machine, Memory};
 
 /// The highest verbosity. Larger values mean the same.
 const VERBOSITY_MAX: u8 = 2;
@@ -169,6 +169,8 @@ impl Loaded {
         warnings.extend(warnings_of_sizes(&settings, &config, &machine));
         in_force.correct("job_size_max", i64::from(config.job_size_max));
         let mut added = in_force.added();
+        check_finished_memory(added.finished_memory, config.memory)
+            .map_err(|error| in_force.locate(error))?;
         if let Some(key) = &added.tls_ca_key {
             let life = added.tls_certificate_life.as_deref().expect(HAS_DEFAULT);
             let names = issuing::extra_hosts(added.tls_names.as_deref())?;
@@ -353,6 +355,19 @@ fn at_least(key: &'static str, asked: Option<u64>, floor: u64) -> Result<u64, Co
         true => Err(ConfigError::TooLittle { key, asked, floor }),
         false => Ok(asked),
     }
+}
+
+fn check_finished_memory(asked: Option<u64>, budget: u64) -> Result<(), ConfigError> {
+    let range = Memory::finished_range(budget);
+    let Some(bytes) = asked.filter(|bytes| *bytes > 0 && !range.contains(bytes)) else {
+        return Ok(());
+    };
+    let why = format!(
+        "expected 0, or a size from {}K to {}M with this memory budget",
+        range.start() >> 10,
+        range.end() >> 20
+    );
+    Err(ConfigError::Variable { name: "finished_memory".to_owned(), value: bytes.to_string(), why })
 }
 
 fn memory(settings: &Settings, machine: &Machine) -> Result<u64, ConfigError> {

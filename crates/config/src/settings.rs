@@ -69,6 +69,7 @@ pub(super) const KEYS: &[(&str, Kind, Preset)] = &[
     ("job_size_max", Kind::Size, Shared(|| limits::JOB_SIZE_MAX_DEFAULT.into())),
     ("segment_size_max", Kind::Size, Shared(|| limits::SEGMENT_SIZE_MAX_DEFAULT)),
     ("memory", Kind::Size, Unset),
+    ("finished_memory", Kind::Size, Unset),
     ("disk_free_min", Kind::Size, Shared(|| limits::DISK_FREE_MIN_FLOOR)),
     ("checkpoint_log_min", Kind::Size, Shared(|| CheckpointLimits::default().log_bytes_min)),
     ("checkpoint_ops_max", NUMBER, Shared(|| CheckpointLimits::default().replay_ops_max)),

@@ -3,7 +3,7 @@
 //! It is served by the port for metrics, in the thread of that port. All that it shows and does are requests of the
 //! admin socket, which `member` sends to the runtime of the server. `site` lets requests in and finds their page in
 //! `pages`, and `guard` and `sessions` say who may look and act. `change` makes changes of many jobs, `journal`
-//! remembers who made them, and `history` and `tube_histories` have the figures for the plots.
+//! remembers who made them, and `tube_histories` has the figures for the plots of tubes. Members keep those of the overview.
 //!
 //! `beanpole console` serves the same pages on an operator's machine. There `cluster` sends the requests to a remote
 //! member, `source` has that member's metrics, and `link` replaces the password.
@@ -16,7 +16,6 @@ mod cluster;
 mod cookies;
 mod fields;
 mod guard;
-mod history;
 mod journal;
 mod link;
 mod member;

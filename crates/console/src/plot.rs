@@ -2,8 +2,8 @@
 
 use std::fmt::Write as _;
 
-use super::history::{SPANS, Sample, Span};
 use super::words;
+use beanpole_protocol::admin::{Mark, Point, Series, Span};
 
 /// The picture without the room for labels.
 const WIDTH: f64 = 400.0;
@@ -19,15 +19,71 @@ const ZOOMS: [(f64, &str); 2] = [(5.0 / 60.0, "5 min ago"), (0.25, "15 min ago")
 pub(super) struct Graphs {
     pub(super) plots: Vec<Plot>,
     pub(super) span: Span,
+    /// The newest first.
+    pub(super) events: Vec<Event>,
     /// The name and the address of each span.
-    pub(super) spans: [(&'static str, String); SPANS.len()],
+    pub(super) spans: [(&'static str, String); Span::ALL.len()],
 }
 
 impl Graphs {
     /// `address` is that of the page, ready for another field.
-    pub(super) fn new(samples: &[Sample], span: Span, address: &str) -> Self {
-        let spans = SPANS.map(|span| (span.name(), format!("{address}span={}", span.name())));
-        Self { plots: plots(samples, span), span, spans }
+    pub(super) fn new(series: &Series, span: Span, address: &str) -> Self {
+        let spans = Span::ALL.map(|span| (span.name(), format!("{address}span={}", span.name())));
+        let age = |at_ms: u64| series.now_ms.saturating_sub(at_ms) as f64 / span.millis() as f64;
+        let pairs = series.points.iter().zip(series.points.iter().skip(1));
+        let samples = pairs.map(|(before, point)| Sample::new(before, point, age(point.at_ms)));
+        let samples: Vec<_> = samples.filter(|sample| sample.age <= 1.0).collect();
+        let (part, _) = time_axis(&samples, span);
+        let event = |mark: &Mark| Event {
+            x: format!("{:.1}", (1.0 - age(mark.at_ms) / part) * WIDTH),
+            kind: if mark.term.is_some() { "failover" } else { "start" },
+            text: format!(
+                "Member {} {} {} ago",
+                mark.member,
+                if mark.term.is_some() { "became the leader" } else { "started" },
+                words::time(series.now_ms.saturating_sub(mark.at_ms) / 1000)
+            ),
+            date: words::date(mark.at_ms / 1000),
+        };
+        let events =
+            series.marks.iter().rev().filter(|mark| age(mark.at_ms) <= part).map(event).collect();
+        Self { plots: plots(&samples, span), span, events, spans }
+    }
+}
+
+/// A vertical line in all plots.
+pub(super) struct Event {
+    pub(super) x: String,
+    /// Its class in the style sheet.
+    pub(super) kind: &'static str,
+    pub(super) text: String,
+    pub(super) date: String,
+}
+
+/// A part of a plot.
+struct Sample {
+    /// How long ago, as a part of the span.
+    age: f64,
+    puts_per_second: f64,
+    deletes_per_second: f64,
+    ready: f64,
+    wait: f64,
+}
+
+impl Sample {
+    fn new(before: &Point, point: &Point, age: f64) -> Self {
+        // Points from the clocks of two members can be closer together than two samples are.
+        let seconds = point.at_ms.saturating_sub(before.at_ms).max(1000) as f64 / 1000.0;
+        let rate = |now: u64, before: u64| now.saturating_sub(before) as f64 / seconds;
+        let (puts_per_second, deletes_per_second) =
+            (rate(point.puts, before.puts), rate(point.deletes, before.deletes));
+        Self {
+            age,
+            puts_per_second,
+            deletes_per_second,
+            ready: point.ready as f64,
+            wait: point.wait as f64,
+        }
     }
 }
 
@@ -101,7 +157,7 @@ fn time_axis(samples: &[Sample], span: Span) -> (f64, &'static str) {
             ZOOMS.into_iter().find(|(part, _)| oldest <= *part).unwrap_or((1.0, "1 hour ago"))
         }
         Span::Day => (1.0, "1 day ago"),
-        Span::Week => (1.0, "1 week ago"),
+        _ => (1.0, "1 week ago"),
     }
 }
 
@@ -175,6 +231,21 @@ mod tests {
         assert_eq!(plots[0].lines[0].last, "1.2");
         assert_eq!(plots[2].lines[0].last, "1 min 30 s");
         assert_eq!(time_axis(&[sample(0.1, 0.0)], Span::Hour), (0.25, "15 min ago"));
+    }
+
+    #[test]
+    fn rates_and_marks_come_from_the_series() {
+        let series = serde_json::json!({"refused": 0, "now_ms": 300_000, "marks": [{"at_ms": 150_000, "member": 2, "term": 3}], "points": [
+            {"at_ms": 290_000, "puts": 100, "deletes": 50, "ready": 0, "wait": 0},
+            {"at_ms": 294_000, "puts": 112, "deletes": 54, "ready": 0, "wait": 0},
+        ]});
+        let Graphs { plots, events, .. } =
+            Graphs::new(&serde_json::from_value(series).unwrap(), Span::Hour, "");
+        assert_eq!([&plots[0].lines[0].last, &plots[0].lines[1].last], ["3.0", "1.0"]);
+        assert_eq!(
+            [&events[0].x, &events[0].text],
+            ["200.0", "Member 2 became the leader 2 min 30 s ago"]
+        );
     }
 
     #[test]

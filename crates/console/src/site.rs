@@ -18,8 +18,8 @@ use super::link::Link;
 use super::member::Trouble;
 use super::pages::failure::Failure;
 use super::pages::{
-    act, cluster, failed, files, job, log, login, overview, pause, put, rules, schedules, search,
-    tube, tubes,
+    act, cluster, failed, files, finished, job, log, login, overview, pause, put, rules, schedules,
+    search, tube, tubes,
 };
 use super::reply::{Answer, refusal, see_other};
 use super::sessions::{SESSION_LIMIT, Session, Sessions};
@@ -185,6 +185,8 @@ async fn show(visit: &Visit) -> Answer {
             "/failed" => failed::show(visit).await,
             "/schedules" => schedules::show(visit).await,
             "/workers" => cluster::workers(visit).await,
+            "/finished" => finished::show(visit).await,
+            "/clients" => cluster::clients(visit).await,
             "/members" => cluster::members(visit).await,
             "/log" => log::show(visit),
             "/act" | "/pause" | "/put" | "/change" | "/retry" if !visit.may_act() => {

@@ -44,13 +44,10 @@ impl Source {
         matches!(self, Self::Remote(cluster) if cluster.summary().is_read_only)
     }
 
-    /// Brings the numbers up to date. Returns what identifies the process that counts them; `None` if none answers.
-    pub(super) async fn refresh(&self) -> Option<u64> {
-        match self {
-            Self::Local(_) => Some(0),
-            Self::Remote(cluster) => {
-                cluster.look().await.ok().map(|()| cluster.summary().started_nanos)
-            }
+    /// Brings the numbers up to date. If no member answers, the health says so.
+    pub(super) async fn refresh(&self) {
+        if let Self::Remote(cluster) = self {
+            drop(cluster.look().await);
         }
     }
 }

@@ -12,18 +12,18 @@ use tokio::time::{MissedTickBehavior, interval};
 
 use super::cluster::Cluster;
 use super::fields::Fields;
-use super::history::{Continued, Figures, History};
 use super::journal::{Action, Journal, Progress};
 use super::link::Link;
 use super::member::{InProcess, Member};
 use super::password::Password;
 use super::sessions::{Session, Sessions};
 use super::source::Source;
-use super::trash::is_trash;
 use super::tube_histories::TubeHistories;
 use beanpole_admin::{Client, Remote, RequestError};
 use beanpole_metrics::Board;
-use beanpole_protocol::admin::{Administrator, PoolView, TubeSort, TubeStatus, TubesRequest};
+use beanpole_protocol::admin::{
+    Administrator, PoolView, Series, Span, TubeSort, TubeStatus, TubesRequest,
+};
 use beanpole_system::clock::Clock;
 
 /// The most requests for pages at a time. The port has twice as many places, so the rest is for metrics.
@@ -32,11 +32,8 @@ pub const PAGES_MAX: usize = 8;
 /// The most large forms at a time, for the memory.
 const LARGE_FORMS_MAX: usize = 2;
 
-/// The time between two looks at the figures for the plots.
+/// The time between two looks at a remote member's health and metrics.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
-
-/// The longest wait is asked for once in so many looks, because the server goes through all tubes for it.
-const LOOKS_PER_WAIT: u64 = 10;
 
 /// The time between two samples of the tubes that have plots.
 const TUBE_LOOK_INTERVAL: Duration = Duration::from_secs(10);
@@ -51,7 +48,8 @@ pub struct Console {
     /// How an operator logs in to their own console; `None` for a server's.
     pub(super) link: Option<Link>,
     pub(super) journal: Journal,
-    pub(super) history: Mutex<History>,
+    /// What the member has last reported for each span.
+    series: Mutex<[Series; Span::ALL.len()]>,
     pub(super) tube_histories: Mutex<TubeHistories>,
     pub(super) pages: Semaphore,
     pub(super) large_forms: Semaphore,
@@ -103,7 +101,7 @@ impl Console {
             sessions: None,
             link: None,
             journal: Journal::default(),
-            history: Mutex::default(),
+            series: Mutex::default(),
             tube_histories: Mutex::default(),
             pages: Semaphore::new(PAGES_MAX),
             large_forms: Semaphore::new(LARGE_FORMS_MAX),
@@ -160,32 +158,21 @@ impl Console {
     async fn watch_server(&self) {
         let mut looks = interval(LOOK_INTERVAL);
         looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let (mut wait, mut continued) = (0, Continued::default());
-        for look in 0_u64.. {
+        loop {
             looks.tick().await;
-            let Some(process) = self.board.refresh().await else { continue };
-            let Some(jobs) = self.board.number("jobs", "ready") else { continue };
-            let jobs = self.board.number("jobs_backlog", "ready").unwrap_or(jobs);
-            let number = |name, label| self.board.number(name, label).unwrap_or(0);
-            let figures = Figures {
-                puts: number("jobs_created", ""),
-                deletes: number("commands", "delete"),
-                refused: self.board.sum("puts_refused"),
-                ready: jobs,
-                wait: 0,
-            };
-            if look.is_multiple_of(LOOKS_PER_WAIT) {
-                let waits = self.member.waits().await.unwrap_or_default().into_iter();
-                wait = waits
-                    .filter(|(tube, _)| !is_trash(tube))
-                    .map(|(_, wait)| wait)
-                    .max()
-                    .unwrap_or(0);
-            }
-            self.history
-                .lock()
-                .add(self.now(), continued.next(process, Figures { wait, ..figures }));
+            self.board.refresh().await;
         }
+    }
+
+    /// The series of the overview, or the last known ones if the member does not answer.
+    pub(super) async fn series(&self, span: Span) -> Series {
+        let answer = self.member.series(span).await;
+        let known = &mut self.series.lock()[span as usize];
+        match answer {
+            Ok(series) => *known = series,
+            Err(_) => known.now_ms = self.clock.wall_nanos() / 1_000_000,
+        }
+        known.clone()
     }
 
     /// Time since the boot of the machine.

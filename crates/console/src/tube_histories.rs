@@ -3,11 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use beanpole_protocol::admin::TubeStatus;
+use beanpole_history::History;
+use beanpole_protocol::admin::{Point, Series, Span, TubeStatus};
 
-use super::history::{Figures, History, Sample, Span};
-
-/// The most tubes with a history. Each takes up to 96 KiB.
+/// The most tubes with a history. Each takes up to 128 KiB.
 const TUBES_MAX: usize = 20;
 
 #[derive(Debug, Default)]
@@ -23,7 +22,7 @@ struct Tracked {
 impl TubeHistories {
     /// The samples of a tube whose page is shown. It is tracked from now on, if necessary instead of the tube that
     /// has not been viewed for the longest time.
-    pub(super) fn view(&mut self, tube: &str, span: Span, now: Duration) -> Vec<Sample> {
+    pub(super) fn view(&mut self, tube: &str, span: Span, now: Duration) -> Series {
         if self.0.len() == TUBES_MAX && !self.0.contains_key(tube) {
             let oldest =
                 self.0.iter().min_by_key(|(_, it)| it.viewed).map(|(name, _)| name.clone());
@@ -31,7 +30,7 @@ impl TubeHistories {
         }
         let tracked = self.0.entry(tube.to_owned()).or_default();
         tracked.viewed = Some(now);
-        tracked.history.samples(span, now)
+        tracked.history.series(span, now.as_millis() as u64)
     }
 
     /// The tracked tubes.
@@ -46,9 +45,11 @@ impl TubeHistories {
     /// Adds a sample, if the tube is tracked or there is room for it.
     pub(super) fn add(&mut self, tube: &TubeStatus, now: Duration) {
         if self.has_room() || self.0.contains_key(&tube.name) {
-            let TubeStatus { created: puts, deleted: deletes, ready, wait, .. } = *tube;
-            let figures = Figures { puts, deletes, ready, wait, refused: 0 };
-            self.0.entry(tube.name.clone()).or_default().history.add(now, figures);
+            let mut point = Point::default();
+            (point.at_ms, point.puts, point.deletes) =
+                (now.as_millis() as u64, tube.created, tube.deleted);
+            (point.ready, point.wait) = (tube.ready, tube.wait);
+            self.0.entry(tube.name.clone()).or_default().history.add(point);
         }
     }
 }
@@ -68,13 +69,13 @@ mod tests {
             }
         };
         [0, 10].into_iter().for_each(|second| sample_all(&mut histories, second));
-        assert_eq!(histories.view("t00", Span::Hour, at(10)).len(), 1);
-        assert!(histories.view("t39", Span::Hour, at(11)).is_empty());
+        assert_eq!(histories.view("t00", Span::Hour, at(10)).points.len(), 2);
+        assert!(histories.view("t39", Span::Hour, at(11)).points.is_empty());
         [20, 30].into_iter().for_each(|second| sample_all(&mut histories, second));
         assert_eq!(histories.names().len(), TUBES_MAX);
         assert_eq!(
-            ["t00", "t39"].map(|tube| histories.view(tube, Span::Hour, at(30)).len()),
-            [3, 1]
+            ["t00", "t39"].map(|tube| histories.view(tube, Span::Hour, at(30)).points.len()),
+            [4, 2]
         );
     }
 }

@@ -137,6 +137,11 @@ pub(super) fn tube_link(name: &str) -> String {
     link("/tube", [("name", name)])
 }
 
+/// The finished jobs of a tube.
+pub(super) fn finished_link(tube: &str) -> String {
+    link("/finished", [("tubes", tube)])
+}
+
 /// The page of an action in the journal.
 pub(super) fn change_link(number: u64) -> String {
     format!("/change?id={number}")

@@ -92,6 +92,11 @@ impl LogicalClock {
         Duration::from_nanos(self.clock.wall_nanos())
     }
 
+    /// The wall clock less the logical time, milliseconds. It grows with each period without a leader.
+    pub fn epoch_ms(&self) -> i64 {
+        self.clock.wall_nanos().wrapping_sub(self.expected().0).cast_signed() / 1_000_000
+    }
+
     /// The time to send as the leader; 0 until [`Self::begin_leading`]. Followers would take a time of an earlier term
     /// for one of the current term.
     pub fn leader_time(&self) -> LogicalTime {

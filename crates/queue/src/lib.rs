@@ -66,6 +66,6 @@ pub use state::outcome::{Attachment, KeptOutcome, OperatorOutcome, Outcome};
 pub use state::validation::{Item, RestoreError};
 pub use state::work::{HANDED_OUT_BYTES_MAX, WORK_QUOTA_JOBS};
 pub use state::{
-    Body, ColdBody, ColdInMemory, ColdJobs, Failure, FailureCause, FailureEvent, Fate, Job,
-    JobTime, KEPT_OUTCOMES_MAX, Order, Place, Queue, RULE_PATTERNS_MAX, Record, Shelf,
+    Body, ColdBody, ColdInMemory, ColdJobs, Deletion, Failure, FailureCause, FailureEvent, Fate,
+    Job, JobTime, KEPT_OUTCOMES_MAX, Order, Place, Queue, RULE_PATTERNS_MAX, Record, Shelf,
 };

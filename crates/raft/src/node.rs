@@ -188,6 +188,16 @@ impl Opened {
         self.store.short_lives()
     }
 
+    /// The cluster's time.
+    pub fn clock(&self) -> Arc<LogicalClock> {
+        Arc::clone(&self.clock)
+    }
+
+    /// The index of the last entry in its log, or 0.
+    pub fn last_index(&self) -> u64 {
+        self.store.log.last.map_or(0, |last| last.index)
+    }
+
     /// The state of the disk.
     pub fn gauges(&self) -> StorageGauges {
         self.store.gauges.clone()

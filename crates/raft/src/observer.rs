@@ -8,11 +8,12 @@ use super::failures::Failures;
 use super::operated::Operated;
 use super::session_host::SessionHost;
 use super::tube_times::TubeTimes;
+use beanpole_member::clock::LogicalClock;
 use beanpole_member::incarnation::Signature;
 use beanpole_protocol::TubeName;
 use beanpole_queue::{
-    Body, FailureEvent, JobTime, LogicalTime, MemberId, Observer, OperatorOutcome, Outcome, Queue,
-    SessionId,
+    Body, Deletion, FailureEvent, JobTime, LogicalTime, MemberId, Observer, OperatorOutcome,
+    Outcome, Queue, SessionId,
 };
 use beanpole_system::clock::since_boot;
 use beanpole_system::histogram::{Histogram, JOB_TIMES};
@@ -41,6 +42,11 @@ impl JobTimes {
 pub(super) struct Sessions<'a> {
     pub(super) signature: Signature,
     pub(super) now: LogicalTime,
+    /// The index of the entry.
+    pub(super) index: u64,
+    pub(super) clock: &'a LogicalClock,
+    /// Read once in a step, and only if it deletes a job.
+    pub(super) epoch_ms: Option<i64>,
     pub(super) host: &'a dyn SessionHost,
     /// `None` until the log is replayed.
     pub(super) job_times: Option<&'a JobTimes>,
@@ -86,6 +92,14 @@ impl Observer for Sessions<'_> {
         if let Some(times) = self.job_times {
             times.by_tube.lock().add(tube, pool, time, self.now);
         }
+    }
+
+    fn deleted(&mut self, job: &Deletion<'_>) {
+        self.host.deleted(
+            job,
+            self.index,
+            *self.epoch_ms.get_or_insert_with(|| self.clock.epoch_ms()),
+        );
     }
 
     fn failed(&mut self, event: &FailureEvent) {

@@ -412,6 +412,9 @@ impl Replica {
         let mut observer = Sessions {
             signature,
             now: self.clock.now().max(batch.now),
+            index,
+            clock: &self.clock,
+            epoch_ms: None,
             host: self.host.as_ref(),
             job_times: self.outbox.is_open().then_some(&self.job_times),
             failures: &self.failures,
@@ -463,9 +466,11 @@ impl Replica {
             return Err(refuse(format!("entry {} is applied already", applied.index)));
         }
         let was_open = self.is_open_in(&state.queue);
+        let from = (self.applied_index(), state.queue.now());
         let replaced = state.install(meta, *loaded);
         self.clock.follow_entry(applied.term, state.queue.now());
         self.clock.raise(state.queue.now());
+        self.host.skipped(from, (applied.index, state.queue.now()), self.clock.epoch_ms());
         self.outbox.set_level(state.queue.level());
         self.deadline.store(deadline_of(&state.queue), Ordering::Release);
         self.entry_at.store(state.queue.now().0, Ordering::Release);
@@ -519,9 +524,12 @@ fn has_puts(entry: &Entry) -> bool {
     let is_put = |op: &Op| matches!(op.action, Action::Put { .. });
     command.batch().parts.iter().any(|part| match part {
         Part::Ops { ops, .. } => ops.iter().any(is_put),
-        Part::Operator { action, .. } | Part::OperatorIf { action, .. } => {
-            !matches!(action, OperatorAction::Delete { .. } | OperatorAction::Pause { .. })
-        }
+        Part::Operator { action, .. } | Part::OperatorIf { action, .. } => !matches!(
+            action,
+            OperatorAction::Delete { .. }
+                | OperatorAction::DeleteBy { .. }
+                | OperatorAction::Pause { .. }
+        ),
         _ => false,
     })
 }

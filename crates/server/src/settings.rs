@@ -31,6 +31,8 @@ pub(crate) struct Settings {
     pub(crate) segment_size_reported: Option<u64>,
     /// `None`: it depends on the machine. Read it with [`Self::memory_budget`].
     pub(crate) memory: Option<u64>,
+    /// `None`: it depends on the budget.
+    pub(crate) finished_memory: Option<u64>,
     /// Only [`Options`] can set this, to force evictions in tests.
     pub(crate) hot_bytes_max: Option<u64>,
     pub(crate) disk_free_min: u64,
@@ -43,6 +45,14 @@ pub(crate) struct Settings {
 }
 
 impl Settings {
+    pub(crate) fn memory_shares(&self) -> memory::Memory {
+        memory::Memory::with_finished(
+            self.memory_budget(),
+            self.data_dir.is_some(),
+            self.finished_memory,
+        )
+    }
+
     /// The memory budget, bytes.
     pub(crate) fn memory_budget(&self) -> u64 {
         let default = || memory::Machine::read().default_budget(self.data_dir.is_some());
@@ -67,6 +77,7 @@ impl Default for Settings {
             segment_size_max: SEGMENT_SIZE_MAX_DEFAULT,
             segment_size_reported: None,
             memory: None,
+            finished_memory: None,
             hot_bytes_max: None,
             disk_free_min: DISK_FREE_MIN_FLOOR,
             checkpoints: CheckpointLimits::default(),

@@ -68,6 +68,14 @@ impl Stream {
         Holder::of(self.session.as_ref()?.lock().peer_chain().first()?)
     }
 
+    /// When the peer's certificate expires, as a Unix time in seconds.
+    pub fn peer_expiry(&self) -> Option<u64> {
+        let session = self.session.as_ref()?.lock();
+        let (_, certificate) =
+            x509_parser::parse_x509_certificate(session.peer_chain().first()?).ok()?;
+        certificate.validity().not_after.timestamp().try_into().ok()
+    }
+
     /// The peer's certificates if they come from a session ticket, and so were not verified in this handshake.
     pub(super) fn resumed_chain(&self) -> Vec<CertificateDer<'static>> {
         let session = self.session.as_ref().map(|session| session.lock());

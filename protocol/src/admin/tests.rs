@@ -95,6 +95,14 @@ fn requests_are_those_that_releases_send() {
             Request::Staging(StagingRequest::Step { transfer: "move-1".into(), command: 7, number: 2, change })
         },
         "setup": Request::Setup(_) => Request::Setup(SetupRequest::FinishUpgrade),
+        "finished": Request::Finished(_) => Request::Finished(FinishedRequest::default()),
+        "series": Request::Series { .. } => Request::Series { span: Span::Day },
+        "clients": Request::Clients { .. } => Request::Clients { after: Some(("app".into(), None)) },
+        "change jobs by": Request::ChangeJobsBy { .. } => {
+            let step = JobChangeRequest { selection: JobSelection::default(), change: JobChange::Delete, after: None, limit: None };
+            Request::ChangeJobsBy { step, operator: "ann".into() }
+        },
+        "share": Request::Share(_) => Request::Share(ShareRequest::Clients { after: None }),
     });
     check(include_str!("golden/requests.txt"), requests);
 }
@@ -191,6 +199,14 @@ fn replies_are_those_that_releases_send() {
             Reply::Staging(StagingReply::Applied { number: 2, refused, done: vec![(0, 9)] })
         },
         "setup": Reply::Setup(_) => Reply::Setup(SetupReply::Standing(Standing::default())),
+        "finished": Reply::Finished(_) => {
+            let (jobs, gaps) = (vec![FinishedJob::default()], vec![Period::new(None, Moment::new(7, 9000))]);
+            Reply::Finished(FinishedPage { jobs, gaps, ..FinishedPage::default() })
+        },
+        "series": Reply::Series(_) => {
+            Reply::Series(Series { points: vec![Point::default()], marks: vec![Mark::new(7, 2, Some(3))], ..Series::default() })
+        },
+        "clients": Reply::Clients(_) => Reply::Clients(ClientsPage { clients: vec![ClientStatus::default()], ..ClientsPage::default() }),
     });
     check(include_str!("golden/replies.txt"), replies);
 }
@@ -324,6 +340,7 @@ fn workers_page() -> WorkersPage {
         is_waiting: true,
         tubes: vec!["mail".into()],
         held: vec![HeldJob { id: 7, tube: "mail".into(), time_left: 50 }],
+        held_for: None,
         held_count: 1,
     };
     WorkersPage { workers: vec![worker], left_out: 2 }

@@ -496,6 +496,9 @@ pub struct WorkerStatus {
     pub held: Vec<HeldJob>,
     /// How many it holds in all.
     pub held_count: u64,
+    /// For how long it has held the oldest of the listed jobs. Members before 0.5.0 do not report it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub held_for: Option<u64>,
 }
 
 /// A job that a worker holds. Times are seconds.

@@ -13,6 +13,7 @@ mod encode;
 mod error;
 mod frame;
 mod local_answer;
+mod note;
 mod offer;
 mod reserved_stats;
 mod token;
@@ -28,6 +29,7 @@ pub use frame::{
     TRUNK_VERSION_EARLY,
 };
 pub use local_answer::LocalAnswer;
+pub use note::Note;
 pub use offer::{ANSWERED_OPEN_IN_EPOCH, OFFER_BYTES_MAX, Offer, PING_FOR_OFFERS};
 pub use reserved_stats::ReservedStats;
 pub use token::Token;

@@ -35,6 +35,8 @@ pub struct Offer {
     pub usable: Vec<TubePattern>,
     /// The tubes that the client may work on.
     pub workable: Vec<TubePattern>,
+    /// It understands a [`Note`](super::Note).
+    pub accepts_notes: bool,
 }
 
 impl Offer {
@@ -61,6 +63,9 @@ impl Offer {
         let epoch = self.epoch.map_or("-".to_owned(), |epoch| epoch.to_string());
         let [has_room, refuses_puts] = [self.has_room, self.refuses_puts].map(u8::from);
         let mut payload = format!("{} {has_room} {refuses_puts} {epoch}\r\n", self.term);
+        if self.accepts_notes {
+            payload += "notes\r\n";
+        }
         let workable = self.workable.iter().map(|pattern| ("work", pattern));
         for (word, pattern) in workable.chain(self.usable.iter().map(|pattern| ("use", pattern))) {
             let line = format!("{word} {}\r\n", pattern.as_str());
@@ -87,6 +92,10 @@ impl Offer {
             let patterns = match words.next()? {
                 "use" => &mut offer.usable,
                 "work" => &mut offer.workable,
+                "notes" => {
+                    offer.accepts_notes = true;
+                    continue;
+                }
                 _ => continue,
             };
             patterns.push(TubePattern::new(words.next()?).ok()?);

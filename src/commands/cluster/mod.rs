@@ -1,6 +1,7 @@
 //! `beanpole cluster`: creates, inspects and changes a cluster.
 
 pub(crate) mod certificates;
+mod clients;
 mod create;
 mod dismiss;
 mod exchange;
@@ -47,6 +48,8 @@ pub(crate) enum Command {
     Init(init::Arguments),
     /// Show the members, the leader, replication progress, and problems and advice with their fixes
     Status,
+    /// List the agents, operators and monitors, with their versions, last contacts and certificates
+    Clients,
     Add(members::Add),
     Remove(members::Remove),
     Replace(members::Replace),
@@ -110,6 +113,7 @@ impl Command {
             match self {
                 Self::Init(it) => it.run(exchange).await,
                 Self::Status => status::run(exchange).await,
+                Self::Clients => clients::run(exchange).await,
                 Self::Add(it) => it.run(exchange).await,
                 Self::Remove(it) => it.run(exchange).await,
                 Self::Replace(it) => it.run(exchange).await,

@@ -8,9 +8,12 @@ use serde_json::json;
 use crate::commands::answer::{CommandError, answered, print, show};
 use crate::commands::connection::{ConnectionArguments, block_on};
 use crate::commands::exit::{Step, say_now};
-use beanpole_admin::AtMember;
+use beanpole_admin::clients::{caveats, last_contact};
 use beanpole_admin::table::{aligned, shown, span};
-use beanpole_protocol::admin::{AccessReply, AccessRequest, Reply, Request, TokenStatus};
+use beanpole_admin::{AtMember, Client};
+use beanpole_protocol::admin::{
+    AccessReply, AccessRequest, ClientStatus, ClientsPage, Reply, Request, TokenStatus,
+};
 
 /// List the tokens and invitations that the cluster stores
 #[derive(Debug, Args)]
@@ -38,10 +41,26 @@ async fn list(member: &AtMember, is_json: bool, out: &mut dyn Write) -> Result<b
             "This member has no quorum: the list may be out of date, and an unconfirmed revocation can be undone.",
         );
     }
-    print(&json!({"tokens": all}), is_json, |_| table(&all), out).map(|()| true)
+    let seen = Client(member).clients().await.unwrap_or_default();
+    let mut json = json!({"tokens": all});
+    for (at, token) in all.iter().enumerate() {
+        json["tokens"][at]["last_contact_seconds"] =
+            json!(latest_use(&seen, &token.name).and_then(|it| it.last_contact_seconds));
+    }
+    let text = |_: &_| {
+        format!("{}\n\n{}", table(&all, &seen), caveats(&seen).join("\n")).trim_end().to_owned()
+    };
+    print(&json, is_json, text, out).map(|()| true)
 }
 
-fn table(tokens: &[TokenStatus]) -> String {
+fn latest_use<'a>(seen: &'a ClientsPage, name: &str) -> Option<&'a ClientStatus> {
+    seen.clients
+        .iter()
+        .filter(|it| it.name == name)
+        .min_by_key(|it| (it.connections == 0, it.last_contact_seconds))
+}
+
+fn table(tokens: &[TokenStatus], seen: &ClientsPage) -> String {
     let row = |token: &TokenStatus| {
         let expires = match token.seconds_left {
             None => "never".to_owned(),
@@ -56,10 +75,19 @@ fn table(tokens: &[TokenStatus]) -> String {
         let uses = token.uses_left.map_or("-".to_owned(), |uses| uses.to_string());
         let issuers =
             if token.issuers.is_empty() { "-".to_owned() } else { token.issuers.join(", ") };
-        [token.name.clone(), token.kind.clone(), expires, uses, issuers, token.allow.clone()]
+        let contact = latest_use(seen, &token.name).map_or_else(|| "-".to_owned(), last_contact);
+        [
+            token.name.clone(),
+            token.kind.clone(),
+            expires,
+            uses,
+            issuers,
+            contact,
+            token.allow.clone(),
+        ]
     };
-    let head =
-        ["NAME", "KIND", "EXPIRES", "USES LEFT", "ISSUED BY", "PERMISSIONS"].map(str::to_owned);
+    let head = ["NAME", "KIND", "EXPIRES", "USES LEFT", "ISSUED BY", "LAST CONTACT", "PERMISSIONS"]
+        .map(str::to_owned);
     aligned(&[head].into_iter().chain(tokens.iter().map(row)).collect::<Vec<_>>())
 }
 
@@ -70,6 +98,9 @@ mod tests {
     #[test]
     fn an_overdue_token_is_not_shown_as_expired() {
         let token = json!({"name": "web-1", "kind": "token", "allow": "", "seconds_left": 0});
-        assert!(table(&[serde_json::from_value(token).unwrap()]).contains("soon if unused"));
+        assert!(
+            table(&[serde_json::from_value(token).unwrap()], &ClientsPage::default())
+                .contains("soon if unused")
+        );
     }
 }

@@ -1,16 +1,24 @@
 //! `beanpole token revoke`.
 
 use std::io::stdout;
+use std::time::Duration;
 
 use clap::Args;
 use serde_json::json;
+use tokio::time::timeout;
 
 use crate::commands::answer::{CommandError, answered, print, show};
 use crate::commands::connection::{ConnectionArguments, block_on};
 use crate::commands::exit::Step;
-use beanpole_admin::table::shown;
-use beanpole_admin::{AtMember, is_unsupported};
-use beanpole_protocol::admin::{AccessReply, AccessRequest, Reply, Request, Revocation};
+use beanpole_admin::clients::last_contact;
+use beanpole_admin::table::{shown, span};
+use beanpole_admin::{AtMember, Client, is_unsupported};
+use beanpole_protocol::admin::{
+    AccessReply, AccessRequest, ClientStatus, ClientsPage, Reply, Request, Revocation,
+};
+
+/// How long it may take to find out who uses the token.
+const USE_LIMIT: Duration = Duration::from_secs(2);
 
 /// Revoke a token with its certificate and its open invitations, or an invitation, on all members
 #[derive(Debug, Args)]
@@ -32,12 +40,18 @@ impl Arguments {
 
     async fn revoke(self, member: &AtMember, is_json: bool) -> Result<bool, CommandError> {
         let Self { name, all } = self;
+        // This must not hold up an urgent revocation.
+        let seen = timeout(USE_LIMIT, Client(member).clients()).await.ok().and_then(Result::ok);
         let request = AccessRequest::Retire { name: name.clone(), all };
         let reply = match member.ask(&Request::Access(request)).await? {
             Reply::Access(AccessReply::Revoked(report)) => {
                 let mut json = json!(report);
                 (json["reply"], json["text"]) = ("done".into(), format!("revoked {name}").into());
-                let text = |_: &_| shown(&Reply::Done { text: described(&name, &report) });
+                let mut seen = seen.unwrap_or_default();
+                seen.clients.retain(|it| report.revoked.contains(&it.name));
+                json["clients"] = json!(seen.clients);
+                let text =
+                    |_: &_| shown(&Reply::Done { text: described(&name, &report) + &uses(&seen) });
                 return print(&json, is_json, text, &mut stdout()).map(|()| true);
             }
             reply if !all && is_unsupported(&reply) => {
@@ -47,6 +61,21 @@ impl Arguments {
         };
         show(&reply, is_json, shown, &mut stdout())
     }
+}
+
+/// Says whether the revoked tokens were in use, in lines that each follow a newline.
+fn uses(seen: &ClientsPage) -> String {
+    let line = |it: &ClientStatus| match &it.address {
+        Some(address) if it.connections > 0 => {
+            format!("\n{} was in use at {address}: its connections are being closed", it.name)
+        }
+        Some(address) => format!("\n{} was last used {} at {address}", it.name, last_contact(it)),
+        None if seen.unanswered.is_empty() => {
+            format!("\n{} was not used in the last {}", it.name, span(seen.observed_seconds))
+        }
+        None => format!("\n{} was not in use at the members that answered", it.name),
+    };
+    seen.clients.iter().map(line).collect()
 }
 
 fn described(name: &str, report: &Revocation) -> String {

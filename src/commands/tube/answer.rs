@@ -4,10 +4,10 @@ use std::io::Write;
 
 use super::change::Outcome;
 use super::rules::RulesReport;
-use super::table;
+use super::{finished, table};
 use crate::commands::answer::{CommandError, print, show};
 use crate::commands::exit::unless_closed;
-use beanpole_protocol::admin::{JobBody, Reply};
+use beanpole_protocol::admin::{FinishedPage, JobBody, Reply};
 
 /// The result of a subcommand.
 pub(super) enum Answer {
@@ -16,8 +16,23 @@ pub(super) enum Answer {
     Failed(Reply),
     /// Bytes that are written as they are.
     Body(JobBody),
+    /// A refusal to show a job, with what the records say about it.
+    Gone {
+        id: u64,
+        reason: String,
+        found: Option<FinishedPage>,
+    },
     Change(Outcome),
     Rules(RulesReport),
+}
+
+/// Scripts poll for the refusal, so the record is only an additional field.
+#[derive(serde::Serialize)]
+struct Gone {
+    #[serde(flatten)]
+    refusal: Reply,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    finished: Option<FinishedPage>,
 }
 
 impl Answer {
@@ -26,6 +41,14 @@ impl Answer {
         match self {
             Self::Reply(reply) => show(&reply, is_json, table::text, out),
             Self::Failed(reply) => show(&reply, is_json, failed_text, out),
+            Self::Gone { id, reason, found } => {
+                let record = found
+                    .as_ref()
+                    .map(|page| format!("\n{}", finished::record(id, page)))
+                    .unwrap_or_default();
+                let gone = Gone { refusal: Reply::refused(reason), finished: found };
+                print(&gone, is_json, |it| table::text(&it.refusal) + &record, out).map(|()| false)
+            }
             Self::Body(body) => Ok(unless_closed(out.write_all(&body.0)).map(|()| true)?),
             Self::Change(Outcome::Changed { changed, done }) => {
                 let is_complete = changed.next.is_none();

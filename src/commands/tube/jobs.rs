@@ -35,7 +35,7 @@ pub(crate) struct Jobs {
     pub after: Option<String>,
 }
 
-/// Show a job's details and body
+/// Show a job's details and body, or what became of it
 #[derive(Debug, Default, Args)]
 pub(crate) struct Job {
     /// Its id
@@ -81,7 +81,13 @@ impl Jobs {
 
 impl Job {
     pub(super) async fn run(&self, member: &Member) -> Result<Answer, RequestError> {
-        let job = member.client.job(self.id, u64::MAX).await?;
+        let job = match member.client.job(self.id, u64::MAX).await {
+            Err(RequestError::Refused(reason)) if !self.raw => {
+                let found = member.client.record_of(self.id, &reason).await;
+                return Ok(Answer::Gone { id: self.id, reason, found });
+            }
+            job => job?,
+        };
         Ok(if self.raw { Answer::Body(job.body) } else { Answer::Reply(Reply::Job(Box::new(job))) })
     }
 }

@@ -7,6 +7,7 @@ mod answer;
 mod body;
 pub(crate) mod change;
 mod failed;
+mod finished;
 pub(crate) mod jobs;
 mod member;
 mod pool_notes;
@@ -53,6 +54,7 @@ pub(crate) enum Command {
     Jobs(jobs::Jobs),
     Job(jobs::Job),
     Search(jobs::Search),
+    Finished(finished::Finished),
     /// List the connections that reserve jobs, and the jobs that they hold
     Workers,
     /// Delete jobs
@@ -120,6 +122,7 @@ impl Command {
             Self::Search(it) => it.tubes.as_ref(),
             Self::Clear(it) | Self::Kick(it) | Self::Bury(it) => it.tubes.as_ref(),
             Self::Move(it) | Self::Copy(it) => it.jobs.tubes.as_ref(),
+            Self::Finished(it) => it.tubes.as_ref(),
             Self::Failed(it) => it.tubes.as_ref(),
             Self::Retry(it) => it.tubes.as_ref(),
             _ => None,
@@ -146,6 +149,7 @@ impl Command {
             Self::Jobs(it) => Answer::Reply(it.run(member).await?),
             Self::Job(it) => it.run(member).await?,
             Self::Search(it) => Answer::Reply(it.run(member).await?),
+            Self::Finished(it) => Answer::Reply(Reply::Finished(it.run(member).await?)),
             Self::Workers => Answer::Reply(member.client.ask(Request::Workers).await?),
             Self::Clear(it) => Answer::Change(it.run(member, JobChange::Delete).await?),
             Self::Kick(it) => Answer::Change(it.run(member, JobChange::Kick).await?),

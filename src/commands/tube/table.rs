@@ -35,6 +35,7 @@ pub(super) fn text(reply: &Reply) -> String {
         ),
         Reply::Job(details) => format!("{}\n\n{}", facts(details), body::shown(&details.body.0)),
         Reply::Failed(summary) => failed_groups(summary),
+        Reply::Finished(page) => super::finished::table(page),
         Reply::Workers(page) => workers(page),
         Reply::Inserted { id } => format!("inserted: {id}"),
         Reply::Rules { rules } => {
@@ -236,13 +237,14 @@ fn workers(WorkersPage { workers, left_out }: &WorkersPage) -> String {
             if worker.is_waiting { "waiting" } else { "working" }.to_owned(),
             listed(worker.tubes.iter().map(|tube| user_text(tube)), ""),
             worker.held_count.to_string(),
+            optional(worker.held_for.map(span)),
             listed(
                 worker.held.iter().map(held),
                 if worker.held_count > worker.held.len() as u64 { ", .." } else { "" },
             ),
         ]
     };
-    let headings = ["WORKER", "STATE", "WATCHES", "HOLDS", "JOBS"];
+    let headings = ["WORKER", "STATE", "WATCHES", "HOLDS", "HELD FOR", "JOBS"];
     let mut text = table(headings, workers.iter().map(row));
     if *left_out > 0 {
         text.push_str(&format!("\nand {left_out} more"));

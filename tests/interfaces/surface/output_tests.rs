@@ -10,7 +10,7 @@ use crate::support::{
 };
 
 /// In this order, each of them has a result. They are recorded under their first three words.
-const JSON_COMMANDS: [&str; 20] = [
+const JSON_COMMANDS: [&str; 21] = [
     "tube set mail max_failures=3 failed_to=failed retry_delays=10s expire=7d max_jobs=9 max_reserved=9",
     "tube show mail",
     "tube put mail text --delay 1h",
@@ -28,6 +28,7 @@ const JSON_COMMANDS: [&str; 20] = [
     "tube copy mail --to other --yes",
     "tube move other --to old --yes",
     "tube clear old --yes",
+    "tube finished",
     "cluster status",
     "cluster limits",
     "cluster memory",
@@ -37,7 +38,7 @@ const JSON_COMMANDS: [&str; 20] = [
 const MEMBER: &str = "-b beanpole/member";
 
 /// For a member at which job 1 has failed and job 2 is reserved. In this order, each of them has a result.
-const MEMBER_COMMANDS: [&str; 30] = [
+const MEMBER_COMMANDS: [&str; 31] = [
     "tube failed",
     "tube failed --summary",
     "tube job 1",
@@ -55,6 +56,7 @@ const MEMBER_COMMANDS: [&str; 30] = [
     "token new shop --allow put=mail --offline",
     "cluster invite --agent app --allow put=mail",
     "token list",
+    "cluster clients",
     "token set shop --allow put=sms",
     "token set nobody --allow put=sms",
     "token revoke shop",

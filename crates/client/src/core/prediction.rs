@@ -83,6 +83,10 @@ impl SessionCore {
         self.count(CommandName::StatsJob)
     }
 
+    pub(crate) fn is_worker(&self) -> bool {
+        self.is_worker
+    }
+
     /// Whether the session is attached, and its user waits for no reply.
     pub(crate) fn awaits_nothing(&self) -> bool {
         matches!(self.stage, Stage::Attached(_)) && self.entries.iter().all(|entry| entry.is_replay)

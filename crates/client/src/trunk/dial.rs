@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use beanpole_protocol::trunk::{
-    ClientFrame, ClusterView, FrameError, Incoming, MemberFrame, MemberFrameDecoder,
-    OFFER_BYTES_MAX, Offer, PING_FOR_OFFERS, PING_FOR_VIEWS, TRUNK_VERSION, TRUNK_VERSION_EARLY,
-    VIEW_BYTES_MAX,
+    ChannelNumber, ClientFrame, ClusterView, FrameError, Incoming, MemberFrame, MemberFrameDecoder,
+    Note, OFFER_BYTES_MAX, Offer, PING_FOR_OFFERS, PING_FOR_VIEWS, TRUNK_VERSION,
+    TRUNK_VERSION_EARLY, VIEW_BYTES_MAX,
 };
 use beanpole_protocol::{
     AUTHORIZED, Command, Credentials, DENIED, Reply, ReplyDecodeError, ReplyDecoder,
@@ -219,6 +219,13 @@ async fn introduce(mut stream: Stream, version: u32) -> Result<Dialled, DialErro
         match decoder.next_reply(&mut rest)? {
             Some(Reply::Trunk { member, job_size_max }) => {
                 let (view, offer) = wait_until_it_keeps_up(&mut stream, &mut rest).await?;
+                if offer.as_ref().is_some_and(|offer| offer.accepts_notes) {
+                    line.clear();
+                    Note::Version(env!("CARGO_PKG_VERSION").to_owned())
+                        .frame(ChannelNumber(1))
+                        .encode(&mut line);
+                    stream.write_all(&line).await?;
+                }
                 let answers_early = version == TRUNK_VERSION_EARLY;
                 return Ok(Dialled {
                     stream,

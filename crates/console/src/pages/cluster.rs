@@ -1,4 +1,4 @@
-//! Workers with what they hold, and the members of the cluster.
+//! Workers with what they hold, the clients, and the members of the cluster.
 
 use askama::Template;
 use hyper::StatusCode;
@@ -9,7 +9,10 @@ use crate::member::Trouble;
 use crate::reply::{Answer, page};
 use crate::state::Visit;
 use crate::words;
-use beanpole_protocol::admin::{ClusterStatus, Contact, MemberUsage, Role, WorkersPage};
+use beanpole_admin::clients::{caveats, certificate_end, last_contact};
+use beanpole_protocol::admin::{
+    ClientsPage, ClusterStatus, Contact, MemberUsage, Role, WorkersPage,
+};
 
 #[derive(Template)]
 #[template(path = "workers.html")]
@@ -26,6 +29,13 @@ struct Members {
     usage: Vec<MemberUsage>,
 }
 
+#[derive(Template)]
+#[template(path = "clients.html")]
+struct Clients {
+    frame: Frame,
+    found: ClientsPage,
+}
+
 impl Members {
     fn usage_of(&self, member: u64) -> Option<&MemberUsage> {
         self.usage.iter().find(|usage| usage.member == member)
@@ -36,6 +46,14 @@ pub(crate) async fn workers(visit: &Visit) -> Result<Answer, Failure> {
     let found = visit.console.member.workers().await?;
     let frame = Frame::new(visit, "Workers", "/workers").live();
     Ok(page(StatusCode::OK, &Workers { frame, found }))
+}
+
+pub(crate) async fn clients(visit: &Visit) -> Result<Answer, Failure> {
+    let found = visit.console.member.clients().await?;
+    Ok(page(
+        StatusCode::OK,
+        &Clients { frame: Frame::new(visit, "Clients", "/clients").live(), found },
+    ))
 }
 
 pub(crate) async fn members(visit: &Visit) -> Result<Answer, Failure> {

@@ -4,13 +4,15 @@ use crate::state::Visit;
 use crate::words::{self, Number};
 
 /// The pages that can be reached from everywhere, with their addresses.
-pub(super) const TABS: [(&str, &str); 8] = [
+pub(super) const TABS: [(&str, &str); 10] = [
     ("Overview", "/"),
     ("Tubes", "/tubes"),
     ("Failed", "/failed"),
+    ("Finished", "/finished"),
     ("Schedules", "/schedules"),
     ("Search", "/search"),
     ("Workers", "/workers"),
+    ("Clients", "/clients"),
     ("Members", "/members"),
     ("Log", "/log"),
 ];

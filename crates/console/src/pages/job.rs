@@ -6,6 +6,7 @@ use hyper::StatusCode;
 use super::failure::Failure;
 use super::frame::Frame;
 use crate::body::{VIEWS, View};
+use crate::member::Trouble;
 use crate::reply::{Answer, page};
 use crate::state::Visit;
 use crate::trash::is_trash;
@@ -30,7 +31,13 @@ struct Page {
 
 pub(crate) async fn show(visit: &Visit) -> Result<Answer, Failure> {
     let id = visit.fields.id()?;
-    let details = visit.console.member.job(id, SHOWN_BYTES_MAX).await?;
+    let details = visit.console.member.job(id, SHOWN_BYTES_MAX).await;
+    if let Err(Trouble::Refused(reason)) = &details
+        && let Some(found) = visit.console.member.record_of(id, reason).await
+    {
+        return Ok(super::finished::record(visit, id, found));
+    }
+    let details = details?;
     let body = &details.body.0;
     let (view, text) = match visit.fields.filled("view") {
         None => View::best(body),

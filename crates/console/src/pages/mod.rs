@@ -6,6 +6,7 @@ pub(super) mod failed;
 mod failed_filter;
 pub(super) mod failure;
 pub(super) mod files;
+pub(super) mod finished;
 mod frame;
 pub(super) mod job;
 pub(super) mod log;

@@ -6,7 +6,6 @@ use hyper::StatusCode;
 use super::failure::Failure;
 use super::frame::Frame;
 use super::tube::STATES;
-use crate::history::SPANS;
 use crate::member::Trouble;
 use crate::plot::Graphs;
 use crate::reply::{Answer, page};
@@ -14,7 +13,7 @@ use crate::state::Visit;
 use crate::trash::is_trash;
 use crate::words;
 use beanpole_protocol::admin::{
-    ClusterStatus, Contact, FailedSelection, JobState, TRASH_PREFIX, TubeSort, TubeStatus,
+    ClusterStatus, Contact, FailedSelection, JobState, Span, TRASH_PREFIX, TubeSort, TubeStatus,
     TubesPage, TubesRequest,
 };
 
@@ -50,14 +49,15 @@ struct Problem {
 
 pub(crate) async fn show(visit: &Visit) -> Result<Answer, Failure> {
     let console = &visit.console;
-    let span = visit.fields.choice("span", &SPANS.map(|span| (span.name(), span)))?;
+    let span = visit.fields.choice("span", &Span::ALL.map(|span| (span.name(), span)))?;
     let sorted = |sort| console.member.tubes(TubesRequest { sort, ..TubesRequest::default() });
     let trash = TubesRequest { pattern: format!("{TRASH_PREFIX}*"), ..TubesRequest::default() };
-    let (status, by_wait, by_buried, causes) = tokio::join!(
+    let (status, by_wait, by_buried, causes, series) = tokio::join!(
         console.member.status(),
         sorted(TubeSort::Wait),
         sorted(TubeSort::Buried),
-        console.member.refusals()
+        console.member.refusals(),
+        console.series(span)
     );
     let (trash, failed) = match by_wait {
         Ok(_) => tokio::join!(
@@ -79,8 +79,7 @@ pub(crate) async fn show(visit: &Visit) -> Result<Answer, Failure> {
         .map(|it| format!("the {} is full: {} in {} s", it.reason, it.count, it.seconds));
     let causes: Vec<_> = puts.chain(recent.iter().map(ToString::to_string)).collect();
     let number = |name: &str, label: &str| words::known(console.board.number(name, label));
-    let samples = console.history.lock().samples(span, console.now());
-    let refused = console.history.lock().refused();
+    let refused = series.refused;
     let mut tubes = by_wait.as_ref().map(|page| page.tubes.clone()).unwrap_or_default();
     tubes.retain(|tube| tube.ready > 0 && is_backlog(tube));
     tubes.truncate(SHOWN_MAX);
@@ -104,7 +103,7 @@ pub(crate) async fn show(visit: &Visit) -> Result<Answer, Failure> {
             ("waiting for a job", number("connections_waiting", "")),
             ("jobs in the trash", words::count(trashed(&STATES))),
         ],
-        graphs: Graphs::new(&samples, span, "/?"),
+        graphs: Graphs::new(&series, span, "/?"),
         tubes,
     };
     Ok(page(StatusCode::OK, &shown))

@@ -9,14 +9,14 @@ use super::rules::{Rule, rules_of};
 use super::tubes::preview;
 use crate::body;
 use crate::fields::{BadField, Fields};
-use crate::history::SPANS;
 use crate::plot::Graphs;
 use crate::reply::{Answer, page};
 use crate::state::Visit;
 use crate::trash::{is_trash, untrashed};
 use crate::words;
 use beanpole_protocol::admin::{
-    JobSelection, JobSort, JobState, JobStatus, JobsRequest, RecentTimes, TubeSort, TubeStatus,
+    JobSelection, JobSort, JobState, JobStatus, JobsRequest, RecentTimes, Span, TubeSort,
+    TubeStatus,
 };
 
 pub(super) const STATES: [JobState; 4] =
@@ -123,10 +123,10 @@ pub(crate) async fn show(visit: &Visit) -> Result<Answer, Failure> {
     let (first, next) = (after.map(|_| at("")), jobs.next.map(|next| at(&next)));
     let states = STATES.into_iter().zip(counts);
     let states = states.map(|(own, count)| (words::state(own), count, own == state));
-    let span = fields.choice("span", &SPANS.map(|span| (span.name(), span)))?;
-    let samples = visit.console.tube_histories.lock().view(&name, span, visit.console.now());
+    let span = fields.choice("span", &Span::ALL.map(|span| (span.name(), span)))?;
+    let series = visit.console.tube_histories.lock().view(&name, span, visit.console.now());
     let shown = Page {
-        graphs: Graphs::new(&samples, span, &format!("{}&", at(""))),
+        graphs: Graphs::new(&series, span, &format!("{}&", at(""))),
         frame: Frame::new(visit, name.as_str(), "/tubes"),
         origin: untrashed(&name),
         is_trash: is_trash(&name),

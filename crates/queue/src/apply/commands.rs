@@ -14,7 +14,7 @@ use crate::log::Wait;
 use crate::ops::work_scope::WorkScope;
 use crate::state::outcome::Outcome;
 use crate::state::work::Work;
-use crate::state::{Body, Job, JobState, JobTime, Queue, ReadySince, Tallies, tally};
+use crate::state::{Body, Deleter, Job, JobState, JobTime, Queue, ReadySince, Tallies, tally};
 
 /// The arguments of a put.
 pub(crate) struct NewJob<'a> {
@@ -161,7 +161,7 @@ impl Queue {
         }
         self.load(job);
         self.tube_mut(tube).persisted.deletes += 1;
-        self.remove_job(job);
+        self.remove_job(job, Deleter::Client(id));
         self.serve_after(tube, state, work);
         Reply::Deleted
     }

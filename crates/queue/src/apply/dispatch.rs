@@ -13,7 +13,7 @@ use crate::level::Level;
 use crate::log::{Action, Op, Part, Turn};
 use crate::state::outcome::{OperatorOutcome, Outcome};
 use crate::state::work::Work;
-use crate::state::{Body, FailureEvent, JobTime, Queue};
+use crate::state::{Body, Deletion, FailureEvent, JobTime, Queue};
 
 /// Consecutively numbered ops of one member.
 pub(crate) struct Run<'a> {
@@ -142,10 +142,16 @@ impl Queue {
             self.serve_shaped(0, work);
         }
         self.watch_heads();
-        self.times.drain(&self.tubes, |time, tube, pool| {
-            observer.time(time);
-            observer.tube_time(tube, pool, time);
-        });
+        if !self.times.is_empty() {
+            for (time, tube, pool) in self.times.times(&self.tubes) {
+                observer.time(time);
+                observer.tube_time(tube, pool, time);
+            }
+            self.times
+                .deletions(&self.tubes, &self.peers, self.clock)
+                .for_each(|job| observer.deleted(&job));
+            self.times.clear();
+        }
         if work.outcomes.len() > 1 {
             self.expect_bodies(&work.outcomes, observer);
         }
@@ -347,6 +353,9 @@ pub trait Observer {
 
     /// Receives the same time with the job's tube and that tube's pool.
     fn tube_time(&mut self, _tube: &TubeName, _pool: Option<&TubeName>, _: JobTime) {}
+
+    /// Receives each job that leaves the queue.
+    fn deleted(&mut self, _: &Deletion<'_>) {}
 
     /// Receives a job failure that a tube's rules have counted.
     fn failed(&mut self, _: &FailureEvent) {}

@@ -8,7 +8,7 @@ use crate::level::Level;
 use crate::log::OperatorAction;
 use crate::state::outcome::OperatorOutcome;
 use crate::state::work::Work;
-use crate::state::{Body, Job, JobState, Queue, Tallies, tally};
+use crate::state::{Body, Deleter, Job, JobState, Queue, Tallies, tally};
 
 /// The tube limit is reached.
 struct NoRoom;
@@ -16,10 +16,12 @@ struct NoRoom;
 impl Queue {
     pub(super) fn operate(&mut self, action: &OperatorAction, work: &mut Work) -> OperatorOutcome {
         let outcome = match action {
-            OperatorAction::Delete { jobs } => self.for_each(jobs, work, |queue, id, _, _| {
-                queue.delete_loose(id);
-                true
-            }),
+            OperatorAction::Delete { jobs } => {
+                self.delete_each(jobs, &Deleter::Operator(None), work)
+            }
+            OperatorAction::DeleteBy { jobs, operator } => {
+                self.delete_each(jobs, &Deleter::Operator(Some(operator.clone())), work)
+            }
             OperatorAction::Kick { jobs } => self.for_each(jobs, work, |queue, id, _, work| {
                 queue.kick_job(id, work) == Reply::JobKicked
             }),
@@ -122,9 +124,12 @@ impl Queue {
         (!matches!(job.state, JobState::Reserved { .. })).then(|| job.into_owned())
     }
 
-    fn delete_loose(&mut self, id: JobId) {
-        self.load(id);
-        self.remove_job(id);
+    fn delete_each(&mut self, jobs: &[JobId], by: &Deleter, work: &mut Work) -> OperatorOutcome {
+        self.for_each(jobs, work, |queue, id, _, _| {
+            queue.load(id);
+            queue.remove_job(id, by.clone());
+            true
+        })
     }
 
     fn bury_loose(&mut self, id: JobId, job: &Job) -> bool {
@@ -189,7 +194,7 @@ impl Queue {
             self.load(id);
             let failure = self.set_failure(id, None);
             self.set_failure(job, failure);
-            self.delete_loose(id);
+            self.remove_job(id, Deleter::Edit(job));
         }
         OperatorOutcome { looked_at: 1, changed: 1, inserted, lacks_room: false }
     }

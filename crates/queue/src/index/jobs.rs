@@ -11,8 +11,8 @@ use beanpole_planted::{self as planted, Bug};
 
 use crate::ids::{JobId, LogicalTime, SessionId, TubeId};
 use crate::state::{
-    Body, Deadlines, Failure, FailureCounts, Job, JobCounts, JobState, Order, Place, Queue,
-    Session, Table, Timer, Tube, URGENT_BELOW,
+    Body, Deadlines, Deleter, Failure, FailureCounts, Job, JobCounts, JobState, Order, Place,
+    Queue, Session, Table, Timer, Tube, URGENT_BELOW,
 };
 
 /// The indexes and counts that refer to the jobs of one tube, borrowed apart from the job table.
@@ -108,7 +108,7 @@ impl Queue {
     }
 
     /// Removes a hot job, and drops its tube if that leaves it unused.
-    pub(crate) fn remove_job(&mut self, id: JobId) {
+    pub(crate) fn remove_job(&mut self, id: JobId, by: Deleter) {
         let job = self.jobs.remove(&id).expect("a job that is removed exists");
         self.places(job.tube).leave(id, job.priority, job.state);
         self.look_at_tube(job.tube);
@@ -117,7 +117,9 @@ impl Queue {
         if let Body::Cold(at) = job.body {
             self.cold.let_go(at);
         }
-        self.drop_if_unused(job.tube);
+        let tube = job.tube;
+        self.times.push_deleted(id, job, by);
+        self.drop_if_unused(tube);
     }
 
     /// Moves a job to another tube. It keeps its state, priority, delay and TTR, but its age and

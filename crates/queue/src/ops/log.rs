@@ -185,6 +185,8 @@ pub enum OperatorAction {
     Retry { jobs: Vec<JobId>, unknown_to: Option<TubeName> },
     /// Stages or publishes jobs from another server.
     Transfer(Box<TransferStep>),
+    /// Like `Delete`, with the name of the operator for the records of the jobs.
+    DeleteBy { jobs: Vec<JobId>, operator: Box<Peer> },
 }
 
 impl OperatorAction {
@@ -201,6 +203,7 @@ impl OperatorAction {
     pub fn jobs(&self) -> &[JobId] {
         match self {
             Self::Delete { jobs }
+            | Self::DeleteBy { jobs, .. }
             | Self::Kick { jobs }
             | Self::Bury { jobs }
             | Self::Move { jobs, .. }
@@ -215,6 +218,7 @@ impl OperatorAction {
     pub fn jobs_mut(&mut self) -> &mut [JobId] {
         match self {
             Self::Delete { jobs }
+            | Self::DeleteBy { jobs, .. }
             | Self::Kick { jobs }
             | Self::Bury { jobs }
             | Self::Move { jobs, .. }
@@ -239,6 +243,10 @@ impl Part {
                 Level(3)
             }
             Self::Operator { action: OperatorAction::Transfer(_), .. } => Level::TRANSFERS,
+            Self::Operator { action: OperatorAction::DeleteBy { .. }, .. }
+            | Self::OperatorIf { action: OperatorAction::DeleteBy { .. }, .. } => {
+                Level::NAMED_DELETES
+            }
             Self::Operator { action: OperatorAction::Retry { .. }, .. } => Level(3),
             Self::Rules { .. } | Self::Scheduled { .. } | Self::Operator { .. } => Level(2),
             Self::OperatorIf { .. } => Level(3),

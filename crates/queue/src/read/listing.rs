@@ -57,6 +57,11 @@ impl Queue {
         self.stats_of(id, self.tube(id), now)
     }
 
+    /// The highest id that a job has had, or 0.
+    pub fn highest_job_id(&self) -> u64 {
+        self.next.job.saturating_sub(1)
+    }
+
     /// The name of a job's tube.
     pub fn tube_of(&self, job: &Job) -> &TubeName {
         &self.tube(job.tube).persisted.name

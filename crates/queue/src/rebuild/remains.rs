@@ -211,7 +211,9 @@ impl Remains {
                 Part::Operator { action, .. } | Part::OperatorIf { action, .. }
                     if matches!(
                         action,
-                        OperatorAction::Delete { .. } | OperatorAction::Put { .. }
+                        OperatorAction::Delete { .. }
+                            | OperatorAction::DeleteBy { .. }
+                            | OperatorAction::Put { .. }
                     ) =>
                 {
                     self.deleted.extend(action.jobs().iter().map(|job| job.0));
@@ -319,6 +321,7 @@ impl Remains {
                 Vec::new()
             }
             OperatorAction::Delete { .. }
+            | OperatorAction::DeleteBy { .. }
             | OperatorAction::Kick { .. }
             | OperatorAction::Bury { .. }
             | OperatorAction::Retry { .. }

@@ -279,7 +279,7 @@ impl Job {
 
     /// For how long a reserved job has been held at the time `now`. If this member has not seen all of that,
     /// since the last `touch`.
-    pub(crate) fn held(&self, now: LogicalTime) -> Option<Duration> {
+    pub fn held(&self, now: LogicalTime) -> Option<Duration> {
         let JobState::Reserved { held_millis, .. } = self.state else { return None };
         Some(Duration::from_millis(u64::from(held_millis)) + now.since(self.touched()?))
     }

@@ -212,6 +212,13 @@ fn operator_actions() -> Vec<(&'static str, Payload)> {
         replaces,
     };
     [
+        (
+            "operator deletes by name",
+            OperatorAction::DeleteBy {
+                jobs: jobs(),
+                operator: Box::new(Peer::new(Some("ann"), None)),
+            },
+        ),
         ("operator deletes", OperatorAction::Delete { jobs: jobs() }),
         ("operator kicks", OperatorAction::Kick { jobs: jobs() }),
         ("operator buries", OperatorAction::Bury { jobs: jobs() }),

@@ -2,23 +2,21 @@
 //! the replicated state.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::RwLock;
 use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 use tokio::sync::watch;
 
+use super::grant::Access;
 use super::rights::{PLAIN_WORDS, Right, Rights};
-use beanpole_protocol::{Credentials, TubeName, TubePattern};
-use beanpole_queue::WorkScope;
+use beanpole_protocol::{Credentials, TubeName};
 use beanpole_queue::{Credential, CredentialBook, Level};
 use beanpole_system::disk::read_small_file;
 use beanpole_system::text::{decode, hex};
-use beanpole_system::throttle::Throttle;
 use beanpole_tls::{Holder, Stream};
 
 /// The largest file, bytes.
@@ -87,21 +85,6 @@ enum Proof {
     Socket,
     /// A token with this hash.
     Token([u8; 32]),
-}
-
-/// What somebody may do. It changes when the file does.
-#[derive(Debug)]
-pub struct Access {
-    name: String,
-    rights: RwLock<Rights>,
-    /// Derived from `rights`, because each reserve needs it.
-    work_scope: RwLock<WorkScope>,
-    /// Changes when a right is lost.
-    losses: watch::Sender<()>,
-    /// Somebody has authenticated since the last [`Names::take_use`].
-    was_used: AtomicBool,
-    refused: AtomicU64,
-    log: Throttle,
 }
 
 impl Names {
@@ -286,6 +269,18 @@ impl Names {
         })
     }
 
+    /// Up to `count` tokens whose names follow `after`.
+    pub(crate) fn tokens_after(&self, after: &str, count: usize) -> Vec<Arc<Access>> {
+        let mut all = BTreeMap::new();
+        for entries in [&self.replicated, &self.entries, &self.declared].map(RwLock::read) {
+            let tokens = entries
+                .iter()
+                .filter(|(name, it)| name.as_str() > after && matches!(it.proof, Proof::Token(_)));
+            all.extend(tokens.take(count).map(|(name, it)| (name.clone(), Arc::clone(&it.access))));
+        }
+        all.into_values().take(count).collect()
+    }
+
     /// How many commands were refused, by name.
     pub fn refused(&self) -> Vec<(String, u64)> {
         let mut refused = BTreeMap::<String, u64>::new();
@@ -295,114 +290,6 @@ impl Names {
                 entry.access.refused.load(Ordering::Relaxed);
         }
         refused.into_iter().collect()
-    }
-}
-
-impl Access {
-    fn new(name: &str, rights: Rights) -> Arc<Self> {
-        Arc::new(Self {
-            name: name.to_owned(),
-            work_scope: RwLock::new(rights.work_scope()),
-            rights: RwLock::new(rights),
-            losses: watch::Sender::new(()),
-            was_used: AtomicBool::new(false),
-            refused: AtomicU64::new(0),
-            log: Throttle::default(),
-        })
-    }
-
-    fn change(&self, rights: Rights) -> bool {
-        *self.work_scope.write() = rights.work_scope();
-        let mut own = self.rights.write();
-        let old = std::mem::replace(&mut *own, rights);
-        if !own.include(&old) {
-            self.losses.send_replace(());
-        }
-        *own != old
-    }
-
-    /// The name.
-    pub fn name(&self) -> &str {
-        &self.name
-    }
-
-    /// Tells when a right is lost. The connections of this name have to end then: a command that was allowed
-    /// may still wait.
-    pub fn losses(&self) -> watch::Receiver<()> {
-        self.losses.subscribe()
-    }
-
-    /// Whether any of `rights` is there for this tube.
-    pub fn allows(&self, rights: &[Right], tube: &TubeName) -> bool {
-        self.rights.read().allow(rights, tube)
-    }
-
-    /// Whether any of `rights` applies to every tube.
-    pub(crate) fn allows_everywhere(&self, rights: &[Right]) -> bool {
-        self.rights.read().cover(rights, "*")
-    }
-
-    /// Whether any of `rights` applies to some tube that matches `pattern`.
-    pub(crate) fn allows_some(&self, rights: &[Right], pattern: &TubePattern) -> bool {
-        self.rights.read().patterns(rights).any(|own| own.overlaps(pattern))
-    }
-
-    /// Up to `bytes_max` of the patterns of `rights`, including one that matches `tube`; `None` if none does.
-    pub(crate) fn scope(
-        &self,
-        rights: &[Right],
-        tube: &TubeName,
-        bytes_max: usize,
-    ) -> Option<Box<[TubePattern]>> {
-        self.rights.read().scope(rights, tube, bytes_max)
-    }
-
-    pub(crate) fn work_scope(&self) -> WorkScope {
-        self.work_scope.read().clone()
-    }
-
-    /// The patterns of all tubes for which it has any of `rights`, each once.
-    pub(crate) fn patterns(&self, rights: &[Right]) -> Vec<TubePattern> {
-        let mut patterns: Vec<_> = self.rights.read().patterns(rights).cloned().collect();
-        patterns.sort();
-        patterns.dedup();
-        patterns
-    }
-
-    pub(crate) fn is_admin(&self) -> bool {
-        self.rights.read().is_admin()
-    }
-
-    pub(crate) fn takes_backups(&self) -> bool {
-        self.rights.read().takes_backups()
-    }
-
-    pub(crate) fn reads_metrics(&self) -> bool {
-        self.rights.read().reads_metrics()
-    }
-
-    /// The tubes that it may see as a read-only operator; `None` if it is none, or has `admin`.
-    pub(crate) fn inspected(&self) -> Option<Vec<TubePattern>> {
-        let rights = self.rights.read();
-        rights.inspected().filter(|_| !rights.is_admin())
-    }
-
-    /// True for a read-only operator who may not see all tubes.
-    pub fn has_hidden_tubes(&self) -> bool {
-        self.inspected().is_some() && !self.allows_everywhere(&[Right::Look])
-    }
-
-    /// Whether any of `rights` is there for some tube.
-    pub fn has(&self, rights: &[Right]) -> bool {
-        self.rights.read().have(rights)
-    }
-
-    /// Counts a command that was refused, and logs it, at most one a second.
-    pub fn refuse(&self, what: &dyn fmt::Display) {
-        self.refused.fetch_add(1, Ordering::Relaxed);
-        if let Some(suppressed) = self.log.due() {
-            tracing::info!(name = self.name, suppressed, "permission denied: {what}");
-        }
     }
 }
 
@@ -417,8 +304,7 @@ fn update(
         let rights = if is_same { read.remove(name).map(|(_, rights)| rights) } else { None };
         has_changed |= entry.access.change(rights.unwrap_or_default());
         if !is_same {
-            // Even if it had no tubes: its certificate may have opened connections for other tokens.
-            entry.access.losses.send_replace(());
+            entry.access.revoke();
         }
         is_same
     });

@@ -10,7 +10,7 @@ use crate::limits::{self, TooShort};
 use crate::options::{Address, ClusterConfig};
 use crate::settings::Settings;
 use beanpole_raft::{SyncPolicy, Timing};
-use beanpole_system::memory::BUDGET_FLOOR_BYTES;
+use beanpole_system::memory::{BUDGET_FLOOR_BYTES, Memory};
 
 /// The largest number that a configuration file can hold. Sums of larger ones could overflow.
 const NUMBER_MAX: u64 = i64::MAX.cast_unsigned();
@@ -68,6 +68,9 @@ fn numbers(settings: &Settings) -> Result<(), BuildError> {
         ("other_files", settings.other_files, 0),
     ] {
         within(setting, value.into(), least..=NUMBER_MAX)?;
+    }
+    if let Some(bytes @ 1..) = settings.finished_memory {
+        within("finished_memory", bytes.into(), Memory::finished_range(memory))?;
     }
     if let SyncPolicy::Every(interval) = settings.sync {
         within("sync (milliseconds)", interval.as_millis(), 1..=NUMBER_MAX)?;

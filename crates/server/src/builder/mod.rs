@@ -107,6 +107,12 @@ impl ServerBuilder {
         self
     }
 
+    /// The part of the memory budget for the records of finished jobs, bytes. 0 turns them off. The default, `None`, is about 2 %.
+    pub fn finished_memory(mut self, bytes: Option<u64>) -> Self {
+        self.settings.finished_memory = bytes;
+        self
+    }
+
     /// The maximum size of a job body, bytes: at most 64 MiB, and 1/32 of the memory budget. Default: 65,535.
     pub fn job_size_max(mut self, bytes: u32) -> Self {
         self.settings.job_size_max = bytes;

@@ -175,7 +175,7 @@ impl Dispatcher<'_> {
             *key = own.map(|own| Box::new(own.hashes(owner(own.key.as_str()), body)));
         }
         if matches!(action, Action::Reserve { .. } | Action::ReserveJob { .. })
-            && matches!(self.pipeline.identity, Identity::Unasked)
+            && matches!(self.pipeline.identity, Identity::Unasked | Identity::Relayed(_))
         {
             self.identify();
         }
@@ -225,7 +225,10 @@ impl Dispatcher<'_> {
         if server.admits(&Action::Identify(Peer::default())) {
             let address =
                 server.clients.find(pipeline.connection()).and_then(|it| it.peer().parse().ok());
-            let peer = Peer::new(pipeline.authorizer().map(Authorizer::name), address);
+            let peer = Peer::new(
+                pipeline.authorizer().map(Authorizer::name),
+                pipeline.identity.address(address),
+            );
             pipeline.identity = Identity::Due(Box::new(peer));
         }
     }

@@ -10,6 +10,7 @@ use bytes::BytesMut;
 use super::authorizer::Authorizer;
 use super::trunk::Trunk;
 use super::{Connection, End, Served};
+use crate::access::{ANONYMOUS, Access};
 use crate::context::{Admitted, Client as _, ServerContext};
 use crate::options::TlsConfig;
 use beanpole_metrics::Cause;
@@ -50,13 +51,14 @@ pub(crate) async fn serve(server: Arc<ServerContext>, mut stream: Stream, tls: O
     }
     let number = clients.next_number();
     let lost = admitted.as_ref().map(Admitted::lost);
-    let authorizer = admitted.map(|it| Authorizer::new(it.access));
+    let access = admitted.map(|it| it.access);
+    let authorizer = access.clone().map(Authorizer::new);
     let connection = Arc::new(Connection::new(number, stream, Arc::clone(&server), authorizer));
     clients.add(number, Arc::clone(&connection) as _);
     server.local().accepted.fetch_add(1, Ordering::Relaxed);
     server.local().unopened.fetch_add(1, Ordering::Relaxed);
     tracing::debug!(connection = number.0, "connected");
-    let mut serving = pin!(serve_to_the_end(&server, &connection, input));
+    let mut serving = pin!(serve_to_the_end(&server, &connection, access, input));
     let end = match lost {
         None => serving.await,
         Some(lost) => tokio::select! {
@@ -75,15 +77,18 @@ pub(crate) async fn serve(server: Arc<ServerContext>, mut stream: Stream, tls: O
 async fn serve_to_the_end(
     server: &ServerContext,
     connection: &Arc<Connection>,
+    access: Option<Arc<Access>>,
     input: BytesMut,
 ) -> End {
+    let open = || server.contacts.open(access.clone(), &connection.stream);
+    let contact = access.as_ref().is_some_and(|it| it.name() != ANONYMOUS).then(open);
     match connection.serve(input).await {
         Served::Ended(end) => end,
         Served::BecomesTrunk(rest) => {
             // `stats` counts the sessions of a trunk as connections, but not the trunk itself.
             server.local().unopened.fetch_sub(1, Ordering::Relaxed);
             connection.with_state(|state| state.is_trunk = true);
-            let trunk = Arc::new(Trunk::new(Arc::clone(connection)));
+            let trunk = Arc::new(Trunk::new(Arc::clone(connection), contact.unwrap_or_else(open)));
             trunk.serve(rest).await
         }
     }

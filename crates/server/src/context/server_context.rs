@@ -12,11 +12,13 @@ use tokio::sync::Semaphore;
 use super::admission::{Admission, PutVerdict};
 use super::authenticator::Authenticator;
 use super::clients::Clients;
+use super::contacts::Contacts;
 use super::counters::LocalCounters;
 use super::facts::MemberFacts;
 use super::handshakes::Handshakes;
 use super::lists::Lists;
 use super::reads::ReadContext;
+use super::recorder::Recorder;
 use super::slices::Slices;
 use super::slots::Slots;
 use super::views::Views;
@@ -25,7 +27,8 @@ use beanpole_datadir::SharedState;
 use beanpole_metrics::Cause;
 use beanpole_planted::{self as planted, Bug};
 use beanpole_queue::{
-    Action, ConnectionNumber, Counters, CredentialBook, LogicalTime, Op, Outcome, Queue, SessionId,
+    Action, ConnectionNumber, Counters, CredentialBook, Deletion, LogicalTime, Op, Outcome, Queue,
+    SessionId,
 };
 use beanpole_raft::{
     Administration, Lease, LeaseState, Opened, Outbox, OwnIncarnation, ReadId, ReadRequests, Scope,
@@ -72,6 +75,10 @@ pub(crate) struct ServerContext {
     pub(crate) clients: Clients,
     /// What trunks are told about the cluster.
     pub(crate) views: Views,
+    /// The hosts that have connected.
+    pub(crate) contacts: Contacts,
+    /// Finished jobs and graphs.
+    pub(crate) recorder: Recorder,
     draining: AtomicBool,
     awaits_peers: AtomicBool,
     /// Puts are refused after crashes, until there is enough free memory.
@@ -89,6 +96,7 @@ impl ServerContext {
         memory: Arc<Memory>,
         slots: Arc<Slots>,
         names: Option<Arc<Names>>,
+        recorder: Recorder,
     ) -> Self {
         Self {
             incarnation: opened.incarnation(),
@@ -109,6 +117,8 @@ impl ServerContext {
             state: opened.state(),
             local: LocalCounters::new(),
             views: Views::default(),
+            contacts: Contacts::default(),
+            recorder,
             draining: AtomicBool::new(false),
             awaits_peers: AtomicBool::new(false),
             recovering: AtomicBool::new(false),
@@ -167,6 +177,7 @@ impl ServerContext {
         loop {
             let mut offer = Offer::default();
             (offer.usable, offer.workable) = (all.clone(), all.clone());
+            offer.accepts_notes = true;
             offer.refuses_puts = self.is_draining() || !self.facts.storage.has_room();
             if let Some(term) = member.leading_term().filter(|_| !self.is_stopping()) {
                 offer.term = term;
@@ -374,6 +385,14 @@ impl SessionHost for ServerContext {
         if client.answer_reads(queue, &self.read_context(number, now), ask) {
             self.clients.touch(client);
         }
+    }
+
+    fn deleted(&self, job: &Deletion<'_>, index: u64, epoch_ms: i64) {
+        self.recorder.add(job, index, epoch_ms);
+    }
+
+    fn skipped(&self, from: (u64, LogicalTime), to: (u64, LogicalTime), epoch_ms: i64) {
+        self.recorder.skip(from, to, epoch_ms);
     }
 
     fn credentials_logged(&self, book: &Arc<CredentialBook>) {

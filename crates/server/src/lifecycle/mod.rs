@@ -14,10 +14,10 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 
 pub(super) use self::control::{Control, Stage};
-use crate::context::{MemberFacts, ServerContext, Slots};
+use crate::context::{MemberFacts, Recorder, ServerContext, Slots};
 use crate::error::{OPEN_SOCKET, ServerError};
 use crate::listener::{Listeners, Port, Ports};
-use crate::metrics::{keep_copied, keep_posted};
+use crate::metrics::{keep_copied, keep_posted, keep_sampled};
 use crate::operator::{Operator, Probes, Remote};
 use crate::options::Machine;
 use crate::settings::Settings;
@@ -81,15 +81,16 @@ impl Lifecycle {
             None => port,
         });
         let cluster = members.map(|port| self.cluster_options(&plain, port));
-        let memory =
-            Arc::new(Memory::new(self.settings.memory_budget(), self.settings.data_dir.is_some()));
+        let memory = Arc::new(self.settings.memory_shares());
         let opened = Opened::open(self.open_options(owner, &memory), cluster)?;
         let facts = MemberFacts::new(&self.settings, &opened, Arc::clone(&self.machine.clock));
         self.write_port_file(&plain);
         let admin = self.admin_socket()?;
         let (lease, short_lives) = (opened.lease(), opened.short_lives());
         let (slots, names) = (Slots::of(&self.settings), self.settings.names.clone());
-        let server = Arc::new(ServerContext::new(&opened, facts, memory, slots, names));
+        let place = self.settings.data_dir.clone().map(|dir| (Arc::clone(&self.machine.disk), dir));
+        let recorder = Recorder::open(&opened, Arc::clone(&memory), place);
+        let server = Arc::new(ServerContext::new(&opened, facts, memory, slots, names, recorder));
         let starting = opened.start(Arc::clone(&server) as _);
         let gate = Arc::clone(&server);
         task::spawn_in(&mut self.tasks, async move { gate.admit().await });
@@ -183,7 +184,11 @@ impl Lifecycle {
         if self.settings.posts_metrics {
             let (board, lease) = (&self.board, Arc::clone(&listeners.lease));
             task::spawn_in(&mut posting, keep_copied(Arc::clone(board), Arc::clone(&operator)));
-            task::spawn_in(&mut posting, keep_posted(Arc::clone(board), operator, lease));
+            task::spawn_in(
+                &mut posting,
+                keep_posted(Arc::clone(board), Arc::clone(&operator), lease),
+            );
+            task::spawn_in(&mut posting, keep_sampled(operator));
         }
         tracing::info!(target: "beanpole", "ready, listening on {}", listeners.names());
         self.control.stage.send_replace(Stage::Ready);
@@ -207,6 +212,7 @@ impl Lifecycle {
         listeners.close();
         answer_the_rest(&listeners, &node).await;
         node.stop().await;
+        server.recorder.save(server.facts.storage.free_and_kept_bytes().1).await;
         Ok(())
     }
 

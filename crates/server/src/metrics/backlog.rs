@@ -10,7 +10,8 @@ const TRASH_TUBES_MAX: usize = 1000;
 
 const STATES: [&str; 4] = ["ready", "reserved", "delayed", "buried"];
 
-pub(super) fn families(queue: &Queue, now: LogicalTime) -> [Family; 2] {
+/// The backlog and the dead letters, in the order of [`STATES`].
+fn counts(queue: &Queue, now: LogicalTime) -> [[u64; 4]; 2] {
     let dead = queue.dead_letter_tubes().filter(|name| !name.as_str().starts_with(TRASH_PREFIX));
     let dead = jobs_by_state(dead.filter_map(|name| queue.own_tube_stats(name, now)));
     let pattern = TubePattern::new(&format!("{TRASH_PREFIX}*")).expect("it is a pattern");
@@ -23,8 +24,16 @@ pub(super) fn families(queue: &Queue, now: LogicalTime) -> [Family; 2] {
         all.current_jobs_delayed,
         all.current_jobs_buried,
     ];
-    let backlog =
-        (0..STATES.len()).map(|state| all[state].saturating_sub(dead[state] + trash[state]));
+    [std::array::from_fn(|state| all[state].saturating_sub(dead[state] + trash[state])), dead]
+}
+
+pub(super) fn ready_jobs(queue: &Queue, now: LogicalTime) -> u64 {
+    let [[ready, ..], _] = counts(queue, now);
+    ready
+}
+
+pub(super) fn families(queue: &Queue, now: LogicalTime) -> [Family; 2] {
+    let [backlog, dead] = counts(queue, now);
     [
         Family::gauges(
             "jobs_backlog",

@@ -5,7 +5,9 @@
 mod backlog;
 mod figures;
 mod rate_limited;
+mod series;
 mod tubes;
 
 pub(crate) use figures::keep_posted;
+pub(crate) use series::keep_sampled;
 pub(crate) use tubes::keep_copied;

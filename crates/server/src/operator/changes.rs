@@ -12,7 +12,8 @@ use beanpole_protocol::admin::{
 };
 use beanpole_protocol::{TubeName, TubePattern};
 use beanpole_queue::{
-    Body, CommandStart, JobId, JobWalk, Level, LogicalTime, OperatorAction, OperatorOutcome, Take,
+    Body, CommandStart, JobId, JobWalk, Level, LogicalTime, OperatorAction, OperatorOutcome, Peer,
+    Take,
 };
 use beanpole_raft::{Refusal, until};
 
@@ -53,7 +54,11 @@ const COPIED_COLD_BODIES_MAX: usize = 250;
 impl Operator {
     /// Sends a change of jobs or tubes to the leader. A bulk command gets its start first: if its first step is
     /// repeated after a failover, the new leader must not choose a later one.
-    pub(super) async fn ask_for_change(&self, mut request: Request) -> Result<Reply, Refusal> {
+    pub(super) async fn ask_for_change(
+        &self,
+        mut request: Request,
+        operator: Option<String>,
+    ) -> Result<Reply, Refusal> {
         let is_retry = matches!(
             &request,
             Request::ChangeJobs(JobChangeRequest { change: JobChange::Retry { .. }, .. })
@@ -76,11 +81,23 @@ impl Operator {
                 other => return Ok(other),
             }
         }
-        self.member.ask_leader(&request, is_repeatable(&request)).await
+        let is_repeatable = is_repeatable(&request);
+        let request =
+            match (request, operator.filter(|_| self.member.level() >= Level::NAMED_DELETES)) {
+                (Request::ChangeJobs(step), Some(operator)) => {
+                    Request::ChangeJobsBy { step, operator }
+                }
+                (request, _) => request,
+            };
+        self.member.ask_leader(&request, is_repeatable).await
     }
 
     /// Changes the jobs of one step.
-    pub(super) async fn change_jobs(&self, request: &JobChangeRequest) -> Result<Reply, Refusal> {
+    pub(super) async fn change_jobs(
+        &self,
+        request: &JobChangeRequest,
+        operator: Option<&str>,
+    ) -> Result<Reply, Refusal> {
         let JobChangeRequest { selection, change, after, limit } = request;
         // Refused even if no job matches.
         action_of(change, Vec::new())?;
@@ -103,7 +120,7 @@ impl Operator {
             let jobs = self.select(&mut walk, change, most).await?;
             let precondition = walk.precondition(start);
             changed = change_all(change, &jobs, |action| {
-                self.member.operate(action, Some(&precondition))
+                self.member.operate(signed(action, operator), Some(&precondition))
             })
             .await?;
         }
@@ -265,6 +282,16 @@ fn split_cursor(cursor: &str) -> (&str, Option<CommandStart>) {
         Some((position, Some(CommandStart { time, next_burial })))
     };
     split().unwrap_or((cursor, None))
+}
+
+/// Adds the operator's name to a deletion.
+fn signed(action: OperatorAction, operator: Option<&str>) -> OperatorAction {
+    match action {
+        OperatorAction::Delete { jobs } if operator.is_some() => {
+            OperatorAction::DeleteBy { jobs, operator: Box::new(Peer::new(operator, None)) }
+        }
+        other => other,
+    }
 }
 
 fn no_capacity(cause: &str) -> Refusal {

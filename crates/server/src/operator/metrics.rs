@@ -1,14 +1,23 @@
 //! Serves this member's metrics to monitors and remote consoles, from the board that the HTTP port reads too.
 
+use std::sync::atomic::Ordering;
+
 use super::state::Operator;
 use beanpole_metrics::{Format, Selection};
-use beanpole_protocol::admin::{MetricsReply, MetricsRequest, Reply};
+use beanpole_protocol::admin::{MetricsReply, MetricsRequest, Reply, Series, Span};
 use beanpole_system::task;
 
 /// The longest query, bytes: what fits into a request to the HTTP port.
 const QUERY_BYTES_MAX: usize = 8 << 10;
 
 impl Operator {
+    pub(crate) fn series(&self, span: Span) -> Series {
+        let mut series =
+            self.server.recorder.history.lock().series(span, self.member.wall().as_millis() as u64);
+        series.refused = self.recently_refused.load(Ordering::Relaxed);
+        series
+    }
+
     /// The error is for people.
     pub(super) async fn metrics(&self, request: MetricsRequest) -> Result<Reply, String> {
         let families = match request {

@@ -5,16 +5,19 @@
 //! `findings` looks for problems. `remote` authenticates callers on the member port, who may see only `visible` tubes.
 //! `access`, `revoking` and `fleets` change tokens as `credentials` decides.
 //! `rotation` replaces the cluster's keys, and `followers` remembers which hosts have the new CA. `declared`
-//! connects the member to its peer list. `advice` checks the setup, with the help of `notes`.
+//! connects the member to its peer list. `advice` checks the setup, with the help of `notes`. `finished` and `clients`
+//! list what is not replicated, and complete it from the other members through `sharing`.
 
 mod access;
 mod advice;
 mod changes;
+mod clients;
 mod credentials;
 mod declared;
 mod failed;
 mod files;
 mod findings;
+mod finished;
 mod fleets;
 mod followers;
 mod jobs;
@@ -29,6 +32,7 @@ mod revoking;
 mod rotation;
 mod rule_checks;
 mod rules;
+mod sharing;
 mod staging;
 mod state;
 mod stats;
@@ -78,7 +82,11 @@ impl Delegate for Operator {
     fn change<'a>(&'a self, request: &'a Request) -> BoxFuture<'a, Result<Reply, Refusal>> {
         Box::pin(async move {
             match request {
-                Request::ChangeJobs(change) => self.change_jobs(change).await,
+                Request::ChangeJobs(change) => self.change_jobs(change, None).await,
+                Request::ChangeJobsBy { step, operator } => {
+                    self.change_jobs(step, Some(operator)).await
+                }
+                Request::Share(request) => self.share(request.clone()).await,
                 Request::Access(request) => self.change_access(request).await,
                 Request::Rotation(request) => self.rotation_for_member(request).await,
                 Request::Setup(SetupRequest::Notes { notes }) => {
@@ -130,6 +138,7 @@ impl Operator {
             client_address,
             checkpoints: Checkpoints::new(disk, settings.data_dir.clone()),
             last_backup,
+            recently_refused: 0.into(),
             cached_pool_waits: parking_lot::Mutex::default(),
             changing_access: tokio::sync::Mutex::default(),
             changing_rules: tokio::sync::Mutex::default(),
@@ -153,7 +162,6 @@ impl Operator {
             | Request::Schedules => self.member.observe(Scope::NOTHING).await,
             _ => {}
         }
-        let job_size_max = self.server.job_size_max();
         Ok(match request {
             Request::Access(request) => self.access(request).await?,
             Request::Checkpoint(_) => self.checkpoint_with_keys(request).await,
@@ -182,25 +190,42 @@ impl Operator {
             Request::NewestJobs(request) => self.jobs(&request, true, visible).await?,
             Request::Job(request) => self.job(request, visible).await,
             Request::Workers => self.workers(visible).await,
+            Request::Finished(request) => Reply::Finished(self.finished(request, visible).await?),
+            Request::Series { span } => Reply::Series(self.series(span)),
+            Request::Clients { after } => Reply::Clients(self.clients(after).await),
             Request::Rules => self.rules(visible),
             Request::Failed(selection) => self.failed(&selection, visible).await?,
             Request::Schedules => self.schedules(visible).await,
+            other => self.answer_change(other).await?,
+        })
+    }
+
+    /// Answers a change of jobs, tubes or the cluster, or any other request about the cluster.
+    async fn answer_change(&self, request: Request) -> Result<Reply, Refusal> {
+        let job_size_max = self.server.job_size_max();
+        Ok(match request {
             Request::Put(put) if put.body.0.len() as u64 > u64::from(job_size_max) => {
                 Reply::refused(format!(
                     "the body exceeds the maximum job size of {job_size_max} bytes (-z)"
                 ))
             }
-            Request::ChangeJobs(_) | Request::Put(_) | Request::Staging(_)
+            Request::ChangeJobs(_)
+            | Request::ChangeJobsBy { .. }
+            | Request::Put(_)
+            | Request::Staging(_)
                 if self.server.awaits_peers() =>
             {
                 Reply::refused(
                     "jobs cannot be changed until a second peer joins this restored member: start the others empty",
                 )
             }
+            Request::ChangeJobsBy { step, operator } => {
+                self.ask_for_change(Request::ChangeJobs(step), Some(operator)).await?
+            }
             Request::ChangeJobs(_)
             | Request::Put(_)
             | Request::Pause(_)
-            | Request::ChangeRules(_) => self.ask_for_change(request).await?,
+            | Request::ChangeRules(_) => self.ask_for_change(request, None).await?,
             Request::Staging(request) => self.staging(request).await?,
             other => self.member.administer(other).await,
         })

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use super::files::Checkpoints;
@@ -48,6 +49,8 @@ pub(crate) struct Operator {
     pub(super) checkpoints: Checkpoints,
     pub(super) last_backup: LastBackup,
     pub(super) notes: Notes,
+    /// The puts that this member has refused in the last hour.
+    pub(crate) recently_refused: AtomicU64,
     /// The last result of [`Self::pool_waits`], and when it expires.
     pub(super) cached_pool_waits: parking_lot::Mutex<(PoolWaits, LogicalTime)>,
     /// Held while tokens or invitations change.

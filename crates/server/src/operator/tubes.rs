@@ -222,7 +222,7 @@ impl Operator {
             let found: Vec<_> = self.member.read(|queue, now| {
                 let found =
                     ids.iter().filter_map(|id| Some((*id, visible_worker(queue, *id, visible)?)));
-                found.map(|(id, worker)| self.worker_status(id, worker, now)).collect()
+                found.map(|(id, worker)| self.worker_status(queue, id, worker, now)).collect()
             });
             for worker in found {
                 bytes += serde_json::to_vec(&worker).map_or(0, |json| json.len() + 1);
@@ -236,8 +236,16 @@ impl Operator {
         workers
     }
 
-    fn worker_status(&self, id: SessionId, worker: Worker, now: LogicalTime) -> WorkerStatus {
+    fn worker_status(
+        &self,
+        queue: &Queue,
+        id: SessionId,
+        worker: Worker,
+        now: LogicalTime,
+    ) -> WorkerStatus {
         let name = self.worker_name(id, &worker);
+        let held_for =
+            worker.held.iter().filter_map(|(job, ..)| queue.find_job(*job)?.held(now)).max();
         let held = worker.held.into_iter().map(|(job, tube, deadline)| HeldJob {
             id: job.0,
             tube: tube.into(),
@@ -250,6 +258,7 @@ impl Operator {
             tubes: worker.tubes.into_iter().map(String::from).collect(),
             held: held.collect(),
             held_count: worker.held_count,
+            held_for: held_for.map(|time| time.as_secs()),
         }
     }
 
@@ -262,7 +271,7 @@ impl Operator {
         let is_here = (member, incarnation) == (ours.member, ours.incarnation);
         let local =
             self.server.clients.find(number).filter(|_| is_here).map(|client| client.peer());
-        let peer = local.or_else(|| Some(worker.peer.as_ref()?.address()?.to_string()));
+        let peer = worker.peer.as_ref().and_then(Peer::address).map(|it| it.to_string()).or(local);
         let from = peer.map_or(String::new(), |peer| format!(" from {peer}"));
         format!("member {}, connection {}{from}", member.0, number.0)
     }

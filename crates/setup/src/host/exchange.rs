@@ -23,7 +23,7 @@ pub(super) const PREVIOUS: &str = "previous";
 pub(super) const LOCK: &str = "lock";
 
 /// What is exchanged. A server refuses a directory that has only one of the first and the last.
-pub(super) const ENTRIES: [&str; 13] = [
+pub(super) const ENTRIES: [&str; 14] = [
     "wal",
     "checkpoints",
     "runs",
@@ -32,6 +32,7 @@ pub(super) const ENTRIES: [&str; 13] = [
     "lives",
     "last-backup",
     "advice",
+    "history",
     "upgrade",
     "reserve",
     "rolled-back",

@@ -40,6 +40,15 @@ const LOG_PERCENT: u64 = 9;
 const RUNS_PERCENT: u64 = 9;
 const CHECKPOINT_PERCENT: u64 = 6;
 
+/// The default share for the records of finished jobs, in percent. The other shares divide what it leaves.
+const FINISHED_PERCENT: u64 = 2;
+
+/// The most memory for those records, bytes. A search reads all of them, and a shutdown writes them.
+const FINISHED_BYTES_MAX: u64 = 256 << 20;
+
+/// The least memory for those records if they are kept, bytes.
+const FINISHED_BYTES_MIN: u64 = 256 << 10;
+
 /// The log waits when jobs exceed their limit by more than this part of it.
 const OVERFULL_PART: u64 = 16;
 
@@ -94,6 +103,8 @@ pub struct Memory {
     pub runs: Share,
     /// Copies for the checkpoint being written, snapshots being transferred, and the catalog.
     pub checkpoints: Share,
+    /// The records of finished jobs.
+    pub finished: Share,
     /// The part of the hot share that tables take up, bytes.
     tables: AtomicU64,
     /// How much has left the `sealed` share since the start, bytes.
@@ -166,9 +177,24 @@ impl Memory {
     /// # Panics
     /// When the budget is below [`BUDGET_FLOOR_BYTES`].
     pub fn new(budget: u64, has_disk: bool) -> Self {
+        Self::with_finished(budget, has_disk, Some(0))
+    }
+
+    /// The sizes besides 0 that the share for finished jobs can have in a budget, bytes.
+    pub fn finished_range(budget: u64) -> std::ops::RangeInclusive<u64> {
+        FINISHED_BYTES_MIN..=(budget.saturating_sub(PROCESS_BYTES) / 4).min(FINISHED_BYTES_MAX)
+    }
+
+    /// Like [`Self::new`], with a share for the records of finished jobs. `None` is its default size.
+    ///
+    /// # Panics
+    /// As [`Self::new`], or when that share exceeds the budget.
+    pub fn with_finished(budget: u64, has_disk: bool, finished: Option<u64>) -> Self {
         assert!(budget >= BUDGET_FLOOR_BYTES, "the budget was checked");
         let times = if planted::is(Bug::MemoryUnbounded) { 64 } else { 1 };
-        let percent = |percent: u64| (budget - PROCESS_BYTES) / 100 * percent * times;
+        let finished = finished
+            .unwrap_or(((budget - PROCESS_BYTES) / 100 * FINISHED_PERCENT).min(FINISHED_BYTES_MAX));
+        let percent = |percent: u64| (budget - PROCESS_BYTES - finished) / 100 * percent * times;
         let share = |name, on_disk: u64, in_memory: u64| {
             Share::new(name, percent(if has_disk { on_disk } else { in_memory }))
         };
@@ -181,6 +207,7 @@ impl Memory {
             log: share("log", LOG_PERCENT, MEMORY_LOG_PERCENT),
             runs: share("run files", RUNS_PERCENT, 0),
             checkpoints: share("checkpoints", CHECKPOINT_PERCENT, 0),
+            finished: Share::new("finished jobs", finished),
             tables: AtomicU64::new(0),
             evicted: AtomicU64::new(0),
             is_careful: AtomicBool::new(false),
@@ -193,8 +220,10 @@ impl Memory {
 
     /// The figures of all shares.
     pub fn figures(&self) -> Vec<ShareFigures> {
-        let Self { hot, sealed, queued, connections, log, runs, checkpoints, .. } = self;
-        [hot, sealed, queued, connections, log, runs, checkpoints].map(Share::figures).to_vec()
+        let Self { hot, sealed, queued, connections, log, runs, checkpoints, finished, .. } = self;
+        [hot, sealed, queued, connections, log, runs, checkpoints, finished]
+            .map(Share::figures)
+            .to_vec()
     }
 
     /// Whether jobs can move to run files.
@@ -254,7 +283,10 @@ impl Memory {
         };
         let jobs = tables_bytes.div_ceil(TABLES_LEAVE_PART - 1) * TABLES_LEAVE_PART;
         // `new` rounds a hundredth of the budget down for each share.
-        let budget = PROCESS_BYTES + (jobs / percent + 8) * 100;
+        let shares = (jobs / percent + 8) * 100;
+        let finished =
+            (shares / (100 - FINISHED_PERCENT) * FINISHED_PERCENT).min(FINISHED_BYTES_MAX);
+        let budget = PROCESS_BYTES + shares + finished;
         budget.max(BUDGET_FLOOR_BYTES)
     }
 

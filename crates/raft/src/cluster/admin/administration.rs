@@ -73,6 +73,11 @@ impl Cluster {
             | Request::Files(_)
             | Request::Metrics(_)
             | Request::ClientAddress
+            | Request::Finished(_)
+            | Request::Series { .. }
+            | Request::Clients { .. }
+            | Request::ChangeJobsBy { .. }
+            | Request::Share(_)
             | Request::BackedUp { .. } => {
                 return Reply::refused("this request is not a cluster operation");
             }
@@ -171,6 +176,7 @@ impl Cluster {
                 })
             }
             request @ (Request::Rotation(RotationRequest::Report | RotationRequest::Take(_))
+            | Request::Share(_)
             | Request::Setup(SetupRequest::Notes { .. })) => {
                 let delegate = self.delegate.get().and_then(Weak::upgrade)?;
                 delegate.change(&request).await.unwrap_or_else(Reply::from)

@@ -1,6 +1,7 @@
 //! One channel of a trunk, which carries one session.
 
 use std::collections::VecDeque;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use beanpole_protocol::trunk::{ChannelNumber, UnreceivedReport};
@@ -46,6 +47,8 @@ pub(super) struct Channel {
     pub(super) counted_bytes: u64,
     /// How many replies with bodies it still expects.
     pub(super) bodies: usize,
+    /// The address that an agent has reported for its worker, until the pipeline has it.
+    pub(super) peer: Option<Box<SocketAddr>>,
 }
 
 /// The stage of a channel determines how frames and outcomes are handled:
@@ -114,7 +117,14 @@ impl Channel {
             has_stopped: false,
             closes: false,
         };
-        Self { number, channel, stage: Stage::Attaching(early), counted_bytes: 0, bodies: 0 }
+        Self {
+            number,
+            channel,
+            stage: Stage::Attaching(early),
+            counted_bytes: 0,
+            bodies: 0,
+            peer: None,
+        }
     }
 
     pub(super) fn attached(&mut self) -> Option<&mut Attached> {

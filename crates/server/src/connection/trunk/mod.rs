@@ -23,7 +23,7 @@ use tokio::sync::watch;
 
 use super::buffer::give_up_empty;
 use super::{Connection, End, INPUT_BYTES_KEPT_MAX, SHORT_READ_BYTES_MAX};
-use crate::context::{Client, ReadContext, ServerContext, TRUNK_OUTPUT_BYTES_MAX};
+use crate::context::{Client, Contact, ReadContext, ServerContext, TRUNK_OUTPUT_BYTES_MAX};
 use beanpole_queue::{ConnectionNumber, Outcome, Queue};
 use beanpole_raft::ReadId;
 use silence::Silence;
@@ -55,8 +55,9 @@ pub(super) struct Trunk {
 
 impl Trunk {
     /// Makes a new connection a trunk.
-    pub(super) fn new(transport: Arc<Connection>) -> Self {
-        let state = Mutex::new(TrunkState::new(Arc::clone(transport.server()), &transport));
+    pub(super) fn new(transport: Arc<Connection>, contact: Contact) -> Self {
+        let state =
+            Mutex::new(TrunkState::new(Arc::clone(transport.server()), &transport, contact));
         Self { transport, state }
     }
 

@@ -22,7 +22,7 @@ use super::credentials::is_stale;
 use super::state::Operator;
 use super::visible::Visible;
 use crate::access::{CertificateRefusal, Names, hash};
-use crate::context::first_line;
+use crate::context::{Contact, first_line};
 use crate::options::TlsConfig;
 use crate::settings::Settings;
 use beanpole_admin::{
@@ -71,6 +71,8 @@ struct Caller {
     /// The token that its certificate was issued for.
     holder: Option<Holder>,
     has_claimed_membership: AtomicBool,
+    /// `None` for a joining host.
+    contact: Option<Contact>,
     /// Held while a request is carried out.
     answering: tokio::sync::Mutex<()>,
 }
@@ -113,7 +115,8 @@ impl Remote {
             return None;
         }
         let line = first_line(&stream, &mut BytesMut::new()).await.ok()??;
-        let caller = Caller {
+        let mut caller = Caller {
+            contact: None,
             credentials: Credentials::new(&line).ok()?,
             is_certified: self.tls.clients == Clients::All || stream.has_peer_certificate(),
             holder: stream.holder(),
@@ -151,6 +154,10 @@ impl Remote {
             }
         };
         let slot = Arc::clone(slots).acquire_owned().await.ok()?;
+        caller.contact = self
+            .names
+            .of_token(&caller.credentials)
+            .map(|it| operator.server.contacts.open(Some(it), &stream));
         let is_serving = operator.member.local_status().phase == PHASE_SERVING;
         let text = if is_serving { "authenticated" } else { GREETING_WITHOUT_QUORUM };
         write_reply(&mut stream, &Reply::Done { text: text.to_owned() }).await.ok()?;
@@ -256,11 +263,22 @@ impl Caller {
         if matches!(reply, Reply::Access(AccessReply::Member { .. })) {
             self.has_claimed_membership.store(true, Ordering::Relaxed);
         }
+        if let (Reply::Access(AccessReply::Client { .. }), Some(contact)) = (&reply, &self.contact)
+            && let Some(keys) = operator.current_enrolment()
+        {
+            contact.set_certified_until(
+                operator.wall_seconds().saturating_add(keys.issuer.life().as_secs()),
+            );
+        }
         Ok(operator.urge_renewal(self.credentials.name(), reply))
     }
 }
 
 impl Administrator for Caller {
+    fn note_version(&self, version: &str) {
+        self.contact.iter().for_each(|contact| contact.set_version(version));
+    }
+
     fn execute(&self, request: Request) -> BoxFuture<'_, Reply> {
         Box::pin(async move {
             self.answer(request).await.unwrap_or_else(|why| {

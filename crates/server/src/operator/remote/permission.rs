@@ -47,6 +47,8 @@ enum Need {
     InvitedToken,
     /// The request changes nothing, reveals no secret, and its answer has only visible tubes.
     Read,
+    /// Like `Read`, but the answer can name any tube.
+    ReadAll,
     /// Like `Read`, but the permission `metrics` is enough.
     Metrics,
     /// Like `Metrics`, but the answer has all tubes.
@@ -80,11 +82,14 @@ impl Need {
             | Request::Failed(_)
             | Request::Schedules
             | Request::Usage
+            | Request::Finished(_)
+            | Request::Series { .. }
             | Request::Problems
             | Request::Findings
             | Request::ClientAddress => Self::Read,
             Request::Metrics(MetricsRequest::Summary | MetricsRequest::Server) => Self::Metrics,
             Request::Metrics(MetricsRequest::Tubes { .. }) => Self::TubeMetrics,
+            Request::Clients { .. } => Self::ReadAll,
             Request::Limits(change) if change.is_empty() => Self::Read,
             Request::Rotation(RotationRequest::Follow { .. }) => Self::InvitedToken,
             Request::Add { .. } | Request::Replace { .. } | Request::Remove { .. } => {
@@ -100,6 +105,8 @@ impl Need {
             | Request::Limits(_)
             | Request::ChangeJobs(_)
             | Request::Put(_)
+            | Request::ChangeJobsBy { .. }
+            | Request::Share(_)
             | Request::Staging(_)
             | Request::Pause(_)
             | Request::ChangeRules(_) => Self::Admin,
@@ -149,10 +156,12 @@ pub(super) fn check(standing: Standing, request: &Request) -> Result<Visible, &'
         (Need::Metrics | Need::TubeMetrics, _) if reads_metrics => Visible::All,
         (Need::Backup, _) if takes_backups => Visible::All,
         (_, Power::Nothing) => return Err("this token lacks the permission admin"),
-        (Need::TubeMetrics, Power::Read(Visible::Only(_))) => {
+        (Need::TubeMetrics | Need::ReadAll, Power::Read(Visible::Only(_))) => {
             return Err("this operator may not see all tubes");
         }
-        (Need::Read | Need::Metrics | Need::TubeMetrics, Power::Read(visible)) => visible,
+        (Need::Read | Need::ReadAll | Need::Metrics | Need::TubeMetrics, Power::Read(visible)) => {
+            visible
+        }
         (Need::Membership | Need::Backup | Need::Admin, Power::Read(_)) => {
             return Err("this operator is read-only");
         }
@@ -177,6 +186,9 @@ pub(super) fn needs_quorum(request: &Request) -> bool {
 pub(super) fn sign(request: &mut Request, caller: &str) {
     if let Request::Rotation(RotationRequest::Follow { name, .. }) = request {
         caller.clone_into(name);
+    }
+    if let Request::ChangeJobs(step) | Request::ChangeJobsBy { step, .. } = request {
+        *request = Request::ChangeJobsBy { step: step.clone(), operator: caller.to_owned() };
     }
     let Request::Access(request) = request else { return };
     match request {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use beanpole_protocol::trunk::{ChannelNumber, LocalAnswer, RefusedDo, UnreceivedReport};
+use beanpole_protocol::trunk::{ChannelNumber, LocalAnswer, Note, RefusedDo, UnreceivedReport};
 use beanpole_protocol::{Command, Reply, Request};
 use beanpole_queue::{ConnectionNumber, Numbered};
 
@@ -11,6 +11,7 @@ use super::super::channel::{ROOM_PAUSE, RawCommand, Stage, asks_for_body, reques
 use super::super::sequence::Sequence;
 use super::{Breach, TrunkState};
 use crate::connection::dispatch;
+use crate::connection::pipeline::Identity;
 use crate::context::TRUNK_OUTPUT_BYTES_MAX;
 
 impl TrunkState {
@@ -22,6 +23,14 @@ impl TrunkState {
     ) -> Result<(), Breach> {
         if let Some(LocalAnswer::Counted(name)) = LocalAnswer::parse(&raw.payload) {
             self.server.local().count(name);
+            return Ok(());
+        }
+        if let Some(note) = Note::parse(&raw.payload) {
+            match (note, self.find(channel)) {
+                (Note::Peer(address), Some(found)) => found.peer = Some(Box::new(address)),
+                (Note::Version(version), _) => self.contact.set_version(&version),
+                _ => {}
+            }
             return Ok(());
         }
         let is_short = self.server.clients.is_short();
@@ -77,8 +86,11 @@ impl TrunkState {
         let has_room_for_body = self.has_room_for_body();
         let server = &self.server;
         let found = self.channels.get_mut(&number).expect("the caller has found the channel");
-        let channel = found.channel;
+        let (channel, peer) = (found.channel, found.peer.take());
         let attached = found.attached().expect("the caller has found its session");
+        if let (Some(peer), Identity::Unasked) = (peer, &attached.pipeline.identity) {
+            attached.pipeline.identity = Identity::Relayed(peer);
+        }
         let RawCommand { numbered, payload } = raw;
         let place = numbered.number;
         if attached.sequence.drops(place) {

@@ -20,7 +20,7 @@ use crate::connection::Connection;
 use crate::connection::authorizer::Authorizer;
 use crate::connection::buffer::give_up_empty;
 use crate::connection::pipeline::Pipeline;
-use crate::context::{CHANNEL_BYTES, Client, ListPass, ReadContext, ServerContext};
+use crate::context::{CHANNEL_BYTES, Client, Contact, ListPass, ReadContext, ServerContext};
 use beanpole_metrics::Cause;
 use beanpole_planted::{self as planted, Bug};
 use beanpole_queue::{
@@ -93,11 +93,17 @@ pub(super) struct TrunkState {
     /// The client accepts early replies.
     allows_early: bool,
     subscription: Subscription,
+    contact: Contact,
 }
 
 impl TrunkState {
     /// A trunk without channels. Its sessions will have the permissions of `transport`.
-    pub(super) fn new(server: Arc<ServerContext>, transport: &Connection) -> Self {
+    pub(super) fn new(
+        server: Arc<ServerContext>,
+        transport: &Connection,
+        mut contact: Contact,
+    ) -> Self {
+        contact.set_sessions(0);
         let mut output = BytesMut::new();
         Reply::Trunk { member: server.member(), job_size_max: server.job_size_max() }
             .encode(&mut output);
@@ -114,6 +120,7 @@ impl TrunkState {
             counted_bytes: 0,
             input_bytes: 0,
             subscription: Subscription::default(),
+            contact,
             allows_early: transport.with_state(|state| state.pipeline.may_answer_early()),
             authorizer: transport
                 .with_state(|state| state.pipeline.authorizer().map(Authorizer::for_another)),
@@ -238,6 +245,7 @@ impl TrunkState {
         let mut begun = Channel::new(number, channel, token, opens, needs_retry);
         self.server.clients.count(&mut begun.counted_bytes, CHANNEL_BYTES);
         self.channels.insert(number, begun);
+        self.contact.set_sessions(self.channels.len());
         let resuming = self.authorizer.as_ref().filter(|_| early.is_none());
         if let Some(rescope) =
             resuming.map(|it| it.rescope(token)).filter(|it| self.server.admits(it))
@@ -502,6 +510,7 @@ impl TrunkState {
         self.await_bodies(number, 0);
         let Some(mut found) = self.channels.remove(&number) else { return };
         self.numbers.remove(&found.channel);
+        self.contact.set_sessions(self.channels.len());
         if let Some(attached) = found.attached() {
             attached.pipeline.forget_refused(self.server.local());
         }

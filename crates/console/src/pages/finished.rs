@@ -1,0 +1,71 @@
+//! The records of deleted jobs.
+
+use askama::Template;
+use hyper::StatusCode;
+
+use super::failure::Failure;
+use super::frame::Frame;
+use crate::fields::Fields;
+use crate::reply::{Answer, page, see_other};
+use crate::state::Visit;
+use crate::words;
+use beanpole_admin::finished::{class, coverage, deleter, fate};
+use beanpole_protocol::admin::{FinishedPage, FinishedRequest, FinishedSort};
+
+const SORTS: [(&str, &str, FinishedSort); 3] = [
+    ("newest", "newest", FinishedSort::Newest),
+    ("slowest", "longest run", FinishedSort::Slowest),
+    ("waited", "longest wait", FinishedSort::Waited),
+];
+
+#[derive(Template)]
+#[template(path = "finished.html")]
+struct List<'a> {
+    frame: Frame,
+    fields: &'a Fields,
+    found: FinishedPage,
+    first: Option<String>,
+    next: Option<String>,
+}
+
+#[derive(Template)]
+#[template(path = "record.html")]
+struct Record {
+    frame: Frame,
+    id: u64,
+    found: FinishedPage,
+}
+
+pub(crate) async fn show(visit: &Visit) -> Result<Answer, Failure> {
+    let (fields, mut request) = (&visit.fields, FinishedRequest::default());
+    if let Some(id) = fields.number::<u64>("id")? {
+        return Ok(see_other(&format!("/job?id={id}")));
+    }
+    let ago = |seconds: u32| {
+        (visit.console.clock.wall_nanos() / 1_000_000_000).saturating_sub(seconds.into())
+    };
+    request.tubes = fields.pattern("tubes")?;
+    (request.class, request.worker) =
+        (fields.text("class").to_owned(), fields.text("worker").to_owned());
+    request.since = fields.seconds("newer", "Newer than")?.map(ago);
+    request.until = fields.seconds("older", "Older than")?.map(ago);
+    request.sort = fields.choice("sort", &SORTS.map(|(name, _, sort)| (name, sort)))?;
+    request.after = fields.filled("after");
+    let found = visit.console.member.finished(request).await?;
+    let kept = ["tubes", "class", "worker", "newer", "older", "sort"]
+        .map(|name| (name, fields.text(name)));
+    let link = |after: &str| words::link("/finished", kept.into_iter().chain([("after", after)]));
+    let (first, next) = (fields.filled("after").map(|_| link("")), found.next.as_deref().map(link));
+    Ok(page(
+        StatusCode::OK,
+        &List { frame: Frame::new(visit, "Finished", "/finished"), fields, found, first, next },
+    ))
+}
+
+/// The page of a job that is not in the queue. It has the status of a refusal, as in earlier releases.
+pub(super) fn record(visit: &Visit, id: u64, found: FinishedPage) -> Answer {
+    page(
+        StatusCode::CONFLICT,
+        &Record { frame: Frame::new(visit, format!("Job {id}"), "/finished"), id, found },
+    )
+}

@@ -1,0 +1,145 @@
+//! Feeds this member's history with deleted jobs, loads it at the start, and saves it at a clean shutdown.
+//!
+//! No error here stops the server, and the file never takes disk space that jobs need.
+
+use std::path::PathBuf;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::sync::Semaphore;
+
+use beanpole_datadir::SharedState;
+use beanpole_history::{History, Position, Record, Ring, Search, file};
+use beanpole_member::clock::LogicalClock;
+use beanpole_protocol::admin::{FinishedPage, JobState};
+use beanpole_queue::{Deletion, LogicalTime, Peer};
+use beanpole_raft::Opened;
+use beanpole_system::clock::since_boot;
+use beanpole_system::disk::Disk;
+use beanpole_system::memory::Memory;
+use beanpole_system::task;
+
+/// After this time, a shutdown leaves out the remaining, older records.
+const SAVE_LIMIT: Duration = Duration::from_secs(3);
+
+/// The file may take this part of the disk space that is free for jobs: a quarter.
+const DISK_PART: u64 = 4;
+
+pub(crate) struct Recorder {
+    /// Its lock comes after that of the state.
+    ring: Mutex<Ring>,
+    pub(crate) history: Mutex<History>,
+    /// One search runs at a time, so that searches take at most one core.
+    searching: Arc<Semaphore>,
+    memory: Arc<Memory>,
+    state: Weak<SharedState>,
+    clock: Arc<LogicalClock>,
+    cluster: u128,
+    place: Option<(Arc<dyn Disk>, PathBuf)>,
+}
+
+impl Recorder {
+    /// Loads what the data directory has. No entry may have been applied yet.
+    pub(crate) fn open(
+        opened: &Opened,
+        memory: Arc<Memory>,
+        place: Option<(Arc<dyn Disk>, PathBuf)>,
+    ) -> Self {
+        let (mut ring, mut history) = (Ring::new(memory.finished.limit), History::default());
+        if let Some((disk, dir)) = &place {
+            let mut loaded = file::load(&**disk, dir, opened.cluster(), &mut history, &mut ring);
+            // A log without fsync can lose its end. Its jobs are then back, and other entries get those indexes.
+            if ring.last_index() > opened.last_index() {
+                ring = Ring::new(memory.finished.limit);
+                loaded = file::remove(&**disk, dir);
+            }
+            if let Err(error) = loaded {
+                tracing::warn!(%error, "cannot read all of the file `history`: some finished jobs and graphs are missing, but no job is affected");
+            }
+        }
+        memory.finished.set(ring.bytes());
+        let recorder = Self {
+            ring: Mutex::new(ring),
+            history: Mutex::new(history),
+            searching: Arc::new(Semaphore::new(1)),
+            memory,
+            state: opened.state(),
+            clock: opened.clock(),
+            cluster: opened.cluster(),
+            place,
+        };
+        if recorder.state.upgrade().is_some_and(|state| state.lock().queue.highest_job_id() > 0) {
+            let checkpoint = recorder.applied();
+            recorder.ring.lock().skip_to(checkpoint);
+        }
+        recorder
+    }
+
+    fn applied(&self) -> Position {
+        let Some(state) = self.state.upgrade() else { return Position::default() };
+        let state = state.lock();
+        Position::new(
+            state.applied.map_or(0, |id| id.index),
+            state.queue.now().0,
+            self.clock.epoch_ms(),
+        )
+    }
+
+    pub(super) fn add(&self, job: &Deletion<'_>, index: u64, epoch_ms: i64) {
+        let mut record = Record::default();
+        (record.id, record.tube, record.body) =
+            (job.id.0, job.tube.as_str(), job.body.unwrap_or_default());
+        (record.age, record.delay, record.ran) = (job.age, job.delay, job.held.unwrap_or_default());
+        (record.attempts, record.timeouts) = (job.reserves, job.timeouts);
+        let ending = &mut record.ending;
+        (ending.state, ending.failure) =
+            (Some(job.state).filter(|it| *it != JobState::Reserved), job.failure);
+        (ending.was_cold, ending.by_operator) = (job.body.is_none(), job.by_operator);
+        (ending.by_name, ending.by_address) =
+            (job.by.and_then(Peer::name), job.by.and_then(Peer::address));
+        ending.replaced_by = job.replaced_by.map(|id| id.0);
+        let mut ring = self.ring.lock();
+        ring.add(Position::new(index, job.at.0, epoch_ms), &record);
+        self.memory.finished.set(ring.bytes());
+    }
+
+    pub(super) fn skip(&self, from: (u64, LogicalTime), to: (u64, LogicalTime), epoch_ms: i64) {
+        let mut ring = self.ring.lock();
+        if from.0 > 0 {
+            ring.reach(Position::new(from.0, from.1.0, epoch_ms));
+        }
+        ring.skip_to(Position::new(to.0, to.1.0, epoch_ms));
+    }
+
+    /// Searches this member's records, and returns the last entry that the result covers. `None` if the server stops.
+    pub(crate) async fn search(&self, search: Search) -> Option<(FinishedPage, Position)> {
+        let permit = Arc::clone(&self.searching).acquire_owned().await.ok()?;
+        let applied = self.applied();
+        let snapshot = self.ring.lock().snapshot();
+        // The permit goes along, because the search continues if its caller gives up.
+        let (mut page, _) = task::blocking(move || (search.run(&snapshot), permit)).await.ok()?;
+        let ring = self.ring.lock();
+        (page.gaps, page.is_recording) = (ring.gaps(applied.moment()), ring.is_recording());
+        Some((page, applied))
+    }
+
+    /// The log must have stopped. Puts are refused when fewer than `kept_bytes` are free.
+    pub(crate) async fn save(&self, kept_bytes: u64) {
+        let Some((disk, dir)) = self.place.clone() else { return };
+        let (mut ring, cluster) = (std::mem::take(&mut *self.ring.lock()), self.cluster);
+        ring.reach(self.applied());
+        let contents = (self.history.lock().clone(), ring);
+        let save = move || {
+            let bytes_max =
+                disk.free_bytes(&dir).unwrap_or(u64::MAX).saturating_sub(kept_bytes) / DISK_PART;
+            let end = since_boot() + SAVE_LIMIT;
+            file::save(&disk, &dir, cluster, contents, |bytes| {
+                bytes <= bytes_max && since_boot() < end
+            })
+        };
+        if let Ok(Err(error)) = task::blocking(save).await {
+            tracing::warn!(%error, "cannot save the finished jobs and the graphs, but no job is affected");
+        }
+    }
+}
