@@ -1,4 +1,4 @@
-# A Debian that runs systemd in a container, for packaging/test, packaging/manual and packaging/restarts. They set WORK,
+# A Debian that runs systemd in a container, for the tests in this directory. They set WORK,
 # the container's directory ROOT, and NSPAWN, the options for its network and mounts.
 
 # The pids of systemd-nspawn and of the container's systemd.
@@ -39,12 +39,13 @@ jobs() {
             n["current-jobs-ready:"], n["current-jobs-buried:"], n["current-jobs-delayed:"] }'
 }
 
-# Puts a new Debian with these packages into ROOT. /root has the package of beanstalkd.
+# Puts a new Debian with these packages into ROOT. /root has the package of beanstalkd. Further arguments go to
+# mmdebstrap, and SUITE names another release than this machine's.
 unpack() {
     mkdir -p "$WORK"
-    [[ -e $WORK/debian.tar ]] || mmdebstrap --quiet --variant=apt --include="systemd,systemd-sysv,$1" \
+    [[ -e $WORK/debian.tar ]] || mmdebstrap --quiet --variant=apt --include="systemd,systemd-sysv,$1" "${@:2}" \
         --customize-hook='chroot "$1" sh -c "cd /root && apt-get -qq -o APT::Sandbox::User=root download beanstalkd"' \
-        "$(. /etc/os-release && echo "$VERSION_CODENAME")" "$WORK/debian.tar"
+        "${SUITE:-$(. /etc/os-release && echo "$VERSION_CODENAME")}" "$WORK/debian.tar"
     rm -rf "$ROOT"
     mkdir -p "$ROOT"
     tar -C "$ROOT" -xf "$WORK/debian.tar"
