@@ -1,7 +1,7 @@
 # docs/KUBERNETES.md describes the tasks that these values serve.
 
 image:
-  # Required. packaging/image builds the image.
+  # Required. A published chart names the image of its release here.
   repository: ""
   # The default is the chart's appVersion.
   tag: ""

@@ -74,7 +74,7 @@ priorityClassName: {{ . | quote }}
 {{- end }}
 
 {{- define "beanpole.container" -}}
-image: "{{ required "Set image.repository to where you have pushed the image of packaging/image" .Values.image.repository }}:{{ include "beanpole.text" (.Values.image.tag | default .Chart.AppVersion) | trimAll "\"" }}"
+image: "{{ required "Set image.repository to where you have pushed the image" .Values.image.repository }}:{{ include "beanpole.text" (.Values.image.tag | default .Chart.AppVersion) | trimAll "\"" }}"
 imagePullPolicy: {{ .Values.image.pullPolicy }}
 securityContext:
   allowPrivilegeEscalation: false
