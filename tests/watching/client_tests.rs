@@ -22,10 +22,8 @@ fn every_member_lists_all_clients_and_tokens_say_whether_they_are_in_use() {
     let first = Member::first("--certificate-life 1h");
     let others = [first.invite(""), first.invite("")];
     let (agent, mut gone, monitor) = (first.agent("app"), first.agent("gone"), first.monitor());
-    let (ann, bob) = (
-        first.machine.log_in("--admin ann"),
-        first.machine.log_in("--admin bob --allow look=mail"),
-    );
+    let (ann, bob) =
+        (first.machine.log_in("--admin ann"), first.machine.log_in("--admin bob --read-only"));
     ann.output("token new spare --allow put=mail");
     assert_eq!(monitor.scrape(&first).status, 200);
     let mut connections = [agent.connect(), agent.connect(), gone.connect()];

@@ -12,6 +12,8 @@ use crate::support::{
 
 const LARAVEL: &[u8] = br#"{"uuid":"1","displayName":"App\\Jobs\\SendMail","data":"confidential"}"#;
 
+const OUTAGE: std::time::Duration = std::time::Duration::from_secs(5);
+
 /// Puts and finishes jobs in `default`.
 fn work(client: &mut Client, jobs: usize) {
     client.send(b"put 0 0 60 1\r\nx\r\n".repeat(jobs).as_slice()).expect("it is served");
@@ -79,7 +81,8 @@ fn a_record_says_who_deleted_a_job_also_after_a_failover() {
     ann.output("tube set payroll expire=1s");
     ann.output("tube put payroll text");
     wait_until("it has expired", PATIENCE, || ann.output("tube job 2").contains("buried"));
-    ann.output("tube clear payroll --yes");
+    ann.output("tube move payroll --to trash.payroll --yes");
+    ann.output("tube clear trash.payroll --yes");
     first.server.kill();
     work(&mut worker, 1);
 
@@ -156,6 +159,49 @@ fn a_member_that_has_crashed_gets_records_and_graphs_from_the_others() {
         &["no record of job 1", "The records go back to 20", "Member 2 may have more"],
     );
     expect_gone(&first.machine, "9999", &["no record of job 9999", "No quorum"]);
+}
+
+#[test]
+fn times_include_an_outage_and_exclude_only_a_delay_that_has_passed() {
+    let mut first = Member::first("");
+    let (second, mut third) = (first.invite(""), first.invite(""));
+    for line in ["put early x --delay 1h", "kick early --yes", "put late x", "clear early --yes"] {
+        second.machine.output(&format!("tube {line}"));
+    }
+    let job = |member: &Member, tube| {
+        member.machine.json(&format!("tube finished {tube}"))["jobs"][0].clone()
+    };
+    let early = job(&second, "early");
+    assert!(early["waited_ms"].as_u64() > Some(0), "{early}");
+    [&mut first, &mut third].into_iter().for_each(|member| member.server.kill());
+    std::thread::sleep(OUTAGE);
+    first.restart();
+    second.machine.output("tube clear late --yes");
+    for member in [&first, &second] {
+        let (replayed, late) = (job(member, "early"), job(member, "late"));
+        let [before, after] =
+            [&early, &replayed].map(|it| it["deleted_at"]["unix"].as_u64().expect("a time"));
+        assert!(
+            before.abs_diff(after) <= 2 && late["waited_ms"].as_u64() >= Some(4000),
+            "{early} {replayed} {late}"
+        );
+    }
+}
+
+#[test]
+fn the_records_of_a_restored_cluster_begin_at_the_restore() {
+    let mut first = Member::first("");
+    let key = first.machine.output("cluster recovery-key");
+    first.machine.output("tube put mail x");
+    first.machine.output("backup --to backup");
+    let now = || first.machine.json("tube finished")["now"].as_u64().expect("a time");
+    let later = now() + 2;
+    wait_until("the backup has aged", PATIENCE, || now() > later);
+    first.server.kill();
+    let page = Member::restore(Machine::new(), &first.machine.path("backup"), &key)
+        .machine
+        .json("tube finished");
+    assert!(page["gaps"][0]["until"]["unix"].as_u64() >= Some(later), "{page}");
 }
 
 #[test]

@@ -48,7 +48,7 @@ pub fn caveats(page: &ClientsPage) -> Vec<String> {
     let unanswered = page
         .unanswered
         .iter()
-        .map(|id| format!("Member {id} did not answer, so its connections are missing."));
+        .map(|id| format!("Member {id} did not answer, so its connections and its renewals of certificates are missing."));
     let unseen = page.clients.iter().any(|it| it.address.is_none()).then(|| {
         format!(
             "\"Not seen\" covers the last {}, because a member forgets contacts when it restarts.",

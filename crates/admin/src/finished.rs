@@ -35,7 +35,9 @@ fn story(job: &FinishedJob, now: u64) -> Vec<String> {
         (Some(ran), attempts) => {
             format!("{start} and running {}, at {}.", duration(ran), attempt(attempts))
         }
-        (None, 0) => format!("{start}. It was {state}, and had no attempts."),
+        (None, 0) => {
+            format!("{start}. It was {state}, and no worker had reserved it in that time.")
+        }
         (None, attempts) => format!("{start}. It was {state} after {}.", attempt(attempts)),
     }];
     if job.attempts > u32::from(job.ran_ms.is_some()) {

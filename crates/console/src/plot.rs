@@ -30,8 +30,13 @@ impl Graphs {
     pub(super) fn new(series: &Series, span: Span, address: &str) -> Self {
         let spans = Span::ALL.map(|span| (span.name(), format!("{address}span={}", span.name())));
         let age = |at_ms: u64| series.now_ms.saturating_sub(at_ms) as f64 / span.millis() as f64;
-        let pairs = series.points.iter().zip(series.points.iter().skip(1));
-        let samples = pairs.map(|(before, point)| Sample::new(before, point, age(point.at_ms)));
+        let mut pairs: Vec<_> = series.points.iter().zip(series.points.iter().skip(1)).collect();
+        // The last part may have only just begun, and its rate alone would be a false peak.
+        if let [.., (earlier, _), (before, _)] = &mut pairs[..] {
+            *before = earlier;
+        }
+        let samples =
+            pairs.into_iter().map(|(before, point)| Sample::new(before, point, age(point.at_ms)));
         let samples: Vec<_> = samples.filter(|sample| sample.age <= 1.0).collect();
         let (part, _) = time_axis(&samples, span);
         let event = |mark: &Mark| Event {
@@ -47,7 +52,9 @@ impl Graphs {
         };
         let events =
             series.marks.iter().rev().filter(|mark| age(mark.at_ms) <= part).map(event).collect();
-        Self { plots: plots(&samples, span), span, events, spans }
+        let mut plots = plots(&samples, span);
+        plots.pop_if(|_| series.hides_waits);
+        Self { plots, span, events, spans }
     }
 }
 
@@ -111,7 +118,7 @@ type Value = fn(&Sample) -> f64;
 /// How a value is written, and the next larger one that suits the upper end of an axis.
 type Scale = (fn(f64) -> String, fn(f64) -> f64);
 
-/// The plots of a span.
+/// The plots of a span. That of the waits is the last.
 fn plots(samples: &[Sample], span: Span) -> Vec<Plot> {
     let plot = |title, values: &[(&'static str, Value)], scale| {
         Plot::of(samples, span, title, values, scale)

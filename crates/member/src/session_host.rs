@@ -26,10 +26,12 @@ pub trait SessionHost: Send + Sync {
     fn sequenced(&self, _connection: ConnectionNumber) {}
     /// The leader has confirmed that `queue` is up to date: answer the reads of this request.
     fn answer_reads(&self, queue: &Queue, now: LogicalTime, asked: (ConnectionNumber, ReadId));
-    /// The entry `index` has deleted a job. A replay calls this again. See [`epoch_ms`](crate::clock::LogicalClock::epoch_ms).
-    fn deleted(&self, _job: &Deletion<'_>, _index: u64, _epoch_ms: i64) {}
-    /// A snapshot has replaced the state. `from` and `to` are the index and the time of the last entry of each.
-    fn skipped(&self, _from: (u64, LogicalTime), _to: (u64, LogicalTime), _epoch_ms: i64) {}
+    /// A step of the entry `index` begins, also in a replay. See [`epoch_ms`](crate::clock::LogicalClock::epoch_ms).
+    fn applying(&self, _index: u64, _at: LogicalTime, _epoch_ms: i64) {}
+    /// That entry has deleted a job.
+    fn deleted(&self, _job: &Deletion<'_>) {}
+    /// A snapshot that ends with the entry `index` has replaced the state.
+    fn skipped_to(&self, _index: u64, _at: LogicalTime, _epoch_ms: i64) {}
     /// An entry was applied.
     fn applied(&self, _queue: &Queue) {}
     /// These are the tokens after all entries in this member's log, also those that are not committed. After a

@@ -32,6 +32,7 @@ mod state_machine;
 mod tests;
 mod tube_times;
 mod types;
+mod wall_times;
 
 pub use beanpole_datadir::{
     CheckpointLimits, Durability, FIRST_MEMBER, LogFigures, OpenError, OpenOptions, StorageGauges,

@@ -156,6 +156,11 @@ impl LogStore {
         self.shared.state.lock().last.map_or(0, |last| last.index)
     }
 
+    /// The current term.
+    pub(super) fn term(&self) -> u64 {
+        self.shared.state.lock().vote.map_or(0, |vote| vote.leader_id.term)
+    }
+
     /// The term and the index of the last entry.
     pub(super) fn end(&self) -> (u64, u64) {
         let state = self.shared.state.lock();

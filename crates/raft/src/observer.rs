@@ -8,7 +8,7 @@ use super::failures::Failures;
 use super::operated::Operated;
 use super::session_host::SessionHost;
 use super::tube_times::TubeTimes;
-use beanpole_member::clock::LogicalClock;
+use super::wall_times::WallTimes;
 use beanpole_member::incarnation::Signature;
 use beanpole_protocol::TubeName;
 use beanpole_queue::{
@@ -42,11 +42,7 @@ impl JobTimes {
 pub(super) struct Sessions<'a> {
     pub(super) signature: Signature,
     pub(super) now: LogicalTime,
-    /// The index of the entry.
-    pub(super) index: u64,
-    pub(super) clock: &'a LogicalClock,
-    /// Read once in a step, and only if it deletes a job.
-    pub(super) epoch_ms: Option<i64>,
+    pub(super) wall_times: &'a WallTimes,
     pub(super) host: &'a dyn SessionHost,
     /// `None` until the log is replayed.
     pub(super) job_times: Option<&'a JobTimes>,
@@ -95,11 +91,10 @@ impl Observer for Sessions<'_> {
     }
 
     fn deleted(&mut self, job: &Deletion<'_>) {
-        self.host.deleted(
-            job,
-            self.index,
-            *self.epoch_ms.get_or_insert_with(|| self.clock.epoch_ms()),
-        );
+        let mut job = job.clone();
+        job.age = self.wall_times.lengthened(job.age, job.at);
+        job.held = job.held.map(|held| self.wall_times.lengthened(held, job.at));
+        self.host.deleted(&job);
     }
 
     fn failed(&mut self, event: &FailureEvent) {

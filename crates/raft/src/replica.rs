@@ -18,6 +18,7 @@ use super::operated::Operated;
 use super::session_host::{ReadId, SessionHost};
 use super::tube_times::TubeTimes;
 use super::types::{Entry, Payload};
+use super::wall_times::WallTimes;
 use beanpole_datadir::codec;
 use beanpole_datadir::snapshot::LoadedSnapshot;
 use beanpole_datadir::{SharedState, State, WaitBudget};
@@ -81,6 +82,7 @@ pub(super) struct Replica {
     applying: Mutex<BusyTime>,
     awaited: Arc<AwaitedCommits>,
     job_times: JobTimes,
+    wall_times: Mutex<WallTimes>,
     failures: Failures,
     operated: Operated,
     /// The index and the running digest of the last entries, oldest first.
@@ -107,6 +109,7 @@ impl Replica {
             (deadline_of(&state.queue), state.queue.now().0, applied_index)
         };
         Self {
+            wall_times: Mutex::new(WallTimes::new(clock.epoch_ms())),
             incarnation,
             clock,
             log,
@@ -383,7 +386,12 @@ impl Replica {
                 state.membership = encoding::plain_membership(Some(&entry.log_id), membership);
             }
             Payload::Normal(command) => {
-                if !self.apply_batch(&mut state, entry.log_id.index, command.batch(), cost) {
+                if !self.apply_batch(
+                    &mut state,
+                    (entry.log_id.leader_id.term, entry.log_id.index),
+                    command.batch(),
+                    cost,
+                ) {
                     return false;
                 }
                 self.outbox.set_level(state.queue.level());
@@ -404,17 +412,20 @@ impl Replica {
     fn apply_batch(
         &self,
         state: &mut State,
-        index: u64,
+        (term, index): (u64, u64),
         batch: &Batch,
         cost: &mut EntryCost,
     ) -> bool {
         let signature = self.incarnation.signature();
+        let (mut wall_times, at) = (self.wall_times.lock(), batch.now.max(state.queue.now()));
+        if term == self.log.term() {
+            wall_times.measure(term, at, self.clock.epoch_ms());
+        }
+        self.host.applying(index, at, wall_times.epoch_ms);
         let mut observer = Sessions {
             signature,
             now: self.clock.now().max(batch.now),
-            index,
-            clock: &self.clock,
-            epoch_ms: None,
+            wall_times: &wall_times,
             host: self.host.as_ref(),
             job_times: self.outbox.is_open().then_some(&self.job_times),
             failures: &self.failures,
@@ -466,11 +477,10 @@ impl Replica {
             return Err(refuse(format!("entry {} is applied already", applied.index)));
         }
         let was_open = self.is_open_in(&state.queue);
-        let from = (self.applied_index(), state.queue.now());
         let replaced = state.install(meta, *loaded);
         self.clock.follow_entry(applied.term, state.queue.now());
         self.clock.raise(state.queue.now());
-        self.host.skipped(from, (applied.index, state.queue.now()), self.clock.epoch_ms());
+        self.host.skipped_to(applied.index, state.queue.now(), self.clock.epoch_ms());
         self.outbox.set_level(state.queue.level());
         self.deadline.store(deadline_of(&state.queue), Ordering::Release);
         self.entry_at.store(state.queue.now().0, Ordering::Release);

@@ -41,6 +41,9 @@ pub struct Series {
     pub marks: Vec<Mark>,
     /// How many puts the answering member has refused in the last hour.
     pub refused: u64,
+    /// The waits are left out, because the caller may not see all tubes.
+    #[serde(default)]
+    pub hides_waits: bool,
     /// The time at that member.
     pub now_ms: u64,
 }

@@ -41,11 +41,17 @@ async fn list(member: &AtMember, is_json: bool, out: &mut dyn Write) -> Result<b
             "This member has no quorum: the list may be out of date, and an unconfirmed revocation can be undone.",
         );
     }
-    let seen = Client(member).clients().await.unwrap_or_default();
-    let mut json = json!({"tokens": all});
+    let answer = Client(member).clients().await;
+    let is_complete = answer.as_ref().is_ok_and(|it| it.unanswered.is_empty());
+    let (mut seen, mut json) = (answer.unwrap_or_default(), json!({"tokens": all}));
+    seen.clients
+        .retain(|client| all.binary_search_by_key(&&client.name, |token| &token.name).is_ok());
     for (at, token) in all.iter().enumerate() {
-        json["tokens"][at]["last_contact_seconds"] =
-            json!(latest_use(&seen, &token.name).and_then(|it| it.last_contact_seconds));
+        let seconds = latest_use(&seen, &token.name).and_then(|it| it.last_contact_seconds);
+        // A script must not take a token for unused because a member has not answered.
+        if is_complete || seconds == Some(0) {
+            json["tokens"][at]["last_contact_seconds"] = json!(seconds);
+        }
     }
     let text = |_: &_| {
         format!("{}\n\n{}", table(&all, &seen), caveats(&seen).join("\n")).trim_end().to_owned()

@@ -63,16 +63,31 @@ impl Finished {
         let mut all = member.client.finished(request.clone()).await?;
         while all.next.is_some() && all.jobs.len() < self.limit.get() {
             (request.after, request.limit) =
-                (all.next, NonZeroUsize::new(self.limit.get() - all.jobs.len()));
-            let mut page = member.client.finished(request.clone()).await?;
-            all.jobs.append(&mut page.jobs);
-            page.has_unknown_classes |= all.has_unknown_classes;
-            page.jobs = all.jobs;
-            all = page;
+                (all.next.take(), NonZeroUsize::new(self.limit.get() - all.jobs.len()));
+            append(&mut all, member.client.finished(request.clone()).await?);
         }
         tell_of_more(all.next.as_deref(), self.limit.get());
         Ok(all)
     }
+}
+
+/// Adds the next page. Other members may have answered for it, so the list lacks whatever any page has lacked.
+fn append(all: &mut FinishedPage, page: FinishedPage) {
+    all.jobs.extend(page.jobs);
+    all.next = page.next;
+    all.gaps.extend(page.gaps);
+    all.gaps.sort_by_key(|gap| gap.from);
+    all.gaps.dedup_by(|later, gap| {
+        let overlaps = later.from <= Some(gap.until);
+        if overlaps {
+            gap.until = gap.until.max(later.until);
+        }
+        overlaps
+    });
+    all.unanswered.extend(page.unanswered);
+    all.unanswered.sort_unstable();
+    all.unanswered.dedup();
+    all.has_unknown_classes |= page.has_unknown_classes;
 }
 
 /// The records as a table, and how far back they go.
@@ -112,4 +127,25 @@ pub(super) fn record(id: u64, page: &FinishedPage) -> String {
         ]);
     }
     lines.join("\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use beanpole_protocol::admin::{Moment, Period};
+
+    use super::*;
+
+    #[test]
+    fn a_list_keeps_the_gaps_of_all_its_pages() {
+        let (mut all, gap) =
+            (FinishedPage::default(), |until| Period::new(None, Moment::new(until, 0)));
+        for (gaps, unanswered) in
+            [(vec![gap(3)], vec![]), (vec![gap(9)], vec![2]), (vec![], vec![])]
+        {
+            let mut page = FinishedPage::default();
+            (page.gaps, page.unanswered) = (gaps, unanswered);
+            append(&mut all, page);
+        }
+        assert_eq!((all.gaps, all.unanswered), (vec![gap(9)], vec![2]));
+    }
 }

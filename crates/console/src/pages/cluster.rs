@@ -49,6 +49,12 @@ pub(crate) async fn workers(visit: &Visit) -> Result<Answer, Failure> {
 }
 
 pub(crate) async fn clients(visit: &Visit) -> Result<Answer, Failure> {
+    if !visit.may_act() {
+        return Err(Failure::Forbidden(
+            "This page lists tokens and their permissions, so a read-only visitor cannot see it."
+                .to_owned(),
+        ));
+    }
     let found = visit.console.member.clients().await?;
     Ok(page(
         StatusCode::OK,

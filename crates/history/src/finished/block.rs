@@ -100,7 +100,12 @@ impl OpenBlock {
         let mut buffer = [0; ENCODED_BYTES_MAX];
         let Ok(ending) = postcard::to_slice(&record.ending, &mut buffer) else { return };
         let before = record.age.saturating_sub(record.ran);
-        let delay = before.min(Duration::from_secs(record.delay.into()));
+        let delay = match Duration::from_secs(record.delay.into()) {
+            delay if delay <= before => delay,
+            _ if record.ending.state == Some(JobState::Delayed) => before,
+            // The delay was ended early, or had passed in another tube.
+            _ => Duration::ZERO,
+        };
         let row = Row {
             tube: self.position(record.tube.as_bytes()),
             class: self.position(&escaped_class(record.body).unwrap_or_default()),

@@ -57,8 +57,10 @@ pub struct Ring {
     bytes: usize,
     open: OpenBlock,
     pub(crate) coverage: Coverage,
-    /// Like `Coverage::newest`, for the last deletion that was offered.
-    offered: (u64, u64),
+    /// The entry that is being applied, and how many jobs it has deleted.
+    current: Option<(Position, u64)>,
+    /// No entry has followed the last gap yet.
+    is_in_gap: bool,
 }
 
 /// The blocks of a ring, for a search in another thread. It keeps none of them from being dropped.
@@ -90,13 +92,27 @@ impl Ring {
         self.coverage.newest.0.max(self.coverage.complete.map_or(0, |it| it.index))
     }
 
-    /// Must be called for each deletion of the log, in order. Those that a replay repeats are ignored.
-    pub fn add(&mut self, at: Position, record: &Record<'_>) {
-        self.offered = (at.index, if self.offered.0 == at.index { self.offered.1 + 1 } else { 1 });
-        if self.offered <= self.coverage.newest || !self.is_recording() {
+    /// Must be called before each entry that can delete jobs. It may be repeated within one.
+    pub fn enter(&mut self, entry: Position) {
+        if self.current.is_none_or(|(current, _)| current.index != entry.index) {
+            self.current = Some((entry, 0));
+        }
+        // The state of a restored queue is as old as its backup, and the lost queue has deleted jobs since.
+        if std::mem::take(&mut self.is_in_gap)
+            && let Some(gap) = self.coverage.gaps.last_mut()
+        {
+            gap.until = gap.until.max(entry.moment());
+        }
+    }
+
+    /// Must be called for each deletion of that entry, in order. Those that a replay repeats are ignored.
+    pub fn add(&mut self, record: &Record<'_>) {
+        let Some((at, count)) = self.current else { return };
+        self.current = Some((at, count + 1));
+        if (at.index, count + 1) <= self.coverage.newest || !self.is_recording() {
             return;
         }
-        self.coverage.newest = self.offered;
+        self.coverage.newest = (at.index, count + 1);
         if self.open.block.head.epoch_ms.abs_diff(at.epoch_ms) > DRIFT_MS_MAX {
             self.seal();
         }
@@ -106,7 +122,7 @@ impl Ring {
         }
     }
 
-    /// Notes that all entries up to this one were applied. It must precede [`Self::skip_to`] in a running member.
+    /// Notes that all entries up to this one were applied. It must precede saving.
     pub fn reach(&mut self, applied: Position) {
         if self.coverage.complete.is_none_or(|it| it.index <= applied.index) {
             self.coverage.complete = Some(applied);
@@ -115,10 +131,14 @@ impl Ring {
 
     /// Notes that the state comes from a checkpoint or a snapshot, so that entries up to this one will not be applied.
     pub fn skip_to(&mut self, state: Position) {
+        if let Some((last, _)) = self.current.take() {
+            self.reach(last);
+        }
         let Coverage { complete, gaps, .. } = &mut self.coverage;
         if complete.is_some_and(|it| it.index >= state.index) {
             return;
         }
+        self.is_in_gap = true;
         let from = complete.replace(state).map(Position::moment);
         let adjacent =
             gaps.pop_if(|last| from.is_none_or(|from| last.until.logical >= from.logical));

@@ -9,6 +9,7 @@ use beanpole_admin::unescaped_class;
 use beanpole_protocol::TubePattern;
 use beanpole_protocol::admin::{
     FinishedJob, FinishedPage, FinishedRequest, FinishedSort, Moment, PAGE_MAX, Period,
+    TRASH_PREFIX,
 };
 
 use super::block::{Block, Ending, Head, Row};
@@ -185,7 +186,9 @@ impl Search {
     }
 
     fn is_tube(&self, tube: &str) -> bool {
-        self.tubes.matches(tube)
+        // The console deletes a job by way of the trash.
+        (self.tubes.matches(tube)
+            || tube.strip_prefix(TRASH_PREFIX).is_some_and(|it| self.tubes.matches(it)))
             && self.visible.as_ref().is_none_or(|all| all.iter().any(|it| it.matches(tube)))
     }
 

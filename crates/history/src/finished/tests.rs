@@ -62,7 +62,8 @@ impl Member {
                 ending,
                 ..Record::default()
             };
-            self.ring.add(position(self.applied + 1), &record);
+            self.ring.enter(position(self.applied + 1));
+            self.ring.add(&record);
         }
     }
 
@@ -169,7 +170,6 @@ fn a_deletion_is_listed_once_or_lies_in_a_gap() {
                     assert!(member.start(bytes));
                 }
                 _ => {
-                    member.ring.reach(position(member.applied));
                     member.ring.skip_to(position(end));
                     (member.applied, member.checkpoint) = (end, end);
                 }
@@ -253,8 +253,9 @@ fn conditions_and_orders_agree_with_a_plain_filter() {
 #[test]
 fn distinct_tubes_stay_within_the_memory() {
     let mut ring = Ring::new(256 << 10);
+    ring.enter(position(1));
     for id in 1..10_000 {
-        ring.add(position(1), &Record { id, tube: &format!("{id:0200}"), ..Record::default() });
+        ring.add(&Record { id, tube: &format!("{id:0200}"), ..Record::default() });
         assert!(ring.bytes() <= 256 << 10);
     }
     assert!(ring.bytes() > 128 << 10);

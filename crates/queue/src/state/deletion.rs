@@ -19,7 +19,7 @@ pub(crate) enum Deleter {
 }
 
 /// A job at the moment of its deletion.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Deletion<'a> {
     /// Its id.
@@ -32,7 +32,7 @@ pub struct Deletion<'a> {
     pub at: LogicalTime,
     /// The time since it arrived in its tube.
     pub age: Duration,
-    /// The delay of its put or last release, seconds.
+    /// The delay of its put or last release, seconds. It is 0 after a kick, which may have ended it.
     pub delay: u32,
     /// How long it was reserved, if its worker has deleted it.
     pub held: Option<Duration>,
@@ -70,7 +70,7 @@ impl<'a> Deletion<'a> {
             body: if let Body::Here(bytes) = &job.body { Some(bytes) } else { None },
             at,
             age: at.since(job.created),
-            delay: job.delay,
+            delay: if job.tallies.kicks == 0 { job.delay } else { 0 },
             held: job.held(at),
             reserves: job.tallies.reserves,
             timeouts: job.tallies.timeouts,

@@ -13,7 +13,7 @@ use beanpole_datadir::SharedState;
 use beanpole_history::{History, Position, Record, Ring, Search, file};
 use beanpole_member::clock::LogicalClock;
 use beanpole_protocol::admin::{FinishedPage, JobState};
-use beanpole_queue::{Deletion, LogicalTime, Peer};
+use beanpole_queue::{Deletion, Peer};
 use beanpole_raft::Opened;
 use beanpole_system::clock::since_boot;
 use beanpole_system::disk::Disk;
@@ -28,7 +28,7 @@ const DISK_PART: u64 = 4;
 
 pub(crate) struct Recorder {
     /// Its lock comes after that of the state.
-    ring: Mutex<Ring>,
+    pub(super) ring: Mutex<Ring>,
     pub(crate) history: Mutex<History>,
     /// One search runs at a time, so that searches take at most one core.
     searching: Arc<Semaphore>,
@@ -86,7 +86,7 @@ impl Recorder {
         )
     }
 
-    pub(super) fn add(&self, job: &Deletion<'_>, index: u64, epoch_ms: i64) {
+    pub(super) fn add(&self, job: &Deletion<'_>) {
         let mut record = Record::default();
         (record.id, record.tube, record.body) =
             (job.id.0, job.tube.as_str(), job.body.unwrap_or_default());
@@ -100,16 +100,8 @@ impl Recorder {
             (job.by.and_then(Peer::name), job.by.and_then(Peer::address));
         ending.replaced_by = job.replaced_by.map(|id| id.0);
         let mut ring = self.ring.lock();
-        ring.add(Position::new(index, job.at.0, epoch_ms), &record);
+        ring.add(&record);
         self.memory.finished.set(ring.bytes());
-    }
-
-    pub(super) fn skip(&self, from: (u64, LogicalTime), to: (u64, LogicalTime), epoch_ms: i64) {
-        let mut ring = self.ring.lock();
-        if from.0 > 0 {
-            ring.reach(Position::new(from.0, from.1.0, epoch_ms));
-        }
-        ring.skip_to(Position::new(to.0, to.1.0, epoch_ms));
     }
 
     /// Searches this member's records, and returns the last entry that the result covers. `None` if the server stops.

@@ -24,6 +24,7 @@ use super::slots::Slots;
 use super::views::Views;
 use crate::access::Names;
 use beanpole_datadir::SharedState;
+use beanpole_history::Position;
 use beanpole_metrics::Cause;
 use beanpole_planted::{self as planted, Bug};
 use beanpole_queue::{
@@ -387,12 +388,16 @@ impl SessionHost for ServerContext {
         }
     }
 
-    fn deleted(&self, job: &Deletion<'_>, index: u64, epoch_ms: i64) {
-        self.recorder.add(job, index, epoch_ms);
+    fn applying(&self, index: u64, at: LogicalTime, epoch_ms: i64) {
+        self.recorder.ring.lock().enter(Position::new(index, at.0, epoch_ms));
     }
 
-    fn skipped(&self, from: (u64, LogicalTime), to: (u64, LogicalTime), epoch_ms: i64) {
-        self.recorder.skip(from, to, epoch_ms);
+    fn deleted(&self, job: &Deletion<'_>) {
+        self.recorder.add(job);
+    }
+
+    fn skipped_to(&self, index: u64, at: LogicalTime, epoch_ms: i64) {
+        self.recorder.ring.lock().skip_to(Position::new(index, at.0, epoch_ms));
     }
 
     fn credentials_logged(&self, book: &Arc<CredentialBook>) {

@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use super::state::Operator;
+use super::visible::Visible;
 use beanpole_metrics::{Format, Selection};
 use beanpole_protocol::admin::{MetricsReply, MetricsRequest, Reply, Series, Span};
 use beanpole_system::task;
@@ -15,6 +16,16 @@ impl Operator {
         let mut series =
             self.server.recorder.history.lock().series(span, self.member.wall().as_millis() as u64);
         series.refused = self.recently_refused.load(Ordering::Relaxed);
+        series
+    }
+
+    /// The totals of the queue are open to every operator, but the longest wait is that of one tube.
+    pub(super) fn visible_series(&self, span: Span, visible: &Visible) -> Series {
+        let mut series = self.series(span);
+        series.hides_waits = *visible != Visible::All;
+        if series.hides_waits {
+            series.points.iter_mut().for_each(|point| point.wait = 0);
+        }
         series
     }
 

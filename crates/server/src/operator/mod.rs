@@ -191,7 +191,7 @@ impl Operator {
             Request::Job(request) => self.job(request, visible).await,
             Request::Workers => self.workers(visible).await,
             Request::Finished(request) => Reply::Finished(self.finished(request, visible).await?),
-            Request::Series { span } => Reply::Series(self.series(span)),
+            Request::Series { span } => Reply::Series(self.visible_series(span, visible)),
             Request::Clients { after } => Reply::Clients(self.clients(after).await),
             Request::Rules => self.rules(visible),
             Request::Failed(selection) => self.failed(&selection, visible).await?,

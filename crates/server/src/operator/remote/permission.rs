@@ -47,8 +47,6 @@ enum Need {
     InvitedToken,
     /// The request changes nothing, reveals no secret, and its answer has only visible tubes.
     Read,
-    /// Like `Read`, but the answer can name any tube.
-    ReadAll,
     /// Like `Read`, but the permission `metrics` is enough.
     Metrics,
     /// Like `Metrics`, but the answer has all tubes.
@@ -89,7 +87,6 @@ impl Need {
             | Request::ClientAddress => Self::Read,
             Request::Metrics(MetricsRequest::Summary | MetricsRequest::Server) => Self::Metrics,
             Request::Metrics(MetricsRequest::Tubes { .. }) => Self::TubeMetrics,
-            Request::Clients { .. } => Self::ReadAll,
             Request::Limits(change) if change.is_empty() => Self::Read,
             Request::Rotation(RotationRequest::Follow { .. }) => Self::InvitedToken,
             Request::Add { .. } | Request::Replace { .. } | Request::Remove { .. } => {
@@ -107,6 +104,7 @@ impl Need {
             | Request::Put(_)
             | Request::ChangeJobsBy { .. }
             | Request::Share(_)
+            | Request::Clients { .. }
             | Request::Staging(_)
             | Request::Pause(_)
             | Request::ChangeRules(_) => Self::Admin,
@@ -156,12 +154,10 @@ pub(super) fn check(standing: Standing, request: &Request) -> Result<Visible, &'
         (Need::Metrics | Need::TubeMetrics, _) if reads_metrics => Visible::All,
         (Need::Backup, _) if takes_backups => Visible::All,
         (_, Power::Nothing) => return Err("this token lacks the permission admin"),
-        (Need::TubeMetrics | Need::ReadAll, Power::Read(Visible::Only(_))) => {
+        (Need::TubeMetrics, Power::Read(Visible::Only(_))) => {
             return Err("this operator may not see all tubes");
         }
-        (Need::Read | Need::ReadAll | Need::Metrics | Need::TubeMetrics, Power::Read(visible)) => {
-            visible
-        }
+        (Need::Read | Need::Metrics | Need::TubeMetrics, Power::Read(visible)) => visible,
         (Need::Membership | Need::Backup | Need::Admin, Power::Read(_)) => {
             return Err("this operator is read-only");
         }
@@ -177,7 +173,9 @@ pub(super) fn check(standing: Standing, request: &Request) -> Result<Visible, &'
 pub(super) fn needs_quorum(request: &Request) -> bool {
     let is_exempt = matches!(
         request,
-        Request::Rotation(RotationRequest::Status) | Request::Access(AccessRequest::Tokens { .. })
+        Request::Rotation(RotationRequest::Status)
+            | Request::Access(AccessRequest::Tokens { .. })
+            | Request::Clients { .. }
     );
     !is_exempt && matches!(Need::of(request), Need::Admin | Need::Membership)
 }
