@@ -15,7 +15,8 @@ pub enum CommandError {
     Config(#[from] ConfigError),
     /// No data directory is given.
     #[error(
-        "no member specified: pass --config FILE, --data-dir DIR or --server HOST, or set BEANPOLE_DATA_DIR"
+        "no member specified: this host has neither a member nor saved credentials. Run `beanpole login` with a token from \
+         `beanpole cluster invite --admin NAME`, or pass --config FILE, --data-dir DIR or --server HOST, or set BEANPOLE_DATA_DIR"
     )]
     NoDirectory,
     /// The member does not answer.

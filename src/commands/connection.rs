@@ -25,8 +25,8 @@ pub(super) const DEFAULT_PROFILE: &str = "default";
 /// The largest file with a token, bytes.
 const TOKEN_FILE_BYTES_MAX: u64 = 1024;
 
-/// The section of the help with [`RemoteArguments`].
-pub(super) const HEADING: &str = "Remote cluster";
+/// The section of the help with [`LocalArguments`] and [`RemoteArguments`].
+pub(super) const HEADING: &str = "Connection";
 
 /// The options of the commands that talk to a cluster. A command in which one of them has another meaning declares
 /// that one itself, and flattens the other parts.
@@ -36,7 +36,7 @@ pub(super) struct ConnectionArguments {
     pub local: LocalArguments,
 
     /// Print the result as one line of JSON
-    #[arg(long, global = true)]
+    #[arg(long, global = true, display_order = 99)]
     pub json: bool,
 
     // After the flags of any subcommand, also in the synopsis of a manual page.
@@ -48,11 +48,12 @@ pub(super) struct ConnectionArguments {
 #[derive(Clone, Debug, Args)]
 pub(super) struct LocalArguments {
     /// The member's configuration file
-    #[arg(long, value_name = "FILE", global = true, conflicts_with = "data_dir", value_parser = path_parser())]
+    #[arg(long, value_name = "FILE", global = true, conflicts_with = "data_dir", value_parser = path_parser(),
+          help_heading = HEADING)]
     pub config: Option<PathBuf>,
 
     /// The member's data directory (default: BEANPOLE_DATA_DIR)
-    #[arg(long, short = 'b', value_name = "DIR", global = true, value_parser = path_parser())]
+    #[arg(long, short = 'b', value_name = "DIR", global = true, value_parser = path_parser(), help_heading = HEADING)]
     pub data_dir: Option<PathBuf>,
 }
 

@@ -51,7 +51,10 @@ pub enum UsageError {
 impl UsageError {
     /// Shortens clap's error to three lines: what is wrong, with clap's tip, then the usage, and where the help is.
     pub(crate) fn of_command(error: &clap::Error) -> Self {
-        let text = error.to_string();
+        let text = error
+            .to_string()
+            .replace("invalid digit found in string", "expected a whole number")
+            .replace("number would be zero for non-zero type", "expected at least 1");
         let is_cause =
             |line: &&str| !line.starts_with("Usage: ") && !line.starts_with("For more information");
         let cause = match text.strip_prefix("error: ") {

@@ -66,7 +66,12 @@ impl Follower {
 
 pub(super) async fn listen(address: SocketAddr) -> Step<LoopbackPort> {
     let bound = LoopbackPort::bind(address).await;
-    bound.map_err(|error| end(EXIT_ADDRESS, format!("cannot listen on {address}: {error}")))
+    bound.map_err(|error| {
+        end(
+            EXIT_ADDRESS,
+            format!("cannot listen on {address}: {error}. Choose another address with --listen"),
+        )
+    })
 }
 
 /// Runs `work` until SIGTERM or SIGINT.

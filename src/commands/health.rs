@@ -15,7 +15,7 @@ use serde_json::json;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use super::connection::{LocalArguments, RemoteArguments, block_on};
+use super::connection::{HEADING, LocalArguments, RemoteArguments, block_on};
 use super::exit::{
     EXIT_NOBODY, Step, end, keep_files_private, print, request_failed, succeed_if, usage,
 };
@@ -41,7 +41,7 @@ pub(super) struct Arguments {
     probe: Probe,
 
     /// The member's data directory (default: BEANPOLE_DATA_DIR)
-    #[arg(long, short = 'b', value_name = "DIR", value_parser = path_parser())]
+    #[arg(long, short = 'b', value_name = "DIR", value_parser = path_parser(), help_heading = HEADING)]
     data_dir: Option<PathBuf>,
 
     /// Print the result as one line of JSON
@@ -64,7 +64,7 @@ pub(crate) struct Probe {
     pub metrics: Option<String>,
 
     /// Read the address from this configuration file of the server
-    #[arg(long, value_name = "FILE", value_parser = path_parser())]
+    #[arg(long, value_name = "FILE", value_parser = path_parser(), help_heading = HEADING)]
     pub config: Option<PathBuf>,
 }
 

@@ -69,7 +69,7 @@ pub(super) struct Arguments {
     // The released completions for zsh name the conflict twice.
     /// The member's configuration file
     #[arg(long, value_name = "FILE", value_parser = path_parser(), requires = "to",
-          conflicts_with_all = ["data_dir", "data_dir"], display_order = 5)]
+          conflicts_with_all = ["data_dir", "data_dir"], help_heading = HEADING, display_order = 5)]
     config: Option<PathBuf>,
 
     /// Connect to these member addresses with TLS; the default port is 11390 (default: BEANPOLE_SERVER)

@@ -9,7 +9,7 @@ use super::cluster::members::keys_warning;
 use super::connection::block_on;
 use super::exit::{Step, print, say_now, setup_failed};
 use super::new_member::{MemberArguments, Prepared, conclude, configure, start};
-use super::values::TOKEN_HELP;
+use super::values::{TOKEN_HELP, read_member};
 use beanpole_config::path_parser;
 use beanpole_planted::Bug;
 use beanpole_setup::{Applied, Choices, JoinToken, Role, SetupError};
@@ -24,7 +24,7 @@ pub(super) struct Arguments {
     member: MemberArguments,
 
     /// Take the place of this member, which is removed
-    #[arg(long, value_name = "ID")]
+    #[arg(long, value_name = "ID", value_parser = read_member)]
     replace: Option<u64>,
 
     /// Set aside any data that this host had before it got the token, even that of another cluster

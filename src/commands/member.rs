@@ -374,5 +374,10 @@ fn unusable(error: impl Display) -> ExitCode {
 }
 
 fn cannot_listen(address: &str, error: &std::io::Error) -> ExitCode {
-    end(EXIT_ADDRESS, format!("cannot listen on {address}: {error}"))
+    end(
+        EXIT_ADDRESS,
+        format!(
+            "cannot listen on {address}: {error}. Stop the program that has this port, or change it in `peers` or with --metrics"
+        ),
+    )
 }

@@ -4,7 +4,7 @@
 //! the server (`server`), which are read as beanstalkd reads them.
 //!
 //! Each command has a file with its `Arguments`, their `run`, and the exit statuses of its errors. The doc comments
-//! of `Arguments` are its help. A command with many subcommands has a directory of such files.
+//! of `Arguments` are its help, and `help` has its examples. A command with many subcommands has a directory of such files.
 
 pub(crate) mod agent;
 mod announcement;
@@ -20,6 +20,7 @@ pub(crate) mod error;
 pub(crate) mod exit;
 mod following;
 pub(crate) mod health;
+mod help;
 mod import;
 mod join;
 mod login;
@@ -87,7 +88,7 @@ pub fn main() -> ExitCode {
 pub(crate) fn documented() -> clap::Command {
     let tree = Command::tree();
     let commands = tree.get_subcommands().filter(|command| !command.is_hide_set()).cloned();
-    server::Arguments::command().after_help(None).subcommands(commands)
+    server::Arguments::command().subcommands(commands)
 }
 
 fn invoke() -> Step {
@@ -108,7 +109,7 @@ fn invoke() -> Step {
 
 impl Command {
     fn tree() -> clap::Command {
-        Self::augment_subcommands(clap::Command::new("beanpole"))
+        help::with_examples(Self::augment_subcommands(clap::Command::new("beanpole")), "")
     }
 
     /// Parses the arguments of the process, without its name. `None` if they do not begin with a command.

@@ -9,9 +9,9 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 
 use beanpole_protocol::DurationError;
 
-use super::demo;
 use super::error::UsageError;
 use super::exit::{EXIT_ADDRESS, EXIT_DATA_DIR, EXIT_FAILED, Step, end, failed, print, say, usage};
+use super::{demo, help};
 use crate::logging;
 use crate::server::{self, RunError};
 use beanpole_config::{AddedSettings, Loaded, NumberError, PathError, Settings, path_parser};
@@ -30,27 +30,6 @@ const EXIT_EXPELLED: u8 = 78;
 /// Follows an error in the flags of a server.
 const SHORT_USAGE: &str = "Usage: beanpole [OPTIONS], or beanpole COMMAND [OPTIONS]\nFor more information, try 'beanpole help'.\n";
 
-/// The end of the text of `-h`.
-const OTHER_COMMANDS: &str = "Other commands, described by `beanpole help COMMAND`:
-  beanpole demo      Start three members on this machine, to try failures
-  beanpole top       Monitor a server: problems, rates and tubes
-  beanpole console   Serve the web console on this machine, through your profile
-  beanpole monitor   Serve the metrics of all members to Prometheus
-  beanpole agent     Run a local proxy that keeps client sessions alive during failover
-  beanpole cluster   Create, inspect and change a cluster
-  beanpole join      Make this host a member of a cluster
-  beanpole member    Run a member of a cluster that forms and repairs itself from a peer list
-  beanpole login     Save credentials to manage a cluster from this host
-  beanpole point     Point the agent or the credentials on this host at new members
-  beanpole tube      Inspect and edit tubes and jobs, and set rules
-  beanpole backup    Back up a running server or member
-  beanpole restore   Restore a backup as a new cluster, or into a data directory
-  beanpole recover   Salvage jobs from a corrupt data directory
-  beanpole import    Import the jobs of beanstalkd
-  beanpole move      Move jobs from one server to another without downtime
-  beanpole token     Create, list and revoke client tokens
-  beanpole health    Check the health of a server";
-
 /// The server's command line, parsed and not yet checked.
 #[derive(Debug, Parser)]
 #[command(
@@ -59,7 +38,7 @@ const OTHER_COMMANDS: &str = "Other commands, described by `beanpole help COMMAN
     disable_help_flag = true,
     disable_version_flag = true,
     args_override_self = true,
-    after_help = OTHER_COMMANDS
+    help_template = help::OVERVIEW
 )]
 pub struct Arguments {
     /// Read settings from FILE (TOML); BEANPOLE_* variables and flags override it
@@ -123,6 +102,7 @@ impl Arguments {
 
 /// Runs the server with these flags.
 pub(super) fn run(flags: Vec<OsString>, bug: Option<Bug>) -> Step {
+    let first = flags.first().cloned();
     let is_long_help = flags.iter().any(|flag| flag == "--help");
     match Arguments::read(["beanpole".into()].into_iter().chain(flags)) {
         // `-h` prints to stderr, as beanstalkd's does.
@@ -133,7 +113,14 @@ pub(super) fn run(flags: Vec<OsString>, bug: Option<Bug>) -> Step {
         Ok(arguments) => serve(&arguments, bug),
         Err(error @ UsageError::OfCommand(_)) => Err(usage(error)),
         Err(error) => {
-            let status = usage(error);
+            let suggestion = match &error {
+                UsageError::UnknownArgument(word) if first.is_some_and(|it| it == **word) => {
+                    help::suggestion(word)
+                }
+                _ => None,
+            };
+            let status =
+                usage(suggestion.map_or_else(|| error.to_string(), |it| format!("{error}. {it}")));
             stderr::print(SHORT_USAGE);
             Err(status)
         }

@@ -52,6 +52,32 @@ fn the_help_of_the_server_lists_every_documented_command() {
 }
 
 #[test]
+fn every_command_has_examples_that_are_valid() {
+    let mut open: Vec<_> = Command::tree().get_subcommands().cloned().collect();
+    while let Some(command) = open.pop() {
+        open.extend(command.get_subcommands().cloned());
+        let help = command.get_after_help().map(ToString::to_string).unwrap_or_default();
+        let examples: Vec<_> =
+            help.lines().filter_map(|line| line.strip_prefix("  $ beanpole ")).collect();
+        assert!(!examples.is_empty(), "{command}");
+        for line in examples.iter().filter_map(|line| line.split(" && ").next()) {
+            assert!(read(&line.replace('\'', "")).is_ok(), "{line}: {}", refusal(line));
+        }
+    }
+}
+
+#[test]
+fn connection_options_follow_the_own_options_of_a_command() {
+    for line in
+        ["tube clear", "cluster invite", "token set", "top", "move", "backup", "health", "import"]
+    {
+        let help = read(&format!("{line} -h")).expect_err("it is the help").to_string();
+        let (own, connection) = help.split_once("\nConnection:\n").expect(line);
+        assert!(!own.contains("--config <") && connection.contains("--config <"), "{help}");
+    }
+}
+
+#[test]
 fn a_bad_command_says_how_it_is_used() {
     for line in ["cluster", "cluster sing", "cluster remove x", "cluster add", "demo --tune"] {
         let error = refusal(line);

@@ -41,3 +41,9 @@ pub(crate) fn is_yes(input: &mut impl std::io::BufRead) -> bool {
     let read = input.read_line(&mut line);
     read.is_ok() && matches!(line.trim().to_lowercase().as_str(), "y" | "yes")
 }
+
+pub(super) fn read_member(text: &str) -> Result<u64, &'static str> {
+    text.parse().map_err(
+        |_| "expected the number of a member, from the column ID of `beanpole cluster status`",
+    )
+}

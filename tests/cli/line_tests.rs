@@ -46,6 +46,11 @@ fn a_usage_error_has_at_most_three_lines() {
     for (line, words) in [
         ("-x", "unknown flag: -x"),
         ("help sing", "unknown argument: sing"),
+        ("status", "Did you mean `beanpole cluster status`?"),
+        ("clustr status", "Did you mean `beanpole cluster`?"),
+        ("list", "`beanpole tube list` or `beanpole token list`"),
+        ("cluster remove queue-3", "the column ID of `beanpole cluster status`"),
+        ("tube job x", "expected a whole number"),
         ("cluster", "a command is required"),
         ("tube lost", "'list'"),
         ("tube move", "--to <TUBE>"),

@@ -111,7 +111,10 @@ async fn the_disk_of_a_removed_member_controls_the_cluster_until_the_keys_are_ro
     let (used, unused) = (printed_token(&first), first.invite(""));
     let _second = join(&removed, &used);
     let warning = first.run("cluster remove 2").stderr;
-    assert!(warning.contains("still controls") && warning.contains("cluster rotate"), "{warning}");
+    assert!(
+        warning.contains("can act as a member") && warning.contains("cluster rotate"),
+        "{warning}"
+    );
     assert_eq!(accepted_by(&first, &removed).await, [true; 3]);
     let mut open = answered(&tls_of(&removed), first.port + 1, "list-tube-used\r\n").await.unwrap();
     let before = KEY_FILES.map(|name| key_file(&first, name));

@@ -154,7 +154,9 @@ pub enum AgentError {
         why: String,
     },
     /// The address cannot be bound.
-    #[error("cannot listen on {address}: {source}")]
+    #[error(
+        "cannot listen on {address}: {source}. Stop the program that has this port, or choose another address with --listen (for metrics, with --metrics)"
+    )]
     Listen {
         /// The address.
         address: String,

@@ -19,7 +19,7 @@ pub(crate) const DAYS: u32 = 3650;
 /// The names of an authority's own files.
 const RESERVED: [&str; 2] = ["authority", "revoked"];
 
-/// Create a private CA, and issue or revoke TLS certificates
+/// Manual setup: create a private CA, and issue or revoke TLS certificates
 ///
 /// Works offline. Run it on a machine outside the cluster, and copy the files.
 #[derive(Debug, Default, Args)]

@@ -8,10 +8,10 @@ use beanpole_admin::{AskError, PEER_CONTACT_MAX, Route, status_when};
 use beanpole_config::read_dialled;
 use beanpole_protocol::admin::{PHASE_SERVING, Request};
 
-/// Create a cluster on this node, and add the nodes at the given addresses
+/// Manual setup: create a cluster on this server, and add the servers at the given addresses
 #[derive(Debug, Default, Args)]
 pub(crate) struct Arguments {
-    /// Member addresses (HOST:PORT) of the other new nodes
+    /// Member addresses (HOST:PORT) of the other waiting servers
     #[arg(value_name = "ADDRESS", value_parser = read_dialled)]
     pub addresses: Vec<String>,
 }

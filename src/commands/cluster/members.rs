@@ -5,6 +5,7 @@ use clap::Args;
 use super::exchange::Exchange;
 use crate::commands::answer::CommandError;
 use crate::commands::exit::say_now;
+use crate::commands::values::read_member;
 use beanpole_admin::membership::obstacle_to_removal;
 use beanpole_config::read_dialled;
 use beanpole_protocol::admin::{
@@ -18,7 +19,7 @@ const FORCE_HELP: &str =
 const RECHECKS_MAX: u32 = 6;
 const RECHECK_PAUSE: std::time::Duration = std::time::Duration::from_millis(500);
 
-/// Add a new node to the cluster
+/// Manual setup: add a waiting server to the cluster
 #[derive(Debug, Default, Args)]
 pub(crate) struct Add {
     /// Its member address, HOST:PORT
@@ -30,21 +31,21 @@ pub(crate) struct Add {
 #[derive(Debug, Default, Args)]
 pub(crate) struct Remove {
     /// Its id
-    #[arg(value_name = "ID")]
+    #[arg(value_name = "ID", value_parser = read_member)]
     pub member: u64,
 
     #[arg(long, help = FORCE_HELP)]
     pub force: bool,
 }
 
-/// Replace a member with a new node
+/// Manual setup: replace a member with a waiting server
 #[derive(Debug, Default, Args)]
 pub(crate) struct Replace {
     /// The member to replace
-    #[arg(value_name = "ID")]
+    #[arg(value_name = "ID", value_parser = read_member)]
     pub member: u64,
 
-    /// The member address of the new node, HOST:PORT
+    /// The member address of the waiting server, HOST:PORT
     #[arg(value_name = "ADDRESS", value_parser = read_dialled)]
     pub address: String,
 
@@ -56,7 +57,7 @@ pub(crate) struct Replace {
 #[derive(Debug, Default, Args)]
 pub(crate) struct Transfer {
     /// Its id (default: the most up-to-date member)
-    #[arg(value_name = "ID")]
+    #[arg(value_name = "ID", value_parser = read_member)]
     pub to: Option<u64>,
 }
 
@@ -144,8 +145,8 @@ pub(in crate::commands) fn keys_warning(removed: u64, has_ca_key: bool) -> Strin
         false => ("the secret", "change the secret, and revoke the member's certificate"),
     };
     format!(
-        "warning: the disk of member {removed} has {keys}, and still controls the cluster. Unless that disk is \
-         destroyed, {fix}"
+        "warning: the disk of member {removed} still has {keys}, so whoever reads it can act as a member. Unless \
+         that disk is destroyed, {fix}"
     )
 }
 

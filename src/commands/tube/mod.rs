@@ -70,13 +70,9 @@ pub(crate) enum Command {
     Put(put::Put),
     Pause(tubes::Pause),
     Resume(tubes::Resume),
-    #[command(display_order = 201)]
     Show(rules::Show),
-    #[command(display_order = 200)]
     Set(rules::Set),
-    #[command(display_order = 202)]
     Failed(failed::Failed),
-    #[command(display_order = 203)]
     Retry(failed::Retry),
 }
 
