@@ -125,7 +125,10 @@ async fn a_revoked_certificate_opens_no_port_even_when_its_name_is_used_again() 
 
     let report = home.output("token revoke bob");
     assert!(report.starts_with("revoked bob\nan administrator may"), "{report}");
-    assert!(report.ends_with("run `beanpole cluster rotate`\n"), "{report}");
+    assert!(
+        report.contains("run `beanpole cluster rotate`\nbob was ") && report.lines().count() == 3,
+        "{report}"
+    );
     let successor = member.log_in("--admin bob");
     for path in ["/metrics", "/metrics/tubes", "/"] {
         assert_eq!(http_status(&bob, &member, path).await, "403", "{path}");

@@ -82,7 +82,8 @@ fn a_record_says_who_deleted_a_job_also_after_a_failover() {
     ann.output("tube put payroll text");
     wait_until("it has expired", PATIENCE, || ann.output("tube job 2").contains("buried"));
     ann.output("tube move payroll --to trash.payroll --yes");
-    ann.output("tube clear trash.payroll --yes");
+    assert!(ann.run("tube job 2").stderr.contains("by operator ann"));
+    first.machine.output("tube clear trash.payroll --yes");
     first.server.kill();
     work(&mut worker, 1);
 
@@ -96,11 +97,22 @@ fn a_record_says_who_deleted_a_job_also_after_a_failover() {
             r"App\Jobs\SendMail",
         ],
     );
-    expect_gone(&ann, "2", &["by operator ann", "It was buried", "job expired", "payroll"]);
+    expect_gone(
+        &ann,
+        "2",
+        &[
+            "to the trash",
+            "from the trash",
+            "by operator ann",
+            "It was buried",
+            "job expired",
+            "payroll",
+        ],
+    );
     wait_until("a quorum confirms it", PATIENCE, || {
         ann.run("tube job 4").stdout.contains("never issued")
     });
-    expect_gone(&bob, "2", &["no record of job 2 in the tubes that you may see"]);
+    expect_gone(&bob, "2", &["no record of job 2", "tubes that you may see"]);
     expect_gone(
         &ann,
         "1 --json",
@@ -109,12 +121,12 @@ fn a_record_says_who_deleted_a_job_also_after_a_failover() {
     assert_eq!(ann.run("tube job 1 --raw").stdout.lines().count(), 1);
     let all = ann.json("tube finished");
     assert!(
-        all["jobs"][2]["waited_ms"].as_u64() >= Some(1000)
+        all["jobs"][3]["waited_ms"].as_u64() >= Some(1000)
             && !all.to_string().contains("confidential"),
         "{all}"
     );
     for (options, expected) in [
-        ("--newer-than 1h", &[1, 2, 3][..]),
+        ("--newer-than 1h", &[1, 2, 2, 3][..]),
         ("pay*", &[2]),
         ("--class sendmail", &[1]),
         ("--worker app", &[1, 3]),
@@ -212,10 +224,14 @@ fn a_shutdown_saves_the_records_and_damage_costs_no_job() {
     work(&mut server.connect(), 1200);
     wait_for_checkpoint(&machine, "data");
     server.connect().expect("put 0 0 60 1\r\nx", "INSERTED 1201");
-    for end in [stop, Server::kill, stop] {
+    stop(&mut server);
+    server.restart();
+    assert_eq!((ids(&list()), &list()["gaps"]), ((1..=1200).collect(), &json!([])));
+    // A checkpoint before the crash can open a gap after the saved records.
+    for end in [Server::kill, stop] {
         end(&mut server);
         server.restart();
-        assert_eq!((ids(&list()), &list()["gaps"]), ((1..=1200).collect(), &json!([])));
+        assert_eq!(ids(&list()), Vec::from_iter(1..=1200));
     }
     let saved = fs::read(machine.path("data/history")).expect("it was saved");
     for damaged in [&saved[..saved.len() / 2], &saved[1..], &[0; 4096], &[]] {
@@ -223,7 +239,7 @@ fn a_shutdown_saves_the_records_and_damage_costs_no_job() {
         fs::write(machine.path("data/history"), damaged).expect("it is ours");
         server.restart();
         server.connect().expect_prefix("peek 1201", "FOUND");
-        assert_ne!(list()["gaps"], json!([]));
+        assert_eq!(list()["gaps"][0].get("from"), Some(&Value::Null));
     }
 }
 

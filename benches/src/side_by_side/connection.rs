@@ -54,7 +54,10 @@ pub(crate) struct Requests {
 
 impl Requests {
     pub(crate) fn new(shape: Shape) -> Self {
-        let body: Vec<u8> = (b'!'..=b'~').cycle().take(shape.body_bytes).collect();
+        // A member reads the class of each job that is deleted, so the body begins like one of Laravel.
+        let start = br#"{"uuid":"6f1c2a90-3b7e-4d58-9a41-0c5e8d27b3f6","displayName":"App\\Jobs\\SendMail","#;
+        let body: Vec<u8> =
+            start.iter().copied().chain((b'!'..=b'~').cycle()).take(shape.body_bytes).collect();
         let mut put = format!("put 0 0 {TTR_SECONDS} {}\r\n", body.len()).into_bytes();
         put.extend_from_slice(&body);
         put.extend_from_slice(b"\r\n");

@@ -6,14 +6,15 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::ask::{AskError, ask_within, is_unsupported, limit_of};
+use super::finished::stories;
 use super::remote::Remote;
 use beanpole_protocol::admin::{
     AccessReply, AccessRequest, ClientKey, ClientsPage, ClusterStatus, FailedSelection,
     FailedSummary, FinishedPage, FinishedRequest, JobChangeRequest, JobDetails, JobRequest,
-    JobsChanged, JobsPage, JobsRequest, MemberAddresses, MemberUsage, MetricsReply, MetricsRequest,
-    MetricsSummary, PatternRules, PauseRequest, PoolView, Problem, PutRequest, REPEATED_MAX,
-    RecentRefusals, RefusedPuts, Reply, Request, RulesChange, ScheduleStatus, Series, Span,
-    TubeStatus, TubesPage, TubesRequest, WorkersPage,
+    JobStatus, JobsChanged, JobsPage, JobsRequest, MemberAddresses, MemberUsage, MetricsReply,
+    MetricsRequest, MetricsSummary, PatternRules, PauseRequest, PoolView, Problem, PutRequest,
+    REPEATED_MAX, RecentRefusals, RefusedPuts, Reply, Request, RulesChange, ScheduleStatus, Series,
+    Span, TRASH_PREFIX, TubeStatus, TubesPage, TubesRequest, WorkersPage,
 };
 
 /// How every release begins its refusal to show a job that is not in the queue.
@@ -306,7 +307,17 @@ impl<T: Transport> Client<T> {
     /// What is known about a job for which [`Self::job`] was refused with `reason`. `None` if that has another cause than
     /// the job's absence, or the member has no answer.
     pub async fn record_of(&self, id: u64, reason: &str) -> Option<FinishedPage> {
-        let mut request = reason.starts_with(NO_JOB).then(FinishedRequest::default)?;
+        reason.starts_with(NO_JOB).then(|| self.records(id))?.await
+    }
+
+    /// Who has moved a job to the trash, if it is there and that is recorded.
+    pub async fn how_trashed(&self, job: &JobStatus) -> Option<String> {
+        let page = job.tube.starts_with(TRASH_PREFIX).then(|| self.records(job.id))?.await?;
+        Some(stories(&page).join(" ")).filter(|text| !text.is_empty())
+    }
+
+    async fn records(&self, id: u64) -> Option<FinishedPage> {
+        let mut request = FinishedRequest::default();
         request.id = Some(id);
         self.finished(request).await.ok()
     }

@@ -1,14 +1,14 @@
 //! Describes the records of deleted jobs, for the command line and the console. The caller escapes the results.
 
-use beanpole_protocol::admin::{FinishedJob, FinishedPage, Moment};
+use beanpole_protocol::admin::{FinishedJob, FinishedPage, Moment, TRASH_PREFIX};
 use chrono::DateTime;
 
 use crate::table::{span, word};
 
 /// What became of the job `id`, which is not in the queue. `page` answers a request for that id.
 pub fn fate(id: u64, page: &FinishedPage) -> Vec<String> {
-    if let Some(job) = page.jobs.first() {
-        return story(job, page.now);
+    if !page.jobs.is_empty() {
+        return stories(page);
     }
     if let Some(highest) = page.highest_id.filter(|highest| id > *highest) {
         return vec![match highest {
@@ -16,8 +16,12 @@ pub fn fate(id: u64, page: &FinishedPage) -> Vec<String> {
             _ => format!("The id {id} was never issued: the highest id so far is {highest}."),
         }];
     }
-    let tubes = if page.has_hidden_tubes { " in the tubes that you may see" } else { "" };
-    [format!("There is no record of job {id}{tubes}.")].into_iter().chain(coverage(page)).collect()
+    [format!("There is no record of job {id}.")].into_iter().chain(coverage(page)).collect()
+}
+
+/// What the records of one job say, the oldest first.
+pub fn stories(page: &FinishedPage) -> Vec<String> {
+    page.jobs.iter().rev().flat_map(|job| story(job, page.now)).collect()
 }
 
 fn story(job: &FinishedJob, now: u64) -> Vec<String> {
@@ -26,7 +30,11 @@ fn story(job: &FinishedJob, now: u64) -> Vec<String> {
     times.push(format!("waiting {}", duration(job.waited_ms)));
     let (ago, by, times) =
         (span(now.saturating_sub(job.deleted_at.unix)), deleter(job), times.join(", then "));
-    let start = format!("Job {} was deleted {ago} ago by {by}, after {times}", job.id);
+    if job.tube.starts_with(TRASH_PREFIX) && job.replaced_by.is_none() {
+        return vec![format!("Job {} was deleted from the trash {ago} ago by {by}.", job.id)];
+    }
+    let what = if job.to_trash { "moved to the trash" } else { "deleted" };
+    let start = format!("Job {} was {what} {ago} ago by {by}, after {times}", job.id);
     let state = job.state.as_ref().map(word).unwrap_or_default();
     let mut lines = vec![match (job.ran_ms, job.attempts) {
         (Some(ran), 0) => {
@@ -42,6 +50,9 @@ fn story(job: &FinishedJob, now: u64) -> Vec<String> {
     }];
     if job.attempts > u32::from(job.ran_ms.is_some()) {
         lines.push("The wait includes its earlier attempts.".to_owned());
+    }
+    if job.ran_ms.is_some() && job.attempts > 0 {
+        lines.push("That does not mean that it succeeded: frameworks also delete a job after its last failure.".to_owned());
     }
     lines.extend(
         job.failure.map(|reason| format!("A tube rule had given up on it: {}.", reason.text())),
@@ -95,6 +106,9 @@ pub fn coverage(page: &FinishedPage) -> Vec<String> {
         lines.push(
             "No quorum has confirmed this answer, so the newest records may be missing.".to_owned(),
         );
+    }
+    if page.has_hidden_tubes {
+        lines.push("Only the tubes that you may see were searched.".to_owned());
     }
     if page.has_unknown_classes {
         lines.push(

@@ -534,12 +534,11 @@ fn has_puts(entry: &Entry) -> bool {
     let is_put = |op: &Op| matches!(op.action, Action::Put { .. });
     command.batch().parts.iter().any(|part| match part {
         Part::Ops { ops, .. } => ops.iter().any(is_put),
-        Part::Operator { action, .. } | Part::OperatorIf { action, .. } => !matches!(
-            action,
-            OperatorAction::Delete { .. }
-                | OperatorAction::DeleteBy { .. }
-                | OperatorAction::Pause { .. }
-        ),
+        Part::Operator { action, .. }
+        | Part::OperatorIf { action, .. }
+        | Part::OperatorBy { action, .. } => {
+            !matches!(action, OperatorAction::Delete { .. } | OperatorAction::Pause { .. })
+        }
         _ => false,
     })
 }

@@ -99,6 +99,8 @@ pub struct FinishedJob {
     pub state: Option<JobState>,
     /// Why a tube rule had given up on it.
     pub failure: Option<FailureReason>,
+    /// It was moved to the trash. It gets another record when it leaves the queue.
+    pub to_trash: bool,
     /// True if an operator's command deleted it, and false if a client did.
     pub by_operator: bool,
     /// The name of that operator's or client's token.

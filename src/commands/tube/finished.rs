@@ -97,7 +97,7 @@ pub(super) fn table(page: &FinishedPage) -> String {
             job.id.to_string(),
             job.tube.clone(),
             format!("{} ago", span(page.now.saturating_sub(job.deleted_at.unix))),
-            deleter(job),
+            deleter(job) + if job.to_trash { " (to the trash)" } else { "" },
             duration(job.waited_ms),
             job.ran_ms.map_or_else(|| "-".to_owned(), duration),
             job.attempts.to_string(),

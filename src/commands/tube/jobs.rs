@@ -7,8 +7,10 @@ use super::answer::Answer;
 use super::member::Member;
 use super::selection::{AFTER_HELP, CONTAINS_HELP, Filter, IDS_HELP, JobList};
 use beanpole_admin::RequestError;
+use beanpole_admin::text::{escaped, is_safe};
 use beanpole_protocol::TubePattern;
 use beanpole_protocol::admin::{JobSelection, Reply};
+use beanpole_tools::progress::say;
 
 /// List the jobs of tubes
 #[derive(Debug, Default, Args)]
@@ -88,6 +90,11 @@ impl Job {
             }
             job => job?,
         };
+        if !self.raw
+            && let Some(story) = member.client.how_trashed(&job.job).await
+        {
+            say(&format!("{}\n", escaped(&story, is_safe)));
+        }
         Ok(if self.raw { Answer::Body(job.body) } else { Answer::Reply(Reply::Job(Box::new(job))) })
     }
 }

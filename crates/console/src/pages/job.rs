@@ -27,6 +27,7 @@ struct Page {
     arguments: JobArguments,
     body: String,
     is_cut: bool,
+    how_trashed: Option<String>,
 }
 
 pub(crate) async fn show(visit: &Visit) -> Result<Answer, Failure> {
@@ -38,6 +39,7 @@ pub(crate) async fn show(visit: &Visit) -> Result<Answer, Failure> {
         return Ok(super::finished::record(visit, id, found));
     }
     let details = details?;
+    let how_trashed = visit.console.member.how_trashed(&details.job).await;
     let body = &details.body.0;
     let (view, text) = match visit.fields.filled("view") {
         None => View::best(body),
@@ -59,6 +61,7 @@ pub(crate) async fn show(visit: &Visit) -> Result<Answer, Failure> {
         body: text,
         is_cut: (body.len() as u64) < details.job.bytes,
         details,
+        how_trashed,
     };
     Ok(page(StatusCode::OK, &shown))
 }

@@ -44,6 +44,7 @@ pub struct Ending<'a> {
     pub state: Option<JobState>,
     pub failure: Option<FailureReason>,
     pub was_cold: bool,
+    pub to_trash: bool,
     pub by_operator: bool,
     pub by_name: Option<&'a str>,
     pub by_address: Option<SocketAddr>,

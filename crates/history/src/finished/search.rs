@@ -9,7 +9,6 @@ use beanpole_admin::unescaped_class;
 use beanpole_protocol::TubePattern;
 use beanpole_protocol::admin::{
     FinishedJob, FinishedPage, FinishedRequest, FinishedSort, Moment, PAGE_MAX, Period,
-    TRASH_PREFIX,
 };
 
 use super::block::{Block, Ending, Head, Row};
@@ -80,8 +79,9 @@ impl Search {
 
     /// Adds the page of another member, which was asked for the gaps of `page`.
     pub fn merge(&self, page: &mut FinishedPage, other: FinishedPage) {
-        let known: BTreeSet<u64> = page.jobs.iter().map(|job| job.id).collect();
-        page.jobs.extend(other.jobs.into_iter().filter(|job| !known.contains(&job.id)));
+        let event = |job: &FinishedJob| (job.id, job.deleted_at.logical);
+        let known: BTreeSet<_> = page.jobs.iter().map(event).collect();
+        page.jobs.extend(other.jobs.into_iter().filter(|job| !known.contains(&event(job))));
         page.jobs.sort_by_key(|job| Reverse(self.rank_of(job)));
         self.cut(page, page.next.is_some() || other.next.is_some());
         let pairs =
@@ -186,9 +186,7 @@ impl Search {
     }
 
     fn is_tube(&self, tube: &str) -> bool {
-        // The console deletes a job by way of the trash.
-        (self.tubes.matches(tube)
-            || tube.strip_prefix(TRASH_PREFIX).is_some_and(|it| self.tubes.matches(it)))
+        self.tubes.matches(tube)
             && self.visible.as_ref().is_none_or(|all| all.iter().any(|it| it.matches(tube)))
     }
 
@@ -233,6 +231,7 @@ fn job(id: u64, at: Moment, row: &Row, texts: &[Text<'_>]) -> Option<FinishedJob
     job.timeouts = row.timeouts;
     job.state = ending.state;
     job.failure = ending.failure;
+    job.to_trash = ending.to_trash;
     job.by_operator = ending.by_operator;
     job.by_name = ending.by_name.map(str::to_owned);
     job.by_address = ending.by_address.map(|address| address.to_string());

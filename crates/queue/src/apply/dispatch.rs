@@ -69,12 +69,16 @@ impl Queue {
                 self.put_scheduled_in_zone(tube, (*minute, *local_minute), work);
             }
             Part::Operator { number, action } => {
-                let outcome = self.operate(action, work);
+                let outcome = self.operate(action, None, work);
                 observer.operated(*number, outcome);
             }
             Part::OperatorIf { number, action, precondition } => {
                 let action = self.restrict(action, precondition, self.clock);
-                observer.operated(*number, self.operate(&action, work));
+                observer.operated(*number, self.operate(&action, None, work));
+            }
+            Part::OperatorBy { number, action, precondition, operator } => {
+                let action = self.restrict(action, precondition, self.clock);
+                observer.operated(*number, self.operate(&action, Some(operator), work));
             }
             Part::Ops { member, incarnation, first, ops } => {
                 let run = Run { member: *member, incarnation: *incarnation, first: *first, ops };
@@ -354,7 +358,7 @@ pub trait Observer {
     /// Receives the same time with the job's tube and that tube's pool.
     fn tube_time(&mut self, _tube: &TubeName, _pool: Option<&TubeName>, _: JobTime) {}
 
-    /// Receives each job that leaves the queue.
+    /// Receives each job that leaves the queue, or that an operator moves to the trash.
     fn deleted(&mut self, _: &Deletion<'_>) {}
 
     /// Receives a job failure that a tube's rules have counted.

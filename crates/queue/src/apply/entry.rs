@@ -121,7 +121,10 @@ impl Queue {
     ) {
         self.clock = self.clock.max(batch.now);
         // Without a share of its own, a bulk command would change one job per entry while a backlog expires.
-        let has_bulk = batch.parts.iter().any(|part| matches!(part, Part::OperatorIf { .. }));
+        let has_bulk = batch
+            .parts
+            .iter()
+            .any(|part| matches!(part, Part::OperatorIf { .. } | Part::OperatorBy { .. }));
         let bulk_share = if has_bulk { quota / 2 } else { 0 };
         let quota = quota - bulk_share;
         work.moves_left = quota;
@@ -157,7 +160,9 @@ impl Queue {
                 Part::Ops { ops, .. } => {
                     ops.iter().filter_map(|op| op.action.job_maybe_cold()).for_each(&mut add);
                 }
-                Part::Operator { action, .. } | Part::OperatorIf { action, .. } => {
+                Part::Operator { action, .. }
+                | Part::OperatorIf { action, .. }
+                | Part::OperatorBy { action, .. } => {
                     action.jobs().iter().copied().for_each(&mut add)
                 }
                 _ => {}
@@ -183,6 +188,7 @@ impl Queue {
                 part,
                 Part::Operator { action: OperatorAction::Copy { .. }, .. }
                     | Part::OperatorIf { action: OperatorAction::Copy { .. }, .. }
+                    | Part::OperatorBy { action: OperatorAction::Copy { .. }, .. }
             )
         };
         if batch.parts.iter().any(is_copy) {

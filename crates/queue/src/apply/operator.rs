@@ -1,11 +1,15 @@
 //! Operator actions on jobs and tubes. They never reserve a job, or count as a worker's activity.
 
+use std::sync::Arc;
+
+use beanpole_protocol::admin::TRASH_PREFIX;
 use beanpole_protocol::{Reply, TubeName};
 
 use super::commands::NewJob;
 use crate::ids::{JobId, TubeId};
 use crate::level::Level;
 use crate::log::OperatorAction;
+use crate::ops::peer::Peer;
 use crate::state::outcome::OperatorOutcome;
 use crate::state::work::Work;
 use crate::state::{Body, Deleter, Job, JobState, Queue, Tallies, tally};
@@ -14,14 +18,18 @@ use crate::state::{Body, Deleter, Job, JobState, Queue, Tallies, tally};
 struct NoRoom;
 
 impl Queue {
-    pub(super) fn operate(&mut self, action: &OperatorAction, work: &mut Work) -> OperatorOutcome {
+    pub(super) fn operate(
+        &mut self,
+        action: &OperatorAction,
+        by: Option<&Arc<Peer>>,
+        work: &mut Work,
+    ) -> OperatorOutcome {
         let outcome = match action {
-            OperatorAction::Delete { jobs } => {
-                self.delete_each(jobs, &Deleter::Operator(None), work)
-            }
-            OperatorAction::DeleteBy { jobs, operator } => {
-                self.delete_each(jobs, &Deleter::Operator(Some(operator.clone())), work)
-            }
+            OperatorAction::Delete { jobs } => self.for_each(jobs, work, |queue, id, _, _| {
+                queue.load(id);
+                queue.remove_job(id, Deleter::Operator(by.cloned()));
+                true
+            }),
             OperatorAction::Kick { jobs } => self.for_each(jobs, work, |queue, id, _, work| {
                 queue.kick_job(id, work) == Reply::JobKicked
             }),
@@ -29,7 +37,9 @@ impl Queue {
                 self.for_each(jobs, work, |queue, id, job, _| queue.bury_loose(id, &job))
             }
             OperatorAction::Move { jobs, to } => self.in_tube(to, |queue, to| {
-                queue.for_each(jobs, work, |queue, id, job, work| queue.send(id, &job, to, work))
+                queue.for_each(jobs, work, |queue, id, job, work| {
+                    queue.send((id, &job), to, by, work)
+                })
             }),
             OperatorAction::Copy { jobs, to } => self.in_tube(to, |queue, to| {
                 queue.for_each(jobs, work, |queue, _, job, work| {
@@ -124,14 +134,6 @@ impl Queue {
         (!matches!(job.state, JobState::Reserved { .. })).then(|| job.into_owned())
     }
 
-    fn delete_each(&mut self, jobs: &[JobId], by: &Deleter, work: &mut Work) -> OperatorOutcome {
-        self.for_each(jobs, work, |queue, id, _, _| {
-            queue.load(id);
-            queue.remove_job(id, by.clone());
-            true
-        })
-    }
-
     fn bury_loose(&mut self, id: JobId, job: &Job) -> bool {
         if matches!(job.state, JobState::Buried { .. }) {
             return false;
@@ -148,9 +150,20 @@ impl Queue {
     }
 
     /// Moves a job to another tube, and delivers it if it is ready and that tube has a waiter.
-    fn send(&mut self, id: JobId, job: &Job, to: TubeId, work: &mut Work) -> bool {
+    fn send(
+        &mut self,
+        (id, job): (JobId, &Job),
+        to: TubeId,
+        by: Option<&Arc<Peer>>,
+        work: &mut Work,
+    ) -> bool {
         if job.tube == to {
             return false;
+        }
+        // That is how the console deletes a job.
+        let is_trash = |tube| self.tube(tube).persisted.name.as_str().starts_with(TRASH_PREFIX);
+        if is_trash(to) && !is_trash(job.tube) {
+            self.times.push_deleted(id, job.clone(), Deleter::Trash(by.cloned()));
         }
         self.change_tube(id, to);
         if matches!(job.state, JobState::Ready { .. }) {

@@ -69,7 +69,6 @@ impl Queue {
             | OperatorAction::Copy { .. } => is_later(job.created) || was_requeued,
             OperatorAction::Move { .. } => is_later(job.created),
             OperatorAction::Delete { .. }
-            | OperatorAction::DeleteBy { .. }
             | OperatorAction::Put { .. }
             | OperatorAction::Transfer(_)
             | OperatorAction::Pause { .. } => false,

@@ -154,6 +154,14 @@ pub enum Part {
     },
     /// Clients have waited in vain to connect. As `Returned`, but connected workers keep getting jobs.
     LockedOut,
+    /// As `OperatorIf`, with the name of the operator for the records of the jobs that it deletes.
+    #[expect(missing_docs, reason = "see `OperatorIf`")]
+    OperatorBy {
+        number: u64,
+        action: OperatorAction,
+        precondition: Box<Precondition>,
+        operator: Arc<Peer>,
+    },
 }
 
 /// What an operator does with jobs or tubes. Jobs that are reserved or gone by then are left alone.
@@ -185,8 +193,6 @@ pub enum OperatorAction {
     Retry { jobs: Vec<JobId>, unknown_to: Option<TubeName> },
     /// Stages or publishes jobs from another server.
     Transfer(Box<TransferStep>),
-    /// Like `Delete`, with the name of the operator for the records of the jobs.
-    DeleteBy { jobs: Vec<JobId>, operator: Box<Peer> },
 }
 
 impl OperatorAction {
@@ -203,7 +209,6 @@ impl OperatorAction {
     pub fn jobs(&self) -> &[JobId] {
         match self {
             Self::Delete { jobs }
-            | Self::DeleteBy { jobs, .. }
             | Self::Kick { jobs }
             | Self::Bury { jobs }
             | Self::Move { jobs, .. }
@@ -218,7 +223,6 @@ impl OperatorAction {
     pub fn jobs_mut(&mut self) -> &mut [JobId] {
         match self {
             Self::Delete { jobs }
-            | Self::DeleteBy { jobs, .. }
             | Self::Kick { jobs }
             | Self::Bury { jobs }
             | Self::Move { jobs, .. }
@@ -243,15 +247,12 @@ impl Part {
                 Level(3)
             }
             Self::Operator { action: OperatorAction::Transfer(_), .. } => Level::TRANSFERS,
-            Self::Operator { action: OperatorAction::DeleteBy { .. }, .. }
-            | Self::OperatorIf { action: OperatorAction::DeleteBy { .. }, .. } => {
-                Level::NAMED_DELETES
-            }
             Self::Operator { action: OperatorAction::Retry { .. }, .. } => Level(3),
             Self::Rules { .. } | Self::Scheduled { .. } | Self::Operator { .. } => Level(2),
             Self::OperatorIf { .. } => Level(3),
             Self::Credentials(change) => change.level(),
             Self::ScheduledInZone { .. } => Level::LOCAL_SCHEDULE_TIMES,
+            Self::OperatorBy { .. } => Level::NAMED_OPERATORS,
             Self::LockedOut => Level::LOCKOUTS,
             _ => Level::FIRST,
         }

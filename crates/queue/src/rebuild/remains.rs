@@ -208,12 +208,12 @@ impl Remains {
         for part in &batch.parts {
             match part {
                 Part::Ops { ops, .. } => self.deleted.extend(ops.iter().filter_map(deleted)),
-                Part::Operator { action, .. } | Part::OperatorIf { action, .. }
+                Part::Operator { action, .. }
+                | Part::OperatorIf { action, .. }
+                | Part::OperatorBy { action, .. }
                     if matches!(
                         action,
-                        OperatorAction::Delete { .. }
-                            | OperatorAction::DeleteBy { .. }
-                            | OperatorAction::Put { .. }
+                        OperatorAction::Delete { .. } | OperatorAction::Put { .. }
                     ) =>
                 {
                     self.deleted.extend(action.jobs().iter().map(|job| job.0));
@@ -247,7 +247,9 @@ impl Remains {
                 Part::Scheduled { .. } | Part::ScheduledInZone { .. } => {
                     self.doubts.missing_scheduled += 1
                 }
-                Part::Operator { action, .. } | Part::OperatorIf { action, .. } => {
+                Part::Operator { action, .. }
+                | Part::OperatorIf { action, .. }
+                | Part::OperatorBy { action, .. } => {
                     jobs.extend(self.operate(action, batch.now, &originals));
                 }
                 &Part::Ops { member, incarnation, first, ref ops } => {
@@ -321,7 +323,6 @@ impl Remains {
                 Vec::new()
             }
             OperatorAction::Delete { .. }
-            | OperatorAction::DeleteBy { .. }
             | OperatorAction::Kick { .. }
             | OperatorAction::Bury { .. }
             | OperatorAction::Retry { .. }

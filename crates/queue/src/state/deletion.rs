@@ -1,5 +1,6 @@
 //! What the observer is told about a deleted job. The queue keeps nothing of it.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use beanpole_protocol::TubeName;
@@ -13,7 +14,9 @@ use crate::ops::peer::Peer;
 #[derive(Clone, Debug)]
 pub(crate) enum Deleter {
     Client(SessionId),
-    Operator(Option<Box<Peer>>),
+    Operator(Option<Arc<Peer>>),
+    /// An operator has moved it to the trash.
+    Trash(Option<Arc<Peer>>),
     /// An operator has put this job in its place.
     Edit(JobId),
 }
@@ -48,6 +51,8 @@ pub struct Deletion<'a> {
     pub by_operator: bool,
     /// That client or operator, if the log names them.
     pub by: Option<&'a Peer>,
+    /// It was only moved to the trash.
+    pub to_trash: bool,
     /// The job that an edit has put in its place.
     pub replaced_by: Option<JobId>,
 }
@@ -61,7 +66,7 @@ impl<'a> Deletion<'a> {
     ) -> Self {
         let (by, replaced_by) = match deleter {
             Deleter::Client(session) => (peer_of(session), None),
-            Deleter::Operator(operator) => (operator.as_deref(), None),
+            Deleter::Operator(operator) | Deleter::Trash(operator) => (operator.as_deref(), None),
             Deleter::Edit(job) => (None, Some(*job)),
         };
         Self {
@@ -78,6 +83,7 @@ impl<'a> Deletion<'a> {
             failure: job.failure.as_ref().map(|failure| failure.cause.reason()),
             by_operator: !matches!(deleter, Deleter::Client(_)),
             by,
+            to_trash: matches!(deleter, Deleter::Trash(_)),
             replaced_by,
         }
     }

@@ -166,8 +166,10 @@ impl Ledger {
             | Part::Rules { .. }
             | Part::ScheduledInZone { .. }
             | Part::Scheduled { .. } => {}
-            Part::Operator { number, ref action } | Part::OperatorIf { number, ref action, .. } => {
-                let is_conditional = matches!(part, Part::OperatorIf { .. });
+            Part::Operator { number, ref action }
+            | Part::OperatorIf { number, ref action, .. }
+            | Part::OperatorBy { number, ref action, .. } => {
+                let is_conditional = !matches!(part, Part::Operator { .. });
                 self.operators.insert(number, (action.clone(), is_conditional));
             }
         }

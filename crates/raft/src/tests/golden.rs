@@ -76,6 +76,7 @@ fn parts() -> Vec<(&'static str, Payload)> {
         ("limits", batch(vec![Part::Limits { change }])),
         ("returned", batch(vec![Part::Returned])),
         ("steps of a transfer", steps_of_a_transfer()),
+        ("delete by a named operator", conditional_delete(Some("ann"))),
         ("locked out", batch(vec![Part::LockedOut])),
         ("level", batch(vec![Part::Level { level: Level(2) }])),
         ("several parts", batch(vec![Part::Returned, Part::Enrol { member }, Part::Returned])),
@@ -212,13 +213,6 @@ fn operator_actions() -> Vec<(&'static str, Payload)> {
         replaces,
     };
     [
-        (
-            "operator deletes by name",
-            OperatorAction::DeleteBy {
-                jobs: jobs(),
-                operator: Box::new(Peer::new(Some("ann"), None)),
-            },
-        ),
         ("operator deletes", OperatorAction::Delete { jobs: jobs() }),
         ("operator kicks", OperatorAction::Kick { jobs: jobs() }),
         ("operator buries", OperatorAction::Bury { jobs: jobs() }),
@@ -254,7 +248,7 @@ fn steps_of_a_transfer() -> Payload {
     batch(parts.into())
 }
 
-fn conditional_delete() -> Payload {
+fn conditional_delete(operator: Option<&str>) -> Payload {
     use beanpole_protocol::admin::JobState::{Buried, Delayed, Ready, Reserved};
     let precondition = Box::new(Precondition {
         tubes: TubePattern::new("mail.*").expect("a pattern"),
@@ -263,7 +257,16 @@ fn conditional_delete() -> Payload {
         start: CommandStart { time: LogicalTime(5_000_000_000), next_burial: 300 },
     });
     let action = OperatorAction::Delete { jobs: vec![JobId(7)] };
-    batch(vec![Part::OperatorIf { number: 1 << 40, action, precondition }])
+    let number = 1 << 40;
+    batch(vec![match operator {
+        None => Part::OperatorIf { number, action, precondition },
+        name => Part::OperatorBy {
+            number,
+            action,
+            precondition,
+            operator: Peer::new(name, None).into(),
+        },
+    }])
 }
 
 fn issued_credentials() -> Payload {
@@ -308,7 +311,7 @@ fn entries_are_those_that_releases_wrote() {
     entries.extend(actions());
     entries.extend(deliveries());
     entries.extend(operator_actions());
-    entries.push(("operator deletes with a precondition", conditional_delete()));
+    entries.push(("operator deletes with a precondition", conditional_delete(None)));
     entries.push(("credentials", credentials()));
     entries.push(("credentials with issuers", issued_credentials()));
     let entries: Vec<_> =

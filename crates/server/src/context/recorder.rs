@@ -98,6 +98,7 @@ impl Recorder {
         (ending.was_cold, ending.by_operator) = (job.body.is_none(), job.by_operator);
         (ending.by_name, ending.by_address) =
             (job.by.and_then(Peer::name), job.by.and_then(Peer::address));
+        ending.to_trash = job.to_trash;
         ending.replaced_by = job.replaced_by.map(|id| id.0);
         let mut ring = self.ring.lock();
         ring.add(&record);

@@ -12,8 +12,7 @@ use beanpole_protocol::admin::{
 };
 use beanpole_protocol::{TubeName, TubePattern};
 use beanpole_queue::{
-    Body, CommandStart, JobId, JobWalk, Level, LogicalTime, OperatorAction, OperatorOutcome, Peer,
-    Take,
+    Body, CommandStart, JobId, JobWalk, Level, LogicalTime, OperatorAction, OperatorOutcome, Take,
 };
 use beanpole_raft::{Refusal, until};
 
@@ -83,7 +82,7 @@ impl Operator {
         }
         let is_repeatable = is_repeatable(&request);
         let request =
-            match (request, operator.filter(|_| self.member.level() >= Level::NAMED_DELETES)) {
+            match (request, operator.filter(|_| self.member.level() >= Level::NAMED_OPERATORS)) {
                 (Request::ChangeJobs(step), Some(operator)) => {
                     Request::ChangeJobsBy { step, operator }
                 }
@@ -120,7 +119,7 @@ impl Operator {
             let jobs = self.select(&mut walk, change, most).await?;
             let precondition = walk.precondition(start);
             changed = change_all(change, &jobs, |action| {
-                self.member.operate(signed(action, operator), Some(&precondition))
+                self.member.operate_as(operator, action, Some(&precondition))
             })
             .await?;
         }
@@ -282,16 +281,6 @@ fn split_cursor(cursor: &str) -> (&str, Option<CommandStart>) {
         Some((position, Some(CommandStart { time, next_burial })))
     };
     split().unwrap_or((cursor, None))
-}
-
-/// Adds the operator's name to a deletion.
-fn signed(action: OperatorAction, operator: Option<&str>) -> OperatorAction {
-    match action {
-        OperatorAction::Delete { jobs } if operator.is_some() => {
-            OperatorAction::DeleteBy { jobs, operator: Box::new(Peer::new(operator, None)) }
-        }
-        other => other,
-    }
 }
 
 fn no_capacity(cause: &str) -> Refusal {

@@ -27,7 +27,8 @@ impl Operator {
         let search =
             Search::new(request.clone(), visible.clone(), None).map_err(Refusal::Request)?;
         let (mut page, _) = self.search(search.clone()).await?;
-        let is_found = request.id.is_some() && !page.jobs.is_empty();
+        // A job that went through the trash has several records.
+        let is_found = request.id.is_some() && page.jobs.iter().any(|job| !job.by_operator);
         if page.gaps.is_empty() || is_found {
             return Ok(page);
         }

@@ -25,7 +25,7 @@ impl Ledger {
             }
         }
         match action {
-            OperatorAction::Delete { .. } | OperatorAction::DeleteBy { .. } => {
+            OperatorAction::Delete { .. } => {
                 assert!(outcome.changed >= free.len() as u64, "{outcome:?} of {free:?}");
                 self.jobs.retain(|id, _| !free.contains(id));
                 for id in late {

@@ -23,7 +23,7 @@ use beanpole_planted::{self as planted, Bug};
 use beanpole_protocol::admin::{ClusterStatus, Reply, Request};
 use beanpole_protocol::trunk::{ClusterView, MemberView};
 use beanpole_queue::{
-    Level, LogicalTime, MemberId, OperatorAction, OperatorOutcome, Part, Precondition, Queue,
+    Level, LogicalTime, MemberId, OperatorAction, OperatorOutcome, Part, Peer, Precondition, Queue,
 };
 use beanpole_system::task;
 
@@ -290,15 +290,32 @@ impl Administration {
         action: OperatorAction,
         precondition: Option<&Precondition>,
     ) -> Result<OperatorOutcome, Refusal> {
+        self.operate_as(None, action, precondition).await
+    }
+
+    /// Like [`Self::operate`]. If there is a precondition and the level allows it, the log names the operator.
+    pub async fn operate_as(
+        &self,
+        operator: Option<&str>,
+        action: OperatorAction,
+        precondition: Option<&Precondition>,
+    ) -> Result<OperatorOutcome, Refusal> {
         let is_once = matches!(action, OperatorAction::Copy { .. } | OperatorAction::Put { .. });
         let (number, mut outcome) = self.cluster.replica.operated().expect();
         let mut part = Part::Operator { number, action: action.clone() };
         // Checked before the precondition is added: level 2 suffices for that too, because the
         // proposer then evaluates it.
         self.cluster.require_level(&part)?;
-        if let Some(precondition) = precondition {
-            part =
-                Part::OperatorIf { number, action, precondition: Box::new(precondition.clone()) };
+        if let Some(precondition) = precondition.cloned().map(Box::new) {
+            part = match operator.is_some() && self.level() >= Level::NAMED_OPERATORS {
+                true => Part::OperatorBy {
+                    number,
+                    action,
+                    precondition,
+                    operator: Arc::new(Peer::new(operator, None)),
+                },
+                false => Part::OperatorIf { number, action, precondition },
+            };
         }
         let changed = async {
             // A new leader's inbox stays closed until it has taken over.
