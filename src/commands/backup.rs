@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
-use super::connection::{LocalArguments, RemoteArguments};
+use super::connection::{HEADING, LocalArguments, RemoteArguments};
 use super::exit::{Step, failed, keep_files_private, report, usage};
 use beanpole_config::path_parser;
 use beanpole_tools::backup;
@@ -28,11 +28,11 @@ pub(super) struct Arguments {
 
     // Not `LocalArguments`, whose options `check` would inherit.
     /// The member's configuration file
-    #[arg(long, value_name = "FILE", conflicts_with = "data_dir", value_parser = path_parser())]
+    #[arg(long, value_name = "FILE", conflicts_with = "data_dir", value_parser = path_parser(), help_heading = HEADING)]
     config: Option<PathBuf>,
 
     /// The member's data directory (default: BEANPOLE_DATA_DIR)
-    #[arg(long, short = 'b', value_name = "DIR", value_parser = path_parser())]
+    #[arg(long, short = 'b', value_name = "DIR", value_parser = path_parser(), help_heading = HEADING)]
     data_dir: Option<PathBuf>,
 
     /// If there is no quorum, back up this member's local state

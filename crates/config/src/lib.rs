@@ -478,6 +478,11 @@ fn warnings_of_sizes(settings: &Settings, config: &Config, machine: &Machine) ->
              {JOB_SIZE_MAX_LIMIT} or 1/32 of --memory"
         ));
     }
+    if cfg!(target_env = "musl") {
+        warnings.push(
+            "this static build can exceed --memory: run servers with the glibc build".to_owned(),
+        );
+    }
     let there = machine.bytes.min(machine.group_bytes.unwrap_or(u64::MAX));
     if config.memory > there {
         warnings.push(format!(

@@ -311,7 +311,7 @@ fn bad_arguments_say_what_is_wanted() {
     for (words, expected) in [
         ("clear", "<PATTERN>"),
         ("clear a,b", "invalid tube pattern"),
-        ("clear --id x", "invalid digit"),
+        ("clear --id x", "expected a whole number"),
         ("move a", "--to"),
         ("move a --to b*", "invalid tube name"),
         ("jobs a --state new", "ready, reserved, delayed, buried"),
