@@ -55,6 +55,13 @@ fn can_lose_power() -> Result<(), String> {
 }
 
 fn can_trace() -> Result<(), String> {
+    // Yama, as on Ubuntu, lets a user trace a child, but the faults attach to a running server.
+    let scope = std::fs::read_to_string("/proc/sys/kernel/yama/ptrace_scope");
+    if scope.is_ok_and(|scope| scope.trim() != "0") && !rustix::process::geteuid().is_root() {
+        return Err(
+            "kernel.yama.ptrace_scope does not let this user attach to a process".to_owned()
+        );
+    }
     let injection = ["-e", "trace=fdatasync", "-e", "inject=fdatasync:error=EIO"];
     run(Command::new("strace").args(["-o", "/dev/null"]).args(injection).arg("true"))
 }

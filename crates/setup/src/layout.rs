@@ -60,11 +60,12 @@ impl Service {
     /// The user is missing, systemd fails, or the process exits at once.
     pub fn start(self, dir: &Path) -> Result<(), SetupError> {
         self.hand_over(dir)?;
-        ["enable", "restart"].into_iter().try_for_each(|verb| self.control(verb))?;
-        // systemd reports success as soon as the program has been executed.
+        self.control("enable")?;
+        let has_failed = self.control("restart").is_err();
+        // Except for the agent, systemd reports success as soon as the program has been executed.
         for _ in 0..START_LOOKS {
             std::thread::sleep(START_LOOK_PAUSE);
-            if !self.is_active() {
+            if has_failed || !self.is_active() {
                 let unit = self.0;
                 return Err(SetupError::Refused(format!(
                     "the unit {unit} has exited, for example because another program has its port: see `journalctl \
