@@ -5,21 +5,13 @@ use std::io::Write;
 use rustix::process::Signal;
 
 use super::{WAIT_MAX, measure};
-use crate::support::{Machine, PATIENCE, Server, ServerOptions, Target, alone, now};
+use crate::support::{Client, Machine, PATIENCE, Server, ServerOptions, Target, alone, now};
 
 const PIPELINED: u64 = 1000;
 
-#[test]
-#[ignore = "long: .ci/run finished"]
-fn a_full_ring_is_searched_without_delaying_clients() {
-    let (_alone, machine) = (alone(), Machine::new());
-    let flags = ["--memory=2G", "-F"].map(str::to_owned).into();
-    let mut server = Server::start(
-        Target::Beanpole,
-        ServerOptions { flags, data: Some(machine.path("data")), ..Default::default() },
-    );
-    let (mut client, mut jobs) = (server.connect(), 0);
-    let gaps = || machine.json("tube finished -b data")["gaps"].clone();
+/// Runs jobs until the oldest records are dropped, and returns their number.
+fn fill(mut client: Client, gaps: impl Fn() -> serde_json::Value) -> u64 {
+    let mut jobs = 0;
     while jobs % 100_000 > 0 || gaps().get(0).is_none() {
         let job = |id| {
             format!(
@@ -30,11 +22,29 @@ fn a_full_ring_is_searched_without_delaying_clients() {
         client
             .send((jobs + 1..=jobs + PIPELINED).map(job).collect::<String>().as_bytes())
             .expect("it is served");
-        let replies = (0..3 * PIPELINED)
-            .filter(|_| client.reply(PATIENCE).expect("it is served") == b"DELETED\r\n");
-        assert_eq!(replies.count() as u64, PIPELINED);
+        // Parsing each reply would take this build longer than the server needs.
+        let last =
+            format!("RESERVED {} 17\r\n{{\"class\":\"Job00\"}}\r\nDELETED\r\n", jobs + PIPELINED);
+        while !client.unread().ends_with(last.as_bytes()) {
+            assert!(client.receive(PATIENCE));
+        }
+        client.take(client.unread().len());
         jobs += PIPELINED;
     }
+    jobs
+}
+
+#[test]
+#[ignore = "long: .ci/run finished"]
+fn a_full_ring_is_searched_without_delaying_clients() {
+    let (_alone, machine) = (alone(), Machine::new());
+    let flags = ["--memory=2G", "-F"].map(str::to_owned).into();
+    let mut server = Server::start(
+        Target::Beanpole,
+        ServerOptions { flags, data: Some(machine.path("data")), ..Default::default() },
+    );
+    let gaps = || machine.json("tube finished -b data")["gaps"].clone();
+    let jobs = fill(server.connect(), gaps);
     let memory = machine.json("cluster memory -b data");
     let share = memory["shares"]
         .as_array()

@@ -134,6 +134,7 @@ fn a_record_says_who_deleted_a_job_also_after_a_failover() {
     ] {
         assert_eq!(ids(&ann.json(&format!("tube finished {options}"))), expected, "{options}");
     }
+    assert_eq!(ann.run("tube finished --newer-than 1m --older-than 1h").code, Some(1));
     assert_eq!(ids(&bob.json("tube finished")), [1, 3]);
 }
 

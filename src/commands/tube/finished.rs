@@ -52,6 +52,11 @@ pub(crate) struct Finished {
 
 impl Finished {
     pub(super) async fn run(&self, member: &Member) -> Result<FinishedPage, RequestError> {
+        if self.newer_than.is_some() && self.newer_than < self.older_than {
+            return Err(RequestError::Refused(
+                "no job can match, because --newer-than is shorter than --older-than".to_owned(),
+            ));
+        }
         let now = SystemClock::new(None).wall_nanos() / 1_000_000_000;
         let ago = |seconds: u32| now.saturating_sub(seconds.into());
         let mut request = FinishedRequest::default();
