@@ -43,9 +43,9 @@ jobs() {
 # mmdebstrap, and SUITE names another release than this machine's.
 unpack() {
     mkdir -p "$WORK"
-    [[ -e $WORK/debian.tar ]] || mmdebstrap --quiet --variant=apt --include="systemd,systemd-sysv,$1" "${@:2}" \
+    [[ -s $WORK/debian.tar ]] || mmdebstrap --quiet --variant=apt --include="systemd,systemd-sysv,$1" \
         --customize-hook='chroot "$1" sh -c "cd /root && apt-get -qq -o APT::Sandbox::User=root download beanstalkd"' \
-        "${SUITE:-$(. /etc/os-release && echo "$VERSION_CODENAME")}" "$WORK/debian.tar"
+        "${SUITE:-$(. /etc/os-release && echo "$VERSION_CODENAME")}" "$WORK/debian.tar" "${@:2}"
     rm -rf "$ROOT"
     mkdir -p "$ROOT"
     tar -C "$ROOT" -xf "$WORK/debian.tar"
