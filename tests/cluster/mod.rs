@@ -26,6 +26,7 @@ mod history_tests;
 mod init_tests;
 mod majority_tests;
 mod member_tests;
+mod mixed_tests;
 mod odd_tests;
 mod overtaking_tests;
 mod pipeline_tests;

@@ -47,6 +47,24 @@ fn a_backlog_beyond_the_budget_is_kept_and_taken_in_order_also_after_a_kill() {
     assert!(peak < PEAK_BYTES_MAX, "{peak} bytes were resident after the restart");
 }
 
+/// The allocator has to reuse the memory of evicted bodies for bodies of another size.
+#[test]
+#[ignore = "long: .ci/run variants"]
+fn bodies_of_changing_sizes_stay_within_the_budget() {
+    const BYTES_PER_SIZE: usize = 48 << 20;
+    let _alone = alone();
+    let data = tempfile::tempdir().expect("a temporary directory");
+    let server = server(Some(data.path()), FLOOR);
+    let mut client = server.connect();
+    for size in [512, 1024, 2048, 4096, 8192, 16_384] {
+        let replies = put_all(&mut client, 0..BYTES_PER_SIZE / size, size);
+        assert_eq!(count(&replies, "INSERTED "), replies.len(), "{:?}", replies.last());
+    }
+    let peak = peak_bytes(&server);
+    eprintln!("{} MiB were resident", peak >> 20);
+    assert!(peak < PEAK_BYTES_MAX, "{peak} bytes were resident");
+}
+
 #[test]
 #[ignore = "long: .ci/run long"]
 fn every_command_finds_cold_jobs() {
