@@ -54,7 +54,7 @@ fn bodies_of_changing_sizes_stay_within_the_budget() {
     const BYTES_PER_SIZE: usize = 48 << 20;
     let _alone = alone();
     let data = tempfile::tempdir().expect("a temporary directory");
-    let server = server(Some(data.path()), FLOOR);
+    let mut server = server(Some(data.path()), FLOOR);
     let mut client = server.connect();
     for size in [512, 1024, 2048, 4096, 8192, 16_384] {
         let replies = put_all(&mut client, 0..BYTES_PER_SIZE / size, size);
