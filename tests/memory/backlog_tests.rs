@@ -51,18 +51,19 @@ fn a_backlog_beyond_the_budget_is_kept_and_taken_in_order_also_after_a_kill() {
 #[test]
 #[ignore = "long: .ci/run variants"]
 fn bodies_of_changing_sizes_stay_within_the_budget() {
-    const BYTES_PER_SIZE: usize = 48 << 20;
+    const BUDGET_MIB: u64 = 192;
+    const BYTES_PER_SIZE: usize = 100 << 20;
     let _alone = alone();
     let data = tempfile::tempdir().expect("a temporary directory");
-    let mut server = server(Some(data.path()), FLOOR);
+    let mut server = server(Some(data.path()), &format!("{BUDGET_MIB}M"));
     let mut client = server.connect();
-    for size in [512, 1024, 2048, 4096, 8192, 16_384] {
+    for size in [1024, 2048, 4096, 8192] {
         let replies = put_all(&mut client, 0..BYTES_PER_SIZE / size, size);
         assert_eq!(count(&replies, "INSERTED "), replies.len(), "{:?}", replies.last());
     }
     let peak = peak_bytes(&server);
     eprintln!("{} MiB were resident", peak >> 20);
-    assert!(peak < PEAK_BYTES_MAX, "{peak} bytes were resident");
+    assert!(peak < BUDGET_MIB << 20, "{peak} bytes were resident");
 }
 
 #[test]
