@@ -35,6 +35,8 @@ jobs:
           sudo apt-get update
           sudo apt-get install --yes --no-install-recommends beanstalkd libfaketime strace
           sudo systemctl stop beanstalkd.socket beanstalkd.service
+          # The tests of disk faults attach strace to running servers.
+          sudo sysctl kernel.yama.ptrace_scope=0
       - run: cargo test --locked --workspace
 
   build:
@@ -62,9 +64,29 @@ jobs:
           path: target/artifacts
           if-no-files-found: error
 
+  install:
+    needs: build
+    strategy:
+      matrix:
+        archive: [amd64, amd64-static, arm64, arm64-static]
+    runs-on: ${{ startsWith(matrix.archive, 'arm64') && 'ubuntu-24.04-arm' || 'ubuntu-24.04' }}
+    timeout-minutes: 10
+    steps:
+      - uses: actions/download-artifact@v5
+        with:
+          name: release
+      - name: Install the archive, and store a job
+        run: |
+          tar -xf beanpole-*-linux-${{ matrix.archive }}.tar.gz
+          sudo ./beanpole-*/install
+          beanpole -l 127.0.0.1 -b jobs &
+          until beanpole tube put mail hello -b jobs; do sleep 1; done
+          beanpole tube job 1 -b jobs | grep hello
+          kill $!
+
   # A job of its own, so that no build script runs with the permission to publish.
   publish:
-    needs: [test, build]
+    needs: [test, install]
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     permissions:
@@ -82,7 +104,7 @@ jobs:
           sha256sum --check SHA256SUMS
           skopeo login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"
           helm registry login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"
-          skopeo copy --all "oci-archive:beanpole-$version-image-oci.tar" "docker://$image:$version"
+          skopeo copy --all --format v2s2 "oci-archive:beanpole-$version-image-oci.tar" "docker://$image:$version"
           helm push "beanpole-$version.tgz" "oci://$image/charts"
           pages=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$GITHUB_REF_NAME
           gh release create "$GITHUB_REF_NAME" beanpole* SHA256SUMS --repo "$GITHUB_REPOSITORY" --verify-tag \
