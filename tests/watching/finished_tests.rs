@@ -12,6 +12,8 @@ use crate::support::{
 
 const LARAVEL: &[u8] = br#"{"uuid":"1","displayName":"App\\Jobs\\SendMail","data":"confidential"}"#;
 
+const OUTAGE: std::time::Duration = std::time::Duration::from_secs(5);
+
 /// Puts and finishes jobs in `default`.
 fn work(client: &mut Client, jobs: usize) {
     client.send(b"put 0 0 60 1\r\nx\r\n".repeat(jobs).as_slice()).expect("it is served");
@@ -79,7 +81,9 @@ fn a_record_says_who_deleted_a_job_also_after_a_failover() {
     ann.output("tube set payroll expire=1s");
     ann.output("tube put payroll text");
     wait_until("it has expired", PATIENCE, || ann.output("tube job 2").contains("buried"));
-    ann.output("tube clear payroll --yes");
+    ann.output("tube move payroll --to trash.payroll --yes");
+    assert!(ann.run("tube job 2").stderr.contains("by operator ann"));
+    first.machine.output("tube clear trash.payroll --yes");
     first.server.kill();
     work(&mut worker, 1);
 
@@ -93,11 +97,22 @@ fn a_record_says_who_deleted_a_job_also_after_a_failover() {
             r"App\Jobs\SendMail",
         ],
     );
-    expect_gone(&ann, "2", &["by operator ann", "It was buried", "job expired", "payroll"]);
+    expect_gone(
+        &ann,
+        "2",
+        &[
+            "to the trash",
+            "from the trash",
+            "by operator ann",
+            "It was buried",
+            "job expired",
+            "payroll",
+        ],
+    );
     wait_until("a quorum confirms it", PATIENCE, || {
         ann.run("tube job 4").stdout.contains("never issued")
     });
-    expect_gone(&bob, "2", &["no record of job 2 in the tubes that you may see"]);
+    expect_gone(&bob, "2", &["no record of job 2", "tubes that you may see"]);
     expect_gone(
         &ann,
         "1 --json",
@@ -106,12 +121,12 @@ fn a_record_says_who_deleted_a_job_also_after_a_failover() {
     assert_eq!(ann.run("tube job 1 --raw").stdout.lines().count(), 1);
     let all = ann.json("tube finished");
     assert!(
-        all["jobs"][2]["waited_ms"].as_u64() >= Some(1000)
+        all["jobs"][3]["waited_ms"].as_u64() >= Some(1000)
             && !all.to_string().contains("confidential"),
         "{all}"
     );
     for (options, expected) in [
-        ("--newer-than 1h", &[1, 2, 3][..]),
+        ("--newer-than 1h", &[1, 2, 2, 3][..]),
         ("pay*", &[2]),
         ("--class sendmail", &[1]),
         ("--worker app", &[1, 3]),
@@ -159,6 +174,49 @@ fn a_member_that_has_crashed_gets_records_and_graphs_from_the_others() {
 }
 
 #[test]
+fn times_include_an_outage_and_exclude_only_a_delay_that_has_passed() {
+    let mut first = Member::first("");
+    let (second, mut third) = (first.invite(""), first.invite(""));
+    for line in ["put early x --delay 1h", "kick early --yes", "put late x", "clear early --yes"] {
+        second.machine.output(&format!("tube {line}"));
+    }
+    let job = |member: &Member, tube| {
+        member.machine.json(&format!("tube finished {tube}"))["jobs"][0].clone()
+    };
+    let early = job(&second, "early");
+    assert!(early["waited_ms"].as_u64() > Some(0), "{early}");
+    [&mut first, &mut third].into_iter().for_each(|member| member.server.kill());
+    std::thread::sleep(OUTAGE);
+    first.restart();
+    second.machine.output("tube clear late --yes");
+    for member in [&first, &second] {
+        let (replayed, late) = (job(member, "early"), job(member, "late"));
+        let [before, after] =
+            [&early, &replayed].map(|it| it["deleted_at"]["unix"].as_u64().expect("a time"));
+        assert!(
+            before.abs_diff(after) <= 2 && late["waited_ms"].as_u64() >= Some(4000),
+            "{early} {replayed} {late}"
+        );
+    }
+}
+
+#[test]
+fn the_records_of_a_restored_cluster_begin_at_the_restore() {
+    let mut first = Member::first("");
+    let key = first.machine.output("cluster recovery-key");
+    first.machine.output("tube put mail x");
+    first.machine.output("backup --to backup");
+    let now = || first.machine.json("tube finished")["now"].as_u64().expect("a time");
+    let later = now() + 2;
+    wait_until("the backup has aged", PATIENCE, || now() > later);
+    first.server.kill();
+    let page = Member::restore(Machine::new(), &first.machine.path("backup"), &key)
+        .machine
+        .json("tube finished");
+    assert!(page["gaps"][0]["until"]["unix"].as_u64() >= Some(later), "{page}");
+}
+
+#[test]
 fn a_shutdown_saves_the_records_and_damage_costs_no_job() {
     let machine = Machine::new();
     let mut server = single(&machine, "--memory=96M");
@@ -166,10 +224,14 @@ fn a_shutdown_saves_the_records_and_damage_costs_no_job() {
     work(&mut server.connect(), 1200);
     wait_for_checkpoint(&machine, "data");
     server.connect().expect("put 0 0 60 1\r\nx", "INSERTED 1201");
-    for end in [stop, Server::kill, stop] {
+    stop(&mut server);
+    server.restart();
+    assert_eq!((ids(&list()), &list()["gaps"]), ((1..=1200).collect(), &json!([])));
+    // A checkpoint before the crash can open a gap after the saved records.
+    for end in [Server::kill, stop] {
         end(&mut server);
         server.restart();
-        assert_eq!((ids(&list()), &list()["gaps"]), ((1..=1200).collect(), &json!([])));
+        assert_eq!(ids(&list()), Vec::from_iter(1..=1200));
     }
     let saved = fs::read(machine.path("data/history")).expect("it was saved");
     for damaged in [&saved[..saved.len() / 2], &saved[1..], &[0; 4096], &[]] {
@@ -177,7 +239,7 @@ fn a_shutdown_saves_the_records_and_damage_costs_no_job() {
         fs::write(machine.path("data/history"), damaged).expect("it is ours");
         server.restart();
         server.connect().expect_prefix("peek 1201", "FOUND");
-        assert_ne!(list()["gaps"], json!([]));
+        assert_eq!(list()["gaps"][0].get("from"), Some(&Value::Null));
     }
 }
 
