@@ -57,7 +57,7 @@ fn bodies_of_changing_sizes_stay_within_the_budget() {
     let data = tempfile::tempdir().expect("a temporary directory");
     let mut server = server(Some(data.path()), &format!("{BUDGET_MIB}M"));
     let mut client = server.connect();
-    for size in [1024, 2048, 4096, 8192] {
+    for size in [512, 1024, 2048, 4096, 8192, 16_384] {
         let replies = put_all(&mut client, 0..BYTES_PER_SIZE / size, size);
         assert_eq!(count(&replies, "INSERTED "), replies.len(), "{:?}", replies.last());
     }
