@@ -25,7 +25,7 @@ pub struct Access {
     work_scope: RwLock<WorkScope>,
     /// Changes when a right is lost.
     pub(super) losses: watch::Sender<()>,
-    /// Somebody has authenticated since the last [`Names::take_use`].
+    /// Somebody has authenticated since the last call of `take_use`.
     pub(super) was_used: AtomicBool,
     pub(super) refused: AtomicU64,
     is_revoked: AtomicBool,
