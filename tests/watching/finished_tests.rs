@@ -113,11 +113,8 @@ fn a_record_says_who_deleted_a_job_also_after_a_failover() {
         ann.run("tube job 4").stdout.contains("never issued")
     });
     expect_gone(&bob, "2", &["no record of job 2", "tubes that you may see"]);
-    expect_gone(
-        &ann,
-        "1 --json",
-        &[r#"{"reply":"refused","reason":"there is no job 1","finished":{"#],
-    );
+    let json = r#"{"reply":"refused","reason":"there is no job 1","finished":{"#;
+    expect_gone(&ann, "1 --json", &[json]);
     assert_eq!(ann.run("tube job 1 --raw").stdout.lines().count(), 1);
     let all = ann.json("tube finished");
     assert!(
