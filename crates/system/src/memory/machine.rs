@@ -28,7 +28,7 @@ pub struct Machine {
 }
 
 impl Machine {
-    /// Asks the kernel. A value that cannot be read counts as no limit.
+    /// Asks the kernel. A limit that cannot be read counts as no limit.
     pub fn read() -> Self {
         let bytes = text("/proc/meminfo").and_then(|text| kilobytes(&text, "MemTotal:"));
         let groups = text("/proc/self/cgroup").unwrap_or_default();
@@ -36,7 +36,8 @@ impl Machine {
         let limits =
             limit_files(&groups, &mounts).into_iter().filter_map(|file| limit_in(&text(file)?));
         let limits = limits.chain(resource_limits());
-        let bytes = bytes.unwrap_or(u64::MAX);
+        // The file comes first, because LXC shows a container's limit there. A chroot may have no /proc.
+        let bytes = bytes.unwrap_or_else(physical_bytes);
         Self { bytes, group_bytes: limits.min().filter(|limit| *limit < bytes) }
     }
 
@@ -55,6 +56,12 @@ impl Machine {
 pub fn resident_bytes() -> Option<u64> {
     let status = text("/proc/self/status")?;
     kilobytes(&status, "VmRSS:")
+}
+
+fn physical_bytes() -> u64 {
+    let system = rustix::system::sysinfo();
+    let bytes = u128::from(system.totalram) * u128::from(system.mem_unit);
+    u64::try_from(bytes).unwrap_or(u64::MAX)
 }
 
 fn text(path: impl AsRef<Path>) -> Option<String> {
@@ -184,5 +191,6 @@ mod tests {
     fn this_process_is_resident_and_no_larger_than_its_machine() {
         let resident = resident_bytes().expect("Linux tells");
         assert!(resident > 0 && resident < Machine::read().bytes);
+        assert!((Machine::read().bytes..1 << 50).contains(&physical_bytes()));
     }
 }
