@@ -23,7 +23,7 @@ const GOLDEN: &str = include_str!("../../protocol/src/admin/golden/requests.txt"
 const READING: &[&str] = &[
     "members", "renew", "follow", "status", "check", "memory", "history", "waits", "refusals", "limits", "tubes", "jobs", "job",
     "workers", "rules", "failed", "schedules", "usage", "problems", "findings", "client-address", "server", "stats",
-    "pooled-tubes", "newest-jobs",
+    "pooled-tubes", "newest-jobs", "finished", "series",
 ];
 
 /// What a caller may send.
