@@ -13,7 +13,7 @@ use futures_util::future::BoxFuture;
 
 use super::connection::block_on;
 use super::exit::{
-    EXIT_ADDRESS, EXIT_DATA_DIR, Step, backup_failed, end, failed, keep_files_private, usage,
+    EXIT_ADDRESS, EXIT_DATA_DIR, Step, backup_failed, end, failed, keep_files_private, print, usage,
 };
 use super::server::server_failed;
 use crate::http::MetricsPort;
@@ -96,7 +96,9 @@ impl Arguments {
         logging::start(early.verbose, early.log_format.unwrap_or(LogFormat::Text));
         let mistakes = review(&self.declaration, &peers.declaration());
         if self.check_config {
-            return self.check(&member, &peers.declaration(), mistakes);
+            self.check(&member, &peers.declaration(), mistakes)?;
+            print("The declaration is valid for this host.\n");
+            return Ok(());
         }
         // A declaration that has started 0.4.0 must still start.
         mistakes.iter().for_each(|it| tracing::warn!(target: "beanpole", "{it}"));

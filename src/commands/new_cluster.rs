@@ -52,8 +52,7 @@ impl NewCluster {
             layout.hand_over().map_err(setup_failed)?;
         }
         if let Some(previous) = &previous {
-            outcome.text +=
-                &format!("\nThe previous data is in {}. Never start it again.", previous.display());
+            outcome.text += &format!("\n{}", previous_data(previous));
         }
         outcome.json["previous"] = json!(previous.map(|it| it.display().to_string()));
         report(Ok(outcome), is_json)
@@ -65,10 +64,7 @@ impl NewCluster {
         let layout = host.layout();
         say_now(&text);
         if let Some(previous) = &previous {
-            say_now(&format!(
-                "The previous data is in {}. Never start it again.",
-                previous.display()
-            ));
+            say_now(&previous_data(previous));
         }
         json["previous"] = json!(previous.map(|it| it.display().to_string()));
         let is_created = Layout::has_credentials(&layout.data_dir);
@@ -132,4 +128,11 @@ fn server_command(layout: &Layout) -> String {
         true => format!("beanpole --config {}", shell_word(&layout.config)),
         false => format!("beanpole --data-dir {}", shell_word(&layout.data_dir)),
     }
+}
+
+fn previous_data(dir: &Path) -> String {
+    format!(
+        "The previous data is in {}. Do not start a server on it. To return to it, see \"Undo a restore\" in docs/RECOVERY.md.",
+        dir.display()
+    )
 }

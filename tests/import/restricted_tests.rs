@@ -193,7 +193,7 @@ fn move_takes_the_idle_tubes_of_a_named_pool_even_at_the_tube_limit() {
     };
     expect(&run("cluster limits --tubes 4 -b data"), 0, "");
     expect(&run("tube clear mail --yes -b data"), 0, "Its other tubes are 'mail.out', 'mail.*'");
-    expect(&run("tube set mail max_jobs=1 -b data"), 0, "do not reach them");
+    expect(&run("tube set mail max_jobs=1 -b data"), 0, "do not apply to the pool's tubes");
     let line =
         format!("move --tube mail --from {} --to {}", from.server.address(), to.server.address());
     expect(&run(&line), 1, "OUT_OF_MEMORY (tube mail.out)");

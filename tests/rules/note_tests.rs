@@ -16,7 +16,9 @@ fn an_inherited_rule_and_the_limits_of_a_pool_are_pointed_out() {
     };
     notes(&["set", "shop.*", "pool=shop"]);
     notes(&["set", "shop", "rate=20/s"]);
-    assert!(notes(&["show", "shop.1"]).contains("rate of 'shop' limits all its tubes"));
+    assert!(
+        notes(&["show", "shop.1"]).contains("the pattern 'shop' matches shop, which is the pool")
+    );
     assert!(notes(&["set", "shop.1", "pool="]).contains("pool of 'shop.*' applies to shop.1"));
     assert!(!notes(&["set", "shop.1", "pool=", "max_jobs=9"]).contains("applies to"));
 }

@@ -22,7 +22,16 @@ const HEADINGS: [&str; 8] =
 /// An answer as text, without a newline at its end. Control characters are escaped, because some of the text
 /// comes from other members.
 pub fn shown(reply: &Reply) -> String {
-    escaped(&raw_text(reply), |char| char == '\n' || is_safe(char))
+    shown_with_problems(reply, &[])
+}
+
+/// As [`shown`], followed by problems. The advice of a status is less urgent, so it comes after them.
+pub fn shown_with_problems(reply: &Reply, found: &[Problem]) -> String {
+    let text = escaped(&raw_text(reply), |char| char == '\n' || is_safe(char)) + &problems(found);
+    match reply {
+        Reply::Status(status) => text + &advice(&status.advisories),
+        _ => text,
+    }
 }
 
 /// The lines that follow a status, each after a newline.
@@ -31,6 +40,14 @@ pub fn problems(problems: &[Problem]) -> String {
         format!("\nPROBLEM: {}\n    fix: {}", escaped(text, is_safe), escaped(fix, is_safe))
     };
     problems.iter().map(lines).collect()
+}
+
+fn advice(advisories: &[Problem]) -> String {
+    let lines = |Problem { kind, text, fix }: &Problem| {
+        let [kind, text, fix] = [kind, text, fix].map(|it| escaped(it, is_safe));
+        format!("\nADVICE ({kind}): {text}\n    fix: {fix}")
+    };
+    advisories.iter().map(lines).collect()
 }
 
 fn raw_text(reply: &Reply) -> String {
@@ -81,10 +98,6 @@ fn status_text(status: &ClusterStatus) -> String {
     text.extend(status.transfers.iter().map(|transfer| format!("\n{transfer}")));
     let problems = status.members.iter().filter_map(|member| member.problem.as_ref());
     text.extend(problems.map(|problem| format!("\nWARNING: {problem}")));
-    let advice = |Problem { kind, text, fix }: &Problem| {
-        format!("\nADVICE ({kind}): {text}\n    fix: {fix}")
-    };
-    text.extend(status.advisories.iter().map(advice));
     text
 }
 

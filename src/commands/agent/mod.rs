@@ -235,7 +235,10 @@ impl Arguments {
             if is_service {
                 block_on(self.profile(&source))?;
                 Service::AGENT.start(dir)?;
-                print("The agent is running as the systemd unit beanpole-agent.\n");
+                print(
+                    "The agent is running as the systemd unit beanpole-agent.\n\
+                     Applications connect to 127.0.0.1:11300, unless /etc/beanpole/agent.env sets --listen.\n",
+                );
                 return Ok(());
             }
             if !Profile::has_used(dir, token) && Profile::has_follower(dir) {

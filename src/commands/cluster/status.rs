@@ -30,7 +30,7 @@ pub(super) async fn run(exchange: &mut Exchange<'_>) -> Result<bool, CommandErro
         }
     };
     let text = |Report { status, problems }: &Report| {
-        table::shown(status) + &table::problems(problems.as_deref().unwrap_or_default())
+        table::shown_with_problems(status, problems.as_deref().unwrap_or_default())
     };
     print(&Report { status, problems }, exchange.is_json, text, exchange.out).map(|()| true)
 }

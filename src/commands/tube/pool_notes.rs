@@ -29,8 +29,8 @@ pub(super) fn of_rules(all: &[PatternRules], tubes: &TubePattern, applying: Opti
             && let Some(patterns) = patterns_of(all, pool)
         {
             say(&format!(
-                "note: {pool} is the pool of {patterns}. A max_reserved or rate of '{}' limits all its tubes together; \
-                 other rules of that pattern do not reach them\n",
+                "note: the pattern '{}' matches {pool}, which is the pool of {patterns}. If it has max_reserved or rate, \
+                 that limits the whole pool. Its other rules do not apply to the pool's tubes\n",
                 own.pattern
             ));
         }

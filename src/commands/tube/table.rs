@@ -53,7 +53,7 @@ pub(super) fn rules(of: &TubePattern, reply: &Reply) -> String {
             None => format!("no rules apply to {tube}"),
             Some(first) => {
                 let pattern = user_text(&first.pattern);
-                format!("effective rules for {tube}, from {pattern}\n{}", text(reply))
+                format!("effective rules for {tube}, from the pattern '{pattern}'\n{}", text(reply))
             }
         },
         _ => text(reply),

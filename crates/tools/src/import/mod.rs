@@ -121,7 +121,9 @@ impl Order<'_> {
         let dir = target.path().display().to_string();
         write_store(target, &clock, &log, &survey, &summary)?;
         progress.end();
-        let text = format!("imported into {dir}. Start a server there: beanpole -b {dir}");
+        let text = format!(
+            "imported into {dir}. Start a server, or create a cluster, with that data directory."
+        );
         self.print(out, &summary.json(&survey, Some(survey.jobs())), &text)
     }
 

@@ -104,7 +104,7 @@ impl Summary {
         };
         let rows: Vec<_> = std::iter::once(headings).chain(self.tubes.iter().map(row)).collect();
         let mut text = format!(
-            "{} files of beanstalkd, {} bytes, {} records\n{}\njobs {}, tubes {}, next id {}\n",
+            "binlog files {}, bytes {}, records {}\n{}\njobs {}, tubes {}, next id {}\n",
             log.file_count(),
             log.bytes(),
             survey.records,
