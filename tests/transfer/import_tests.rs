@@ -57,3 +57,21 @@ fn refused_jobs_block_no_others_and_arrive_with_a_repetition() {
     assert!(scene.take_jobs().is_empty());
     scene.expect(&format!("{line} --allow-duplicates"), 1, "put 2 jobs; 0 were");
 }
+
+#[test]
+fn an_imported_binlog_is_recognized_by_its_one_remaining_job() {
+    let dir = tempfile::tempdir().unwrap();
+    let Some((mut server, _)) = source(Target::Beanstalkd, Some(dir.path())) else { return };
+    let mut client = server.connect();
+    let mut ids = Vec::from_iter((0..2000).map(|_| put(&mut client, "a", (1, 0), 0)));
+    server.kill();
+    let (scene, line) = (Scene::new(1), format!("import --from {} --to", dir.path().display()));
+    scene.expect(&line, 0, "put 2000 jobs");
+    server.restart();
+    let mut client = server.connect();
+    ids.remove(1000);
+    ids.iter().for_each(|id| client.expect(&format!("delete {id}"), "DELETED"));
+    put(&mut client, "new", (1, 0), 0);
+    server.kill();
+    scene.expect(&line, 1, "beanstalkd has changed its jobs");
+}

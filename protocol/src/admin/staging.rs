@@ -35,9 +35,9 @@ pub enum StagingRequest {
         /// The tubes to check.
         tubes: Vec<String>,
     },
-    /// Find the imports that have published jobs, and whose samples share a job with this one.
+    /// Find the imports that have published jobs, and whose binlogs have jobs in common with that of this sample.
     Related {
-        /// Hashes that identify jobs.
+        /// The id and the creation time of the first job, of the last, and of some others.
         sample: Vec<u64>,
     },
     /// Change a transfer.
@@ -64,7 +64,7 @@ pub enum StagingChange {
         source: String,
         /// The host name that the source reports.
         host: String,
-        /// Hashes that identify some jobs of the source, for [`StagingRequest::Related`]. The first 64 are kept.
+        /// As in [`StagingRequest::Related`]. The first 64 numbers are kept.
         sample: Vec<u64>,
     },
     /// Stage jobs. One whose id is staged already keeps its body and its position, and gets the other fields.

@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 /// The most characters in the name of a transfer, and in each text about its source.
 const TEXT_CHARS_MAX: usize = 100;
 
-/// The most hashes in the sample of a source.
-const SAMPLE_MAX: usize = 64;
+/// The most numbers in the sample of a source.
+pub(crate) const SAMPLE_MAX: usize = 64;
 
 /// What a staged job needs beside its body, with the longest tube name, bytes.
 pub(crate) const STAGED_JOB_BYTES: u64 = 512;

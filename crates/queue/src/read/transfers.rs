@@ -1,11 +1,9 @@
 //! Reports on transfers.
 
-use std::collections::BTreeSet;
-
 use beanpole_protocol::admin::{STAGING_ITEMS_MAX, StagingJob, StagingReply, TransferStatus};
 
 use crate::ids::LogicalTime;
-use crate::ops::transfer::{TransferChange, TransferStep};
+use crate::ops::transfer::{SAMPLE_MAX, TransferChange, TransferStep};
 use crate::state::Queue;
 use crate::state::transfers::StagedJob;
 
@@ -25,12 +23,13 @@ impl Queue {
         found
     }
 
-    /// The names of the imports that have published jobs, and whose samples share a hash with this one.
+    /// The names of the imports that have published jobs, and whose binlogs have jobs in common with that of this sample.
     pub fn related_transfers(&self, sample: &[u64]) -> Vec<String> {
-        let sample = BTreeSet::from_iter(sample.iter().take(STAGING_ITEMS_MAX));
-        let related = self.transfers.iter().filter(|(_, row)| {
-            !row.done.is_empty() && row.sample.iter().any(|hash| sample.contains(hash))
-        });
+        let sample = &sample[..sample.len().min(STAGING_ITEMS_MAX)];
+        let related = self
+            .transfers
+            .iter()
+            .filter(|(_, row)| !row.done.is_empty() && are_related(&row.sample, sample));
         related.take(STAGING_ITEMS_MAX).map(|(name, _)| name.clone()).collect()
     }
 
@@ -75,5 +74,47 @@ impl Queue {
         };
         let new = jobs.iter().filter(|(facts, _)| row.position(facts.id).is_none());
         new.map(|(facts, _)| facts.bytes).filter(|bytes| bytes <= job_size_max).collect()
+    }
+}
+
+/// Whether the binlogs of two samples have a job in common.
+///
+/// A sample that was cut short may lack the few jobs that beanstalkd has not finished since. But one server gives later
+/// jobs higher ids, so those jobs fit between the sampled ones. All jobs of another server hardly ever do.
+fn are_related(imported: &[u64], new: &[u64]) -> bool {
+    let is_cut = imported.len() >= SAMPLE_MAX;
+    let (imported, new) = (imported.as_chunks::<2>().0, new.as_chunks::<2>().0);
+    let ([first, last, ..], [oldest, ..]) = (imported, new) else { return false };
+    let fits = |[id, created]: &[u64; 2]| {
+        imported
+            .iter()
+            .all(|other| *created == other[1] || id.cmp(&other[0]) == created.cmp(&other[1]))
+    };
+    new.iter().any(|job| imported.contains(job))
+        || is_cut && (first..last).contains(&oldest) && new.iter().all(fits)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A sample from a server that creates a job every 10 ticks from `start`.
+    fn sample(ids: &[u64], start: u64) -> Vec<u64> {
+        let ends = [ids[0], ids[ids.len() - 1]];
+        ends.iter().chain(ids).flat_map(|id| [*id, start + id * 10]).collect()
+    }
+
+    #[test]
+    fn one_remaining_job_reveals_an_imported_binlog() {
+        let imported = sample(&Vec::from_iter((1..=30).map(|it| it * 100)), 5000);
+        for id in 100..=3000 {
+            assert!(are_related(&imported, &sample(&[id, 9000], 5000)), "{id}");
+            for other_server in [3995, 6005] {
+                assert!(!are_related(&imported, &sample(&[id, 9000], other_server)), "{id}");
+            }
+        }
+        assert!(!are_related(&imported, &sample(&[3001, 9000], 5000)), "all were finished");
+        assert!(!are_related(&sample(&[1, 9], 0), &sample(&[5], 0)), "the sample has every job");
+        assert!(!are_related(&imported, &[]) && !are_related(&[], &imported));
     }
 }

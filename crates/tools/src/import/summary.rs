@@ -1,6 +1,6 @@
 //! What is in a log of beanstalkd.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use beanpole_binlog::{Log, Span, State, Survey};
@@ -23,8 +23,10 @@ pub(super) struct Summary {
     pub(super) tubes: BTreeMap<TubeName, Tally>,
     /// Identifies these jobs and the order of the buried ones. A restart of beanstalkd does not change it.
     pub(super) digest: u128,
-    /// The lowest hashes of the jobs. Two binlogs with many of the same jobs share some of them.
-    pub(super) sample: BTreeSet<u64>,
+    /// The id and the creation time of the first job and of the last.
+    ends: Option<[[u64; 2]; 2]>,
+    /// The same of the jobs with the lowest hashes. Two binlogs with many of the same jobs share some of them.
+    drawn: BTreeMap<u128, [u64; 2]>,
 }
 
 /// The jobs of a tube.
@@ -50,14 +52,15 @@ impl Summary {
             if job.facts.state == State::Buried {
                 buried.update(job.facts.id.to_le_bytes());
             }
+            let identity = [job.facts.id, job.facts.created];
+            let hash = start_of(&Sha256::digest(identity.map(u64::to_le_bytes).as_flattened()));
             // A sum does not depend on where the records are.
-            let identity = Sha256::digest(
-                [job.facts.id, job.facts.created].map(u64::to_le_bytes).as_flattened(),
-            );
-            summary.digest = summary.digest.wrapping_add(start_of(&identity));
-            summary.sample.insert(start_of(&identity) as u64);
-            if summary.sample.len() > STAGING_ITEMS_MAX {
-                summary.sample.pop_last();
+            summary.digest = summary.digest.wrapping_add(hash);
+            let [first, last] = summary.ends.unwrap_or([identity; 2]);
+            summary.ends = Some([first.min(identity), last.max(identity)]);
+            summary.drawn.insert(hash, identity);
+            if summary.drawn.len() > STAGING_ITEMS_MAX {
+                summary.drawn.pop_last();
             }
             let tally = summary.tubes.entry(job.tube).or_default();
             *match job.facts.state {
@@ -70,6 +73,18 @@ impl Summary {
         }
         summary.digest = summary.digest.wrapping_add(start_of(&buried.finalize()));
         Ok(summary)
+    }
+
+    /// The sample by which a target recognizes a later state of this binlog.
+    pub(super) fn sample(&self) -> Vec<u64> {
+        self.ends
+            .iter()
+            .flatten()
+            .chain(self.drawn.values())
+            .flatten()
+            .copied()
+            .take(STAGING_ITEMS_MAX)
+            .collect()
     }
 
     pub(super) fn counts(&self) -> Counts {
