@@ -271,3 +271,34 @@ fn follow_moves_what_arrives_until_it_is_stopped_and_respects_nohup() {
     assert!(process.wait_for_end(PATIENCE).is_some_and(|it| it.success()));
     assert!(scene.host.log().contains("Moved: 3."));
 }
+
+#[test]
+fn a_batch_is_neither_published_nor_moved_again_while_a_restarted_source_has_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let Some((mut server, address)) = source(Target::Beanstalkd, Some(dir.path())) else { return };
+    let (scene, line) = (Scene::new(1), format!("move --from {address}"));
+    put(&mut server.connect(), "a", (1, 0), 0);
+    scene.interrupt(&format!("move --from {}", scene.trap.before_port(address)), &["delete "], 0);
+    server.restart();
+    let status = scene.expect("cluster status", 0, "has staged 1 job").stdout;
+    let name = status.split(' ').find(|word| word.starts_with("move-")).unwrap();
+    scene.expect(&format!("move --resume {name}"), 1, "is still running");
+    scene.expect(&line, 1, &format!("repeat the command with --resume {name}."));
+    scene.expect(&format!("{line} --resume {name}"), 0, "Moved: 1.");
+    assert_eq!(scene.take_jobs(), ["a ready 1 1"]);
+}
+
+#[test]
+fn a_frozen_move_publishes_nothing_that_another_has_moved_from_the_restarted_source() {
+    let dir = tempfile::tempdir().unwrap();
+    let Some((mut server, address)) = source(Target::Beanstalkd, Some(dir.path())) else { return };
+    let (scene, line) = (Scene::new(1), format!("move --from {address}"));
+    put(&mut server.connect(), "a", (1, 0), 0);
+    let mut frozen = scene.start(&line, &["\"stage\""], 0);
+    server.restart();
+    server.connect().expect_prefix("stats", "OK ");
+    scene.expect(&line, 0, "Moved: 1.");
+    scene.trap.release(true);
+    frozen.wait_for_end(PATIENCE).expect("it ends");
+    assert_eq!(scene.take_jobs(), ["a ready 1 1"]);
+}

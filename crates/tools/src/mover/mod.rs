@@ -25,13 +25,13 @@ use self::same_queue::is_same_queue;
 use self::server::Server;
 use self::source::Source;
 use self::staged::{Staged, leftovers};
-use crate::plain::{ClientPorts, Connection, Fields};
+use crate::plain::ClientPorts;
 use crate::transfer::{
     Failure, Patience, Report, Target, TransferError, announce_at_least_once, warn,
 };
 use beanpole_admin::AtMember;
-use beanpole_protocol::admin::TransferStatus;
-use beanpole_protocol::{Command, Reply, TubeName};
+use beanpole_protocol::admin::{StagingJob, TransferStatus};
+use beanpole_protocol::{Command, TubeName};
 use beanpole_system::clock::since_boot;
 
 /// How long a source that is said to be gone gets to answer.
@@ -187,7 +187,7 @@ pub fn finish_without_source(member: &AtMember, name: &str) -> Result<u64, Trans
     let is_stopped = AtomicBool::new(false);
     let target = Target::find(Some(member), &is_stopped)?.ok_or(TransferError::Unsupported)?;
     let status = target.transfer_named(name)?;
-    if is_running(&status) {
+    if is_running(&status, &target.staged_jobs(name)?).unwrap_or(false) {
         return Err(TransferError::SourceExists(status.source));
     }
     let (mut transfer, mut report) =
@@ -202,12 +202,12 @@ pub fn finish_without_source(member: &AtMember, name: &str) -> Result<u64, Trans
     Ok(report.total())
 }
 
-/// Whether the process that a transfer is named after still answers at its address.
-fn is_running(transfer: &TransferStatus) -> bool {
-    let connection = Connection::open(&ClientPorts::plain(&transfer.source), SOURCE_CHECK_LIMIT);
-    let replies = connection.and_then(|mut it| it.ask_all(&[Command::Stats]));
-    let Ok([Reply::Ok(yaml)]) = replies.as_deref() else { return false };
-    transfer.name.split('-').nth(1) == Some(Fields::read(&String::from_utf8_lossy(yaml)).text("id"))
+/// Whether the server at the address of a transfer is its source, or has one of its staged jobs.
+fn is_running(transfer: &TransferStatus, jobs: &[StagingJob]) -> Result<bool, MoveError> {
+    let ports = ClientPorts::plain(&transfer.source);
+    let mut source = Source::new(Server::connect_within(&ports, SOURCE_CHECK_LIMIT)?)?;
+    Ok(transfer.name.starts_with(&source.transfer_name(&[]))
+        || leftovers::existing(&mut source, jobs, true)?.contains(&true))
 }
 
 /// A move in progress.

@@ -20,8 +20,13 @@ pub(super) struct Server {
 
 impl Server {
     pub(super) fn connect(ports: &ClientPorts) -> Result<Self, MoveError> {
+        Self::connect_within(ports, REPLY_LIMIT)
+    }
+
+    /// The limit applies to connecting, and to each reply.
+    pub(super) fn connect_within(ports: &ClientPorts, limit: Duration) -> Result<Self, MoveError> {
         let address = &ports.name;
-        let connection = Connection::open(ports, REPLY_LIMIT)
+        let connection = Connection::open(ports, limit)
             .map_err(|source| MoveError::Server { address: address.to_owned(), source })?;
         Ok(Self { address: address.to_owned(), connection })
     }

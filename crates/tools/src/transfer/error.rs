@@ -41,9 +41,20 @@ pub enum TransferError {
     Changed,
     /// `--resume` lacks `--from`, but the source answers at this address.
     #[error(
-        "the source of this transfer is still running, and may have its jobs. Run `beanpole move --from {0}`"
+        "the source of this transfer is still running, and may have its jobs. Repeat the command with --from {0}"
     )]
     SourceExists(String),
+    /// The source has a job that equals a staged one of another transfer.
+    #[error(
+        "an unfinished move from {address} has staged jobs that this source seems to have too. If it is the same queue, \
+         repeat the command with --resume {name}. Otherwise, finish that move first"
+    )]
+    Unrecognized {
+        /// The other transfer.
+        name: String,
+        /// Its source.
+        address: String,
+    },
     /// `--resume` names a transfer without staged jobs.
     #[error(
         "no transfer with the name `{0}` has staged jobs. `beanpole cluster status` lists those that do"

@@ -98,7 +98,11 @@ impl Deletion {
     ) -> Result<(), MoveError> {
         let ids = |jobs: &[&Found]| jobs.iter().map(|job| job.key.1).collect::<Vec<_>>();
         let mut jobs = Vec::from_iter(jobs);
-        if !was_paused {
+        if was_paused {
+            // If the source has restarted meanwhile, another command may have moved these jobs. Deletes on the dead
+            // connection would count as unanswered, and have them published again.
+            from.ask(&Command::ListTubeUsed)?;
+        } else {
             let mut stats = from.job_stats(&ids(&jobs))?.into_iter();
             jobs.retain(|job| stats.next().is_some_and(|stats| job.is_unchanged(&stats)));
         }

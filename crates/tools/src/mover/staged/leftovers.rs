@@ -13,21 +13,29 @@ use beanpole_protocol::TubeName;
 use beanpole_protocol::admin::{StagingJob, TransferStatus};
 
 /// Whether a transfer with these staged jobs is from this source, maybe from before a restart, which changes its id.
+/// Fails if that is uncertain: moving its jobs again would duplicate them, and adopting those of another source could lose some.
 pub(super) fn is_from(
     source: &mut Source,
     transfer: &TransferStatus,
     jobs: &[StagingJob],
-) -> Result<bool, MoveError> {
+) -> Outcome<bool> {
     if transfer.name.starts_with(&source.transfer_name(&[])) {
         return Ok(true);
     }
     let has_restarted = source.stats.number("uptime") <= with_drift(transfer.age);
     let is_same_place = transfer.source == source.server.address()
         && transfer.host == source.stats.text("hostname");
-    // A server that was merely started later has no job that is older than its process.
-    let uptime = source.stats.number("uptime");
-    let older = Vec::from_iter(jobs.iter().filter(|job| job.age > with_drift(uptime)).cloned());
-    Ok(has_restarted && (is_same_place || existing(source, &older, true)?.contains(&true)))
+    if has_restarted && is_same_place {
+        return Ok(true);
+    }
+    match existing(source, jobs, false)?.contains(&true) {
+        true => Err(TransferError::Unrecognized {
+            name: transfer.name.clone(),
+            address: transfer.source.clone(),
+        }
+        .into()),
+        false => Ok(false),
+    }
 }
 
 /// Publishes the staged jobs that the source no longer has, and returns the others.
@@ -47,7 +55,7 @@ pub(super) fn examine(
 }
 
 /// For each staged job, whether the source has it.
-fn existing(
+pub(crate) fn existing(
     source: &mut Source,
     jobs: &[StagingJob],
     has_restarted: bool,

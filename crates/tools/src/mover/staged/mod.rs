@@ -26,6 +26,7 @@ use beanpole_system::clock::since_boot;
 
 /// After a turn in which the target has taken no job, the command leaves those jobs alone for so many times as long.
 const REFUSAL_PAUSE_FACTOR: u32 = 20;
+const REFUSAL_PAUSE_MIN: Duration = Duration::from_secs(1);
 const REFUSAL_PAUSE_MAX: Duration = Duration::from_secs(60);
 
 /// The state of a staged move.
@@ -108,8 +109,11 @@ impl<'a> Staged<'a> {
             source.select(&line.0, line.1)?;
             let (began, before) = (since_boot(), report.total());
             if self.take_turn((source, report), line, *count)? {
-                let factor = if report.total() == before { REFUSAL_PAUSE_FACTOR } else { 0 };
-                let pause = REFUSAL_PAUSE_MAX.min(since_boot().saturating_sub(began) * factor);
+                let pause = match report.total() == before {
+                    true => (since_boot().saturating_sub(began) * REFUSAL_PAUSE_FACTOR)
+                        .clamp(REFUSAL_PAUSE_MIN, REFUSAL_PAUSE_MAX),
+                    false => Duration::ZERO,
+                };
                 self.refused.insert(line.clone(), since_boot() + pause);
             }
         }
