@@ -5,6 +5,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
+use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use super::{Left, NEWEST, format_of};
@@ -251,6 +252,22 @@ fn the_level_rises_a_day_after_the_last_member_supports_it() {
         });
     }
     assert!(!hosts[1].output("cluster status").contains("ADVICE (upgrade)"));
+}
+
+#[test]
+fn a_refused_end_of_the_upgrade_leaves_the_downgrade_possible() {
+    let (left, hosts) = (Left::of_format(4, "pools"), [(); 3].map(|()| Machine::new()));
+    fs::create_dir_all(hosts[0].data())
+        .and_then(|()| fs::rename(left.data(1), hosts[0].data()))
+        .unwrap();
+    let servers = [hosts[0].create(""), hosts[1].join(&hosts[0], ""), hosts[2].join(&hosts[0], "")];
+    wait_until("the day has begun", PATIENCE, || {
+        status(&hosts[0].data())["level_rises_in_seconds"].is_u64()
+    });
+    servers[2].signal(Signal::STOP).unwrap();
+    let refused = hosts[0].run("cluster finish-upgrade");
+    assert_eq!(refused.code, Some(1), "{refused:?}");
+    assert_eq!(hosts.each_ref().map(|it| format_of(&it.data())), [4; 3]);
 }
 
 #[test]

@@ -178,21 +178,28 @@ impl Cluster {
         if !matches!(self.decide_on_level(), Some(Decision::Raise | Decision::Wait(_))) {
             return false;
         }
-        let request = Request::Setup(SetupRequest::DowngradeWindow);
-        let (others, mut longest) = (self.all_others(), 0);
-        for (member, address) in &others {
-            match queries::ask_admin(self, (*member, address), &request).await {
-                Some(Reply::Setup(SetupReply::DowngradeWindow { seconds_left: Some(left) })) => {
-                    longest = longest.max(left)
-                }
-                Some(Reply::Setup(SetupReply::DowngradeWindow { seconds_left: None })) => {
-                    return self.mark_directory(Level::NEWEST).await.is_ok();
-                }
-                _ => return false,
-            }
-        }
+        let longest = match self.ask_for_windows().await {
+            Ok(Some(seconds)) => seconds,
+            Ok(None) => return self.mark_directory(Level::NEWEST).await.is_ok(),
+            Err(_) => return false,
+        };
         self.others_window.store(longest, Ordering::Relaxed);
         self.decide_on_level() == Some(Decision::Raise)
+    }
+
+    /// The longest downgrade window of the other members in seconds, or `None` if one has a marked directory. The error
+    /// names a member that has not answered.
+    async fn ask_for_windows(&self) -> Result<Option<u64>, HoldsBack> {
+        let (request, mut longest) = (Request::Setup(SetupRequest::DowngradeWindow), 0);
+        for (member, address) in self.all_others() {
+            let reply = queries::ask_admin(self, (member, &address), &request).await;
+            let Some(Reply::Setup(SetupReply::DowngradeWindow { seconds_left })) = reply else {
+                return Err(HoldsBack { member, version: None });
+            };
+            let Some(left) = seconds_left else { return Ok(None) };
+            longest = longest.max(left);
+        }
+        Ok(Some(longest))
     }
 
     /// On the leader, ends the downgrade windows, and waits for the newest level.
@@ -206,6 +213,12 @@ impl Cluster {
         until(HELLO_TIMEOUT, || held_back().is_none()).await;
         if let Some(way_on) = held_back() {
             return Err(Refusal::LevelTooLow { needed: newest.0, way_on });
+        }
+        // The mark cannot be undone, and a member that has just frozen still counts as reachable.
+        if self.level() < newest
+            && let Err(member) = self.ask_for_windows().await
+        {
+            return Err(Refusal::LevelTooLow { needed: newest.0, way_on: named(&[member]) });
         }
         self.mark_directory(newest).await.map_err(|error| Refusal::Log(error.to_string()))?;
         let risen = tokio::time::timeout(FINISH_TIMEOUT, self.level_is(newest)).await;
