@@ -192,8 +192,8 @@ fn a_server_that_stands_still_is_still_watched() {
     get_until(port, "/metrics", |metrics| metrics.value(age).is_some());
     // Its main thread stands still, as when it reads a job from a disk that hangs.
     let mut strace = Command::new("strace");
-    strace.args(["-p", &server.pid().to_string(), "-e", "trace=epoll_wait"]);
-    strace.args(["-e", "inject=epoll_wait:delay_enter=3600000000"]);
+    strace.args(["-p", &server.pid().to_string(), "-e", "trace=/^epoll_p?wait"]);
+    strace.args(["-e", "inject=/^epoll_p?wait:delay_enter=3600000000"]);
     let strace = Process::start(strace.stdout(Stdio::null()).stderr(Stdio::null()));
     let mut strace = match strace {
         Ok(strace) => strace,
