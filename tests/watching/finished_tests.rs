@@ -281,6 +281,13 @@ fn recording_can_be_turned_off_and_a_wrong_size_is_refused() {
         let ended = machine.run(&format!("--check-config --memory 96M --finished-memory {size}"));
         assert!(ended.code != Some(0) && ended.stderr.contains("from 256K to 12M"), "{ended:?}");
     }
+    let new = Machine::new();
+    let ended = new.run(&format!(
+        "cluster create --address 127.0.0.1 --port {} --memory 96M --finished-memory 13M",
+        new.port
+    ));
+    assert!(ended.stderr.contains("from 256K to 12M"), "{ended:?}");
+    assert!(!new.path("beanpole/member/config.toml").exists());
 }
 
 #[test]

@@ -268,7 +268,9 @@ pub fn check_new_member(file: &Path, flags: &MemberFlags) -> Result<u32, ConfigE
     settings.metrics.get_or_insert_with(|| "0".to_owned());
     // The command has yet to complete this table. Its only values are timeouts that a running cluster has used.
     settings.cluster = None;
-    Config::check(&settings, &Machine::read()).map_err(|error| in_force.locate(error))?;
+    Config::check(&settings, &Machine::read())
+        .and_then(|config| check_finished_memory(in_force.added().finished_memory, config.memory))
+        .map_err(|error| in_force.locate(error))?;
     issuing::extra_hosts(in_force.added().tls_names.as_deref())?;
     let life = of_file.over(Layer::defaults(false)).added().tls_certificate_life;
     certificate_seconds(&life.expect(HAS_DEFAULT))
