@@ -32,7 +32,11 @@ pub(super) fn announce(
         Some(uses) => format!("up to {uses} new hosts"),
         None => "each new host of the fleet".to_owned(),
     };
-    let own = if role == Role::Member { ", with its own name or IP address as HOST" } else { "" };
+    let own = if role == Role::Member {
+        ". Replace HOST with that host's name or IP address"
+    } else {
+        ""
+    };
     say_now(&format!(
         "Run this on {hosts} within {}{own}. Keep the token secret.",
         format_seconds(seconds)

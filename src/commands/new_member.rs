@@ -170,8 +170,8 @@ pub(super) fn invite_members(
         match &mut json {
             Some(json) => json["recovery_key"] = key.into(),
             None => say_now(&format!(
-                "Store this recovery key apart from the cluster and its backups. A restore needs it to keep the \
-                 access of agents and operators:\n{key}"
+                "Store this recovery key apart from the cluster and its backups. Without it, you must invite all \
+                 hosts again after a restore:\n{key}"
             )),
         }
     }

@@ -93,6 +93,14 @@ impl Service {
         status.is_ok_and(|it| it.success())
     }
 
+    /// The status that its process has reported to systemd, with a newline. It is empty if systemd cannot be asked.
+    pub fn status_line(self) -> String {
+        let output = Command::new("systemctl")
+            .args(["show", "--value", "--property=StatusText", self.0])
+            .output();
+        output.map(|it| String::from_utf8_lossy(&it.stdout).into_owned()).unwrap_or_default()
+    }
+
     /// The ids of its user and group.
     pub(crate) fn user(self) -> Result<(u32, u32), SetupError> {
         let missing =

@@ -235,10 +235,8 @@ impl Arguments {
             if is_service {
                 block_on(self.profile(&source))?;
                 Service::AGENT.start(dir)?;
-                print(
-                    "The agent is running as the systemd unit beanpole-agent.\n\
-                     Applications connect to 127.0.0.1:11300, unless /etc/beanpole/agent.env sets --listen.\n",
-                );
+                print("The agent is running as the systemd unit beanpole-agent.\n");
+                print(&Service::AGENT.status_line());
                 return Ok(());
             }
             if !Profile::has_used(dir, token) && Profile::has_follower(dir) {
@@ -398,7 +396,8 @@ impl Arguments {
             let client =
                 Client::for_proxy(options, launch.fail_after.0).map_err(AgentError::from)?;
             let libraries = Arc::new(Libraries::default());
-            drop(sd_notify::notify(&[NotifyState::Ready]));
+            let status = format!("Applications connect to {address}.");
+            drop(sd_notify::notify(&[NotifyState::Status(&status), NotifyState::Ready]));
             let served = beanpole_agent::serve_and_drain(
                 listener,
                 client.clone(),

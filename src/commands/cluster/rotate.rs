@@ -200,7 +200,7 @@ fn announce(connection: &ConnectionArguments, status: &RotationStatus) -> Step {
     }
     say_now(&format!(
         "The keys are rotated: the old ones grant no access, and all member join tokens are cancelled.\n{}\
-         Take a backup now: hosts that have followed do not trust a cluster restored from an earlier one.\n\
+         Take a backup now: hosts with the new keys do not trust a cluster restored from an earlier backup.\n\
          It needs this new recovery key. Store it apart from the members and the backups:",
         laggards(status)
     ));

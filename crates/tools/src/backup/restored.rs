@@ -45,7 +45,7 @@ impl Restored {
         let (valid, revoked): (Vec<_>, Vec<_>) =
             entries.partition(|(_, it)| keeps_hosts || !it.is_invited() && !it.is_invitation());
         let headings = [
-            "These tokens and invitations are valid, even if they were revoked or used up later. End such access \
+            "These tokens and invitations are valid, even if they were revoked or used up after that time. End such access \
              again with `beanpole token revoke NAME`:",
             "These tokens and invitations end with the old CA:",
         ];
