@@ -80,6 +80,9 @@ fn a_wrong_transcript_is_caught_at_its_line() {
 fn run_all(contender: Contender) {
     let _alone = alone();
     let at_once = if contender.is_cluster() { CLUSTERS_AT_ONCE } else { SECTIONS_AT_ONCE };
+    let at_once = std::env::var("BEANPOLE_SECTIONS").map_or(at_once, |it| {
+        it.parse().ok().filter(|it| *it > 0).expect("it is a positive number")
+    });
     let wanted = std::env::var("BEANPOLE_TRANSCRIPT").unwrap_or_default();
     let mut sections = read_all();
     sections.retain(|section| {
