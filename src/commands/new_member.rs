@@ -186,3 +186,15 @@ pub(super) fn conclude(text: &str, json: Option<Value>) {
         print(&format!("{json}\n"));
     }
 }
+
+/// For a first member, whose address no leader checks. It is only a warning, because that may belong to a NAT gateway.
+pub(super) fn warn_of_foreign(address: &MemberAddress, layout: &Layout) {
+    if !address.is_local() {
+        say_now(&format!(
+            "warning: {} is not an address of this host, so other hosts may be unable to join. If you have mistyped it, \
+             stop the server, delete `address` from {}, and run `beanpole cluster create` with the right one",
+            address.member(),
+            layout.config.display()
+        ));
+    }
+}

@@ -9,7 +9,7 @@ use super::exit::{
     Step, backup_failed, failed, keep_files_private, report, say, say_now, setup_failed, usage,
 };
 use super::new_cluster::{NewCluster, with_start};
-use super::new_member::configure;
+use super::new_member::{configure, warn_of_foreign};
 use beanpole_config::{
     MemberFlags, PORT_DEFAULT, check_new_member, data_dir_of_server, path_parser, shell_word,
 };
@@ -189,6 +189,9 @@ impl Arguments {
             plan.restored().map(|it| self.write_queue(restoration, it, layout)).transpose()?;
         let previous = host.carry_out(&plan, life).map_err(setup_failed)?.previous;
         configure(&host, &flags, true).map_err(setup_failed)?;
+        if !self.no_start && !self.trial {
+            warn_of_foreign(&address, layout);
+        }
         let repeated = "This member already comes from that backup, and starts with the data that it has now. To go \
                         back to the backup, pass --again.";
         Ok(match outcome {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::error::Error;
-use std::net::{IpAddr, ToSocketAddrs};
+use std::net::{IpAddr, ToSocketAddrs, UdpSocket};
 use std::os::unix::fs::{MetadataExt, fchown};
 use std::path::{Path, PathBuf};
 
@@ -78,6 +78,11 @@ impl MemberAddress {
     /// Its member address, HOST:PORT.
     pub fn member(&self) -> String {
         self.with_port(&self.host, MEMBER_PORT_OFFSET)
+    }
+
+    /// Whether it resolves to an IP address of this machine. That takes a DNS lookup.
+    pub fn is_local(&self) -> bool {
+        UdpSocket::bind((self.host.as_str(), 0)).is_ok()
     }
 
     /// The address that its member port binds.

@@ -94,7 +94,7 @@ pub(crate) async fn admit(
                  jobs would be left behind. To move the agent anyway, pass --force"
             ))),
             None => {
-                tracing::warn!(target: "beanpole", "no member of the known cluster answers: moving to the unrelated cluster at {address}, which has none of its jobs");
+                tracing::warn!(target: "beanpole", "no member of the known cluster answers: moving to the unrelated cluster at {address}, which has its jobs only if it was restored from a backup");
                 Ok(cluster)
             }
         },
