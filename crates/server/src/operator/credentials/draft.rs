@@ -278,6 +278,6 @@ pub(super) fn check_name(name: &str) -> Result<(), String> {
 pub(super) fn taken(name: &str) -> String {
     format!(
         "the token {name} already exists: to change its permissions, run `beanpole token set {name} --allow ..`. Another \
-         host needs another name. To invite the same host again, first run `beanpole token revoke {name}`"
+         host needs another name"
     )
 }
