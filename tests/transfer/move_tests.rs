@@ -201,6 +201,8 @@ fn a_staged_batch_is_shown_and_outlives_its_source_and_a_restart() {
         1,
         "the source has jobs that were not moved",
     );
+    server.signal(Signal::STOP).unwrap();
+    scene.expect(&line, 1, "is still running");
     server.kill();
     scene.expect(&line, 0, "Their ids at the source: 1\n");
     scene.expect(&line, 1, "no transfer with the name");

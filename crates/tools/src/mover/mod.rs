@@ -12,7 +12,7 @@ mod server;
 mod source;
 mod staged;
 
-use std::io::Write;
+use std::io::{ErrorKind, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -24,6 +24,7 @@ use self::oversized::SizeCheck;
 use self::same_queue::is_same_queue;
 use self::server::Server;
 use self::source::Source;
+use self::staged::recognition::{Relation, relation};
 use self::staged::{Staged, leftovers};
 use crate::plain::ClientPorts;
 use crate::transfer::{
@@ -187,9 +188,7 @@ pub fn finish_without_source(member: &AtMember, name: &str) -> Result<u64, Trans
     let is_stopped = AtomicBool::new(false);
     let target = Target::find(Some(member), &is_stopped)?.ok_or(TransferError::Unsupported)?;
     let status = target.transfer_named(name)?;
-    if is_running(&status, &target.staged_jobs(name)?).unwrap_or(false) {
-        return Err(TransferError::SourceExists(status.source));
-    }
+    require_gone(&status, &target.staged_jobs(name)?)?;
     let (mut transfer, mut report) =
         (target.open(name, &status.source, &status.host, &[])?, Report::new("moved"));
     let jobs = transfer.staged_jobs()?;
@@ -202,12 +201,23 @@ pub fn finish_without_source(member: &AtMember, name: &str) -> Result<u64, Trans
     Ok(report.total())
 }
 
-/// Whether the server at the address of a transfer is its source, or has one of its staged jobs.
-fn is_running(transfer: &TransferStatus, jobs: &[StagingJob]) -> Result<bool, MoveError> {
-    let ports = ClientPorts::plain(&transfer.source);
-    let mut source = Source::new(Server::connect_within(&ports, SOURCE_CHECK_LIMIT)?)?;
-    Ok(transfer.name.starts_with(&source.transfer_name(&[]))
-        || leftovers::existing(&mut source, jobs, true)?.contains(&true))
+/// Fails if the server at the address of a transfer may be its source.
+fn require_gone(transfer: &TransferStatus, jobs: &[StagingJob]) -> Result<(), TransferError> {
+    let address = &transfer.source;
+    let with_tls = address.strip_prefix("tls:").filter(|rest| rest.contains(':'));
+    let ports = ClientPorts::plain(with_tls.unwrap_or(address));
+    let Ok(server) = Server::connect_within(&ports, SOURCE_CHECK_LIMIT) else { return Ok(()) };
+    if with_tls.is_some() {
+        return Err(TransferError::SourceExists(address.clone()));
+    }
+    match Source::new(server).and_then(|mut it| relation(&mut it, transfer, jobs)) {
+        Ok(Relation::Unrelated) => Ok(()),
+        // A proxy without its server closes the connection. A frozen server keeps it open.
+        Err(MoveError::Server { source, .. }) if source.kind() != ErrorKind::TimedOut => Ok(()),
+        // The source needed no token, so this is another server, such as an agent that has taken over its port.
+        Err(MoveError::Refused { .. }) => Ok(()),
+        _ => Err(TransferError::SourceExists(address.clone())),
+    }
 }
 
 /// A move in progress.

@@ -15,6 +15,7 @@ const REPLY_LIMIT: Duration = Duration::from_secs(30);
 /// A connection that asks.
 pub(super) struct Server {
     address: String,
+    has_tls: bool,
     connection: Connection,
 }
 
@@ -28,12 +29,12 @@ impl Server {
         let address = &ports.name;
         let connection = Connection::open(ports, limit)
             .map_err(|source| MoveError::Server { address: address.to_owned(), source })?;
-        Ok(Self { address: address.to_owned(), connection })
+        Ok(Self { address: address.to_owned(), has_tls: ports.tls.is_some(), connection })
     }
 
-    /// Its name in messages.
-    pub(super) fn address(&self) -> &str {
-        &self.address
+    /// Its address as `--from` takes it.
+    pub(super) fn typed_address(&self) -> String {
+        format!("{}{}", if self.has_tls { "tls:" } else { "" }, self.address)
     }
 
     /// Sends a command and waits for the reply.

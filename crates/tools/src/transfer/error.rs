@@ -41,7 +41,8 @@ pub enum TransferError {
     Changed,
     /// `--resume` lacks `--from`, but the source answers at this address.
     #[error(
-        "the source of this transfer is still running, and may have its jobs. Repeat the command with --from {0}"
+        "a server is still running at the address of this transfer's source, and may have its jobs. Repeat the command \
+         with --from {0}. If it is not the source, stop it while you run this command"
     )]
     SourceExists(String),
     /// The source has a job that equals a staged one of another transfer.

@@ -151,7 +151,8 @@ impl Report {
             let ids: Vec<_> = jobs.iter().map(|job| job.id.to_string()).collect();
             warn(&format!(
                 "an interrupted batch of tube {} is being completed. If a client of the source has finished or deleted \
-                 any of these jobs since the interruption, it may run twice. Their ids at the source: {}",
+                 any of these jobs since the interruption, or the source's clock was set back, it may run twice. \
+                 Their ids at the source: {}",
                 jobs[0].tube,
                 ids.join(", ")
             ));
@@ -253,7 +254,7 @@ pub(crate) fn announce_at_least_once(
     };
     let text = format!(
         "This transfer is at least once: if it is killed or loses a connection, up to 256 jobs may arrive twice or become \
-         ready early. For exactly once, {remedy}.\n"
+         ready early. If it fails, repeat it unchanged, in this directory and within ten minutes. For exactly once, {remedy}.\n"
     );
     if is_json {
         say(&text);

@@ -2,12 +2,14 @@
 //!
 //! A `batch` is read at the source, staged at the target, deleted at the source, and published as far as it got `DELETED`.
 //! No job is ever reserved, so an interruption changes none. `index` finds the jobs, `pause` keeps workers away meanwhile,
-//! and `leftovers` completes an interrupted batch. In each pass, every tube and state gets a `turn`.
+//! and `leftovers` completes an interrupted batch, whose source `recognition` identifies. In each pass,
+//! every tube and state gets a `turn`.
 
 mod batch;
 mod index;
 pub(super) mod leftovers;
 mod pause;
+pub(super) mod recognition;
 mod turn;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,6 +19,7 @@ use std::time::Duration;
 use roaring::RoaringTreemap;
 
 use self::index::{Index, Line};
+use self::recognition::{Relation, relation};
 use super::error::Outcome;
 use super::source::Source;
 use crate::transfer::{Counts, Report, Target, Transfer, TransferError, warn};
@@ -74,12 +77,26 @@ impl<'a> Staged<'a> {
             // A move of other tubes may be running beside this one.
             let overlaps = chosen.is_empty()
                 || jobs.iter().filter_map(leftovers::tube_of).any(|it| tubes.contains(&it));
-            if named == Some(&other.name) || overlaps && leftovers::is_from(source, &other, &jobs)?
-            {
-                let mut other = open(self.target, &other.name, source)?;
-                leftovers::examine(&mut other, source, report)?;
-                self.transfer.adopt(other)?;
-                self.leftovers = self.transfer.staged_jobs()?;
+            let relation = match overlaps {
+                _ if named == Some(&other.name) => Relation::Source,
+                true => relation(source, &other, &jobs)?,
+                false => Relation::Unrelated,
+            };
+            match relation {
+                Relation::Source => {
+                    let mut other = open(self.target, &other.name, source)?;
+                    leftovers::examine(&mut other, source, report)?;
+                    self.transfer.adopt(other)?;
+                    self.leftovers = self.transfer.staged_jobs()?;
+                }
+                Relation::Uncertain => {
+                    return Err(TransferError::Unrecognized {
+                        name: other.name,
+                        address: other.source,
+                    }
+                    .into());
+                }
+                Relation::Unrelated => {}
             }
         }
         Ok(())
@@ -169,5 +186,5 @@ fn open<'a>(
     name: &str,
     source: &Source,
 ) -> Result<Transfer<'a>, TransferError> {
-    target.open(name, source.server.address(), source.stats.text("hostname"), &[])
+    target.open(name, &source.server.typed_address(), source.stats.text("hostname"), &[])
 }
