@@ -122,9 +122,8 @@ fn outlook_text(status: &ClusterStatus) -> String {
     let members: Vec<_> = status.level_held_back_by.iter().map(holds_back).collect();
     match members.join(", ") {
         nobody if nobody.is_empty() => String::new(),
-        members => {
-            format!("\nlevel {next} waits for {members}: until then each member can be downgraded")
-        }
+        // Some directories may be marked already. The advice `upgrade` says whether a downgrade is possible.
+        members => format!("\nlevel {next} waits for {members}"),
     }
 }
 
@@ -313,8 +312,7 @@ leader 1, term 7, jobs 12, level 1
 ID  ROLE     CONTACT  ADDRESS         CLIENTS            MATCHED  LAG  VERSION
 1   leader   heard    10.0.0.1:11400  one.example:11300  1000     -    0.1.0
 2*  learner  here     10.0.0.2:11400  -                  2000     -    0.1.0
-level 2 waits for member 2 (runs 0.1.0), member 3 (unreachable): until then each member can be \
-downgraded";
+level 2 waits for member 2 (runs 0.1.0), member 3 (unreachable)";
         assert_eq!(shown(&Reply::Status(status)), expected);
     }
 
