@@ -1,4 +1,4 @@
-//! Prints a new invitation.
+//! Prints a new invitation, and advice about its permissions.
 
 use serde_json::Value;
 
@@ -34,6 +34,8 @@ pub(super) fn announce(
     };
     let own = if role == Role::Member {
         ". Replace HOST with that host's name or IP address"
+    } else if uses.is_none() {
+        ", at its first boot. Hosts from an image in which it has already run would count as one"
     } else {
         ""
     };
@@ -42,4 +44,14 @@ pub(super) fn announce(
         format_seconds(seconds)
     ));
     print(&format!("{command}\n"));
+}
+
+/// Says so if workers with these permissions could not put jobs.
+pub(super) fn note_missing_put(allow: &[String]) {
+    let has = |prefix: &str| allow.iter().any(|it| it.to_ascii_lowercase().starts_with(prefix));
+    if has("work=") && !has("put=") {
+        say_now(
+            "note: without the permission put, workers cannot dispatch further jobs, and Symfony cannot retry a message",
+        );
+    }
 }

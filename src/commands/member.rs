@@ -22,8 +22,8 @@ use crate::server::{self, Declared, RunError};
 use crate::signals::stop_signals;
 use beanpole_admin::AdminSocket;
 use beanpole_config::{
-    Loaded, LogFormat, MemberFlags, PORT_DEFAULT, Settings, check_new_member, metrics_of_server,
-    path_parser, read_declaration, review_declaration,
+    Loaded, LogFormat, MemberFlags, PORT_DEFAULT, Settings, check_declared_member,
+    metrics_of_server, path_parser, read_declaration, review_declaration,
 };
 use beanpole_metrics::Board;
 use beanpole_peers::{Declaration, Fate, Peers};
@@ -92,7 +92,7 @@ impl Arguments {
         let early = self.flags.before_file(std::env::vars_os()).map_err(usage)?;
         let metrics = metrics_of_server(early.metrics, std::iter::empty(), None).map_err(usage)?;
         // Before a new member takes an id, with which it could not start.
-        let life = check_new_member(Path::new(""), &self.flags).map_err(usage)?;
+        let life = check_declared_member(&self.flags, std::env::vars_os()).map_err(usage)?;
         logging::start(early.verbose, early.log_format.unwrap_or(LogFormat::Text));
         let mistakes = review(&self.declaration, &peers.declaration());
         if self.check_config {

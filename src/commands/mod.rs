@@ -32,6 +32,7 @@ mod new_member;
 mod order;
 pub(crate) mod pages;
 mod point;
+mod preflight;
 mod recover;
 mod restore;
 pub(crate) mod server;

@@ -63,11 +63,17 @@ impl NewCluster {
         let Self { host, outcome: Outcome { text, mut json }, previous } = self;
         let layout = host.layout();
         say_now(&text);
+        let is_created = Layout::has_credentials(&layout.data_dir);
+        if is_created {
+            say_now(
+                "Keep the old members stopped until you run `join` there. They could otherwise form a second cluster, and \
+                 accept jobs that this one never sees.",
+            );
+        }
         if let Some(previous) = &previous {
             say_now(&previous_data(previous));
         }
         json["previous"] = json!(previous.map(|it| it.display().to_string()));
-        let is_created = Layout::has_credentials(&layout.data_dir);
         if !(is_created || layout.is_service || must_run && layout.config.exists()) {
             let command = server_command(layout);
             say_now("Start the server, and in a cluster `add` the others with empty directories:");

@@ -43,8 +43,16 @@ impl Arguments {
                 }
                 Ok(members) => print(&format!("{shown} now uses {}.\n", members.join(", "))),
                 Err(error) => {
-                    status =
-                        Err(end(setup_status(&error), format!("cannot update {shown}: {error}")));
+                    let fix = match error {
+                        SetupError::Refused(_) => {
+                            ". If its token was revoked, invite this host again, or delete that directory"
+                        }
+                        _ => "",
+                    };
+                    status = Err(end(
+                        setup_status(&error),
+                        format!("cannot update {shown}: {error}{fix}"),
+                    ));
                 }
             }
         }

@@ -106,6 +106,10 @@ impl Arguments {
         let layout = layout.map_err(setup_failed)?;
         let host = HostLock::take(&layout).map_err(setup_failed)?;
         let restored = match &self.address {
+            // A member with a name listens on all interfaces.
+            Some(name) if self.trial && name == "localhost" => {
+                self.create_member(host, "127.0.0.1")?
+            }
             Some(name) => self.create_member(host, name)?,
             None => self.replace_data(host)?,
         };
@@ -293,7 +297,8 @@ fn unseal(backup: &Restoration, key: Option<&RecoveryKey>) -> Step<Option<KeyFil
         (Some(key), Some(sealed)) if key.id() != sealed.key_id => {
             return Err(failed(format!(
                 "wrong recovery key: this backup needs the one that begins with beanpole-recovery-{}, not with \
-                     beanpole-recovery-{}. Each `cluster rotate` replaces the key",
+                     beanpole-recovery-{}. Each `cluster rotate` replaces the key. If you have rotated since this \
+                     backup, your hosts no longer trust its CA, so restore without --recovery-key",
                 sealed.key_id,
                 key.id()
             )));

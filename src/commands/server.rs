@@ -176,6 +176,9 @@ pub(super) fn server_failed(error: &RunError) -> ExitCode {
 fn check_config(loaded: &Loaded) -> Step {
     print(&loaded.description);
     loaded.warnings.iter().for_each(|warning| say(warning));
+    for obstacle in super::preflight::obstacles(&loaded.config) {
+        say(&format!("warning: the server would not start on this host: {obstacle}"));
+    }
     let tls = loaded.config.tls.as_ref().filter(|_| loaded.config.cluster.is_some());
     if tls.is_some_and(|config| config.is_required && config.tls.verify_chain().is_err()) {
         return Err(usage("tls_only is set, and other members would reject this certificate"));

@@ -17,6 +17,7 @@ mod stats_format_tests;
 mod top_tests;
 mod tube_tests;
 mod value_tests;
+mod warning_tests;
 
 use std::process::Command;
 

@@ -89,6 +89,20 @@ fn a_check_does_not_complete_an_interrupted_exchange() {
 }
 
 #[test]
+fn a_check_finds_invalid_variables() {
+    let scene = Scene::new(3);
+    let check = format!("{} --check-config", member(&scene, 0));
+    for (name, value, words) in [
+        ("BEANPOLE_MEMORY", "1M", "BEANPOLE_MEMORY"),
+        ("BEANPOLE_TOKENS", "missing", "missing"),
+        ("BEANPOLE_TLS_CRL", "missing", "missing"),
+    ] {
+        crate::support::Machine::with_variables(&[(name, value)])
+            .expect_harmless_refusal(&check, words);
+    }
+}
+
+#[test]
 fn a_check_finds_what_the_commands_refuse_and_a_start_only_warns() {
     let scene = Scene::new(4);
     let (host, check) = (&scene.hosts[0], format!("{} --check-config", member(&scene, 0)));

@@ -22,6 +22,7 @@ mod review;
 mod settings;
 mod tls;
 mod value;
+mod warnings;
 mod word;
 
 use std::ffi::OsString;
@@ -153,6 +154,7 @@ impl Loaded {
             of_file.check_syncing(&path.display())?;
         }
         of_variables.check_syncing(&"the environment")?;
+        let overridden = warnings::of_data_dir(flags, &of_variables, &of_file);
         let said = Layer::of_flags(flags, added).over(of_variables).over(of_file);
         let defaults = Layer::defaults(said.is_cluster);
         let mut in_force = said.over(defaults);
@@ -164,13 +166,13 @@ impl Loaded {
         }
         check_port(flags, &settings)?;
         let machine = Machine::read();
-        let config = Config::check(&settings, &machine).map_err(|error| in_force.locate(error))?;
-        let mut warnings = warnings(&unknown_variables, &in_force, &config);
-        warnings.extend(warnings_of_sizes(&settings, &config, &machine));
-        in_force.correct("job_size_max", i64::from(config.job_size_max));
         let mut added = in_force.added();
-        check_finished_memory(added.finished_memory, config.memory)
-            .map_err(|error| in_force.locate(error))?;
+        let config =
+            Config::check(&settings, &added, &machine).map_err(|error| in_force.locate(error))?;
+        let mut warnings = warnings::of_settings(&unknown_variables, &in_force, &config);
+        warnings.extend(warnings::of_sizes(&settings, &config, &machine));
+        warnings.extend(overridden);
+        in_force.correct("job_size_max", i64::from(config.job_size_max));
         if let Some(key) = &added.tls_ca_key {
             let life = added.tls_certificate_life.as_deref().expect(HAS_DEFAULT);
             let names = issuing::extra_hosts(added.tls_names.as_deref())?;
@@ -207,8 +209,13 @@ pub fn load(
 
 impl Config {
     /// Checks settings that have the defaults in them.
-    fn check(settings: &Settings, machine: &Machine) -> Result<Self, ConfigError> {
+    fn check(
+        settings: &Settings,
+        added: &AddedSettings,
+        machine: &Machine,
+    ) -> Result<Self, ConfigError> {
         let memory = memory(settings, machine)?;
+        check_finished_memory(added.finished_memory, memory)?;
         // A larger value is lowered, not refused, because users of beanstalkd ask for more than they need.
         let job_size_max = settings.job_size_max.expect(HAS_DEFAULT).min(job_size_most(memory));
         let segment_size_typed = settings.segment_size_max.expect(HAS_DEFAULT);
@@ -261,20 +268,46 @@ impl Config {
 /// As [`Loaded::read`].
 pub fn check_new_member(file: &Path, flags: &MemberFlags) -> Result<u32, ConfigError> {
     let of_file = file.exists().then(|| file::read(file)).transpose()?.unwrap_or_default();
-    let in_force = flags.over(&of_file).over(Layer::defaults(false));
-    let mut settings = in_force.settings();
+    check_member_settings(flags.over(&of_file))?;
+    let life = of_file.over(Layer::defaults(false)).added().tls_certificate_life;
+    certificate_seconds(&life.expect(HAS_DEFAULT))
+        .map_err(|why| beanpole_tls::FileError { path: file.to_owned(), why }.into())
+}
+
+/// Like [`check_new_member`], for a declared member, which has variables instead of a configuration file.
+///
+/// # Errors
+///
+/// As [`Loaded::read`].
+pub fn check_declared_member(
+    flags: &MemberFlags,
+    variables: impl Iterator<Item = (OsString, OsString)>,
+) -> Result<u32, ConfigError> {
+    let (of_variables, _) = Layer::of_variables(variables)?;
+    check_member_settings(
+        flags.over(&of_variables).over(of_variables.only(|key| key == "tokens")),
+    )?;
+    // The CA, which the contents must fit, may not exist yet.
+    if let Some(path) = of_variables.settings().tls_revoked
+        && let Err(error) = path.metadata()
+    {
+        return Err(beanpole_tls::FileError { path, why: error.to_string() }.into());
+    }
+    let life = Layer::defaults(false).added().tls_certificate_life;
+    Ok(certificate_seconds(&life.expect(HAS_DEFAULT)).expect("the default is valid"))
+}
+
+/// Checks the settings of a member whose listeners and credentials have yet to be generated.
+fn check_member_settings(given: Layer) -> Result<(), ConfigError> {
+    let in_force = given.over(Layer::defaults(false));
+    let (mut settings, added) = (in_force.settings(), in_force.added());
     // The command sets both.
     settings.data_dir = Some(PathBuf::new());
     settings.metrics.get_or_insert_with(|| "0".to_owned());
     // The command has yet to complete this table. Its only values are timeouts that a running cluster has used.
     settings.cluster = None;
-    Config::check(&settings, &Machine::read())
-        .and_then(|config| check_finished_memory(in_force.added().finished_memory, config.memory))
-        .map_err(|error| in_force.locate(error))?;
-    issuing::extra_hosts(in_force.added().tls_names.as_deref())?;
-    let life = of_file.over(Layer::defaults(false)).added().tls_certificate_life;
-    certificate_seconds(&life.expect(HAS_DEFAULT))
-        .map_err(|why| beanpole_tls::FileError { path: file.to_owned(), why }.into())
+    Config::check(&settings, &added, &Machine::read()).map_err(|error| in_force.locate(error))?;
+    issuing::extra_hosts(added.tls_names.as_deref()).map(drop)
 }
 
 /// The names of all variables of the environment that are settings.
@@ -442,57 +475,4 @@ fn console_password(settings: &Settings) -> Result<Option<Password>, ConfigError
 
 fn unix_path(settings: &Settings) -> Option<&str> {
     settings.listen.as_deref()?.strip_prefix("unix:")
-}
-
-fn warnings(unknown_variables: &[String], in_force: &Layer, config: &Config) -> Vec<String> {
-    let mut warnings = Vec::new();
-    if !unknown_variables.is_empty() {
-        let names = unknown_variables.join(", ");
-        warnings.push(format!("ignoring unknown variables: {names}"));
-    }
-    if let Some((dir, source)) = in_force.relative_data_dir() {
-        let dir = std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned());
-        warnings.push(format!(
-            "data_dir ({source}) is relative to the working directory, and now \
-             resolves to {}",
-            dir.display()
-        ));
-    }
-    if in_force.settings().cluster.as_ref().is_some_and(cluster::is_secret_fragile) {
-        let text = "the secret has bytes that editors may silently change (a byte-order mark, line \
-                    endings, non-ASCII characters): copy the file to the other members unchanged";
-        warnings.push(text.to_owned());
-    }
-    warnings.extend(config.tls.iter().flat_map(|config| config.tls.warnings()));
-    if config.data_dir.is_none() && config.sync != SyncPolicy::Always {
-        warnings.push("-f and -F have no effect without -b".to_owned());
-    }
-    warnings
-}
-
-/// Warnings about sizes that are too large.
-fn warnings_of_sizes(settings: &Settings, config: &Config, machine: &Machine) -> Vec<String> {
-    let mut warnings = Vec::new();
-    let (asked, most) = (settings.job_size_max.expect(HAS_DEFAULT), config.job_size_max);
-    if asked > most.into() {
-        warnings.push(format!(
-            "job_size_max (-z) is lowered to {most} bytes from {asked}: it cannot exceed \
-             {JOB_SIZE_MAX_LIMIT} or 1/32 of --memory"
-        ));
-    }
-    if cfg!(target_env = "musl") {
-        warnings.push(
-            "this static build can exceed --memory: run servers with the glibc build".to_owned(),
-        );
-    }
-    let there = machine.bytes.min(machine.group_bytes.unwrap_or(u64::MAX));
-    if config.memory > there {
-        warnings.push(format!(
-            "memory is {} MiB, but this machine, its cgroup or a ulimit allows only {} MiB: the kernel may kill the \
-             server before it reaches its budget",
-            config.memory >> 20,
-            there >> 20
-        ));
-    }
-    warnings
 }

@@ -67,7 +67,8 @@ pub enum StartError {
     /// The directory belongs to a member of a cluster, and there is no `[cluster]` table.
     #[error(
         "this directory belongs to member {member} of a cluster of {members}: start it with a \
-         [cluster] table (--config)"
+         [cluster] table (--config). If `beanpole join` or `cluster create` wrote that file and it is lost, run \
+         `beanpole cluster invite` on another member, and the printed command here"
     )]
     NeedsCluster {
         /// The number of that member.

@@ -6,6 +6,7 @@ mod stopping;
 
 use std::ffi::OsString;
 use std::io;
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -253,6 +254,9 @@ impl Arguments {
             (None, Source::Saved(dir) | Source::Token(dir, _)) => FailAfter::saved_in(dir)?,
             (flag, _) => flag.unwrap_or_default(),
         };
+        if self.fail_after.is_none() && fail_after.0.is_none() {
+            tracing::info!(target: "beanpole", "producers will wait during an outage: to refuse their puts instead, add --fail-after 5s");
+        }
         // Clients must get their answers while the agent is still looking for its cluster. And systemd starts the
         // workers when it is told that the port is open.
         let is_early = fail_after.0.is_some() || std::env::var_os("NOTIFY_SOCKET").is_some();
@@ -340,9 +344,6 @@ impl Arguments {
             Source::Token(dir, token) => {
                 let profile = Profile::join_or_move(dir.clone(), token, self.force).await?;
                 self.fail_after.map(|it| it.save_in(dir)).transpose()?;
-                if self.fail_after.is_none() && FailAfter::saved_in(dir)?.0.is_none() {
-                    tracing::info!(target: "beanpole", "producers will wait during an outage: to refuse their puts instead, add --fail-after 5s");
-                }
                 profile
             }
         }))
@@ -392,6 +393,9 @@ impl Arguments {
             let port = launch.port.map_or_else(|| Port::bind(&self.listen), Ok);
             let (listener, address) =
                 port.and_then(Port::into_listener).map_err(|error| self.cannot_listen(error))?;
+            if address.parse::<SocketAddr>().is_ok_and(|it| !it.ip().is_loopback()) {
+                tracing::warn!(target: "beanpole", "every host that can reach {address} has this agent's permissions, without TLS or a password");
+            }
             let options = Options { lease: Duration::from_secs(self.lease), ..Options::default() };
             let client =
                 Client::for_proxy(options, launch.fail_after.0).map_err(AgentError::from)?;

@@ -4,7 +4,7 @@ use clap::Args;
 use clap::builder::ArgPredicate;
 use serde_json::json;
 
-use crate::commands::announcement::announce;
+use crate::commands::announcement::{announce, note_missing_put};
 use crate::commands::connection::{ConnectionArguments, Target, block_on};
 use crate::commands::exit::{Step, say_now, setup_failed, usage};
 use crate::commands::values::{read_name, read_right};
@@ -105,6 +105,7 @@ impl Arguments {
             invitation = invitation.for_fleet(idle.unwrap_or(IDLE_SECONDS_DEFAULT));
         }
         let token = invitation.token(request(target, &invitation)?)?;
+        client.iter().for_each(|(_, allow)| note_missing_put(allow));
         if let Some((name, allow)) = client.filter(|_| fleet || uses > 1) {
             warn_of_earlier_hosts(target, &name, allow);
         }

@@ -5,6 +5,7 @@ use std::io::{IsTerminal, stdin, stdout};
 use clap::Args;
 use serde_json::json;
 
+use crate::commands::announcement::note_missing_put;
 use crate::commands::answer::{CommandError, answered, print, show};
 use crate::commands::connection::{ConnectionArguments, block_on};
 use crate::commands::exit::{Step, say, say_now};
@@ -65,6 +66,7 @@ impl Arguments {
         }
         match self.ask(member, self.dry_run).await? {
             Ok(report) => {
+                note_missing_put(&self.allow);
                 let mut json = json!(report);
                 json["dry_run"] = self.dry_run.into();
                 let text =

@@ -154,11 +154,14 @@ pub(super) async fn change(
             return Err(RequestError::Refused("not confirmed: nothing was changed".to_owned()));
         }
     }
-    let mut changed = JobsChanged::default();
+    let (mut changed, is_copy) = (JobsChanged::default(), matches!(change, JobChange::CopyTo(_)));
     let ended = steps(member, selection, change, rate, &mut changed).await;
     member.progress.end();
     if ended.is_err() && changed.jobs > 0 {
         say(&format!("jobs {done} before the interruption: {}\n", changed.jobs));
+    }
+    if is_copy && changed.jobs > 0 && changed.next.is_some() {
+        say("warning: a repeated command starts over, and copies these jobs a second time\n");
     }
     ended.map(|()| Outcome::Changed { changed, done })
 }

@@ -107,10 +107,24 @@ impl Set {
         let dropped = inheritance::dropped(&change, &before);
         let after = member.client.change_rules(change).await?;
         self.warn_of_remaining(&after);
+        self.note_skipped_jobs();
         let own = after.iter().filter(|it| it.pattern == tubes.as_str());
         own.flat_map(|it| beanpole_admin::rule_warnings(&it.values))
             .for_each(|it| say(&format!("warning: {it}\n")));
         Ok(RulesReport { dropped, ..report(member, after, Some(tubes)).await })
+    }
+
+    /// A framework cleans up only after jobs that reach a worker.
+    fn note_skipped_jobs(&self) {
+        let skips = |it: &&(&str, String)| {
+            ["coalesce", "expire"].contains(&it.0) && !["", "false"].contains(&it.1.as_str())
+        };
+        for (key, _) in self.rules.iter().filter(skips) {
+            say(&format!(
+                "note: {key} keeps jobs from reaching a worker. If such a job is batched or unique in Laravel, its batch \
+                 never finishes, or its lock stays\n"
+            ));
+        }
     }
 
     /// A pattern without rules does not exist, so it cannot take a rule of a less specific one away.

@@ -122,7 +122,8 @@ impl Order<'_> {
         write_store(target, &clock, &log, &survey, &summary)?;
         progress.end();
         let text = format!(
-            "imported into {dir}. Start a server, or create a cluster, with that data directory."
+            "imported into {dir}. Start a server, or create a cluster, with that data directory.\n\
+             Disable beanstalkd, or it would deliver the same jobs again after a reboot."
         );
         self.print(out, &summary.json(&survey, Some(survey.jobs())), &text)
     }

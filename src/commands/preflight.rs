@@ -1,0 +1,60 @@
+//! Finds what would keep a server with valid settings from starting on this host.
+//!
+//! These are only warnings, because a configuration is often checked before its user and its volume exist.
+
+use std::net::{IpAddr, SocketAddr};
+
+use nix::unistd::User;
+
+use beanpole_config::{Address, Config};
+use beanpole_storage::identity;
+use beanpole_system::disk::RealDisk;
+
+/// Changes nothing, and binds no port, because the server may be running.
+pub(super) fn obstacles(config: &Config) -> Vec<String> {
+    let mut found = Vec::new();
+    if let Some(name) = config.user.as_ref().filter(|it| matches!(User::from_name(it), Ok(None))) {
+        found.push(format!("the user {name} does not exist"));
+    }
+    if let Some(dir) = &config.data_dir {
+        if let Some(file) = dir.ancestors().find(|it| it.exists() && !it.is_dir()) {
+            found.push(format!("{} is not a directory", file.display()));
+        } else if config.must_exist && matches!(identity::is_there(&RealDisk, dir), Ok(false)) {
+            found.push(format!("must_exist is set, but {} has no data", dir.display()));
+        }
+    }
+    let listeners = listeners(config);
+    for (at, (key, address)) in listeners.iter().enumerate() {
+        if let Some((other, _)) = listeners[..at].iter().find(|it| collide(it.1, *address)) {
+            found.push(format!("{other} and {key} both use port {}", address.port()));
+        }
+    }
+    found
+}
+
+/// Those with a host name are left out, so that the check needs no DNS.
+fn listeners(config: &Config) -> Vec<(&'static str, SocketAddr)> {
+    let clients = match &config.listen {
+        Address::Tcp { host, port } => {
+            host.parse::<IpAddr>().ok().map(|ip| ("listen", (ip, *port).into()))
+        }
+        Address::Unix(_) => None,
+    };
+    let others = [
+        ("metrics", config.metrics.as_ref()),
+        ("tls_listen", config.tls.as_ref().and_then(|it| it.listen.as_ref())),
+        ("cluster.listen", config.cluster.as_ref().map(|it| &it.listen)),
+    ];
+    let others =
+        others.into_iter().filter_map(|(key, address)| Some((key, address?.parse().ok()?)));
+    clients.into_iter().chain(others).collect()
+}
+
+fn collide(one: SocketAddr, other: SocketAddr) -> bool {
+    let covers = |wide: IpAddr, ip: IpAddr| {
+        wide == ip || wide.is_unspecified() && (wide.is_ipv6() || ip.is_ipv4())
+    };
+    one.port() != 0
+        && one.port() == other.port()
+        && (covers(one.ip(), other.ip()) || covers(other.ip(), one.ip()))
+}

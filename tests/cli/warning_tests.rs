@@ -1,0 +1,88 @@
+//! A command names a risk at the moment when it arises, and says nothing of it otherwise.
+
+use std::fs;
+
+use crate::support::Machine;
+
+#[track_caller]
+fn expect_only_from(host: &Machine, (risky, safe): (&str, &str), words: &str) {
+    for (line, is_risky) in [(risky, true), (safe, false)] {
+        let ended = host.run(line);
+        assert_eq!(
+            (ended.code, ended.stderr.contains(words)),
+            (Some(0), is_risky),
+            "{line}: {ended:?}"
+        );
+    }
+}
+
+#[test]
+fn a_check_names_what_would_fail_or_be_exposed() {
+    let host = Machine::with_variables(&[("BEANPOLE_DATA_DIR", "/exported")]);
+    fs::write(host.path("file"), "data_dir = '/configured'").unwrap();
+    for (common, risky, safe, words) in [
+        ("-u", "no-such-user", "root", "the user no-such-user does not exist"),
+        ("-b", "file/jobs", "new/jobs", "file is not a directory"),
+        ("-b new", "--must-exist", "-V", "new has no data"),
+        ("--metrics 11300 -l", "0.0.0.0", "127.0.0.2", "listen and metrics both use port 11300"),
+        ("--config file", "-V", "-b new", "is /exported, not /configured"),
+        (
+            "--console --console-password file --metrics",
+            "0.0.0.0:80",
+            "80",
+            "can read its password",
+        ),
+    ] {
+        let [risky, safe] = [risky, safe].map(|it| format!("--check-config {common} {it}"));
+        expect_only_from(&host, (&risky, &safe), words);
+    }
+}
+
+#[test]
+fn permissions_fleets_and_rules_come_with_their_advice() {
+    let (host, _server) = Machine::created("");
+    host.output("token new app --allow put=* -b beanpole/member");
+    for (common, risky, safe, words) in [
+        (
+            "cluster invite --agent",
+            "a --allow work=*",
+            "b --allow work=* put=*",
+            "without the permission put",
+        ),
+        ("token set app --allow", "work=*", "look=*", "without the permission put"),
+        ("cluster invite --allow put=* --agent", "c --fleet", "d", "at its first boot"),
+        ("tube set a", "expire=1h", "expire=", "batched or unique"),
+        ("tube set a", "coalesce=true", "coalesce=false", "batched or unique"),
+    ] {
+        expect_only_from(&host, (&format!("{common} {risky}"), &format!("{common} {safe}")), words);
+    }
+}
+
+#[test]
+fn an_agent_says_that_producers_will_wait() {
+    let host = Machine::new();
+    for (flags, waits) in [("-V", true), ("--fail-after 5s", false), ("--fail-after off", false)] {
+        let line = format!(
+            "agent --members 127.0.0.1:{} --listen 127.0.0.1:{} {flags}",
+            host.port + 1,
+            host.port
+        );
+        let _agent = host.start(&line, "ready, listening");
+        assert_eq!(host.log().contains("producers will wait"), waits, "{}", host.log());
+        assert!(!host.log().contains("every host"), "{}", host.log());
+    }
+}
+
+#[test]
+fn a_trial_on_localhost_is_closed_to_other_hosts() {
+    let ((member, _server), host) = (Machine::created(""), Machine::new());
+    member.output(&format!("backup --to {}", host.path("backup").display()));
+    let line =
+        format!("restore --trial --from backup --address localhost --port {} -b trial", host.port);
+    let _trial = host.start(&line, "The trial is running");
+    for port in [host.port + 1, host.port + 90] {
+        let is_open =
+            ["127.0.0.1", "127.0.0.2"].map(|it| std::net::TcpStream::connect((it, port)).is_ok());
+        assert_eq!(is_open, [true, false]);
+    }
+}
