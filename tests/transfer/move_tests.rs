@@ -291,6 +291,28 @@ fn a_batch_is_neither_published_nor_moved_again_while_a_restarted_source_has_it(
 }
 
 #[test]
+fn a_job_that_a_crash_of_beanstalkd_has_torn_is_named() {
+    let dir = tempfile::tempdir().unwrap();
+    let Some((mut server, address)) = source(Target::Beanstalkd, Some(dir.path())) else { return };
+    let (scene, line) = (Scene::new(1), format!("move --from {address}"));
+    let [_, torn] = ["whole", "torn"].map(|name| put(&mut server.connect(), name, (1, 0), 0));
+    let mut binlog = std::fs::read(dir.path().join("binlog.1")).unwrap();
+    let end = binlog.windows(4).position(|it| it == b"rn\r\n").unwrap();
+    binlog[end..].fill(0);
+    std::fs::write(dir.path().join("binlog.1"), binlog).unwrap();
+    server.restart();
+    let mut client = server.connect();
+    for line in [&line, &format!("{line} --to {}", scene.target.address(0))] {
+        scene.expect(line, 1, &format!("an incomplete body for job {torn} "));
+    }
+    wait_until("the job is no longer reserved", PATIENCE, || {
+        client.ask(&format!("delete {torn}")).unwrap().starts_with("DELETED")
+    });
+    scene.expect(&line, 0, "Moved: ");
+    assert_eq!(scene.take_jobs(), ["whole ready 1 5"]);
+}
+
+#[test]
 fn a_frozen_move_publishes_nothing_that_another_has_moved_from_the_restarted_source() {
     let dir = tempfile::tempdir().unwrap();
     let Some((mut server, address)) = source(Target::Beanstalkd, Some(dir.path())) else { return };

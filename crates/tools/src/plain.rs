@@ -21,6 +21,17 @@ use beanpole_tls::Tls;
 /// How much is read at once, bytes.
 const READ_BYTES: usize = 64 << 10;
 
+/// A reply has a body without its end. beanstalkd serves such a job if it was killed while writing it to the binlog.
+#[derive(Debug, thiserror::Error)]
+#[error("an incomplete body for job {0}")]
+pub(crate) struct DamagedJob(u64);
+
+/// The id in the first line of a reply that has a job.
+fn job_of(line: &[u8]) -> Option<u64> {
+    let rest = line.strip_prefix(b"FOUND ").or_else(|| line.strip_prefix(b"RESERVED "))?;
+    str::from_utf8(rest).ok()?.split(' ').next()?.parse().ok()
+}
+
 /// A TCP connection or a Unix socket.
 trait Stream: Read + Write + Send {}
 
@@ -146,11 +157,17 @@ impl Connection {
     }
 
     fn reply(&mut self) -> io::Result<Reply> {
+        // The decoder's errors do not name the job.
+        let mut job = None;
         loop {
-            if let Some(reply) =
-                self.replies.next_reply(&mut self.input).map_err(io::Error::other)?
-            {
-                return Ok(reply);
+            job = job.or_else(|| {
+                Some(job_of(&self.input[..self.input.iter().position(|it| *it == b'\n')?]))
+            });
+            match (self.replies.next_reply(&mut self.input), job.flatten()) {
+                (Ok(Some(reply)), _) => return Ok(reply),
+                (Ok(None), _) => {}
+                (Err(_), Some(id)) => return Err(io::Error::other(DamagedJob(id))),
+                (Err(error), None) => return Err(io::Error::other(error)),
             }
             let length = self.input.len();
             self.input.resize(length + READ_BYTES, 0);

@@ -58,6 +58,9 @@ impl From<MoveError> for Failure<MoveError> {
 /// What the operator can do about a refusal.
 fn advice(command: CommandName, reply: &str) -> &'static str {
     match (command, reply.split(' ').next().unwrap_or_default()) {
+        _ if reply.starts_with("an incomplete body") => {
+            "A crash of beanstalkd has damaged that job. Send it `delete` with the job's id"
+        }
         (_, "JOB_TOO_BIG") => "Raise the job size limit (-z) of the target",
         (_, "KEY_IN_USE") => {
             "An earlier attempt may have put this job into another tube. Delete that copy, wait ten minutes"

@@ -32,7 +32,7 @@ use crate::transfer::{
 };
 use beanpole_admin::AtMember;
 use beanpole_protocol::admin::{StagingJob, TransferStatus};
-use beanpole_protocol::{Command, TubeName};
+use beanpole_protocol::{Command, CommandName, TubeName};
 use beanpole_system::clock::since_boot;
 
 /// How long a source that is said to be gone gets to answer.
@@ -215,7 +215,7 @@ fn require_gone(transfer: &TransferStatus, jobs: &[StagingJob]) -> Result<(), Tr
         // A proxy without its server closes the connection. A frozen server keeps it open.
         Err(MoveError::Server { source, .. }) if source.kind() != ErrorKind::TimedOut => Ok(()),
         // The source needed no token, so this is another server, such as an agent that has taken over its port.
-        Err(MoveError::Refused { .. }) => Ok(()),
+        Err(MoveError::Refused { command: CommandName::Stats, .. }) => Ok(()),
         _ => Err(TransferError::SourceExists(address.clone())),
     }
 }

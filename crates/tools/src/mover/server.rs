@@ -6,8 +6,8 @@ use bytes::BytesMut;
 
 use super::error::MoveError;
 use super::probe;
-use crate::plain::{ClientPorts, Connection, Fields, tube_names};
-use beanpole_protocol::{Command, Reply, TubeName};
+use crate::plain::{ClientPorts, Connection, DamagedJob, Fields, tube_names};
+use beanpole_protocol::{Command, CommandName, Reply, TubeName};
 
 /// How long a reply may take. beanpole lets puts wait for up to 10 s when it is short of memory.
 const REPLY_LIMIT: Duration = Duration::from_secs(30);
@@ -45,9 +45,18 @@ impl Server {
 
     /// Sends commands together and waits for all replies.
     pub(super) fn ask_all(&mut self, commands: &[Command]) -> Result<Vec<Reply>, MoveError> {
-        self.connection
-            .ask_all(commands)
-            .map_err(|source| MoveError::Server { address: self.address.clone(), source })
+        self.connection.ask_all(commands).map_err(|source| {
+            let address = self.address.clone();
+            // A new connection would get the same reply.
+            match source.downcast::<DamagedJob>() {
+                Ok(job) => MoveError::Refused {
+                    address,
+                    command: CommandName::Peek,
+                    reply: job.to_string(),
+                },
+                Err(source) => MoveError::Server { address, source },
+            }
+        })
     }
 
     /// Has later puts and peeks be about a tube.
