@@ -75,3 +75,39 @@ fn an_imported_binlog_is_recognized_by_its_one_remaining_job() {
     server.kill();
     scene.expect(&line, 1, "beanstalkd has changed its jobs");
 }
+
+#[test]
+fn a_queue_knows_its_own_import_and_takes_no_other_for_it() {
+    let (dir, host) = (tempfile::tempdir().unwrap(), Machine::new());
+    let Some((mut old, _)) = source(Target::Beanstalkd, Some(dir.path())) else { return };
+    put(&mut old.connect(), "a", (1, 0), 0);
+    old.kill();
+    let import = format!("import --from {}", dir.path().display());
+    let serve = |data: &str| {
+        host.start(&format!("-l 127.0.0.1 -p {} -b {data}", host.port), "ready, listening")
+    };
+    host.output(&format!("{import} -b offline"));
+    let mut server = serve("offline");
+    std::fs::write(host.path("toml"), "data_dir = 'offline'").unwrap();
+    assert!(host.output(&format!("{import} --to --config toml")).contains("put 0 jobs; 1 were"));
+    std::fs::write(host.path("secret"), "s".repeat(32)).unwrap();
+    std::fs::set_permissions(
+        host.path("secret"),
+        std::os::unix::fs::PermissionsExt::from_mode(0o600),
+    )
+    .unwrap();
+    let table =
+        format!("[cluster]\nlisten = '127.0.0.1:{}'\nsecret_file = 'secret'", host.port + 90);
+    std::fs::write(host.path("toml"), table).unwrap();
+    for (data, code, words) in [
+        ("a", 0, "put 1 jobs"),
+        ("b", 0, "skipping the first 1 jobs"),
+        ("b --config toml", 0, "put 0 jobs"),
+        ("a --config toml", 1, "with another server"),
+    ] {
+        server.kill();
+        server = serve(data);
+        let ended = host.run(&format!("{import} --to 127.0.0.1:{}", host.port));
+        assert!(ended.code == Some(code) && format!("{ended:?}").contains(words), "{ended:?}");
+    }
+}

@@ -60,7 +60,9 @@ pub use read::search::BodySearch;
 pub use read::tables::table_bytes_max;
 pub use read::walk::{JobWalk, Take, WalkError};
 pub use rebuild::backup::Backup;
-pub use rebuild::founding::{FoundingJob, FoundingNumbers, FoundingPlace, founding_records};
+pub use rebuild::founding::{
+    FoundingJob, FoundingNumbers, FoundingPlace, founding_records, import_records,
+};
 pub use rebuild::remains::{Doubts, Remains};
 pub use state::outcome::{Attachment, KeptOutcome, OperatorOutcome, Outcome};
 pub use state::validation::{Item, RestoreError};

@@ -4,7 +4,9 @@
 use beanpole_protocol::TubeName;
 use bytes::Bytes;
 
+use crate::Level;
 use crate::ids::{JobId, LogicalTime};
+use crate::state::transfers::Transfer;
 use crate::state::{Body, ColdShelves, Job, JobState, Queue, Record, Tallies};
 
 /// The initial clock and counters of the new queue.
@@ -79,6 +81,13 @@ pub fn founding_records<E>(
     let head: Vec<Record> =
         std::iter::once(Record::Header(Box::new(header))).chain(tubes).collect();
     head.into_iter().map(Ok).chain(jobs.map(move |job| Ok(queue.founding_record(job?))))
+}
+
+/// The records by which a new queue remembers that it has all `jobs` of the import `name`. They precede the jobs.
+pub fn import_records(name: String, sample: Vec<u64>, jobs: u64, now: LogicalTime) -> [Record; 2] {
+    let done = Vec::from_iter((jobs > 0).then_some((0, jobs)));
+    let transfer = Transfer { sample, created: now, used: now, done, ..Transfer::default() };
+    [Record::Level(Level::NEWEST), Record::Transfer(name, transfer.into())]
 }
 
 impl Queue {

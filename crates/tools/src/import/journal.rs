@@ -12,13 +12,19 @@ use beanpole_system::disk::{RealDisk, read_small_file, replace_file};
 use beanpole_system::stderr;
 
 use super::error::{ImportError, JOURNAL};
+use crate::transfer::warn;
 
 const BYTES_MAX: u64 = 4096;
+
+/// A single server has a shorter id, which changes at each start.
+const CLUSTER_ID_BYTES: usize = 32;
 
 /// The file.
 pub(super) struct Journal {
     /// The server and the log that it is about.
     subject: String,
+    /// The ids of its jobs and of its queue, because a new server can have the old address. 0.4.0 has not written them.
+    ids: [String; 2],
     done: u64,
     clock: Arc<dyn Clock>,
 }
@@ -38,12 +44,12 @@ impl Journal {
 
     /// Reads the file, or begins anew if there is none.
     pub(super) fn open(
-        address: &str,
+        (address, ids): (&str, [String; 2]),
         log: &Log,
         survey: &Survey,
         clock: Arc<dyn Clock>,
     ) -> Result<Self, ImportError> {
-        let mut journal = Self { subject: subject(address, log, survey), done: 0, clock };
+        let mut journal = Self { subject: subject(address, log, survey), ids, done: 0, clock };
         let text = match read_small_file(Path::new(JOURNAL), BYTES_MAX) {
             Err(error) if error.kind() == ErrorKind::NotFound => {
                 journal.add(0)?;
@@ -58,6 +64,18 @@ impl Journal {
         let (true, Some(done), Some(at)) = (is_same, number(), number()) else {
             return Err(ImportError::OtherJournal);
         };
+        let ([jobs, queue], old_jobs, old_queue) = (&journal.ids, lines.next(), lines.next());
+        let is_other_cluster =
+            old_queue.is_some_and(|it| it.len() == CLUSTER_ID_BYTES && it != queue);
+        if done > 0 && (is_other_cluster || old_jobs.is_some_and(|it| it != jobs)) {
+            return Err(ImportError::OtherJournal);
+        }
+        if done > 0 && old_queue != Some(queue) {
+            warn(&format!(
+                "skipping the first {done} jobs, which the file {JOURNAL} counts as imported. If the target has lost its \
+                 data or was replaced since, delete that file, and repeat the command"
+            ));
+        }
         journal.done = done;
         let age = Duration::from_nanos(journal.clock.wall_nanos().saturating_sub(at));
         if age > KEY_WINDOW && done < survey.jobs() {
@@ -76,7 +94,13 @@ impl Journal {
     /// The server has got more jobs.
     pub(super) fn add(&mut self, jobs: u64) -> Result<(), ImportError> {
         self.done += jobs;
-        let text = format!("{}\n{}\n{}\n", self.subject, self.done, self.clock.wall_nanos());
+        let text = format!(
+            "{}\n{}\n{}\n{}\n",
+            self.subject,
+            self.done,
+            self.clock.wall_nanos(),
+            self.ids.join("\n")
+        );
         let written: io::Result<()> =
             replace_file(&RealDisk, Path::new("."), JOURNAL, text.as_bytes());
         written.map_err(ImportError::Journal)

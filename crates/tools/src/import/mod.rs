@@ -24,7 +24,9 @@ use beanpole_admin::AtMember;
 use beanpole_binlog::{Log, Survey};
 use beanpole_datadir::{codec, found};
 use beanpole_member::clock::Anchor;
-use beanpole_queue::{FoundingNumbers, JobId, LogicalTime, founding_records};
+use beanpole_queue::{
+    FoundingNumbers, JobId, LogicalTime, Record, founding_records, import_records,
+};
 use beanpole_storage::founding::Founding;
 use beanpole_system::clock::{Clock, SystemClock};
 use beanpole_system::disk::{Disk, RealDisk};
@@ -212,5 +214,12 @@ fn write_store(
     };
     let tubes: Vec<_> = summary.tubes.keys().cloned().collect();
     let jobs = log.jobs(survey, true).map(|job| Ok(jobs::founding(job?)));
-    found(target, clock, codec::bytes(&anchor).into(), founding_records(numbers, &tubes, jobs))
+    let mut records = founding_records(numbers, &tubes, jobs).peekable();
+    let mut head = Vec::from_iter(std::iter::from_fn(|| {
+        records.next_if(|it| matches!(it, Ok(Record::Header(_) | Record::Tube(..))))
+    }));
+    head.extend(
+        import_records(summary.transfer_name(), summary.sample(), survey.jobs(), now).map(Ok),
+    );
+    found(target, clock, codec::bytes(&anchor).into(), head.into_iter().chain(records))
 }

@@ -16,7 +16,7 @@ use super::jobs::delay_of;
 use super::journal::Journal;
 use super::summary::Summary;
 use crate::mover::probe;
-use crate::plain::ClientPorts;
+use crate::plain::{ClientPorts, Fields};
 
 /// The most jobs in a batch, and the length of their bodies at which it ends, bytes.
 pub(super) const BATCH_JOBS_MAX: usize = 256;
@@ -33,7 +33,6 @@ pub(super) fn put(
     summary: &Summary,
     clock: &Arc<dyn Clock>,
 ) -> Result<u64, ImportError> {
-    let journal = Journal::open(&ports.name, log, survey, Arc::clone(clock))?;
     let runtime = task::runtime();
     let runtime = runtime.map_err(ImportError::Runtime)?;
     task::block_on(&runtime, async {
@@ -42,13 +41,15 @@ pub(super) fn put(
         let mut target =
             Target { session: client.session().await?, used: None, clock: clock.as_ref() };
         target.declare_mover().await?;
+        let ids = [summary.transfer_name(), target.queue_id().await?];
+        let mut journal = Journal::open((&ports.name, ids), log, survey, Arc::clone(clock))?;
         for (tube, tally) in &summary.tubes {
             target.use_tube(tube).await?;
             if tally.buried > 0 {
                 target.require_work(tube).await?;
             }
         }
-        let (mut journal, mut batch, mut bytes, mut count) = (journal, Vec::new(), 0, 0);
+        let (mut batch, mut bytes, mut count) = (Vec::new(), 0, 0);
         for job in jobs.skip(usize::try_from(journal.done()).expect("jobs can be counted")) {
             let job = job?;
             bytes += job.body_bytes;
@@ -115,6 +116,12 @@ impl Target<'_> {
         }
         let reply = line(if reserved.starts_with(b"RESERVED") { &buried } else { &reserved });
         Err(ImportError::Refused(format!("{reply} (job {id} in tube {tube} is not buried yet)")))
+    }
+
+    /// Empty for a release that reveals none.
+    async fn queue_id(&self) -> Result<String, ImportError> {
+        let reply = self.request(Command::StatsTube(probe::marker())).await?.await?;
+        Ok(Fields::read(&String::from_utf8_lossy(&reply)).text("queue").to_owned())
     }
 
     async fn declare_mover(&self) -> Result<(), ImportError> {

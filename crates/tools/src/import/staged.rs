@@ -25,7 +25,7 @@ pub(super) fn import(
     clock: &dyn Clock,
     report: &mut Report,
 ) -> Result<u64, Failure<ImportError>> {
-    let (name, sample) = (format!("import-{:032x}", summary.digest), summary.sample());
+    let (name, sample) = (summary.transfer_name(), summary.sample());
     let related = target.related(&sample)?;
     if !allows_duplicates && !related.is_empty() && !related.contains(&name) {
         return Err(TransferError::Changed.into());

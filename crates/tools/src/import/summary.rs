@@ -22,7 +22,7 @@ const PLACES_MAX: usize = 20;
 pub(super) struct Summary {
     pub(super) tubes: BTreeMap<TubeName, Tally>,
     /// Identifies these jobs and the order of the buried ones. A restart of beanstalkd does not change it.
-    pub(super) digest: u128,
+    digest: u128,
     /// The id and the creation time of the first job and of the last.
     ends: Option<[[u64; 2]; 2]>,
     /// The same of the jobs with the lowest hashes. Two binlogs with many of the same jobs share some of them.
@@ -73,6 +73,11 @@ impl Summary {
         }
         summary.digest = summary.digest.wrapping_add(start_of(&buried.finalize()));
         Ok(summary)
+    }
+
+    /// The name under which a target remembers the import of these jobs.
+    pub(super) fn transfer_name(&self) -> String {
+        format!("import-{:032x}", self.digest)
     }
 
     /// The sample by which a target recognizes a later state of this binlog.

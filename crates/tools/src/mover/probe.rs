@@ -18,7 +18,7 @@ pub(crate) fn declaration() -> [Command; 2] {
 }
 
 /// The tube that a mover watches.
-pub(super) fn marker() -> TubeName {
+pub(crate) fn marker() -> TubeName {
     TubeName::new(MOVER_TUBE.as_bytes()).expect("it has letters and a dash")
 }
 

@@ -35,8 +35,9 @@ pub enum TransferError {
     TooManyGaps,
     /// The binlog has changed since an earlier import.
     #[error(
-        "nothing was imported: this binlog was imported before, wholly or in part, and beanstalkd has changed its jobs \
-         since. Repeat the import from an unchanged copy, or pass --allow-duplicates to import all of its jobs again"
+        "nothing was imported: this binlog resembles one that was imported before, wholly or in part. If it is from \
+         the same server, beanstalkd has changed its jobs since: repeat the import from an unchanged copy. If it is from \
+         another server, or to import all of its jobs again, pass --allow-duplicates"
     )]
     Changed,
     /// `--resume` lacks `--from`, but the source answers at this address.
