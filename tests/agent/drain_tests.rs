@@ -80,6 +80,20 @@ fn a_drain_warns_of_a_deadline_and_does_not_wait_for_a_job_that_has_timed_out() 
 }
 
 #[test]
+fn a_drain_does_not_wait_for_a_job_that_another_worker_has_taken_over() {
+    let cluster = cluster_of(1);
+    let mut host = AppHost::before(&cluster, "--drain-timeout 10m");
+    let (mut worker, mut other) = (holder(&host, 3), cluster.client(0));
+    other.expect_prefix("reserve", "RESERVED 1");
+    worker.expect("reserve-with-timeout 0", "TIMED_OUT");
+    host.signal(Signal::TERM);
+    crate::support::wait_until("the agent exits", PATIENCE, || {
+        other.expect("touch 1", "TOUCHED");
+        host.agent.wait_for_end(MOMENT).is_some()
+    });
+}
+
+#[test]
 fn a_web_request_that_has_begun_is_completed() {
     let cluster = cluster_of(1);
     let mut host = AppHost::before(&cluster, "");

@@ -45,6 +45,7 @@ impl<'a> Account<'a> {
                 denial::explain(&self.agent.denial_log, &self.agent.client, &command, &self.used)
             }
             Command::Use(tube) if is("USING ") => self.used = tube,
+            Command::Touch(id) if is("TOUCHED") => self.holdings.note_touch(id),
             Command::Key(_) => self.has_keys = true,
             Command::Put { .. } => {
                 self.has_put = true;

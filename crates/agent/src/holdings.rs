@@ -22,8 +22,8 @@ const CHECK_PAUSE: Duration = Duration::from_millis(300);
 
 pub(super) struct Holdings<'a> {
     agent: &'a Agent,
-    /// Oldest first, until the checks rotate them.
-    jobs: VecDeque<u64>,
+    /// Oldest first, until the checks rotate them. Each has the boot time of its last reserve or touch.
+    jobs: VecDeque<(u64, Duration)>,
     mark: Mark,
     /// A member may be about to send it a job.
     is_expecting: bool,
@@ -51,17 +51,22 @@ impl<'a> Holdings<'a> {
     }
 
     pub(super) fn add(&mut self, job: u64) {
+        self.jobs.retain(|it| it.0 != job);
         if self.jobs.len() == JOBS_MAX {
             self.jobs.pop_front();
         }
-        self.jobs.push_back(job);
+        self.jobs.push_back((job, since_boot()));
         self.has_asked_again = false;
         self.count();
     }
 
     pub(super) fn remove(&mut self, job: u64) {
-        self.jobs.retain(|it| *it != job);
+        self.jobs.retain(|it| it.0 != job);
         self.count();
+    }
+
+    pub(super) fn note_touch(&mut self, job: u64) {
+        self.jobs.iter_mut().filter(|it| it.0 == job).for_each(|it| it.1 = since_boot());
     }
 
     pub(super) fn note_reserve(&mut self, is_sent: bool) {
@@ -81,7 +86,7 @@ impl<'a> Holdings<'a> {
 
     /// The first few ids, for the log.
     pub(super) fn named(&self) -> String {
-        Vec::from_iter(self.jobs.iter().take(LOGGED_JOBS_MAX).map(u64::to_string)).join(",")
+        Vec::from_iter(self.jobs.iter().take(LOGGED_JOBS_MAX).map(|it| it.0.to_string())).join(",")
     }
 
     /// Asks the cluster for the next job in turn, and forgets it unless it is still reserved: its TTR may have expired, or an
@@ -90,7 +95,7 @@ impl<'a> Holdings<'a> {
         let (job, reply) = match &mut self.check {
             Some(check) => check,
             None => {
-                let Some(&job) = self.jobs.front().filter(|_| self.has_asked_again) else {
+                let Some(&(job, _)) = self.jobs.front().filter(|_| self.has_asked_again) else {
                     return std::future::pending().await;
                 };
                 sleep(self.check_at.saturating_sub(since_boot())).await;
@@ -107,13 +112,23 @@ impl<'a> Holdings<'a> {
         self.check = None;
         let reply = reply?;
         let stats = String::from_utf8_lossy(&reply);
-        if stats.starts_with("NOT_FOUND")
-            || stats.starts_with("OK ") && !stats.contains("\nstate: reserved\n")
-        {
+        let Some((_, renewed_at)) = self.jobs.iter().find(|it| it.0 == job) else {
+            return Ok(false);
+        };
+        if is_lost(&stats, since_boot().saturating_sub(*renewed_at)) {
             self.remove(job);
             return Ok(false);
         }
         self.check_at = since_boot() + CHECK_PAUSE / self.jobs.len().max(1) as u32;
-        Ok(stats.contains("\ntime-left: 0\n") && self.jobs.contains(&job))
+        Ok(stats.contains("\ntime-left: 0\n"))
     }
+}
+
+/// Whether a reply to `stats-job` shows that a worker no longer holds the job that it has reserved or touched this long ago.
+fn is_lost(stats: &str, age: Duration) -> bool {
+    let number = |key: &str| stats.lines().find_map(|it| it.strip_prefix(key)?.parse::<u64>().ok());
+    // The reply does not name the holder. The age alone proves nothing, because a TTR stands still during an outage.
+    let is_taken_over = number("reserves: ") > Some(1) && number("ttr: ") <= Some(age.as_secs());
+    stats.starts_with("NOT_FOUND")
+        || stats.starts_with("OK ") && (is_taken_over || !stats.contains("\nstate: reserved\n"))
 }
