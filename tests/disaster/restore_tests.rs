@@ -34,6 +34,10 @@ fn with_the_key_and_one_old_address_agents_and_operators_continue_untouched() {
     assert_eq!((&seen["jobs"], &seen["cluster"]), (&2.into(), &status(&first)["cluster"]));
     assert_ne!(seen["cluster"], old_id);
     assert_eq!(recovery_key(&second), key);
+    assert!(
+        !second.output("cluster status").contains("ADVICE (upgrade)"),
+        "it has joined by snapshot"
+    );
     assert_eq!(app.agent.ended(), None);
     let generation = fs::read_to_string(first.data().join("credentials/generation")).unwrap();
     assert_eq!(fs::read_to_string(app.file("generation")).unwrap(), generation);

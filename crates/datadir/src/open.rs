@@ -106,7 +106,7 @@ pub struct Store {
     /// The present incarnation. Each number is used once, even without a data directory.
     incarnation: AtomicU64,
     /// The level for which the directory is marked.
-    level: AtomicU32,
+    level: Arc<AtomicU32>,
     pub(crate) files: Option<Files>,
 }
 
@@ -193,7 +193,7 @@ impl Store {
             gauges: StorageGauges::default(),
             incarnation: AtomicU64::new(1),
             // No older version will ever read this store.
-            level: AtomicU32::new(Level::NEWEST.0),
+            level: Arc::new(Level::NEWEST.0.into()),
             files: None,
         };
         (store, Upkeep::in_memory(state))
@@ -354,15 +354,14 @@ impl Opening {
             state_bytes: 0,
         };
         let state = Arc::new(SharedState::new(state, self.memory));
-        let level = self.directory.lock().identity().format;
-        follow_format(&wal, level);
+        follow_format(&wal, context.level.load(Ordering::Relaxed));
         let store = Store {
             owner: identity.owner,
             state: Arc::clone(&state),
             gauges: space.gauges(),
             log: LogFound::new(wal, recovered)?,
             incarnation: AtomicU64::new(incarnation),
-            level: AtomicU32::new(level),
+            level: Arc::clone(&context.level),
             files: Some(Files {
                 directory: self.directory,
                 lives: self.lives,
@@ -487,6 +486,7 @@ impl Opening {
         ReceiverContext {
             wal: Arc::downgrade(wal),
             directory: Arc::clone(&self.directory),
+            level: Arc::new(self.directory.lock().identity().format.into()),
             checkpoints: checkpoints.clone(),
             cluster: runs.cluster,
             transfers: Arc::clone(transfers),

@@ -2,7 +2,7 @@
 //! and builds the state. All functions here block.
 
 use std::collections::BTreeSet;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
@@ -26,6 +26,8 @@ use beanpole_storage::wal::Wal;
 #[derive(Clone)]
 pub(crate) struct ReceiverContext {
     pub directory: Arc<Mutex<DataDirectory>>,
+    /// The level for which it is marked, which the store reads without the lock.
+    pub level: Arc<AtomicU32>,
     /// Weak, so that a transfer does not keep the log open.
     pub wal: Weak<Wal>,
     pub checkpoints: Checkpoints,
@@ -149,6 +151,7 @@ pub(super) fn load(
     // First, because an older version could not read the files that become this member's now.
     context.directory.lock().raise_format(queue.level().0).map_err(OpenError::from)?;
     context.wal.upgrade().inspect(|wal| follow_format(wal, queue.level().0));
+    context.level.fetch_max(queue.level().0, Ordering::Relaxed);
     queue.set_cold(Box::new(context.cold.clone()));
     cold.cold().with(|set| set.name_arrived())?;
     context.listed.add(offer.index, held.uids().clone());
