@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 
 use super::connection::{HEADING, LocalArguments, RemoteArguments};
-use super::exit::{Step, failed, keep_files_private, report, usage};
+use super::exit::{Step, failed, keep_files_private, report, say, usage};
 use beanpole_config::path_parser;
 use beanpole_tools::backup;
 
@@ -86,6 +86,17 @@ impl Arguments {
             let error = "cannot write an archive to a terminal, which would corrupt it: redirect standard \
                      output, and run docker, kubectl or ssh without -t";
             return Err(failed(error));
+        }
+        let is_series = |name: &[u8]| name.iter().any(u8::is_ascii_digit);
+        let is_directory = to.exists() || to.as_os_str().as_encoded_bytes().ends_with(b"/");
+        if self.keep.is_some()
+            && !is_directory
+            && !is_series(to.file_name().unwrap_or_default().as_encoded_bytes())
+        {
+            say(&format!(
+                "warning: {} becomes one backup, so --keep has no effect. For a directory of backups, end the name with a slash",
+                to.display()
+            ));
         }
         let local = LocalArguments { config: self.config, data_dir: self.data_dir };
         let member = self.remote.target(&local)?.member();

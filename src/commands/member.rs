@@ -15,6 +15,7 @@ use super::connection::block_on;
 use super::exit::{
     EXIT_ADDRESS, EXIT_DATA_DIR, Step, backup_failed, end, failed, keep_files_private, print, usage,
 };
+use super::preflight;
 use super::server::server_failed;
 use crate::http::MetricsPort;
 use crate::logging;
@@ -22,7 +23,7 @@ use crate::server::{self, Declared, RunError};
 use crate::signals::stop_signals;
 use beanpole_admin::AdminSocket;
 use beanpole_config::{
-    Loaded, LogFormat, MemberFlags, PORT_DEFAULT, Settings, check_declared_member,
+    Address, Loaded, LogFormat, MemberFlags, PORT_DEFAULT, Settings, check_declared_member,
     metrics_of_server, path_parser, read_declaration, review_declaration,
 };
 use beanpole_metrics::Board;
@@ -92,11 +93,15 @@ impl Arguments {
         let early = self.flags.before_file(std::env::vars_os()).map_err(usage)?;
         let metrics = metrics_of_server(early.metrics, std::iter::empty(), None).map_err(usage)?;
         // Before a new member takes an id, with which it could not start.
-        let life = check_declared_member(&self.flags, std::env::vars_os()).map_err(usage)?;
+        let (life, mut config) =
+            check_declared_member(&self.flags, std::env::vars_os()).map_err(usage)?;
         logging::start(early.verbose, early.log_format.unwrap_or(LogFormat::Text));
         let mistakes = review(&self.declaration, &peers.declaration());
         if self.check_config {
             self.check(&member, &peers.declaration(), mistakes)?;
+            config.data_dir = Some(member.layout.data_dir.clone());
+            config.listen = Address::Unix(PathBuf::new());
+            preflight::warn(&config, Some(&member.address.member_listen()));
             print("The declaration is valid for this host.\n");
             return Ok(());
         }

@@ -67,7 +67,8 @@ impl NewCluster {
         if is_created {
             say_now(
                 "Keep the old members stopped until you run `join` there. They could otherwise form a second cluster, and \
-                 accept jobs that this one never sees.",
+                 accept jobs that this one never sees.\nIf someone else may get a disk of a lost member, run `beanpole cluster \
+                 rotate` when the new members have joined.",
             );
         }
         if let Some(previous) = &previous {

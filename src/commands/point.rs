@@ -47,6 +47,9 @@ impl Arguments {
                         SetupError::Refused(_) => {
                             ". If its token was revoked, invite this host again, or delete that directory"
                         }
+                        SetupError::Unanswered(_) => {
+                            ". If the cluster was restored without this host's CA, invite the host again"
+                        }
                         _ => "",
                     };
                     status = Err(end(

@@ -6,12 +6,13 @@ use std::net::{IpAddr, SocketAddr};
 
 use nix::unistd::User;
 
+use super::exit::say;
 use beanpole_config::{Address, Config};
 use beanpole_storage::identity;
 use beanpole_system::disk::RealDisk;
 
 /// Changes nothing, and binds no port, because the server may be running.
-pub(super) fn obstacles(config: &Config) -> Vec<String> {
+pub(super) fn warn(config: &Config, member_listen: Option<&String>) {
     let mut found = Vec::new();
     if let Some(name) = config.user.as_ref().filter(|it| matches!(User::from_name(it), Ok(None))) {
         found.push(format!("the user {name} does not exist"));
@@ -23,17 +24,19 @@ pub(super) fn obstacles(config: &Config) -> Vec<String> {
             found.push(format!("must_exist is set, but {} has no data", dir.display()));
         }
     }
-    let listeners = listeners(config);
+    let listeners = listeners(config, member_listen);
     for (at, (key, address)) in listeners.iter().enumerate() {
         if let Some((other, _)) = listeners[..at].iter().find(|it| collide(it.1, *address)) {
             found.push(format!("{other} and {key} both use port {}", address.port()));
         }
     }
-    found
+    for obstacle in found {
+        say(&format!("warning: the server would not start on this host: {obstacle}"));
+    }
 }
 
 /// Those with a host name are left out, so that the check needs no DNS.
-fn listeners(config: &Config) -> Vec<(&'static str, SocketAddr)> {
+fn listeners(config: &Config, member_listen: Option<&String>) -> Vec<(&'static str, SocketAddr)> {
     let clients = match &config.listen {
         Address::Tcp { host, port } => {
             host.parse::<IpAddr>().ok().map(|ip| ("listen", (ip, *port).into()))
@@ -43,7 +46,7 @@ fn listeners(config: &Config) -> Vec<(&'static str, SocketAddr)> {
     let others = [
         ("metrics", config.metrics.as_ref()),
         ("tls_listen", config.tls.as_ref().and_then(|it| it.listen.as_ref())),
-        ("cluster.listen", config.cluster.as_ref().map(|it| &it.listen)),
+        ("cluster.listen", member_listen),
     ];
     let others =
         others.into_iter().filter_map(|(key, address)| Some((key, address?.parse().ok()?)));

@@ -1,11 +1,13 @@
 //! The server's flags, and its exit statuses. The flags of beanstalkd have its errors, and a long name in addition.
 
 use std::ffi::OsString;
+use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Parser;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
+use nix::unistd::User;
 
 use beanpole_protocol::DurationError;
 
@@ -14,9 +16,11 @@ use super::exit::{EXIT_ADDRESS, EXIT_DATA_DIR, EXIT_FAILED, Step, end, failed, p
 use super::{demo, help};
 use crate::logging;
 use crate::server::{self, RunError};
-use beanpole_config::{AddedSettings, Loaded, NumberError, PathError, Settings, path_parser};
+use beanpole_config::{
+    AddedSettings, Config, Loaded, NumberError, PathError, Settings, path_parser,
+};
 use beanpole_planted::{self as planted, Bug};
-use beanpole_setup::HostLock;
+use beanpole_setup::{HostLock, Layout, Service};
 use beanpole_system::chain::Chain;
 use beanpole_system::stderr;
 
@@ -26,6 +30,9 @@ const EXIT_NO_USER: u8 = 33;
 const EXIT_USER: u8 = 34;
 /// The member was removed, or its state differs from that of the others: starting it again does not help.
 const EXIT_EXPELLED: u8 = 78;
+
+/// The user of the systemd unit.
+const UNIT_USER: &str = "beanpole";
 
 /// Follows an error in the flags of a server.
 const SHORT_USAGE: &str = "Usage: beanpole [OPTIONS], or beanpole COMMAND [OPTIONS]\nFor more information, try 'beanpole help'.\n";
@@ -157,6 +164,12 @@ fn serve(arguments: &Arguments, bug: Option<Bug>) -> Step {
         let why = "was being replaced when `restore`, `cluster recover` or `join` was interrupted: repeat that command";
         return Err(end(EXIT_DATA_DIR, format!("{} {why}", dir.display())));
     }
+    if loaded.config.user.is_none() && stands_in_for_unit(arguments, &loaded.config) {
+        loaded.warnings.push(format!(
+            "running as the user {UNIT_USER}, so that the systemd unit can still open the files"
+        ));
+        loaded.config.user = Some(UNIT_USER.to_owned());
+    }
     if let Some(parent) = arguments.end_with_parent {
         demo::end_with_parent(parent).map_err(failed)?;
     }
@@ -166,19 +179,39 @@ fn serve(arguments: &Arguments, bug: Option<Bug>) -> Step {
     server::run_with(loaded.config, &added).map_err(|error| server_failed(&error))
 }
 
+/// Whether root starts the unit's server by hand, with its configuration and on data that the unit has written.
+fn stands_in_for_unit(arguments: &Arguments, config: &Config) -> bool {
+    let is_its_data = |dir: &PathBuf| {
+        Some(
+            dir.join("identity").metadata().ok()?.uid()
+                == User::from_name(UNIT_USER).ok()??.uid.as_raw(),
+        )
+    };
+    Service::MEMBER.is_available()
+        && arguments.config.as_ref().and_then(|it| std::path::absolute(it).ok())
+            == Layout::default_configs().next()
+        && arguments.settings.data_dir.is_none()
+        && config.data_dir.as_ref().and_then(is_its_data) == Some(true)
+}
+
 /// Logs why the server has ended, and returns the status.
 pub(super) fn server_failed(error: &RunError) -> ExitCode {
-    tracing::error!(target: "beanpole", "{}", Chain(error));
-    ExitCode::from(exit_status(error))
+    let (text, status) = (Chain(error).to_string(), exit_status(error));
+    let fix = match status == EXIT_DATA_DIR && text.contains("Permission denied") {
+        true => {
+            ". All files in the data directory must belong to the server's user. If root has run a server there, fix that with `chown -R`"
+        }
+        false => "",
+    };
+    tracing::error!(target: "beanpole", "{text}{fix}");
+    ExitCode::from(status)
 }
 
 /// Fails for a certificate that would keep a member out of its cluster. A start only warns of that.
 fn check_config(loaded: &Loaded) -> Step {
     print(&loaded.description);
     loaded.warnings.iter().for_each(|warning| say(warning));
-    for obstacle in super::preflight::obstacles(&loaded.config) {
-        say(&format!("warning: the server would not start on this host: {obstacle}"));
-    }
+    super::preflight::warn(&loaded.config, loaded.config.cluster.as_ref().map(|it| &it.listen));
     let tls = loaded.config.tls.as_ref().filter(|_| loaded.config.cluster.is_some());
     if tls.is_some_and(|config| config.is_required && config.tls.verify_chain().is_err()) {
         return Err(usage("tls_only is set, and other members would reject this certificate"));

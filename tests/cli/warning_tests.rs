@@ -51,6 +51,7 @@ fn permissions_fleets_and_rules_come_with_their_advice() {
         ),
         ("token set app --allow", "work=*", "look=*", "without the permission put"),
         ("cluster invite --allow put=* --agent", "c --fleet", "d", "at its first boot"),
+        ("backup --keep 1 --to", "one", "many/", "becomes one backup"),
         ("tube set a", "expire=1h", "expire=", "batched or unique"),
         ("tube set a", "coalesce=true", "coalesce=false", "batched or unique"),
     ] {
@@ -85,4 +86,24 @@ fn a_trial_on_localhost_is_closed_to_other_hosts() {
             ["127.0.0.1", "127.0.0.2"].map(|it| std::net::TcpStream::connect((it, port)).is_ok());
         assert_eq!(is_open, [true, false]);
     }
+}
+
+#[test]
+fn a_check_notices_the_key_of_another_ca() {
+    let (host, _server) = Machine::created("");
+    let is_noticed = || {
+        host.run("--config beanpole/member/config.toml --check-config")
+            .stderr
+            .contains("not the key of the CA")
+    };
+    assert!(!is_noticed());
+    let dir = host.data().join("credentials");
+    fs::copy(dir.join("member.key"), dir.join("ca.key")).unwrap();
+    assert!(is_noticed());
+}
+
+#[test]
+fn the_placeholder_of_a_printed_command_is_refused() {
+    Machine::new()
+        .expect_harmless_refusal("cluster create --address HOST", "replace this placeholder");
 }

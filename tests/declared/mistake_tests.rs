@@ -94,6 +94,9 @@ fn a_check_finds_invalid_variables() {
     let check = format!("{} --check-config", member(&scene, 0));
     for (name, value, words) in [
         ("BEANPOLE_MEMORY", "1M", "BEANPOLE_MEMORY"),
+        ("BEANPOLE_CLUSTER_ELECTION_MIN_MS", "3000", "election_m"),
+        ("BEANPOLE_SYNC_EVERY", "50", "sync"),
+        ("BEANPOLE_TLS_CERTIFICATE_LIFE", "zz", "BEANPOLE_TLS_CERTIFICATE_LIFE"),
         ("BEANPOLE_TOKENS", "missing", "missing"),
         ("BEANPOLE_TLS_CRL", "missing", "missing"),
     ] {

@@ -39,7 +39,9 @@ pub fn problems(problems: &[Problem]) -> String {
     let lines = |Problem { text, fix, .. }: &Problem| {
         format!("\nPROBLEM: {}\n    fix: {}", escaped(text, is_safe), escaped(fix, is_safe))
     };
-    problems.iter().map(lines).collect()
+    // The other fixes would repair a cluster that has to be stopped.
+    let is_superseded = problems.iter().any(|it| it.kind == "superseded");
+    problems.iter().filter(|it| !is_superseded || it.kind == "superseded").map(lines).collect()
 }
 
 fn advice(advisories: &[Problem]) -> String {

@@ -50,8 +50,6 @@ pub(super) fn check(settings: &ClusterSettings) -> Result<ClusterConfig, ConfigE
         None => secret,
     };
     let timing = timing(settings)?;
-    check_times(&timing)?;
-    check_silent_release(&timing)?;
     Ok(ClusterConfig {
         listen,
         address: settings.address.clone(),
@@ -67,8 +65,8 @@ pub(super) fn is_secret_fragile(settings: &ClusterSettings) -> bool {
     settings.secret_file.as_deref().is_some_and(|path| matches!(read_secret(path), Ok((_, true))))
 }
 
-fn timing(settings: &ClusterSettings) -> Result<Timing, ConfigError> {
-    Ok(Timing {
+pub(super) fn timing(settings: &ClusterSettings) -> Result<Timing, ConfigError> {
+    let timing = Timing {
         heartbeat: time("cluster.heartbeat_ms", settings.heartbeat_ms)?,
         election_min: time("cluster.election_min_ms", settings.election_min_ms)?,
         election_max: time("cluster.election_max_ms", settings.election_max_ms)?,
@@ -76,7 +74,10 @@ fn timing(settings: &ClusterSettings) -> Result<Timing, ConfigError> {
         lease: time("cluster.lease_ms", settings.lease_ms)?,
         silent_after: time("cluster.silent_after_ms", settings.silent_after_ms)?,
         silent_release: settings.silent_release.unwrap_or_default(),
-    })
+    };
+    check_times(&timing)?;
+    check_silent_release(&timing)?;
+    Ok(timing)
 }
 
 /// Refuses times with which a healthy cluster would have elections.

@@ -2,9 +2,13 @@
 
 use std::net::SocketAddr;
 
+use super::added::AddedSettings;
+use super::checked::{Config, HAS_DEFAULT};
+use super::cluster;
 use super::layer::Layer;
-use super::{Config, HAS_DEFAULT, JOB_SIZE_MAX_LIMIT, Settings, cluster};
+use super::settings::Settings;
 use beanpole_raft::SyncPolicy;
+use beanpole_server::limits::JOB_SIZE_MAX_LIMIT;
 use beanpole_system::memory::Machine;
 
 pub(super) fn of_settings(
@@ -82,6 +86,18 @@ pub(super) fn of_data_dir(flags: &Settings, variables: &Layer, file: &Layer) -> 
             "BEANPOLE_DATA_DIR overrides the configuration file, so the data directory is {}, not {}",
             used.display(),
             configured.display()
+        )
+    })
+}
+
+/// No error, because a start has to complete a rotation that was interrupted between the two files.
+pub(super) fn of_ca_key(added: &AddedSettings) -> Option<String> {
+    let (path, issuing) = added.tls_ca_key.as_ref().zip(added.issuing.as_ref())?;
+    (!issuing.enrolment.issuer.has_matching_key()).then(|| {
+        format!(
+            "{} is not the key of the CA in tls_ca, so this member's new certificates are invalid, and the recovery key does \
+             not fit its backups. Unless a key rotation is unfinished, copy both files from another member",
+            path.display()
         )
     })
 }

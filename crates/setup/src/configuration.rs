@@ -58,6 +58,9 @@ impl MemberAddress {
     /// Other hosts cannot connect to that.
     pub fn new(host: &str, base_port: u16) -> Result<Self, SetupError> {
         let invalid = |why: &str| SetupError::Invalid(format!("invalid --address {host:?}: {why}"));
+        if host == "HOST" {
+            return Err(invalid("replace this placeholder with the host's DNS name or IP address"));
+        }
         let name = certificate_host(host).filter(|it| !it.starts_with('*'));
         let name = name.ok_or_else(|| invalid("expected a DNS name or an IP address"))?;
         if host.contains(':') && host.trim_matches(['[', ']']).parse::<IpAddr>().is_err() {

@@ -54,6 +54,15 @@ impl Issuer {
         })
     }
 
+    /// Whether the key belongs to the certificate.
+    pub fn has_matching_key(&self) -> bool {
+        let pem = x509_parser::pem::parse_x509_pem(self.certificate.as_bytes());
+        let is_own = |key: &[u8]| key == self.signer.key().public_key_raw();
+        pem.is_ok_and(|(_, pem)| {
+            pem.parse_x509().is_ok_and(|it| is_own(&it.public_key().subject_public_key.data))
+        })
+    }
+
     /// Writes this generation into the certificates of members. The default is 0.
     #[must_use]
     pub fn of_generation(self, generation: u64) -> Self {

@@ -137,6 +137,9 @@ impl Arguments {
                 ));
             }
         }
+        if report.gained.iter().any(|it| it.starts_with("work=")) {
+            lines.push("Workers that were refused a tube, including `default`, get its jobs only after they have reconnected.".to_owned());
+        }
         if report.others_count > 0 {
             lines.push(format!("Other hosts that were invited as {name} keep their permissions: pass --all to change them too."));
         }

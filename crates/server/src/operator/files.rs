@@ -61,7 +61,8 @@ impl Checkpoints {
         let dir = self.dir.clone().ok_or("a server without a data directory has no checkpoints")?;
         let cluster = u128::from_str_radix(cluster, 16).map_err(|_| "invalid cluster id")?;
         let slot = Arc::clone(&self.slots).try_acquire_owned().map_err(|_| {
-            format!("{OPEN_MAX} remote backups are running: retry later, or use another member")
+            format!("{OPEN_MAX} remote backups are running, or were interrupted in the last {} s: retry later, or use another \
+                 member", IDLE_MAX.as_secs())
         })?;
         let checkpoint = CheckpointFiles { disk: Arc::clone(&self.disk), dir, cluster, index };
         let opened = task::blocking(move || checkpoint.open()).await;

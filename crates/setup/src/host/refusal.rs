@@ -93,7 +93,8 @@ impl Refusal {
             ),
             Self::Members(why) => why.clone(),
             Self::ServerRunning => format!(
-                "{dir} is in use, because a server is running in it: stop it{}, and repeat this command",
+                "{dir} is in use, because a server is running in it: stop it{}, and repeat this command. First check \
+                 `beanpole cluster status`: a cluster that is serving needs no recovery",
                 if layout.is_service { " with `systemctl stop beanpole beanpole-member`" } else { "" }
             ),
             Self::InPlaceOfUnit => format!(
@@ -134,7 +135,8 @@ impl Refusal {
             ),
             Self::RestoredBefore(how) => format!(
                 "this member was already restored {how}: pass --again to set its data aside and restore anew, or start \
-                 it with `beanpole --config {config}`"
+                 it with `{}`",
+                if layout.is_service { "systemctl start beanpole".to_owned() } else { format!("beanpole --config {config}") }
             ),
             Self::DeclaredForRestore => "this is a declared member: pass --address and --no-start, and see Lost disks in \
                  docs/DECLARED.md. If it no longer is one, delete declared.toml in its data directory".to_owned(),

@@ -91,7 +91,8 @@ impl Cluster {
 
     fn other_missing(&self, (other, address): &(u64, String)) -> Refusal {
         let roster = self.roster_in_force();
-        let way_on = match roster.is_indispensable(self.member()) && roster.is_first(self.member())
+        let mut way_on = match roster.is_indispensable(self.member())
+            && roster.is_first(self.member())
         {
             true => {
                 format!(
@@ -104,6 +105,9 @@ impl Cluster {
                  {address}` here"
             ),
         };
+        if !roster.is_indispensable(self.member()) {
+            way_on += ". That works only while the third member is running. If both are lost, run `beanpole cluster recover`";
+        }
         Refusal::OtherMissing { other: *other, way_on }
     }
 

@@ -126,7 +126,8 @@ fn upgrade(facts: &Facts) -> Option<Advice> {
         "upgrade",
         level,
         &text,
-        "upgrade all members. Then wait for a day, or run `beanpole cluster finish-upgrade`",
+        "upgrade all members, and the hosts that take backups, whose old version cannot read the new format. Then wait for \
+         a day, or run `beanpole cluster finish-upgrade`",
     )
 }
 
