@@ -121,6 +121,7 @@ fn a_check_finds_what_the_commands_refuse_and_a_start_only_warns() {
         "{warned:?}"
     );
     for (tables, words) in [
+        ("[tubes.a]\nform = false", "at the top of the file"),
         ("[tubes.a]\nburst = 3", "without `rate`"),
         ("[tubes.'a*']\nschedule = '@daily'", "can match many"),
         (

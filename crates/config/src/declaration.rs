@@ -218,6 +218,9 @@ fn check_client(client: &DeclaredClient, earlier: &Declaration) -> Result<(), &'
 fn tube_rules(typed: &BTreeMap<String, Value>) -> Result<BTreeMap<String, String>, String> {
     let mut rules = BTreeMap::new();
     for (key, value) in typed {
+        if ["form", "recover"].contains(&key.as_str()) {
+            return Err(format!("`{key}` belongs at the top of the file, above all tables"));
+        }
         let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
         let (key, value) = canonical_rule(key, &text).map_err(|error| error.to_string())?;
         if !value.is_empty() {

@@ -47,7 +47,7 @@ pub enum BackupError {
     #[error(transparent)]
     Open(#[from] OpenError),
     /// The directory for the backup has files.
-    #[error("{} is not empty: choose a new directory", .0.display())]
+    #[error("{} is not empty: choose a new directory. To keep several backups in one, pass --keep N to `backup`", .0.display())]
     NotEmpty(PathBuf),
     /// The backup cannot be written.
     #[error("cannot {action} {}: {source}", path.display())]
