@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::support::Machine;
+use crate::support::{Machine, PATIENCE, wait_until};
 
 #[track_caller]
 fn expect_only_from(host: &Machine, (risky, safe): (&str, &str), words: &str) {
@@ -82,9 +82,10 @@ fn a_trial_on_localhost_is_closed_to_other_hosts() {
         format!("restore --trial --from backup --address localhost --port {} -b trial", host.port);
     let _trial = host.start(&line, "The trial is running");
     for port in [host.port + 1, host.port + 90] {
-        let is_open =
-            ["127.0.0.1", "127.0.0.2"].map(|it| std::net::TcpStream::connect((it, port)).is_ok());
-        assert_eq!(is_open, [true, false]);
+        let is_open = |address| std::net::TcpStream::connect((address, port)).is_ok();
+        // The client port opens just after the member has begun to answer operators.
+        wait_until("the port opens", PATIENCE, || is_open("127.0.0.1"));
+        assert!(!is_open("127.0.0.2"));
     }
 }
 
