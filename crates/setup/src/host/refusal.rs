@@ -93,8 +93,8 @@ impl Refusal {
             ),
             Self::Members(why) => why.clone(),
             Self::ServerRunning => format!(
-                "{dir} is in use, because a server is running in it: stop it{}, and repeat this command. First check \
-                 `beanpole cluster status`: a cluster that is serving needs no recovery",
+                "{dir} is in use, because a server is running in it: stop it{}, and repeat this command. Before a \
+                 recovery, check `beanpole cluster status`, because a cluster that is serving needs none",
                 if layout.is_service { " with `systemctl stop beanpole beanpole-member`" } else { "" }
             ),
             Self::InPlaceOfUnit => format!(

@@ -65,7 +65,8 @@ pub enum ImportError {
     /// The journal is that of another import.
     #[error(
         "the file {JOURNAL} in the working directory belongs to an import with another server or binlog: \
-         remove it, or use another directory"
+         remove it, or use another directory. The import then starts from the first job, so a target that was recovered \
+         or restored gets the jobs that it has kept a second time"
     )]
     OtherJournal,
     /// The output cannot be printed.

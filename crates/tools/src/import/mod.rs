@@ -125,7 +125,7 @@ impl Order<'_> {
         progress.end();
         let text = format!(
             "imported into {dir}. Start a server, or create a cluster, with that data directory.\n\
-             Disable beanstalkd, or it would deliver the same jobs again after a reboot."
+             The original beanstalkd must not start again, even after a reboot, or it would deliver the same jobs."
         );
         self.print(out, &summary.json(&survey, Some(survey.jobs())), &text)
     }
