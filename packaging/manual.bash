@@ -85,6 +85,12 @@ start() {
     inside systemd-run --quiet --collect --unit "started-$((++starts))" --working-directory /root --setenv HOME=/root \
         bash -c "exec $(sed "${3:-}" <<<"$command") >started-$starts 2>&1"
     eventually has_printed "${2:-ready, listening}"
+    # The program keeps running, so some lines of its example may come later.
+    local deadline=$((SECONDS + 15))
+    while [[ $is_example ]] && ((SECONDS < deadline)) && ! packaging/manual-pages compare "$example" "$LOG" >/dev/null; do
+        sleep 1
+        cp "$ROOT/root/started-$starts" "$LOG"
+    done
 }
 
 has_printed() {
