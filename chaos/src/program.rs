@@ -6,8 +6,8 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, bail, ensure};
 
-/// The commit of release 0.4.0. Its members have to work in one cluster with those of this checkout.
-const RELEASED: &str = "51a37c59a70d454c8bc5f0b5a59f3f34abf417bb";
+/// The commit of release 0.5.0. Its members have to work in one cluster with those of this checkout.
+const RELEASED: &str = "4b46fd3562225377f3601f4ad8fd254557060efe";
 
 /// The features and the profile of a build.
 #[derive(Clone, Copy, Debug, Default)]

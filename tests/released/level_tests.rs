@@ -14,6 +14,9 @@ use crate::support::{
     cluster_command, cluster_options, run_to_end, tube_command, wait_for_log, wait_until,
 };
 
+/// The format of the last release.
+const RELEASED: u32 = NEWEST - 1;
+
 fn status(directory: &Path) -> Value {
     let ended = run_to_end(&mut cluster_command(directory, &["status", "--json"]));
     let ended = ended.expect("it answers");
@@ -173,6 +176,28 @@ fn a_server_upgraded_from_format_4_keeps_its_features_while_it_can_be_downgraded
 }
 
 #[test]
+fn a_server_upgraded_from_format_5_keeps_its_features_while_it_can_be_downgraded() {
+    let left = Left::of_format(5, "staged");
+    let (mut server, data) = (left.single(), left.data(1));
+    let run = |line: &str| {
+        let ended = run_to_end(&mut left.command(line)).expect("it ends");
+        assert_eq!(ended.code, Some(0), "{line}: {ended:?}");
+    };
+    let transfers = || status(&data)["transfers"].as_array().expect("a list").clone();
+    let before = transfers();
+    run(&format!("move --resume {}", before[0]["name"].as_str().expect("a name")));
+    run("token new nightly --allow backup");
+    run("tube clear own --yes");
+    // It writes a checkpoint.
+    run("backup --to backup");
+
+    server.restart();
+    assert_eq!(transfers().len(), before.len() - 1);
+    assert_eq!(status(&data)["level"], 5);
+    assert_eq!(format_of(&data), 5);
+}
+
+#[test]
 fn new_server_is_at_the_newest_level_from_its_beginning() {
     let data = tempfile::tempdir().expect("a temporary directory can be made");
     let options = ServerOptions { data: Some(data.path().to_owned()), ..Default::default() };
@@ -206,6 +231,15 @@ fn level_rises_when_all_members_know_it_and_no_older_version_can_start_then() {
     assert!(tubes.contains("tube-1"), "{tubes}");
 }
 
+/// A host whose member has the queue of a single server of this format.
+fn upgraded_host(format: u32) -> Machine {
+    let (left, host) = (Left::of_format(format, "pools"), Machine::new());
+    let moved =
+        fs::create_dir_all(host.data()).and_then(|()| fs::rename(left.data(1), host.data()));
+    moved.expect("both are temporary");
+    host
+}
+
 /// Moves the start of a stopped member's day. With `was_downgraded`, another release has run there since.
 fn rewrite_day(host: &Machine, seconds_earlier: u64, was_downgraded: bool) {
     let path = host.data().join("upgrade");
@@ -223,13 +257,8 @@ fn rewrite_day(host: &Machine, seconds_earlier: u64, was_downgraded: bool) {
 #[test]
 fn the_level_rises_a_day_after_the_last_member_supports_it() {
     const DAY: u64 = 86_400;
-    let (left, hosts) = (Left::of_format(4, "pools"), [Machine::new(), Machine::new()]);
-    fs::create_dir_all(hosts[0].data())
-        .and_then(|()| fs::rename(left.data(1), hosts[0].data()))
-        .unwrap();
+    let hosts = [upgraded_host(RELEASED), Machine::new()];
     let mut servers = [hosts[0].create(""), hosts[1].join(&hosts[0], "")];
-    let refused = hosts[1].run("cluster invite --backup nightly");
-    assert!(refused.stderr.contains("cluster finish-upgrade"), "{refused:?}");
     assert!(hosts[1].output("cluster status").contains("ADVICE (upgrade)"));
     for (member, earlier, was_downgraded, hours) in [
         (1, 0, false, 24),
@@ -238,7 +267,7 @@ fn the_level_rises_a_day_after_the_last_member_supports_it() {
         (1, DAY, true, 24),
         (1, DAY, false, 0),
     ] {
-        assert_eq!(hosts.each_ref().map(|it| format_of(&it.data())), [4, 4]);
+        assert_eq!(hosts.each_ref().map(|it| format_of(&it.data())), [RELEASED; 2]);
         servers[member].kill();
         if earlier > 0 {
             rewrite_day(&hosts[member], earlier, was_downgraded);
@@ -255,11 +284,16 @@ fn the_level_rises_a_day_after_the_last_member_supports_it() {
 }
 
 #[test]
+fn a_backup_host_is_refused_at_level_4_with_the_command_that_ends_the_upgrade() {
+    let host = upgraded_host(4);
+    let _server = host.create("");
+    let refused = host.run("cluster invite --backup nightly");
+    assert!(refused.stderr.contains("cluster finish-upgrade"), "{refused:?}");
+}
+
+#[test]
 fn a_refused_end_of_the_upgrade_leaves_the_downgrade_possible() {
-    let (left, hosts) = (Left::of_format(4, "pools"), [(); 3].map(|()| Machine::new()));
-    fs::create_dir_all(hosts[0].data())
-        .and_then(|()| fs::rename(left.data(1), hosts[0].data()))
-        .unwrap();
+    let hosts = [upgraded_host(RELEASED), Machine::new(), Machine::new()];
     let servers = [hosts[0].create(""), hosts[1].join(&hosts[0], ""), hosts[2].join(&hosts[0], "")];
     wait_until("the day has begun", PATIENCE, || {
         status(&hosts[0].data())["level_rises_in_seconds"].is_u64()
@@ -267,16 +301,19 @@ fn a_refused_end_of_the_upgrade_leaves_the_downgrade_possible() {
     servers[2].signal(Signal::STOP).unwrap();
     let refused = hosts[0].run("cluster finish-upgrade");
     assert_eq!(refused.code, Some(1), "{refused:?}");
-    assert_eq!(hosts.each_ref().map(|it| format_of(&it.data())), [4; 3]);
+    assert_eq!(hosts.each_ref().map(|it| format_of(&it.data())), [RELEASED; 3]);
 }
 
 #[test]
 fn a_single_server_waits_for_a_day_or_for_the_command() {
-    let left = Left::of_format(4, "pools");
-    let (_server, data) = (left.single(), left.data(1));
-    assert!(status(&data)["level_rises_in_seconds"].as_u64().unwrap() > 86_000);
-    for _ in 0..2 {
-        assert_eq!(run_to_end(&mut left.command("cluster finish-upgrade")).unwrap().code, Some(0));
-        assert_eq!((status(&data)["level"].clone(), format_of(&data)), (NEWEST.into(), NEWEST));
+    for format in 4..NEWEST {
+        let left = Left::of_format(format, "pools");
+        let (_server, data) = (left.single(), left.data(1));
+        assert!(status(&data)["level_rises_in_seconds"].as_u64().unwrap() > 86_000);
+        for _ in 0..2 {
+            let finished = run_to_end(&mut left.command("cluster finish-upgrade")).unwrap();
+            assert_eq!(finished.code, Some(0));
+            assert_eq!((status(&data)["level"].clone(), format_of(&data)), (NEWEST.into(), NEWEST));
+        }
     }
 }

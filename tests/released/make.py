@@ -3,10 +3,10 @@
 
     make.py PROGRAM FOLDER [SCENE ..]
 
-makes FOLDER (say `format-4`) with an archive for each scene, and beside it what PROGRAM itself says
+makes FOLDER (say `format-5`) with an archive for each scene, and beside it what PROGRAM itself says
 of a copy of it: a transcript (SCENE.txt), answers to commands (SCENE.json), or both. An archive is
 written once, by the release that its folder is named after, and never again: nobody's data is
-written anew either. PROGRAM must be 0.4.0 or later, and libfaketime, strace and tzdata must be
+written anew either. PROGRAM must be 0.5.0 or later, and libfaketime, strace and tzdata must be
 installed. Do not run the tests meanwhile, because they use the same addresses.
 
 What a scene holds must mean the same in ten years: a delay or a pause is either over before the
@@ -26,7 +26,7 @@ from pathlib import Path
 
 sys.dont_write_bytecode = True
 
-from generator import declared_scenes, operated_scenes, pool_scenes, queue_scenes
+from generator import declared_scenes, history_scenes, operated_scenes, pool_scenes, queue_scenes, transfer_scenes
 from generator.answers import Answers
 from generator.harness import Client, Server, wait_until
 from generator.operated_scenes import member_data, member_hosts, single_flags, single_operator
@@ -52,7 +52,8 @@ def record_queue(program, home, scene, stem):
 
 def record_single(program, home, scene, stem, use: Callable[[Answers], None] = Answers.use_everything):
     secrets, flags = scene(program, home), single_flags(home)
-    pack(home, ["tokens", "backup" if scene is operated_scenes.created_backup else "1/data"], stem)
+    contents = ["tokens", "backup" if scene is operated_scenes.created_backup else "1/data"]
+    pack(home, contents + ["graphs.json"] * (home / "graphs.json").exists(), stem)
     server = Server(program, home / "1", flags)
     client = settled(server.client())
     there = what_is_there(client)
@@ -63,12 +64,11 @@ def record_single(program, home, scene, stem, use: Callable[[Answers], None] = A
     server.kill()
 
 
-def record_cluster(program, home, scene, stem):
+def record_cluster(program, home, scene, stem, use: Callable[[Answers], None] = Answers.use_created):
     secrets, members = scene(program, home), member_hosts(program, home)
     hosts = sorted(str(state.relative_to(home)) for state in home.glob("*/beanpole"))
     pack(home, hosts + [it for it in ("backup", "declaration") if (home / it).exists()], stem)
-    is_declared = scene is declared_scenes.declared
-    if is_declared:
+    if scene is declared_scenes.declared:
         declared_scenes.start_all(members, home)
     else:
         for member in members:
@@ -81,10 +81,7 @@ def record_cluster(program, home, scene, stem):
 
     settled(connect())
     answers = Answers(operated_scenes.remote_operator(program, home), connect, secrets)
-    if is_declared:
-        answers.use_declared()
-    else:
-        answers.use_created()
+    use(answers)
     stem.with_suffix(".json").write_text(answers.text())
     for member in members:
         member.kill()
@@ -102,7 +99,10 @@ SCENES = {
     operated_scenes.created_backup: record_single,
     operated_scenes.rotated: record_cluster,
     pool_scenes.pools: partial(record_single, use=Answers.use_pools),
-    declared_scenes.declared: record_cluster,
+    declared_scenes.declared: partial(record_cluster, use=Answers.use_declared),
+    transfer_scenes.staged: partial(record_single, use=Answers.resume_transfers),
+    history_scenes.history: partial(record_single, use=Answers.look_at_finished_jobs),
+    operated_scenes.maintained: partial(record_cluster, use=Answers.look),
 }
 
 

@@ -4,6 +4,12 @@
 use std::fs;
 use std::process::Command;
 
+use beanpole_history::{History, Ring, file};
+use beanpole_protocol::admin::{Series, Span};
+use beanpole_system::disk::RealDisk;
+use serde::Deserialize;
+use serde_json::Value;
+
 use super::{Left, TURN_ADDRESS, left, take_turn};
 use crate::support::{Client, Host, Target, run_to_end, tube_command};
 
@@ -78,6 +84,34 @@ fn pools_continue_their_rounds_and_rate_limits_and_coalescing_stay_in_force() {
 }
 
 #[test]
+fn staged_jobs_stay_invisible_until_their_transfers_are_resumed() {
+    left("staged").iter().for_each(expect_everything);
+}
+
+#[test]
+fn the_records_of_finished_jobs_are_read_from_the_history() {
+    left("history").iter().for_each(expect_everything);
+}
+
+/// A server shows only the last week, so this reads the file itself.
+#[test]
+fn the_graphs_are_read_from_the_history() {
+    for left in left("history") {
+        let recorded = fs::read(left.home.path().join("graphs.json")).expect("it was archived");
+        let recorded: Value = serde_json::from_slice(&recorded).expect("it is JSON");
+        let cluster = u128::from_str_radix(recorded["cluster"].as_str().expect("an id"), 16);
+        let (mut history, mut ring) = (History::default(), Ring::new(0));
+        file::load(&RealDisk, &left.data(1), cluster.expect("an id"), &mut history, &mut ring)
+            .unwrap_or_else(|error| panic!("{}: {error}", left.name));
+        for span in Span::ALL {
+            let graph = Series::deserialize(&recorded["graphs"][span.name()]).expect("a series");
+            let found = history.series(span, graph.now_ms);
+            assert_eq!((found.points, found.marks), (graph.points, graph.marks), "{}", left.name);
+        }
+    }
+}
+
+#[test]
 fn a_backup_of_a_cluster_is_restored_with_failure_records_schedules_pauses_and_credentials() {
     for left in left("created-backup") {
         restore(&left);
@@ -120,6 +154,6 @@ const FAILURE_RULES: &str = r#"{"failed_to":"failed","max_failures":"1","max_job
 
 fn expect_rules(left: &Left, tube: &str, expected: &str) {
     let shown = run_to_end(&mut tube_command(&left.data(1), &["show", tube, "--json"]));
-    let parse = |text: &str| serde_json::from_str::<serde_json::Value>(text).expect("it is JSON");
+    let parse = |text: &str| serde_json::from_str::<Value>(text).expect("it is JSON");
     assert_eq!(parse(&shown.expect("it ends").stdout)["rules"][0]["values"], parse(expected));
 }

@@ -11,10 +11,8 @@ use crate::support::{
     Target, Transport, cluster_options, left_out, wait_until,
 };
 
-/// The level that a new cluster of the program under test reaches. Regression tests also run with 0.4.0.
-fn newest_level(host: &Machine) -> u32 {
-    if host.output("--version").contains(" 0.4.") { 4 } else { 5 }
-}
+/// The level from which transfers are staged.
+const STAGING_LEVEL: u32 = 5;
 
 pub(super) struct Scene {
     pub(super) target: Cluster,
@@ -34,9 +32,8 @@ impl Scene {
             Machine::new(),
             Arc::<Trap>::default(),
         );
-        let level = Some(newest_level(&host));
-        target.wait_for("the newest level", PATIENCE, |it| {
-            it.status(0).is_ok_and(|it| it.level >= level)
+        target.wait_for("the level of transfers", PATIENCE, |it| {
+            it.status(0).is_ok_and(|it| it.level >= Some(STAGING_LEVEL))
         });
         fs::create_dir(host.path("trapped")).expect("the directory is writable");
         trap.before_member(&host.path("trapped"), target.data(0));

@@ -28,7 +28,7 @@ const FORMAT_FIRST: u32 = 1;
 
 /// The newest format that this version knows. Older versions refuse a directory of this format,
 /// because they cannot read all records in it.
-pub const FORMAT_NEWEST: u32 = 5;
+pub const FORMAT_NEWEST: u32 = 6;
 
 const FILE_BYTES: usize = 64;
 
@@ -392,14 +392,14 @@ mod tests {
         assert_eq!(open(&disk, true).unwrap().identity().format, 2);
         let file = Path::new("/data/identity");
         disk.edit(file, |bytes| {
-            bytes[12] = 6;
+            bytes[12] = 7;
             let crc = head_crc(bytes);
             bytes[8..12].copy_from_slice(&crc.to_le_bytes());
         });
         let refused = open(&disk, true).err().unwrap();
-        assert!(matches!(refused.fault, Fault::UnknownVersion { found: 6, known: 5 }));
+        assert!(matches!(refused.fault, Fault::UnknownVersion { found: 7, known: 6 }));
         let text = refused.to_string();
-        assert!(text.contains("format version 6, but this beanpole supports at most 5"), "{text}");
+        assert!(text.contains("format version 7, but this beanpole supports at most 6"), "{text}");
     }
 
     #[test]

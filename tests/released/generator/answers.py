@@ -4,6 +4,7 @@ A step is a command with its exit code and JSON, or a connection with the first 
 """
 
 import json
+from typing import Any
 
 from .operated_scenes import ZONES
 from .pool_scenes import BURST, SHOPS
@@ -11,7 +12,7 @@ from .pool_scenes import BURST, SHOPS
 # Keys whose values depend on the time, on connections or on the directory.
 VARYING = {
     *("age", "time_left", "wait", "pause", "seconds_ago", "seconds_left", "next_in", "next_runs"),
-    *("using", "watching", "waiting", "looked_at", "profile"),
+    *("using", "watching", "waiting", "looked_at", "profile", "idle", "last_contact_seconds"),
 }
 
 
@@ -65,6 +66,24 @@ class Answers:
             for tube in ("sms", "push"):
                 self.run(f"tube set {name}-{tube} rate= burst=", lambda it: {"reply": it["reply"]})
         self.run("tube jobs * --sort id")
+
+    def resume_transfers(self) -> None:
+        """Publishes the staged jobs of `transfer_scenes`, which nobody sees before that."""
+        self.run("cluster status", lambda status: {"transfers": status["transfers"]})
+        self.run("tube jobs * --sort id")
+        for transfer in self.operator.run("cluster", "status")["transfers"]:
+            self.run(f"move --resume {transfer['name']}")
+
+        # A job is published with the rest of its delay, which depends on the day.
+        def without_delays(page: dict[str, Any]) -> dict[str, Any]:
+            return {"jobs": [{key: it[key] for key in it if key != "delay"} for it in page["jobs"]]}
+
+        self.run("tube jobs * --sort id", without_delays)
+
+    def look_at_finished_jobs(self) -> None:
+        """Reads the records of `history_scenes`."""
+        for line in ("tube finished", "tube finished --class SendMail"):
+            self.run(line, lambda page: {"jobs": page["jobs"]})
 
     def use_everything(self) -> None:
         self.look()

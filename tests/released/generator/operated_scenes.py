@@ -5,7 +5,7 @@ in the log. Each returns the secrets of its tokens by name.
 """
 
 import shutil
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from .harness import BIG, LONG, SMALL_SEGMENTS, YEAR, Client, Clock, Host, Server, wait_until
@@ -16,6 +16,7 @@ TOKENS_FILE = "anonymous: put=* work=* look=* manage=*\n"
 
 # As with `MEMBER_ADDRESSES`, no other test listens on these.
 HOSTS = ["127.0.112.%d" % member for member in (1, 2, 3)]
+LEAVER = "127.0.112.4"
 BASE_PORT = "11500"
 # The metrics port would be on 127.0.0.1, where any program may have taken it.
 MEMBER_VARIABLES = {"BEANPOLE_SEGMENT_SIZE_MAX": "1M", "BEANPOLE_METRICS": "127.0.0.1:0"}
@@ -69,18 +70,20 @@ def holds(directory, text):
     return any(text in file.read_bytes() for file in files)
 
 
-def created(program, home, finish: Callable[[Host], Secrets] = lambda operator: {}):
+def created(
+    program,
+    home,
+    finish: Callable[[Host, Clock], Secrets] = lambda operator, clock: {},
+    agent_flags: Sequence[str] = (),
+):
     """Three members, an agent and an operator's profile, from the set-up commands.
 
-    `finish` gets the operator before they are killed, and returns more secrets.
+    `finish` gets the operator and the clock before they are killed, and returns more secrets.
     """
     clock = Clock(home)
     first, second, third = members = member_hosts(program, home, clock.variables)
     agent = Host(program, home / "agent", (), clock.variables)
     operator = remote_operator(program, home, clock.variables)
-
-    def place(host):
-        return ["--address", host, "--port", BASE_PORT, "--foreground"]
 
     # So that the tests use these certificates, and not renewed ones.
     first.start("cluster", "create", "--certificate-life", FOREVER, *place(HOSTS[0]))
@@ -91,7 +94,7 @@ def created(program, home, finish: Callable[[Host], Secrets] = lambda operator: 
         member.wait_for("This host is member ")
     operator.run("login", secrets["used-up invitation"])
     Host(program, home / "other", (), clock.variables).run("login", secrets["admin invitation"])
-    joining = ["--join", secrets["agent invitation"], "--foreground"]
+    joining = ["--join", secrets["agent invitation"], "--foreground", *agent_flags]
     agent.start("agent", *joining, "--listen", "127.0.0.1:0")
     port = int(agent.wait_for(r"listening on 127\.0\.0\.1:(\d+)\D")[1])
 
@@ -107,15 +110,19 @@ def created(program, home, finish: Callable[[Host], Secrets] = lambda operator: 
     producer.put(0, 0, 60, b"put through the agent")
     producer.close()
     revoke(operator)
-    secrets |= finish(operator)
+    secrets |= finish(operator, clock)
     for host in (agent, *members):
         host.kill()
     return secrets
 
 
+def place(host):
+    return ["--address", host, "--port", BASE_PORT, "--foreground"]
+
+
 def created_backup(program, home):
     """A backup of that cluster. The answers are those of a single server restored from it."""
-    secrets = created(program, home, back_up)
+    secrets = created(program, home, lambda operator, clock: back_up(operator))
     shutil.rmtree(home / "1")
     single_operator(program, home).run("restore", "--from", str(home / "backup"))
     return secrets
@@ -124,12 +131,32 @@ def created_backup(program, home):
 def rotated(program: str, home: Path) -> Secrets:
     """That cluster after a key rotation, and a backup. The host `other` has not followed."""
 
-    def rotate(operator: Host) -> Secrets:
+    def rotate(operator: Host, clock: Clock) -> Secrets:
         old_key = operator.run("cluster", "recovery-key")["recovery_key"]
         assert operator.run("cluster", "rotate")["hosts_behind"] == ["deputy"]
         return {"old recovery key": old_key} | back_up(operator)
 
     return created(program, home, rotate)
+
+
+def maintained(program: str, home: Path) -> Secrets:
+    """That cluster with dismissed advice, a backup host and its series, and an agent that fails fast."""
+
+    def maintain(operator: Host, clock: Clock) -> Secrets:
+        leaver = Host(program, home / "leaver", (), clock.variables | MEMBER_VARIABLES)
+        leaver.start("join", operator.run("cluster", "invite")["token"], *place(LEAVER))
+        leaver.wait_for("This host is member 4")
+        operator.run("cluster", "remove", "4")
+        leaver.kill()
+        shutil.rmtree(leaver.home)
+        assert "is dismissed" in operator.run("cluster", "dismiss", "removed-member")["text"]
+
+        nightly = Host(program, home / "nightly", (), clock.variables | {"BEANPOLE_PROFILE": "default"})
+        nightly.run("login", operator.run("cluster", "invite", "--backup", "nightly")["token"])
+        nightly.run("backup", "--to", f"{home}/backup/", "--keep", "7")
+        return {}
+
+    return created(program, home, maintain, ["--fail-after", "1s"])
 
 
 def back_up(operator: Host) -> Secrets:

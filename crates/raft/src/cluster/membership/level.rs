@@ -115,6 +115,15 @@ impl Facts {
     }
 }
 
+/// A member reports its directory as marked if that has the newest format that the member itself knows. From an older
+/// release, that is no reason to give up the downgrade.
+fn require_newest(member: u64, version: Option<String>) -> Result<(), HoldsBack> {
+    match version.as_deref().map(known_by) >= Some(Level::NEWEST) {
+        true => Ok(()),
+        false => Err(HoldsBack { member, version }),
+    }
+}
+
 /// Raises the level whenever this member leads and no member holds it back. Runs until cancelled.
 pub(in crate::cluster) async fn run(cluster: Arc<Cluster>) {
     cluster.replica.opened().await;
@@ -188,7 +197,7 @@ impl Cluster {
     }
 
     /// The longest downgrade window of the other members in seconds, or `None` if one has a marked directory. The error
-    /// names a member that has not answered.
+    /// names a member that has not answered, or is too old.
     async fn ask_for_windows(&self) -> Result<Option<u64>, HoldsBack> {
         let (request, mut longest) = (Request::Setup(SetupRequest::DowngradeWindow), 0);
         for (member, address) in self.all_others() {
@@ -196,7 +205,9 @@ impl Cluster {
             let Some(Reply::Setup(SetupReply::DowngradeWindow { seconds_left })) = reply else {
                 return Err(HoldsBack { member, version: None });
             };
-            let Some(left) = seconds_left else { return Ok(None) };
+            let Some(left) = seconds_left else {
+                return require_newest(member, self.heard_version(member)).map(|()| None);
+            };
             longest = longest.max(left);
         }
         Ok(Some(longest))
@@ -235,16 +246,18 @@ impl Cluster {
 
     fn facts(&self, next: Level) -> Facts {
         let others_window = Duration::from_secs(self.others_window.load(Ordering::Relaxed));
-        let version = |member: u64| {
-            self.failure_detector.version(member).filter(|_| self.contact(member) == Contact::Heard)
-        };
         Facts {
             next,
             window: self.store.downgrade_window().unwrap_or_default().max(others_window),
             marked: self.store.level(),
             age: TICK * u32::try_from(self.lease.tick()).unwrap_or(u32::MAX),
-            others: self.all_others().into_keys().map(|id| (id, version(id))).collect(),
+            others: self.all_others().into_keys().map(|id| (id, self.heard_version(id))).collect(),
         }
+    }
+
+    /// The version of a member; `None` if it is unreachable.
+    fn heard_version(&self, member: u64) -> Option<String> {
+        self.failure_detector.version(member).filter(|_| self.contact(member) == Contact::Heard)
     }
 
     /// The members that hold the level back or, if there are none, the seconds until it is raised.
@@ -436,8 +449,9 @@ mod tests {
             ("0.3.0", 3),
             ("0.4.0", 4),
             ("0.5.0", 5),
-            ("0.10.0", 5),
-            ("1.0.0", 5),
+            ("0.6.0", 6),
+            ("0.10.0", 6),
+            ("1.0.0", 6),
             ("0.2.0-rc1", 1),
             ("0.2", 1),
             ("", 1),
@@ -451,6 +465,15 @@ mod tests {
     #[test]
     fn this_version_knows_the_newest_level() {
         assert_eq!(known_by(env!("CARGO_PKG_VERSION")), Level::NEWEST);
+    }
+
+    #[test]
+    fn only_the_mark_of_a_member_that_knows_the_newest_level_ends_the_downgrade() {
+        for (version, ends) in
+            [(None, false), (Some("0.5.0"), false), (Some(env!("CARGO_PKG_VERSION")), true)]
+        {
+            assert_eq!(require_newest(2, version.map(str::to_owned)).is_ok(), ends, "{version:?}");
+        }
     }
 
     /// The next level is 2.
