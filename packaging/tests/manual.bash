@@ -1,4 +1,4 @@
-# The hosts of packaging/manual, and the functions that run a command of `page` on one of them. That script sets the
+# The hosts of packaging/tests/manual, and the functions that run a command of `page` on one of them. That script sets the
 # constants, and has the scenarios.
 
 declare -A containers inits
@@ -6,7 +6,7 @@ section='' command='' page='' has_podman='' is_example='' is_large='' starts=0
 
 # The fenced block of `page` that has this language, or this text in its first line.
 code_block() {
-    packaging/manual-pages block "$page" "$1"
+    packaging/tests/manual-pages block "$page" "$1"
 }
 
 # Calls `run`, `with` or `start` for the first matching example of `page` that has not been compared yet, and compares
@@ -20,7 +20,7 @@ shown() {
 # Like `shown`, for a command that only reads. Repeats it while the cluster settles.
 soon() {
     local is_example=1 example deadline=$((SECONDS + 15))
-    until "$@" && packaging/manual-pages compare "$example" "$LOG" >/dev/null; do
+    until "$@" && packaging/tests/manual-pages compare "$example" "$LOG" >/dev/null; do
         ((SECONDS < deadline)) || { "$@"; break; }
         sleep 1
     done
@@ -29,7 +29,7 @@ soon() {
 
 compare_output() {
     cp "$LOG" "$OUTPUTS/${example##*/}"
-    packaging/manual-pages compare "$example" "$LOG" >>"$DIFFERENCES" || echo "differs: $example"
+    packaging/tests/manual-pages compare "$example" "$LOG" >>"$DIFFERENCES" || echo "differs: $example"
 }
 
 # For output that no page shows.
@@ -40,7 +40,7 @@ expect_printed() {
 # The place and the command of each example in these pages that has not been compared yet.
 remaining_examples() {
     local place text
-    packaging/manual-pages examples "$@" | while read -r place text; do
+    packaging/tests/manual-pages examples "$@" | while read -r place text; do
         [[ -e $OUTPUTS/${place##*/} ]] || echo "$place $text"
     done
 }
@@ -55,7 +55,7 @@ find_command() {
         read -r example command <<<"$(remaining_examples "$page" | sed -nE "\%^\S+ $1%p")"
     else
         read -r command <<<"$({
-            packaging/manual-pages commands "$page"
+            packaging/tests/manual-pages commands "$page"
             grep -v '```' "$page" | grep -o '`[^`]*`' | tr -d '`'
         } | sed -nE "\%^$1%p")"
     fi
@@ -87,7 +87,7 @@ start() {
     eventually has_printed "${2:-ready, listening}"
     # The program keeps running, so some lines of its example may come later.
     local deadline=$((SECONDS + 15))
-    while [[ $is_example ]] && ((SECONDS < deadline)) && ! packaging/manual-pages compare "$example" "$LOG" >/dev/null; do
+    while [[ $is_example ]] && ((SECONDS < deadline)) && ! packaging/tests/manual-pages compare "$example" "$LOG" >/dev/null; do
         sleep 1
         cp "$ROOT/root/started-$starts" "$LOG"
     done

@@ -1,6 +1,6 @@
-# Runs the functions in FACTS against one container, for packaging/test and packaging/test-release. After a failure, it
+# Runs the functions in FACTS against one container, for packaging/tests/packages and packaging/tests/release. After a failure, it
 # shows the end of the file LOG.
-. packaging/container.bash
+. packaging/tests/container.bash
 
 fact=''
 
