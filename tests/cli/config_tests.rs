@@ -9,6 +9,7 @@ use crate::support::{Certificates, Ended, Server, ServerOptions, Target, left_ou
 
 /// The program in the packaged unit.
 const INSTALLED: &str = "/usr/bin/beanpole";
+const SYSTEMD_ANALYZE: &str = "/usr/bin/systemd-analyze";
 
 #[test]
 fn the_packaged_configuration_is_accepted_as_it_is() {
@@ -63,26 +64,36 @@ fn the_packaged_configuration_shows_every_setting_with_its_default() {
 
 #[test]
 fn systemd_accepts_the_packaged_units() {
-    for unit in ["beanpole.service", "beanpole-agent.service", "beanpole-monitor.service"] {
-        expect_understood(unit);
+    if !Path::new(SYSTEMD_ANALYZE).is_file() {
+        return left_out("the packaged units: there is no systemd-analyze");
+    }
+    for unit in ["beanpole", "beanpole-agent", "beanpole-member", "beanpole-monitor"] {
+        let name = format!("{unit}.service");
+        assert_eq!(complaints(&name, ""), [""; 0]);
+        assert_eq!(complaints(&name, "[Service]\nMistyped=1\n").len(), 1, "{name}");
     }
 }
 
-fn expect_understood(name: &str) {
+/// What systemd says about a packaged unit with these additional lines. It also reports the faults of the host's own
+/// units, which are not ours.
+fn complaints(name: &str, addition: &str) -> Vec<String> {
     let text = fs::read_to_string(packaged(name)).expect("it is in the repository");
     assert!(text.contains(INSTALLED));
     let program = Target::Beanpole.program().expect("it was built");
     let scratch = tempfile::tempdir().expect("a temporary directory can be made");
     let unit = scratch.path().join(name);
-    let text = text.replace(INSTALLED, &program.display().to_string());
+    let text = text.replace(INSTALLED, &program.display().to_string()) + addition;
     fs::write(&unit, text).expect("the directory is writable");
-    let analyze = Path::new("/usr/bin/systemd-analyze");
-    if !analyze.is_file() {
-        left_out(&format!("the packaged unit {name}: there is no systemd-analyze"));
-        return;
-    }
-    let ended = run_to_end(Command::new(analyze).arg("verify").arg(&unit)).expect("it ends");
-    assert_eq!((ended.code, ended.stderr.as_str()), (Some(0), ""));
+    let foreign = scratch.path().join("basic.target.d");
+    let written = fs::create_dir(&foreign)
+        .and_then(|()| fs::write(foreign.join("faulty.conf"), "[Unit]\nUnknown=1\n"));
+    written.expect("the directory is writable");
+    let ended =
+        run_to_end(Command::new(SYSTEMD_ANALYZE).arg("verify").arg(&unit)).expect("it ends");
+    assert!(ended.code == Some(0) && ended.stderr.contains("faulty.conf"), "{ended:?}");
+    // A complaint begins with the path of the file, or with the name of the unit.
+    let is_ours = |line: &&str| line.starts_with(name) || line.contains(&*unit.to_string_lossy());
+    ended.stderr.lines().filter(is_ours).map(str::to_owned).collect()
 }
 
 #[test]

@@ -5,5 +5,7 @@ mod client_tests;
 mod command_tests;
 mod json_tests;
 mod paths;
+#[cfg(test)]
+mod procedure_tests;
 mod setting_tests;
 mod surface;
