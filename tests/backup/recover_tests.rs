@@ -58,7 +58,6 @@ fn a_recovered_cluster_has_everything_up_to_the_moment_that_it_names() {
 #[test]
 #[ignore = "long: .ci/run long"]
 fn a_member_of_the_lost_cluster_is_refused_by_name() {
-    let _alone = alone();
     let mut cluster = cluster_of(2);
     (0..2).for_each(|member| cluster.kill(member));
     let data = cluster.data(0);

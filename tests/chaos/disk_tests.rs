@@ -27,7 +27,6 @@ fn with_disks() -> ClusterOptions {
 #[test]
 #[ignore = "long: .ci/run long"]
 fn acknowledged_jobs_survive_a_power_failure_of_all_members() {
-    let _alone = alone();
     let Some(mut cluster) = cluster_for(Kind::PowerLoss, with_disks()) else {
         return;
     };
@@ -155,7 +154,6 @@ fn a_leader_whose_disk_hangs_hands_over() {
 #[test]
 #[ignore = "long: .ci/run long"]
 fn a_member_whose_disk_is_slow_goes_on() {
-    let _alone = alone();
     suffer_plainly(Kind::SlowDisk, Target::Follower, |cluster, installed| {
         assert!(cluster.is_running(only(installed)));
     });

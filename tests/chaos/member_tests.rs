@@ -3,12 +3,11 @@
 use beanpole_chaos::faults::{Kind, Target};
 
 use super::scene::{only, suffer, suffer_plainly};
-use crate::support::{ClusterOptions, alone, cluster_options};
+use crate::support::{ClusterOptions, cluster_options};
 
 #[test]
 #[ignore = "long: .ci/run long"]
 fn leadership_is_handed_to_another() {
-    let _alone = alone();
     suffer_plainly(Kind::Transfer, Target::Leader, |cluster, installed| {
         assert!(installed.members.is_empty());
         let leader = cluster.leader();
@@ -19,7 +18,6 @@ fn leadership_is_handed_to_another() {
 #[test]
 #[ignore = "long: .ci/run long"]
 fn a_member_that_lost_its_data_is_replaced_at_its_address() {
-    let _alone = alone();
     suffer_plainly(Kind::Replace, Target::Leader, |cluster, installed| {
         assert!(!cluster.is_running(only(installed)));
     });
@@ -28,7 +26,6 @@ fn a_member_that_lost_its_data_is_replaced_at_its_address() {
 #[test]
 #[ignore = "long: .ci/run long"]
 fn one_member_grows_to_three_over_cables() {
-    let _alone = alone();
     for has_cables in [false, true] {
         let options = ClusterOptions { members: 1, has_cables, ..cluster_options() };
         suffer(Kind::Grow, Target::One(0), options, |cluster, _| {

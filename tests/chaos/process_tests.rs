@@ -17,7 +17,6 @@ const MEMBER_LIMIT_BYTES: u64 = 256 << 20;
 #[test]
 #[ignore = "long: .ci/run long"]
 fn two_that_are_killed_are_down_until_healed() {
-    let _alone = alone();
     suffer_plainly(Kind::Kill, Target::Two, |cluster, installed| {
         assert_eq!(installed.members.len(), 2);
         for member in hurt(installed) {
@@ -29,7 +28,6 @@ fn two_that_are_killed_are_down_until_healed() {
 #[test]
 #[ignore = "long: .ci/run long"]
 fn a_leader_that_is_restarted_is_another_process() {
-    let _alone = alone();
     suffer_plainly(Kind::Restart, Target::Leader, |cluster, installed| {
         let member = only(installed);
         assert!(cluster.is_running(member));
@@ -49,7 +47,6 @@ fn all_that_are_frozen_answer_nobody() {
 #[test]
 #[ignore = "long: .ci/run long"]
 fn a_rolling_restart_ends_each_member_once() {
-    let _alone = alone();
     suffer_plainly(Kind::Terminate, Target::All, |cluster, _| {
         for member in 0..3 {
             cluster.wait_for("the log of the restart", PATIENCE, |it| starts(it, member) >= 2);
@@ -75,7 +72,6 @@ fn a_member_that_the_kernel_kills_is_counted() {
 #[test]
 #[ignore = "long: .ci/run long"]
 fn clocks_that_jump_are_named() {
-    let _alone = alone();
     let options = ClusterOptions { has_clocks: true, ..cluster_options() };
     suffer(Kind::ClockJump, Target::All, options, |_, installed| {
         assert!(installed.note.contains("member 2 by"), "{}", installed.note);

@@ -32,7 +32,6 @@ fn a_leader_that_hears_nobody_or_is_not_heard_is_deposed() {
 #[test]
 #[ignore = "long: .ci/run long"]
 fn a_leader_that_is_cut_off_is_deposed() {
-    let _alone = alone();
     suffer(Kind::Isolate, Target::Leader, cabled(), |cluster, installed| {
         expect_it_deposed(cluster, installed);
         let hurt = only(installed);
@@ -63,7 +62,6 @@ fn a_leader_that_refuses_one_member_and_is_heard_by_another_goes_on_leading() {
 #[test]
 #[ignore = "long: .ci/run long"]
 fn with_all_directions_cut_no_member_serves() {
-    let _alone = alone();
     let all = patterns().pop().expect("there are 64").target;
     assert_eq!((patterns().len(), all), (64, Target::Ways(63)));
     suffer(Kind::CutPattern, all, cabled(), |cluster, installed| {
@@ -75,7 +73,6 @@ fn with_all_directions_cut_no_member_serves() {
 #[test]
 #[ignore = "long: .ci/run long"]
 fn a_distance_between_members_makes_puts_slower() {
-    let _alone = alone();
     suffer(Kind::Delay, Target::All, cabled(), |cluster, installed| {
         let delay = installed.note.split(' ').next().and_then(|number| number.parse().ok());
         let delay = Duration::from_millis(delay.expect("the note begins with the delay"));
@@ -97,7 +94,6 @@ fn time_to_put(cluster: &Cluster, member: usize) -> Option<Duration> {
 #[test]
 #[ignore = "long: .ci/run long"]
 fn members_that_come_later_are_as_far_away_as_the_others() {
-    let _alone = alone();
     let round_trip = Duration::from_millis(20);
     let distance = Way::of_round_trip(round_trip);
     let options = ClusterOptions { members: 1, distance, ..cabled() };
@@ -124,7 +120,6 @@ fn a_cluster_survives_packet_loss() {
 #[test]
 #[ignore = "long: .ci/run long"]
 fn connections_that_are_reset_end() {
-    let _alone = alone();
     for options in [cluster_options(), cabled()] {
         let kind = Kind::Reset;
         let Some(mut cluster) = cluster_for(kind, options) else { return };
@@ -138,7 +133,6 @@ fn connections_that_are_reset_end() {
 #[test]
 #[ignore = "long: .ci/run long"]
 fn a_fault_that_the_cluster_cannot_have_is_refused() {
-    let _alone = alone();
     let mut cluster = cluster_of(1);
     for kind in [Kind::Isolate, Kind::Delay, Kind::PowerLoss, Kind::OomKill, Kind::ClockJump] {
         let plan = Plan { kind, target: Target::One(0) };
@@ -151,7 +145,6 @@ fn a_fault_that_the_cluster_cannot_have_is_refused() {
 #[test]
 #[ignore = "long: .ci/run long"]
 fn faults_that_overlap_are_taken_back_each_by_itself() {
-    let _alone = alone();
     let Some(mut cluster) = cluster_for(Kind::Isolate, cabled()) else { return };
     let mut random = Random::new(1);
     let mut install = |cluster: &mut Cluster, kind, target| {
@@ -200,7 +193,6 @@ fn faults_that_keep_each_other_from_healing_are_healed_together() {
 #[test]
 #[ignore = "long: .ci/run long"]
 fn recover_undoes_faults_that_were_not_healed() {
-    let _alone = alone();
     let Some(mut cluster) = cluster_for(Kind::Delay, cabled()) else { return };
     let mut random = Random::new(1);
     for (kind, target) in [

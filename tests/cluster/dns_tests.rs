@@ -145,7 +145,6 @@ fn a_member_that_has_moved_is_found_while_its_name_is_stale() {
 #[test]
 #[ignore = "long: .ci/run long"]
 fn a_refusal_proves_a_member_dead_only_if_its_name_resolves() {
-    let _alone = alone();
     let mut named = Named::start();
     named.answer(2, "fail");
     named.cluster.kill(2);
@@ -159,7 +158,6 @@ fn a_refusal_proves_a_member_dead_only_if_its_name_resolves() {
 #[test]
 #[ignore = "long: .ci/run long"]
 fn a_crash_is_recognized_although_every_lookup_is_slow() {
-    let _alone = alone();
     let mut named = Named::start();
     fs::write(named.outage.path().join("slow"), "").unwrap();
     named.cluster.kill(2);

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use crate::support::{Client, PATIENCE, alone, cluster_of};
+use crate::support::{Client, PATIENCE, cluster_of};
 
 #[test]
 fn a_process_with_another_secret_is_not_taken_in() {
@@ -59,7 +59,6 @@ fn a_known_member_with_an_empty_directory_does_not_vote() {
 #[test]
 #[ignore = "long: .ci/run long"]
 fn two_empty_disks_of_three_never_make_a_new_queue() {
-    let _alone = alone();
     let mut cluster = cluster_of(3);
     let put = cluster.client(0).put("0 0 100", b"kept").expect("the member serves");
     assert!(put.starts_with("INSERTED "), "{put}");

@@ -96,7 +96,6 @@ fn a_newcomer_that_loses_its_disk_while_it_joins_harms_nobody() {
 #[test]
 #[ignore = "long: .ci/run long"]
 fn a_newcomer_gets_its_vote_after_the_whole_state() {
-    let _alone = alone();
     let mut cluster = cluster_of(1);
     (0..10).for_each(|_| put(&cluster, 0));
     let newcomer = cluster.newcomer();
@@ -115,7 +114,6 @@ fn a_newcomer_gets_its_vote_after_the_whole_state() {
 #[test]
 #[ignore = "long: .ci/run long"]
 fn one_of_two_goes_on_alone_when_the_other_is_lost_for_good() {
-    let _alone = alone();
     let mut cluster = cluster_of(1);
     let newcomer = cluster.newcomer();
     cluster.add(0, newcomer).unwrap_or_else(|why| panic!("add: {why}"));

@@ -36,7 +36,6 @@ fn the_last_of_three_closes_its_clients_and_comes_back_by_itself() {
 #[test]
 #[ignore = "long: .ci/run long"]
 fn a_member_without_a_majority_may_be_told_to_keep_its_clients() {
-    let _alone = alone();
     let settings = vec!["close_without_majority = false".to_owned()];
     let options = crate::support::ClusterOptions { settings, ..cluster_options() };
     let mut cluster = Cluster::start_with(options).expect("no cables are asked for");

@@ -14,7 +14,6 @@ fn put(client: &mut Client, body: &str) -> u64 {
 #[test]
 #[ignore = "long: .ci/run long"]
 fn members_start_in_every_order_and_two_are_enough() {
-    let _alone = alone();
     let mut cluster = cluster_of(3);
     let mut jobs = vec![put(&mut cluster.client(0), "before")];
     for order in [[0, 1, 2], [0, 2, 1], [1, 0, 2], [1, 2, 0], [2, 0, 1], [2, 1, 0]] {
@@ -74,7 +73,6 @@ fn a_member_that_is_missing_for_ever_is_not_needed() {
 #[test]
 #[ignore = "long: .ci/run long"]
 fn two_of_three_may_restart_at_once() {
-    let _alone = alone();
     let mut cluster = cluster_of(3);
     for kept in 0..3 {
         let two = [(kept + 1) % 3, (kept + 2) % 3];

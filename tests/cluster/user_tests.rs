@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Command;
 
-use crate::support::{Client, Cluster, PATIENCE, alone, cluster_of, left_out};
+use crate::support::{Client, Cluster, PATIENCE, cluster_of, left_out};
 
 /// Only root can bind this port.
 const PORT: u16 = 900;
@@ -16,7 +16,6 @@ fn a_member_that_became_another_user_serves_again_when_the_majority_is_back() {
     if !rustix::process::geteuid().is_root() {
         return left_out("a member that becomes another user: this takes root");
     }
-    let _alone = alone();
     let mut cluster = cluster_of(2);
     let address = SocketAddr::new(cluster.address(1).ip(), PORT);
     run_as_nobody(&mut cluster, &[("port = 11300", &format!("port = {PORT}"))]);

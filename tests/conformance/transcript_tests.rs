@@ -32,7 +32,7 @@ fn transcripts_hold_for_beanpole() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "long: .ci/run variants"]
 fn transcripts_hold_for_three_members() {
     run_all(Contender::Three);
 }

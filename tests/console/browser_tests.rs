@@ -154,7 +154,7 @@ fn a_page_tells_that_a_member_has_died() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "long: .ci/run variants"]
 fn each_page_is_accessible_on_a_laptop_and_a_phone() {
     let dir = tempfile::tempdir().expect("a temporary directory can be made");
     let (mut server, port) = guarded(dir.path());

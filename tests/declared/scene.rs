@@ -3,13 +3,11 @@
 use std::cell::RefCell;
 use std::fs::{self, File};
 use std::os::unix::fs::PermissionsExt;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard};
 use serde_json::Value;
 
-use crate::support::{Client, Machine, PATIENCE, Process, wait_for_log, wait_until};
+use crate::support::{Client, Lock, Machine, PATIENCE, Process, one_of, wait_for_log, wait_until};
 use beanpole_chaos::testbed::ready_port;
 
 /// The exit status of a member that starts over.
@@ -20,8 +18,7 @@ pub(super) const APP: &str =
 pub(super) const OPERATOR: &str = "[operators.alice]\nsecret_file = 'alice'\nallow = ['admin']\n";
 
 /// Unoptimized members time out in their TLS handshakes if more clusters than this form at once on two cores.
-static SLOTS: [Mutex<()>; 2] = [Mutex::new(()), Mutex::new(())];
-static SCENES: AtomicUsize = AtomicUsize::new(0);
+const SCENES_AT_ONCE: u64 = 2;
 
 pub(super) struct Scene {
     /// It has the declaration and the secrets.
@@ -29,7 +26,7 @@ pub(super) struct Scene {
     pub(super) hosts: Vec<Machine>,
     pub(super) options: String,
     running: RefCell<Vec<Option<Process>>>,
-    _slot: MutexGuard<'static, ()>,
+    _slot: Lock,
 }
 
 pub(super) struct Agent {
@@ -42,7 +39,7 @@ impl Scene {
     /// Nothing runs yet. The declaration lists the first three hosts.
     pub(super) fn new(hosts: usize) -> Self {
         let scene = Self {
-            _slot: SLOTS[SCENES.fetch_add(1, Ordering::Relaxed) % SLOTS.len()].lock(),
+            _slot: one_of("declared", SCENES_AT_ONCE),
             shared: Machine::new(),
             hosts: (0..hosts).map(|_| Machine::new()).collect(),
             options: String::new(),

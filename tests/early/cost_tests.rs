@@ -81,7 +81,7 @@ fn only_changes_of_jobs_cost_log_entries() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "long: .ci/run variants"]
 fn idle_workers_and_a_monitor_of_other_tubes_cause_few_entries() {
     let _alone = alone();
     let (mut cluster, _tokens) = cluster(3);

@@ -11,7 +11,6 @@ const JOBS: usize = 496;
 #[test]
 #[ignore = "long: .ci/run long"]
 fn after_three_early_crashes_a_server_frees_memory_before_it_accepts_jobs() {
-    let _alone = alone();
     let data = tempfile::tempdir().expect("a temporary directory");
     let mut server = server(Some(data.path()), FLOOR);
     let replies = put_all(&mut server.connect(), 0..JOBS, SIZE);

@@ -142,7 +142,6 @@ fn a_session_keeps_its_tubes_its_jobs_and_its_wait() {
 #[test]
 #[ignore = "long: .ci/run long"]
 fn a_session_outlives_all_members() {
-    let _alone = alone();
     let mut cluster = cluster_of(3);
     let runtime = Runtime::new().expect("a runtime can be had");
     let _context = runtime.enter();

@@ -5,7 +5,6 @@ use std::fs::{self, File};
 use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::process::Command;
-use std::sync::MutexGuard;
 use std::time::Duration;
 
 use beanpole_chaos::testbed::{SlowVolume, run};
@@ -14,8 +13,8 @@ use rustix::fs::{Advice, fadvise};
 use super::scenario::has_jobs;
 use super::stall_tests::{longest_stall, pipeline, report};
 use crate::support::{
-    Client, Cluster, ClusterOptions, PATIENCE, alone, cluster_options, left_out, now, tube_command,
-    wait_until,
+    Client, Cluster, ClusterOptions, Lock, PATIENCE, alone, cluster_options, left_out, now,
+    tube_command, wait_until,
 };
 
 const LATENCY: Duration = Duration::from_millis(20);
@@ -40,7 +39,7 @@ const SENDING: &str = "sending a snapshot";
 struct Scene {
     cluster: Cluster,
     volumes: Vec<SlowVolume>,
-    _alone: MutexGuard<'static, ()>,
+    _alone: Lock,
 }
 
 impl Scene {

@@ -93,7 +93,7 @@ fn a_disk_that_cold_jobs_have_filled_is_emptied_and_takes_puts_again() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "long: .ci/run variants"]
 fn a_disk_that_others_have_filled_lets_cold_jobs_be_taken() {
     with_small_disk(DISK_BYTES, "cold jobs on a full disk", |disk| {
         let mut server = start(disk, LEAST_MEMORY);

@@ -2,7 +2,7 @@
 
 use std::process::Stdio;
 
-use crate::support::{Cluster, ClusterOptions, MemoryGroup, alone, cluster_options, left_out};
+use crate::support::{Cluster, ClusterOptions, MemoryGroup, cluster_options, left_out};
 
 const LIMIT_BYTES: u64 = 32 << 20;
 /// `tail` keeps the last line in memory, and this one does not end.
@@ -48,7 +48,6 @@ fn a_group_is_gone_with_its_handle() {
 #[test]
 #[ignore = "long: .ci/run long"]
 fn each_member_of_a_cluster_has_a_group_of_its_own() {
-    let _alone = alone();
     if group().is_none() {
         return;
     }

@@ -205,7 +205,7 @@ fn a_manual_setup_is_refused() {
 }
 
 #[tokio::test]
-#[ignore = "long: kills the leader after each step"]
+#[ignore = "long: .ci/run long"]
 async fn a_rotation_under_load_survives_the_loss_of_the_leader_after_each_step() {
     if !PhpLoad::is_installed() {
         return left_out("a rotation with PHP clients: pheanstalk is not installed");

@@ -1,19 +1,19 @@
 //! A host for the set-up commands: a state directory of its own, and optionally a wrapper such as a network namespace.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fs::{self, File};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::Mutex;
 
 use beanpole_system::random;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use super::{Ended, Process, Target, is_port_free, run_to_end, wait_for_log};
+use super::exclusion::take_ports;
+use super::{Ended, Process, Target, run_to_end, wait_for_log};
 
 /// The ports of a member, from its base port: TLS clients, metrics and members.
 pub(crate) const PORT_OFFSETS: [u16; 3] = [1, 80, 90];
@@ -24,9 +24,6 @@ pub(crate) const JOINED: &str = "This host is member ";
 
 /// Names the member of a [`Machine`], and not one that is installed on this host.
 pub(crate) const MEMBER: &str = "-b beanpole/member";
-
-/// The ports of all machines so far. A port that is free may belong to a member that is stopped, or not started yet.
-static TAKEN: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
 
 /// Candidates for a base port. They are below the ports of outgoing connections, which could take one before the member
 /// does.
@@ -46,13 +43,7 @@ pub(crate) struct Machine {
 
 impl Machine {
     pub(crate) fn new() -> Self {
-        let mut taken = TAKEN.lock().expect("no holder panics");
-        let is_free = |base: &u16| {
-            PORT_OFFSETS.iter().all(|it| !taken.contains(&(base + it)) && is_port_free(base + it))
-        };
-        let port = base_ports().find(is_free);
-        taken.extend(port.iter().flat_map(|base| PORT_OFFSETS.map(|it| base + it)));
-        drop(taken);
+        let port = base_ports().find(|base| take_ports(&PORT_OFFSETS.map(|it| base + it)));
         Self {
             home: tempfile::tempdir().expect("a temporary directory can be made"),
             wrapper: Vec::new(),

@@ -4,8 +4,8 @@
 //! Nothing here uses code of the server, so that a mistake there cannot hide itself.
 
 mod agent;
-mod alone;
 mod cluster;
+mod exclusion;
 mod host;
 mod log;
 mod machine;
@@ -15,7 +15,6 @@ mod server;
 mod time;
 
 pub(crate) use agent::{agent_before, agent_before_one, agent_of};
-pub(crate) use alone::alone;
 pub(crate) use beanpole_chaos::summary::{Verdict, longest_gap, slowest_write};
 pub(crate) use beanpole_chaos::testbed::{
     Agent, Certificates, Client, Cluster, ClusterOptions, LoopDisk, MemoryGroup, PATIENCE, Process,
@@ -25,6 +24,7 @@ pub(crate) use beanpole_chaos::workload::{Load, Traffic, Work};
 pub(crate) use cluster::{
     cluster_command, cluster_of, cluster_options, member_at_level_4, tube_command,
 };
+pub(crate) use exclusion::{Lock, alone, one_of};
 pub(crate) use host::{Contender, Host};
 pub(crate) use log::wait_for_log;
 pub(crate) use machine::{CREATED, JOINED, MEMBER, Machine, PORT_OFFSETS, base_ports};

@@ -261,7 +261,6 @@ fn sessions_of_a_follower_go_on_when_the_leader_is_killed() {
 #[test]
 #[ignore = "long: .ci/run long"]
 fn sessions_and_keys_go_on_when_all_members_were_killed_for_longer_than_the_lease() {
-    let _alone = alone();
     let mut cluster = cluster_of(3);
     let mut trunk = trunk_to(&cluster, 0);
     let before = Before::begin(&mut trunk, &mut cluster.client(1));

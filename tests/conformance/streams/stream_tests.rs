@@ -32,7 +32,7 @@ fn beanpole_answers_random_streams_as_beanstalkd_does() {
 }
 
 #[test]
-#[ignore = "long: .ci/run long"]
+#[ignore = "long: .ci/run variants"]
 fn three_members_answer_random_streams_as_beanstalkd_does() {
     compare_cluster(Contender::Three);
 }
@@ -51,7 +51,6 @@ fn beanstalkd_answers_random_streams_as_itself() {
     }
     let flags = size_flags(BODY_SIZE_MAX);
     let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
-    let _alone = alone();
     compare_streams([(BEANSTALKD, &flags), (BEANSTALKD, &flags)], STREAMS / 4);
 }
 
