@@ -1,6 +1,6 @@
 //! Reads the command line, and runs what it asks for.
 
-use std::io::stdout;
+use std::io::{Write, stdout};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -113,6 +113,8 @@ enum Ask {
     },
     /// Which faults can be had on this machine.
     Faults,
+    /// Builds the server of the last release unless that was done before, and prints its path.
+    Released,
     /// Judges a history that was kept.
     Check {
         /// The file.
@@ -126,7 +128,7 @@ enum Ask {
 impl CommandLine {
     /// Whether the command starts members. Others only print something.
     pub fn is_a_run(&self) -> bool {
-        !matches!(self.ask, Ask::Faults | Ask::Check { .. })
+        !matches!(self.ask, Ask::Faults | Ask::Released | Ask::Check { .. })
     }
 }
 
@@ -244,6 +246,13 @@ pub fn run(asked: &CommandLine) -> Result<Verdict> {
             runs::planted(&course.options(3, LIVE_SECONDS, Mix::Alone)?, bugs, *sound)
         }
         Ask::Faults => Ok(runs::list_faults(&mut stdout().lock())?),
+        Ask::Released => match released(None)? {
+            Ok(program) => {
+                writeln!(stdout(), "{}", program.display())?;
+                Ok(Verdict::Passed)
+            }
+            Err(why) => Ok(skipped(&why)),
+        },
         Ask::Check { history, report } => {
             check::check(history, report.as_deref(), &mut stdout().lock())
         }
