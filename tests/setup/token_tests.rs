@@ -5,7 +5,7 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use super::scene::{AGENT, AGENT_READY, CREATED, JOINED, printed_token};
-use crate::support::{Client, Machine, PATIENCE, now, run_to_end};
+use crate::support::{Client, Machine, PATIENCE, Target, now, run_to_end};
 
 #[test]
 fn a_wrong_expired_used_or_revoked_join_token_is_explained_and_changes_nothing() {
@@ -39,7 +39,10 @@ fn a_wrong_expired_used_or_revoked_join_token_is_explained_and_changes_nothing()
     ] {
         let ended = machine.run(&line);
         assert!(ended.code != Some(0) && ended.stderr.contains(cause), "{cause}: {ended:?}");
-        assert!(!ended.stderr.contains("beanpole-"), "the token is repeated: {ended:?}");
+        // A message begins with the path of the program, which may look like a token.
+        let program = Target::Beanpole.program().unwrap();
+        let message = ended.stderr.replace(program.to_str().unwrap(), "");
+        assert!(!message.contains("beanpole-"), "the token is repeated: {ended:?}");
         assert_eq!(fs::read_dir(machine.path("")).unwrap().count(), 0, "{cause}");
     }
     assert_eq!(state(), before);
