@@ -9,6 +9,9 @@ use anyhow::{Context, Result, bail, ensure};
 /// The commit of release 0.5.0. Its members have to work in one cluster with those of this checkout.
 const RELEASED: &str = "4b46fd3562225377f3601f4ad8fd254557060efe";
 
+/// Tells cargo where its intermediate files go, if not to the target directory. The CI gate sets it.
+const BUILD_DIR: &str = "CARGO_BUILD_BUILD_DIR";
+
 /// The features and the profile of a build.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Build {
@@ -117,17 +120,16 @@ fn unpack(clone: &Path, commit: &str, folder: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Builds another version of the server, with its own profiles. Intermediate files go to the target directory of
-/// this program, where cargo reuses the dependencies whose settings are equal, and the version in their hashes keeps
-/// the others apart. The program goes below `source`, and replaces no other.
+/// Builds another version of the server, with its own profiles. Intermediate files go where those of this
+/// program are, so cargo reuses the dependencies whose settings are equal, and the version in their hashes keeps the
+/// others apart. The program goes below `source`, and replaces no other.
 fn built_with_shared_dependencies(source: &Path) -> Result<PathBuf> {
     let this = std::env::current_exe().context("cannot find this program")?;
     let mut command = cargo_build(source);
     command.arg("--target-dir").arg(source.join("target"));
-    if let Some(target) =
-        this.ancestors().nth(2).filter(|dir| dir.join(".rustc_info.json").exists())
-    {
-        command.env("CARGO_BUILD_BUILD_DIR", target);
+    let target = this.ancestors().nth(2).filter(|dir| dir.join(".rustc_info.json").exists());
+    if let Some(target) = target.filter(|_| std::env::var_os(BUILD_DIR).is_none()) {
+        command.env(BUILD_DIR, target);
     }
     built(&mut command)
 }
