@@ -4,13 +4,15 @@
 use std::fs;
 use std::path::Path;
 use std::process::Command;
+use std::thread;
+use std::time::Duration;
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use super::{Left, NEWEST, format_of};
 use crate::support::{
-    Client, Cluster, ClusterOptions, Machine, PATIENCE, Server, ServerOptions, Target,
+    Client, Cluster, ClusterOptions, Machine, PATIENCE, Process, Server, ServerOptions, Target,
     cluster_command, cluster_options, run_to_end, tube_command, wait_for_log, wait_until,
 };
 
@@ -291,15 +293,39 @@ fn a_backup_host_is_refused_at_level_4_with_the_command_that_ends_the_upgrade() 
     assert!(refused.stderr.contains("cluster finish-upgrade"), "{refused:?}");
 }
 
-#[test]
-fn a_refused_end_of_the_upgrade_leaves_the_downgrade_possible() {
+/// Three members that have all been upgraded, and can still be downgraded. The first one leads.
+fn cluster_in_its_day() -> ([Process; 3], [Machine; 3]) {
     let hosts = [upgraded_host(RELEASED), Machine::new(), Machine::new()];
     let servers = [hosts[0].create(""), hosts[1].join(&hosts[0], ""), hosts[2].join(&hosts[0], "")];
     wait_until("the day has begun", PATIENCE, || {
         status(&hosts[0].data())["level_rises_in_seconds"].is_u64()
     });
+    (servers, hosts)
+}
+
+#[test]
+fn a_refused_end_of_the_upgrade_leaves_the_downgrade_possible() {
+    let (servers, hosts) = cluster_in_its_day();
     servers[2].signal(Signal::STOP).unwrap();
     let refused = hosts[0].run("cluster finish-upgrade");
+    assert_eq!(refused.code, Some(1), "{refused:?}");
+    assert_eq!(hosts.each_ref().map(|it| format_of(&it.data())), [RELEASED; 3]);
+}
+
+/// The leader asks the second member, and then waits up to a second for the frozen third. With any other timing, the
+/// command is refused earlier.
+#[test]
+fn a_member_that_stops_for_a_downgrade_during_the_end_of_the_upgrade_keeps_it_possible() {
+    let (mut servers, hosts) = cluster_in_its_day();
+    servers[2].signal(Signal::STOP).unwrap();
+    let refused = thread::scope(|scope| {
+        let command = scope.spawn(|| hosts[0].run("cluster finish-upgrade"));
+        thread::sleep(Duration::from_millis(150));
+        servers[1].kill();
+        thread::sleep(Duration::from_millis(400));
+        servers[2].signal(Signal::CONT).unwrap();
+        command.join().unwrap()
+    });
     assert_eq!(refused.code, Some(1), "{refused:?}");
     assert_eq!(hosts.each_ref().map(|it| format_of(&it.data())), [RELEASED; 3]);
 }

@@ -115,15 +115,6 @@ impl Facts {
     }
 }
 
-/// A member reports its directory as marked if that has the newest format that the member itself knows. From an older
-/// release, that is no reason to give up the downgrade.
-fn require_newest(member: u64, version: Option<String>) -> Result<(), HoldsBack> {
-    match version.as_deref().map(known_by) >= Some(Level::NEWEST) {
-        true => Ok(()),
-        false => Err(HoldsBack { member, version }),
-    }
-}
-
 /// Raises the level whenever this member leads and no member holds it back. Runs until cancelled.
 pub(in crate::cluster) async fn run(cluster: Arc<Cluster>) {
     cluster.replica.opened().await;
@@ -189,7 +180,7 @@ impl Cluster {
         }
         let longest = match self.ask_for_windows().await {
             Ok(Some(seconds)) => seconds,
-            Ok(None) => return self.mark_directory(Level::NEWEST).await.is_ok(),
+            Ok(None) => return self.end_downgrade_window().await.is_ok(),
             Err(_) => return false,
         };
         self.others_window.store(longest, Ordering::Relaxed);
@@ -197,7 +188,7 @@ impl Cluster {
     }
 
     /// The longest downgrade window of the other members in seconds, or `None` if one has a marked directory. The error
-    /// names a member that has not answered, or is too old.
+    /// names a member that has not answered.
     async fn ask_for_windows(&self) -> Result<Option<u64>, HoldsBack> {
         let (request, mut longest) = (Request::Setup(SetupRequest::DowngradeWindow), 0);
         for (member, address) in self.all_others() {
@@ -205,9 +196,7 @@ impl Cluster {
             let Some(Reply::Setup(SetupReply::DowngradeWindow { seconds_left })) = reply else {
                 return Err(HoldsBack { member, version: None });
             };
-            let Some(left) = seconds_left else {
-                return require_newest(member, self.heard_version(member)).map(|()| None);
-            };
+            let Some(left) = seconds_left else { return Ok(None) };
             longest = longest.max(left);
         }
         Ok(Some(longest))
@@ -217,24 +206,37 @@ impl Cluster {
     pub(in crate::cluster) async fn finish_upgrade(&self) -> Result<String, Refusal> {
         let newest = Level::NEWEST;
         // A new leader may not have had contact with the others yet.
-        let held_back = || match self.facts(newest).decide() {
-            Decision::HeldBack(members) if self.level() < newest => Some(named(&members)),
-            _ => None,
-        };
-        until(HELLO_TIMEOUT, || held_back().is_none()).await;
-        if let Some(way_on) = held_back() {
-            return Err(Refusal::LevelTooLow { needed: newest.0, way_on });
-        }
+        until(HELLO_TIMEOUT, || self.require_all_upgraded().is_ok()).await;
+        self.require_all_upgraded()?;
         // The mark cannot be undone, and a member that has just frozen still counts as reachable.
         if self.level() < newest
             && let Err(member) = self.ask_for_windows().await
         {
             return Err(Refusal::LevelTooLow { needed: newest.0, way_on: named(&[member]) });
         }
-        self.mark_directory(newest).await.map_err(|error| Refusal::Log(error.to_string()))?;
+        self.end_downgrade_window().await?;
         let risen = tokio::time::timeout(FINISH_TIMEOUT, self.level_is(newest)).await;
         risen.map_err(|_| Refusal::TimedOut("raising the level"))?;
         Ok(format!("level {} is active: older releases can no longer open this data", newest.0))
+    }
+
+    /// On the leader, marks its directory for the newest level.
+    ///
+    /// The answers of the others do not justify that: a member can be downgraded while the next one is asked, and an
+    /// older release reports its directory as marked at its own newest level.
+    async fn end_downgrade_window(&self) -> Result<(), Refusal> {
+        self.require_all_upgraded()?;
+        self.mark_directory(Level::NEWEST).await.map_err(|error| Refusal::Log(error.to_string()))
+    }
+
+    /// On the leader, refuses unless the newest level is active, or each other member is reachable and supports it.
+    fn require_all_upgraded(&self) -> Result<(), Refusal> {
+        match self.facts(Level::NEWEST).decide() {
+            Decision::HeldBack(members) if self.level() < Level::NEWEST => {
+                Err(Refusal::LevelTooLow { needed: Level::NEWEST.0, way_on: named(&members) })
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Decides whether to raise the level. `None` if it is already the newest, or this member does
@@ -246,18 +248,16 @@ impl Cluster {
 
     fn facts(&self, next: Level) -> Facts {
         let others_window = Duration::from_secs(self.others_window.load(Ordering::Relaxed));
+        let version = |member: u64| {
+            self.failure_detector.version(member).filter(|_| self.contact(member) == Contact::Heard)
+        };
         Facts {
             next,
             window: self.store.downgrade_window().unwrap_or_default().max(others_window),
             marked: self.store.level(),
             age: TICK * u32::try_from(self.lease.tick()).unwrap_or(u32::MAX),
-            others: self.all_others().into_keys().map(|id| (id, self.heard_version(id))).collect(),
+            others: self.all_others().into_keys().map(|id| (id, version(id))).collect(),
         }
-    }
-
-    /// The version of a member; `None` if it is unreachable.
-    fn heard_version(&self, member: u64) -> Option<String> {
-        self.failure_detector.version(member).filter(|_| self.contact(member) == Contact::Heard)
     }
 
     /// The members that hold the level back or, if there are none, the seconds until it is raised.
@@ -465,15 +465,6 @@ mod tests {
     #[test]
     fn this_version_knows_the_newest_level() {
         assert_eq!(known_by(env!("CARGO_PKG_VERSION")), Level::NEWEST);
-    }
-
-    #[test]
-    fn only_the_mark_of_a_member_that_knows_the_newest_level_ends_the_downgrade() {
-        for (version, ends) in
-            [(None, false), (Some("0.5.0"), false), (Some(env!("CARGO_PKG_VERSION")), true)]
-        {
-            assert_eq!(require_newest(2, version.map(str::to_owned)).is_ok(), ends, "{version:?}");
-        }
     }
 
     /// The next level is 2.
