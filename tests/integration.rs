@@ -11,6 +11,7 @@ mod clients;
 mod cluster;
 mod conformance;
 mod console;
+mod damage;
 mod declared;
 mod demo;
 mod disaster;

@@ -119,6 +119,22 @@ groups:
           summary: "the disk of {{ $labels.instance }} is nearly full"
           action: "Free disk space: puts are refused before half of the remaining space is used."
 
+      - alert: BeanpoleFileDamaged
+        # The maximum bridges the restarts of a server that keeps needing the damaged job.
+        expr: max_over_time(beanpole_damaged_files[2m]) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has a damaged file that is not repaired yet"
+          action: "Run `beanpole cluster status`, which says what the repair needs."
+
+      - alert: BeanpoleDiskFailing
+        expr: beanpole_damage_incidents > 3
+        labels: { severity: warning }
+        annotations:
+          summary: "the disk of {{ $labels.instance }} keeps damaging files"
+          action: "Replace the member, with another disk. It does not repair itself again."
+
       - alert: BeanpoleLimitNear
         expr: max by (job, name) (beanpole_limit_used / beanpole_limit) > 0.8
         for: 30s

@@ -184,6 +184,31 @@ tests:
               summary: "the disk of a is nearly full"
               action: "Free disk space: puts are refused before half of the remaining space is used."
 
+  - name: a disk that keeps damaging files, beside one that is repaired
+    interval: 1m
+    input_series:
+      - { series: 'beanpole_damaged_files{job="q",instance="a"}', values: '1x5 stale 1x15' }
+      - { series: 'beanpole_damage_incidents{job="q",instance="a"}', values: '4x20' }
+      - { series: 'beanpole_damaged_files{job="q",instance="b"}', values: '1x10 0x10' }
+      - { series: 'beanpole_damage_incidents{job="q",instance="b"}', values: '3x20' }
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: BeanpoleFileDamaged
+      - eval_time: 16m
+        alertname: BeanpoleFileDamaged
+        exp_alerts:
+          - exp_labels: { severity: warning, job: q, instance: a }
+            exp_annotations:
+              summary: "a has a damaged file that is not repaired yet"
+              action: "Run `beanpole cluster status`, which says what the repair needs."
+      - eval_time: 1m
+        alertname: BeanpoleDiskFailing
+        exp_alerts:
+          - exp_labels: { severity: warning, job: q, instance: a }
+            exp_annotations:
+              summary: "the disk of a keeps damaging files"
+              action: "Replace the member, with another disk. It does not repair itself again."
+
   - name: clients that leave tubes behind
     interval: 15s
     input_series:

@@ -55,7 +55,8 @@ const COVERAGE: [&str; 33] = [
 const LEFT_OUT: [Bug; 2] = [Bug::MemoryUnbounded, Bug::RunCrcIgnored];
 
 /// A scenario must catch these, because random seeds allow what they do, or rarely provoke it.
-const SCRIPTED: [Bug; 14] = [
+const SCRIPTED: [Bug; 15] = [
+    Bug::RepairForgetsLog,
     Bug::DrainEndsEarly,
     Bug::SentPutRefused,
     Bug::FormsWithoutAll,

@@ -17,7 +17,7 @@ use beanpole_protocol::admin::{
 };
 use beanpole_raft::{CheckpointLimits, SyncPolicy, Timing};
 use beanpole_server::access::Names;
-use beanpole_server::{Address, ClusterConfig, Options, Ports, Server, ServerError};
+use beanpole_server::{Address, ClusterConfig, Options, Ports, Restart, Server, ServerError};
 use beanpole_system::clock::SystemClock;
 use beanpole_system::listener::Listener;
 use beanpole_testing::sim::SimDisk;
@@ -53,6 +53,8 @@ pub struct Setup {
     pub fsync_millis: Range<u64>,
     pub hot_bytes_max: Option<u64>,
     pub checkpoints: CheckpointLimits,
+    /// Members end for a repair, and the run has to start them again. Otherwise they only report damage.
+    pub repairs: bool,
 }
 
 impl Setup {
@@ -64,6 +66,7 @@ impl Setup {
             latency_millis: (0, 1),
             fsync_millis: 1..3,
             hot_bytes_max: None,
+            repairs: false,
             checkpoints: CheckpointLimits { log_bytes_min: 256 << 20, replay_ops_max: 1_000_000 },
         }
     }
@@ -192,6 +195,7 @@ impl Cluster {
             clock: Arc::new(SystemClock::new(Some(&boot_id))),
         };
         let (administrator, stop) = (running.administrator.clone(), running.stop.clone());
+        let restart = self.setup.repairs.then(|| Arc::new(Exec) as _);
         running.process.spawn(async move {
             let disk = Arc::clone(&parts.disk);
             let started = match &peers {
@@ -200,7 +204,7 @@ impl Cluster {
                     let ports = Ports::bind(&options, None)
                         .await
                         .expect("the machine has no other process");
-                    Ok(Server::start(options, parts, ports))
+                    Ok(Server::start_with(options, parts, ports, restart))
                 }
             };
             let mut server = match started {
@@ -426,6 +430,22 @@ impl Cluster {
         client.send("reserve").await?;
         client.expect_silence(100).await?;
         Ok(client)
+    }
+}
+
+/// Ends the process as `exec` does.
+#[derive(Debug)]
+struct Exec;
+
+impl Restart for Exec {
+    fn obstacle(&self) -> Option<String> {
+        None
+    }
+
+    fn restart(&self) -> ! {
+        // The process is dead by then, so the abort only unwinds, and does not count as an exit.
+        Process::current().end(Ending::Kill);
+        beanpole_system::stderr::abort()
     }
 }
 

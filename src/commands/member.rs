@@ -19,7 +19,7 @@ use super::preflight;
 use super::server::server_failed;
 use crate::http::MetricsPort;
 use crate::logging;
-use crate::server::{self, Declared, RunError};
+use crate::server::{self, Declared, Reexec, RunError};
 use crate::signals::stop_signals;
 use beanpole_admin::AdminSocket;
 use beanpole_config::{
@@ -30,6 +30,7 @@ use beanpole_metrics::Board;
 use beanpole_peers::{Declaration, Fate, Peers};
 use beanpole_protocol::admin::{Administrator, ClusterStatus, PHASE_WAITING, Reply, Request};
 use beanpole_protocol::parse_seconds;
+use beanpole_raft::{REPAIR_WAIT_MAX, StartError};
 use beanpole_setup::{DeclaredMember, HostLock, MemberAddress, SetupError};
 use beanpole_system::clock::SystemClock;
 use beanpole_system::disk::RealDisk;
@@ -38,6 +39,9 @@ use beanpole_tools::backup;
 
 /// The process has to be started again (EX_TEMPFAIL of sysexits).
 const EXIT_RESTART: u8 = 75;
+
+/// With this many directories `previous-N`, a member with a damaged log no longer replaces itself, which would add one.
+const PREVIOUS_MAX: usize = 3;
 
 /// How often the declaration is read again. A change applies when two reads agree.
 const RELOAD_INTERVAL: Duration = Duration::from_millis(500);
@@ -204,12 +208,23 @@ impl Arguments {
                 .map_err(usage)?;
         loaded.warnings.iter().for_each(|warning| tracing::warn!(target: "beanpole", "{warning}"));
         let peers = Arc::clone(&declared.peers);
-        let Err(error) = server::serve(loaded.config, &added, Some(declared)).await else {
+        let restart = Reexec::new(std::env::args_os().skip(1).collect());
+        let Err(error) = server::serve(loaded.config, &added, Some(declared), Some(restart)).await
+        else {
             return Ok(());
         };
         let fate = match (&error, member.identity()) {
             (RunError::Expelled(_), Some(identity)) => {
                 peers.fate(identity, member.is_rolled_back()).await
+            }
+            (RunError::Start(StartError::Open(cause)), Some(identity))
+                if cause.is_damaged_log() =>
+            {
+                let mut stop = stop_signals().map_err(failed)?;
+                tokio::select! {
+                    fate = fate_of_damaged_log(&member, &peers, identity, cause) => fate,
+                    () = stop.next() => return Ok(()),
+                }
             }
             _ => None,
         };
@@ -218,6 +233,40 @@ impl Arguments {
         tracing::warn!(target: "beanpole", "{fate}: exiting, and starting over at the next start");
         Err(ExitCode::from(EXIT_RESTART))
     }
+}
+
+/// Waits until the other peers have a quorum, which proves that they have every job.
+async fn fate_of_damaged_log(
+    member: &DeclaredMember,
+    peers: &Peers,
+    identity: (u128, u64),
+    cause: impl Display,
+) -> Option<Fate> {
+    let others_can_have_quorum = peers.declaration().peers.len() > 2;
+    if !others_can_have_quorum {
+        return None;
+    }
+    if member.previous_count() >= PREVIOUS_MAX {
+        tracing::error!(
+            target: "beanpole",
+            "this member has started over {PREVIOUS_MAX} times, so its disk may be failing. Replace the disk. To use it \
+             again, delete the directories previous-N in {} once the other peers have a quorum, and start this member",
+            member.layout.data_dir.display()
+        );
+        return None;
+    }
+    tracing::error!(target: "beanpole", "{cause}. This member replaces itself as soon as the other peers have a quorum");
+    let decided = async {
+        loop {
+            // Like a member that was rolled back, it has lost what it has acknowledged.
+            match peers.fate(identity, true).await {
+                Some(Fate::RolledBack) => return Fate::DamagedLog,
+                Some(other) => return other,
+                None => {}
+            }
+        }
+    };
+    tokio::time::timeout(REPAIR_WAIT_MAX, decided).await.ok()
 }
 
 /// Logs the warnings about a declaration, and returns its mistakes.

@@ -15,7 +15,7 @@ use super::error::UsageError;
 use super::exit::{EXIT_ADDRESS, EXIT_DATA_DIR, EXIT_FAILED, Step, end, failed, print, say, usage};
 use super::{demo, help};
 use crate::logging;
-use crate::server::{self, RunError};
+use crate::server::{self, Reexec, RunError};
 use beanpole_config::{
     AddedSettings, Config, Loaded, NumberError, PathError, Settings, path_parser,
 };
@@ -111,13 +111,13 @@ impl Arguments {
 pub(super) fn run(flags: Vec<OsString>, bug: Option<Bug>) -> Step {
     let first = flags.first().cloned();
     let is_long_help = flags.iter().any(|flag| flag == "--help");
-    match Arguments::read(["beanpole".into()].into_iter().chain(flags)) {
+    match Arguments::read(["beanpole".into()].into_iter().chain(flags.clone())) {
         // `-h` prints to stderr, as beanstalkd's does.
         Ok(arguments) if arguments.help && is_long_help => {
             print(&Arguments::usage());
             Ok(())
         }
-        Ok(arguments) => serve(&arguments, bug),
+        Ok(arguments) => serve(&arguments, flags, bug),
         Err(error @ UsageError::OfCommand(_)) => Err(usage(error)),
         Err(error) => {
             let suggestion = match &error {
@@ -134,7 +134,7 @@ pub(super) fn run(flags: Vec<OsString>, bug: Option<Bug>) -> Step {
     }
 }
 
-fn serve(arguments: &Arguments, bug: Option<Bug>) -> Step {
+fn serve(arguments: &Arguments, flags: Vec<OsString>, bug: Option<Bug>) -> Step {
     let notice = planted::notice(bug);
     if arguments.help {
         stderr::print(&Arguments::usage());
@@ -176,7 +176,11 @@ fn serve(arguments: &Arguments, bug: Option<Bug>) -> Step {
     logging::start(loaded.config.verbosity, loaded.config.log_format);
     notice.iter().for_each(|notice| tracing::warn!(target: "beanpole", "{notice}"));
     loaded.warnings.iter().for_each(|warning| tracing::warn!(target: "beanpole", "{warning}"));
-    server::run_with(loaded.config, &added).map_err(|error| server_failed(&error))
+    let restart = Reexec::new(flags);
+    if arguments.config.as_ref().is_some_and(|path| !path.is_file()) {
+        restart.forbid("its configuration came from a pipe");
+    }
+    server::run_with(loaded.config, &added, Some(restart)).map_err(|error| server_failed(&error))
 }
 
 /// Whether root starts the unit's server by hand, with its configuration and on data that the unit has written.

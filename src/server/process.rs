@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use tokio::signal::unix::SignalKind;
 
+use super::restart::Reexec;
 use crate::reload;
 use crate::signals::{Signals, stop_signals};
 use beanpole_config::{AddedSettings, Config};
@@ -115,14 +116,22 @@ impl ServerSignals {
     }
 
     /// Passes signals on to `server`, until it has stopped or failed. A second one ends the delay of a stop.
-    pub(super) async fn control(mut self, mut server: Server) -> Result<(), ServerError> {
+    pub(super) async fn control(
+        mut self,
+        mut server: Server,
+        restart: Option<&Reexec>,
+    ) -> Result<(), ServerError> {
         loop {
             tokio::select! {
                 error = server.failed() => return Err(error),
                 () = self.stop.next() => break,
-                () = self.drain.next() => server.drain(),
+                () = self.drain.next() => {
+                    restart.inspect(|it| it.forbid("it is draining, and would accept puts again"));
+                    server.drain();
+                }
             }
         }
+        restart.inspect(|it| it.forbid("it is stopping"));
         if let Some((peers, limit, leave_wait)) = &self.delay {
             let administrator = server.administrator();
             tokio::select! {

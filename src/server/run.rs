@@ -5,6 +5,7 @@ use std::sync::Arc;
 use nix::unistd::{Gid, Uid, User};
 
 use super::process::{Declared, RunError, ServerSignals};
+use super::restart::Reexec;
 use crate::http::{CONNECTIONS_MAX, MetricsPort, include_file_metrics};
 use beanpole_config::{AddedSettings, Config, StatsFormat};
 use beanpole_console::Console;
@@ -25,18 +26,22 @@ const METRICS_FILES: u64 = 8 + CONNECTIONS_MAX as u64;
 ///
 /// [`RunError`]. None of them loses an acknowledged job.
 pub fn run(config: Config) -> Result<(), RunError> {
-    run_with(config, &AddedSettings::default())
+    run_with(config, &AddedSettings::default(), None)
 }
 
-/// Like [`run`], with the settings that are not in [`Config`].
+/// Like [`run`], with the settings that are not in [`Config`]. With `restart`, a member repairs damaged files.
 ///
 /// # Errors
 ///
 /// As [`run`].
-pub(crate) fn run_with(config: Config, added: &AddedSettings) -> Result<(), RunError> {
+pub(crate) fn run_with(
+    config: Config,
+    added: &AddedSettings,
+    restart: Option<Arc<Reexec>>,
+) -> Result<(), RunError> {
     open_files::raise_limit();
     let runtime = task::runtime().map_err(RunError::cannot("start the runtime"))?;
-    task::block_on(&runtime, serve(config, added, None))
+    task::block_on(&runtime, serve(config, added, None, restart))
 }
 
 /// Like [`run_with`], in the current runtime.
@@ -44,6 +49,7 @@ pub(crate) async fn serve(
     config: Config,
     added: &AddedSettings,
     declared: Option<Declared>,
+    restart: Option<Arc<Reexec>>,
 ) -> Result<(), RunError> {
     let peers = declared.as_ref().map(|it| Arc::clone(&it.peers));
     let signals = ServerSignals::new(&config, added, declared)
@@ -52,8 +58,15 @@ pub(crate) async fn serve(
     drop(task::blocking(|| ()).await);
     let machine = Machine::default();
     let clock = Arc::clone(&machine.clock);
-    let mut builder = builder(&config, added).peers(peers).machine(machine);
+    let mut builder = builder(&config, added)
+        .peers(peers)
+        .machine(machine)
+        .restart(restart.clone().map(|it| it as _));
     if let Some(socket) = crate::activation::inherited_socket().map_err(BindError::Inherited)? {
+        let socket = match &restart {
+            Some(restart) => restart.keep(socket).map_err(BindError::Inherited)?,
+            None => socket,
+        };
         builder = builder.inherited_socket(socket);
     }
     // These come first: a start that fails here must not have replaced a running server's Unix socket.
@@ -74,7 +87,7 @@ pub(crate) async fn serve(
     } else {
         include_file_metrics(&server.board(), config.tls);
     }
-    Ok(signals.control(server).await?)
+    Ok(signals.control(server, restart.as_deref()).await?)
 }
 
 fn builder(config: &Config, added: &AddedSettings) -> ServerBuilder {

@@ -268,3 +268,67 @@ fn operate_on_cold_jobs(scene: &Scene, leader: usize) {
     });
     assert!(has_jobs(&mut client, "stats", "buried", 0));
 }
+
+/// The latencies of the puts of eight clients, in order.
+fn put_latencies(cluster: &Cluster, leader: usize, lasts: Duration) -> Vec<Duration> {
+    let end = now() + lasts;
+    let put = |mut client: Client| {
+        let mut latencies = Vec::new();
+        while now() < end {
+            let began = now();
+            assert!(client.put("0 0 60", b"job").expect("it answers").starts_with("INSERTED"));
+            latencies.push(now() - began);
+        }
+        latencies
+    };
+    let mut all: Vec<Duration> = std::thread::scope(|scope| {
+        let clients = (0..8).map(|_| cluster.client(leader));
+        let threads: Vec<_> = clients.map(|client| scope.spawn(move || put(client))).collect();
+        threads.into_iter().flat_map(|it| it.join().expect("no put fails")).collect()
+    });
+    all.sort_unstable();
+    all
+}
+
+#[test]
+#[ignore = "long: .ci/run stalls"]
+fn the_daily_verification_leaves_the_slowest_puts_within_the_noise() {
+    const ROUNDS: usize = 4;
+    let Some(mut scene) = Scene::start("--memory 96M") else { return };
+    let leader = scene.cluster.leader();
+    fill(&mut scene.cluster.client(leader), JOBS);
+    (0..3).for_each(|member| scene.back_up(member, "checkpoint"));
+    let paths = [0, 1, 2].map(|member| scene.cluster.data(member).join("scrub"));
+    let finished =
+        paths.each_ref().map(|path| fs::read(path).expect("the first pass had no files"));
+    let mut tails = [Vec::new(), Vec::new()];
+    for is_due in [false, true].repeat(ROUNDS) {
+        for member in 0..3 {
+            assert!(scene.cluster.terminate(member).success());
+            fs::write(&paths[member], if is_due { &[][..] } else { &finished[member] })
+                .expect("it is ours");
+        }
+        (0..3).for_each(|member| scene.cluster.spawn(member));
+        (0..3).for_each(|member| scene.cluster.wait_serving(member));
+        let leader = scene.cluster.leader();
+        // The log needs a few writes to find that they should overlap.
+        put_latencies(&scene.cluster, leader, Duration::from_secs(2));
+        let reads = || scene.volumes[leader].reads().expect("they are counted");
+        let reads_before = reads();
+        let latencies = put_latencies(&scene.cluster, leader, Duration::from_secs(10));
+        let (tail, reads) = (latencies[latencies.len() * 999 / 1000], reads() - reads_before);
+        report(&format!(
+            "verifying: {is_due} | {} puts | {reads} reads | p99.9 {tail:.1?}",
+            latencies.len()
+        ));
+        assert!(!is_due || reads > 10, "the files were not read from the volume");
+        tails[usize::from(is_due)].push(tail);
+    }
+    tails.iter_mut().for_each(|it| it.sort_unstable());
+    let [without, with] = tails;
+    // The noise is the spread of the rounds without it, or one write.
+    assert!(
+        with[ROUNDS / 2] <= without[ROUNDS - 1].max(without[ROUNDS / 2] + LATENCY),
+        "{with:?}, {without:?}"
+    );
+}

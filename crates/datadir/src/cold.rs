@@ -2,12 +2,13 @@
 //! them ([`ColdRuns`]).
 
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 
 use crate::codec;
+use crate::damage::{Damage, DataFile};
 use crate::read_budget::ReadBudget;
 use beanpole_planted::{self as planted, Bug};
 use beanpole_queue::{Body, ColdBody, ColdJobs, Job, JobId, Order, Place, Queue, Shelf};
@@ -37,7 +38,11 @@ const SEALED_RUNS_MAX: usize = 16;
 
 /// The run files of the state, for the queue. Clones share them.
 #[derive(Clone)]
-pub(crate) struct ColdRuns(Arc<Mutex<Runs>>);
+pub(crate) struct ColdRuns {
+    runs: Arc<Mutex<Runs>>,
+    /// Set only for the run files of a server's own state.
+    damage: Arc<OnceLock<Arc<Damage>>>,
+}
 
 struct Runs {
     set: RunSet,
@@ -132,7 +137,7 @@ impl ReplacementRuns {
 
     /// Replaces the member's own run files, for all clones of its [`ColdRuns`].
     pub(crate) fn replace(self) {
-        std::mem::swap(&mut *self.ours.0.lock(), &mut *self.other.0.lock());
+        std::mem::swap(&mut *self.ours.runs.lock(), &mut *self.other.runs.lock());
     }
 }
 
@@ -150,7 +155,33 @@ impl std::fmt::Debug for ColdRuns {
 
 impl ColdRuns {
     pub(crate) fn new(set: RunSet) -> Self {
-        Self(Arc::new(Mutex::new(Runs { set, found: None, budget: ReadBudget::default() })))
+        let runs = Runs { set, found: None, budget: ReadBudget::default() };
+        Self { runs: Arc::new(Mutex::new(runs)), damage: Arc::default() }
+    }
+
+    pub(crate) fn report_to(&self, damage: &Arc<Damage>) {
+        self.damage.get_or_init(|| Arc::clone(damage));
+    }
+
+    pub(crate) fn damage(&self) -> Option<&Arc<Damage>> {
+        self.damage.get()
+    }
+
+    /// Has the file verified at which `error` has occurred, if that points to damage.
+    pub(crate) fn suspect(&self, error: &StorageError) {
+        if let Some((damage, file)) = self.damage().zip(DataFile::lost_by(error)) {
+            damage.suspects.add(file);
+        }
+    }
+
+    /// Ends the process if a cold job cannot be read. An entry cannot be applied without its job, and
+    /// a member that skipped it would differ from the others.
+    fn or_end<T>(&self, result: Result<T, StorageError>) -> T {
+        result.unwrap_or_else(|error| {
+            self.damage().inspect(|damage| damage.restart_after(&error));
+            tracing::error!("cannot read a job from disk, aborting: {}", Chain(&error));
+            beanpole_system::stderr::abort();
+        })
     }
 
     /// The most runs that wait to be written while a state is restored.
@@ -158,7 +189,7 @@ impl ColdRuns {
 
     /// Runs `work` on the set of run files. It must be short.
     pub(crate) fn with<R>(&self, work: impl FnOnce(&mut RunSet) -> R) -> R {
-        let mut runs = self.0.lock();
+        let mut runs = self.runs.lock();
         // `work` may take that job.
         runs.found = None;
         work(&mut runs.set)
@@ -166,7 +197,7 @@ impl ColdRuns {
 
     /// Runs `work`, which may wait for the disk, and charges its time to the budget.
     fn read<R>(&self, work: impl FnOnce(&mut Runs) -> R) -> R {
-        let mut runs = self.0.lock();
+        let mut runs = self.runs.lock();
         let began = since_boot();
         let result = work(&mut runs);
         runs.budget.charge(began, since_boot());
@@ -182,20 +213,20 @@ impl ColdJobs for ColdRuns {
     }
 
     fn first(&self, shelf: Shelf) -> Option<Place> {
-        let first = or_abort(self.read(|runs| runs.set.first(group(shelf))));
+        let first = self.or_end(self.read(|runs| runs.set.first(group(shelf))));
         first.map(|place| (place.order, JobId(place.id)))
     }
 
     fn behind(&self, shelf: Shelf, (order, id): Place, count: usize) -> Vec<(JobId, Job)> {
         let group = group(shelf);
         let place = runs::Place { group, order, id: id.0 };
-        let found = or_abort(self.read(|runs| runs.set.after(group, Some(place), count)));
+        let found = self.or_end(self.read(|runs| runs.set.after(group, Some(place), count)));
         found.iter().map(|it| (JobId(it.place.id), job(it, it.body))).collect()
     }
 
     fn find(&self, id: JobId) -> Option<Job> {
         self.read(|runs| {
-            runs.found = or_abort(runs.set.find(id.0));
+            runs.found = self.or_end(runs.set.find(id.0));
             runs.found.as_ref().map(|found| job(found, found.body))
         })
     }
@@ -219,20 +250,20 @@ impl ColdJobs for ColdRuns {
     }
 
     fn is_budget_spent(&self) -> bool {
-        self.0.lock().budget.is_spent()
+        self.runs.lock().budget.is_spent()
     }
 
     fn renew_budget(&self) {
-        self.0.lock().budget.renew();
+        self.runs.lock().budget.renew();
     }
 
     fn take(&mut self, id: JobId) -> Option<Job> {
         self.read(|runs| {
             let found = match runs.found.take() {
                 Some(found) if found.place.id == id.0 => found,
-                _ => or_abort(runs.set.find(id.0))?,
+                _ => self.or_end(runs.set.find(id.0))?,
             };
-            let body = or_abort(runs.set.take(&found));
+            let body = self.or_end(runs.set.take(&found));
             Some(job(&found, body))
         })
     }
@@ -243,7 +274,7 @@ impl ColdJobs for ColdRuns {
     }
 
     fn body(&self, at: ColdBody) -> Bytes {
-        let body = or_abort(self.read(|runs| runs.set.body(&pointer(at))));
+        let body = self.or_end(self.read(|runs| runs.set.body(&pointer(at))));
         match planted::is(Bug::ColdBodyCut) {
             true => body.slice(..body.len().saturating_sub(1)),
             false => body,
@@ -251,19 +282,19 @@ impl ColdJobs for ColdRuns {
     }
 
     fn body_range(&self, at: ColdBody, range: Range<usize>) -> Bytes {
-        or_abort(self.read(|runs| runs.set.body_range(&pointer(at), range)))
+        self.or_end(self.read(|runs| runs.set.body_range(&pointer(at), range)))
     }
 
     fn let_go(&mut self, at: ColdBody) {
-        self.0.lock().set.let_go(&pointer(at));
+        self.runs.lock().set.let_go(&pointer(at));
     }
 
     fn all(&self) -> Vec<(JobId, Job)> {
-        let set = &self.0.lock().set;
+        let set = &self.runs.lock().set;
         let mut jobs = Vec::new();
-        for (group, count) in or_abort(set.groups()) {
+        for (group, count) in self.or_end(set.groups()) {
             let count = usize::try_from(count).unwrap_or(usize::MAX);
-            let found = or_abort(set.after(group, None, count));
+            let found = self.or_end(set.after(group, None, count));
             jobs.extend(found.iter().map(|it| (JobId(it.place.id), job(it, it.body))));
         }
         jobs.sort_by_key(|(id, _)| *id);
@@ -313,13 +344,4 @@ fn cold_body(at: BodyPointer) -> ColdBody {
 pub(crate) fn pointer(at: ColdBody) -> BodyPointer {
     let ColdBody { file, offset, length, crc } = at;
     BodyPointer { file: RunUid(file), offset, length, crc }
-}
-
-/// Aborts the process if a cold job cannot be read. An entry cannot be applied without its job, and
-/// a member that skipped it would differ from the others.
-pub(crate) fn or_abort<T>(result: Result<T, StorageError>) -> T {
-    result.unwrap_or_else(|error| {
-        tracing::error!("cannot read a job from disk, aborting: {}", Chain(&error));
-        beanpole_system::stderr::abort();
-    })
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 
-use crate::cold::{ColdRuns, or_abort};
+use crate::cold::ColdRuns;
 use crate::host::Host;
 use crate::state::SharedState;
 use beanpole_runs::{Resident, RunSet};
@@ -82,7 +82,7 @@ impl Compaction {
             for error in set.write_sealed() {
                 tracing::error!("cannot write a run file, retrying: {}", Chain(&error));
             }
-            self.scheduler.advance(set, now);
+            self.scheduler.advance(set, &self.cold, now);
         });
     }
 
@@ -110,16 +110,15 @@ impl Compaction {
 
 impl Scheduler {
     /// Puts a compacted run in place, and begins the next one if it is due.
-    fn advance(&mut self, set: &mut RunSet, now: Duration) {
+    fn advance(&mut self, set: &mut RunSet, cold: &ColdRuns, now: Duration) {
         match set.finish_compaction() {
             Ok(false) => {}
             Ok(true) => {
                 reached("run files compacted");
                 self.pause = Duration::ZERO;
             }
-            // An entry will need what cannot be read now.
-            Err(error) if error.is_damage() => or_abort(Err(error)),
             Err(error) => {
+                cold.suspect(&error);
                 self.failed(now);
                 let pause = self.pause;
                 tracing::warn!(

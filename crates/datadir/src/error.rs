@@ -4,7 +4,7 @@ use std::io::ErrorKind;
 use std::path::PathBuf;
 
 use beanpole_queue::RestoreError;
-use beanpole_storage::error::{Fault, StorageError};
+use beanpole_storage::error::{Fault, Part, StorageError};
 use beanpole_system::disk::is_shortage;
 
 use crate::codec::DecodeError;
@@ -74,6 +74,22 @@ impl OpenError {
             Fault::Io { source, .. } => source.kind() == ErrorKind::NotFound,
             _ => false,
         }
+    }
+
+    /// True if a checkpoint or a run file is at fault, so that another member's would help.
+    pub fn is_repairable(&self) -> bool {
+        match self {
+            Self::Storage(error) => {
+                matches!(error.part, Part::Checkpoint | Part::Run) && error.is_loss()
+            }
+            Self::Restore { .. } | Self::Gap { .. } | Self::RunState | Self::Missing(_) => true,
+            Self::Apply { .. } | Self::Until { .. } | Self::Decode(_) | Self::Thread(_) => false,
+        }
+    }
+
+    /// True if a part of the log or the vote is lost, so that the member must never vote under its id again.
+    pub fn is_damaged_log(&self) -> bool {
+        matches!(self, Self::Storage(error) if error.part == Part::Log && error.is_loss())
     }
 
     /// True if the directory is at fault, so that another start would fail in the same way.

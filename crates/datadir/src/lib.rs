@@ -6,7 +6,7 @@
 //! (`space`). `cold` moves jobs from memory to run files, and `compaction` has these compacted.
 //! `snapshot` sends a checkpoint to another member and receives one. `backup` copies one, and `successor` makes a
 //! new queue from it. `salvage` makes one from a damaged directory. `history` records starts and
-//! checkpoints for operators.
+//! checkpoints for operators. `scrub` looks for `damage`, and `repair` replaces damaged files with another member's.
 //!
 //! This crate knows neither openraft nor links. The traits [`Host`] and [`Call`](snapshot::Call)
 //! are what it needs of them.
@@ -17,6 +17,7 @@ mod checkpointing;
 pub mod codec;
 mod cold;
 mod compaction;
+mod damage;
 mod downgrade_window;
 mod error;
 mod founding;
@@ -26,9 +27,12 @@ mod listed;
 mod loaded_snapshot;
 mod log_format;
 mod open;
+mod options;
 mod read_budget;
+pub mod repair;
 mod restore;
 mod salvage;
+mod scrub;
 pub mod snapshot;
 mod snapshot_source;
 mod space;
@@ -41,11 +45,13 @@ mod wait_budget;
 
 pub use backup::{BackupReader, CheckpointFiles, OpenFile};
 pub use checkpointing::CheckpointLimits;
+pub use damage::{Damage, DataFile, REPAIRS_MAX, Remedy, Restart};
 pub use error::OpenError;
 pub use founding::{first_member, found};
 pub use history::{CheckpointMade, HISTORY_MAX, History, Start};
 pub use host::Host;
-pub use open::{Durability, FIRST_MEMBER, LogFound, OpenOptions, Store};
+pub use open::{FIRST_MEMBER, LogFound, Store};
+pub use options::{Durability, OpenOptions};
 pub use salvage::{Decode, Salvage, Salvaged};
 pub use space::{LogFigures, StorageGauges};
 pub use state::{SharedState, State};

@@ -32,10 +32,12 @@ use crate::checkpointing::{CheckpointLimits, Checkpointer, KeptCheckpoint};
 use crate::codec::{self, DecodeError, Vote};
 use crate::cold::{ColdRuns, Evictor};
 use crate::compaction::Compaction;
+use crate::damage::{Damage, DataFiles, Restart};
 use crate::downgrade_window::DowngradeWindow;
 use crate::error::OpenError;
 use crate::history::{History, Start};
 use crate::log_format::follow_format;
+use crate::options::{Durability, OpenOptions};
 use crate::restore::{FoundState, Restored};
 use crate::snapshot::{Receiver, ReceiverContext, align_log};
 use crate::snapshot_source::Transfers;
@@ -53,45 +55,6 @@ const RUN_CACHE_BYTES_MAX: u64 = 64 << 20;
 /// The same for the cursors, which remember where tubes begin in run files.
 const RUN_CURSOR_PART: u64 = 4;
 const RUN_CURSOR_BYTES_MAX: u64 = 32 << 20;
-
-/// Where jobs are stored.
-#[derive(Clone)]
-pub enum Durability {
-    /// In memory: they are lost when the process ends.
-    Memory,
-    /// In a data directory.
-    Disk {
-        /// The file system.
-        disk: Arc<dyn Disk>,
-        /// The data directory.
-        dir: PathBuf,
-        /// Refuse an empty directory.
-        must_exist: bool,
-        /// When the log is synced.
-        sync: SyncPolicy,
-        /// The largest file of the log, bytes.
-        segment_size_max: u64,
-        /// The space that puts leave free beside what checkpoints need, bytes.
-        free_min: u64,
-    },
-}
-
-/// How to open a store.
-pub struct OpenOptions {
-    /// Where jobs are stored.
-    pub durability: Durability,
-    /// The machine's clocks.
-    pub clock: Arc<dyn Clock>,
-    /// The owner of an empty directory: the first member of a new cluster, or the member as which
-    /// this process joins one.
-    pub newcomer: Owner,
-    /// When a checkpoint is due.
-    pub checkpoints: CheckpointLimits,
-    /// The memory for hot jobs, bytes; others go to run files. `None` for no limit.
-    pub hot_bytes_max: Option<u64>,
-    /// The memory budget of the process.
-    pub memory: Arc<Memory>,
-}
 
 /// A data directory, or a queue in memory.
 pub struct Store {
@@ -158,6 +121,18 @@ impl Store {
     ///
     /// [`OpenError`] says what is wrong with the directory.
     pub fn open(options: OpenOptions) -> Result<(Self, Upkeep), OpenError> {
+        Self::open_with(options, None)
+    }
+
+    /// Like [`Self::open`]. With `restart`, a member that cannot read a job restarts for a repair, instead of aborting.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::open`].
+    pub fn open_with(
+        options: OpenOptions,
+        restart: Option<Arc<dyn Restart>>,
+    ) -> Result<(Self, Upkeep), OpenError> {
         let OpenOptions { durability, clock, newcomer, checkpoints, hot_bytes_max, memory } =
             options;
         let Durability::Disk { disk, dir, must_exist, sync, segment_size_max, free_min } =
@@ -166,9 +141,15 @@ impl Store {
             return Ok(Self::in_memory(newcomer, memory));
         };
         let directory = DataDirectory::open(Arc::clone(&disk), &dir, newcomer, must_exist)?;
+        let files = DataFiles {
+            disk: Arc::clone(&disk),
+            dir: dir.clone(),
+            owner: directory.identity().owner,
+        };
         let directory = Arc::new(Mutex::new(directory));
         let lives = Arc::new(ShortLives::begin(Arc::clone(&disk), &dir));
         let opening = Opening {
+            damage: Damage::read(files, Arc::clone(&clock), restart),
             disk,
             dir,
             directory,
@@ -298,6 +279,7 @@ impl Store {
 
 /// A data directory that is locked and being opened.
 struct Opening {
+    damage: Arc<Damage>,
     disk: Arc<dyn Disk>,
     dir: PathBuf,
     directory: Arc<Mutex<DataDirectory>>,
@@ -372,7 +354,7 @@ impl Opening {
                 context,
             }),
         };
-        Ok((store, Upkeep::new(state, space, checkpointer, compaction)))
+        Ok((store, Upkeep::new(state, space, checkpointer, compaction, self.damage)))
     }
 
     /// Opens the log and restores the state from the checkpoint that was `found`.
@@ -390,6 +372,7 @@ impl Opening {
         // may need their space.
         found.remove_unlisted(checkpoints)?;
         let purged = recovered.purged.map_or(0, |purged| purged.index);
+        found.report_to(&self.damage);
         let restored = found.restore(checkpoints, transfers, self.hot_bytes_max, purged)?;
         if let Some(applied) = restored.state.applied {
             align_log(&wal, &mut recovered, applied)?;

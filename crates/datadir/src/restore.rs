@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::codec::{self, SnapshotMeta};
 use crate::cold::{self, ColdRuns, Evictor};
+use crate::damage::Damage;
 use crate::error::OpenError;
 use crate::listed::ListedRuns;
 use crate::snapshot_source::{RunsToSend, SnapshotSource, Transfers};
@@ -99,6 +100,11 @@ impl FoundState {
         Ok(Self { checkpoint: Some(FoundCheckpoint { info, meta, records }), cold, listed, runs })
     }
 
+    /// Has run files that cannot be read reported to `damage`.
+    pub(crate) fn report_to(&self, damage: &Arc<Damage>) {
+        self.cold.report_to(damage);
+    }
+
     pub(crate) fn chosen(&self) -> Option<&CheckpointInfo> {
         self.checkpoint.as_ref().map(|found| &found.info)
     }
@@ -138,6 +144,7 @@ impl FoundState {
         tracing::error!("{error}: falling back to checkpoint {older}");
         let info = checkpoints.read(runs.cluster, older)?.verify()?;
         let found = Self::open(checkpoints, info, runs, listed)?;
+        cold.damage().inspect(|damage| found.report_to(damage));
         found.cold.with(|set| cold.with(|abandoned| set.inherit(abandoned)));
         found.load(checkpoints, transfers, hot_bytes_max)
     }

@@ -10,8 +10,9 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use crate::cold::ColdRuns;
+use crate::damage::{Damage, DataFile};
 use beanpole_runs::{Exchange, Held, RunUid};
-use beanpole_storage::background::{BackgroundHandle, Job, Lane, Step};
+use beanpole_storage::background::{BackgroundHandle, Job, Lane, PIECE_BYTES_MAX, Step};
 use beanpole_storage::checkpoint::{CheckpointInfo, Checkpoints};
 use beanpole_storage::error::{Fault, Part, StorageError};
 use beanpole_system::disk::DiskFile;
@@ -40,6 +41,7 @@ pub(crate) struct RunsToSend {
     held: Held,
     /// Reads them.
     exchange: Exchange,
+    damage: Option<Arc<Damage>>,
 }
 
 /// The checkpoints that are being sent.
@@ -65,7 +67,8 @@ pub(crate) struct LogGuard {
 impl RunsToSend {
     /// The files `uids` of `cold`, all of which exist.
     pub(crate) fn new(cold: &ColdRuns, uids: BTreeSet<RunUid>) -> Self {
-        cold.with(|set| Self { held: set.hold(uids), exchange: set.exchange() })
+        let damage = cold.damage().cloned();
+        cold.with(|set| Self { held: set.hold(uids), exchange: set.exchange(), damage })
     }
 }
 
@@ -96,6 +99,36 @@ impl SnapshotSource {
     /// The run files that the checkpoint lists.
     pub fn runs(&self) -> &BTreeSet<RunUid> {
         self.runs.held.uids()
+    }
+
+    pub(crate) fn checkpoint(&self) -> DataFile {
+        DataFile::Checkpoint(self.index())
+    }
+
+    /// The checkpoint and its run files.
+    pub fn files(&self) -> Vec<DataFile> {
+        std::iter::once(self.checkpoint()).chain(self.runs().iter().map(DataFile::from)).collect()
+    }
+
+    /// Has one of those files verified, because its transfer has failed.
+    pub(crate) fn suspect(&self, file: DataFile) {
+        self.runs.damage.iter().for_each(|damage| damage.suspects.add(file));
+    }
+
+    /// Reads up to 1 MiB at `offset` of one of those files, which has `file_bytes`. Blocks.
+    ///
+    /// # Errors
+    ///
+    /// The run file is not listed, missing or shorter, or an error of the disk.
+    pub fn read_piece(&self, file: DataFile, offset: u64, file_bytes: u64) -> io::Result<Bytes> {
+        let end = file_bytes.min(offset.saturating_add(PIECE_BYTES_MAX as u64));
+        let chunks = (offset..end).step_by(CHUNK_BYTES_MAX).map(|at| match file {
+            DataFile::Checkpoint(_) => self.read(at),
+            DataFile::Run(uid) => {
+                self.read_run(RunUid(uid), at, file_bytes).map_err(io::Error::other)
+            }
+        });
+        Ok(chunks.collect::<io::Result<Vec<Bytes>>>()?.concat().into())
     }
 
     fn index(&self) -> u64 {
@@ -130,7 +163,7 @@ impl SnapshotSource {
         offset: u64,
         file_bytes: u64,
     ) -> Result<Bytes, StorageError> {
-        let RunsToSend { held, exchange } = &self.runs;
+        let RunsToSend { held, exchange, .. } = &self.runs;
         if !held.uids().contains(&uid) {
             return Err(Part::Run.fault(format!("{uid:?}"), Fault::Missing));
         }

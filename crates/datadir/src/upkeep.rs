@@ -13,7 +13,9 @@ use beanpole_system::chain::Chain;
 use crate::checkpointing::Checkpointer;
 use crate::codec::SnapshotMeta;
 use crate::compaction::Compaction;
+use crate::damage::Damage;
 use crate::host::Host;
+use crate::scrub::Scrubber;
 use crate::space::DiskSpace;
 use crate::state::SharedState;
 
@@ -32,6 +34,7 @@ pub(crate) struct Files {
     pub(crate) space: DiskSpace,
     pub(crate) checkpointer: Checkpointer,
     compaction: Compaction,
+    scrubber: Scrubber,
 }
 
 impl Upkeep {
@@ -44,10 +47,13 @@ impl Upkeep {
         space: DiskSpace,
         mut checkpointer: Checkpointer,
         compaction: Compaction,
+        damage: Arc<Damage>,
     ) -> Self {
         // Measured before the first put is judged.
         checkpointer.measure(&state, &space, space.read_now());
-        Self { state, files: Some(Files { space, checkpointer, compaction }) }
+        let (cold, listed) = (checkpointer.cold.clone(), checkpointer.listed.clone());
+        let scrubber = Scrubber { damage, state: Arc::clone(&state), cold, listed };
+        Self { state, files: Some(Files { space, checkpointer, compaction, scrubber }) }
     }
 
     /// Runs for as long as it is polled.
@@ -55,11 +61,12 @@ impl Upkeep {
         let Self { state, files } = self;
         match files {
             None => cut_memory(&state, &host).await,
-            Some(Files { space, checkpointer, compaction }) => {
+            Some(Files { space, checkpointer, compaction, scrubber }) => {
                 // Concurrently, because clients may wait for run files while a checkpoint is made.
                 tokio::join!(
                     compaction.run(&state, &host),
                     keep_log_short(&state, space, checkpointer, &host),
+                    scrubber.run(),
                 );
             }
         }

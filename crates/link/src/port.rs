@@ -118,6 +118,15 @@ impl MemberPort {
     /// `welcome` gets the established links. It runs in the task that polls this, and must not
     /// block.
     pub async fn run(self, us: Arc<LocalIdentity>, welcome: Arc<dyn Fn(Peer, Link) + Send + Sync>) {
+        self.accept_links(&us, welcome).await;
+    }
+
+    /// Like [`Self::run`], but the port stays open when the future is dropped.
+    pub async fn accept_links(
+        &self,
+        us: &LocalIdentity,
+        welcome: Arc<dyn Fn(Peer, Link) + Send + Sync>,
+    ) {
         let member = Some((us.cluster, us.member));
         let acceptor = self.acceptor(&us.secret, member);
         let mut handshakes = Handshakes::default();

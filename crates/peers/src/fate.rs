@@ -18,6 +18,8 @@ pub enum Fate {
     Superseded,
     /// The quorum is lost, and the operator has chosen this member to found the successor.
     Recover,
+    /// A part of its log or its vote is lost, and the others have a quorum.
+    DamagedLog,
 }
 
 impl fmt::Display for Fate {
@@ -29,6 +31,7 @@ impl fmt::Display for Fate {
                 "other peers belong to a cluster that was restored or recovered later"
             }
             Self::Recover => "the declaration tells this member to recover the cluster",
+            Self::DamagedLog => "this member's log is damaged",
         })
     }
 }

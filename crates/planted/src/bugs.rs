@@ -60,6 +60,8 @@ bugs! {
         "checksums of bodies in run files are not held against what is read";
     ColdBodyCut, "cold-body-cut", "Q15",
         "bodies that come back from run files lack their last byte";
+    RepairForgetsLog, "repair-forgets-log", "Q1, Q13",
+        "a repair of damaged files also discards the member's vote and log";
 
     // Jobs.
     TtrHalved, "ttr-halved", "Q3",

@@ -25,6 +25,7 @@ mod planted;
 mod proposer;
 mod reads;
 mod replica;
+mod replicated_log;
 mod roles;
 mod runtime;
 mod state_machine;
@@ -43,7 +44,9 @@ pub use beanpole_member::early::Scope;
 use beanpole_member::session_host;
 pub use beanpole_member::{Lease, LeaseState, Outbox, OwnIncarnation, Signature, Timing};
 pub use beanpole_storage::wal::SyncPolicy;
-pub use cluster::{Administration, Delegate, MemberFigures, Refusal, invited, until};
+pub use cluster::{
+    Administration, Delegate, MemberFigures, REPAIR_WAIT_MAX, Refusal, invited, until,
+};
 pub use encoding::{DecodeError, batch, member_addresses, recode_entry};
 pub use failures::FailureFigures;
 pub use node::{ClusterOptions, Ended, Node, Opened, StartError};

@@ -12,19 +12,20 @@ use futures_util::future::BoxFuture;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::{BasicNode, Config, Raft, SnapshotPolicy};
 use parking_lot::Mutex;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use tokio::task::{JoinError, JoinHandle};
 
-use super::cluster::{Administration, Cluster, Network};
+use super::cluster::{Administration, Cluster, Network, Starting};
 use super::log_store::LogStore;
 use super::proposer::{Proposer, Stopped};
 use super::reads::ReadRequests;
 use super::replica::Replica;
+use super::replicated_log::ReplicatedLog;
 use super::session_host::SessionHost;
 use super::state_machine::StateMachine;
-use super::types::{TypeConfig, leading};
+use super::types::TypeConfig;
 use beanpole_datadir::{
-    FIRST_MEMBER, Host, OpenError, OpenOptions, StorageGauges, Store, Upkeep, codec,
+    FIRST_MEMBER, OpenError, OpenOptions, Restart, StorageGauges, Store, Upkeep, codec,
 };
 use beanpole_link::{LinkPool, LocalIdentity, MemberPort, PoolLimits, Secret};
 use beanpole_member::applied_indexes::AppliedIndexes;
@@ -39,6 +40,7 @@ use beanpole_member::reachability::Reachability;
 use beanpole_member::versions::{MemberInfo, VERSION};
 use beanpole_member::{Lease, Timing};
 use beanpole_planted::{self as planted, Bug};
+use beanpole_protocol::admin::{Problem, Setup};
 use beanpole_queue::{Counters, Incarnation, MemberId};
 use beanpole_system::clock::Clock;
 use beanpole_system::memory::Memory;
@@ -121,11 +123,38 @@ impl Opened {
     ///
     /// [`StartError`] says what is wrong with the directory; nothing was changed then.
     pub fn open(options: OpenOptions, meeting: Option<ClusterOptions>) -> Result<Self, StartError> {
+        Self::of(Store::open(options.clone())?, options, meeting)
+    }
+
+    /// Like [`Self::open`], for a member that repairs damaged files with another member's, now and while it runs. It may
+    /// wait for one for hours. Meanwhile it has locked the directory, and keeps `problems` up to date. Cancel-safe.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::open`], if no member can help.
+    pub fn open_and_repair(
+        options: OpenOptions,
+        meeting: ClusterOptions,
+        restart: Arc<dyn Restart>,
+        setup: Setup,
+        problems: watch::Sender<Vec<Problem>>,
+    ) -> BoxFuture<'static, Result<Self, StartError>> {
+        Box::pin(async move {
+            let (port, secret) = (&meeting.port, &meeting.secret);
+            let starting = Starting { port, secret, setup, problems: &problems };
+            let opened = starting.open(&options, restart).await?;
+            Self::of(opened, options, Some(meeting))
+        })
+    }
+
+    fn of(
+        (store, upkeep): (Store, Upkeep),
+        options: OpenOptions,
+        meeting: Option<ClusterOptions>,
+    ) -> Result<Self, StartError> {
         let timing =
             meeting.as_ref().map_or_else(Timing::default, |meeting| meeting.timing.clone());
-        let clock: Arc<dyn Clock> = Arc::clone(&options.clock);
-        let memory = Arc::clone(&options.memory);
-        let (store, upkeep) = Store::open(options)?;
+        let OpenOptions { clock, memory, .. } = options;
         let logical_clock = Arc::new(resume(&store, Arc::clone(&clock))?);
         let signature = Signature {
             member: MemberId(store.owner.member),
@@ -263,6 +292,7 @@ impl Opened {
             failed: Notify::new(),
             changing: tokio::sync::Mutex::default(),
             delegate: OnceLock::new(),
+            repair: Default::default(),
             identity,
             raft,
             replica,
@@ -383,6 +413,12 @@ impl Node {
         }
     }
 
+    /// Completes when a repair needs a restart, and the others can do without this member.
+    pub fn restart_due(&self) -> impl Future<Output = ()> + use<> {
+        let cluster = Arc::clone(&self.cluster);
+        async move { cluster.repair.restart_due.notified().await }
+    }
+
     /// Hands over the lead to another voter.
     pub async fn hand_over(&self) {
         let handed = tokio::time::timeout(HAND_OVER_TIMEOUT, self.cluster.hand_over_any());
@@ -439,52 +475,6 @@ fn resume(store: &Store, clock: Arc<dyn Clock>) -> Result<LogicalClock, OpenErro
     let anchor = note.map(|note| codec::decode("clock", note)).transpose();
     let anchor = anchor.inspect_err(|_| store.undo_start())?;
     Ok(LogicalClock::resume(clock, anchor, store.state.lock().queue.now()))
-}
-
-/// The log for the upkeep of the store.
-struct ReplicatedLog {
-    raft: Raft<TypeConfig, StateMachine>,
-    log: LogStore,
-}
-
-impl Host for ReplicatedLog {
-    fn synced_index(&self) -> u64 {
-        self.log.synced_index()
-    }
-
-    async fn cut_due(&self) {
-        self.log.cut_due().await;
-    }
-
-    fn recent_bytes(&self) -> u64 {
-        self.log.recent_bytes() as u64
-    }
-
-    async fn write_blank(&self) {
-        // Followers need not: the leader does it when its own disk is nearly full.
-        if leading(&self.raft).is_some()
-            && let Err(error) = self.raft.write_blank().await
-        {
-            tracing::warn!(%error, "cannot purge the log yet");
-        }
-    }
-
-    async fn checkpoint_made(&self, purge: Option<u64>) {
-        if let Err(fatal) = self.raft.trigger().snapshot().await {
-            tracing::error!(%fatal, "the log has stopped: fatal Raft error, so this member exits");
-        }
-        // openraft purges only what the snapshot covers, and waits for it.
-        if let Some(index) = purge {
-            self.purge(index).await;
-        }
-    }
-
-    /// May be called again for the same `index`: openraft ignores that.
-    async fn purge(&self, index: u64) {
-        if let Err(fatal) = self.raft.trigger().purge_log(index).await {
-            tracing::error!(%fatal, "the log has stopped: fatal Raft error, so this member exits");
-        }
-    }
 }
 
 /// Why a member has stopped by itself.

@@ -14,6 +14,7 @@
 //! Start reading at [`RunSet`]. The encoding is in `format`.
 
 mod active;
+mod check;
 mod compaction;
 mod compactor;
 mod cursors;
@@ -48,6 +49,7 @@ mod writer;
 mod tests;
 
 pub use self::active::Found;
+pub use self::check::RunCheck;
 pub use self::exchange::{Arriving, Exchange, OnPiece, RunId};
 pub use self::files::{OPEN_FILES_MAX, OnChange, RunOptions};
 pub use self::format::name;

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
-use crc32fast::Hasher;
 
+use super::check::RunCheck;
 use super::excerpts::Advance;
 use super::files::{Files, Page};
 use super::format::{self, FOOTER_BYTES, Footer, HEAD_BYTES, PAGE_BYTES, Summary, VERSION};
@@ -221,17 +221,12 @@ impl RunFile {
 
     /// Reads the whole file and checks its checksum. Counts the bytes in `progress`.
     pub(super) fn verify(&self, progress: &AtomicU64) -> Result<(), StorageError> {
-        let (mut hasher, mut at) = (Hasher::new(), 0);
-        let end = self.footer.file_bytes - FOOTER_BYTES as u64;
-        while at < end {
-            let length = (end - at).min(PIECE_BYTES_MAX as u64);
-            hasher.update(&self.files.read(self.uid(), at, length as usize)?);
-            self.files.open(self.uid())?.file.forget_cached(at..at + length);
-            at += length;
-            progress.fetch_add(length, Ordering::Relaxed);
+        let file = Arc::clone(&self.files.open(self.uid())?.file);
+        let mut check = RunCheck::new(file, &self.files.path(self.uid()), self.uid())?;
+        while let bytes @ 1.. = check.step(PIECE_BYTES_MAX)? {
+            progress.fetch_add(bytes as u64, Ordering::Relaxed);
         }
-        let is_whole = hasher.finalize() == self.footer.file_crc;
-        if is_whole { Ok(()) } else { Err(self.damaged(0, "checksum mismatch")) }
+        Ok(())
     }
 
     /// Reads all pages and blocks, and checks their checksums.

@@ -42,6 +42,15 @@ impl RunSet {
         Frozen { files: files.collect(), held }
     }
 
+    /// The files on the disk in which the set needs a record or a body.
+    pub fn durable_files(&self) -> BTreeSet<RunUid> {
+        self.needed
+            .iter()
+            .filter(|(_, file)| file.run.file().is_some())
+            .map(|(uid, _)| *uid)
+            .collect()
+    }
+
     /// Keeps these files of the directory until the returned value is dropped. They may belong to
     /// another set, and may not exist yet.
     pub fn hold(&self, uids: BTreeSet<RunUid>) -> Held {

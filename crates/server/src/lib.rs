@@ -63,6 +63,7 @@ mod settings;
 #[cfg(test)]
 mod tests;
 
+pub use beanpole_datadir::Restart;
 pub use beanpole_link::Secret;
 pub use beanpole_raft::{SyncPolicy, Timing};
 pub use builder::{BoundServer, BuildError, ServerBuilder};

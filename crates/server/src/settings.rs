@@ -10,7 +10,9 @@ use super::limits::{
     DISK_FREE_MIN_FLOOR, JOB_SIZE_MAX_DEFAULT, PORT_DEFAULT, SEGMENT_SIZE_MAX_DEFAULT,
 };
 use super::options::{Address, ClusterConfig, Enrolment, Options, TlsConfig};
+use beanpole_datadir::Restart;
 use beanpole_peers::Peers;
+use beanpole_protocol::admin::Setup;
 use beanpole_raft::{CheckpointLimits, SyncPolicy};
 use beanpole_system::memory;
 
@@ -42,6 +44,7 @@ pub(crate) struct Settings {
     pub(crate) other_files: u64,
     pub(crate) cluster: Option<ClusterConfig>,
     pub(crate) peers: Option<Arc<Peers>>,
+    pub(crate) restart: Option<Arc<dyn Restart>>,
 }
 
 impl Settings {
@@ -51,6 +54,14 @@ impl Settings {
             self.data_dir.is_some(),
             self.finished_memory,
         )
+    }
+
+    pub(crate) fn setup(&self) -> Setup {
+        match (&self.peers, &self.enrolment) {
+            (Some(_), _) => Setup::Declared,
+            (None, Some(_)) => Setup::Created,
+            (None, None) => Setup::Manual,
+        }
     }
 
     /// The memory budget, bytes.
@@ -86,6 +97,7 @@ impl Default for Settings {
             other_files: 0,
             cluster: None,
             peers: None,
+            restart: None,
         }
     }
 }

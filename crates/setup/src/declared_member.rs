@@ -197,6 +197,12 @@ impl DeclaredMember {
         self.layout.data_dir.join("rolled-back").exists()
     }
 
+    /// How many earlier contents of the data directory are kept in it.
+    pub fn previous_count(&self) -> usize {
+        let names = RealDisk.list(&self.layout.data_dir).unwrap_or_default();
+        names.iter().filter(|name| name.starts_with(super::host::PREVIOUS)).count()
+    }
+
     /// Records what the next start has to do with the data. The threads of the server may outlive it, so this
     /// process cannot do that itself.
     ///

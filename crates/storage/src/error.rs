@@ -7,6 +7,9 @@ use std::path::{Path, PathBuf};
 
 use beanpole_system::disk::is_full;
 
+/// Linux's codes for a bad sector, a wrong checksum of the file system, and damaged metadata: EIO, EBADMSG and EUCLEAN.
+const UNREADABLE: [i32; 3] = [5, 74, 117];
+
 /// A file of a data directory is unusable, or a call of the system has failed.
 #[derive(Debug)]
 pub struct StorageError {
@@ -171,6 +174,15 @@ impl StorageError {
     /// True if the file is damaged or missing.
     pub fn is_damage(&self) -> bool {
         matches!(self.fault, Fault::Damaged { .. } | Fault::Missing)
+    }
+
+    /// Like [`Self::is_damage`], and also true if the system cannot find the file or read its blocks.
+    pub fn is_loss(&self) -> bool {
+        let Fault::Io { action: "open" | "read", source } = &self.fault else {
+            return self.is_damage();
+        };
+        matches!(source.kind(), io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof)
+            || source.raw_os_error().is_some_and(|code| UNREADABLE.contains(&code))
     }
 }
 

@@ -5,6 +5,7 @@ mod agent_outages;
 mod agents;
 mod clients;
 mod cuts;
+mod damage;
 mod deaths;
 mod declared;
 mod disks;
@@ -54,6 +55,9 @@ pub fn all() -> Vec<Scenario> {
             the_clock_of_a_deposed_leader_is_not_followed,
             a_restarted_leader_does_not_resume_the_clock_of_a_deposed_one,
             members_60_ms_apart_keep_their_leader;
+        damage:
+            damaged_members_repair_themselves_through_crashes,
+            two_damaged_members_restart_one_at_a_time;
         deaths:
             reservations_of_a_dead_member_come_back_once_after_two_seconds,
             a_waiter_of_a_dead_member_gets_nothing,

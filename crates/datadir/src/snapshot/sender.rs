@@ -10,6 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use crate::codec::{self, Vote};
+use crate::damage::DataFile;
 
 use super::blocking_work::WORKING_TIMEOUT;
 use super::call::{Call, CallError, IN_FLIGHT_BYTES_MAX, PROGRESS_TIMEOUT};
@@ -86,20 +87,28 @@ pub async fn send<C: Call>(
     call: &mut C,
     cancel: impl Future,
 ) -> Result<Vote, SendError> {
-    let transfer = Transfer { source: Arc::clone(source), call };
-    tokio::select! {
+    let mut transfer = Transfer { source: Arc::clone(source), call, last_run: None };
+    let sent = tokio::select! {
         _ = cancel => Err(SendError::Cancelled),
         sent = transfer.run(vote) => sent,
+    };
+    if matches!(sent, Err(SendError::Refused { .. } | SendError::Read(_))) {
+        // The receiver verifies each run file when it has arrived, and the checkpoint at the end.
+        let Transfer { source, last_run, .. } = transfer;
+        last_run.into_iter().chain([source.checkpoint()]).for_each(|file| source.suspect(file));
     }
+    sent
 }
 
 struct Transfer<'a, C> {
     source: Arc<SnapshotSource>,
     call: &'a mut C,
+    /// The run file that the receiver has asked for last.
+    last_run: Option<DataFile>,
 }
 
 impl<C: Call> Transfer<'_, C> {
-    async fn run(mut self, vote: Vote) -> Result<Vote, SendError> {
+    async fn run(&mut self, vote: Vote) -> Result<Vote, SendError> {
         let vote = Bytes::from(codec::bytes(&vote));
         let mut rounds = 1;
         loop {
@@ -168,6 +177,7 @@ impl<C: Call> Transfer<'_, C> {
                 _ => return Err(SendError::OutOfPlace { asked: "the progress request" }),
             };
             progress = Progress::default();
+            self.last_run = Some(DataFile::Run(run));
             let part = move |source: &SnapshotSource, offset| {
                 source.read_run(RunUid(run), offset, file_bytes)
             };

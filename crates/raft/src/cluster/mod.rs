@@ -2,12 +2,12 @@
 //! same code.
 //!
 //! [`Cluster`] is the state that a member's tasks share, and [`Cluster::run`] starts those tasks.
-//! Four directories add methods to it: [`rpc`] carries messages between members, [`liveness`]
+//! Five directories add methods to it: [`rpc`] carries messages between members, [`liveness`]
 //! detects failures and renews the lease, [`membership`] changes the configuration and the level,
-//! and [`admin`] answers operators.
+//! [`admin`] answers operators, and [`repair`] replaces damaged files.
 //!
 //! Each may import from those named before it, and from the files next to this one. Methods of
-//! `Cluster` are called in both directions: [`inbound`], for example, dispatches to all four.
+//! `Cluster` are called in both directions: [`inbound`], for example, dispatches to all five.
 //!
 //! This module does the I/O. The decisions that need none are in [`beanpole_member`].
 
@@ -16,6 +16,8 @@ mod delegate;
 mod liveness;
 mod membership;
 mod refusal;
+mod repair;
+mod repair_state;
 mod rpc;
 mod shared;
 
@@ -29,6 +31,8 @@ pub use admin::report::MemberFigures;
 pub use delegate::Delegate;
 pub use membership::join::invited;
 pub use refusal::{Refusal, until};
+pub use repair::starting::REPAIR_WAIT_MAX;
+pub(super) use repair::starting::Starting;
 pub(super) use rpc::network::Network;
 pub(super) use shared::Cluster;
 
@@ -52,6 +56,7 @@ impl Cluster {
             task::spawn(incarnations::run(Arc::clone(self))),
             task::spawn(level::run(Arc::clone(self))),
             task::spawn(schedules::run(Arc::clone(self))),
+            task::spawn(repair::running::run(Arc::clone(self))),
         ];
         if let Some(port) = port {
             self.bound.get_or_init(|| port.local_addr());

@@ -18,6 +18,7 @@ use super::super::session_host::SessionHost;
 use super::super::state_machine::StateMachine;
 use super::super::types::{Metrics, TypeConfig, leading};
 use super::delegate::Delegate;
+use super::repair_state::RepairState;
 use beanpole_datadir::Store;
 use beanpole_datadir::snapshot::Receiver;
 use beanpole_link::{DialError, Link, LinkPool, LocalIdentity, Purpose};
@@ -66,6 +67,7 @@ pub(crate) struct Cluster {
     /// Receives snapshots, and is locked while it handles a chunk. `None` without a data directory.
     pub(crate) receiver: tokio::sync::Mutex<Option<Receiver>>,
     pub(crate) store: Arc<Store>,
+    pub(crate) repair: RepairState,
     pub(crate) inbox: Arc<Inbox>,
     pub(crate) leadership: Leadership,
     pub(crate) elections: Elections,

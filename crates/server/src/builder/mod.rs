@@ -18,6 +18,7 @@ use crate::listener::Ports;
 use crate::options::{Address, ClusterConfig, Enrolment, Machine, Options, TlsConfig};
 use crate::server::Server;
 use crate::settings::Settings;
+use beanpole_datadir::Restart;
 use beanpole_peers::Peers;
 use beanpole_raft::SyncPolicy;
 
@@ -53,6 +54,17 @@ impl Server {
     /// single thread. Prefer [`Self::builder`].
     pub fn start(options: Options, machine: Machine, ports: Ports) -> Self {
         BoundServer { settings: options.into(), machine, ports }.spawn()
+    }
+
+    /// [`Self::start`] with [`ServerBuilder::restart`]. The simulation needs options that a builder refuses.
+    #[cfg(beanpole_sim)]
+    pub fn start_with(
+        options: Options,
+        machine: Machine,
+        ports: Ports,
+        restart: Option<Arc<dyn Restart>>,
+    ) -> Self {
+        BoundServer { settings: Settings { restart, ..options.into() }, machine, ports }.spawn()
     }
 }
 
@@ -205,6 +217,13 @@ impl ServerBuilder {
     /// operators change the membership.
     pub fn peers(mut self, peers: impl Into<Option<Arc<Peers>>>) -> Self {
         self.settings.peers = peers.into();
+        self
+    }
+
+    /// Lets a member repair damaged files with another member's, for which it restarts the whole process. Default: it
+    /// only reports them.
+    pub fn restart(mut self, restart: Option<Arc<dyn Restart>>) -> Self {
+        self.settings.restart = restart;
         self
     }
 

@@ -2,18 +2,22 @@
 //! shuts down.
 //!
 //! [`Lifecycle`] wires the other modules together. [`Control`] connects it to the [`Server`](crate::Server) handle, and
-//! `waiting` covers the time before a process is a member.
+//! `waiting` covers the time before a process is a member, and `repairing` that in which it cannot open its files.
 
 mod control;
+mod repairing;
 mod waiting;
 
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt;
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 pub(super) use self::control::{Control, Stage};
+use self::repairing::Repairing;
 use crate::context::{MemberFacts, Recorder, ServerContext, Slots};
 use crate::error::{OPEN_SOCKET, ServerError};
 use crate::listener::{Listeners, Port, Ports};
@@ -82,7 +86,9 @@ impl Lifecycle {
         });
         let cluster = members.map(|port| self.cluster_options(&plain, port));
         let memory = Arc::new(self.settings.memory_shares());
-        let opened = Opened::open(self.open_options(owner, &memory), cluster)?;
+        let Some(opened) = self.open(self.open_options(owner, &memory), cluster).await? else {
+            return Ok(());
+        };
         let facts = MemberFacts::new(&self.settings, &opened, Arc::clone(&self.machine.clock));
         self.write_port_file(&plain);
         let admin = self.admin_socket()?;
@@ -129,6 +135,36 @@ impl Lifecycle {
             && !planted::is(Bug::ServesWithoutQuorum);
         let ports = [plain].into_iter().chain(with_tls).collect();
         self.serve_clients(Listeners { closes, server, lease, ports }, node, operator).await
+    }
+
+    /// Opens the data directory. Returns `None` if the server is stopped during a repair.
+    async fn open(
+        &self,
+        options: OpenOptions,
+        cluster: Option<ClusterOptions>,
+    ) -> Result<Option<Opened>, ServerError> {
+        let (cluster, restart) = match (cluster, self.settings.restart.clone()) {
+            (Some(cluster), Some(restart)) => (cluster, restart),
+            (cluster, _) => return Ok(Some(Opened::open(options, cluster)?)),
+        };
+        let (report, mut problems) = watch::channel(Vec::new());
+        let opening =
+            Opened::open_and_repair(options, cluster, restart, self.settings.setup(), report);
+        let answering = async {
+            // Before the first report, the socket may belong to another server.
+            if problems.changed().await.is_ok()
+                && let Some(admin) = self.admin_socket()?
+            {
+                admin.run(Arc::new(Repairing(problems))).await;
+            }
+            std::future::pending().await
+        };
+        tokio::select! {
+            biased;
+            opened = opening => Ok(Some(opened?)),
+            failed = answering => failed,
+            () = self.control.stop.notified() => Ok(None),
+        }
     }
 
     /// Starts to answer the connections to the member port that are no links.
@@ -195,17 +231,19 @@ impl Lifecycle {
         let mut lease_state = listeners.lease.watch();
         let server = Arc::clone(&listeners.server);
         let mut stop = std::pin::pin!(self.control.stopped(|| server.drain()));
-        loop {
+        let mut restart_due = std::pin::pin!(node.restart_due());
+        let restart = loop {
             tokio::select! {
                 ended = node.failed() => return Err(ended.into()),
-                () = &mut stop => break,
+                () = &mut stop => break None,
+                () = &mut restart_due => break self.settings.restart.as_ref(),
                 changed = lease_state.changed() => {
                     changed.expect("the lease exists as long as the node");
                     let now = *lease_state.borrow_and_update();
                     listeners.lease_changed(now).await?;
                 }
             }
-        }
+        };
         tracing::info!("shutting down: finishing in-flight commands");
         drop(posting);
         self.board.enter(PHASE_ENDING);
@@ -213,6 +251,12 @@ impl Lifecycle {
         answer_the_rest(&listeners, &node).await;
         node.stop().await;
         server.recorder.save(server.facts.storage.free_and_kept_bytes().1).await;
+        if let Some(restart) = restart
+            && stop.now_or_never().is_none()
+        {
+            tracing::warn!(target: "beanpole", "restarting to finish the repair of a damaged file");
+            restart.restart();
+        }
         Ok(())
     }
 

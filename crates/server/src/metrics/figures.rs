@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::{backlog, rate_limited};
 use crate::context::{Authenticator, COUNTED, ServerContext};
 use crate::operator::Operator;
+use beanpole_datadir::Damage;
 use beanpole_metrics::{Board, Family};
 use beanpole_protocol::admin::ADVICE_KINDS;
 use beanpole_protocol::admin::{Contact, LimitStatus, LimitsStatus};
@@ -34,6 +35,7 @@ pub(crate) async fn keep_posted(board: Arc<Board>, operator: Arc<Operator>, leas
                 is_rate_limited.load(Ordering::Relaxed),
             ));
             families.extend(of_member(server, &figures));
+            families.extend(member.damage().into_iter().flat_map(of_damage));
             let advice = operator.advice(&figures.status);
             let kinds = ADVICE_KINDS.map(|kind| (kind, advice.iter().any(|it| it.kind == kind)));
             families.push(Family::gauges(
@@ -230,4 +232,20 @@ fn of_disk(server: &ServerContext) -> Vec<Family> {
     // Omitted if no backup was made here, so that it does not raise an alert about an old one.
     families.extend((!backed_up.is_zero()).then_some(backup));
     families
+}
+
+fn of_damage(damage: &Damage) -> [Family; 2] {
+    let (files, incidents) = (damage.damaged().len() as u64, damage.incidents() as u64);
+    [
+        Family::gauge(
+            "damaged_files",
+            "Checkpoints and run files that are known to be damaged.",
+            files,
+        ),
+        Family::gauge(
+            "damage_incidents",
+            "How often damage has appeared within the last week.",
+            incidents,
+        ),
+    ]
 }

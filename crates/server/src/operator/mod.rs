@@ -76,7 +76,7 @@ impl Delegate for Operator {
     }
 
     fn setup(&self) -> Setup {
-        self.own_setup()
+        self.setup
     }
 
     fn change<'a>(&'a self, request: &'a Request) -> BoxFuture<'a, Result<Reply, Refusal>> {
@@ -131,6 +131,7 @@ impl Operator {
             first_enrolment: settings.enrolment.clone(),
             keyring: settings.keyring.clone(),
             peers: settings.peers.clone(),
+            setup: settings.setup(),
             followers: followers::Followers::default(),
             rotating: tokio::sync::Mutex::default(),
             tls: settings.tls.as_ref().map(|config| Arc::clone(&config.tls)),

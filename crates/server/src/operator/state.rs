@@ -31,6 +31,7 @@ pub(super) fn page_length(limit: Option<NonZeroUsize>) -> usize {
 
 /// Answers the requests of the admin socket and the console.
 pub(crate) struct Operator {
+    pub(super) setup: beanpole_protocol::admin::Setup,
     pub(crate) server: Arc<ServerContext>,
     pub(crate) member: Administration,
     pub(super) board: Arc<Board>,

@@ -18,12 +18,12 @@ const COMPLETE: &str = "replacement-complete";
 const ARRIVING: &str = "replacement-arriving";
 
 /// With a number, the name of the previous contents.
-pub(super) const PREVIOUS: &str = "previous";
+pub(crate) const PREVIOUS: &str = "previous";
 
 pub(super) const LOCK: &str = "lock";
 
 /// What is exchanged. A server refuses a directory that has only one of the first and the last.
-pub(super) const ENTRIES: [&str; 14] = [
+pub(super) const ENTRIES: [&str; 18] = [
     "wal",
     "checkpoints",
     "runs",
@@ -34,6 +34,10 @@ pub(super) const ENTRIES: [&str; 14] = [
     "advice",
     "history",
     "upgrade",
+    "integrity",
+    "scrub",
+    "repair",
+    "damaged",
     "reserve",
     "rolled-back",
     "unfinished",

@@ -24,6 +24,7 @@ mod tests;
 pub use apply::{Applied, Keys};
 pub use commands::{Choices, Plan};
 pub(crate) use commands::{check_declared, fate_of};
+pub(crate) use exchange::PREVIOUS;
 pub use lock::HostLock;
 pub(crate) use read::fate_line;
 pub use read::is_running_as_member;

@@ -24,11 +24,12 @@ use beanpole_storage::identity;
 use beanpole_system::disk::{Disk, RealDisk};
 use beanpole_tls::{KeyFiles, certificates, fingerprint, predecessors};
 
-const FATES: [(Fate, &str); 4] = [
+const FATES: [(Fate, &str); 5] = [
     (Fate::Removed, "removed"),
     (Fate::RolledBack, "rolled-back"),
     (Fate::Superseded, "superseded"),
     (Fate::Recover, "recover"),
+    (Fate::DamagedLog, "damaged-log"),
 ];
 
 /// How long the local server may take to say what it is.

@@ -3,6 +3,7 @@
 use std::io::{self, BufWriter, Write};
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::archive::{PARTS, STANDARD_STREAM, Unpacked};
 use super::download::Asker;
@@ -11,11 +12,16 @@ use super::make::{make, wall_ms};
 use super::note::BackupNote;
 use super::reading::open;
 use beanpole_admin::{AtMember, Route};
+use beanpole_datadir::repair::{REPAIR_BLOCKED, REPAIR_UNDER_WAY};
 use beanpole_protocol::admin::Request;
 use beanpole_storage::background::PIECE_BYTES_MAX;
 use beanpole_system::disk::{Disk, RealDisk};
 use beanpole_system::draft::DraftFile;
 use beanpole_system::task;
+
+/// How often a backup is retried while its member repairs itself, and the pause in between: half an hour in all.
+const REPAIR_RETRIES_MAX: u32 = 1800;
+const REPAIR_PAUSE: Duration = Duration::from_secs(1);
 
 /// A complete backup.
 pub(super) struct Saved {
@@ -32,12 +38,43 @@ pub(super) fn save(
     is_stale: bool,
     out: &mut dyn Write,
 ) -> Result<Saved, BackupError> {
+    let mut out = Counted { out, bytes: 0 };
+    let mut saved = save_from_any(member, to, is_stale, &mut out);
+    if !matches!(&saved, Err(BackupError::Refused(why)) if why.ends_with(REPAIR_UNDER_WAY)) {
+        return saved;
+    }
+    beanpole_system::stderr::print(
+        "The member has found a damaged file. Waiting for its repair.\n",
+    );
+    for _ in 0..REPAIR_RETRIES_MAX {
+        // The member restarts meanwhile.
+        let may_pass = match &saved {
+            Err(BackupError::Refused(why)) => !why.ends_with(REPAIR_BLOCKED),
+            other => matches!(other, Err(BackupError::Ask(_))),
+        };
+        if !may_pass || out.bytes > 0 {
+            break;
+        }
+        std::thread::sleep(REPAIR_PAUSE);
+        saved = save_from_any(member, to, is_stale, &mut out);
+    }
+    saved
+}
+
+fn save_from_any(
+    member: &AtMember,
+    to: &Path,
+    is_stale: bool,
+    out: &mut Counted<'_>,
+) -> Result<Saved, BackupError> {
     let first = save_from(member, to, is_stale, out);
-    // One member may refuse for a reason of its own, such as a full disk. A stream cannot start over.
-    if let (Err(BackupError::Refused(_)), Route::Remote(remote)) = (&first, &member.route)
-        && to != Path::new(STANDARD_STREAM)
-    {
+    // One member may refuse for a reason of its own, such as a full disk.
+    if let (Err(BackupError::Refused(_)), Route::Remote(remote)) = (&first, &member.route) {
         for other in remote.addresses().iter().skip(1).filter_map(|it| remote.only(it)) {
+            // A stream cannot start over.
+            if out.bytes > 0 {
+                break;
+            }
             let other = AtMember { route: Route::Remote(Box::new(other)), limit: member.limit };
             if let Ok(saved) = save_from(&other, to, is_stale, out) {
                 return Ok(saved);

@@ -8,6 +8,7 @@ use tokio::time::timeout;
 use crate::cluster::Cluster;
 use crate::cluster::refusal::{LEADER_TIMEOUT, Refusal, until};
 use crate::reads::confirmed;
+use beanpole_datadir::repair::{REPAIR_BLOCKED, REPAIR_UNDER_WAY};
 use beanpole_member::disk_health::DiskHealth;
 use beanpole_protocol::admin::{CheckpointRequest, NewestCheckpoint, Reply};
 
@@ -21,21 +22,25 @@ const UNREPLAYED: &str = "it has had no quorum since it started, so it has not r
 
 impl Cluster {
     /// Triggers a checkpoint that includes every change acknowledged before the request, and waits
-    /// for it.
+    /// until it is written and its files are verified.
     pub(super) async fn checkpoint(
         self: &Arc<Self>,
         request: CheckpointRequest,
     ) -> Result<Reply, Refusal> {
         let (needed, is_confirmed) = match request.needed {
             Some(needed) => (needed, true),
-            None => self.needed_index(request.is_stale_enough).await?,
+            None => {
+                self.store.damage().inspect(|damage| damage.distrust());
+                self.needed_index(request.is_stale_enough).await?
+            }
         };
         let newest = || self.store.state.lock().snapshot.as_ref().map(|it| it.applied.index);
         // A timeout is not an error: the reply reports the progress so far.
-        let _ = timeout(CHECKPOINT_TIMEOUT, async {
+        let verified = timeout(CHECKPOINT_TIMEOUT, async {
             self.replica.applied_to(needed).await;
             self.store.state.want_checkpoint(needed);
-            until(CHECKPOINT_TIMEOUT, || newest() >= Some(needed)).await
+            until(CHECKPOINT_TIMEOUT, || newest() >= Some(needed)).await;
+            self.verify_newest().await
         })
         .await;
         let is_full = *self.disk_health.lock() == DiskHealth::Full;
@@ -50,12 +55,29 @@ impl Cluster {
         Ok(Reply::Checkpoint(NewestCheckpoint {
             cluster: format!("{:032x}", self.identity.cluster),
             needed,
-            newest: newest(),
+            newest: verified.unwrap_or(Ok(None))?,
             is_confirmed,
             now_nanos: self.clock.now().0,
             applied_nanos: self.store.state.lock().queue.now().0,
             keys: None,
         }))
+    }
+
+    /// Verifies the files of the newest checkpoint, and returns its index. A backup that is streamed can neither be read
+    /// back nor start over at another member.
+    async fn verify_newest(&self) -> Result<Option<u64>, Refusal> {
+        let source = self.store.state.lock().source.clone();
+        let Some((source, damage)) = source.zip(self.store.damage()) else { return Ok(None) };
+        if damage.verify(&source.files()).await {
+            return Ok(Some(source.info().head.applied_index));
+        }
+        let cause = damage.damaged().into_values().next().unwrap_or_default();
+        let outlook =
+            if self.repair.obstacle.lock().is_some() { REPAIR_BLOCKED } else { REPAIR_UNDER_WAY };
+        Err(Refusal::Request(format!(
+            "member {} has a damaged file ({cause}). {outlook}",
+            self.member()
+        )))
     }
 
     /// The index that covers every acknowledged change, and whether a quorum confirmed it. Without

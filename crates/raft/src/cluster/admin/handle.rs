@@ -53,6 +53,11 @@ impl Administration {
         self.cluster.figures()
     }
 
+    /// The damage that this member knows of; `None` without a data directory.
+    pub fn damage(&self) -> Option<&beanpole_datadir::Damage> {
+        self.cluster.store.damage().map(Arc::as_ref)
+    }
+
     /// Calls `read` with the times of jobs by tube. Clients are blocked meanwhile, and it must not call
     /// [`Self::read`].
     pub fn tube_times<R>(&self, read: impl FnOnce(&TubeTimes) -> R) -> R {

@@ -111,6 +111,7 @@ impl Cluster {
         let delegate = self.delegate.get().and_then(Weak::upgrade);
         let mut findings = delegate.map(|it| it.findings(self.member())).unwrap_or_default();
         findings.problems.extend(self.disk_problem());
+        findings.problems.extend(self.damage_problems());
         let test = async |(member, address): (u64, String)| {
             (member, tokio::join!(lookup_failure(&address), self.dial_briefly(member, &address)))
         };

@@ -253,7 +253,7 @@ impl Cluster {
     }
 
     /// Checks whether the cluster keeps its quorum if this member is stopped.
-    pub(super) async fn check(&self) -> Reply {
+    pub(in crate::cluster) async fn check(&self) -> Reply {
         let mut asked = 0;
         loop {
             let status = self.status().await;

@@ -301,6 +301,10 @@ async fn control(cluster: &Arc<Cluster>, member: u64, frame: &Frame) -> Result<V
             cluster.failure_detector.goodbye(member);
             Ok(Vec::new())
         }
+        kind::REPAIR => {
+            let request = messages::read(&frame.body).map_err(text)?;
+            Ok(messages::bytes(&cluster.answer_repair(member, request).await))
+        }
         kind::ADMIN => {
             let reply = cluster.serve_admin(&frame.body).await;
             Ok(reply.ok_or("this version does not support the request")?)

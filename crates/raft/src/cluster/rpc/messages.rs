@@ -14,7 +14,9 @@ use serde::{Deserialize, Serialize, Serializer};
 
 use crate::encoding::{self, DecodeError, entry_id, log_id, plain_vote, raft_vote};
 use crate::types::TypeConfig;
+use beanpole_datadir::DataFile;
 use beanpole_datadir::codec::{self, Vote};
+use beanpole_datadir::repair::Offer;
 use beanpole_member::roster::Members;
 use beanpole_queue::{Incarnation, Level, LogicalTime, OpNumber};
 use beanpole_storage::wal::EntryId;
@@ -48,6 +50,8 @@ pub(in crate::cluster) mod kind {
     pub(crate) const SEQUENCED: u8 = 20;
     /// [`CLOCK`], whose response also has the term of that time. Refused by members before 0.4.0.
     pub(crate) const TERM_CLOCK: u8 = 21;
+    /// Refused by members before 0.6.0.
+    pub(crate) const REPAIR: u8 = 22;
     /// The response to a request that is unknown or has failed. The body is the reason.
     pub(crate) const REFUSED: u8 = 255;
 }
@@ -231,6 +235,39 @@ pub(in crate::cluster) struct LinkCheck {
 pub(in crate::cluster) struct LinkCheckResult {
     /// The first link that failed and its cause, for the operator.
     pub(in crate::cluster) failure: Option<String>,
+}
+
+/// From a member that has damaged files.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(in crate::cluster) enum RepairRequest {
+    /// Asks for [`RepairAnswer::Health`].
+    Health,
+    /// Asks the leader for an empty entry.
+    Entry,
+    /// Asks for a checkpoint that reaches this index. Its files are kept until `Return`.
+    Borrow { index_min: u64 },
+    /// Asks for a piece of one of those files.
+    Read { file: DataFile, offset: u64, file_bytes: u64 },
+    /// The copy of this file is damaged. The answer is `Done` if the original is intact.
+    Verify { file: DataFile },
+    /// The download has ended.
+    Return,
+}
+
+/// The answer to a [`RepairRequest`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(in crate::cluster) enum RepairAnswer {
+    Done,
+    /// The sender may be able to help later.
+    NotYet,
+    /// The sender cannot help, for this reason.
+    Unable(String),
+    Health {
+        is_damaged: bool,
+        claims_restart: bool,
+    },
+    Offer(Offer),
+    Piece(Bytes),
 }
 
 pub(in crate::cluster) fn bytes<T: Serialize>(message: &T) -> Vec<u8> {

@@ -14,7 +14,7 @@ use super::notes::{BACKED_UP, ROTATED};
 use super::state::Operator;
 use crate::access::{Right, hash};
 use beanpole_protocol::admin::{
-    ADVICE_KINDS, ClusterStatus, PHASE_SERVING, Problem, Reply, Request, Role, Setup, SetupNotes,
+    ADVICE_KINDS, ClusterStatus, PHASE_SERVING, Problem, Reply, Request, Role, SetupNotes,
     SetupReply, SetupRequest,
 };
 use beanpole_queue::Credential;
@@ -30,19 +30,11 @@ const SHARE_TIMEOUT: Duration = Duration::from_secs(2);
 const START_PAUSE: Duration = Duration::from_millis(250);
 
 impl Operator {
-    pub(super) fn own_setup(&self) -> Setup {
-        match (&self.peers, &self.first_enrolment) {
-            (Some(_), _) => Setup::Declared,
-            (None, Some(_)) => Setup::Created,
-            (None, None) => Setup::Manual,
-        }
-    }
-
     /// The cluster's status, with this member's advice.
     pub(super) async fn status(&self) -> Reply {
         let mut reply = self.member.administer(Request::Status).await;
         if let Reply::Status(status) = &mut reply {
-            (status.setup, status.advisories) = (Some(self.own_setup()), self.advice(status));
+            (status.setup, status.advisories) = (Some(self.setup), self.advice(status));
         }
         reply
     }
@@ -167,7 +159,7 @@ impl Operator {
         let rotated_out: u64 = self.notes.get(ROTATED).and_then(|it| it.parse().ok()).unwrap_or(0);
         let voters = status.members.iter().filter(|it| it.role != Role::Learner).count();
         Facts {
-            setup: self.own_setup(),
+            setup: self.setup,
             voters: (!self.settings.is_empty()).then_some(voters),
             may_form: self.peers.as_ref().is_some_and(|it| it.declaration().may_form),
             backup,

@@ -195,6 +195,7 @@ fn the_kinds_of_frames_are_those_of_releases() {
         ("link check", kind::LINK_CHECK),
         ("expelled", kind::EXPELLED),
         ("sequenced", kind::SEQUENCED),
+        ("repair", kind::REPAIR),
     ];
     golden::check(
         "crates/raft/src/golden/kinds.txt",
@@ -221,4 +222,30 @@ fn a_transfer_ends_only_the_lease_of_a_leader_of_an_earlier_term() {
         let asked = AskedVote { request: VoteRequest::new(RaftVote::new(5, 3), None), is_transfer };
         assert_eq!(asked.for_voter(own).leadership_transfer_from, ends_lease.then_some(own));
     }
+}
+
+#[test]
+fn the_messages_of_a_repair_keep_their_bytes() {
+    let requests = [
+        ("health", RepairRequest::Health),
+        ("entry", RepairRequest::Entry),
+        ("borrow", RepairRequest::Borrow { index_min: 900 }),
+        ("read", RepairRequest::Read { file: DataFile::Run(7), offset: 1, file_bytes: 2 }),
+        ("verify", RepairRequest::Verify { file: DataFile::Checkpoint(900) }),
+        ("return", RepairRequest::Return),
+    ];
+    golden::check("crates/raft/src/golden/repair_requests.txt", &requests, bytes, |body| {
+        read(body)
+    });
+    let offer: Offer = read(&[9, 100, 6]).unwrap();
+    assert_eq!(format!("{offer:?}"), "Offer { index: 9, file_bytes: 100, level: Level(6) }");
+    let answers = [
+        ("done", RepairAnswer::Done),
+        ("not yet", RepairAnswer::NotYet),
+        ("unable", RepairAnswer::Unable("why".to_owned())),
+        ("health", RepairAnswer::Health { is_damaged: true, claims_restart: false }),
+        ("offer", RepairAnswer::Offer(offer)),
+        ("piece", RepairAnswer::Piece(Bytes::from_static(b"job"))),
+    ];
+    golden::check("crates/raft/src/golden/repair_answers.txt", &answers, bytes, |body| read(body));
 }

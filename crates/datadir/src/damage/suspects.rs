@@ -1,0 +1,67 @@
+//! The files that are verified at once, because a transfer or a compaction has failed on them, or a backup needs them.
+//!
+//! Both sets have only files that were in use since the last pause in such requests.
+
+use std::collections::BTreeSet;
+
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use super::files::DataFile;
+
+#[derive(Default)]
+pub(crate) struct Suspects {
+    sets: Mutex<Sets>,
+    /// Notified when a file is added.
+    pub(crate) added: Notify,
+    progress: Notify,
+}
+
+#[derive(Default)]
+struct Sets {
+    waiting: BTreeSet<DataFile>,
+    /// These are not read again, because a failed transfer is retried many times a second.
+    checked: BTreeSet<DataFile>,
+}
+
+impl Suspects {
+    pub(crate) fn add(&self, file: DataFile) {
+        let mut sets = self.sets.lock();
+        if !sets.checked.contains(&file) && sets.waiting.insert(file) {
+            self.added.notify_one();
+        }
+    }
+
+    /// Adds `files`, and waits until all have been read. Cancel-safe: the reading continues.
+    pub(crate) async fn check(&self, files: &[DataFile]) {
+        files.iter().for_each(|file| self.add(*file));
+        for file in files {
+            loop {
+                let progress = self.progress.notified();
+                if !self.sets.lock().waiting.contains(file) {
+                    break;
+                }
+                progress.await;
+            }
+        }
+    }
+
+    pub(crate) fn next(&self) -> Option<DataFile> {
+        self.sets.lock().waiting.first().copied()
+    }
+
+    pub(crate) fn finish(&self, file: DataFile) {
+        let mut sets = self.sets.lock();
+        sets.waiting.remove(&file);
+        sets.checked.insert(file);
+        self.progress.notify_waiters();
+    }
+
+    /// Lets all files be read again, unless that would undo the progress of a backup.
+    pub(crate) fn forget_checked(&self) {
+        let mut sets = self.sets.lock();
+        if sets.waiting.is_empty() {
+            sets.checked.clear();
+        }
+    }
+}

@@ -1,0 +1,21 @@
+//! Replaces a member's checkpoints and run files with those of another member.
+//!
+//! These files follow from the committed log, so any member's will do, provided that the own log continues where their
+//! checkpoint ends. The identity, the vote and the log are never touched: the member has promised them to others.
+//!
+//! `download` fills the folder `repair` (`copy`), while the member runs (`running`) or before it starts. `unopened`
+//! installs the copy, always before openraft runs.
+
+mod copy;
+mod download;
+mod running;
+mod unopened;
+
+pub use download::{CopyError, Donor, Download, Offer};
+pub use unopened::Unopened;
+
+/// Ends the refusal of a backup by a member that will have intact files again without a person.
+pub const REPAIR_UNDER_WAY: &str = "It is repairing itself: retry in a few minutes";
+
+/// Ends that refusal if the member cannot repair itself.
+pub const REPAIR_BLOCKED: &str = "`beanpole cluster status` says what to do";

@@ -1,0 +1,45 @@
+//! What a running member needs for its repair.
+
+use std::sync::Arc;
+
+use super::download::Download;
+use crate::damage::{Damage, DataFile, Remedy, Use};
+use crate::open::Store;
+use beanpole_runs::RunUid;
+
+impl Store {
+    /// The damage that this member knows of; `None` without a data directory.
+    pub fn damage(&self) -> Option<&Arc<Damage>> {
+        self.files.as_ref()?.context.cold.damage()
+    }
+
+    /// What would end that damage; `None` if there is none.
+    pub fn remedy(&self) -> Option<Remedy> {
+        let damaged = self.damage()?.damaged();
+        if damaged.is_empty() {
+            return None;
+        }
+        let of_queue = self.files.as_ref()?.context.cold.with(|set| set.durable_files());
+        let of_start = self.state.lock().source.as_ref().map(|it| it.files()).unwrap_or_default();
+        let use_of = |file: DataFile| Use {
+            by_queue: matches!(file, DataFile::Run(uid) if of_queue.contains(&RunUid(uid))),
+            by_next_start: of_start.contains(&file),
+        };
+        Remedy::of(&damaged.into_keys().map(use_of).collect::<Vec<_>>())
+    }
+
+    /// Prepares the download of a copy. Until the result is dropped, the log that continues the copy is kept, unless
+    /// the disk is nearly full. `None` without a data directory.
+    pub fn download(&self) -> Option<Download> {
+        let context = &self.files.as_ref()?.context;
+        // No purge goes beyond the newest checkpoint, not even one that has already been requested.
+        let source = self.state.lock().source.clone();
+        Some(Download {
+            damage: Arc::clone(self.damage()?),
+            directory: Arc::clone(&context.directory),
+            index_min: source.as_ref().map_or(0, |it| it.info().head.applied_index),
+            kept_bytes: self.gauges.free_and_kept_bytes().1,
+            _log: source.map(|it| it.keep_log()),
+        })
+    }
+}

@@ -1,0 +1,246 @@
+//! Repairs a data directory before it is opened. All methods block.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+
+use super::download::Download;
+use crate::damage::{Damage, DataFile, DataFiles};
+use crate::error::OpenError;
+use crate::options::{Durability, OpenOptions};
+use beanpole_planted::{self as planted, Bug};
+use beanpole_storage::background::{Background, BackgroundOptions};
+use beanpole_storage::error::{Context, Part, StorageError};
+use beanpole_storage::identity::{self, DataDirectory};
+use beanpole_storage::wal::{self, Wal, WalOptions};
+use beanpole_storage::{Now, Owner};
+use beanpole_system::chain::Chain;
+use beanpole_system::simulated::reached;
+
+/// The folder with the damaged files of the last repair, and the most that it holds, bytes.
+const SET_ASIDE: &str = "damaged";
+const SET_ASIDE_BYTES_MAX: u64 = 256 << 20;
+
+/// The locked data directory of a member that has peers.
+pub struct Unopened {
+    damage: Arc<Damage>,
+    directory: Arc<Mutex<DataDirectory>>,
+    free_min: u64,
+}
+
+impl Unopened {
+    /// Locks the directory. `None` if it is new, or no other member is known.
+    ///
+    /// # Errors
+    ///
+    /// It is in use, or its identity is damaged.
+    pub fn lock(options: &OpenOptions) -> Result<Option<Self>, OpenError> {
+        let Durability::Disk { disk, dir, free_min, .. } = &options.durability else {
+            return Ok(None);
+        };
+        if !identity::is_there(&**disk, dir).unwrap_or(false) {
+            return Ok(None);
+        }
+        let directory = DataDirectory::open(Arc::clone(disk), dir, options.newcomer, true)?;
+        let files = DataFiles {
+            disk: Arc::clone(disk),
+            dir: dir.clone(),
+            owner: directory.identity().owner,
+        };
+        let has_copy = files.complete_copy()?.is_some();
+        let damage = Damage::read(files, Arc::clone(&options.clock), None);
+        let can_repair = has_copy || !damage.peers().is_empty();
+        Ok(can_repair.then(|| Self {
+            damage,
+            directory: Arc::new(Mutex::new(directory)),
+            free_min: *free_min,
+        }))
+    }
+
+    /// The cluster and the member.
+    pub fn owner(&self) -> Owner {
+        self.damage.files.owner
+    }
+
+    /// The damage that the member knows of.
+    pub fn damage(&self) -> &Damage {
+        &self.damage
+    }
+
+    /// Records the [repairable](OpenError::is_repairable) error at which a start has failed.
+    pub fn note(&self, error: &OpenError) {
+        let file = match error {
+            OpenError::Storage(error) => DataFile::lost_by(error),
+            OpenError::Restore { index, .. } => Some(DataFile::Checkpoint(*index)),
+            _ => None,
+        };
+        // The name of a missing checkpoint is unknown.
+        self.damage.add(file.unwrap_or(DataFile::Checkpoint(0)), error);
+    }
+
+    /// Continues the repair for which the last process has ended. Returns true if it needs a download.
+    ///
+    /// # Errors
+    ///
+    /// The log is damaged, the last process has ended at a file of a failing disk, or an error of the disk.
+    pub fn resume(&self) -> Result<bool, OpenError> {
+        let files = &self.damage.files;
+        if files.complete_copy()?.is_some() {
+            return Ok(!self.install()?);
+        }
+        let Some(file) = self.damage.fatal() else { return Ok(false) };
+        self.damage.forget_fatal();
+        let path = files.path(file);
+        if self.damage.is_disk_failing() {
+            return Err(file.part().damaged(path, 0, "this disk keeps damaging files").into());
+        }
+        // The replay rebuilds a file that no checkpoint lists.
+        let is_over = !self.is_listed(file)? || files.verify(file, &path).is_ok();
+        self.damage.forget(|damaged| is_over && damaged == file);
+        Ok(!is_over)
+    }
+
+    /// Prepares the download of a copy.
+    ///
+    /// # Errors
+    ///
+    /// The log is damaged too, so that no copy helps.
+    pub fn download(&self) -> Result<Download, OpenError> {
+        Ok(Download {
+            damage: Arc::clone(&self.damage),
+            directory: Arc::clone(&self.directory),
+            index_min: self.purged_index()?,
+            kept_bytes: self.free_min,
+            _log: None,
+        })
+    }
+
+    /// Replaces the checkpoints and run files with the copy. Returns false, and leaves them alone, if the copy is
+    /// incomplete, damaged or older than the log. After a crash, the next start does the rest.
+    ///
+    /// # Errors
+    ///
+    /// The log is damaged, or an error of the disk.
+    pub fn install(&self) -> Result<bool, OpenError> {
+        let files = &self.damage.files;
+        let Some(index) = files.complete_copy()? else { return Ok(false) };
+        if index < self.purged_index()? {
+            files.reopen_copy()?;
+            return Ok(false);
+        }
+        match self.verify_copy(index) {
+            Err(error) if error.is_repairable() => {
+                tracing::error!(target: "beanpole", "discarding the copy for the repair: {}", Chain(&error));
+                self.damage.count_incident();
+                files.discard_copy();
+                return Ok(false);
+            }
+            verified => verified?,
+        }
+        self.set_aside()?;
+        // The copy can have files of the same names, which a second attempt must not set aside.
+        self.damage.forget(|_| true);
+        self.damage.forget_fatal();
+        let checkpoint = DataFile::Checkpoint(index);
+        let runs: Vec<DataFile> =
+            files.copied()?.into_iter().filter(|it| *it != checkpoint).collect();
+        self.move_in(&runs, &files.dir.join("runs"))?;
+        // A start would prefer an own checkpoint that is newer. It removes the run files that only those list.
+        files.clear(&files.dir.join("checkpoints"), |_| false)?;
+        self.move_in(&[checkpoint], &files.dir.join("checkpoints"))?;
+        files.clear(&files.copy_dir(), |_| false)?;
+        files.discard_copy();
+        if planted::is(Bug::RepairForgetsLog) {
+            self.forget_log()?;
+        }
+        reached("repair installed");
+        tracing::warn!(target: "beanpole", checkpoint = index, "repaired the data files with a copy from another member");
+        Ok(true)
+    }
+
+    /// Reads all of the copy again, because it may have waited for days.
+    fn verify_copy(&self, index: u64) -> Result<(), OpenError> {
+        let (files, checkpoint) = (&self.damage.files, DataFile::Checkpoint(index));
+        let copied = files.copied()?;
+        for file in
+            files.listed_by(index, &files.copy_path(checkpoint))?.into_keys().chain([checkpoint])
+        {
+            // An interrupted installation has moved some.
+            let is_moved = copied.binary_search(&file).is_err();
+            files.verify(file, &if is_moved { files.path(file) } else { files.copy_path(file) })?;
+        }
+        Ok(())
+    }
+
+    /// Keeps the damaged files for inspection, in place of those of the last repair.
+    fn set_aside(&self) -> Result<(), StorageError> {
+        let (files, damaged) = (&self.damage.files, self.damage.damaged());
+        if damaged.is_empty() {
+            return Ok(());
+        }
+        let dir = files.dir.join(SET_ASIDE);
+        files.clear(&dir, |name| {
+            DataFile::named(name).is_some_and(|it| damaged.contains_key(&it))
+        })?;
+        let mut total_bytes = 0;
+        for file in damaged.into_keys() {
+            let (from, to) = (files.path(file), dir.join(file.name()));
+            let length = files.length(&from);
+            total_bytes += length.or_else(|| files.length(&to)).unwrap_or(0);
+            if length.is_some() && total_bytes <= SET_ASIDE_BYTES_MAX {
+                files.disk.rename(&from, &to).context(Part::Directory, "move", &from)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn move_in(&self, moved: &[DataFile], dir: &Path) -> Result<(), StorageError> {
+        let files = &self.damage.files;
+        files.disk.create_dir(dir).context(Part::Directory, "create", dir)?;
+        for file in moved {
+            let from = files.copy_path(*file);
+            files.disk.rename(&from, &files.path(*file)).context(Part::Directory, "move", &from)?;
+        }
+        files.disk.sync_dir(dir).context(Part::Directory, "sync", dir)
+    }
+
+    /// Whether a checkpoint lists this run file, or cannot be read.
+    fn is_listed(&self, run: DataFile) -> Result<bool, StorageError> {
+        let files = &self.damage.files;
+        let lists = |checkpoint: DataFile| {
+            let DataFile::Checkpoint(index) = checkpoint else { return false };
+            files
+                .listed_by(index, &files.path(checkpoint))
+                .ok()
+                .is_none_or(|it| it.contains_key(&run))
+        };
+        Ok(files.list("checkpoints")?.into_iter().any(lists))
+    }
+
+    /// Verifies the log, and returns the index after which it begins.
+    fn purged_index(&self) -> Result<u64, OpenError> {
+        let DataFiles { disk, dir, .. } = &self.damage.files;
+        let (options, background) = self.log_options()?;
+        let purged =
+            wal::remains::check(Arc::clone(disk), &dir.join("wal"), options, background.handle())?;
+        Ok(purged.map_or(0, |it| it.index))
+    }
+
+    /// The planted bug.
+    fn forget_log(&self) -> Result<(), OpenError> {
+        let (files, (options, background)) = (&self.damage.files, self.log_options()?);
+        let (dir, options) = (files.dir.join("wal"), WalOptions { may_create: true, ..options });
+        files.clear(&dir, |_| false)?;
+        Wal::open(Arc::clone(&files.disk), &dir, options, background.handle(), Arc::new(drop))?;
+        Ok(())
+    }
+
+    fn log_options(&self) -> Result<(WalOptions, Background), OpenError> {
+        let now: Now = Arc::new(|| Duration::ZERO);
+        let background = Background::start(BackgroundOptions::new(Arc::clone(&now)))
+            .map_err(OpenError::Thread)?;
+        Ok((WalOptions { may_create: false, ..WalOptions::new(self.owner(), now) }, background))
+    }
+}

@@ -1,0 +1,122 @@
+//! The state of this member's repair, and what operators are told about it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use beanpole_datadir::snapshot::SnapshotSource;
+use beanpole_datadir::{Damage, REPAIRS_MAX};
+use beanpole_protocol::admin::{Problem, Setup};
+
+const SALVAGE: &str = "salvage the other jobs with `beanpole recover --from DIR --to NEW`, or restore a backup. See \
+                       docs/DAMAGE.md";
+
+#[derive(Default)]
+pub(crate) struct RepairState {
+    pub(super) obstacle: Mutex<Option<Obstacle>>,
+    /// This member is about to restart, so no other may.
+    pub(super) claims_restart: AtomicBool,
+    /// Notified when the server should stop cleanly, and then restart.
+    pub(crate) restart_due: Notify,
+    /// The checkpoint that each other member is downloading.
+    pub(super) loans: Mutex<BTreeMap<u64, Loan>>,
+}
+
+/// Keeps the files of a checkpoint while another member downloads them.
+pub(super) struct Loan {
+    pub(super) source: Arc<SnapshotSource>,
+    /// The tick of the last request.
+    pub(super) used_at: u64,
+}
+
+/// Why a repair needs a person.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum Obstacle {
+    #[error("it has no other member to copy it from")]
+    Alone,
+    #[error("only a restart rebuilds it from the log")]
+    Replay,
+    #[error("an embedded server does not repair itself")]
+    Embedded,
+    #[error("its disk keeps damaging files")]
+    FailingDisk,
+    #[error("no other member has an intact copy ({0})")]
+    NoCopy(String),
+    #[error("it is waiting for a member with an intact copy ({0})")]
+    NoAnswer(String),
+    #[error("it cannot write the new files: {0}")]
+    Disk(String),
+    #[error("it has to restart, which would cost the quorum: {0}")]
+    Quorum(String),
+    #[error("it has to restart, and cannot do that by itself: {0}")]
+    Restart(String),
+}
+
+impl Obstacle {
+    fn fix(&self, member: u64, setup: Setup) -> String {
+        let replace =
+            format!("stop it while the others have a quorum, and {}", setup.how_to_replace(member));
+        match self {
+            Self::Alone => format!("stop it, and {SALVAGE}"),
+            Self::Replay => {
+                "restart it now, before a checkpoint replaces that part of the log".to_owned()
+            }
+            Self::Embedded => replace,
+            Self::FailingDisk => format!("move it to another disk: {replace}"),
+            Self::NoCopy(_) => format!(
+                "upgrade any member that is older than 0.6.0. If all are damaged, delete no data directory: stop them, \
+                 and {SALVAGE}"
+            ),
+            Self::NoAnswer(_) => {
+                "start the other members, or check their logs. The repair then continues".to_owned()
+            }
+            Self::Disk(_) => format!(
+                "free disk space, and the repair continues within a minute. Otherwise, {replace}"
+            ),
+            Self::Quorum(_) => {
+                "start or add another member, or restart this one if clients can wait for it"
+                    .to_owned()
+            }
+            Self::Restart(_) => "correct any invalid setting, and restart it".to_owned(),
+        }
+    }
+}
+
+/// The problems of a member with this `damage`.
+pub(super) fn problems(
+    member: u64,
+    setup: Setup,
+    damage: &Damage,
+    obstacle: Option<&Obstacle>,
+) -> Vec<Problem> {
+    let damaged = damage.damaged();
+    let of_files = damaged.values().next().map(|first| {
+        let found = match damaged.len() {
+            1 => format!("member {member} has a damaged file ({first})"),
+            count => format!("member {member} has {count} damaged files ({first})"),
+        };
+        let (state, fix) = match obstacle {
+            None => {
+                ("is repairing itself".to_owned(), "wait, and check its disk for errors".to_owned())
+            }
+            Some(obstacle) => (obstacle.to_string(), obstacle.fix(member, setup)),
+        };
+        Problem::new("damaged", format!("{found}, and {state}"), &fix)
+    });
+    let of_disk = damage.is_disk_failing().then(|| {
+        let text = format!("the disk of member {member} has damaged files more than {REPAIRS_MAX} times within a week");
+        let fix = match damage.peers().is_empty() {
+            true => "stop it, and move its data directory to another disk".to_owned(),
+            false => Obstacle::FailingDisk.fix(member, setup),
+        };
+        Problem::new("disk-failing", text, &fix)
+    });
+    of_files.into_iter().chain(of_disk).collect()
+}
+
+pub(super) fn log(problem: &Problem) {
+    tracing::error!(target: "beanpole", "{}. To fix this, {}", problem.text, problem.fix);
+}

@@ -1,0 +1,114 @@
+//! Where a repair has to wait or cannot help, nothing is given up, and the status says what to do.
+
+use std::fs;
+
+use super::scene::{Scene, Setup, flip_job, put_jobs};
+use crate::support::{Client, MEMBER, Machine};
+
+#[test]
+#[ignore = "long: .ci/run damage"]
+fn nobody_discards_a_file_that_is_damaged_on_all_members() {
+    let mut scene = Scene::filled(Setup::Created);
+    let files = [0, 1, 2].map(|host| scene.flip(host));
+    let ended = scene.hosts[0].command(&format!("backup --to backup {MEMBER}")).output().unwrap();
+    assert!(String::from_utf8_lossy(&ended.stderr).contains("cluster status"), "{ended:?}");
+    scene.until_problems(1, "beanpole recover", 3);
+    assert!(files.iter().all(|it| it.exists()));
+    assert!(scene.client(2).put("0 0 60", b"job").unwrap().starts_with("INSERTED"));
+
+    // If none of them can start, each learns that from the others.
+    (0..3).for_each(|host| scene.stop(host));
+    files.iter().for_each(|it| fs::rename(it, it.with_extension("away")).unwrap());
+    (0..3).for_each(|host| scene.start(host));
+    (0..3).for_each(|host| assert_eq!(scene.exit_status(host), Some(10)));
+
+    files.iter().for_each(|it| fs::rename(it.with_extension("away"), it).unwrap());
+    let salvaged = scene.hosts[0].json("recover --from beanpole/member --to salvaged");
+    assert_eq!(salvaged["jobs"], scene.jobs, "one was added, and one is lost: {salvaged}");
+}
+
+#[test]
+#[ignore = "long: .ci/run damage"]
+fn a_damaged_member_keeps_voting_while_the_others_need_it() {
+    let mut scene = Scene::filled(Setup::Created);
+    let file = scene.flip(0);
+    scene.stop(2);
+    scene.restart_for_scrub(0);
+    let mut client = scene.client(0);
+    scene.until_problems(1, "would cost the quorum", 1);
+    assert!(client.put("0 0 60", b"job").unwrap().starts_with("INSERTED"));
+    assert_eq!(scene.status(1)["leader"], scene.id(1));
+    scene.start(2);
+    scene.until_set_aside(0, &file);
+    scene.expect_whole();
+}
+
+#[test]
+#[ignore = "long: .ci/run damage"]
+fn a_member_that_cannot_start_waits_for_one_that_can_help() {
+    let mut scene = Scene::filled(Setup::Declared);
+    (0..3).for_each(|host| scene.stop(host));
+    fs::remove_file(scene.flip(0)).unwrap();
+    scene.start(0);
+    scene.until_problems(0, "start the other members", 1);
+    scene.stop(0);
+    scene.start(0);
+    // It has no quorum until it has helped.
+    scene.start(1);
+    assert!(scene.client(0).put("0 0 60", b"job").unwrap().starts_with("INSERTED"));
+    scene.start(2);
+    scene.expect_whole();
+}
+
+#[test]
+#[ignore = "long: .ci/run damage"]
+fn a_disk_that_keeps_damaging_files_is_reported_and_not_repaired_again() {
+    let mut scene = Scene::filled(Setup::Created);
+    let peek = format!("peek {}", scene.cold_job());
+    for _ in 0..3 {
+        scene.flip(1);
+        assert!(scene.client(1).ask(&peek).is_err());
+        scene.until_healthy();
+        assert_eq!(fs::read_dir(scene.hosts[1].data().join("damaged")).unwrap().count(), 1);
+    }
+    let file = scene.flip(1);
+    assert_eq!(scene.hosts[1].run(&format!("backup --to backup {MEMBER}")).code, Some(1));
+    scene.until_problems(0, "disk-failing", 1);
+    assert!(scene.client(1).ask(&peek).is_err());
+    assert_eq!(scene.exit_status(1), Some(10));
+    assert!(file.exists());
+}
+
+#[test]
+#[ignore = "long: .ci/run damage"]
+fn a_member_does_not_restart_into_an_invalid_configuration() {
+    let mut scene = Scene::filled(Setup::Created);
+    let path = scene.hosts[1].data().join("config.toml");
+    let (valid, file) = (fs::read_to_string(&path).unwrap(), scene.flip(1));
+    fs::write(&path, format!("mistake = 1\n{valid}")).unwrap();
+    assert_eq!(scene.hosts[1].run(&format!("backup --to backup {MEMBER}")).code, Some(1));
+    scene.until_problems(0, "--check-config fails", 1);
+    fs::write(&path, valid).unwrap();
+    scene.until_set_aside(1, &file);
+    scene.expect_whole();
+}
+
+#[test]
+#[ignore = "long: .ci/run damage"]
+fn a_single_server_reports_damage_until_the_file_is_put_back() {
+    let machine = Machine::new();
+    let start = || machine.serve("-b data -l unix:socket --memory 96M", "ready, listening");
+    let mut server = start();
+    put_jobs(&mut Client::unix(&machine.path("socket")).unwrap(), 5000);
+    machine.output("backup --to first -b data");
+    let problems = || machine.json("cluster status -b data")["problems"].to_string();
+    flip_job(&machine.path("data"), 3000);
+    assert_eq!(machine.run("backup --to second -b data").code, Some(1));
+    server.kill();
+    server = start();
+    assert!(problems().contains("beanpole recover"), "{}", problems());
+    server.kill();
+    flip_job(&machine.path("data"), 3000);
+    let _server = start();
+    crate::support::wait_until("the problem ends", crate::support::PATIENCE, || problems() == "[]");
+}

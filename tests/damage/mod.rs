@@ -1,0 +1,5 @@
+//! Members whose files are damaged come back without a command, and without a supervisor.
+
+mod limit_tests;
+mod repair_tests;
+mod scene;
