@@ -129,7 +129,7 @@ groups:
           action: "Run `beanpole cluster status`, which says what the repair needs."
 
       - alert: BeanpoleDiskFailing
-        expr: beanpole_damage_incidents > 3
+        expr: beanpole_damage_incidents >= 3
         labels: { severity: warning }
         annotations:
           summary: "the disk of {{ $labels.instance }} keeps damaging files"

@@ -188,9 +188,9 @@ tests:
     interval: 1m
     input_series:
       - { series: 'beanpole_damaged_files{job="q",instance="a"}', values: '1x5 stale 1x15' }
-      - { series: 'beanpole_damage_incidents{job="q",instance="a"}', values: '4x20' }
+      - { series: 'beanpole_damage_incidents{job="q",instance="a"}', values: '3x20' }
       - { series: 'beanpole_damaged_files{job="q",instance="b"}', values: '1x10 0x10' }
-      - { series: 'beanpole_damage_incidents{job="q",instance="b"}', values: '3x20' }
+      - { series: 'beanpole_damage_incidents{job="q",instance="b"}', values: '2x20' }
     alert_rule_test:
       - eval_time: 10m
         alertname: BeanpoleFileDamaged

@@ -43,6 +43,9 @@ const EXIT_RESTART: u8 = 75;
 /// With this many directories `previous-N`, a member with a damaged log no longer replaces itself, which would add one.
 const PREVIOUS_MAX: usize = 3;
 
+/// The peers must report a leader twice, this far apart. The first report may rest on the vote of this member's last process.
+const QUORUM_RECHECK: Duration = Duration::from_secs(5);
+
 /// How often the declaration is read again. A change applies when two reads agree.
 const RELOAD_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -257,13 +260,16 @@ async fn fate_of_damaged_log(
     }
     tracing::error!(target: "beanpole", "{cause}. This member replaces itself as soon as the other peers have a quorum");
     let decided = async {
+        let mut was_led = false;
         loop {
             // Like a member that was rolled back, it has lost what it has acknowledged.
-            match peers.fate(identity, true).await {
-                Some(Fate::RolledBack) => return Fate::DamagedLog,
+            was_led = match peers.fate(identity, true).await {
+                Some(Fate::RolledBack) if was_led => return Fate::DamagedLog,
+                Some(Fate::RolledBack) => true,
                 Some(other) => return other,
-                None => {}
-            }
+                None => false,
+            };
+            tokio::time::sleep(QUORUM_RECHECK).await;
         }
     };
     tokio::time::timeout(REPAIR_WAIT_MAX, decided).await.ok()

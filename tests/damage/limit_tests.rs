@@ -2,8 +2,8 @@
 
 use std::fs;
 
-use super::scene::{Scene, Setup, flip_job, put_jobs};
-use crate::support::{Client, MEMBER, Machine};
+use super::scene::{Scene, Setup, expect_jobs, flip_job, put_jobs};
+use crate::support::{Client, MEMBER, Machine, PATIENCE, wait_until};
 
 #[test]
 #[ignore = "long: .ci/run damage"]
@@ -65,15 +65,18 @@ fn a_member_that_cannot_start_waits_for_one_that_can_help() {
 fn a_disk_that_keeps_damaging_files_is_reported_and_not_repaired_again() {
     let mut scene = Scene::filled(Setup::Created);
     let peek = format!("peek {}", scene.cold_job());
-    for _ in 0..3 {
+    for repair in 1..=3 {
         scene.flip(1);
         assert!(scene.client(1).ask(&peek).is_err());
-        scene.until_healthy();
+        wait_until("it serves the job", PATIENCE, || {
+            scene.client(1).ask(&peek).is_ok_and(|it| it.starts_with("FOUND"))
+        });
+        scene.until_problems(0, "disk-failing", usize::from(repair == 3));
         assert_eq!(fs::read_dir(scene.hosts[1].data().join("damaged")).unwrap().count(), 1);
     }
     let file = scene.flip(1);
     assert_eq!(scene.hosts[1].run(&format!("backup --to backup {MEMBER}")).code, Some(1));
-    scene.until_problems(0, "disk-failing", 1);
+    scene.until_problems(0, "keeps damaging files", 1);
     assert!(scene.client(1).ask(&peek).is_err());
     assert_eq!(scene.exit_status(1), Some(10));
     assert!(file.exists());
@@ -110,5 +113,66 @@ fn a_single_server_reports_damage_until_the_file_is_put_back() {
     server.kill();
     flip_job(&machine.path("data"), 3000);
     let _server = start();
-    crate::support::wait_until("the problem ends", crate::support::PATIENCE, || problems() == "[]");
+    wait_until("the problem ends", PATIENCE, || problems() == "[]");
+}
+
+#[test]
+#[ignore = "long: .ci/run damage"]
+fn a_single_server_keeps_the_log_that_rebuilds_a_damaged_file() {
+    let machine = Machine::new();
+    let start = || {
+        machine.serve(
+            "-b data -l unix:socket --memory 96M --checkpoint-log-min 50M",
+            "ready, listening",
+        )
+    };
+    let client = || Client::unix(&machine.path("socket")).unwrap();
+    let mut server = start();
+    put_jobs(&mut client(), 5000);
+    flip_job(&machine.path("data"), 3000);
+    assert_eq!(machine.run("backup --to backup -b data").code, Some(1));
+    // A checkpoint becomes due.
+    let mut producer = client();
+    (0..1000).for_each(|_| {
+        assert!(producer.put("0 0 60", &[b'x'; 60_000]).unwrap().starts_with("INSERTED"))
+    });
+    assert!(machine.output("cluster status -b data").contains("only a restart rebuilds it"));
+    server.kill();
+    let _server = start();
+    expect_jobs(&mut client(), 5000);
+}
+
+#[test]
+#[ignore = "long: .ci/run damage"]
+fn a_member_that_the_others_need_votes_again_before_it_downloads() {
+    let mut scene = Scene::filled(Setup::Created);
+    let (file, peek) = (scene.flip(0), format!("peek {}", scene.cold_job()));
+    scene.stop(2);
+    assert!(scene.client(0).ask(&peek).is_err());
+    scene.until_problems(1, "would cost the quorum", 1);
+    assert!(scene.client(0).ask(&peek).is_err());
+    scene.until_set_aside(0, &file);
+    expect_jobs(&mut scene.client(0), scene.jobs);
+}
+
+#[test]
+#[ignore = "long: .ci/run damage"]
+fn a_repair_does_not_hide_a_rollback() {
+    let mut scene = Scene::filled(Setup::Created);
+    let (data, copy) = (scene.hosts[1].data(), scene.hosts[1].path("copy"));
+    scene.stop(1);
+    assert!(
+        std::process::Command::new("cp").arg("-a").args([&data, &copy]).status().unwrap().success()
+    );
+    scene.start(1);
+    scene.client(1).put("0 0 60", b"job").unwrap();
+    // Members tell each other twice a second how far their logs reach.
+    std::thread::sleep(std::time::Duration::from_secs(2));
+    scene.stop(1);
+    fs::remove_dir_all(&data).unwrap();
+    fs::rename(copy, &data).unwrap();
+    fs::remove_file(scene.flip(1)).unwrap();
+    scene.start(1);
+    assert_eq!(scene.exit_status(1), Some(10));
+    assert!(scene.hosts[1].log().contains("rolled back"));
 }

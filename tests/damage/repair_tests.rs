@@ -89,6 +89,8 @@ fn a_follower_starts_although_files_are_missing() {
         let (data, id) = (scene.hosts[1].data(), scene.id(1));
         scene.stop(1);
         fs::remove_file(scene.flip(1)).unwrap();
+        // The last release has not written this file.
+        drop(fs::remove_file(data.join("integrity")));
         scene.start(1);
         scene.expect_whole();
         scene.stop(1);

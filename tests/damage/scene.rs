@@ -49,14 +49,15 @@ impl Scene {
             ],
             Setup::Declared => {
                 let peers: Vec<_> = scene.hosts.iter().map(address).collect();
-                fs::write(first.path("secret"), "secret-of-the-members-".repeat(2)).unwrap();
+                fs::write(first.path("secret"), "secret-of-the-members-".repeat(2))
+                    .expect("it is ours");
                 fs::set_permissions(first.path("secret"), fs::Permissions::from_mode(0o600))
-                    .unwrap();
+                    .expect("it is ours");
                 fs::write(
                     first.path("cluster.toml"),
                     format!("peers = {peers:?}\nsecret_file = 'secret'\n"),
                 )
-                .unwrap();
+                .expect("it is ours");
                 (0..3).map(|host| scene.spawn(host)).collect()
             }
         };
@@ -79,7 +80,7 @@ impl Scene {
             self.client(0).expect("pause-tube default 0", "PAUSED");
             for host in hosts {
                 let mut backup = self.hosts[*host].command(&format!("backup --to - {MEMBER}"));
-                let ended = backup.stdout(std::process::Stdio::null()).output().unwrap();
+                let ended = backup.stdout(std::process::Stdio::null()).output().expect("it runs");
                 assert!(ended.status.success(), "{ended:?}");
             }
         }
@@ -112,7 +113,7 @@ impl Scene {
     }
 
     pub(super) fn stop(&mut self, host: usize) {
-        self.running[host].signal(Signal::TERM).unwrap();
+        self.running[host].signal(Signal::TERM).expect("it runs");
         assert_eq!(self.exit_status(host), Some(0));
     }
 
@@ -150,7 +151,7 @@ impl Scene {
     pub(super) fn client(&self, host: usize) -> Client {
         let connect = || Client::unix(&self.hosts[host].data().join("client.sock"));
         wait_until("the member accepts clients", PATIENCE, || connect().is_ok());
-        connect().unwrap()
+        connect().expect("it listens")
     }
 
     /// A job that is needed late, and so is on disk.
@@ -192,7 +193,8 @@ impl Scene {
     /// Waits until a member has set its damaged file aside.
     #[track_caller]
     pub(super) fn until_set_aside(&self, host: usize, file: &Path) {
-        let aside = self.hosts[host].data().join("damaged").join(file.file_name().unwrap());
+        let aside =
+            self.hosts[host].data().join("damaged").join(file.file_name().expect("it has a name"));
         wait_until("the damaged file is set aside", 4 * PATIENCE, || aside.exists());
     }
 
@@ -237,7 +239,9 @@ fn pipeline(
 ) {
     for first in (1..=jobs).step_by(PIPELINED as usize) {
         let ids = first..=jobs.min(first + PIPELINED - 1);
-        client.send(ids.clone().map(&command).collect::<String>().as_bytes()).unwrap();
+        client
+            .send(ids.clone().map(&command).collect::<String>().as_bytes())
+            .expect("it is connected");
         for id in ids {
             let found = client.reply(PATIENCE).unwrap_or_default();
             assert!(
@@ -251,7 +255,7 @@ fn pipeline(
 
 /// The files of a folder whose names begin with `prefix`, in the order of their numbers.
 pub(super) fn files(dir: &Path, prefix: &str) -> Vec<PathBuf> {
-    let entries = fs::read_dir(dir).unwrap().flatten();
+    let entries = fs::read_dir(dir).expect("it is ours").flatten();
     let mut paths: Vec<_> = entries
         .filter(|it| it.file_name().to_string_lossy().starts_with(prefix))
         .map(|it| it.path())
@@ -271,8 +275,9 @@ pub(super) fn flip_job(data: &Path, id: u64) -> PathBuf {
 }
 
 pub(super) fn flip_bit(path: &Path, offset: u64) {
-    let (file, mut byte) = (File::options().read(true).write(true).open(path).unwrap(), [0]);
-    file.read_exact_at(&mut byte, offset).unwrap();
-    file.write_all_at(&[byte[0] ^ 1], offset).unwrap();
-    file.sync_all().unwrap();
+    let (file, mut byte) =
+        (File::options().read(true).write(true).open(path).expect("it is ours"), [0]);
+    file.read_exact_at(&mut byte, offset).expect("it is ours");
+    file.write_all_at(&[byte[0] ^ 1], offset).expect("it is ours");
+    file.sync_all().expect("it is ours");
 }

@@ -92,22 +92,10 @@ impl BackupReader {
     ///
     /// When a file is missing or damaged, or an error of the disk.
     pub fn open(files: CheckpointFiles) -> Result<Self, OpenError> {
-        let background = Background::start(BackgroundOptions::new(Arc::new(|| Duration::ZERO)));
-        let background = background.map_err(OpenError::Thread)?;
         let (states, _) = files.read()?;
-        let options = RunOptions {
-            disk: Arc::clone(&files.disk),
-            dir: files.dir.join("runs"),
-            cluster: files.cluster,
-            member: 0,
-            life: 0,
-            background: background.handle(),
-            cache_bytes_max: CACHE_BYTES_MAX,
-            cursor_bytes_max: 0,
-            on_change: Arc::new(|| ()),
-        };
-        let runs = ColdRuns::new(RunSet::open(options, states)?);
-        Ok(Self { files, runs, _background: background })
+        let (set, background) =
+            open_runs(&files.disk, files.dir.join("runs"), files.cluster, states)?;
+        Ok(Self { files, runs: ColdRuns::new(set), _background: background })
     }
 
     /// Verifies the checksums of all files, and that the queue can be loaded.
@@ -138,4 +126,27 @@ impl BackupReader {
         let (_, records) = self.files.read()?;
         successor::records(backup, records, &self.runs)
     }
+}
+
+/// Opens the run files in `dir` for reading. The set needs its background writer.
+pub(crate) fn open_runs(
+    disk: &Arc<dyn Disk>,
+    dir: PathBuf,
+    cluster: u128,
+    states: Vec<RunState>,
+) -> Result<(RunSet, Background), OpenError> {
+    let background = Background::start(BackgroundOptions::new(Arc::new(|| Duration::ZERO)));
+    let background = background.map_err(OpenError::Thread)?;
+    let options = RunOptions {
+        disk: Arc::clone(disk),
+        dir,
+        cluster,
+        member: 0,
+        life: 0,
+        background: background.handle(),
+        cache_bytes_max: CACHE_BYTES_MAX,
+        cursor_bytes_max: 0,
+        on_change: Arc::new(|| ()),
+    };
+    Ok((RunSet::open(options, states)?, background))
 }

@@ -8,9 +8,10 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
 
 use crate::cold::ColdRuns;
-use crate::damage::{Damage, DataFile, DataFiles, STEP_BYTES};
+use crate::damage::{Damage, DataFile, DataFiles, Remedy, STEP_BYTES, Use};
 use crate::listed::ListedRuns;
 use crate::state::SharedState;
+use beanpole_runs::RunUid;
 use beanpole_storage::error::StorageError;
 use beanpole_system::chain::Chain;
 use beanpole_system::offload;
@@ -27,8 +28,11 @@ const CLOCK_INTERVAL: Duration = Duration::from_secs(60);
 const RATE_MIN: u64 = 2 << 20;
 const PASS_DURATION_MAX: Duration = Duration::from_hours(12);
 
-/// A suspect that was found intact is not read again until there was no other for this long.
-const TRUST: Duration = Duration::from_secs(5);
+/// The pause between two steps in a suspect, for which somebody is waiting.
+const SUSPECT_PAUSE: Duration = Duration::from_millis(1);
+
+/// The suspects that were read are forgotten when there was no other for this long.
+const TRUST: Duration = Duration::from_secs(60);
 
 /// The time between two checks whether a damaged file is still needed.
 const REVIEW_INTERVAL: Duration = Duration::from_millis(250);
@@ -71,7 +75,7 @@ impl Scrubber {
             .for_each(|it| suspects.add(it));
         loop {
             while let Some(file) = suspects.next() {
-                self.check(file, Duration::ZERO).await;
+                self.check(file, SUSPECT_PAUSE).await;
                 suspects.finish(file);
             }
             if timeout(TRUST, suspects.added.notified()).await.is_err() {
@@ -127,9 +131,11 @@ impl Scrubber {
 
     /// Reads a file with `pause` between its steps, and records the result.
     async fn check(&self, file: DataFile, pause: Duration) {
+        // Damage that another reader finds meanwhile may be in a part that this one has passed.
+        let was_damaged = self.damage.affects(&[file]);
         let result = self.read(file, pause).await;
         self.blocking(move |it| match result {
-            Ok(()) => it.damage.forget(|damaged| damaged == file),
+            Ok(()) => it.damage.forget(|damaged| was_damaged && damaged == file),
             // It may have been removed meanwhile.
             Err(_) if !it.needed().contains(&file) => {}
             Err(error) if error.is_loss() => it.damage.add(file, &error),
@@ -143,9 +149,7 @@ impl Scrubber {
         let mut unfinished =
             Some(offload::blocking(move || files.check(file, &files.path(file))).await?);
         while let Some(mut check) = unfinished {
-            if !pause.is_zero() {
-                sleep(pause).await;
-            }
+            sleep(pause).await;
             // The other thread also closes the file, which frees its blocks if it was removed.
             unfinished =
                 offload::blocking(move || check.step().map(|has_more| has_more.then_some(check)))
@@ -172,6 +176,20 @@ impl Scrubber {
     ) -> T {
         let scrubber = self.clone();
         offload::blocking(move || work(&scrubber)).await
+    }
+}
+
+impl SharedState {
+    /// What would end the damage to this state's files; `None` if there is none.
+    pub(crate) fn remedy(&self, cold: &ColdRuns) -> Option<Remedy> {
+        let damaged = Some(cold.damage()?.damaged()).filter(|it| !it.is_empty())?;
+        let of_queue = cold.with(|set| set.durable_files());
+        let of_start = self.lock().source.as_ref().map(|it| it.files()).unwrap_or_default();
+        let use_of = |file: DataFile| Use {
+            by_queue: matches!(file, DataFile::Run(uid) if of_queue.contains(&RunUid(uid))),
+            by_next_start: of_start.contains(&file),
+        };
+        Remedy::of(&damaged.into_keys().map(use_of).collect::<Vec<_>>())
     }
 }
 

@@ -15,6 +15,7 @@ use beanpole_runs::{Exchange, Held, RunUid};
 use beanpole_storage::background::{BackgroundHandle, Job, Lane, PIECE_BYTES_MAX, Step};
 use beanpole_storage::checkpoint::{CheckpointInfo, Checkpoints};
 use beanpole_storage::error::{Fault, Part, StorageError};
+use beanpole_system::clock::since_boot;
 use beanpole_system::disk::DiskFile;
 use beanpole_system::task;
 
@@ -25,6 +26,9 @@ pub(crate) const CHUNK_BYTES_MAX: usize = 256 << 10;
 /// begun to send that log, and keeps it by itself.
 const KEPT_AFTERWARDS: Duration = Duration::from_secs(10);
 
+/// How often the same failure of a transfer has files verified. A receiver with a full disk may refuse for days.
+const SUSPICION_INTERVAL: Duration = Duration::from_mins(5);
+
 /// A checkpoint of this member. Its file is open, so it can be sent even after newer checkpoints
 /// have replaced it.
 pub struct SnapshotSource {
@@ -33,6 +37,8 @@ pub struct SnapshotSource {
     info: CheckpointInfo,
     runs: RunsToSend,
     transfers: Arc<Transfers>,
+    /// The argument of the last [`Self::suspect`], and its time since boot.
+    suspected: Mutex<Option<(Option<DataFile>, Duration)>>,
 }
 
 /// The run files that a checkpoint lists.
@@ -85,7 +91,13 @@ impl SnapshotSource {
         runs: RunsToSend,
     ) -> Result<Arc<Self>, StorageError> {
         let file = Some(checkpoints.file(info.head.applied_index)?);
-        let source = Arc::new(Self { file, info, runs, transfers: Arc::clone(transfers) });
+        let source = Arc::new(Self {
+            file,
+            info,
+            runs,
+            transfers: Arc::clone(transfers),
+            suspected: Mutex::default(),
+        });
         transfers.opened(&source);
         Ok(source)
     }
@@ -110,9 +122,19 @@ impl SnapshotSource {
         std::iter::once(self.checkpoint()).chain(self.runs().iter().map(DataFile::from)).collect()
     }
 
-    /// Has one of those files verified, because its transfer has failed.
-    pub(crate) fn suspect(&self, file: DataFile) {
-        self.runs.damage.iter().for_each(|damage| damage.suspects.add(file));
+    /// Has the checkpoint and the last run file of a failed transfer verified.
+    pub(crate) fn suspect(&self, last_run: Option<DataFile>) {
+        let Some(damage) = &self.runs.damage else { return };
+        let (mut suspected, now) = (self.suspected.lock(), since_boot());
+        let is_repeated =
+            suspected.is_some_and(|(run, at)| run == last_run && now < at + SUSPICION_INTERVAL);
+        if !is_repeated {
+            *suspected = Some((last_run, now));
+            last_run
+                .into_iter()
+                .chain([self.checkpoint()])
+                .for_each(|file| damage.suspects.add(file));
+        }
     }
 
     /// Reads up to 1 MiB at `offset` of one of those files, which has `file_bytes`. Blocks.

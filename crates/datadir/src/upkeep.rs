@@ -13,7 +13,7 @@ use beanpole_system::chain::Chain;
 use crate::checkpointing::Checkpointer;
 use crate::codec::SnapshotMeta;
 use crate::compaction::Compaction;
-use crate::damage::Damage;
+use crate::damage::{Damage, Remedy};
 use crate::host::Host;
 use crate::scrub::Scrubber;
 use crate::space::DiskSpace;
@@ -110,7 +110,10 @@ async fn keep_log_short<H: Host>(
         if due.entry {
             host.write_blank().await;
         }
-        if !due.checkpoint {
+        // A checkpoint would list the damaged file, and the log that can rebuild it would be purged.
+        let is_log_needed =
+            state.remedy(&checkpointer.cold) == Some(Remedy::Replay) && !space.is_short();
+        if !due.checkpoint || is_log_needed {
             continue;
         }
         *state.checkpoint_failure.lock() = None;

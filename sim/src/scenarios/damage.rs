@@ -158,7 +158,9 @@ async fn until_intact(cluster: &Cluster) -> Result<()> {
             else {
                 return None;
             };
-            (findings.problems.is_empty() && checkpoint(cluster, member).await).then_some(())
+            (findings.problems.iter().all(|it| it.kind != "damaged")
+                && checkpoint(cluster, member).await)
+                .then_some(())
         };
         until(&format!("member {member} to be repaired"), is_intact).await?;
     }

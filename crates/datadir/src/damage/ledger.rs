@@ -55,10 +55,12 @@ struct Record {
     damaged: BTreeMap<DataFile, String>,
     /// The file at which the last process has ended, because it needed a job in it.
     fatal: Option<DataFile>,
+    /// How many processes have ended at a damaged file during the current incident.
+    fatal_reads: u32,
     /// When damage was found while none was known, in seconds since 1970, newest first.
     incidents: Vec<u64>,
     /// The other members. The membership is in the checkpoints, which may be what is lost.
-    peers: Vec<(u64, String)>,
+    peers: Option<Vec<(u64, String)>>,
 }
 
 impl Damage {
@@ -111,12 +113,16 @@ impl Damage {
 
     /// The other members and their addresses, as last saved.
     pub fn peers(&self) -> Vec<(u64, String)> {
-        self.record.lock().peers.clone()
+        self.record.lock().peers.clone().unwrap_or_default()
+    }
+
+    pub(crate) fn has_saved_peers(&self) -> bool {
+        self.record.lock().peers.is_some()
     }
 
     /// Saves the other members, and anything that a full disk has kept from being saved. Blocks.
     pub fn set_peers(&self, peers: Vec<(u64, String)>) {
-        self.change(|record| record.peers = peers);
+        self.change(|record| record.peers = Some(peers));
     }
 
     /// Lets the next [`Self::verify`] read files again that it has just read.
@@ -139,7 +145,7 @@ impl Damage {
         let is_intact =
             offload::blocking(move || files.verify(file, &files.path(file)).is_ok()).await;
         if !is_intact {
-            self.distrust();
+            self.suspects.add(file);
             self.suspects.check(&[file]).await;
         }
         is_intact
@@ -160,6 +166,7 @@ impl Damage {
         tracing::error!(target: "beanpole", "found a damaged file: {}", Chain(error));
         self.change(|record| {
             if record.damaged.is_empty() {
+                record.fatal_reads = 0;
                 record.count_incident(self.now());
             }
             if record.damaged.len() == FILES_MAX {
@@ -180,6 +187,11 @@ impl Damage {
         self.change(|record| record.damaged.retain(|file, _| !is_over(*file)));
     }
 
+    /// Whether more than one process has ended at the current damage, so that the next one probably would too.
+    pub fn keeps_ending_processes(&self) -> bool {
+        self.record.lock().fatal_reads > 1
+    }
+
     /// The file at which the last process has ended.
     pub(crate) fn fatal(&self) -> Option<DataFile> {
         self.record.lock().fatal
@@ -198,7 +210,10 @@ impl Damage {
         let Some(restart) = self.restart.as_ref().filter(|_| !self.peers().is_empty()) else {
             return;
         };
-        let is_saved = self.change(|record| record.fatal = Some(file));
+        let is_saved = self.change(|record| {
+            record.fatal = Some(file);
+            record.fatal_reads = record.fatal_reads.saturating_add(1);
+        });
         if is_saved && restart.obstacle().is_none() {
             tracing::error!(target: "beanpole", "cannot read a job from disk: restarting to repair its file");
             restart.restart();

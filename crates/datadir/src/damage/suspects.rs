@@ -20,21 +20,20 @@ pub(crate) struct Suspects {
 #[derive(Default)]
 struct Sets {
     waiting: BTreeSet<DataFile>,
-    /// These are not read again, because a failed transfer is retried many times a second.
+    /// A backup repeats its request until all of its files are among these.
     checked: BTreeSet<DataFile>,
 }
 
 impl Suspects {
     pub(crate) fn add(&self, file: DataFile) {
-        let mut sets = self.sets.lock();
-        if !sets.checked.contains(&file) && sets.waiting.insert(file) {
-            self.added.notify_one();
-        }
+        self.sets.lock().waiting.insert(file);
+        self.added.notify_one();
     }
 
-    /// Adds `files`, and waits until all have been read. Cancel-safe: the reading continues.
+    /// Adds those `files` that were not just read, and waits for all of them. Cancel-safe: the reading continues.
     pub(crate) async fn check(&self, files: &[DataFile]) {
-        files.iter().for_each(|file| self.add(*file));
+        let is_unchecked = |file: &&DataFile| !self.sets.lock().checked.contains(*file);
+        files.iter().filter(is_unchecked).for_each(|file| self.add(*file));
         for file in files {
             loop {
                 let progress = self.progress.notified();

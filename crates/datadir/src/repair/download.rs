@@ -71,6 +71,7 @@ pub struct Download {
     pub(super) damage: Arc<Damage>,
     pub(super) directory: Arc<Mutex<DataDirectory>>,
     pub(super) index_min: u64,
+    pub(super) log_end: Option<u64>,
     /// The disk space that the copy must leave free, bytes.
     pub(super) kept_bytes: u64,
     /// Keeps a running member from purging its log beyond `index_min`.
@@ -94,6 +95,11 @@ impl Download {
         self.index_min
     }
 
+    /// The last log index of a member that has not started. A newer checkpoint would hide that it was rolled back.
+    pub fn log_end(&self) -> Option<u64> {
+        self.log_end
+    }
+
     /// Downloads and verifies all files of `offer`. When this returns, the copy is durable, and the next start installs it.
     ///
     /// # Errors
@@ -104,8 +110,8 @@ impl Download {
             return Err(CopyError::Unable("its checkpoint does not fit this member".to_owned()));
         }
         let checkpoint = DataFile::Checkpoint(offer.index);
-        self.blocking(DataFiles::reopen_copy).await?;
         self.require_space(offer.file_bytes).await?;
+        self.blocking(DataFiles::reopen_copy).await?;
         let draft = self.fetch(checkpoint, offer.file_bytes, donor).await?;
         let path = draft.path().to_owned();
         let missing = self.blocking(move |files| -> Result<_, OpenError> {
@@ -127,6 +133,20 @@ impl Download {
         let directory = Arc::clone(&self.directory);
         offload::blocking(move || directory.lock().raise_format(offer.level.0)).await?;
         Ok(self.publish(checkpoint, draft).await?)
+    }
+
+    /// Whether an earlier download has left a complete copy that is still recent enough.
+    pub async fn is_done(&self) -> bool {
+        self.blocking(DataFiles::complete_copy)
+            .await
+            .is_ok_and(|index| index >= Some(self.index_min))
+    }
+
+    /// Frees the space of an unfinished download. A complete copy stays, because it may be the last intact one.
+    pub async fn abandon(&self) {
+        if matches!(self.blocking(DataFiles::complete_copy).await, Ok(None)) {
+            self.discard().await;
+        }
     }
 
     /// Removes what has been downloaded.

@@ -3,9 +3,8 @@
 use std::sync::Arc;
 
 use super::download::Download;
-use crate::damage::{Damage, DataFile, Remedy, Use};
+use crate::damage::{Damage, DataFile, Remedy};
 use crate::open::Store;
-use beanpole_runs::RunUid;
 
 impl Store {
     /// The damage that this member knows of; `None` without a data directory.
@@ -15,17 +14,13 @@ impl Store {
 
     /// What would end that damage; `None` if there is none.
     pub fn remedy(&self) -> Option<Remedy> {
-        let damaged = self.damage()?.damaged();
-        if damaged.is_empty() {
-            return None;
-        }
-        let of_queue = self.files.as_ref()?.context.cold.with(|set| set.durable_files());
-        let of_start = self.state.lock().source.as_ref().map(|it| it.files()).unwrap_or_default();
-        let use_of = |file: DataFile| Use {
-            by_queue: matches!(file, DataFile::Run(uid) if of_queue.contains(&RunUid(uid))),
-            by_next_start: of_start.contains(&file),
-        };
-        Remedy::of(&damaged.into_keys().map(use_of).collect::<Vec<_>>())
+        self.state.remedy(&self.files.as_ref()?.context.cold)
+    }
+
+    /// The run files in which the queue has jobs.
+    pub fn run_files(&self) -> Vec<DataFile> {
+        let uids = self.files.as_ref().map(|it| it.context.cold.with(|set| set.durable_files()));
+        uids.iter().flatten().map(DataFile::from).collect()
     }
 
     /// Prepares the download of a copy. Until the result is dropped, the log that continues the copy is kept, unless
@@ -38,6 +33,7 @@ impl Store {
             damage: Arc::clone(self.damage()?),
             directory: Arc::clone(&context.directory),
             index_min: source.as_ref().map_or(0, |it| it.info().head.applied_index),
+            log_end: None,
             kept_bytes: self.gauges.free_and_kept_bytes().1,
             _log: source.map(|it| it.keep_log()),
         })

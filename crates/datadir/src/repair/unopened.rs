@@ -1,5 +1,6 @@
 //! Repairs a data directory before it is opened. All methods block.
 
+use std::ops::RangeInclusive;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,11 +8,15 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use super::download::Download;
+use crate::backup::open_runs;
+use crate::codec::{self, SnapshotMeta};
 use crate::damage::{Damage, DataFile, DataFiles};
 use crate::error::OpenError;
 use crate::options::{Durability, OpenOptions};
+use crate::restore::{read_runs, verify_queue};
 use beanpole_planted::{self as planted, Bug};
 use beanpole_storage::background::{Background, BackgroundOptions};
+use beanpole_storage::checkpoint::CheckpointReader;
 use beanpole_storage::error::{Context, Part, StorageError};
 use beanpole_storage::identity::{self, DataDirectory};
 use beanpole_storage::wal::{self, Wal, WalOptions};
@@ -51,6 +56,11 @@ impl Unopened {
         };
         let has_copy = files.complete_copy()?.is_some();
         let damage = Damage::read(files, Arc::clone(&options.clock), None);
+        if !damage.has_saved_peers()
+            && let Some(peers) = peers_in_checkpoints(&damage.files)
+        {
+            damage.set_peers(peers);
+        }
         let can_repair = has_copy || !damage.peers().is_empty();
         Ok(can_repair.then(|| Self {
             damage,
@@ -93,12 +103,12 @@ impl Unopened {
         let Some(file) = self.damage.fatal() else { return Ok(false) };
         self.damage.forget_fatal();
         let path = files.path(file);
-        if self.damage.is_disk_failing() {
-            return Err(file.part().damaged(path, 0, "this disk keeps damaging files").into());
-        }
         // The replay rebuilds a file that no checkpoint lists.
         let is_over = !self.is_listed(file)? || files.verify(file, &path).is_ok();
         self.damage.forget(|damaged| is_over && damaged == file);
+        if !is_over && self.damage.is_disk_failing() {
+            return Err(file.part().damaged(path, 0, "this disk keeps damaging files").into());
+        }
         Ok(!is_over)
     }
 
@@ -108,10 +118,12 @@ impl Unopened {
     ///
     /// The log is damaged too, so that no copy helps.
     pub fn download(&self) -> Result<Download, OpenError> {
+        let log = self.log_extent()?;
         Ok(Download {
             damage: Arc::clone(&self.damage),
             directory: Arc::clone(&self.directory),
-            index_min: self.purged_index()?,
+            index_min: *log.start(),
+            log_end: Some(*log.end()),
             kept_bytes: self.free_min,
             _log: None,
         })
@@ -126,7 +138,7 @@ impl Unopened {
     pub fn install(&self) -> Result<bool, OpenError> {
         let files = &self.damage.files;
         let Some(index) = files.complete_copy()? else { return Ok(false) };
-        if index < self.purged_index()? {
+        if index < *self.log_extent()?.start() {
             files.reopen_copy()?;
             return Ok(false);
         }
@@ -160,18 +172,27 @@ impl Unopened {
         Ok(true)
     }
 
-    /// Reads all of the copy again, because it may have waited for days.
+    /// Reads all of the copy again, because it may have waited for days, and checks that its queue can be loaded.
     fn verify_copy(&self, index: u64) -> Result<(), OpenError> {
         let (files, checkpoint) = (&self.damage.files, DataFile::Checkpoint(index));
-        let copied = files.copied()?;
-        for file in
-            files.listed_by(index, &files.copy_path(checkpoint))?.into_keys().chain([checkpoint])
-        {
-            // An interrupted installation has moved some.
-            let is_moved = copied.binary_search(&file).is_err();
-            files.verify(file, &if is_moved { files.path(file) } else { files.copy_path(file) })?;
+        let (path, copied) = (files.copy_path(checkpoint), files.copied()?);
+        // An interrupted installation may have moved some, after it had checked the queue.
+        let is_moved = |file: &DataFile| copied.binary_search(file).is_err();
+        let runs = files.listed_by(index, &path)?;
+        for file in runs.keys().chain([&checkpoint]) {
+            files.verify(
+                *file,
+                &if is_moved(file) { files.path(*file) } else { files.copy_path(*file) },
+            )?;
         }
-        Ok(())
+        if runs.keys().any(is_moved) {
+            return Ok(());
+        }
+        let cluster = files.owner.cluster;
+        let (states, records) =
+            read_runs(CheckpointReader::open(&*files.disk, &path, cluster, index)?)?;
+        let (set, _background) = open_runs(&files.disk, files.copy_dir(), cluster, states)?;
+        verify_queue(records, &set, |_| ())
     }
 
     /// Keeps the damaged files for inspection, in place of those of the last repair.
@@ -219,13 +240,20 @@ impl Unopened {
         Ok(files.list("checkpoints")?.into_iter().any(lists))
     }
 
-    /// Verifies the log, and returns the index after which it begins.
-    fn purged_index(&self) -> Result<u64, OpenError> {
-        let DataFiles { disk, dir, .. } = &self.damage.files;
-        let (options, background) = self.log_options()?;
-        let purged =
-            wal::remains::check(Arc::clone(disk), &dir.join("wal"), options, background.handle())?;
-        Ok(purged.map_or(0, |it| it.index))
+    /// Verifies the log. Returns the indexes from its purge point to the last entry that this member has.
+    fn log_extent(&self) -> Result<RangeInclusive<u64>, OpenError> {
+        let (files, (options, background)) = (&self.damage.files, self.log_options()?);
+        let log = wal::remains::extent(
+            Arc::clone(&files.disk),
+            &files.dir.join("wal"),
+            options,
+            background.handle(),
+        )?;
+        Ok(match files.list("checkpoints")?.last() {
+            // A crash came between the receipt of a snapshot and the purge.
+            Some(DataFile::Checkpoint(newest)) if newest > log.end() => *newest..=*newest,
+            _ => log,
+        })
     }
 
     /// The planted bug.
@@ -243,4 +271,22 @@ impl Unopened {
             .map_err(OpenError::Thread)?;
         Ok((WalOptions { may_create: false, ..WalOptions::new(self.owner(), now) }, background))
     }
+}
+
+/// The other members by the newest readable checkpoint, for the first start after an upgrade.
+fn peers_in_checkpoints(files: &DataFiles) -> Option<Vec<(u64, String)>> {
+    files.list("checkpoints").ok()?.into_iter().rev().find_map(|file| {
+        let DataFile::Checkpoint(index) = file else { return None };
+        let reader =
+            CheckpointReader::open(&*files.disk, &files.path(file), files.owner.cluster, index)
+                .ok()?;
+        let meta: SnapshotMeta = codec::decode("checkpoint", &reader.info().head.meta).ok()?;
+        Some(
+            meta.membership
+                .addresses
+                .into_iter()
+                .filter(|(id, _)| *id != files.owner.member)
+                .collect(),
+        )
+    })
 }

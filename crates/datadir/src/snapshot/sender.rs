@@ -94,8 +94,7 @@ pub async fn send<C: Call>(
     };
     if matches!(sent, Err(SendError::Refused { .. } | SendError::Read(_))) {
         // The receiver verifies each run file when it has arrived, and the checkpoint at the end.
-        let Transfer { source, last_run, .. } = transfer;
-        last_run.into_iter().chain([source.checkpoint()]).for_each(|file| source.suspect(file));
+        transfer.source.suspect(transfer.last_run);
     }
     sent
 }

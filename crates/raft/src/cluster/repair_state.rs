@@ -61,9 +61,7 @@ impl Obstacle {
             format!("stop it while the others have a quorum, and {}", setup.how_to_replace(member));
         match self {
             Self::Alone => format!("stop it, and {SALVAGE}"),
-            Self::Replay => {
-                "restart it now, before a checkpoint replaces that part of the log".to_owned()
-            }
+            Self::Replay => "restart it soon, because its log keeps growing until then".to_owned(),
             Self::Embedded => replace,
             Self::FailingDisk => format!("move it to another disk: {replace}"),
             Self::NoCopy(_) => format!(
@@ -106,8 +104,8 @@ pub(super) fn problems(
         };
         Problem::new("damaged", format!("{found}, and {state}"), &fix)
     });
-    let of_disk = damage.is_disk_failing().then(|| {
-        let text = format!("the disk of member {member} has damaged files more than {REPAIRS_MAX} times within a week");
+    let of_disk = (damage.incidents() >= REPAIRS_MAX).then(|| {
+        let text = format!("the disk of member {member} has damaged files at least {REPAIRS_MAX} times within a week, so further damage is not repaired");
         let fix = match damage.peers().is_empty() {
             true => "stop it, and move its data directory to another disk".to_owned(),
             false => Obstacle::FailingDisk.fix(member, setup),

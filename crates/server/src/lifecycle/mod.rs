@@ -254,6 +254,12 @@ impl Lifecycle {
         if let Some(restart) = restart
             && stop.now_or_never().is_none()
         {
+            // A signal may have arrived during the shutdown.
+            if let Some(why) = restart.obstacle() {
+                return Err(ServerError::Failed(format!(
+                    "this member cannot restart for its repair: {why}"
+                )));
+            }
             tracing::warn!(target: "beanpole", "restarting to finish the repair of a damaged file");
             restart.restart();
         }

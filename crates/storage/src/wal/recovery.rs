@@ -10,6 +10,7 @@ use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
+use super::Recovered;
 use super::hard::{self, Hard, Manifest};
 use super::index::{Event, Written};
 use super::queue::Op;
@@ -21,7 +22,6 @@ use super::shared::{Shared, Spare};
 use super::survey::{SegmentFile, Survey};
 use super::types::next_after;
 use super::writer::{Position, SEAL_BYTES, Writer};
-use super::{EntryId, Recovered};
 use crate::background::{PIECE_BYTES_MAX, write_zeros};
 use crate::error::{Context, Fault, Part, StorageError};
 use beanpole_system::disk::DiskFile;
@@ -73,14 +73,14 @@ pub(super) fn recover(shared: &Arc<Shared>) -> Result<(Writer, Recovered), Stora
     Ok((Writer::new(shared.clone(), position(segment, replay, next_number + 1), hard), recovered))
 }
 
-/// Finds what [`recover`] would refuse, and changes nothing. Returns the last entry that was purged.
-pub(super) fn check(shared: &Shared) -> Result<Option<EntryId>, StorageError> {
+/// Finds what [`recover`] would refuse, and changes nothing. Returns the log's replay.
+pub(super) fn check(shared: &Shared) -> Result<Replay, StorageError> {
     let survey = Survey::take(shared)?;
     let hard = open_hard(shared, &survey)?;
     let chain = survey.chain(hard.state(), shared)?;
     let mut replay = replay(&survey, &chain, &hard)?;
     fill_index(shared, &survey, &chain, &mut replay)?;
-    Ok(replay.purged)
+    Ok(replay)
 }
 
 /// Adds the new segment to the index, in place of `old`.

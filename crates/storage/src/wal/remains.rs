@@ -7,6 +7,7 @@
 //! sync has succeeded, so the records behind such a gap may have been acknowledged.
 
 use std::io::ErrorKind;
+use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -75,7 +76,22 @@ pub fn check(
     options: WalOptions,
     background: BackgroundHandle,
 ) -> Result<Option<EntryId>, StorageError> {
-    recovery::check(&Shared::new(disk, dir, options, background, Arc::new(|_| ())))
+    Ok(recovery::check(&Shared::new(disk, dir, options, background, Arc::new(|_| ())))?.purged)
+}
+
+/// Like [`check`]. Returns the indexes from the last purged entry to the last entry, with 0 for none.
+///
+/// # Errors
+/// As [`check`].
+pub fn extent(
+    disk: Arc<dyn Disk>,
+    dir: &Path,
+    options: WalOptions,
+    background: BackgroundHandle,
+) -> Result<RangeInclusive<u64>, StorageError> {
+    let replay = recovery::check(&Shared::new(disk, dir, options, background, Arc::new(|_| ())))?;
+    let [purged, last] = [replay.purged, replay.last].map(|id| id.map_or(0, |id| id.index));
+    Ok(purged..=last.max(purged))
 }
 
 /// The owner of the first segment in `dir` whose head can be read.

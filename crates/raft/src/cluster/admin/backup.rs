@@ -8,6 +8,7 @@ use tokio::time::timeout;
 use crate::cluster::Cluster;
 use crate::cluster::refusal::{LEADER_TIMEOUT, Refusal, until};
 use crate::reads::confirmed;
+use beanpole_datadir::DataFile;
 use beanpole_datadir::repair::{REPAIR_BLOCKED, REPAIR_UNDER_WAY};
 use beanpole_member::disk_health::DiskHealth;
 use beanpole_protocol::admin::{CheckpointRequest, NewestCheckpoint, Reply};
@@ -38,6 +39,10 @@ impl Cluster {
         // A timeout is not an error: the reply reports the progress so far.
         let verified = timeout(CHECKPOINT_TIMEOUT, async {
             self.replica.applied_to(needed).await;
+            // As long as no checkpoint lists a damaged run file, the log can rebuild it.
+            if newest() < Some(needed) {
+                self.require_intact(&self.store.run_files()).await?;
+            }
             self.store.state.want_checkpoint(needed);
             until(CHECKPOINT_TIMEOUT, || newest() >= Some(needed)).await;
             self.verify_newest().await
@@ -67,9 +72,15 @@ impl Cluster {
     /// back nor start over at another member.
     async fn verify_newest(&self) -> Result<Option<u64>, Refusal> {
         let source = self.store.state.lock().source.clone();
-        let Some((source, damage)) = source.zip(self.store.damage()) else { return Ok(None) };
-        if damage.verify(&source.files()).await {
-            return Ok(Some(source.info().head.applied_index));
+        let Some(source) = source else { return Ok(None) };
+        self.require_intact(&source.files()).await?;
+        Ok(Some(source.info().head.applied_index))
+    }
+
+    async fn require_intact(&self, files: &[DataFile]) -> Result<(), Refusal> {
+        let Some(damage) = self.store.damage() else { return Ok(()) };
+        if damage.verify(files).await {
+            return Ok(());
         }
         let cause = damage.damaged().into_values().next().unwrap_or_default();
         let outlook =

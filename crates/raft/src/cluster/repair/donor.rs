@@ -46,7 +46,12 @@ impl Cluster {
                 self.write_empty_entry().await;
                 RepairAnswer::Done
             }
-            RepairRequest::Borrow { index_min } => self.lend(member, index_min),
+            RepairRequest::Borrow { log_end: Some(end), .. }
+                if self.rollbacks.highest(member) > Some(end) =>
+            {
+                RepairAnswer::Unable(self.explain_rollback(member))
+            }
+            RepairRequest::Borrow { index_min, .. } => self.lend(member, index_min),
             RepairRequest::Read { file, offset, file_bytes } => {
                 self.read_lent(member, file, offset, file_bytes).await
             }

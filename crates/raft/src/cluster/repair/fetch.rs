@@ -47,7 +47,7 @@ impl<'a> Search<'a> {
             match self.fetch_from(*member, address, download).await {
                 Ok(()) => return Ok(()),
                 Err(error @ (CopyError::NoSpace(_) | CopyError::Disk(_))) => {
-                    download.discard().await;
+                    download.abandon().await;
                     return Err(Obstacle::Disk(Chain(&error).to_string()));
                 }
                 Err(error) => self.note(*member, error),
@@ -55,7 +55,7 @@ impl<'a> Search<'a> {
         }
         let obstacle = self.obstacle();
         if matches!(obstacle, Obstacle::NoCopy(_)) {
-            download.discard().await;
+            download.abandon().await;
         }
         Err(obstacle)
     }
@@ -86,7 +86,8 @@ impl<'a> Search<'a> {
         download: &Download,
     ) -> Result<(), CopyError> {
         let mut link = RepairLink::open(self.us, member, address).await?;
-        let request = RepairRequest::Borrow { index_min: download.index_min() };
+        let request =
+            RepairRequest::Borrow { index_min: download.index_min(), log_end: download.log_end() };
         let RepairAnswer::Offer(offer) = link.ask(request).await? else { return Err(unexpected()) };
         self.answers.lock().remove(&member);
         tracing::info!(target: "beanpole", "downloading the data files of member {member}");

@@ -38,7 +38,7 @@ async fn keep_peers_saved(cluster: &Cluster, damage: &Arc<Damage>) {
     let mut roles = Roles::of(&cluster.raft);
     loop {
         // The metrics have no membership in the first moments.
-        if cluster.is_member(cluster.member()) {
+        if cluster.meets_others() && cluster.is_member(cluster.member()) {
             let (damage, peers) = (Arc::clone(damage), cluster.others());
             offload::blocking(move || damage.set_peers(peers)).await;
         }
@@ -113,7 +113,7 @@ impl Repair<'_> {
         let cluster = self.cluster;
         let restart = self.require_restart()?;
         let download = cluster.store.download().expect("it has a data directory");
-        if self.remedy == Remedy::Copy {
+        if self.remedy == Remedy::Copy && !download.is_done().await {
             let mut peers = cluster.others();
             // The leader has the most other work.
             peers.sort_by_key(|peer| Some(peer) == cluster.other_leader().as_ref());
@@ -210,6 +210,10 @@ impl Cluster {
 
     /// The error says why the others would have no quorum without this member.
     async fn require_dispensable(&self) -> Result<(), String> {
+        // The server acts on the claim only once it serves, and the quorum may have changed by then.
+        if !self.replica.is_open() {
+            return Err("it has not caught up since its start".to_owned());
+        }
         let others = self.others();
         let answers =
             join_all(others.iter().map(|it| self.ask_about_repair(it, RepairRequest::Health)))

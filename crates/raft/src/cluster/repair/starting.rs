@@ -4,12 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt;
+use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use tokio::sync::{mpsc, watch};
 use tokio::time::sleep;
 
 use super::donor::DAMAGED_TOO;
-use super::fetch::Search;
+use super::fetch::{RepairLink, Search};
 use crate::cluster::repair_state::{self, Obstacle};
 use crate::cluster::rpc::messages::{self, RepairAnswer, RepairRequest, kind};
 use beanpole_datadir::repair::{CopyError, Download, Unopened};
@@ -67,11 +68,8 @@ impl Starting<'_> {
         options: &OpenOptions,
         restart: Arc<dyn Restart>,
     ) -> Result<(Store, Upkeep), OpenError> {
-        if let Some(directory) = Unopened::lock(options)?
-            && directory.resume()?
-            && !self.repair(&directory, OPTIONAL_WAIT_MAX).await?
-        {
-            sleep(CRASH_LOOP_PAUSE).await;
+        if let Some(directory) = Unopened::lock(options)? {
+            self.resume(&directory).await?;
         }
         let open = || Store::open_with(options.clone(), Some(Arc::clone(&restart)));
         for _ in 0..REPAIRS_MAX {
@@ -88,12 +86,43 @@ impl Starting<'_> {
         open()
     }
 
+    /// Continues the repair for which the last process has ended. The member could also start without it.
+    async fn resume(&self, directory: &Unopened) -> Result<(), OpenError> {
+        let damage = directory.damage();
+        let may_loop = match directory.resume()? {
+            true if damage.keeps_ending_processes()
+                || self.others_can_have_quorum(directory).await =>
+            {
+                !self.repair(directory, OPTIONAL_WAIT_MAX).await?
+            }
+            // If it still needs a copy, it downloads that while it votes.
+            _ => damage.is_disk_failing(),
+        };
+        if may_loop {
+            sleep(CRASH_LOOP_PAUSE).await;
+        }
+        Ok(())
+    }
+
+    async fn others_can_have_quorum(&self, directory: &Unopened) -> bool {
+        let (us, peers) = (self.identity(directory), directory.damage().peers());
+        let links =
+            join_all(peers.iter().map(|(member, address)| RepairLink::open(&us, *member, address)))
+                .await;
+        let (reachable, members) = (links.iter().flatten().count(), peers.len() + 1);
+        reachable > members / 2
+    }
+
+    fn identity(&self, directory: &Unopened) -> LocalIdentity {
+        let Owner { cluster, member } = directory.owner();
+        let (secret, encryption) = (self.secret.clone(), self.port.encryption().clone());
+        LocalIdentity { cluster, member, secret, encryption }
+    }
+
     /// Downloads a copy, and installs it unless it has been damaged since. Returns false if no member has helped.
     async fn repair(&self, directory: &Unopened, wait_max: Duration) -> Result<bool, OpenError> {
         let download = directory.download()?;
-        let Owner { cluster, member } = directory.owner();
-        let (secret, encryption) = (self.secret.clone(), self.port.encryption().clone());
-        let us = LocalIdentity { cluster, member, secret, encryption };
+        let us = self.identity(directory);
         let search = Search::new(&us);
         let is_copied = tokio::select! {
             is_copied = self.fetch(directory, &search, &download, wait_max) => is_copied,

@@ -245,7 +245,7 @@ pub(in crate::cluster) enum RepairRequest {
     /// Asks the leader for an empty entry.
     Entry,
     /// Asks for a checkpoint that reaches this index. Its files are kept until `Return`.
-    Borrow { index_min: u64 },
+    Borrow { index_min: u64, log_end: Option<u64> },
     /// Asks for a piece of one of those files.
     Read { file: DataFile, offset: u64, file_bytes: u64 },
     /// The copy of this file is damaged. The answer is `Done` if the original is intact.

@@ -229,7 +229,7 @@ fn the_messages_of_a_repair_keep_their_bytes() {
     let requests = [
         ("health", RepairRequest::Health),
         ("entry", RepairRequest::Entry),
-        ("borrow", RepairRequest::Borrow { index_min: 900 }),
+        ("borrow", RepairRequest::Borrow { index_min: 900, log_end: Some(901) }),
         ("read", RepairRequest::Read { file: DataFile::Run(7), offset: 1, file_bytes: 2 }),
         ("verify", RepairRequest::Verify { file: DataFile::Checkpoint(900) }),
         ("return", RepairRequest::Return),
