@@ -34,6 +34,26 @@ fn after_three_early_crashes_a_server_frees_memory_before_it_accepts_jobs() {
     panic!("no room within 10 s:\n{}", server.log());
 }
 
+#[test]
+fn early_crashes_reduce_the_hot_jobs_of_a_large_budget_until_a_clean_stop() {
+    const BACKLOG: usize = 800;
+    let data = tempfile::tempdir().expect("a temporary directory");
+    let status =
+        || run_to_end(&mut cluster_command(data.path(), &["status"])).expect("it ends").stdout;
+    let mut server = server(Some(data.path()), "240M");
+    assert_eq!(count(&put_all(&mut server.connect(), 0..BACKLOG, SIZE), "INSERTED "), BACKLOG);
+    assert!(!status().contains("low-memory"), "{}", status());
+    server.restart();
+    server.restart();
+    wait_for_log(|| server.log(), "halvings_after_crashes=2");
+    assert!(status().contains("low-memory"), "{}", status());
+    assert_eq!(count(&put_all(&mut server.connect(), 0..1, SIZE), "INSERTED "), 1);
+    server.signal(rustix::process::Signal::TERM).expect("it runs");
+    server.wait_for_end(PATIENCE).expect("it stops");
+    server.restart();
+    assert!(!status().contains("low-memory"), "{}", status());
+}
+
 /// These tubes need more than half of the memory for jobs. The limits would allow many more.
 const TUBES: usize = 20_000;
 

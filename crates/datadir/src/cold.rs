@@ -81,9 +81,11 @@ impl Evictor {
         let waiting = self.runs.with(|set| set.sealed_runs());
         self.writes.written += self.writes.waiting.saturating_sub(waiting) as u64;
         self.writes.waiting = waiting;
-        let evicted_bytes = Self::share(self.hot_bytes_max).min(EVICTED_BYTES_MAX);
+        let evictable_max = self.memory.scarcity.cap(self.hot_bytes_max);
+        let evicted_bytes = Self::share(evictable_max).min(EVICTED_BYTES_MAX);
         let hot_bytes_max = self.hot_bytes_max.saturating_sub(self.memory.squeeze());
-        let is_much = queue.hot_bytes() + queue.table_bytes() > hot_bytes_max;
+        let is_much = queue.hot_bytes() + queue.table_bytes() > hot_bytes_max
+            || queue.evictable_bytes() > evictable_max;
         // If reserved jobs and tables take up most of the memory, each new job would else be
         // written at once, and there would be many small run files.
         let least = evicted_bytes / LEAST_SHARE;
@@ -94,6 +96,7 @@ impl Evictor {
             self.memory.sealed.add(queue.evict(evicted_bytes, least));
             self.writes.waiting = self.runs.with(|set| set.sealed_runs());
         }
+        self.memory.scarcity.set_evictable(queue.evictable_bytes());
     }
 
     /// True if another run with so many bytes may wait to be written.

@@ -99,7 +99,8 @@ impl Compaction {
 
     /// How fast the background writer should work: as slowly as memory allows.
     fn pace(&self) -> Pace {
-        let is_behind = self.memory.sealed.used() * 2 > self.memory.sealed.limit;
+        let is_behind =
+            self.memory.sealed.used() * 2 > self.memory.scarcity.scale(self.memory.sealed.limit);
         match self.memory.waiting() > 0 || self.memory.is_overfull() {
             true => Pace::Hurried,
             false if is_behind => Pace::Brisk,

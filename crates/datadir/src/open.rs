@@ -20,7 +20,7 @@ use beanpole_storage::short_lives::ShortLives;
 use beanpole_storage::wal::{EntryId, Recovered, SyncPolicy, Wal, WalOptions};
 use beanpole_storage::{Now, Owner};
 use beanpole_system::chain::Chain;
-use beanpole_system::clock::Clock;
+use beanpole_system::clock::{Clock, since_boot};
 use beanpole_system::disk::Disk;
 use beanpole_system::memory::Memory;
 use beanpole_system::simulated::reached;
@@ -148,6 +148,8 @@ impl Store {
         };
         let directory = Arc::new(Mutex::new(directory));
         let lives = Arc::new(ShortLives::begin(Arc::clone(&disk), &dir));
+        memory.scarcity.set_short_lives(lives.before());
+        memory.read_available(since_boot());
         let opening = Opening {
             damage: Damage::read(files, Arc::clone(&clock), restart),
             disk,
@@ -373,7 +375,8 @@ impl Opening {
         found.remove_unlisted(checkpoints)?;
         let purged = recovered.purged.map_or(0, |purged| purged.index);
         found.report_to(&self.damage);
-        let restored = found.restore(checkpoints, transfers, self.hot_bytes_max, purged)?;
+        let hot_bytes_max = self.hot_bytes_max.map(|max| self.memory.scarcity.cap(max));
+        let restored = found.restore(checkpoints, transfers, hot_bytes_max, purged)?;
         if let Some(applied) = restored.state.applied {
             align_log(&wal, &mut recovered, applied)?;
         }
@@ -442,7 +445,7 @@ impl Opening {
         changed: &Arc<Notify>,
     ) -> RunOptions {
         let changed = Arc::clone(changed);
-        let share = self.memory.runs.limit;
+        let share = self.memory.scarcity.scale(self.memory.runs.limit);
         let part =
             |part: u64, most: u64| usize::try_from((share / part).min(most)).unwrap_or(usize::MAX);
         RunOptions {

@@ -9,6 +9,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use beanpole_system::chain::Chain;
+use beanpole_system::clock::since_boot;
+use beanpole_system::memory::Memory;
+use beanpole_system::offload;
 
 use crate::checkpointing::Checkpointer;
 use crate::codec::SnapshotMeta;
@@ -67,8 +70,21 @@ impl Upkeep {
                     compaction.run(&state, &host),
                     keep_log_short(&state, space, checkpointer, &host),
                     scrubber.run(),
+                    follow_available_memory(state.memory()),
                 );
             }
+        }
+    }
+}
+
+async fn follow_available_memory(memory: &Arc<Memory>) {
+    loop {
+        tokio::time::sleep(INTERVAL).await;
+        let now = since_boot();
+        if memory.needs_reading(now) {
+            // The kernel can take long to add up the statistics of a large control group.
+            let memory = Arc::clone(memory);
+            offload::blocking(move || memory.read_available(now)).await;
         }
     }
 }

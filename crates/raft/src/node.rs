@@ -247,7 +247,8 @@ impl Opened {
     async fn launch(self, host: Arc<dyn SessionHost>) -> Result<Node, StartError> {
         let Self { store, clock, incarnation, memory, outbox, lease, meeting, .. } = self;
         let member = incarnation.member().0;
-        let log = LogStore::new(&store.log, Arc::clone(&clock), memory.log.limit);
+        let log_bytes = memory.scarcity.scale(memory.log.limit);
+        let log = LogStore::new(&store.log, Arc::clone(&clock), log_bytes);
         let replica = Arc::new(Replica::new(
             Arc::clone(&incarnation),
             Arc::clone(&clock),
@@ -369,7 +370,7 @@ impl Node {
         };
         let mut tasks = cluster.run(port);
         tasks.push(task::spawn(reading));
-        tasks.push(task::spawn(note_long_life(Arc::clone(&cluster.store))));
+        tasks.push(task::spawn(note_long_life(Arc::clone(&cluster))));
         tasks.push(task::spawn(upkeep.run(log)));
         Self { cluster, proposer: task::spawn(proposer.run()), tasks }
     }
@@ -462,9 +463,15 @@ impl Drop for Node {
     }
 }
 
-/// Notes that this start was no crash loop once it has lasted for [`SHORT_LIFE`]. Never completes.
-async fn note_long_life(store: Arc<Store>) {
+/// Notes that this start was no crash loop once it has served for [`SHORT_LIFE`] without a halved hot share. Never
+/// completes.
+async fn note_long_life(cluster: Arc<Cluster>) {
+    cluster.replica.opened().await;
     tokio::time::sleep(SHORT_LIFE).await;
+    while cluster.replica.memory().scarcity.undo_halving() {
+        tokio::time::sleep(SHORT_LIFE).await;
+    }
+    let store = Arc::clone(&cluster.store);
     drop(task::blocking(move || store.has_lasted()).await);
     std::future::pending().await
 }

@@ -54,6 +54,7 @@ impl Settings {
             self.data_dir.is_some(),
             self.finished_memory,
         )
+        .within(memory::available_bytes)
     }
 
     pub(crate) fn setup(&self) -> Setup {

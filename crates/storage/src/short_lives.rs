@@ -1,8 +1,8 @@
 //! Counts the starts in a row after which the process soon crashed or was killed.
 //!
-//! A process that runs out of memory while it starts is started again, and fails again. After a few
-//! such starts the next one uses less memory. The count decides nothing else: if its file is
-//! missing or damaged, or cannot be written, the count is 0.
+//! A process that runs out of memory while it starts is started again, and fails again. So each
+//! such start halves the memory for the hot jobs of the next. No data depends on the count: if its
+//! file is missing or damaged, or cannot be written, the count is 0.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

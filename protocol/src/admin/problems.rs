@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 pub struct Problem {
     /// `unreachable`, `dns`, `certificate`, `settings`, `disk-slow` or `disk-full`. Advice has
-    /// [its own kinds](super::ADVICE_KINDS).
+    /// [its own kinds](super::ALL_ADVICE_KINDS).
     pub kind: String,
     /// What is wrong, for people.
     pub text: String,

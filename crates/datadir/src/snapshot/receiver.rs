@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use beanpole_system::clock::since_boot;
 use bytes::Bytes;
 
 use super::loading::ReceiverContext;
@@ -238,9 +239,12 @@ impl Receiver {
 /// `context` with less memory for hot jobs: until the snapshot is installed, the present state is
 /// in memory too.
 fn with_less_memory(context: &ReceiverContext, state: &SharedState) -> ReceiverContext {
+    // A member with few jobs has had no reason to look.
+    state.memory().read_available(since_boot());
+    let allowed = context.hot_bytes_max.map(|max| state.memory().scarcity.cap(max));
     let ours = state.lock().queue.hot_bytes();
     let rest = |max: u64| max.saturating_sub(ours).max(Evictor::share(max));
-    ReceiverContext { hot_bytes_max: context.hot_bytes_max.map(rest), ..context.clone() }
+    ReceiverContext { hot_bytes_max: allowed.map(rest), ..context.clone() }
 }
 
 /// True if the snapshot has entries of a later leader than `vote`.

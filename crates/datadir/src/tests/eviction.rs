@@ -48,6 +48,23 @@ async fn a_member_starts_on_a_full_disk_with_more_jobs_than_memory_may_have() {
 }
 
 #[tokio::test]
+async fn a_start_with_little_available_memory_keeps_few_jobs_hot() {
+    let open = |disk: &SimDisk, available: u64| {
+        let memory = Arc::new(Memory::new(1 << 30, true).within(move || Some(available)));
+        Member::open(OpenOptions { memory, ..options(disk, Some(256 << 20), NO_CHECKPOINTS) })
+    };
+    for (available, hot_mib) in [(1 << 40, 24..25), (0, 12..18)] {
+        let mut member = open(&SimDisk::new(), available);
+        for _ in 0..24 {
+            member.act(put(vec![b'j'; 1 << 20]));
+        }
+        let state = member.store.state.lock();
+        assert_eq!(state.jobs(), 24);
+        assert!(hot_mib.contains(&(state.queue.hot_bytes() >> 20)), "{}", state.queue.hot_bytes());
+    }
+}
+
+#[tokio::test]
 async fn a_job_is_the_one_that_was_asked_for_whatever_was_found_before_it() {
     let disk = disk_with(&SimDisk::new(), 500, Some(16 << 10)).await;
     let side = Side::open_within(&disk, Some(16 << 10));

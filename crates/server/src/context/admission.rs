@@ -151,7 +151,8 @@ impl Admission {
     fn spend_credit(&self, bytes: u64) -> bool {
         let (mut credit, evicted) = (self.credit.lock(), self.memory.evicted());
         let earned = (evicted - std::mem::replace(&mut credit.evicted, evicted)) / CREDIT_PART;
-        let most = (self.memory.jobs_limit() / CREDIT_MAX_PART).cast_signed();
+        let most =
+            self.memory.scarcity.scale(self.memory.jobs_limit() / CREDIT_MAX_PART).cast_signed();
         credit.bytes = credit.bytes.saturating_add_unsigned(earned).min(most);
         let has_credit = credit.bytes > 0 && self.is_evicting();
         if has_credit {
@@ -191,7 +192,9 @@ impl Admission {
             return Some(begun);
         }
         let (stalled, is_overtaken) = (wait.stalled + 1, wait.admitted != begun.admitted);
-        if stalled < WAITS_MAX && (is_overtaken || self.is_evicting()) {
+        // One large put can exhaust scarce memory, and its eviction begins only after its commit.
+        let expects_eviction = self.is_evicting() || self.memory.is_exhausted();
+        if stalled < WAITS_MAX && (is_overtaken || expects_eviction) {
             return Some(PutWait { stalled, ..begun });
         }
         if !is_overtaken {
@@ -219,6 +222,10 @@ impl Admission {
                 limit,
                 "tubes, sessions and watches take up most of the memory for jobs: puts are refused \
                  until there are fewer, or a larger budget (--memory)"
+            ),
+            false if self.memory.is_exhausted() => tracing::warn!(
+                "little memory is available, and no jobs can be evicted to disk: puts are refused. \
+                 Check the disk, and free memory on this host"
             ),
             false => tracing::warn!(
                 used = limit - self.memory.jobs_room(),

@@ -9,7 +9,7 @@ use crate::context::{Authenticator, COUNTED, ServerContext};
 use crate::operator::Operator;
 use beanpole_datadir::Damage;
 use beanpole_metrics::{Board, Family};
-use beanpole_protocol::admin::ADVICE_KINDS;
+use beanpole_protocol::admin::ALL_ADVICE_KINDS;
 use beanpole_protocol::admin::{Contact, LimitStatus, LimitsStatus};
 use beanpole_queue::Counters;
 use beanpole_raft::{FailureFigures, Lease, MemberFigures};
@@ -37,7 +37,9 @@ pub(crate) async fn keep_posted(board: Arc<Board>, operator: Arc<Operator>, leas
             families.extend(of_member(server, &figures));
             families.extend(member.damage().into_iter().flat_map(of_damage));
             let advice = operator.advice(&figures.status);
-            let kinds = ADVICE_KINDS.map(|kind| (kind, advice.iter().any(|it| it.kind == kind)));
+            let kinds = ALL_ADVICE_KINDS
+                .iter()
+                .map(|&kind| (kind, advice.iter().any(|it| it.kind == kind)));
             families.push(Family::gauges(
                 "advice",
                 "1 if this member has this advice about the setup.",
@@ -191,7 +193,7 @@ fn of_refusals(server: &ServerContext) -> [Family; 2] {
     ]
 }
 
-fn of_memory(memory: &Memory) -> [Family; 3] {
+fn of_memory(memory: &Memory) -> [Family; 4] {
     let shares = memory.figures();
     let used = shares.iter().map(|share| (share.name, share.used));
     let limits = shares.iter().map(|share| (share.name, share.limit));
@@ -199,6 +201,11 @@ fn of_memory(memory: &Memory) -> [Family; 3] {
         Family::gauge("memory_budget_bytes", "The memory budget.", memory.budget),
         Family::gauges("memory_bytes", "Memory used, by share of the budget.", "share", used),
         Family::gauges("memory_limit_bytes", "The size of each share.", "share", limits),
+        Family::gauge(
+            "memory_shortage_bytes",
+            "The part of the share for hot jobs that is needed but not available.",
+            memory.scarcity.shortage(),
+        ),
     ]
 }
 

@@ -5,7 +5,7 @@
 //! `findings` looks for problems. `remote` authenticates callers on the member port, who may see only `visible` tubes.
 //! `access`, `revoking` and `fleets` change tokens as `credentials` decides.
 //! `rotation` replaces the cluster's keys, and `followers` remembers which hosts have the new CA. `declared`
-//! connects the member to its peer list. `advice` checks the setup, with the help of `notes`. `finished` and `clients`
+//! connects the member to its peer list. `advice` checks the setup, with the help of `notes` and `shortages`. `finished` and `clients`
 //! list what is not replicated, and complete it from the other members through `sharing`.
 
 mod access;
@@ -33,6 +33,7 @@ mod rotation;
 mod rule_checks;
 mod rules;
 mod sharing;
+mod shortages;
 mod staging;
 mod state;
 mod stats;
@@ -92,6 +93,9 @@ impl Delegate for Operator {
                 Request::Setup(SetupRequest::Notes { notes }) => {
                     Ok(self.receive_notes(notes.clone()).await)
                 }
+                Request::Setup(SetupRequest::LowMemory { member }) => {
+                    Ok(self.receive_shortage(*member))
+                }
                 Request::Put(put) => self.put(put).await,
                 Request::ChangeRules(change) => self.change_rules(change).await,
                 Request::Staging(step) => self.take_step(step).await,
@@ -120,6 +124,7 @@ impl Operator {
         let last_backup = LastBackup { disk: Arc::clone(&disk), dir: settings.data_dir.clone() };
         server.local().backed_up_at_ms.store(last_backup.read().unwrap_or(0), Ordering::Relaxed);
         let operator = Arc::new(Self {
+            shortages: shortages::Shortages::default(),
             notes: notes::Notes::read(
                 Arc::clone(&disk),
                 settings.data_dir.clone(),

@@ -10,6 +10,7 @@ use super::files::Checkpoints;
 use super::followers::Followers;
 use super::last_backup::LastBackup;
 use super::notes::Notes;
+use super::shortages::Shortages;
 use super::tube_row::PoolWaits;
 use crate::context::ServerContext;
 use crate::keyring::Keyring;
@@ -50,6 +51,7 @@ pub(crate) struct Operator {
     pub(super) checkpoints: Checkpoints,
     pub(super) last_backup: LastBackup,
     pub(super) notes: Notes,
+    pub(super) shortages: Shortages,
     /// The puts that this member has refused in the last hour.
     pub(crate) recently_refused: AtomicU64,
     /// The last result of [`Self::pool_waits`], and when it expires.

@@ -27,14 +27,37 @@ pub struct Machine {
     pub group_bytes: Option<u64>,
 }
 
+/// A control group that contains the process.
+pub(super) struct Group {
+    pub(super) dir: PathBuf,
+    pub(super) version: Version,
+}
+
+#[derive(Clone, Copy)]
+pub(super) enum Version {
+    V1,
+    V2,
+}
+
+impl Group {
+    /// The files with its limits. `memory.high` counts too: beyond it the kernel slows a process down until it is
+    /// useless. Only `memory.stat` shows the limit of a parent group that a container cannot see.
+    pub(super) fn limit_files(&self) -> [PathBuf; 2] {
+        let names = match self.version {
+            Version::V1 => ["memory.limit_in_bytes", "memory.stat"],
+            Version::V2 => ["memory.max", "memory.high"],
+        };
+        names.map(|name| self.dir.join(name))
+    }
+}
+
 impl Machine {
     /// Asks the kernel. A limit that cannot be read counts as no limit.
     pub fn read() -> Self {
         let bytes = text("/proc/meminfo").and_then(|text| kilobytes(&text, "MemTotal:"));
-        let groups = text("/proc/self/cgroup").unwrap_or_default();
-        let mounts = text("/proc/self/mountinfo").unwrap_or_default();
+        let groups = own_groups();
         let limits =
-            limit_files(&groups, &mounts).into_iter().filter_map(|file| limit_in(&text(file)?));
+            groups.iter().flat_map(Group::limit_files).filter_map(|file| limit_in(&text(file)?));
         let limits = limits.chain(resource_limits());
         // The file comes first, because LXC shows a container's limit there. A chroot may have no /proc.
         let bytes = bytes.unwrap_or_else(physical_bytes);
@@ -64,20 +87,20 @@ fn physical_bytes() -> u64 {
     u64::try_from(bytes).unwrap_or(u64::MAX)
 }
 
-fn text(path: impl AsRef<Path>) -> Option<String> {
+pub(super) fn text(path: impl AsRef<Path>) -> Option<String> {
     let file = read_small_file(path.as_ref(), FILE_BYTES_MAX).ok()?;
     String::from_utf8(file.bytes).ok()
 }
 
-fn kilobytes(text: &str, name: &str) -> Option<u64> {
+pub(super) fn kilobytes(text: &str, name: &str) -> Option<u64> {
     let line = text.lines().find_map(|line| line.strip_prefix(name))?;
     let kilobytes: u64 = line.split_whitespace().next()?.parse().ok()?;
     kilobytes.checked_mul(1024)
 }
 
-/// The limit in one of the [`limit_files`]. No limit is "max" in version 2, and more than any machine
+/// The limit in one of the [`Group::limit_files`]. No limit is "max" in version 2, and more than any machine
 /// has in version 1.
-fn limit_in(text: &str) -> Option<u64> {
+pub(super) fn limit_in(text: &str) -> Option<u64> {
     let inherited = text.lines().find_map(|line| line.strip_prefix("hierarchical_memory_limit "));
     inherited.unwrap_or(text).trim().parse().ok()
 }
@@ -89,26 +112,28 @@ fn resource_limits() -> impl Iterator<Item = u64> {
     usable.into_iter().chain(getrlimit(Resource::Data).current)
 }
 
-/// The files with the limits of the process's control groups, innermost first. `memory.high` counts
-/// too: beyond it the kernel slows a process down until it is useless. Only `memory.stat` shows the
-/// limit of a parent group that a container cannot see.
-fn limit_files(groups: &str, mounts: &str) -> Vec<PathBuf> {
-    let mut files = Vec::new();
+/// The control groups of the process and those around them, innermost first.
+pub(super) fn own_groups() -> Vec<Group> {
+    let groups = text("/proc/self/cgroup").unwrap_or_default();
+    enclosing_groups(&groups, &text("/proc/self/mountinfo").unwrap_or_default())
+}
+
+fn enclosing_groups(groups: &str, mounts: &str) -> Vec<Group> {
+    let mut found = Vec::new();
     for line in groups.lines() {
         let mut fields = line.splitn(3, ':').skip(1);
         let (Some(controllers), Some(group)) = (fields.next(), fields.next()) else { continue };
-        let (kind, names) = match controllers.split(',').any(|name| name == "memory") {
-            true => ("cgroup", &["memory.limit_in_bytes", "memory.stat"][..]),
-            false if controllers.is_empty() => ("cgroup2", &["memory.max", "memory.high"][..]),
+        let (kind, version) = match controllers.split(',').any(|name| name == "memory") {
+            true => ("cgroup", Version::V1),
+            false if controllers.is_empty() => ("cgroup2", Version::V2),
             false => continue,
         };
         let Some((root, mount)) = find_mount(mounts, kind, Path::new(group)) else { continue };
         // In a container, the mount may show the process's group as its root.
         let below = Path::new(group).strip_prefix(&root).unwrap_or(Path::new(""));
-        let places = below.ancestors().map(|group| mount.join(group));
-        files.extend(places.flat_map(|place| names.iter().map(move |name| place.join(name))));
+        found.extend(below.ancestors().map(|group| Group { dir: mount.join(group), version }));
     }
-    files
+    found
 }
 
 /// The root and the mount point of the control groups of type `kind`; in version 1, of those for
@@ -134,6 +159,10 @@ mod tests {
     use super::*;
 
     const GIB: u64 = 1 << 30;
+
+    fn limit_files(groups: &str, mounts: &str) -> Vec<PathBuf> {
+        enclosing_groups(groups, mounts).iter().flat_map(Group::limit_files).collect()
+    }
 
     #[test]
     fn the_default_is_a_part_of_what_is_allowed() {

@@ -7,18 +7,27 @@
 //! *Jobs* are in three shares: first in `queued`, then in `hot`, and in `sealed` when they move to
 //! run files. *Tables* are all else that the queue consists of: tubes, sessions, watches, waits.
 //! They are a part of `hot`.
+//!
+//! The budget is a ceiling. If less is `available`, jobs that can be evicted get only an `allowance`, which
+//! [`Scarcity`] applies. The limits of the shares stay as they are.
 
+mod allowance;
 mod arenas;
+mod available;
 mod machine;
+mod scarcity;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::time::Duration;
 
 use tokio::sync::Notify;
 
 use beanpole_planted::{self as planted, Bug};
 
 pub use arenas::share_arena_if_limited;
+pub use available::available_bytes;
 pub use machine::{Machine, resident_bytes};
+pub use scarcity::Scarcity;
 
 /// Reserved for memory that no share counts, bytes: up to 20 MiB of code, stacks, and free memory that
 /// the allocator keeps.
@@ -105,6 +114,8 @@ pub struct Memory {
     pub checkpoints: Share,
     /// The records of finished jobs.
     pub finished: Share,
+    /// What is really available of the memory for jobs.
+    pub scarcity: Scarcity,
     /// The part of the hot share that tables take up, bytes.
     tables: AtomicU64,
     /// How much has left the `sealed` share since the start, bytes.
@@ -198,9 +209,12 @@ impl Memory {
         let share = |name, on_disk: u64, in_memory: u64| {
             Share::new(name, percent(if has_disk { on_disk } else { in_memory }))
         };
+        let hot = share("hot jobs", HOT_PERCENT, MEMORY_HOT_PERCENT);
+        let smallest_hot = (BUDGET_FLOOR_BYTES - PROCESS_BYTES) / 100 * HOT_PERCENT * times;
         Self {
             budget,
-            hot: share("hot jobs", HOT_PERCENT, MEMORY_HOT_PERCENT),
+            scarcity: Scarcity::new(smallest_hot, hot.limit),
+            hot,
             sealed: share("jobs becoming cold", SEALED_PERCENT, 0),
             queued: share("commands under way", QUEUED_PERCENT, MEMORY_QUEUED_PERCENT),
             connections: share("connections", CONNECTIONS_PERCENT, MEMORY_CONNECTIONS_PERCENT),
@@ -216,6 +230,41 @@ impl Memory {
             waiting: AtomicUsize::new(0),
             freed: Notify::new(),
         }
+    }
+
+    /// Limits evictable jobs by what `probe` reports, which is [`available_bytes`] outside tests. Without a data
+    /// directory, no job can be evicted, so nothing changes.
+    #[must_use]
+    pub fn within(mut self, probe: impl Fn() -> Option<u64> + Send + Sync + 'static) -> Self {
+        if self.has_cold() {
+            self.scarcity.probe = Some(Box::new(probe));
+        }
+        self
+    }
+
+    /// Whether [`Self::read_available`] could change anything for the present jobs. `now` is the time since boot.
+    pub fn needs_reading(&self, now: Duration) -> bool {
+        self.scarcity.is_stale(now) && self.scarcity.matters(self.sealed.used())
+    }
+
+    /// Adapts to the available memory, unless that was done within the last second. It blocks briefly.
+    pub fn read_available(&self, now: Duration) {
+        let Some(probe) = &self.scarcity.probe else { return };
+        if self.scarcity.is_stale(now) {
+            self.scarcity.follow(allowance::Reading {
+                at: now,
+                available: probe(),
+                reserved: PROCESS_BYTES,
+                resident: own_resident_bytes(),
+                evictable: self.scarcity.evictable(),
+                sealed: self.sealed.used(),
+            });
+        }
+    }
+
+    /// Whether jobs have used up the available memory, although the budget may allow more.
+    pub fn is_exhausted(&self) -> bool {
+        self.scarcity.exceeds(self.sealed.used() + self.queued.used(), self.jobs_limit())
     }
 
     /// The figures of all shares.
@@ -238,6 +287,10 @@ impl Memory {
 
     /// The memory that is free for more jobs, bytes.
     pub fn jobs_room(&self) -> u64 {
+        // Scarcity leaves all or nothing, so that a job that is larger than the allowance still gets its turn.
+        if self.is_exhausted() {
+            return 0;
+        }
         let used = self.job_shares().iter().map(|share| share.used()).sum();
         self.jobs_limit().saturating_sub(used)
     }
@@ -246,7 +299,8 @@ impl Memory {
     /// reason: waiting would not make them smaller.
     pub fn is_overfull(&self) -> bool {
         let jobs = self.hot_jobs() + self.sealed.used();
-        jobs > self.beside_tables(self.jobs_limit() / OVERFULL_PART * (OVERFULL_PART + 1))
+        let limit = self.jobs_limit() / OVERFULL_PART * (OVERFULL_PART + 1);
+        jobs > self.beside_tables(limit) || self.scarcity.exceeds(self.sealed.used(), limit)
     }
 
     /// Sets the memory of the jobs that are being written to run files, bytes. A decrease counts as evicted.
@@ -306,10 +360,7 @@ impl Memory {
     /// Measures the resident memory of the process, for [`squeeze`](Self::squeeze). Returns it,
     /// bytes.
     pub fn measure(&self) -> u64 {
-        let resident = match crate::simulated::world() {
-            None => resident_bytes().unwrap_or_default(),
-            Some(world) => world.resident_bytes(),
-        };
+        let resident = own_resident_bytes();
         self.set_resident(resident);
         resident
     }
@@ -375,9 +426,43 @@ impl Memory {
     }
 }
 
+fn own_resident_bytes() -> u64 {
+    match crate::simulated::world() {
+        None => resident_bytes().unwrap_or_default(),
+        Some(world) => world.resident_bytes(),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn scarcity_limits_only_what_can_be_evicted() {
+        for has_disk in [true, false] {
+            let whole = Memory::new(2 << 30, has_disk);
+            let scarce = Memory::new(2 << 30, has_disk).within(|| Some(0));
+            scarce.read_available(Duration::ZERO);
+            assert_eq!(scarce.figures(), whole.figures());
+            assert_eq!(scarce.tables_limit(), whole.tables_limit());
+            scarce.hot.set(100 << 20);
+            assert!(scarce.jobs_room() > 64 << 20, "the largest job is admitted");
+            assert!(!scarce.is_overfull());
+            scarce.scarcity.set_evictable(40 << 20);
+            assert_eq!((scarce.jobs_room() == 0, scarce.is_overfull()), (has_disk, has_disk));
+        }
+    }
+
+    #[test]
+    fn the_share_grows_back_by_one_halving_at_a_time() {
+        let memory = Memory::new(2 << 30, true).within(|| None);
+        memory.scarcity.set_short_lives(2);
+        for (second, part) in [(0, 4), (1, 2), (2, 1)] {
+            memory.read_available(Duration::from_secs(second));
+            assert_eq!(memory.scarcity.scale(memory.hot.limit), memory.hot.limit / part);
+            assert_eq!(memory.scarcity.undo_halving(), part > 1);
+        }
+    }
 
     #[test]
     fn hot_jobs_give_way_before_the_budget_is_reached() {

@@ -177,7 +177,9 @@ impl Cluster {
             }
             request @ (Request::Rotation(RotationRequest::Report | RotationRequest::Take(_))
             | Request::Share(_)
-            | Request::Setup(SetupRequest::Notes { .. })) => {
+            | Request::Setup(
+                SetupRequest::Notes { .. } | SetupRequest::LowMemory { .. },
+            )) => {
                 let delegate = self.delegate.get().and_then(Weak::upgrade)?;
                 delegate.change(&request).await.unwrap_or_else(Reply::from)
             }

@@ -11,11 +11,12 @@ use futures_util::future::join_all;
 
 use self::rules::{Advice, Anonymous, Backup, Facts, advise};
 use super::notes::{BACKED_UP, ROTATED};
+use super::shortages::REPORT_INTERVAL;
 use super::state::Operator;
 use crate::access::{Right, hash};
 use beanpole_protocol::admin::{
-    ADVICE_KINDS, ClusterStatus, PHASE_SERVING, Problem, Reply, Request, Role, SetupNotes,
-    SetupReply, SetupRequest,
+    ALL_ADVICE_KINDS, ClusterStatus, PHASE_SERVING, Problem, Reply, Request, Role,
+    SetupNotes, SetupReply, SetupRequest,
 };
 use beanpole_queue::Credential;
 use beanpole_system::text::hex;
@@ -67,10 +68,10 @@ impl Operator {
     }
 
     async fn dismiss(&self, kind: &str, is_undone: bool) -> Reply {
-        if !ADVICE_KINDS.contains(&kind) {
+        if !ALL_ADVICE_KINDS.contains(&kind) {
             return Reply::refused(format!(
                 "invalid kind of advice: expected {}",
-                ADVICE_KINDS.join(", ")
+                ALL_ADVICE_KINDS.join(", ")
             ));
         }
         let found = advise(&self.facts(&self.member.local_status()))
@@ -130,17 +131,46 @@ impl Operator {
 
     async fn share_notes(&self) {
         let request = Request::Setup(SetupRequest::Notes { notes: self.notes.all() });
-        let ask = |member| {
-            tokio::time::timeout(
-                SHARE_TIMEOUT,
-                self.member.ask_member(member, &request, SHARE_TIMEOUT),
-            )
-        };
-        for reply in join_all(self.member.other_members().into_iter().map(ask)).await {
-            if let Ok(Some(Reply::Setup(SetupReply::Notes { notes }))) = reply {
+        for reply in self.tell_others(&request).await {
+            if let Reply::Setup(SetupReply::Notes { notes }) = reply {
                 self.notes.merge(notes).await;
             }
         }
+    }
+
+    /// Tells the other members whenever this one is short of memory. Never completes.
+    pub(crate) async fn keep_shortage_reported(self: Arc<Self>) {
+        let request = Request::Setup(SetupRequest::LowMemory { member: self.member.id() });
+        loop {
+            tokio::time::sleep(REPORT_INTERVAL).await;
+            if self.is_short_of_memory() {
+                self.tell_others(&request).await;
+            }
+        }
+    }
+
+    pub(super) fn receive_shortage(&self, member: u64) -> Reply {
+        if !self.member.other_members().contains(&member) {
+            return Reply::refused(format!("{member} is not another member of this cluster"));
+        }
+        self.shortages.report(member, self.server.uptime());
+        Reply::Done { text: String::new() }
+    }
+
+    fn is_short_of_memory(&self) -> bool {
+        self.server.memory.scarcity.shortage() > 0
+    }
+
+    /// Returns the replies that arrive in time.
+    async fn tell_others(&self, request: &Request) -> Vec<Reply> {
+        let ask = |member| {
+            tokio::time::timeout(
+                SHARE_TIMEOUT,
+                self.member.ask_member(member, request, SHARE_TIMEOUT),
+            )
+        };
+        let replies = join_all(self.member.other_members().into_iter().map(ask)).await;
+        replies.into_iter().flatten().flatten().collect()
     }
 
     fn facts(&self, status: &ClusterStatus) -> Facts {
@@ -158,6 +188,9 @@ impl Operator {
         };
         let rotated_out: u64 = self.notes.get(ROTATED).and_then(|it| it.parse().ok()).unwrap_or(0);
         let voters = status.members.iter().filter(|it| it.role != Role::Learner).count();
+        let mut low_memory = self.shortages.members(self.server.uptime());
+        low_memory.extend(self.is_short_of_memory().then(|| self.member.id()));
+        low_memory.sort_unstable();
         Facts {
             setup: self.setup,
             voters: (!self.settings.is_empty()).then_some(voters),
@@ -168,6 +201,7 @@ impl Operator {
             anonymous: self.anonymous(),
             old_level: self.member.can_be_downgraded().then(|| self.member.level().0),
             old_agents: self.followers.old_agents(&book),
+            low_memory,
         }
     }
 

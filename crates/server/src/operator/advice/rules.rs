@@ -19,6 +19,8 @@ pub(super) struct Facts {
     /// The active level, if it is not the newest.
     pub(super) old_level: Option<u32>,
     pub(super) old_agents: Vec<String>,
+    /// The members that have less memory for jobs than their budget allows, and need it.
+    pub(super) low_memory: Vec<u64>,
 }
 
 pub(super) enum Backup {
@@ -51,6 +53,7 @@ pub(super) fn advise(facts: &Facts) -> Vec<Advice> {
         anonymous,
         upgrade,
         old_agents,
+        low_memory,
     ];
     rules.iter().filter_map(|rule| rule(facts)).collect()
 }
@@ -144,6 +147,16 @@ fn old_agents(facts: &Facts) -> Option<Advice> {
     )
 }
 
+fn low_memory(facts: &Facts) -> Option<Advice> {
+    let members: Vec<String> = facts.low_memory.iter().map(|id| format!("member {id}")).collect();
+    let members = named(members.iter())?;
+    let text = format!(
+        "jobs get less memory than the budget allows, so more of them are kept only on disk: {members}"
+    );
+    let fix = "free or add memory there, or lower `memory`. If the member has just crashed, its memory grows back within minutes";
+    advice("low-memory", members, &text, fix)
+}
+
 fn advice(kind: &str, cause: impl ToString, text: &str, fix: &str) -> Option<Advice> {
     Some(Advice { shown: Problem::new(kind, text.to_owned(), fix), cause: cause.to_string() })
 }
@@ -157,7 +170,7 @@ fn named<'a>(names: impl ExactSizeIterator<Item = &'a String>) -> Option<String>
 #[cfg(test)]
 mod tests {
     use super::*;
-    use beanpole_protocol::admin::ADVICE_KINDS;
+    use beanpole_protocol::admin::ALL_ADVICE_KINDS;
 
     #[test]
     fn each_kind_can_arise_and_names_only_the_commands_of_its_setup() {
@@ -176,8 +189,9 @@ mod tests {
                 anonymous: Some(Anonymous::NoTokens),
                 old_level: Some(4),
                 old_agents: vec!["app".into(); 6],
+                low_memory: vec![2],
             });
-            assert_eq!(all.iter().map(|it| &it.shown.kind).collect::<Vec<_>>(), ADVICE_KINDS);
+            assert_eq!(all.iter().map(|it| &it.shown.kind).collect::<Vec<_>>(), ALL_ADVICE_KINDS);
             assert!(
                 all.iter().all(|it| foreign.iter().all(|word| !it.shown.fix.contains(word))),
                 "{setup:?}"
