@@ -12,7 +12,7 @@ use crate::faults::Kind;
 use crate::lifecycle::{self, Lifecycle, Step};
 use crate::namespaces::leave_host_network;
 use crate::program::{Build, program, released};
-use crate::runs::{self, Live, Mix, Setup, Stock, Via};
+use crate::runs::{self, Live, Mix, Scenario, Setup, Stock, Via};
 use crate::testbed::{Random, can_have_production, owner};
 
 /// The default length of each kind of run, seconds.
@@ -61,6 +61,18 @@ enum Ask {
     },
     /// The whole life of a created cluster, including its loss, with Laravel, Prometheus and an operator.
     Lifecycle(LifecycleOptions),
+    /// Faults of memory and disks that stay, while a supervisor restarts the members.
+    Unhealed {
+        /// Which; all if none is named.
+        #[arg(value_enum)]
+        scenarios: Vec<Scenario>,
+        /// The server [default: built from this checkout].
+        #[arg(long)]
+        server: Option<PathBuf>,
+        /// Where the logs go.
+        #[arg(long, default_value = "target/chaos/unhealed")]
+        out: PathBuf,
+    },
     /// Each fault alone, then pairs of the seed's choice: 15 minutes.
     Standard {
         #[command(flatten)]
@@ -231,6 +243,12 @@ pub fn run(asked: &CommandLine) -> Result<Verdict> {
             course.production(*manual, Duration::from_millis((*failover_limit).into()))
         }
         Ask::Lifecycle(options) => options.run(),
+        Ask::Unhealed { scenarios, server, out } => {
+            let scenarios =
+                if scenarios.is_empty() { Scenario::value_variants() } else { scenarios };
+            let program = program(server.as_deref(), Build::default())?;
+            runs::unhealed(scenarios, &program, out, &mut stdout().lock())
+        }
         Ask::Upgrade { upgrade, course } => course.upgrade(upgrade),
         Ask::Speed { course } => {
             let live = course.options(GROWN, SPEED_SECONDS, Mix::Alone)?;

@@ -1,6 +1,6 @@
 //! Complete runs, with members, clients, faults and the verdict.
 //!
-//! `live`, `production`, `membership`, `upgrade`, `speed`, `beanstalkd` and `planted` are the kinds of runs.
+//! `live`, `production`, `membership`, `upgrade`, `unhealed`, `speed`, `beanstalkd` and `planted` are the kinds of runs.
 //! `stage` has the phases that they share, `schedule` chooses the faults, and `recording` writes the history.
 
 mod agents;
@@ -19,6 +19,7 @@ mod schedule;
 mod speed;
 mod stage;
 mod stock;
+mod unhealed;
 mod upgrade;
 mod verdict;
 mod watch;
@@ -37,6 +38,7 @@ pub use production::production;
 pub use schedule::Mix;
 pub use speed::speed;
 pub use stock::Stock;
+pub use unhealed::{Scenario, unhealed};
 pub use upgrade::upgrade;
 
 /// Prints which faults this machine can have.

@@ -5,6 +5,7 @@
 //! a mistake there cannot hide itself. Everything is removed when its handle is dropped.
 
 mod agent;
+mod bad_disk;
 mod certificates;
 mod cgroup;
 mod client;
@@ -13,6 +14,7 @@ mod command;
 mod glutton;
 mod loop_disk;
 pub mod manual;
+mod neighbor;
 pub mod owner;
 pub mod php;
 mod process;
@@ -24,18 +26,20 @@ mod slow_volume;
 mod tokens;
 
 pub use agent::{AGENT_CERTIFICATE, Agent};
+pub(crate) use bad_disk::{BadDisk, Defect};
 pub use certificates::Certificates;
 pub use cgroup::{CpuGroup, MemoryGroup};
 pub use client::{Client, PATIENCE};
 pub use cluster::{
-    AppliedView, Asked, ClonedMember, Cluster, ClusterOptions, Cut, Hosts, MemberView, Production,
-    Status, SyncFault, Watch, Way, can_have_cables, can_have_clocks, can_have_production,
-    can_worsen, clock_of_yesterday, host_name,
+    AppliedView, Asked, ClonedMember, Cluster, ClusterOptions, Cut, Hosts, MemberView, ProblemView,
+    Production, Status, SyncFault, Watch, Way, can_have_cables, can_have_clocks,
+    can_have_production, can_worsen, clock_of_yesterday, host_name,
 };
 pub(crate) use cluster::{Machine, Site, enter_network};
 pub use command::{join_token, run};
 pub use glutton::Glutton;
 pub use loop_disk::LoopDisk;
+pub(crate) use neighbor::{Neighbor, anonymous_mib};
 pub use process::Process;
 pub use random::Random;
 pub use resolver::DnsAnswer;

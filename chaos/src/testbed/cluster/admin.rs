@@ -34,6 +34,18 @@ pub struct Status {
     pub level: Option<u32>,
     /// All members, in order of their ids.
     pub members: Vec<MemberView>,
+    /// The advice of the member.
+    #[serde(default)]
+    pub advisories: Vec<ProblemView>,
+}
+
+/// A problem, or a piece of advice.
+#[derive(Clone, Debug, Deserialize)]
+pub struct ProblemView {
+    /// Its kind, such as `disk-full`.
+    pub kind: String,
+    /// What is wrong.
+    pub text: String,
 }
 
 /// The state of a member at the last entry that it has applied.

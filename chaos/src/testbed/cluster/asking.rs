@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::admin::{self, Asked, MemberView, Status};
+use super::admin::{self, Asked, MemberView, ProblemView, Status};
 use super::sample::Watch;
 use super::{Cluster, LAG_ENTRIES_MAX, POLL_INTERVAL, TOGETHER_WITHIN};
 use crate::clock::{Moment, now};
@@ -34,6 +34,13 @@ impl Cluster {
     /// It does not answer soon.
     pub fn status(&self, member: usize) -> Result<Status, String> {
         admin::status(&self.members[member].data())
+    }
+
+    /// The problems of all members, as one of them collects them.
+    pub(crate) fn problems(&self, member: usize) -> Result<Vec<ProblemView>, String> {
+        let reply = admin::exchange(&self.data(member), r#"{"do":"problems"}"#, PATIENCE)?;
+        serde_json::from_value(reply["problems"].clone())
+            .map_err(|error| format!("{error}: {reply}"))
     }
 
     /// Sends a request to the admin socket of a member, and waits until it is done.

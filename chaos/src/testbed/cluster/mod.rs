@@ -35,7 +35,7 @@ use crate::testbed::{Certificates, Client, DnsAnswer, LoopDisk, MemoryGroup, PAT
 use member::Member;
 use network::Network;
 
-pub use admin::{AppliedView, Asked, MemberView, Status};
+pub use admin::{AppliedView, Asked, MemberView, ProblemView, Status};
 pub use clocks::{can_have_clocks, clock_of_yesterday};
 pub use cloned::ClonedMember;
 pub(crate) use network::enter_network;

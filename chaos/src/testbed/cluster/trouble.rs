@@ -230,10 +230,15 @@ impl Cluster {
     ///
     /// The member has no control group, or what this machine lacks.
     pub fn exhaust_memory(&mut self, member: usize) -> Result<Glutton, String> {
-        let score = format!("/proc/{}/oom_score_adj", self.pid(member));
         let group = self.memory_group(member)?;
-        fs::write(&score, "1000").map_err(|error| format!("{score}: {error}"))?;
+        self.make_oom_victim(member)?;
         Glutton::start(group)
+    }
+
+    /// Has the kernel kill the present process of a member before any other.
+    pub(crate) fn make_oom_victim(&self, member: usize) -> Result<(), String> {
+        let score = format!("/proc/{}/oom_score_adj", self.pid(member));
+        fs::write(&score, "1000").map_err(|error| format!("{score}: {error}"))
     }
 
     // ---- Clocks
