@@ -21,6 +21,7 @@ use crate::snapshot_source::{RunsToSend, SnapshotSource, Transfers};
 use crate::state::State;
 use beanpole_queue::{HotLimit, JobId, Queue, Record};
 use beanpole_runs::{RunOptions, RunSet, RunState};
+use beanpole_storage::background::Pace;
 use beanpole_storage::checkpoint::{CheckpointInfo, CheckpointReader, Checkpoints};
 use beanpole_storage::error::{Fault, StorageError};
 use beanpole_system::chain::Chain;
@@ -155,7 +156,7 @@ impl FoundState {
         transfers: &Arc<Transfers>,
         hot_bytes_max: Option<u64>,
     ) -> Result<Restored, OpenError> {
-        let Self { checkpoint, cold, listed, .. } = self;
+        let Self { checkpoint, cold, listed, runs: options } = self;
         let mut state = State::empty();
         let Some(FoundCheckpoint { info, meta, records }) = checkpoint else {
             state.queue = Queue::with_cold(Box::new(cold.clone()));
@@ -163,7 +164,11 @@ impl FoundState {
         };
         // Not strict: a member must start on a full disk too, or no job could ever be deleted.
         let hot = HotShare { bytes_max: hot_bytes_max, is_strict: false };
-        state.queue = restore_queue(records, &cold, hot, &AtomicU64::new(0))?;
+        // All clients wait for these evictions, and the log has no writes yet that they could delay.
+        options.background.set_pace(Pace::Hurried);
+        let queue = restore_queue(records, &cold, hot, &AtomicU64::new(0));
+        options.background.set_pace(Pace::Calm);
+        state.queue = queue?;
         state.applied = Some(meta.applied);
         state.membership = meta.membership.clone();
         state.snapshot = Some(meta);
