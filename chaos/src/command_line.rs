@@ -66,6 +66,9 @@ enum Ask {
         /// Which; all if none is named.
         #[arg(value_enum)]
         scenarios: Vec<Scenario>,
+        /// Fail if no put succeeds for this long.
+        #[arg(long, value_name = "SECONDS", default_value_t = 30)]
+        resume_limit: u32,
         /// The server [default: built from this checkout].
         #[arg(long)]
         server: Option<PathBuf>,
@@ -243,11 +246,12 @@ pub fn run(asked: &CommandLine) -> Result<Verdict> {
             course.production(*manual, Duration::from_millis((*failover_limit).into()))
         }
         Ask::Lifecycle(options) => options.run(),
-        Ask::Unhealed { scenarios, server, out } => {
+        Ask::Unhealed { scenarios, resume_limit, server, out } => {
             let scenarios =
                 if scenarios.is_empty() { Scenario::value_variants() } else { scenarios };
             let program = program(server.as_deref(), Build::default())?;
-            runs::unhealed(scenarios, &program, out, &mut stdout().lock())
+            let resume_limit = Duration::from_secs((*resume_limit).into());
+            runs::unhealed(scenarios, &program, resume_limit, out, &mut stdout().lock())
         }
         Ask::Upgrade { upgrade, course } => course.upgrade(upgrade),
         Ask::Speed { course } => {

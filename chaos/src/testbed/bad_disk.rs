@@ -13,18 +13,22 @@ use super::run;
 
 /// What happens to each fsync.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Defect {
+pub enum Defect {
+    /// It fails with EIO.
     Fails,
+    /// It waits until the fault ends.
     Hangs,
     /// It takes 500 ms longer.
     Slow,
 }
 
 /// A library for `LD_PRELOAD`, and its switches.
-pub(crate) struct BadDisk(TempDir);
+#[derive(Debug)]
+pub struct BadDisk(TempDir);
 
 impl BadDisk {
-    pub(crate) fn build() -> Result<Self, String> {
+    /// Builds the library, which needs a C compiler.
+    pub fn build() -> Result<Self, String> {
         let disk = Self(tempfile::tempdir().map_err(|error| error.to_string())?);
         let source = disk.0.path().join("bad_disk.c");
         fs::write(&source, include_str!("bad_disk.c")).map_err(|error| error.to_string())?;
@@ -36,11 +40,13 @@ impl BadDisk {
         Ok(disk)
     }
 
-    pub(crate) fn library(&self) -> PathBuf {
+    /// The path of the library.
+    pub fn library(&self) -> PathBuf {
         self.0.path().join("bad_disk.so")
     }
 
-    pub(crate) fn begin(&self, defect: Defect, dir: &Path) -> io::Result<()> {
+    /// Gives `dir` the fault, in all processes that have the library.
+    pub fn begin(&self, defect: Defect, dir: &Path) -> io::Result<()> {
         symlink(dir.canonicalize()?, self.switch(defect))
     }
 

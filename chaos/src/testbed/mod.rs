@@ -26,7 +26,7 @@ mod slow_volume;
 mod tokens;
 
 pub use agent::{AGENT_CERTIFICATE, Agent};
-pub(crate) use bad_disk::{BadDisk, Defect};
+pub use bad_disk::{BadDisk, Defect};
 pub use certificates::Certificates;
 pub use cgroup::{CpuGroup, MemoryGroup};
 pub use client::{Client, PATIENCE};

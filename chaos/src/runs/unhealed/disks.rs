@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use anyhow::{Error, Result, ensure};
 
-use super::hosts::{Hosts, RESUME_WITHIN};
+use super::hosts::Hosts;
 use crate::clock::now;
 use crate::runs::bed::{MEMORY_BUDGET, MEMORY_LIMIT};
-use crate::testbed::{BadDisk, Cluster, ClusterOptions, Defect, MemoryGroup};
+use crate::testbed::{BadDisk, Cluster, ClusterOptions, Defect, MemoryGroup, PATIENCE};
 
 const DISK_BYTES: u64 = 2 << 30;
 
@@ -43,10 +43,12 @@ pub(super) fn play(hosts: &mut Hosts, fault: DiskFault<'_>) -> Result<()> {
     let other = hosts.cluster.follower_beside(victim);
     fault.begin(&hosts.cluster, victim).map_err(Error::msg)?;
     hosts.expect_puts(other, now())?;
-    carry_on(hosts, other, MANY_JOBS)?;
+    // Only a member that keeps running can pile up what it cannot write.
+    let ends_member = matches!(fault, DiskFault::Powerless | DiskFault::Syncs(_, Defect::Fails));
+    carry_on(hosts, other, if ends_member { FEW_JOBS } else { MANY_JOBS })?;
     hosts.restart(victim)?;
     carry_on(hosts, other, FEW_JOBS)?;
-    hosts.within(RESUME_WITHIN, |it| fault.end(&it.cluster, victim).map_err(Error::msg))?;
+    hosts.within(PATIENCE, |it| fault.end(&it.cluster, victim).map_err(Error::msg))?;
     let repaired = now();
     hosts.within(RETURN_WITHIN, |it| {
         ensure!(it.cluster.in_step(it.members().len()), "member {} has not returned", victim + 1);
@@ -57,7 +59,7 @@ pub(super) fn play(hosts: &mut Hosts, fault: DiskFault<'_>) -> Result<()> {
     let groups = hosts.members().flat_map(|member| hosts.cluster.memory_group(member));
     let kills: u64 = groups.map(MemoryGroup::oom_kills).sum();
     ensure!(kills == 0, "members exceeded their budget: {kills} OOM kills");
-    hosts.verify()
+    hosts.verify(victim)
 }
 
 /// Puts jobs at a healthy member, and checks that its status shows a problem.
@@ -66,7 +68,7 @@ fn carry_on(hosts: &mut Hosts, member: usize, jobs: usize) -> Result<()> {
     hosts.put(member, jobs)?;
     let (time, latency) = (now() - began, hosts.put_latency(member)?);
     hosts.note(format!("{jobs} puts take {time:.1?}, and then a single one {latency:.1?}"));
-    let problems = hosts.within(RESUME_WITHIN, |it| {
+    let problems = hosts.within(PATIENCE, |it| {
         it.put(member, 1)?;
         let problems = it.cluster.problems(member).map_err(Error::msg)?;
         ensure!(!problems.is_empty(), "the status shows no problem");

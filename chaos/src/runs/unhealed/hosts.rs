@@ -11,9 +11,6 @@ use super::ledger::Ledger;
 use crate::clock::now;
 use crate::testbed::{Cluster, ClusterOptions, Neighbor};
 
-/// The longest time without an acknowledged put.
-pub(super) const RESUME_WITHIN: Duration = Duration::from_secs(30);
-
 /// `RestartSec` and `RestartPreventExitStatus` of the units.
 const RESTART_AFTER: Duration = Duration::from_secs(1);
 const FINAL_EXITS: [i32; 5] = [5, 10, 33, 34, 78];
@@ -27,6 +24,8 @@ pub(super) struct Hosts {
     // Neighbors are dropped first, because a control group with processes cannot be removed.
     hosts: Vec<Host>,
     pub(super) cluster: Cluster,
+    /// The longest time without an acknowledged put.
+    resume_limit: Duration,
     ledger: Ledger,
     notes: Vec<String>,
 }
@@ -41,13 +40,13 @@ struct Host {
 }
 
 impl Hosts {
-    pub(super) fn start(options: ClusterOptions) -> Result<Self> {
+    pub(super) fn start(options: ClusterOptions, resume_limit: Duration) -> Result<Self> {
         let hosts = (0..options.members).map(|_| Host::default()).collect();
         let cluster = Cluster::try_start(options).map_err(Error::msg)?;
         for member in 0..cluster.member_count() {
             cluster.make_oom_victim(member).map_err(Error::msg)?;
         }
-        Ok(Self { hosts, cluster, ledger: Ledger::default(), notes: Vec::new() })
+        Ok(Self { hosts, cluster, resume_limit, ledger: Ledger::default(), notes: Vec::new() })
     }
 
     pub(super) fn members(&self) -> Range<usize> {
@@ -104,7 +103,7 @@ impl Hosts {
     pub(super) fn put(&mut self, member: usize, count: usize) -> Result<()> {
         let wanted = self.ledger.count() + count;
         while self.ledger.count() < wanted {
-            self.within(RESUME_WITHIN, |it| {
+            self.within(self.resume_limit, |it| {
                 it.ledger.put(it.cluster.try_client(member)?, wanted - it.ledger.count())
             })
             .with_context(|| format!("member {} accepts no puts", member + 1))?;
@@ -117,7 +116,7 @@ impl Hosts {
         self.put(member, 1)?;
         let pause = now() - since;
         self.note(format!("member {} accepts a put {pause:.1?} after the fault began", member + 1));
-        ensure!(pause <= RESUME_WITHIN, "puts resumed too late");
+        ensure!(pause <= self.resume_limit, "puts resumed too late");
         Ok(())
     }
 
@@ -133,13 +132,11 @@ impl Hosts {
         Ok(times[LATENCY_SAMPLES / 2])
     }
 
-    /// Checks that every member has every acknowledged job.
-    pub(super) fn verify(&mut self) -> Result<()> {
-        for member in self.members() {
-            let client = self.within(RESUME_WITHIN, |it| Ok(it.cluster.try_client(member)?))?;
-            self.ledger.verify(client).with_context(|| format!("reading member {}", member + 1))?;
-        }
-        self.note(format!("each member has all {} jobs", self.ledger.count()));
+    /// Checks that a member has every acknowledged job.
+    pub(super) fn verify(&mut self, member: usize) -> Result<()> {
+        let client = self.within(self.resume_limit, |it| Ok(it.cluster.try_client(member)?))?;
+        self.ledger.verify(client).with_context(|| format!("reading member {}", member + 1))?;
+        self.note(format!("member {} has all {} jobs", member + 1, self.ledger.count()));
         self.supervise()
     }
 

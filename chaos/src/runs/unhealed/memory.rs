@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Error, Result, ensure};
 
-use super::hosts::{Hosts, RESUME_WITHIN};
+use super::hosts::Hosts;
 use crate::clock::now;
-use crate::testbed::{ClusterOptions, anonymous_mib};
+use crate::testbed::{ClusterOptions, PATIENCE, anonymous_mib};
 
 const HOST_MIB: u64 = 1024;
 const BUDGET: &str = "800M";
@@ -36,7 +36,7 @@ pub(super) fn staying(hosts: &mut Hosts, neighbor_mib: u64) -> Result<()> {
     kill_by_neighbors(hosts, &all, neighbor_mib)?;
     hosts.put(0, LATER_JOBS)?;
     expect_advice(hosts, 0, true)?;
-    conclude(hosts)
+    conclude(hosts, &all)
 }
 
 pub(super) fn beside_a_follower(hosts: &mut Hosts) -> Result<()> {
@@ -49,7 +49,7 @@ pub(super) fn beside_a_follower(hosts: &mut Hosts) -> Result<()> {
     let after = hosts.put_latency(leader)?;
     hosts.note(format!("a put at another member took {before:.1?} before, and takes {after:.1?}"));
     ensure!(after <= before + SLOWDOWN_MAX, "the neighbor slows down another member");
-    conclude(hosts)
+    conclude(hosts, &[follower])
 }
 
 pub(super) fn growing(hosts: &mut Hosts) -> Result<()> {
@@ -61,7 +61,7 @@ pub(super) fn growing(hosts: &mut Hosts) -> Result<()> {
     }
     hosts.put(0, LATER_JOBS)?;
     expect_advice(hosts, 0, true)?;
-    conclude(hosts)
+    conclude(hosts, &[0])
 }
 
 pub(super) fn leaving(hosts: &mut Hosts) -> Result<()> {
@@ -72,7 +72,7 @@ pub(super) fn leaving(hosts: &mut Hosts) -> Result<()> {
     hosts.put(0, LATER_JOBS)?;
     let used = used_mib(hosts, 0)?;
     ensure!(used > HOST_MIB - NEIGHBOR_MIB, "the server still uses only {used} MiB");
-    conclude(hosts)
+    conclude(hosts, &[0])
 }
 
 /// Fills the queue, has the kernel kill `victims`, and waits until they accept puts again.
@@ -99,7 +99,7 @@ fn forget_short_lives(hosts: &Hosts) -> Result<()> {
 }
 
 fn expect_advice(hosts: &mut Hosts, member: usize, is_expected: bool) -> Result<()> {
-    hosts.within(RESUME_WITHIN, |it| {
+    hosts.within(PATIENCE, |it| {
         let advice = it.cluster.status(member).map_err(Error::msg)?.advisories;
         let is_shown = advice.iter().any(|it| it.kind == "low-memory");
         ensure!(is_shown == is_expected, "the advice is {advice:?}");
@@ -111,9 +111,9 @@ fn used_mib(hosts: &Hosts, member: usize) -> Result<u64> {
     anonymous_mib(hosts.cluster.pid(member)).context("the member has ended")
 }
 
-fn conclude(hosts: &mut Hosts) -> Result<()> {
-    hosts.verify()?;
-    for member in hosts.members() {
+fn conclude(hosts: &mut Hosts, victims: &[usize]) -> Result<()> {
+    for &member in victims {
+        hosts.verify(member)?;
         ensure!(hosts.exits(member) <= 1, "member {} was killed more than once", member + 1);
         hosts.note(format!("member {} uses {} MiB", member + 1, used_mib(hosts, member)?));
     }

@@ -10,6 +10,7 @@ mod memory;
 use std::fs;
 use std::io::Write;
 use std::path::Path;
+use std::time::Duration;
 
 use anyhow::{Error, Result};
 use clap::ValueEnum;
@@ -55,6 +56,7 @@ pub enum Scenario {
 pub fn unhealed(
     scenarios: &[Scenario],
     program: &Path,
+    resume_limit: Duration,
     logs: &Path,
     out: &mut dyn Write,
 ) -> Result<Verdict> {
@@ -68,7 +70,7 @@ pub fn unhealed(
     for scenario in scenarios {
         let value = scenario.to_possible_value().expect("no scenario is hidden");
         let name = value.get_name();
-        let mut hosts = Hosts::start(scenario.options(program, &bad_disk))?;
+        let mut hosts = Hosts::start(scenario.options(program, &bad_disk), resume_limit)?;
         let outcome = scenario.play(&mut hosts, &bad_disk);
         for member in hosts.members() {
             fs::write(logs.join(format!("{name}-{}.log", member + 1)), hosts.cluster.log(member))?;
