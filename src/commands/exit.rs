@@ -2,6 +2,7 @@
 //!
 //! Where beanstalkd has a status for the same error, it is the same.
 
+use std::error::Error;
 use std::fmt::Display;
 use std::io::{self, Write};
 use std::process::ExitCode;
@@ -11,8 +12,10 @@ use beanpole_admin::RequestError;
 use beanpole_admin::membership::ADDRESS_ADVICE;
 use beanpole_setup::SetupError;
 use beanpole_system::chain::Chain;
+use beanpole_system::disk::{is_full, is_shortage};
 use beanpole_system::stderr;
 use beanpole_tools::backup::{BackupError, Outcome};
+use rustix::io::Errno;
 
 /// beanstalkd's exit code for a bad flag.
 pub const EXIT_USAGE: u8 = 5;
@@ -130,4 +133,13 @@ pub(super) fn say_now(text: &str) {
 /// Lets only the user read new files, because they contain the bodies of jobs.
 pub(super) fn keep_files_private() {
     rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o077));
+}
+
+/// The status for an error in the data directory. The units give up after [`EXIT_DATA_DIR`], so a cause that can pass
+/// by itself gets another one.
+pub(super) fn data_dir_status(error: &(dyn Error + 'static)) -> u8 {
+    let may_pass = std::iter::successors(Some(error), |&error| error.source())
+        .filter_map(|error| error.downcast_ref::<io::Error>())
+        .any(|it| is_full(it) || is_shortage(it) || Errno::from_io_error(it) == Some(Errno::IO));
+    if may_pass { EXIT_FAILED } else { EXIT_DATA_DIR }
 }

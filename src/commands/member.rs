@@ -1,7 +1,7 @@
 //! `beanpole member`.
 
 use std::convert::Infallible;
-use std::fmt::Display;
+use std::error::Error;
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::process::ExitCode;
@@ -13,7 +13,8 @@ use futures_util::future::BoxFuture;
 
 use super::connection::block_on;
 use super::exit::{
-    EXIT_ADDRESS, EXIT_DATA_DIR, Step, backup_failed, end, failed, keep_files_private, print, usage,
+    EXIT_ADDRESS, Step, backup_failed, data_dir_status, end, failed, keep_files_private, print,
+    usage,
 };
 use super::preflight;
 use super::server::server_failed;
@@ -379,7 +380,7 @@ async fn bootstrap(
             std::io::ErrorKind::AddrInUse | std::io::ErrorKind::AddrNotAvailable => {
                 cannot_listen(&listen, &error)
             }
-            _ => unusable(format!("cannot use {}: {error}", dir.display())),
+            _ => end(data_dir_status(&error), format!("cannot use {}: {error}", dir.display())),
         })
     };
     if member.layout.has_data() {
@@ -431,8 +432,8 @@ fn refused(error: SetupError) -> ExitCode {
     if matches!(error, SetupError::Invalid(_)) { usage(error) } else { unusable(error) }
 }
 
-fn unusable(error: impl Display) -> ExitCode {
-    end(EXIT_DATA_DIR, error)
+fn unusable(error: impl Error + 'static) -> ExitCode {
+    end(data_dir_status(&error), error)
 }
 
 fn cannot_listen(address: &str, error: &std::io::Error) -> ExitCode {

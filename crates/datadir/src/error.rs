@@ -9,6 +9,9 @@ use beanpole_system::disk::is_shortage;
 
 use crate::codec::DecodeError;
 
+/// Linux's code for a failure of the device.
+const EIO: i32 = 5;
+
 /// The data directory cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
@@ -94,7 +97,18 @@ impl OpenError {
 
     /// True if the directory is at fault, so that another start would fail in the same way.
     pub fn is_about_the_directory(&self) -> bool {
-        !self.is_for_room() && !self.is_for_resources()
+        !self.is_for_room() && !self.is_for_resources() && !self.is_disk_outage()
+    }
+
+    /// True if the disk fails as a whole, as a detached network volume does, so that a later start may succeed.
+    fn is_disk_outage(&self) -> bool {
+        let Self::Storage(StorageError { part, fault: Fault::Io { action, source }, .. }) = self
+        else {
+            return false;
+        };
+        // The lock and the identity come first, so the disk works if only a later file cannot be read.
+        let is_one_unreadable_file = *part != Part::Directory && matches!(*action, "open" | "read");
+        source.raw_os_error() == Some(EIO) && !is_one_unreadable_file
     }
 
     /// True if the process lacks threads, descriptors or memory: the directory is fine, and a later start may succeed.

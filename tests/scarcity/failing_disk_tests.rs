@@ -1,0 +1,44 @@
+//! A start while the disk fails. The units do not restart after exit code 10, so the server would stay down.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use std::process::Command;
+
+use beanpole_chaos::testbed::{BadDisk, Defect};
+
+use crate::support::{Machine, Server, ServerOptions, Target, run_to_end};
+
+fn expect_retry(arguments: &[&str], data: &Path) {
+    let disk = BadDisk::build().expect("there is a C compiler");
+    disk.begin(Defect::Fails, data).expect("the directory exists");
+    let mut command = Command::new(Target::Beanpole.program().expect("it is built"));
+    command.args(arguments).arg("-b").arg(data).env("LD_PRELOAD", disk.library());
+    let ended = run_to_end(&mut command).expect("it ends");
+    assert!(ended.stderr.contains("os error 5"), "{ended:?}");
+    assert_eq!(ended.code, Some(1), "{ended:?}");
+}
+
+#[test]
+fn a_server_on_a_failing_disk_is_started_again_and_has_its_jobs() {
+    let data = tempfile::tempdir().unwrap();
+    let options = ServerOptions { data: Some(data.path().to_owned()), ..Default::default() };
+    let mut server = Server::start(Target::Beanpole, options);
+    assert_eq!(server.connect().put("0 0 60", b"a").unwrap(), "INSERTED 1");
+    server.kill();
+    expect_retry(&["-l", "127.0.0.1", "-p", "0"], data.path());
+    server.restart();
+    server.connect().expect("peek 1", "FOUND 1 1\r\na");
+}
+
+#[test]
+fn a_declared_member_on_a_failing_disk_is_started_again() {
+    let (home, data) = (Machine::new(), tempfile::tempdir().unwrap());
+    let (declaration, secret) = (home.path("cluster.toml"), home.path("secret"));
+    fs::write(&secret, "5f1c9a7e03b8d2466c0e91fa7b35d8c2e4a60917bd3f58ce21a4976d0b8e3f5a").unwrap();
+    fs::set_permissions(&secret, fs::Permissions::from_mode(0o600)).unwrap();
+    let address = format!("127.0.0.1:{}", home.port + 90);
+    fs::write(&declaration, format!("peers = [{address:?}]\nsecret_file = {secret:?}\n")).unwrap();
+    let declaration = declaration.to_str().unwrap();
+    expect_retry(&["member", "--declaration", declaration, "--address", &address], data.path());
+}
