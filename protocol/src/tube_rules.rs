@@ -35,65 +35,100 @@ const COUNT_MAX: u64 = 1_000_000_000_000_000;
 /// The largest `weight`. Other tubes of the pool can wait for so many of the tube's jobs.
 const WEIGHT_MAX: u32 = 1000;
 
-/// One rule. Times are seconds. The log has them by position, so new ones are added at the end.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum TubeRule {
-    /// After so many failures, a job goes where `failed_to` says.
-    MaxFailures(u32),
-    /// The tube for jobs that have failed or expired; without it they are buried.
-    FailedTo(TubeName),
-    /// How long a job is delayed after its first timeout, its second, and so on; the last one repeats.
-    RetryDelays(Vec<u32>),
-    /// A ready job that is older goes where `failed_to` says.
-    Expire(u32),
-    /// With so many jobs in the tube, puts are refused.
-    MaxJobs(u64),
-    /// With so many reserved jobs of the tube, workers wait.
-    MaxReserved(u64),
-    /// When a job is put, as five fields of cron.
-    Schedule(String),
-    /// The body of that job.
-    ScheduleBody(String),
-    /// Its time to run.
-    ScheduleTtr(u32),
-    /// As `RetryDelays`, but also after a worker has disconnected.
-    Backoff(Vec<u32>),
-    /// The IANA time zone of the schedule; UTC without it.
-    ScheduleZone(String),
-    /// Whoever watches this tube also gets the jobs.
-    Pool(TubeName),
-    /// The tube's share of its pool's deliveries; 1 without it.
-    Weight(u32),
-    /// The limit on deliveries.
-    Rate(Rate),
-    /// How many deliveries `rate` allows at once.
-    Burst(u32),
-    /// A put creates no job if another one would run no later.
-    Coalesce(bool),
-    /// Each delay after a failure is longer by up to this percentage.
-    Jitter(u32),
+/// The largest `max_failures`.
+const FAILURES_MAX: u32 = 1_000_000;
+
+/// Derives [`TubeRule`] and the accessors of [`TubeRules`] from the table below.
+macro_rules! tube_rules {
+    ($($(#[$doc:meta])* $key:ident: $rule:ident($value:ty), level $level:literal, $read:expr, $write:expr;)*) => {
+        /// One rule. Times are seconds.
+        #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+        pub enum TubeRule {
+            $($(#[$doc])* $rule($value),)*
+        }
+
+        impl TubeRule {
+            /// The keys of all rules, as JSON has them.
+            pub const KEYS: &'static [&'static str] = &[$(stringify!($key)),*];
+
+            /// Reads a rule as it was typed.
+            ///
+            /// # Errors
+            ///
+            /// [`RuleError`].
+            pub fn read(key: &str, value: &str) -> Result<Self, RuleError> {
+                match known_key(key)? {
+                    $(key @ stringify!($key) => $read(key, value).map(Self::$rule),)*
+                    key => unreachable!("{key} is known, so it is in the table"),
+                }
+            }
+
+            /// Its value, as [`read`](Self::read) takes it.
+            pub fn value(&self) -> String {
+                match self { $(Self::$rule(value) => $write(value),)* }
+            }
+
+            /// The first level of a cluster at which all members know the rule.
+            pub fn level(&self) -> u32 {
+                match self { $(Self::$rule(_) => $level,)* }
+            }
+
+            fn place(&self) -> usize {
+                enum Place { $($rule,)* }
+                match self { $(Self::$rule(_) => Place::$rule as usize,)* }
+            }
+        }
+
+        impl TubeRules {
+            $(#[doc = concat!("See [`TubeRule::", stringify!($rule), "`].")]
+            pub fn $key(&self) -> Option<&$value> {
+                self.0.iter().find_map(|rule| match rule {
+                    TubeRule::$rule(value) => Some(value),
+                    _ => None,
+                })
+            })*
+        }
+    };
 }
 
-/// The keys of the rules, in their order.
-const KEYS: [&str; 17] = [
-    "max_failures",
-    "failed_to",
-    "retry_delays",
-    "expire",
-    "max_jobs",
-    "max_reserved",
-    "schedule",
-    "schedule_body",
-    "schedule_ttr",
-    "backoff",
-    "schedule_zone",
-    "pool",
-    "weight",
-    "rate",
-    "burst",
-    "coalesce",
-    "jitter",
-];
+// A row has the key, the variant, the level, and the functions that read and write the value.
+// The log has rules by position, so a new row goes at the end.
+tube_rules! {
+    /// After so many failures, a job goes where `failed_to` says.
+    max_failures: MaxFailures(u32), level 2, positive::<FAILURES_MAX>, ToString::to_string;
+    /// The tube for jobs that have failed or expired; without it they are buried.
+    failed_to: FailedTo(TubeName), level 2, tube, ToString::to_string;
+    /// How long a job is delayed after its first timeout, its second, and so on; the last one repeats.
+    retry_delays: RetryDelays(Vec<u32>), level 2, delays, delays_text;
+    /// A ready job that is older goes where `failed_to` says.
+    expire: Expire(u32), level 2, seconds, seconds_text;
+    /// With so many jobs in the tube, puts are refused.
+    max_jobs: MaxJobs(u64), level 2, at_least::<0>, ToString::to_string;
+    /// With so many reserved jobs of the tube, workers wait.
+    max_reserved: MaxReserved(u64), level 2, at_least::<1>, ToString::to_string;
+    /// When a job is put, as five fields of cron.
+    schedule: Schedule(String), level 2, schedule, ToString::to_string;
+    /// The body of that job.
+    schedule_body: ScheduleBody(String), level 2, body, ToString::to_string;
+    /// Its time to run.
+    schedule_ttr: ScheduleTtr(u32), level 2, seconds, seconds_text;
+    /// As `RetryDelays`, but also after a worker has disconnected.
+    backoff: Backoff(Vec<u32>), level 3, delays, delays_text;
+    /// The IANA time zone of the schedule; UTC without it.
+    schedule_zone: ScheduleZone(String), level 3, zone, ToString::to_string;
+    /// Whoever watches this tube also gets the jobs.
+    pool: Pool(TubeName), level 4, tube, ToString::to_string;
+    /// The tube's share of its pool's deliveries; 1 without it.
+    weight: Weight(u32), level 4, positive::<WEIGHT_MAX>, ToString::to_string;
+    /// The limit on deliveries.
+    rate: Rate(Rate), level 4, rate, ToString::to_string;
+    /// How many deliveries `rate` allows at once.
+    burst: Burst(u32), level 4, positive::<RATE_COUNT_MAX>, ToString::to_string;
+    /// A put creates no job if another one would run no later.
+    coalesce: Coalesce(bool), level 4, switch, ToString::to_string;
+    /// Each delay after a failure is longer by up to this percentage.
+    jitter: Jitter(u32), level 4, percentage, percentage_text;
+}
 
 /// The shorthands of cron. They are expanded when parsed, because 0.2.0 can only run five fields.
 const SCHEDULE_SHORTHANDS: [(&str, &str); 7] = [
@@ -110,7 +145,7 @@ const SCHEDULE_SHORTHANDS: [(&str, &str); 7] = [
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RuleError {
     /// There is no such key.
-    #[error("unknown rule `{0}`: expected {keys}", keys = KEYS.map(rule_name).join(", "))]
+    #[error("unknown rule `{0}`: expected {keys}", keys = rule_names())]
     Key(String),
     /// The value is not a number in range, or lacks the form that its key requires.
     #[error("invalid {key} `{value}`: expected {}", expected(key, *least, *most))]
@@ -158,87 +193,9 @@ pub enum RuleError {
 }
 
 impl TubeRule {
-    /// Reads a rule as it was typed.
-    ///
-    /// # Errors
-    ///
-    /// [`RuleError`].
-    pub fn read(key: &str, value: &str) -> Result<Self, RuleError> {
-        let typed = value.trim();
-        let key = known_key(key)?;
-        let invalid = |least, most| RuleError::Count { key, least, most, value: typed.to_owned() };
-        Ok(match key {
-            "max_failures" => Self::MaxFailures(positive(key, typed, 1_000_000)?),
-            "failed_to" => Self::FailedTo(TubeName::new(typed.as_bytes())?),
-            "retry_delays" => Self::RetryDelays(delays(key, typed)?),
-            "backoff" => Self::Backoff(delays(key, typed)?),
-            "expire" => Self::Expire(seconds(key, typed)?),
-            "max_jobs" => Self::MaxJobs(count(key, typed, 0, COUNT_MAX)?),
-            "max_reserved" => Self::MaxReserved(count(key, typed, 1, COUNT_MAX)?),
-            "schedule" => Self::Schedule(schedule(typed)?),
-            "schedule_body" if value.len() > SCHEDULE_BODY_BYTES_MAX => {
-                return Err(RuleError::Body);
-            }
-            "schedule_body" => Self::ScheduleBody(value.to_owned()),
-            "schedule_zone" => Self::ScheduleZone(zone(typed)?),
-            "pool" => Self::Pool(TubeName::new(typed.as_bytes())?),
-            "weight" => Self::Weight(positive(key, typed, WEIGHT_MAX)?),
-            "rate" => {
-                Self::Rate(Rate::read(typed).ok_or_else(|| invalid(1, RATE_COUNT_MAX.into()))?)
-            }
-            "burst" => Self::Burst(positive(key, typed, RATE_COUNT_MAX)?),
-            "coalesce" => Self::Coalesce(switch(typed).ok_or_else(|| invalid(0, 1))?),
-            "jitter" => Self::Jitter(percentage(typed).ok_or_else(|| invalid(1, 100))?),
-            _ => Self::ScheduleTtr(seconds(key, typed)?),
-        })
-    }
-
     /// Its key.
     pub fn key(&self) -> &'static str {
-        KEYS[self.place()]
-    }
-
-    /// Its value, as [`read`](Self::read) takes it.
-    pub fn value(&self) -> String {
-        match self {
-            Self::MaxFailures(count) | Self::Weight(count) | Self::Burst(count) => {
-                count.to_string()
-            }
-            Self::FailedTo(tube) | Self::Pool(tube) => tube.to_string(),
-            Self::Rate(rate) => rate.to_string(),
-            Self::Coalesce(is_on) => is_on.to_string(),
-            Self::Jitter(percent) => format!("{percent}%"),
-            Self::RetryDelays(delays) | Self::Backoff(delays) => {
-                delays.iter().map(|delay| format_seconds(*delay)).collect::<Vec<_>>().join(",")
-            }
-            Self::Expire(seconds) | Self::ScheduleTtr(seconds) => format_seconds(*seconds),
-            Self::MaxJobs(count) | Self::MaxReserved(count) => count.to_string(),
-            Self::Schedule(text) | Self::ScheduleBody(text) | Self::ScheduleZone(text) => {
-                text.clone()
-            }
-        }
-    }
-
-    fn place(&self) -> usize {
-        match self {
-            Self::MaxFailures(_) => 0,
-            Self::FailedTo(_) => 1,
-            Self::RetryDelays(_) => 2,
-            Self::Expire(_) => 3,
-            Self::MaxJobs(_) => 4,
-            Self::MaxReserved(_) => 5,
-            Self::Schedule(_) => 6,
-            Self::ScheduleBody(_) => 7,
-            Self::ScheduleTtr(_) => 8,
-            Self::Backoff(_) => 9,
-            Self::ScheduleZone(_) => 10,
-            Self::Pool(_) => 11,
-            Self::Weight(_) => 12,
-            Self::Rate(_) => 13,
-            Self::Burst(_) => 14,
-            Self::Coalesce(_) => 15,
-            Self::Jitter(_) => 16,
-        }
+        Self::KEYS[self.place()]
     }
 }
 
@@ -253,57 +210,7 @@ impl fmt::Display for TubeRule {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TubeRules(Vec<TubeRule>);
 
-/// Functions that find the value of a rule.
-macro_rules! values {
-    ($($(#[$doc:meta])* $name:ident: $rule:ident($value:ty);)*) => {
-        $($(#[$doc])*
-        pub fn $name(&self) -> Option<&$value> {
-            self.0.iter().find_map(|rule| match rule {
-                TubeRule::$rule(value) => Some(value),
-                _ => None,
-            })
-        })*
-    };
-}
-
 impl TubeRules {
-    values! {
-        /// See [`TubeRule::MaxFailures`].
-        max_failures: MaxFailures(u32);
-        /// See [`TubeRule::FailedTo`].
-        failed_to: FailedTo(TubeName);
-        /// See [`TubeRule::RetryDelays`].
-        retry_delays: RetryDelays(Vec<u32>);
-        /// See [`TubeRule::Expire`].
-        expire: Expire(u32);
-        /// See [`TubeRule::MaxJobs`].
-        max_jobs: MaxJobs(u64);
-        /// See [`TubeRule::MaxReserved`].
-        max_reserved: MaxReserved(u64);
-        /// See [`TubeRule::Schedule`].
-        schedule: Schedule(String);
-        /// See [`TubeRule::ScheduleBody`].
-        schedule_body: ScheduleBody(String);
-        /// See [`TubeRule::ScheduleTtr`].
-        schedule_ttr: ScheduleTtr(u32);
-        /// See [`TubeRule::Backoff`].
-        backoff: Backoff(Vec<u32>);
-        /// See [`TubeRule::ScheduleZone`].
-        schedule_zone: ScheduleZone(String);
-        /// See [`TubeRule::Pool`].
-        pool: Pool(TubeName);
-        /// See [`TubeRule::Weight`].
-        weight: Weight(u32);
-        /// See [`TubeRule::Rate`].
-        rate: Rate(Rate);
-        /// See [`TubeRule::Burst`].
-        burst: Burst(u32);
-        /// See [`TubeRule::Coalesce`].
-        coalesce: Coalesce(bool);
-        /// See [`TubeRule::Jitter`].
-        jitter: Jitter(u32);
-    }
-
     /// Adds a rule in the place of the one with the same key.
     pub fn set(&mut self, rule: TubeRule) {
         match self.0.binary_search_by_key(&rule.place(), TubeRule::place) {
@@ -359,7 +266,8 @@ pub fn canonical_rule(key: &str, value: &str) -> Result<(&'static str, String), 
 pub fn known_key(typed: &str) -> Result<&'static str, RuleError> {
     let key = typed.trim().to_ascii_lowercase().replace('-', "_");
     let key = if key == "dead_letter" { "failed_to" } else { &key };
-    KEYS.into_iter().find(|known| *known == key).ok_or_else(|| RuleError::Key(typed.to_owned()))
+    let known = TubeRule::KEYS.iter().copied().find(|known| *known == key);
+    known.ok_or_else(|| RuleError::Key(typed.to_owned()))
 }
 
 /// The documented name of a rule whose key in JSON is `key`.
@@ -367,27 +275,58 @@ pub fn rule_name(key: &str) -> &str {
     if key == "failed_to" { "dead_letter" } else { key }
 }
 
-fn count(key: &'static str, typed: &str, least: u64, most: u64) -> Result<u64, RuleError> {
-    let is_number = !typed.is_empty() && typed.bytes().all(|byte| byte.is_ascii_digit());
-    let number = typed.parse().ok().filter(|number| is_number && (least..=most).contains(number));
-    number.ok_or_else(|| RuleError::Count { key, least, most, value: typed.to_owned() })
+fn rule_names() -> String {
+    TubeRule::KEYS.iter().map(|key| rule_name(key)).collect::<Vec<_>>().join(", ")
 }
 
-fn positive(key: &'static str, typed: &str, most: u32) -> Result<u32, RuleError> {
-    Ok(u32::try_from(count(key, typed, 1, most.into())?).expect("it is in range"))
+fn invalid(key: &'static str, typed: &str, least: u64, most: u64) -> RuleError {
+    RuleError::Count { key, least, most, value: typed.trim().to_owned() }
+}
+
+fn count(key: &'static str, typed: &str, least: u64, most: u64) -> Result<u64, RuleError> {
+    let typed = typed.trim();
+    let is_number = !typed.is_empty() && typed.bytes().all(|byte| byte.is_ascii_digit());
+    let number = typed.parse().ok().filter(|number| is_number && (least..=most).contains(number));
+    number.ok_or_else(|| invalid(key, typed, least, most))
+}
+
+fn at_least<const LEAST: u64>(key: &'static str, typed: &str) -> Result<u64, RuleError> {
+    count(key, typed, LEAST, COUNT_MAX)
+}
+
+fn positive<const MOST: u32>(key: &'static str, typed: &str) -> Result<u32, RuleError> {
+    Ok(u32::try_from(count(key, typed, 1, MOST.into())?).expect("it is in range"))
 }
 
 /// The sign is required: a bare number could be meant as seconds or as a factor.
-fn percentage(typed: &str) -> Option<u32> {
-    typed.strip_suffix('%')?.trim().parse().ok().filter(|percent| (1..=100).contains(percent))
+fn percentage(key: &'static str, typed: &str) -> Result<u32, RuleError> {
+    let percent = typed.trim().strip_suffix('%').and_then(|number| number.trim().parse().ok());
+    percent.filter(|percent| (1..=100).contains(percent)).ok_or_else(|| invalid(key, typed, 1, 100))
 }
 
-fn switch(typed: &str) -> Option<bool> {
-    match typed.to_ascii_lowercase().as_str() {
-        "true" | "yes" | "on" | "1" => Some(true),
-        "false" | "no" | "off" | "0" => Some(false),
-        _ => None,
+fn percentage_text(percent: &u32) -> String {
+    format!("{percent}%")
+}
+
+fn switch(key: &'static str, typed: &str) -> Result<bool, RuleError> {
+    match typed.trim().to_ascii_lowercase().as_str() {
+        "true" | "yes" | "on" | "1" => Ok(true),
+        "false" | "no" | "off" | "0" => Ok(false),
+        _ => Err(invalid(key, typed, 0, 1)),
     }
+}
+
+fn rate(key: &'static str, typed: &str) -> Result<Rate, RuleError> {
+    Rate::read(typed.trim()).ok_or_else(|| invalid(key, typed, 1, RATE_COUNT_MAX.into()))
+}
+
+fn tube(_key: &str, typed: &str) -> Result<TubeName, RuleError> {
+    Ok(TubeName::new(typed.trim().as_bytes())?)
+}
+
+/// Unlike other values, a body keeps the spaces around it.
+fn body(_key: &str, typed: &str) -> Result<String, RuleError> {
+    if typed.len() > SCHEDULE_BODY_BYTES_MAX { Err(RuleError::Body) } else { Ok(typed.to_owned()) }
 }
 
 /// [`RuleError`] cannot gain variants, so [`RuleError::Count`] describes several kinds of values.
@@ -410,14 +349,23 @@ fn seconds(key: &'static str, typed: &str) -> Result<u32, RuleError> {
     }
 }
 
+fn seconds_text(seconds: &u32) -> String {
+    format_seconds(*seconds)
+}
+
 fn delays(key: &'static str, typed: &str) -> Result<Vec<u32>, RuleError> {
     let delays: Vec<u32> =
         typed.split(',').map(|one| seconds(key, one)).collect::<Result<_, _>>()?;
     if delays.len() > RETRY_DELAYS_MAX { Err(RuleError::Delays(key)) } else { Ok(delays) }
 }
 
+fn delays_text(delays: &[u32]) -> String {
+    delays.iter().map(seconds_text).collect::<Vec<_>>().join(",")
+}
+
 /// Checks only the form of the name. The leader looks it up.
-fn zone(typed: &str) -> Result<String, RuleError> {
+fn zone(_key: &str, typed: &str) -> Result<String, RuleError> {
+    let typed = typed.trim();
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"/_+-".contains(&byte);
     match typed.len() <= ZONE_BYTES_MAX && typed.bytes().all(is_allowed) {
         true => Ok(typed.to_owned()),
@@ -425,7 +373,8 @@ fn zone(typed: &str) -> Result<String, RuleError> {
     }
 }
 
-fn schedule(typed: &str) -> Result<String, RuleError> {
+fn schedule(_key: &str, typed: &str) -> Result<String, RuleError> {
+    let typed = typed.trim();
     let shorthand = SCHEDULE_SHORTHANDS.iter().find(|(name, _)| name.eq_ignore_ascii_case(typed));
     let fields: Vec<_> = shorthand.map_or(typed, |(_, fields)| fields).split_whitespace().collect();
     match fields.len() {

@@ -13,11 +13,10 @@ use crate::state::Visit;
 use crate::words;
 use beanpole_admin::inheritance;
 use beanpole_protocol::admin::{PatternRules, RulesChange, TubesRequest};
-use beanpole_protocol::canonical_rule;
-use beanpole_protocol::rule_name;
+use beanpole_protocol::{TubeRule, canonical_rule, rule_name};
 
 /// Key, label and example of each rule.
-const RULES: [(&str, &str, &str); 17] = [
+const RULES: [(&str, &str, &str); TubeRule::KEYS.len()] = [
     ("max_failures", "Max failures per job", "3"),
     ("failed_to", "Dead-letter tube", "failed.mail"),
     ("backoff", "Backoff after any failure", "10s,1m,10m"),

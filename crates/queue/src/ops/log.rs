@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use beanpole_protocol::{Command, TubeName, TubePattern, TubeRule, TubeRules};
+use beanpole_protocol::{Command, TubeName, TubePattern, TubeRules};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -238,17 +238,13 @@ impl Part {
     /// The first level at which all members can read the part. It may not be in the log before.
     pub fn level(&self) -> Level {
         match self {
-            Self::Rules { rules, .. } if rules.iter().any(is_delivery_rule) => {
-                Level::DELIVERY_RULES
-            }
-            Self::Rules { rules, .. }
-                if rules.backoff().is_some() || rules.schedule_zone().is_some() =>
-            {
-                Level(3)
-            }
+            Self::Rules { rules, .. } => rules
+                .iter()
+                .map(|rule| Level(rule.level()))
+                .fold(Level::OPERATOR_CHANGES, Level::max),
             Self::Operator { action: OperatorAction::Transfer(_), .. } => Level::TRANSFERS,
             Self::Operator { action: OperatorAction::Retry { .. }, .. } => Level(3),
-            Self::Rules { .. } | Self::Scheduled { .. } | Self::Operator { .. } => Level(2),
+            Self::Scheduled { .. } | Self::Operator { .. } => Level(2),
             Self::OperatorIf { .. } => Level(3),
             Self::Credentials(change) => change.level(),
             Self::ScheduledInZone { .. } => Level::LOCAL_SCHEDULE_TIMES,
@@ -257,11 +253,6 @@ impl Part {
             _ => Level::FIRST,
         }
     }
-}
-
-fn is_delivery_rule(rule: &TubeRule) -> bool {
-    use TubeRule::{Burst, Coalesce, Jitter, Pool, Rate, Weight};
-    matches!(rule, Pool(_) | Weight(_) | Rate(_) | Burst(_) | Coalesce(_) | Jitter(_))
 }
 
 /// A change that a connection asks for. The first op of a connection opens its session, or attaches it
