@@ -42,6 +42,6 @@ pub use request::{Refusal, Request};
 pub use tube_name::{InvalidTubeName, TUBE_NAME_LENGTH_MAX, TubeName};
 pub use tube_pattern::{InvalidTubePattern, TubePattern};
 pub use tube_rules::{
-    MOVER_TUBE, RuleError, SCHEDULED_PRIORITY, SCHEDULED_TTR_DEFAULT, TubeRule, TubeRules,
+    MOVER_TUBE, RuleError, SCHEDULED_PRIORITY, SCHEDULED_TTR_DEFAULT, Share, TubeRule, TubeRules,
     canonical_rule, known_key, rule_name,
 };

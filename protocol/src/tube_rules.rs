@@ -118,7 +118,7 @@ tube_rules! {
     schedule_zone: ScheduleZone(String), level 3, zone, ToString::to_string;
     /// Whoever watches this tube also gets the jobs.
     pool: Pool(TubeName), level 4, tube, ToString::to_string;
-    /// The tube's share of its pool's deliveries; 1 without it.
+    /// The tube's share of its pool; 1 without it.
     weight: Weight(u32), level 4, positive::<WEIGHT_MAX>, ToString::to_string;
     /// The limit on deliveries.
     rate: Rate(Rate), level 4, rate, ToString::to_string;
@@ -128,6 +128,29 @@ tube_rules! {
     coalesce: Coalesce(bool), level 4, switch, ToString::to_string;
     /// Each delay after a failure is longer by up to this percentage.
     jitter: Jitter(u32), level 4, percentage, percentage_text;
+    /// How long a job stays with its worker after its TTR has ended.
+    overrun: Overrun(u32), level 6, seconds, seconds_text;
+    /// What the pool of this name divides among its tubes; deliveries without it.
+    share: Share(Share), level 6, share, ToString::to_string;
+}
+
+/// What a pool divides among its tubes, in proportion to their weights.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Share {
+    /// The tubes take turns, however long their jobs run.
+    Deliveries,
+    /// The tube with the fewest reserved jobs goes next.
+    Workers,
+}
+
+impl fmt::Display for Share {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Deliveries => "deliveries",
+            Self::Workers => "workers",
+        })
+    }
 }
 
 /// The shorthands of cron. They are expanded when parsed, because 0.2.0 can only run five fields.
@@ -316,6 +339,14 @@ fn switch(key: &'static str, typed: &str) -> Result<bool, RuleError> {
     }
 }
 
+fn share(key: &'static str, typed: &str) -> Result<Share, RuleError> {
+    match typed.trim().to_ascii_lowercase().as_str() {
+        "deliveries" => Ok(Share::Deliveries),
+        "workers" => Ok(Share::Workers),
+        _ => Err(invalid(key, typed, 0, 1)),
+    }
+}
+
 fn rate(key: &'static str, typed: &str) -> Result<Rate, RuleError> {
     Rate::read(typed.trim()).ok_or_else(|| invalid(key, typed, 1, RATE_COUNT_MAX.into()))
 }
@@ -335,6 +366,7 @@ fn expected(key: &str, least: u64, most: u64) -> String {
         "rate" => format!(
             "{least} to {most} jobs per period of up to a day, such as 100/s, 30/m or 500/h"
         ),
+        "share" => "workers or deliveries".to_owned(),
         "coalesce" => "true or false".to_owned(),
         "jitter" => format!("a percentage from {least}% to {most}%"),
         _ => format!("a whole number from {least} to {most}"),
@@ -419,6 +451,9 @@ mod tests {
             ("rate=300/15m", "rate=300/15m"),
             ("coalesce=Yes", "coalesce=true"),
             ("jitter=20 %", "jitter=20%"),
+            ("overrun=600", "overrun=10m"),
+            ("share= Workers", "share=workers"),
+            ("share=deliveries", "share=deliveries"),
         ] {
             let rule = read(typed).expect(typed);
             assert_eq!(rule.to_string(), written);
@@ -450,6 +485,8 @@ mod tests {
             ("pool=orders.*", "invalid tube name"),
             ("coalesce=maybe", "true or false"),
             ("jitter=0.2", "1% to 100%"),
+            ("overrun=0", "`overrun=` removes the rule"),
+            ("share=time", "expected workers or deliveries"),
         ] {
             let error = read(typed).expect_err(typed).to_string();
             assert!(error.contains(words), "{typed}: {error}");

@@ -48,6 +48,9 @@ fn story(job: &FinishedJob, now: u64) -> Vec<String> {
         }
         (None, attempts) => format!("{start}. It was {state} after {}.", attempt(attempts)),
     }];
+    if job.ran_ms.is_some() && job.state.is_some() {
+        lines.push(format!("Its TTR had expired by then, and it was {state}."));
+    }
     if job.attempts > u32::from(job.ran_ms.is_some()) {
         lines.push("The wait includes its earlier attempts.".to_owned());
     }

@@ -60,6 +60,13 @@ fn missing(change: &RulesChange, other: &PatternRules) -> PatternRules {
         };
         !is_itself && !change.values.iter().any(replaces)
     });
+    // `share` belongs to a pool's own name, and is refused for its other tubes.
+    let pool = change.values.get("pool").or(missing.values.get("pool")).filter(|it| !it.is_empty());
+    if let (Some(pool), Ok(pattern)) = (pool, TubePattern::new(&change.pattern))
+        && !pattern.matches(pool)
+    {
+        missing.values.remove("share");
+    }
     missing
 }
 
@@ -111,6 +118,20 @@ mod tests {
         ] {
             let expected: Vec<_> = expected.iter().copied().map(rules).collect();
             assert_eq!(dropped(&change(typed), &all()), expected, "{typed}");
+        }
+    }
+
+    #[test]
+    fn a_pool_inherits_share_but_its_tubes_do_not() {
+        for (from, typed, expected) in [
+            ("* share=workers", "a rate=1/s", "a rate=1/s share=workers"),
+            ("* share=workers", "a.* pool=a", "a.* pool=a"),
+            ("a* pool=a share=workers", "a rate=1/s", "a rate=1/s share=workers"),
+            ("a* pool=a share=workers", "a.1 weight=2", "a.1 weight=2 pool=a"),
+        ] {
+            let mut typed = change(typed);
+            inherit(&mut typed, &rules(from), &[]);
+            assert_eq!(typed, change(expected));
         }
     }
 

@@ -20,10 +20,28 @@ const LOGGED_JOBS_MAX: usize = 10;
 /// The time in which each job is checked once. It is well below the second in which a `reserve` gets `DEADLINE_SOON`.
 const CHECK_PAUSE: Duration = Duration::from_millis(300);
 
+/// `stats-job` shows no time left in the last second of a TTR. A job that shows none for this long is overdue.
+const OVERDUE_AFTER: Duration = Duration::from_millis(1500);
+
+/// A reserved job. Times are boot times.
+struct Held {
+    id: u64,
+    /// Its last reserve or touch.
+    renewed_at: Duration,
+    /// The first check since then that has found no time left.
+    due_since: Option<Duration>,
+}
+
+impl Held {
+    fn new(id: u64) -> Self {
+        Self { id, renewed_at: since_boot(), due_since: None }
+    }
+}
+
 pub(super) struct Holdings<'a> {
     agent: &'a Agent,
-    /// Oldest first, until the checks rotate them. Each has the boot time of its last reserve or touch.
-    jobs: VecDeque<(u64, Duration)>,
+    /// Oldest first, until the checks rotate them.
+    jobs: VecDeque<Held>,
     mark: Mark,
     /// A member may be about to send it a job.
     is_expecting: bool,
@@ -51,22 +69,22 @@ impl<'a> Holdings<'a> {
     }
 
     pub(super) fn add(&mut self, job: u64) {
-        self.jobs.retain(|it| it.0 != job);
+        self.jobs.retain(|it| it.id != job);
         if self.jobs.len() == JOBS_MAX {
             self.jobs.pop_front();
         }
-        self.jobs.push_back((job, since_boot()));
+        self.jobs.push_back(Held::new(job));
         self.has_asked_again = false;
         self.count();
     }
 
     pub(super) fn remove(&mut self, job: u64) {
-        self.jobs.retain(|it| it.0 != job);
+        self.jobs.retain(|it| it.id != job);
         self.count();
     }
 
     pub(super) fn note_touch(&mut self, job: u64) {
-        self.jobs.iter_mut().filter(|it| it.0 == job).for_each(|it| it.1 = since_boot());
+        self.jobs.iter_mut().filter(|it| it.id == job).for_each(|it| *it = Held::new(job));
     }
 
     pub(super) fn note_reserve(&mut self, is_sent: bool) {
@@ -86,7 +104,7 @@ impl<'a> Holdings<'a> {
 
     /// The first few ids, for the log.
     pub(super) fn named(&self) -> String {
-        Vec::from_iter(self.jobs.iter().take(LOGGED_JOBS_MAX).map(|it| it.0.to_string())).join(",")
+        Vec::from_iter(self.jobs.iter().take(LOGGED_JOBS_MAX).map(|it| it.id.to_string())).join(",")
     }
 
     /// Asks the cluster for the next job in turn, and forgets it unless it is still reserved: its TTR may have expired, or an
@@ -95,7 +113,9 @@ impl<'a> Holdings<'a> {
         let (job, reply) = match &mut self.check {
             Some(check) => check,
             None => {
-                let Some(&(job, _)) = self.jobs.front().filter(|_| self.has_asked_again) else {
+                let Some(&Held { id: job, .. }) =
+                    self.jobs.front().filter(|_| self.has_asked_again)
+                else {
                     return std::future::pending().await;
                 };
                 sleep(self.check_at.saturating_sub(since_boot())).await;
@@ -112,15 +132,19 @@ impl<'a> Holdings<'a> {
         self.check = None;
         let reply = reply?;
         let stats = String::from_utf8_lossy(&reply);
-        let Some((_, renewed_at)) = self.jobs.iter().find(|it| it.0 == job) else {
+        let Some(held) = self.jobs.iter_mut().find(|it| it.id == job) else {
             return Ok(false);
         };
-        if is_lost(&stats, since_boot().saturating_sub(*renewed_at)) {
+        let (now, is_due) = (since_boot(), stats.contains("\ntime-left: 0\n"));
+        held.due_since = is_due.then(|| held.due_since.unwrap_or(now));
+        // The worker has given up an overdue job by its reserve, which a drain keeps from the cluster.
+        let is_overdue = held.due_since.is_some_and(|since| now >= since + OVERDUE_AFTER);
+        if is_overdue || is_lost(&stats, now.saturating_sub(held.renewed_at)) {
             self.remove(job);
             return Ok(false);
         }
         self.check_at = since_boot() + CHECK_PAUSE / self.jobs.len().max(1) as u32;
-        Ok(stats.contains("\ntime-left: 0\n"))
+        Ok(is_due)
     }
 }
 

@@ -10,7 +10,7 @@
 
 use std::time::Duration;
 
-use beanpole_queue::{Action, Batch, EarlyAction, LogicalTime, Op, Part, Queue};
+use beanpole_queue::{Action, Batch, EarlyAction, LogicalTime, Op, Part, Queue, SessionId};
 
 /// The shortest timer that an entry can set: delays and TTRs are whole seconds.
 const TIMER_MIN: Duration = Duration::from_secs(1);
@@ -38,7 +38,14 @@ fn may_use_rules(batch: &Batch, queue: &Queue, oldest: Option<LogicalTime>) -> b
         queue.has_rule(|rules| rules.max_failures().is_some() || rules.backoff().is_some())
             && batch.parts.iter().any(leaves)
     };
-    may_expire() || may_fail()
+    may_expire() || may_fail() || batch.parts.iter().any(|part| may_fail_overdue(part, queue))
+}
+
+/// True if an op is of a session with an overdue job, which fails at a reserve or a disconnect.
+fn may_fail_overdue(part: &Part, queue: &Queue) -> bool {
+    let Part::Ops { member, incarnation, ref ops, .. } = *part else { return false };
+    let session = |op: &Op| SessionId { member, incarnation, connection: op.connection };
+    queue.overdue_jobs() > 0 && ops.iter().any(|op| queue.holds_overdue(session(op)))
 }
 
 /// True if the effects of all ops in `batch` end with a plain session.
@@ -84,7 +91,7 @@ fn ends_with_session(op: &Op) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use beanpole_protocol::TubeName;
+    use beanpole_protocol::{TubeName, TubePattern, TubeRule, TubeRules};
     use beanpole_queue::{
         ConnectionNumber, Incarnation, JobId, MemberId, Nobody, Numbered, OpNumber, TokenHash,
         Turn, Wait,
@@ -152,6 +159,18 @@ mod tests {
             ops.iter().map(|op| Op { numbered: Some(Numbered::default()), ..op.clone() }).collect();
         assert!(!has_only_deferrable_ops(&leased));
         assert!(!has_only_deferrable_ops(&Batch { now: LogicalTime(1), parts: Vec::new() }));
+    }
+
+    #[test]
+    fn a_reserve_lasts_if_it_fails_an_overdue_job() {
+        let reserve = || Action::Reserve { wait: Wait::Forever, half_closed: false };
+        let (mut queue, mut rules) = (queue(vec![put(0), reserve()]), TubeRules::default());
+        rules.set(TubeRule::Overrun(600));
+        let parts = vec![Part::Rules { pattern: TubePattern::new("*").unwrap(), rules, minute: 0 }];
+        queue.apply(&Batch { now: queue.now(), parts }, &mut Nobody);
+        assert!(may_defer_sync(&batch(69, vec![reserve()]), &queue, None));
+        queue.apply(&batch(70, Vec::new()), &mut Nobody);
+        assert!(!may_defer_sync(&batch(71, vec![reserve()]), &queue, None));
     }
 
     #[test]

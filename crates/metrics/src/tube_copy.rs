@@ -58,6 +58,7 @@ pub struct TubeCopy {
     /// The server bounds their number.
     pub(super) pool_times: Vec<Times>,
     pub(super) tube_times: Vec<Times>,
+    pub(super) missed_runs: Vec<(String, [u64; 2])>,
     /// Tubes for which there was no room.
     left_out: u64,
     /// When the copy was begun, as time since the boot of the machine.
@@ -97,6 +98,7 @@ impl TubeCopy {
             dead_letter_tubes,
             pool_times: Vec::new(),
             tube_times: Vec::new(),
+            missed_runs: Vec::new(),
             left_out: 0,
             at,
         }
@@ -110,6 +112,11 @@ impl TubeCopy {
     /// Sets the wait times and run times of pools and of tubes, by name.
     pub fn set_times(&mut self, pools: Vec<Times>, tubes: Vec<Times>) {
         (self.pool_times, self.tube_times) = (pools, tubes);
+    }
+
+    /// Sets how many runs of each tube with a schedule were skipped, and how many were merged.
+    pub fn set_missed_runs(&mut self, tubes: Vec<(String, [u64; 2])>) {
+        self.missed_runs = tubes;
     }
 
     /// Adds the next tubes, or counts them if there is no room.

@@ -48,6 +48,7 @@ pub struct Shown<'a> {
     held: HashMap<Cow<'a, str>, &'a str>,
     pool_times: Vec<&'a Times>,
     tube_times: Vec<&'a Times>,
+    missed_runs: Vec<&'a (String, [u64; 2])>,
     left_out: u64,
 }
 
@@ -96,6 +97,7 @@ impl Selection {
             held: HashMap::new(),
             pool_times,
             tube_times,
+            missed_runs: copy.missed_runs.iter().filter(|(name, _)| self.wants(name)).collect(),
             left_out: copy.left_out(),
         };
         let mut groups = HashMap::new();
@@ -182,6 +184,7 @@ impl<'a> Shown<'a> {
             ),
             self.jobs(),
             self.holds(),
+            self.missed_runs(),
             self.gauges("tube_using", "Connections that use the tube.", |it| it.using),
             self.gauges("tube_watching", "Connections that watch the tube.", |it| it.watching),
             self.gauges("tube_waiting", "Connections that wait for a job.", |it| it.waiting),
@@ -230,6 +233,14 @@ impl<'a> Shown<'a> {
             Some((vec![("tube", name.to_string()), ("rule", rule.to_owned())], true))
         });
         Family::labelled("tube_held", "1 while a rule or a pause holds back ready jobs.", values)
+    }
+
+    fn missed_runs(&self) -> Family {
+        let values = self.missed_runs.iter().flat_map(|(name, [skipped, merged])| {
+            let labels = |reason: &str| vec![("tube", name.clone()), ("reason", reason.to_owned())];
+            [(labels("skipped"), *skipped), (labels("merged"), *merged)]
+        });
+        Family::labelled("tube_runs_missed", "Scheduled runs that put no job.", values).rising()
     }
 
     fn jobs(&self) -> Family {

@@ -151,6 +151,12 @@ bugs! {
         "a queue that is loaded from a checkpoint starts its rate limits afresh";
     RescopeIgnored, "rescope-ignored", "Q19",
         "a resumed wait keeps its old permissions for the tubes of a pool";
+    ShareIgnoresWeight, "share-ignores-weight", "Q17",
+        "a pool that shares its workers gives each tube as many, whatever its weight";
+
+    // Overdue jobs.
+    OverrunLostInFailover, "overrun-lost-in-failover", "Q17",
+        "a job times out despite `overrun` if its TTR ends while its session has no connection";
 
     // Overlapping log writes.
     AckOutOfOrder, "ack-out-of-order", "Q1",

@@ -33,6 +33,7 @@ pub use apply::entry::Applying;
 pub use apply::keys::{KEY_WINDOW, KEYS_BYTES_MAX, KEYS_MAX};
 pub use apply::member::MemberStatus;
 pub use apply::scope::SessionScope;
+pub use apply::tube_rules::MissedRun;
 pub use checkpoint::loading::HotLimit;
 pub use ids::{
     ConnectionNumber, Incarnation, JobId, LogicalTime, MemberId, OpNumber, SessionId, TubeId,

@@ -25,7 +25,9 @@ impl Queue {
     ) {
         for id in held {
             if let JobState::Reserved { by, held_millis, sequence, .. } = self.job(id).state {
-                self.move_job(id, JobState::Reserved { by, deadline, held_millis, sequence });
+                let state =
+                    JobState::Reserved { by, deadline, held_millis, sequence, is_overdue: false };
+                self.move_job(id, state);
             }
         }
     }

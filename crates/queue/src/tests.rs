@@ -40,6 +40,7 @@ mod levels;
 mod limits;
 mod members;
 mod operator;
+mod overrun;
 mod pauses;
 mod preconditions;
 mod random;

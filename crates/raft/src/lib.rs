@@ -16,6 +16,7 @@ mod encoding;
 mod failures;
 mod log_store;
 mod logged_credentials;
+mod missed_runs;
 mod node;
 mod observer;
 mod offload;

@@ -5,6 +5,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use super::failures::Failures;
+use super::missed_runs::MissedRuns;
 use super::operated::Operated;
 use super::session_host::SessionHost;
 use super::tube_times::TubeTimes;
@@ -12,8 +13,8 @@ use super::wall_times::WallTimes;
 use beanpole_member::incarnation::Signature;
 use beanpole_protocol::TubeName;
 use beanpole_queue::{
-    Body, Deletion, FailureEvent, JobTime, LogicalTime, MemberId, Observer, OperatorOutcome,
-    Outcome, Queue, SessionId,
+    Body, Deletion, FailureEvent, JobTime, LogicalTime, MemberId, MissedRun, Observer,
+    OperatorOutcome, Outcome, Queue, SessionId,
 };
 use beanpole_system::clock::since_boot;
 use beanpole_system::histogram::{Histogram, JOB_TIMES};
@@ -21,11 +22,12 @@ use beanpole_system::histogram::{Histogram, JOB_TIMES};
 /// Ops or reads that have taken this long let other tasks run. One can visit every tube, so their number is no bound.
 pub(super) const STEP_LIMIT: Duration = Duration::from_millis(10);
 
-/// How long jobs have taken. What a start applies again does not count.
+/// How long jobs have taken, and which scheduled ones were not put. What a start applies again does not count.
 pub(super) struct JobTimes {
     pub(super) waited: Histogram,
     pub(super) held: Histogram,
     pub(super) by_tube: Mutex<TubeTimes>,
+    pub(super) missed_runs: MissedRuns,
 }
 
 impl JobTimes {
@@ -34,6 +36,7 @@ impl JobTimes {
             waited: Histogram::new(JOB_TIMES),
             held: Histogram::new(JOB_TIMES),
             by_tube: Mutex::default(),
+            missed_runs: MissedRuns::default(),
         }
     }
 }
@@ -101,6 +104,12 @@ impl Observer for Sessions<'_> {
         let is_replayed = self.job_times.is_none();
         if !is_replayed {
             self.failures.add(event);
+        }
+    }
+
+    fn run_missed(&mut self, queue: &Queue, tube: &TubeName, cause: MissedRun) {
+        if let Some(times) = self.job_times {
+            times.missed_runs.add(queue, tube, cause);
         }
     }
 

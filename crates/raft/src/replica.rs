@@ -13,6 +13,7 @@ use tokio::sync::Notify;
 use super::encoding;
 use super::failures::Failures;
 use super::log_store::LogStore;
+use super::missed_runs::MissedRuns;
 use super::observer::{JobTimes, STEP_LIMIT, Sessions};
 use super::operated::Operated;
 use super::session_host::{ReadId, SessionHost};
@@ -138,6 +139,10 @@ impl Replica {
     /// The same by tube. Its lock comes after that of the state.
     pub(super) fn tube_times(&self) -> &Mutex<TubeTimes> {
         &self.job_times.by_tube
+    }
+
+    pub(super) fn missed_runs(&self) -> &MissedRuns {
+        &self.job_times.missed_runs
     }
 
     /// The failures of jobs, without those that a start applies again.

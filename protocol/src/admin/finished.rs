@@ -89,7 +89,7 @@ pub struct FinishedJob {
     /// The time from its arrival in the tube until its last attempt began or, if no worker held it, until its deletion.
     /// This includes earlier attempts, but not `delay`.
     pub waited_ms: u64,
-    /// How long the worker that deleted it had held it.
+    /// How long the worker that deleted it had held it, including any time after its TTR.
     pub ran_ms: Option<u64>,
     /// How often it was reserved.
     pub attempts: u32,

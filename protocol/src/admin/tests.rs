@@ -166,7 +166,7 @@ fn replies_are_those_that_releases_send() {
         "job": Reply::Job(_) => {
             let holder = Some("member 1, connection 4".into());
             let body = JobBody(b"to whom it may concern".into());
-            Reply::Job(Box::new(JobDetails { job: job_status(), holder, body }))
+            Reply::Job(Box::new(JobDetails { job: job_status(), holder, is_overdue: false, body }))
         },
         "workers": Reply::Workers(_) => Reply::Workers(workers_page()),
         "jobs changed": Reply::JobsChanged(_) => {
@@ -341,6 +341,7 @@ fn workers_page() -> WorkersPage {
         tubes: vec!["mail".into()],
         held: vec![HeldJob { id: 7, tube: "mail".into(), time_left: 50 }],
         held_for: None,
+        overdue: Vec::new(),
         held_count: 1,
     };
     WorkersPage { workers: vec![worker], left_out: 2 }
@@ -420,7 +421,7 @@ fn the_longest_replies_fit_into_a_message() {
         Reply::Schedules { schedules: vec![schedule; 256] },
         Reply::Tubes(TubesPage { tubes: longest(tube), matching: u64::MAX, next: next.clone() }),
         Reply::Jobs(JobsPage { jobs, looked_at: u64::MAX, next }),
-        Reply::Job(Box::new(JobDetails { job, holder, body })),
+        Reply::Job(Box::new(JobDetails { job, holder, is_overdue: true, body })),
     ];
     for reply in replies {
         let bytes = serde_json::to_vec(&reply).expect("it is JSON").len() as u64;

@@ -339,6 +339,9 @@ pub struct JobDetails {
     pub job: JobStatus,
     /// Who has reserved it: member and connection, as [`WorkerStatus::name`].
     pub holder: Option<String>,
+    /// Its TTR has ended, and the rule `overrun` leaves it with its holder.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_overdue: bool,
     /// Its body from the offset on, at most [`JOB_BODY_PIECE_BYTES_MAX`].
     pub body: JobBody,
 }
@@ -499,6 +502,9 @@ pub struct WorkerStatus {
     /// For how long it has held the oldest of the listed jobs. Members before 0.5.0 do not report it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub held_for: Option<u64>,
+    /// The ids of the listed jobs that it holds beyond their TTR, under the rule `overrun`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub overdue: Vec<u64>,
 }
 
 /// A job that a worker holds. Times are seconds.

@@ -30,10 +30,20 @@ pub(super) fn of_rules(all: &[PatternRules], tubes: &TubePattern, applying: Opti
         {
             say(&format!(
                 "note: the pattern '{}' matches {pool}, which is the pool of {patterns}. If it has max_reserved or rate, \
-                 that limits the whole pool. Its other rules do not apply to the pool's tubes\n",
+                 that limits the whole pool. Except for share, its other rules do not apply to the pool's tubes\n",
                 own.pattern
             ));
         }
+    }
+}
+
+/// Warns if `tubes` has `share`, but names no pool. That is allowed, because the pool's rule may be set next.
+pub(super) fn of_unused_share(all: &[PatternRules], tubes: &TubePattern) {
+    let has_share =
+        all.iter().any(|it| it.pattern == tubes.as_str() && it.values.contains_key("share"));
+    let mut pools = all.iter().filter_map(|it| it.values.get("pool"));
+    if has_share && !pools.any(|pool| tubes.matches(pool)) {
+        say(&format!("warning: share has no effect yet, because no pool is named {tubes}\n"));
     }
 }
 

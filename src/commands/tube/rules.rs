@@ -21,11 +21,13 @@ Rules:
   backoff=10s,1m,10m          Delay a job after each failure; the last value repeats
   retry_delays=10s,1m         Like backoff, but only after a TTR expiry
   jitter=20%                  Lengthen each of those delays by up to this much, at random
+  overrun=10m                 Leave a job with its connected worker for this long after its TTR
   expire=7d                   Bury ready jobs older than this
   max_jobs=100000             Refuse puts at this many jobs
   max_reserved=10             Limit the number of reserved jobs
   pool=orders                 Deliver the jobs to whoever watches this tube; the tubes take turns
-  weight=5                    The tube's share of its pool's deliveries (default: 1)
+  weight=5                    The tube's share of its pool (default: 1)
+  share=workers               On a pool's own name: share its workers, not its deliveries
   rate=100/s                  Limit deliveries per second, minute (/m) or hour (/h)
   burst=50                    Deliveries that rate allows at once (default: those of 0.1 s)
   coalesce=true               A put creates no job if one is ready, or due no later
@@ -108,6 +110,7 @@ impl Set {
         let after = member.client.change_rules(change).await?;
         self.warn_of_remaining(&after);
         self.note_skipped_jobs();
+        pool_notes::of_unused_share(&after, tubes);
         let own = after.iter().filter(|it| it.pattern == tubes.as_str());
         own.flat_map(|it| beanpole_admin::rule_warnings(&it.values))
             .for_each(|it| say(&format!("warning: {it}\n")));

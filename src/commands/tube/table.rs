@@ -198,7 +198,7 @@ fn job(job: &JobStatus) -> [String; 10] {
 }
 
 /// Everything of a job but its body.
-fn facts(JobDetails { job, holder, .. }: &JobDetails) -> String {
+fn facts(JobDetails { job, holder, is_overdue, .. }: &JobDetails) -> String {
     let facts = [
         ("id", job.id.to_string()),
         ("tube", user_text(&job.tube)),
@@ -208,7 +208,7 @@ fn facts(JobDetails { job, holder, .. }: &JobDetails) -> String {
         ("age", span(job.age)),
         ("delay", format!("{} s", job.delay)),
         ("ttr", format!("{} s", job.ttr)),
-        ("time left", format!("{} s", job.time_left)),
+        ("time left", format!("{} s{}", job.time_left, if *is_overdue { ", overdue" } else { "" })),
         ("reserves", job.reserves.to_string()),
         ("timeouts", job.timeouts.to_string()),
         ("releases", job.releases.to_string()),
@@ -225,10 +225,11 @@ fn facts(JobDetails { job, holder, .. }: &JobDetails) -> String {
 }
 
 fn workers(WorkersPage { workers, left_out }: &WorkersPage) -> String {
-    let held = |HeldJob { id, tube, time_left }: &HeldJob| {
-        format!("{id} ({}, {} left)", user_text(tube), span(*time_left))
-    };
     let row = |worker: &WorkerStatus| {
+        let held = |HeldJob { id, tube, time_left }: &HeldJob| match worker.overdue.contains(id) {
+            true => format!("{id} ({}, overdue)", user_text(tube)),
+            false => format!("{id} ({}, {} left)", user_text(tube), span(*time_left)),
+        };
         [
             user_text(&match &worker.token {
                 Some(token) => format!("{} as {token}", worker.name),

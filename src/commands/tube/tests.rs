@@ -118,7 +118,12 @@ impl Fake {
                 let Some((job, body)) = found else { return Reply::refused("there is no job 99") };
                 let offset = usize::try_from(offset).expect("it is short");
                 let piece = body[offset..].iter().copied().take(PIECE).collect();
-                Reply::Job(Box::new(JobDetails { job, holder: None, body: JobBody(piece) }))
+                Reply::Job(Box::new(JobDetails {
+                    job,
+                    holder: None,
+                    is_overdue: false,
+                    body: JobBody(piece),
+                }))
             }
             Request::Rules => Reply::Rules { rules: ["mail", "m*"].map(rules).to_vec() },
             Request::ChangeJobs(change) => {

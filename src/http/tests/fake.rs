@@ -43,7 +43,12 @@ impl Administrator for Fake {
                 Request::Jobs(request) => Reply::Jobs(jobs(&request)),
                 Request::Job(request) => {
                     let body = JobBody(body(request.id).split_off(request.offset as usize));
-                    Reply::Job(Box::new(JobDetails { job: job(request.id), holder: None, body }))
+                    Reply::Job(Box::new(JobDetails {
+                        job: job(request.id),
+                        holder: None,
+                        is_overdue: false,
+                        body,
+                    }))
                 }
                 Request::ChangeJobs(step) => Reply::JobsChanged(self.change(step)),
                 Request::Rules => Reply::Rules { rules: Vec::new() },

@@ -85,9 +85,11 @@ pub(crate) async fn show(visit: &Visit) -> Result<Answer, Failure> {
     tubes.truncate(SHOWN_MAX);
     let unattended = unattended(visit, by_wait.as_ref().map_or(&[], |page| &page.tubes)).await;
     let frame = Frame::new(visit, "Overview", "/").live();
+    let advice = status.iter().flat_map(|it| it.advisories.clone()).collect();
+    let troubles = troubles(&frame, status, &by_wait, &by_buried, &unattended, (refused, &causes));
     let shown = Page {
-        advice: status.iter().flat_map(|it| it.advisories.clone()).collect(),
-        troubles: troubles(&frame, status, &by_wait, &by_buried, &unattended, (refused, &causes)),
+        advice,
+        troubles: troubles.into_iter().chain(overdue(visit)).collect(),
         frame,
         jobs: vec![
             ("Ready", jobs(JobState::Ready), "/tubes?sort=ready"),
@@ -107,6 +109,16 @@ pub(crate) async fn show(visit: &Visit) -> Result<Answer, Failure> {
         tubes,
     };
     Ok(page(StatusCode::OK, &shown))
+}
+
+fn overdue(visit: &Visit) -> Option<Problem> {
+    let jobs = visit.console.board.number("jobs_overdue", "").filter(|jobs| *jobs > 0)?;
+    let text = format!("{} still running after the TTR.", words::many(jobs, "overdue job"));
+    Some(Problem {
+        is_bad: false,
+        text,
+        links: vec![("Workers".to_owned(), "/workers".to_owned())],
+    })
 }
 
 /// The tubes whose jobs wait neither for a rule nor for busy workers.

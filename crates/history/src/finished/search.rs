@@ -226,7 +226,8 @@ fn job(id: u64, at: Moment, row: &Row, texts: &[Text<'_>]) -> Option<FinishedJob
     job.deleted_at = at;
     job.delay = row.delay;
     job.waited_ms = row.waited_ms;
-    job.ran_ms = ending.state.is_none().then_some(row.ran_ms);
+    // A job that was no longer reserved has a run time if its worker has deleted it late.
+    job.ran_ms = (ending.state.is_none() || row.ran_ms > 0).then_some(row.ran_ms);
     job.attempts = row.attempts;
     job.timeouts = row.timeouts;
     job.state = ending.state;

@@ -111,7 +111,9 @@ impl Queue {
             return self.deliver(job, id);
         }
         let soon = self.deadline_is_soon(id, self.clock);
-        if soon && !(has_room && self.has_ready(id)) {
+        // A continuation is still taking its overdue jobs, and the jobs of a waiter must not change.
+        let is_abandoning = self.first_overdue(id, self.clock).is_some();
+        if is_abandoning || soon && !(has_room && self.has_ready(id)) {
             return Reply::DeadlineSoon.into();
         }
         if half_closed {
@@ -156,12 +158,13 @@ impl Queue {
         if matches!(state, JobState::Reserved { by, .. } if by != id) {
             return Reply::NotFound;
         }
-        if let Some(held) = held {
+        let lapse = if held.is_none() { self.lapses.take(job, id) } else { None };
+        if let Some(held) = held.or(lapse.map(|it| self.clock.since(it.reserved_at))) {
             self.note_time(tube, JobTime::Held(held));
         }
         self.load(job);
         self.tube_mut(tube).persisted.deletes += 1;
-        self.remove_job(job, Deleter::Client(id));
+        self.remove_job(job, lapse.map_or(Deleter::Client(id), |it| Deleter::LateWorker(id, it)));
         self.serve_after(tube, state, work);
         Reply::Deleted
     }
@@ -234,7 +237,9 @@ impl Queue {
         if let JobState::Reserved { by, sequence, .. } = job.state
             && !planted::is(Bug::TouchIgnored)
         {
-            self.move_job(id, JobState::Reserved { by, deadline, held_millis, sequence });
+            let renewed =
+                JobState::Reserved { by, deadline, held_millis, sequence, is_overdue: false };
+            self.move_job(id, renewed);
         }
         Reply::Touched
     }
@@ -257,7 +262,8 @@ impl Queue {
     }
 
     /// Answers `reserve-with-timeout 0` at the time `now` as a read, if it would change nothing:
-    /// the session would get no job, and is a worker already. Returns `None` if it needs an op.
+    /// the session would get no job, has no overdue one, and is a worker already.
+    /// Returns `None` if it needs an op.
     ///
     /// `tubes` overrides the session's tubes, to include early ops that are not applied yet.
     pub fn poll(
@@ -279,7 +285,7 @@ impl Queue {
                 self.best_ready_in(watched, || None).is_some()
             }
         };
-        if !is_worker || is_due || self.has_room() && has_job {
+        if !is_worker || is_due || self.holds_overdue(session) || self.has_room() && has_job {
             return None;
         }
         Some(if self.deadline_is_soon(id, now) { Reply::DeadlineSoon } else { Reply::TimedOut })

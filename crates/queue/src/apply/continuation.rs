@@ -50,6 +50,9 @@ impl Queue {
                     self.detach_incarnations(*member, *last, work)
                 }
                 Continuation::Return { member } => self.return_on(*member, work),
+                Continuation::Abandon { session, asked_at } => {
+                    self.continue_abandoning(*session, *asked_at, work)
+                }
                 Continuation::Serve => {
                     let done = self.continue_serving(work);
                     self.serving = !done;

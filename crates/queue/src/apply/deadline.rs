@@ -35,7 +35,8 @@ impl Queue {
                     self.fire_wait_end(session, Reply::DeadlineSoon, work);
                 }
                 Timer::Pace(tube) => self.fire_pace(tube, work),
-                Timer::Expiry(job) => self.fire_expiry(job, work),
+                Timer::Expiry(job) => self.fire_expiry(job, at, work),
+                Timer::Overrun(tube) => self.fire_overrun(tube, at, work),
                 Timer::Grace(member) => self.fire_grace(member, work),
                 Timer::Lease(session) => self.fire_lease(session, at, work),
                 Timer::Age(tube) => self.fire_age(tube, work),
@@ -44,13 +45,14 @@ impl Queue {
         }
     }
 
-    fn fire_expiry(&mut self, id: JobId, work: &mut Work) {
+    fn fire_expiry(&mut self, id: JobId, deadline: LogicalTime, work: &mut Work) {
         work.spend(1);
         if planted::is(Bug::ExpiryForgotten) {
             return self.end_reservations_at(self.clock.after(Duration::from_hours(24)), [id]);
         }
-        self.totals.job_timeouts += 1;
-        self.time_out(id, work);
+        if !self.begin_overrun(id) {
+            self.time_out(id, deadline, work);
+        }
     }
 
     fn fire_wait_end(&mut self, session: SessionId, reply: Reply, work: &mut Work) {

@@ -7,10 +7,10 @@ use beanpole_protocol::{Reply, TubeName};
 
 use super::commands::NewJob;
 use super::leased::Attach;
-use super::tube_rules::EndedBy;
+use super::tube_rules::{EndedBy, MissedRun};
 use crate::ids::{Incarnation, MemberId, OpNumber, SessionId};
 use crate::level::Level;
-use crate::log::{Action, Op, Part, Turn};
+use crate::log::{Action, JobCommand, Op, Part, Turn};
 use crate::state::outcome::{OperatorOutcome, Outcome};
 use crate::state::work::Work;
 use crate::state::{Body, Deletion, FailureEvent, JobTime, Queue};
@@ -64,9 +64,17 @@ impl Queue {
                     self.credentials = book.into();
                 }
             }
-            Part::Scheduled { tube, minute } => self.put_scheduled(tube, *minute, work),
+            Part::Scheduled { tube, minute } => {
+                if let Err(missed) = self.put_scheduled(tube, *minute, work) {
+                    observer.run_missed(self, tube, missed);
+                }
+            }
             Part::ScheduledInZone { tube, minute, local_minute } => {
-                self.put_scheduled_in_zone(tube, (*minute, *local_minute), work);
+                if let Err(missed) =
+                    self.put_scheduled_in_zone(tube, (*minute, *local_minute), work)
+                {
+                    observer.run_missed(self, tube, missed);
+                }
             }
             Part::Operator { number, action } => {
                 let outcome = self.operate(action, None, work);
@@ -141,10 +149,7 @@ impl Queue {
     /// Passes pending outcomes and job times to the observer, and adds the outcomes to the running
     /// digest. It first serves the waiters of shaped tubes, and updates the `expire` timers.
     pub(crate) fn emit_outcomes(&mut self, work: &mut Work, observer: &mut impl Observer) {
-        // As in other tubes, an op delivers its job even if bulk work has used up the quota.
-        if self.serve_one_shaped(work) {
-            self.serve_shaped(0, work);
-        }
+        self.serve_shaped_after_op(work);
         self.watch_heads();
         if !self.times.is_empty() {
             for (time, tube, pool) in self.times.times(&self.tubes) {
@@ -278,6 +283,9 @@ impl Queue {
     }
 
     fn carry_out(&mut self, id: SessionId, action: &Action, work: &mut Work) -> Outcome {
+        if asks_for_job(action) {
+            self.abandon_overdue(id, work);
+        }
         Outcome::Reply(match action {
             Action::Reserve { wait, half_closed } => {
                 return self.reserve(id, *wait, *half_closed, None);
@@ -328,6 +336,17 @@ impl Queue {
     }
 }
 
+fn asks_for_job(action: &Action) -> bool {
+    matches!(
+        action,
+        Action::Reserve { .. }
+            | Action::ReserveWithin { .. }
+            | Action::ReserveIgnoringDefault { .. }
+            | Action::ReserveJob { .. }
+            | Action::Scoped { command: JobCommand::Reserve, .. }
+    )
+}
+
 enum Admission {
     Admitted,
     Deferred,
@@ -363,6 +382,9 @@ pub trait Observer {
 
     /// Receives a job failure that a tube's rules have counted.
     fn failed(&mut self, _: &FailureEvent) {}
+
+    /// Receives a scheduled run that has put no job.
+    fn run_missed(&mut self, _: &Queue, _tube: &TubeName, _: MissedRun) {}
 
     /// Receives the outcome of the operator action with this number.
     fn operated(&mut self, _number: u64, _: OperatorOutcome) {}

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use beanpole_protocol::admin::TRASH_PREFIX;
-use beanpole_protocol::{TubeName, TubeRules};
+use beanpole_protocol::{Share, TubeName, TubeRules};
 
 use crate::ids::TubeId;
 use crate::ops::work_scope::WorkScope;
@@ -63,6 +63,21 @@ impl Queue {
         self.tables.shaped_tubes -= u64::from(was_shaped);
         if let Some(own) = pool {
             self.shaped.join(own, tube);
+        }
+    }
+
+    /// Reorders the line if this is a pool's own tube, and its rule `share` has changed.
+    pub(super) fn follow_share(&mut self, own: TubeId) {
+        let share = self.tube(own).rules.as_ref().and_then(|rules| rules.share());
+        let shares_workers = share == Some(&Share::Workers);
+        let Some(pool) = self.shaped.pools.get_mut(&own) else { return };
+        if std::mem::replace(&mut pool.shares_workers, shares_workers) == shares_workers {
+            return;
+        }
+        let line = self.shaped.pools[&own].line.tubes();
+        let loaded: Vec<_> = line.filter(|id| self.tube(*id).reserved > 0).collect();
+        for id in loaded {
+            self.look_at_tube(id);
         }
     }
 

@@ -16,7 +16,8 @@ impl Queue {
             sequence = self.next.wait;
             self.next.wait += 1;
         }
-        JobState::Reserved { by, deadline: self.end_of_reservation(ttr), held_millis: 0, sequence }
+        let deadline = self.end_of_reservation(ttr);
+        JobState::Reserved { by, deadline, held_millis: 0, sequence, is_overdue: false }
     }
 
     /// The next job of a closing session to release.

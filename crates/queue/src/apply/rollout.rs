@@ -65,7 +65,9 @@ impl Queue {
         drop(rest);
         let matching = slice.into_iter().filter(|(name, _)| rollout.pattern.matches(name.as_str()));
         for id in matching.map(|(_, id)| id).collect::<Vec<_>>() {
+            let overrun = self.tube(id).overrun();
             self.take_rules(id);
+            self.note_overrun_cut(id, overrun);
             // Only its rate limit may have kept it.
             self.drop_if_unused(id);
         }
@@ -106,7 +108,9 @@ impl Queue {
         if new_limit.is_none() || before.is_some_and(|before| limit(&before) != new_limit) {
             self.set_pace(id, None);
         }
+        self.places(id).watch_overdue();
         self.reshape(id);
+        self.follow_share(id);
         self.look_at_tube(id);
     }
 

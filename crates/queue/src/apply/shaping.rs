@@ -13,9 +13,17 @@ impl Queue {
         while work.moves_left > moves_kept && self.serve_one_shaped(work) {}
     }
 
+    /// As in other tubes, an op delivers its job even if bulk work has used up the quota.
+    #[inline]
+    pub(super) fn serve_shaped_after_op(&mut self, work: &mut Work) {
+        if self.serve_one_shaped(work) {
+            self.serve_shaped(0, work);
+        }
+    }
+
     /// Returns false if no waiter can be served.
     #[inline]
-    pub(super) fn serve_one_shaped(&mut self, work: &mut Work) -> bool {
+    fn serve_one_shaped(&mut self, work: &mut Work) -> bool {
         let Some(waiter) = self.next_shaped_waiter() else { return false };
         self.serve_within_quota(self.session_of(waiter.connection()), work);
         true

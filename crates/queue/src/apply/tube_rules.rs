@@ -21,8 +21,8 @@ use crate::ids::{JobId, LogicalTime, SessionId, TubeId};
 use crate::level::Level;
 use crate::state::work::Work;
 use crate::state::{
-    Failure, FailureCause, FailureEvent, Fate, JobState, Order, Queue, ReadySince, Shelf, Timer,
-    tally,
+    Failure, FailureCause, FailureEvent, Fate, JobState, Lapse, Order, Queue, ReadySince, Shelf,
+    Timer, tally,
 };
 
 /// The fractional part of the golden ratio, times 2^64.
@@ -35,6 +35,16 @@ pub(super) enum EndedBy {
     Client,
     /// A server, or the cause is unknown.
     Server,
+}
+
+/// Why a scheduled run has put no job.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum MissedRun {
+    /// The tube has reached its `max_jobs`, or the queue its limit of tubes.
+    Skipped,
+    /// The rule `coalesce` has found a job that is still waiting.
+    Merged,
 }
 
 /// The most jobs of one state that a put looks at for one to be coalesced with. All members must agree on it.
@@ -89,23 +99,39 @@ impl Queue {
         Some(std::iter::successors(Some(first), next).cloned().collect())
     }
 
-    /// Handles the expiry of a reserved job's TTR.
-    pub(super) fn time_out(&mut self, id: JobId, work: &mut Work) {
-        let rules = self.tube(self.job(id).tube).rules.clone().filter(|it| counts_failures(it));
-        if rules.is_some() && !self.could_be_finished(id) {
+    /// Ends a reservation whose TTR or overrun has expired at `deadline`.
+    pub(super) fn time_out(&mut self, id: JobId, deadline: LogicalTime, work: &mut Work) {
+        self.totals.job_timeouts += 1;
+        self.note_lapse(id);
+        let is_counted = self.tube(self.job(id).tube).rules.as_deref().is_some_and(counts_failures);
+        if is_counted && !self.could_be_finished(id, deadline) {
             return self.make_ready(id, work);
         }
+        self.fail(id, FailureCause::TtrExpired, work);
+    }
+
+    /// Remembers a reservation that is about to end while its worker may still run the job.
+    pub(super) fn note_lapse(&mut self, id: JobId) {
+        let job = self.job(id);
+        if let Some((worker, held)) = self.holder(job).zip(job.held(self.clock)) {
+            let lapse = Lapse { reserved_at: self.clock.before(held), delay: job.delay };
+            self.lapses.add(id, worker, lapse);
+        }
+    }
+
+    /// Ends a reservation, and counts one failure of its job.
+    pub(super) fn fail(&mut self, id: JobId, cause: FailureCause, work: &mut Work) {
         tally(&mut self.job_mut(id).tallies.timeouts);
-        match rules {
-            Some(rules) => self.handle_failure(id, FailureCause::TtrExpired, &rules, work),
+        match self.tube(self.job(id).tube).rules.clone().filter(|it| counts_failures(it)) {
+            Some(rules) => self.handle_failure(id, cause, &rules, work),
             None => self.make_ready(id, work),
         }
     }
 
-    /// True if the worker could have reached the cluster when the job's TTR expired. Otherwise, the
+    /// True if the worker could have reached the cluster at the job's deadline. Otherwise, the
     /// expiry is not the job's fault.
-    fn could_be_finished(&self, id: JobId) -> bool {
-        let JobState::Reserved { by, deadline, .. } = self.job(id).state else { return false };
+    fn could_be_finished(&self, id: JobId, deadline: LogicalTime) -> bool {
+        let JobState::Reserved { by, .. } = self.job(id).state else { return false };
         let is_heard = |connection: SessionId| {
             self.is_of_present_incarnation(connection)
                 && self.member(connection.member).is_some_and(|member| member.is_heard)
@@ -118,15 +144,17 @@ impl Queue {
     }
 
     /// Releases a reserved job whose session is closing, and counts a failure if the client
-    /// disconnected and the rules ask for that.
+    /// disconnected, and either the job is overdue or the rules ask for that.
     pub(super) fn return_job(&mut self, id: JobId, ended_by: EndedBy, work: &mut Work) {
-        let rules = self.tube(self.job(id).tube).rules.clone();
-        let counting = rules.filter(|rules| counts_disconnects(rules));
-        let Some(rules) = counting.filter(|_| ended_by == EndedBy::Client) else {
+        let job = self.job(id);
+        let is_overdue = job.is_overdue();
+        let is_counted =
+            is_overdue || self.tube(job.tube).rules.as_deref().is_some_and(counts_disconnects);
+        if ended_by == EndedBy::Server || !is_counted {
             return self.make_ready(id, work);
-        };
-        tally(&mut self.job_mut(id).tallies.timeouts);
-        self.handle_failure(id, FailureCause::WorkerDisconnected, &rules, work);
+        }
+        self.totals.job_timeouts += u64::from(is_overdue);
+        self.fail(id, FailureCause::WorkerDisconnected, work);
     }
 
     /// Retries a failed job, or gives up on it at `max_failures`. Its `timeouts` must already
@@ -144,8 +172,8 @@ impl Queue {
         }
         let failure = self.new_failure(id, cause);
         self.failure_events.push(FailureEvent { job: id, failure, fate: Fate::Requeued });
-        let delays =
-            rules.backoff().or(rules.retry_delays().filter(|_| cause == FailureCause::TtrExpired));
+        let is_past_ttr = cause == FailureCause::TtrExpired || self.job(id).is_overdue();
+        let delays = rules.backoff().or(rules.retry_delays().filter(|_| is_past_ttr));
         match delays.and_then(|delays| delays.get(failures as usize - 1).or(delays.last())) {
             Some(delay) => self.delay(id, *delay, self.jitter(id, *delay, rules), work),
             None => self.make_ready(id, work),
@@ -331,26 +359,36 @@ impl Queue {
         name: &TubeName,
         (minute, local_minute): (u64, u64),
         work: &mut Work,
-    ) {
+    ) -> Result<(), MissedRun> {
         let before = self.last_turn(name);
-        self.put_scheduled(name, minute, work);
+        let result = self.put_scheduled(name, minute, work);
         if self.last_turn(name) != before {
             self.rule_book.last_local_turns.insert(name.clone(), local_minute);
         }
+        result
     }
 
     /// Puts the job of a scheduled run, unless that run has been applied before.
-    pub(super) fn put_scheduled(&mut self, name: &TubeName, minute: u64, work: &mut Work) {
-        let Some((pattern, persisted)) = self.rule_book.winner(name) else { return };
+    pub(super) fn put_scheduled(
+        &mut self,
+        name: &TubeName,
+        minute: u64,
+        work: &mut Work,
+    ) -> Result<(), MissedRun> {
+        let Some((pattern, persisted)) = self.rule_book.winner(name) else { return Ok(()) };
         let is_new = pattern.as_str() == name.as_str() && persisted.last_turn < minute;
         if !is_new || persisted.rules.schedule().is_none() {
-            return;
+            return Ok(());
         }
         let rules = Arc::clone(&persisted.rules);
         self.rule_book.set_last_turn(name, minute);
-        let Some(tube) = self.tube_named(name) else { return };
-        if self.coalesce(tube, 0, None).is_some() || self.tube(tube).has_max_jobs() {
-            return self.drop_if_unused(tube);
+        let tube = self.tube_named(name).ok_or(MissedRun::Skipped)?;
+        if self.coalesce(tube, 0, None).is_some() {
+            return Err(MissedRun::Merged);
+        }
+        if self.tube(tube).has_max_jobs() {
+            self.drop_if_unused(tube);
+            return Err(MissedRun::Skipped);
         }
         let body = Bytes::from(rules.schedule_body().cloned().unwrap_or_default());
         let ttr = rules.schedule_ttr().copied().unwrap_or(SCHEDULED_TTR_DEFAULT);
@@ -359,6 +397,7 @@ impl Queue {
         if self.level >= Level::LAST_SCHEDULED_RUN {
             self.rule_book.last_runs.insert(name.clone(), minute);
         }
+        Ok(())
     }
 }
 

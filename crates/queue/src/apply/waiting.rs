@@ -218,7 +218,11 @@ impl Queue {
         let job = self.job(id);
         // A job that is reserved without having been ready has waited for no time.
         let waited = job.ready_since().map_or(Duration::ZERO, |since| self.clock.since(since));
-        let Job { tube, ttr, .. } = *job;
+        let Job { tube, ttr, tallies, .. } = *job;
+        if tallies.reserves > 0 {
+            // The run time now counts from this attempt.
+            self.lapses.take(id, session);
+        }
         let reserved = self.new_reservation(session, ttr);
         self.note_time(tube, JobTime::Waited(waited));
         let job = self.move_job(id, reserved);

@@ -191,7 +191,8 @@ impl Queue {
         let credentials = Some(self.credentials.clone()).filter(|book| book.version > 0);
         let rules = rules.chain(self.rollout.clone().map(Record::Rollout)).chain(runs);
         let pools = self.shaped.pools.iter().map(|(id, pool)| Record::Pool(*id, pool.persisted));
-        rules.chain(pools).chain(credentials.map(Record::Credentials))
+        let cut = self.overrun_cut.map(Record::OverrunCut);
+        rules.chain(pools).chain(cut).chain(credentials.map(Record::Credentials))
     }
 
     pub(crate) fn header(&self) -> Header {

@@ -139,11 +139,8 @@ impl Queue {
             }
             Record::Failed(group, jobs) => {
                 let item = Item::Tube(group.tube);
-                require(
-                    jobs > 0 && is_plausible(&jobs),
-                    item,
-                    "has an invalid count of failed jobs",
-                )?;
+                let is_valid = jobs > 0 && is_plausible(&jobs);
+                require(is_valid, item, "has an invalid count of failed jobs")?;
                 (item, self.failure_counts.0.insert(group, jobs).is_none())
             }
             Record::LastLocalTurn(tube, minute) => {
@@ -157,6 +154,7 @@ impl Queue {
                 require(is_valid, Item::Header, "has an invalid transfer")?;
                 (Item::Header, self.transfers.insert(name, row))
             }
+            Record::OverrunCut(at) => (Item::Rules, self.overrun_cut.replace(at).is_none()),
             Record::Rollout(rollout) => (Item::Rules, self.rollout.replace(rollout).is_none()),
             Record::Credentials(book) => {
                 (Item::Credentials, std::mem::replace(&mut self.credentials, book).version == 0)
@@ -358,6 +356,8 @@ impl Queue {
                 "has a wait sequence number that was never allocated",
             )?;
             require(sequences.insert(sequence), item, "has a duplicate wait sequence number")?;
+            let has_overdue = session.reserved.iter().any(|(_, job)| self.job(*job).is_overdue());
+            require(!has_overdue, item, "waits although it has an overdue job")?;
             self.tables.add_wait();
             if let Some(until) = until {
                 self.deadlines.add(until, Timer::WaitOver(*id));
@@ -401,6 +401,7 @@ impl Queue {
                     let ending = ended.is_none_or(|session| session.persisted.closing);
                     require(ending, item, "ends a session that has not closed")?;
                 }
+                Continuation::Abandon { .. } => {}
                 Continuation::Serve => {
                     let first = !std::mem::replace(&mut self.serving, true);
                     require(first, item, "serves beside another")?;

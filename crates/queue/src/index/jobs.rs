@@ -224,11 +224,15 @@ impl Places<'_> {
                 self.tube.ready.insert((priority, id));
                 self.tube.ready.len()
             }
-            JobState::Reserved { by, deadline, .. } => {
+            JobState::Reserved { by, deadline, is_overdue, .. } => {
                 let holder = self.sessions.change(&by).expect("a holder is a session");
                 holder.reserved.insert((deadline, id));
-                self.deadlines.add(deadline, Timer::Expiry(id));
-                holder.reserved.len()
+                let held = holder.reserved.len();
+                match is_overdue {
+                    true => self.list_overdue(id, deadline),
+                    false => self.deadlines.add(deadline, Timer::Expiry(id)),
+                }
+                held
             }
             JobState::Delayed { until } => {
                 self.tube.delayed.insert((until, id));
@@ -252,11 +256,15 @@ impl Places<'_> {
                 self.tube.ready.remove(&(priority, id));
                 self.tube.ready.len()
             }
-            JobState::Reserved { by, deadline, .. } => {
+            JobState::Reserved { by, deadline, is_overdue, .. } => {
                 let holder = self.sessions.change(&by).expect("a holder is a session");
                 holder.reserved.remove(&(deadline, id));
-                self.deadlines.remove(deadline, Timer::Expiry(id));
-                holder.reserved.len()
+                let held = holder.reserved.len();
+                match is_overdue {
+                    true => self.unlist_overdue(id, deadline),
+                    false => self.deadlines.remove(deadline, Timer::Expiry(id)),
+                }
+                held
             }
             JobState::Delayed { until } => {
                 self.tube.delayed.remove(&(until, id));
@@ -272,6 +280,31 @@ impl Places<'_> {
         if left == 0 && !self.tube.has_hot() {
             self.hot_tubes.remove(&self.id);
         }
+    }
+
+    fn list_overdue(&mut self, id: JobId, deadline: LogicalTime) {
+        self.tube.overdue.get_or_insert_default().jobs.insert((deadline, id));
+        self.counts.overdue += 1;
+        self.watch_overdue();
+    }
+
+    fn unlist_overdue(&mut self, id: JobId, deadline: LogicalTime) {
+        self.tube.overdue.as_mut().expect("an overdue job is listed").jobs.remove(&(deadline, id));
+        self.counts.overdue -= 1;
+        self.watch_overdue();
+    }
+
+    /// Sets the timer of the tube's first overdue job. Must follow every change to those jobs or to the tube's rules.
+    pub(crate) fn watch_overdue(&mut self) {
+        let Some(mut overdue) = self.tube.overdue.take() else { return };
+        if let Some(earlier) = overdue.timer {
+            self.deadlines.remove(earlier, Timer::Overrun(self.id));
+        }
+        let Some((deadline, _)) = overdue.jobs.first() else { return };
+        let limit = deadline.after(self.tube.overrun().unwrap_or_default());
+        self.deadlines.add(limit, Timer::Overrun(self.id));
+        overdue.timer = Some(limit);
+        self.tube.overdue = Some(overdue);
     }
 
     /// Sets the first cold job of an order. Only the first cold delayed job has a timer, because no

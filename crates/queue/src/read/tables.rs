@@ -13,10 +13,10 @@ use crate::log::{LIMIT_MAX, Limits};
 use crate::state::{JOB_BYTES, KEPT_OUTCOMES_MAX, PIECE_BYTES, Queue};
 
 /// A tube and its entries in the indexes by id, by name and by listing order, without its name.
-const TUBE_BYTES: u64 = 816;
+const TUBE_BYTES: u64 = 832;
 
 /// The extra for a shaped tube, with its timer, and its entries in a pool's line and views.
-const SHAPED_BYTES: u64 = 400;
+const SHAPED_BYTES: u64 = 424;
 
 /// The scope of a waiter without its patterns, and its entry among a pool's waiters.
 /// It includes part of the B-tree node that the first waiter with each scope allocates.
@@ -55,6 +55,9 @@ const FIRST_WAITER_BYTES: u64 = 310;
 /// The extra, for the same reason, for the first job in each index of a tube or session.
 const FIRST_JOB_BYTES: u64 = 170;
 
+/// The extra for an overdue job, if it is the only one of its tube.
+const OVERDUE_BYTES: u64 = 256;
+
 /// Estimates the memory at `limits`, in bytes. It assumes the worst case: names have the maximum
 /// length, every session waits on all its tubes, and every tube has a waiter. Reserved jobs count
 /// without their bodies, which can be evicted.
@@ -92,6 +95,7 @@ impl Queue {
             + counts.waiters * WAITER_BYTES
             + counts.tubes_waited_for * FIRST_WAITER_BYTES
             + self.cold_heads.len() as u64 * COLD_HEAD_BYTES
+            + self.job_counts.overdue * OVERDUE_BYTES
             + self.job_counts.orders * FIRST_JOB_BYTES
     }
 }

@@ -57,6 +57,7 @@ impl Backup {
             | Record::Session(..)
             | Record::Continuation(..)
             | Record::Rollout(_)
+            | Record::OverrunCut(_)
             | Record::Peer(..)
             | Record::Pool(..)
             | Record::Shaping(..)

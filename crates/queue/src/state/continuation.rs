@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::table::Recorded;
-use crate::ids::{Incarnation, MemberId, SessionId, TubeId};
+use crate::ids::{Incarnation, LogicalTime, MemberId, SessionId, TubeId};
 
 /// A continuation, in order of beginning.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -26,6 +26,8 @@ pub(crate) enum Continuation {
     Serve,
     /// As `EndSession`, of a session that its client has ended.
     LeaveSession { session: SessionId },
+    /// The timeouts of the many jobs that were overdue when their session asked for another one.
+    Abandon { session: SessionId, asked_at: LogicalTime },
 }
 
 /// How far a kick has come.

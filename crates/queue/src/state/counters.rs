@@ -135,6 +135,8 @@ pub(crate) struct JobCounts {
     pub(crate) urgent: u64,
     pub(crate) ready: u64,
     pub(crate) reserved: u64,
+    /// The reserved jobs that are overdue.
+    pub(crate) overdue: u64,
     pub(crate) delayed: u64,
     pub(crate) buried: u64,
     /// The memory that hot jobs take up.

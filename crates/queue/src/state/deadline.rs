@@ -18,6 +18,8 @@ pub(crate) enum Timer {
     DeadlineSoon(SessionId),
     /// A reserved job's time to run is over.
     Expiry(JobId),
+    /// The first overdue job of a tube has reached the limit of `overrun`.
+    Overrun(TubeId),
     /// The grace for earlier incarnations of a member is over.
     Grace(MemberId),
     /// The lease of a detached session is over.

@@ -7,6 +7,7 @@ use beanpole_protocol::TubeName;
 use beanpole_protocol::admin::{FailureReason, JobState};
 
 use super::job::{Body, Job};
+use super::lapses::Lapse;
 use crate::ids::{JobId, LogicalTime, SessionId};
 use crate::ops::peer::Peer;
 
@@ -14,6 +15,8 @@ use crate::ops::peer::Peer;
 #[derive(Clone, Debug)]
 pub(crate) enum Deleter {
     Client(SessionId),
+    /// A worker whose reservation had timed out.
+    LateWorker(SessionId, Lapse),
     Operator(Option<Arc<Peer>>),
     /// An operator has moved it to the trash.
     Trash(Option<Arc<Peer>>),
@@ -37,7 +40,7 @@ pub struct Deletion<'a> {
     pub age: Duration,
     /// The delay of its put or last release, seconds. It is 0 after a kick, which may have ended it.
     pub delay: u32,
-    /// How long it was reserved, if its worker has deleted it.
+    /// The time since it was reserved, if its worker has deleted it, even after a timeout.
     pub held: Option<Duration>,
     /// How often it was reserved.
     pub reserves: u32,
@@ -65,9 +68,13 @@ impl<'a> Deletion<'a> {
         peer_of: impl FnOnce(&SessionId) -> Option<&'a Peer>,
     ) -> Self {
         let (by, replaced_by) = match deleter {
-            Deleter::Client(session) => (peer_of(session), None),
+            Deleter::Client(session) | Deleter::LateWorker(session, _) => (peer_of(session), None),
             Deleter::Operator(operator) | Deleter::Trash(operator) => (operator.as_deref(), None),
             Deleter::Edit(job) => (None, Some(*job)),
+        };
+        let (delay, held) = match deleter {
+            Deleter::LateWorker(_, lapse) => (lapse.delay, Some(at.since(lapse.reserved_at))),
+            _ => (job.delay, job.held(at)),
         };
         Self {
             id: *id,
@@ -75,13 +82,13 @@ impl<'a> Deletion<'a> {
             body: if let Body::Here(bytes) = &job.body { Some(bytes) } else { None },
             at,
             age: at.since(job.created),
-            delay: if job.tallies.kicks == 0 { job.delay } else { 0 },
-            held: job.held(at),
+            delay: if job.tallies.kicks == 0 { delay } else { 0 },
+            held,
             reserves: job.tallies.reserves,
             timeouts: job.tallies.timeouts,
             state: job.state_name(),
             failure: job.failure.as_ref().map(|failure| failure.cause.reason()),
-            by_operator: !matches!(deleter, Deleter::Client(_)),
+            by_operator: !matches!(deleter, Deleter::Client(_) | Deleter::LateWorker(..)),
             by,
             to_trash: matches!(deleter, Deleter::Trash(_)),
             replaced_by,

@@ -141,6 +141,8 @@ pub(crate) enum JobState {
         held_millis: u32,
         /// The order of reservation in the whole state; 0 if it was reserved before level 3.
         sequence: u64,
+        /// The deadline has passed, and the rule `overrun` has left the job with the session.
+        is_overdue: bool,
     },
     /// It becomes ready at a time.
     Delayed { until: LogicalTime },
@@ -157,7 +159,7 @@ pub(crate) enum ReadySince {
     Recorded(LogicalTime),
 }
 
-/// A [`JobState`] in a record. Released variants cannot gain fields, so level 3 appends two.
+/// A [`JobState`] in a record. Released variants cannot gain fields, so later levels append others.
 #[derive(Serialize, Deserialize)]
 enum StoredState {
     Ready,
@@ -166,6 +168,7 @@ enum StoredState {
     Buried { sequence: u64 },
     ReadySince { since: LogicalTime },
     ReservedInOrder { by: SessionId, deadline: LogicalTime, sequence: u64 },
+    Overdue { by: SessionId, deadline: LogicalTime, sequence: u64 },
 }
 
 impl From<JobState> for StoredState {
@@ -175,6 +178,9 @@ impl From<JobState> for StoredState {
                 Self::ReadySince { since }
             }
             JobState::Ready { .. } => Self::Ready,
+            JobState::Reserved { by, deadline, sequence, is_overdue: true, .. } => {
+                Self::Overdue { by, deadline, sequence }
+            }
             JobState::Reserved { by, deadline, sequence: 0, .. } => Self::Reserved { by, deadline },
             JobState::Reserved { by, deadline, sequence, .. } => {
                 Self::ReservedInOrder { by, deadline, sequence }
@@ -194,10 +200,13 @@ impl From<StoredState> for JobState {
                 Self::Ready { since: Some(ReadySince::Recorded(since)) }
             }
             StoredState::Reserved { by, deadline } => {
-                Self::Reserved { by, deadline, held_millis, sequence: 0 }
+                Self::Reserved { by, deadline, held_millis, sequence: 0, is_overdue: false }
             }
             StoredState::ReservedInOrder { by, deadline, sequence } => {
-                Self::Reserved { by, deadline, held_millis, sequence }
+                Self::Reserved { by, deadline, held_millis, sequence, is_overdue: false }
+            }
+            StoredState::Overdue { by, deadline, sequence } => {
+                Self::Reserved { by, deadline, held_millis, sequence, is_overdue: true }
             }
             StoredState::Delayed { until } => Self::Delayed { until },
             StoredState::Buried { sequence } => Self::Buried { sequence },
@@ -269,6 +278,11 @@ impl Job {
 
     pub(crate) fn due(&self) -> LogicalTime {
         self.created.after(Duration::from_secs(u64::from(self.delay)))
+    }
+
+    /// Whether the rule `overrun` keeps the job reserved beyond its TTR.
+    pub fn is_overdue(&self) -> bool {
+        matches!(self.state, JobState::Reserved { is_overdue: true, .. })
     }
 
     /// When a reserved job was reserved or last touched.

@@ -1,10 +1,10 @@
-//! The tubes of a pool that can deliver a job, in the order of their tickets.
+//! The tubes of a pool that can deliver a job, in the order of their ranks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use parking_lot::Mutex;
 
-use super::shaping::Ticket;
+use super::shaping::Rank;
 use crate::ids::TubeId;
 use crate::ops::work_scope::WorkScope;
 
@@ -17,7 +17,7 @@ const VIEWS_MAX: usize = 2048;
 /// The most entries of all views, per entry of the line.
 const VIEW_ENTRIES_PER_TUBE_MAX: usize = 4;
 
-type Entries = BTreeSet<(Ticket, TubeId)>;
+type Entries = BTreeSet<(Rank, TubeId)>;
 
 #[derive(Debug, Default)]
 pub(crate) struct Line {
@@ -40,6 +40,10 @@ impl Line {
         self.entries.first().map(|(_, tube)| *tube)
     }
 
+    pub(crate) fn tubes(&self) -> impl Iterator<Item = TubeId> {
+        self.entries.iter().map(|(_, tube)| *tube)
+    }
+
     /// The first tube that `scope` permits.
     pub(crate) fn first_within(
         &self,
@@ -48,7 +52,7 @@ impl Line {
     ) -> Option<TubeId> {
         let mut views = self.views.lock();
         if !views.contains_key(scope) {
-            let mut near = self.entries.iter().take(SKIPPED_MAX).map(|(_, tube)| *tube);
+            let mut near = self.tubes().take(SKIPPED_MAX);
             let found = near.find(|tube| permits(*tube));
             if found.is_some() || self.entries.len() <= SKIPPED_MAX {
                 return found;
@@ -60,11 +64,7 @@ impl Line {
         views[scope].first().map(|(_, tube)| *tube)
     }
 
-    pub(crate) fn insert(
-        &mut self,
-        entry: (Ticket, TubeId),
-        is_within: impl Fn(&WorkScope) -> bool,
-    ) {
+    pub(crate) fn insert(&mut self, entry: (Rank, TubeId), is_within: impl Fn(&WorkScope) -> bool) {
         self.entries.insert(entry);
         let views = self.views.get_mut();
         for (_, view) in views.iter_mut().filter(|(scope, _)| is_within(scope)) {
@@ -73,7 +73,7 @@ impl Line {
         trim(views, self.entries.len());
     }
 
-    pub(crate) fn remove(&mut self, entry: (Ticket, TubeId)) {
+    pub(crate) fn remove(&mut self, entry: (Rank, TubeId)) {
         self.entries.remove(&entry);
         self.views.get_mut().retain(|_, view| {
             view.remove(&entry);

@@ -14,6 +14,7 @@ mod expired_sessions;
 mod failure;
 mod job;
 mod key;
+mod lapses;
 mod line;
 mod member;
 pub(crate) mod outcome;
@@ -59,6 +60,7 @@ pub(crate) use self::failure::{FailureGroup, ORIGIN_GROUPS_MAX};
 pub use self::job::{Body, ColdBody, Job, JobTime};
 pub(crate) use self::job::{JOB_BYTES, JobState, ReadySince, Tallies, URGENT_BELOW, tally};
 pub(crate) use self::key::{KeyHash, KeyOrder, PersistedKey};
+pub(crate) use self::lapses::{Lapse, Lapses};
 pub(crate) use self::member::{Member, MemberState, PersistedMember, Responsiveness};
 pub(crate) use self::pause::Pause;
 pub(crate) use self::pool::{PersistedPool, Pool, Shaped};
@@ -82,6 +84,8 @@ pub struct Queue {
     pub(crate) clock: LogicalTime,
     /// When the cluster came back after it was away as a whole; 0 if it never was.
     pub(crate) returned: LogicalTime,
+    /// When a change of rules has last put overdue jobs beyond their limit. No limit up to then counts as a failure.
+    pub(crate) overrun_cut: Option<LogicalTime>,
     pub(crate) next: NextNumbers,
     pub(crate) totals: Totals,
     pub(crate) running_digest: RunningDigest,
@@ -127,6 +131,7 @@ pub struct Queue {
     /// Tubes with rules about age whose next ready job may have changed, until the end of the op.
     pub(crate) heads_changed: BTreeSet<TubeId>,
     pub(crate) times: PendingTimes,
+    pub(crate) lapses: Lapses,
     /// The failures of the entry that is being applied, until the observer is told.
     pub(crate) failure_events: Vec<FailureEvent>,
     pub(crate) checkpoint: Option<Checkpoint>,
@@ -169,6 +174,7 @@ impl Queue {
         Self {
             clock: LogicalTime(0),
             returned: LogicalTime(0),
+            overrun_cut: None,
             next: NextNumbers {
                 job: 1,
                 tube: 1,
@@ -212,6 +218,7 @@ impl Queue {
             release_order: ReleaseOrder::default(),
             heads_changed: BTreeSet::new(),
             times: PendingTimes::default(),
+            lapses: Lapses::default(),
             failure_events: Vec::new(),
             checkpoint: None,
             hot_tubes: BTreeSet::new(),

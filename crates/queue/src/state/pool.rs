@@ -2,14 +2,18 @@
 //!
 //! The tubes of a pool take turns by self-clocked fair queuing: a delivery costs a tube one round of virtual time,
 //! divided by its weight. A tube without ready jobs needs no state, and saves up nothing.
+//!
+//! With `share=workers`, the tube with the least load goes first, and turns only break ties. The load leaves out the job
+//! that is about to be delivered. So all tubes without a worker tie, whatever their weights, and none of them starves.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use beanpole_planted::{self as planted, Bug};
 use serde::{Deserialize, Serialize};
 
 use super::cold::Order;
 use super::line::Line;
-use super::shaping::{CurrentJobs, Ticket, TubeCounts};
+use super::shaping::{CurrentJobs, Rank, Ticket, TubeCounts};
 use super::table::Recorded;
 use super::tube::{Contended, Tube, Waiter};
 use crate::ids::TubeId;
@@ -17,6 +21,9 @@ use crate::ops::work_scope::WorkScope;
 
 /// The virtual time in which each tube delivers as many jobs as its weight. All weights up to 16 divide it.
 const ROUND: u64 = 720_720;
+
+/// The load of one reserved job at weight 1. It exceeds the product of any two weights, so rounding creates no ties.
+const JOB_LOAD: u64 = 1 << 20;
 
 /// What a checkpoint keeps of a pool.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,6 +44,8 @@ pub(crate) struct Pool {
     is_stopped: bool,
     /// The rule of its own tube.
     max_reserved: Option<u64>,
+    /// Its own tube has `share=workers`.
+    pub(crate) shares_workers: bool,
     /// Including its own.
     pub(crate) tubes: u64,
     pub(crate) jobs: CurrentJobs,
@@ -86,8 +95,8 @@ impl Shaped {
         let pool = self.pool_mut(own);
         pool.tubes -= 1;
         pool.jobs.replace(std::mem::take(&mut shaping.counted).current, CurrentJobs::default());
-        if let Some(ticket) = shaping.in_line.take() {
-            pool.line.remove((ticket, id));
+        if let Some(rank) = shaping.in_line.take() {
+            pool.line.remove((rank, id));
         }
         shaping.persisted.ticket = None;
         self.look_at_pool(own);
@@ -180,19 +189,20 @@ impl Pool {
         let ticket = &mut shaping.persisted.ticket;
         *ticket = (counts.current.ready > 0)
             .then(|| ticket.unwrap_or_else(|| self.issue(self.persisted.now, weight)));
-        let in_line = ticket.filter(|_| hands_out);
+        let load = if self.shares_workers { load_of(counts.current.reserved, weight) } else { 0 };
+        let in_line = ticket.filter(|_| hands_out).map(|ticket| Rank { load, ticket });
         let before = std::mem::replace(&mut shaping.in_line, in_line);
         if before == in_line {
             return;
         }
-        if let Some(ticket) = in_line {
+        if let Some(rank) = in_line {
             let is_within = |scope: &WorkScope| is_own || scope.permits(&tube.persisted.name);
-            self.line.insert((ticket, id), is_within);
+            self.line.insert((rank, id), is_within);
             let served = self.waiters.keys().filter(|scope| scope.as_ref().is_none_or(is_within));
             self.line.candidates.get_mut().extend(served.cloned());
         }
-        if let Some(ticket) = before {
-            self.line.remove((ticket, id));
+        if let Some(rank) = before {
+            self.line.remove((rank, id));
         }
     }
 
@@ -208,6 +218,11 @@ impl Pool {
         self.persisted.tickets = self.persisted.tickets.wrapping_add(1);
         Ticket { finish: start.saturating_add(ROUND / weight), sequence: self.persisted.tickets }
     }
+}
+
+fn load_of(reserved: u64, weight: u64) -> u64 {
+    let weight = if planted::is(Bug::ShareIgnoresWeight) { 1 } else { weight };
+    reserved.saturating_mul(JOB_LOAD) / weight
 }
 
 fn weight_of(tube: &Tube) -> u64 {

@@ -73,6 +73,8 @@ pub enum Record {
     SessionEpoch(u64),
     /// A transfer with its staged jobs, by name.
     Transfer(String, Arc<Transfer>),
+    /// When a change of rules has last put overdue jobs beyond their limit, if one ever has.
+    OverrunCut(LogicalTime),
 }
 
 /// The continuation in a record.

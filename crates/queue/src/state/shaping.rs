@@ -15,8 +15,8 @@ pub(crate) struct Shaping {
     pub(crate) persisted: PersistedShaping,
     /// The pool's own tube, which is in the pool too.
     pub(crate) pool: Option<TubeId>,
-    /// The ticket under which it stands in the pool's line.
-    pub(crate) in_line: Option<Ticket>,
+    /// Where it stands in the pool's line.
+    pub(crate) in_line: Option<Rank>,
     /// Its counts as the pool last saw them.
     pub(crate) counted: TubeCounts,
 }
@@ -36,6 +36,14 @@ pub(crate) struct Ticket {
     pub(crate) finish: u64,
     /// Breaks ties, first come, first served.
     pub(crate) sequence: u64,
+}
+
+/// The position of a tube in its pool's line.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Rank {
+    /// Its reserved jobs in relation to its weight if the pool shares its workers, and otherwise 0.
+    pub(crate) load: u64,
+    pub(crate) ticket: Ticket,
 }
 
 /// The counts that a pool adds up.

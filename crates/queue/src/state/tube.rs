@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
+use std::time::Duration;
 
 use beanpole_planted::{self as planted, Bug};
 use beanpole_protocol::{TubeName, TubeRules};
@@ -57,6 +58,17 @@ pub(crate) struct Tube {
     pub(crate) expires_at: Option<LogicalTime>,
     /// Present if it is in a pool or has a rate limit.
     pub(crate) shaping: Option<Box<Shaping>>,
+    /// Present if it has overdue jobs.
+    pub(crate) overdue: Option<Box<Overdue>>,
+}
+
+/// The overdue jobs of a tube. They share one timer, so a change of `overrun` need not visit them.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct Overdue {
+    /// By the ends of their TTRs.
+    pub(crate) jobs: BTreeSet<(LogicalTime, JobId)>,
+    /// When the first of them reaches its limit.
+    pub(crate) timer: Option<LogicalTime>,
 }
 
 impl Recorded for Tube {
@@ -96,6 +108,7 @@ impl Tube {
             rules: None,
             expires_at: None,
             shaping: None,
+            overdue: None,
         }
     }
 
@@ -153,6 +166,11 @@ impl Tube {
     /// How many of its jobs may be reserved at a time.
     pub(crate) fn max_reserved(&self) -> Option<u64> {
         self.rules.as_ref()?.max_reserved().copied()
+    }
+
+    /// How long its jobs may be overdue.
+    pub(crate) fn overrun(&self) -> Option<Duration> {
+        Some(Duration::from_secs(u64::from(*self.rules.as_ref()?.overrun()?)))
     }
 
     /// Whether it has as many jobs as a rule allows.

@@ -259,3 +259,31 @@ fn waiters_without_a_permitted_job_are_not_examined_again() {
     assert!(player.queue.shaped.pools.values().all(|it| it.line.candidates.lock().is_empty()));
     player.play("! operator put s.7 0 0 60 a = inserted 21, 7 RESERVED 21 a");
 }
+
+#[test]
+fn shared_workers_follow_the_weights_and_one_worker_starves_no_tube() {
+    for (weight, held) in [(1, 1), (3, 1), (990, 1), (1, 99), (3, 99)] {
+        let mut player = play(&format!(
+            "! level 6
+             ! rules default share=workers
+             ! rules a pool=default weight={weight}
+             ! rules b pool=default"
+        ));
+        fill(&mut player, "a", 3 * weight);
+        fill(&mut player, "b", 3);
+        let two_rounds = work(&mut player, "reserve", 2 * (weight + 1), held).concat();
+        assert_eq!(two_rounds.matches('b').count(), 2, "{weight}, {held}: {two_rounds}");
+    }
+}
+
+#[test]
+fn share_applies_at_once_to_the_jobs_that_are_held() {
+    let mut player = play("! level 6\n! rules * pool=default");
+    fill(&mut player, "a", 20);
+    work(&mut player, "reserve", 3, 99);
+    fill(&mut player, "b", 20);
+    player.play("! rules default share=workers");
+    assert_eq!(work(&mut player, "reserve", 4, 1).concat(), "bbbb");
+    player.play("! rules default share=deliveries");
+    assert_eq!(work(&mut player, "reserve", 6, 1).concat(), "aababa");
+}

@@ -1,7 +1,8 @@
-//! Random work on pools, rate limits, coalescing and jitter, judged by [`promises`]. Meanwhile rules and permissions
+//! Random work on pools, rate limits, coalescing, jitter and overruns, judged by [`promises`]. Meanwhile rules and permissions
 //! change, jobs are evicted and dead-lettered, the member restarts, and checkpoints and backups are restored.
 //!
 //! `BEANPOLE_SEED` repeats a run, and `BEANPOLE_SEEDS` is the number of runs.
+//! With the feature `beanpole-planted/planted`, `BEANPOLE_PLANTED` names a bug that must fail the test.
 
 mod promises;
 
@@ -16,7 +17,7 @@ use super::script::{Player, name};
 use crate::state::JobState;
 use crate::{Backup, ColdInMemory, JobId, Queue, Record};
 
-const RUNS: u64 = 12;
+const RUNS: u64 = 24;
 const STEPS: u64 = 400;
 const WORKERS: usize = 6;
 
@@ -30,7 +31,7 @@ const LONG: u64 = 3_000_000;
 const SCOPES: [Name; 4] = ["*", "p.a,p.b", "p.b,p.c,p.8", "other"];
 
 /// Each key, in one of how many changes it is set, and its values.
-const RULES: [(Name, u64, &[Name]); 9] = [
+const RULES: [(Name, u64, &[Name]); 11] = [
     ("weight", 2, &["2", "3", "5"]),
     ("rate", 3, &["1/s", "4/s", "25/s"]),
     ("burst", 3, &["1", "4"]),
@@ -40,20 +41,32 @@ const RULES: [(Name, u64, &[Name]); 9] = [
     ("dead_letter", 1, &["failed"]),
     ("backoff", 2, &["1s", "2s"]),
     ("jitter", 2, &["20%", "100%"]),
+    ("overrun", 2, &["1s", "2s", "9s"]),
+    ("share", 2, &["workers"]),
 ];
 
 /// The runs together must reach all of these.
-const COVERAGE: [Name; 11] = [
+const COVERAGE: [Name; 21] = [
+    "abandoned",
     "backup",
     "coalesced",
     "cold delivery",
     "dead letter",
     "jitter",
+    "least load",
     "max_reserved",
     "max_reserved of a pool",
+    "overdue in a backup",
+    "overdue in a checkpoint",
+    "overdue without a connection",
+    "overdue worker crashed",
+    "overdue worker finished",
+    "overrun cut",
+    "overrun limit",
     "rate",
     "rate of a pool",
     "resumed wait",
+    "timeout",
     "turn",
 ];
 
@@ -66,6 +79,9 @@ struct Worker {
     scope: Option<Name>,
     is_waiting: bool,
     held: Option<u64>,
+    /// These describe the job that it holds.
+    ttr_end: u64,
+    is_overdue: bool,
 }
 
 struct Run {
@@ -82,9 +98,8 @@ struct Run {
 
 impl Run {
     fn new(seed: u64) -> Self {
-        let player = super::play("! level 5\n! rules p.* pool=p");
-        let mut model = Model::new(player.now.0);
-        model.set_rules("p.*", [("pool", "p")].into());
+        let player = super::play("! level 6");
+        let model = Model::new(player.now.0);
         let (workers, cold, reached) = Default::default();
         Self {
             random: Random(seed),
@@ -113,6 +128,7 @@ impl Run {
             64..96 => self.put(PRODUCER, tube),
             _ => self.work(worker),
         }
+        assert_eq!(self.player.queue.overdue_jobs(), self.overdue_jobs(), "the overdue jobs");
         for tube in ["p", "q", tube] {
             let counts = self.player.queue.tube_stats(&name(tube), self.player.now).map(|it| {
                 [
@@ -161,6 +177,8 @@ impl Run {
         let worker = self.workers.iter_mut().find(|it| it.connection == Some(connection)).unwrap();
         assert!(worker.is_waiting, "{worker:?} has not asked for job {id}");
         (worker.is_waiting, worker.held) = (false, Some(id));
+        (worker.ttr_end, worker.is_overdue) =
+            (self.model.now + self.model.job(id).ttr * SECOND, false);
         let (from, offers) =
             (self.model.tube_of(id), self.model.offers(worker.watched, worker.scope));
         assert!(offers.contains(&from), "{worker:?} got a job of {from}, not of {offers:?}");
@@ -168,8 +186,10 @@ impl Run {
         let place = tube.due_by(self.model.now).find(|it| it.1 == id).expect("the job is ready");
         assert!(tube.due_by(settled).all(|other| place <= other), "job {id} is out of order");
         if tube.pool == Some(worker.watched) {
-            self.model.take_turn(worker.watched, from, &offers);
-            self.reached.extend((offers.len() > 1).then_some("turn"));
+            let rivals = self.model.rivals(worker.watched, from, &offers, settled);
+            self.reached.extend((rivals.len() < offers.len()).then_some("least load"));
+            self.model.take_turn(worker.watched, from, &rivals);
+            self.reached.extend((rivals.len() > 1).then_some("turn"));
         }
         self.model.reserve(id);
         self.reached.extend(self.cold.remove(&id).then_some("cold delivery"));
@@ -180,10 +200,12 @@ impl Run {
         let end = self.model.now + self.random.below(span);
         while self.model.now < end {
             let timer = self.player.queue.next_deadline().map_or(end, |at| at.0);
-            let now = self.model.next_event().unwrap_or(end).min(timer).min(end);
+            let timeouts = (0..WORKERS).filter_map(|worker| self.next_timeout(worker));
+            let now = timeouts.chain(self.model.next_event()).fold(timer.min(end), u64::min);
             (self.model.now, self.player.now.0) = (now, now);
             // Without a timer, a real member would write no entry.
             let said = if now == timer { self.send("+0") } else { String::new() };
+            (0..WORKERS).for_each(|worker| self.time_out_if_due(worker));
             // Timers of the same moment may fire in any order.
             self.judge(&said, now - 1);
         }
@@ -191,9 +213,10 @@ impl Run {
 
     fn put(&mut self, by: u64, tube: Name) {
         let priority = self.random.small(3);
+        let ttr = self.random.pick(&[1, 1, LONG]);
         let delay = if by == MOVER { 0 } else { self.random.pick(&[0, 0, 1, 2]) };
         self.send(&format!("{by} use {tube}"));
-        let said = self.send(&format!("{by} put {priority} {delay} {LONG} x"));
+        let said = self.send(&format!("{by} put {priority} {delay} {ttr} x"));
         let id = said.split([' ', ',']).nth(2).unwrap().parse().unwrap();
         let due = self.model.now + delay * SECOND;
         let tube = self.model.tube(tube);
@@ -210,7 +233,7 @@ impl Run {
             self.last_job = id;
             tube.jobs.insert(
                 id,
-                Job { priority, failures: 0, was_received: false, state: State::Due(due) },
+                Job { priority, ttr, failures: 0, was_received: false, state: State::Due(due) },
             );
         }
         self.judge(&said, self.model.now);
@@ -224,6 +247,8 @@ impl Run {
             let backlog = if place < 3 { 12 } else { 1 };
             (self.model.tubes[tube].jobs.len()..backlog).for_each(|_| self.put(MOVER, tube));
         }
+        // Shares of workers show only while several of them hold a job.
+        (0..4 * WORKERS).for_each(|turn| self.work(turn % WORKERS));
         for _ in 0..80 {
             self.work(worker);
         }
@@ -233,13 +258,13 @@ impl Run {
         let worker = &mut self.workers[index];
         match *worker {
             Worker { connection: None, .. } => self.connect(index),
+            Worker { held: Some(id), is_overdue: true, .. } if self.random.one_in(2) => {
+                self.linger(index, id)
+            }
             Worker { held: Some(id), .. } => self.finish(index, id),
-            Worker { is_waiting: false, scope, .. } => {
-                worker.is_waiting = true;
-                self.ask(
-                    index,
-                    &scope.map_or("reserve".into(), |it| format!("reserve-within {it}")),
-                );
+            Worker { is_waiting: false, .. } => {
+                let line = worker.reserve();
+                self.play(&line);
             }
             Worker { connection: Some(connection), lease, .. } => match self.random.below(6) {
                 0 => {
@@ -263,8 +288,10 @@ impl Run {
         (worker.connection, worker.scope) = (Some(connection), Some(scope));
         if let Some((token, last)) = worker.lease {
             self.reached.extend(worker.is_waiting.then_some("resumed wait"));
+            // It has received a job that has timed out since, so that reply is not lost.
+            let answered = last - u64::from(worker.is_waiting || worker.held.is_some());
             self.send(&format!("{connection} rescope {token} {scope}"));
-            return self.play(&format!("{connection} resume {token} {LONG} {}", last - 1));
+            return self.play(&format!("{connection} resume {token} {LONG} {answered}"));
         }
         let watched = self.random.pick(&["p", "p", "p", "p", "q", "p.a", "failed"]);
         (worker.watched, worker.scope) = (watched, self.random.pick(&[None, Some(scope)]));
@@ -295,18 +322,27 @@ impl Run {
                 format!("delete {id}")
             }
         };
+        self.reached.extend(self.workers[worker].is_overdue.then_some("overdue worker finished"));
         self.ask(worker, &command);
     }
 
     /// A worker dies of its job.
     fn crash(&mut self, worker: usize, id: u64) {
-        let connection = std::mem::take(&mut self.workers[worker]).connection.unwrap();
-        let said = self.send(&format!("{connection} leave"));
+        let Worker { connection, is_overdue, .. } = std::mem::take(&mut self.workers[worker]);
+        let said = self.send(&format!("{} leave", connection.unwrap()));
+        self.reached.extend(is_overdue.then_some("overdue worker crashed"));
+        self.take_back(id, is_overdue || self.model.tube_with(id).counts_failures());
+        self.judge(&said, self.model.now);
+    }
+
+    /// Follows the queue, which has just ended a reservation.
+    fn take_back(&mut self, id: u64, is_failure: bool) {
         let (now, mut home) = (self.model.now, self.model.tube_of(id));
         let tube = self.model.tube(home);
         let mut job = Job { state: State::Due(now), ..tube.jobs.remove(&id).unwrap() };
-        let (failures_max, backoff) = (tube.number("max_failures"), tube.number("backoff"));
-        job.failures += u64::from(failures_max.or(backoff).is_some());
+        let [failures_max, backoff] =
+            ["max_failures", "backoff"].map(|key| tube.number(key).filter(|_| is_failure));
+        job.failures += u64::from(is_failure);
         if failures_max.is_some_and(|max| job.failures >= max) {
             (home, job.failures) = ("failed", 0);
             self.reached.insert("dead letter");
@@ -318,8 +354,68 @@ impl Run {
             self.reached.extend((until.0 > now + delay).then_some("jitter"));
             job.state = State::Due(until.0);
         }
+        let timeouts = self.player.queue.find_job(JobId(id)).unwrap().tallies.timeouts;
+        assert_eq!(u64::from(timeouts), job.failures, "the failures of job {id}");
         self.model.tube(home).jobs.insert(id, job);
-        self.judge(&said, now);
+    }
+
+    fn overdue_jobs(&self) -> u64 {
+        self.workers.iter().filter(|it| it.held.is_some() && it.is_overdue).count() as u64
+    }
+
+    /// When the TTR or the overrun of a worker's job ends.
+    fn next_timeout(&self, worker: usize) -> Option<u64> {
+        let Worker { held, ttr_end, is_overdue, .. } = self.workers[worker];
+        let overrun = self.model.tube_with(held?).number("overrun").filter(|_| is_overdue);
+        Some(ttr_end + overrun.unwrap_or(0) * SECOND)
+    }
+
+    fn due_job(&self, worker: usize) -> Option<u64> {
+        self.workers[worker].held.filter(|_| self.next_timeout(worker) <= Some(self.model.now))
+    }
+
+    fn time_out_if_due(&mut self, worker: usize) {
+        let Some(id) = self.due_job(worker) else { return };
+        let (worker, tube) = (&mut self.workers[worker], self.model.tube_with(id));
+        let is_detached = worker.connection.is_none();
+        if !worker.is_overdue && tube.number("overrun").is_some() {
+            worker.is_overdue = true;
+            return self.reached.extend(is_detached.then_some("overdue without a connection"));
+        }
+        self.reached.insert(if worker.is_overdue { "overrun limit" } else { "timeout" });
+        worker.held = None;
+        let is_excused = is_detached && tube.counts_failures();
+        self.take_back(id, !is_excused);
+    }
+
+    /// Jobs that new rules have put beyond their limit are freed by the next entry.
+    fn cut_overruns(&mut self) {
+        let said = if self.player.queue.work_pending() { self.send("+0") } else { String::new() };
+        for worker in 0..WORKERS {
+            let Some(id) = self.due_job(worker) else { continue };
+            self.workers[worker].held = None;
+            self.take_back(id, false);
+            self.reached.insert("overrun cut");
+        }
+        self.judge(&said, self.model.now - 1);
+    }
+
+    /// A worker touches its overdue job, or asks for another one.
+    fn linger(&mut self, index: usize, id: u64) {
+        let worker = &mut self.workers[index];
+        worker.is_overdue = false;
+        if self.random.one_in(2) {
+            worker.ttr_end = self.model.now + self.model.job(id).ttr * SECOND;
+            return self.ask(index, &format!("touch {id}"));
+        }
+        worker.held = None;
+        let line = worker.reserve();
+        let said = self.send(&line);
+        self.take_back(id, true);
+        self.reached.insert("abandoned");
+        // Its own reply comes first, but it is served last.
+        let (own, others) = said.split_once(", ").unwrap_or((&said, ""));
+        self.judge(&format!("{others}, {own}"), self.model.now);
     }
 
     /// Limits bind `reserve-job`, but a pause does not.
@@ -359,9 +455,14 @@ impl Run {
         if self.random.one_in(10) {
             rules.clear();
         }
+        self.set_rules(pattern, rules);
+    }
+
+    fn set_rules(&mut self, pattern: Name, rules: Rules) {
         let typed: String = rules.iter().map(|(key, value)| format!(" {key}={value}")).collect();
         self.model.set_rules(pattern, rules);
         self.play(&format!("! rules {pattern}{typed}"));
+        self.cut_overruns();
     }
 
     fn evict(&mut self) {
@@ -370,6 +471,7 @@ impl Run {
     }
 
     fn restore_checkpoint(&mut self) {
+        self.reached.extend((self.overdue_jobs() > 0).then_some("overdue in a checkpoint"));
         self.player.queue.check_invariants();
         self.player.restore();
         self.cold.clear();
@@ -389,6 +491,7 @@ impl Run {
     }
 
     fn restore_backup(&mut self) {
+        self.reached.extend((self.overdue_jobs() > 0).then_some("overdue in a backup"));
         let mut backup = Backup::default();
         self.player.queue.records().for_each(|record| backup.look(&record));
         let mut records = backup.head().unwrap();
@@ -404,6 +507,11 @@ impl Run {
 }
 
 impl Worker {
+    fn reserve(&mut self) -> String {
+        self.is_waiting = true;
+        self.line(&self.scope.map_or("reserve".into(), |it| format!("reserve-within {it}")))
+    }
+
     fn line(&mut self, command: &str) -> String {
         let connection = self.connection.unwrap();
         let Some((_, last)) = &mut self.lease else { return format!("{connection} {command}") };
@@ -415,12 +523,18 @@ impl Worker {
 fn run(seed: u64) -> BTreeSet<Name> {
     println!("repeat with: BEANPOLE_SEED={seed} cargo test --workspace --lib delivery_model");
     let mut run = Run::new(seed);
+    run.set_rules("p.*", [("pool", "p"), ("overrun", "2s")].into());
+    if seed % 2 == 1 {
+        run.set_rules("p", [("share", "workers")].into());
+        run.set_rules("p.a", [("pool", "p"), ("weight", "3")].into());
+    }
     (0..STEPS).for_each(|_| run.step());
     run.reached
 }
 
 #[test]
 fn deliveries_keep_shares_rates_and_permissions() {
+    beanpole_planted::choose(std::env::var_os(beanpole_planted::VARIABLE).as_deref()).unwrap();
     if let Some(seed) = from_environment("BEANPOLE_SEED") {
         return drop(run(seed));
     }

@@ -210,21 +210,23 @@ fn jobs() -> Vec<(&'static str, Record)> {
     };
     let here = Body::Here(Bytes::from_static(b"what is to be done"));
     let cold = ColdBody { file: 1 << 100, offset: 1 << 33, length: 70_000, crc: 0xDEAD_BEEF };
-    let reserved = |sequence| JobState::Reserved {
+    let reserved = |sequence, is_overdue| JobState::Reserved {
         by: SESSION,
         deadline: LogicalTime(2_000),
         held_millis: 0,
         sequence,
+        is_overdue,
     };
     let since = Some(ReadySince::Recorded(LogicalTime(1_500)));
     vec![
         ("ready job", job(JobState::Ready { since: None }, here.clone())),
-        ("reserved job", job(reserved(0), here.clone())),
-        ("reserved job with a cold body", job(reserved(0), Body::Cold(cold))),
+        ("reserved job", job(reserved(0, false), here.clone())),
+        ("reserved job with a cold body", job(reserved(0, false), Body::Cold(cold))),
         ("ready job with its time", job(JobState::Ready { since }, here.clone())),
-        ("reserved job with its sequence", job(reserved(300), here.clone())),
+        ("reserved job with its sequence", job(reserved(300, false), here.clone())),
         ("delayed job", job(JobState::Delayed { until: LogicalTime(3_000) }, here.clone())),
-        ("buried job", job(JobState::Buried { sequence: 33 }, here)),
+        ("buried job", job(JobState::Buried { sequence: 33 }, here.clone())),
+        ("overdue job", job(reserved(300, true), here)),
     ]
 }
 
@@ -243,6 +245,7 @@ fn continuations() -> Vec<(&'static str, Record)> {
         ("return of a member", Continuation::Return { member }),
         ("service of those who waited for room", Continuation::Serve),
         ("end of a session that its client left", Continuation::LeaveSession { session: SESSION }),
+        ("abandoned jobs", Continuation::Abandon { session: SESSION, asked_at: LogicalTime(900) }),
     ];
     let record = |continuation| Record::Continuation(ContinuationId(12), Kept(continuation));
     continuations.into_iter().map(|(name, it)| (name, record(it))).collect()
@@ -350,6 +353,23 @@ fn delivery_rules_and_scopes_need_level_4() {
     }
 }
 
+fn overrun_and_share() -> [(&'static str, Record); 3] {
+    let record = |rule| {
+        let part = rules_of("mail", &["rate=1/s", rule]);
+        assert_eq!(part.level(), Level(6), "{rule}");
+        let Part::Rules { pattern, mut rules, .. } = part else { unreachable!("these are rules") };
+        if rules.share().is_none() {
+            rules.change("share", "deliveries").unwrap();
+        }
+        Record::Rules(pattern, PersistedPattern { rules: rules.into(), last_turn: 29_000_000 })
+    };
+    [
+        ("overrun, and shared deliveries", record("overrun=10m")),
+        ("shared workers", record("share=workers")),
+        ("cut of an overrun", Record::OverrunCut(LogicalTime(900))),
+    ]
+}
+
 fn issued_credentials() -> Record {
     let issuers = vec!["bob".to_owned()];
     let (mut token, mut invitation) = (TokenRecord::default(), InvitationRecord::default());
@@ -393,6 +413,7 @@ fn records_are_those_that_releases_wrote() {
     expired.add(&TokenHash([7; 32]), LogicalTime(1_000));
     records.push(("expired sessions", Record::ExpiredSessions(expired.into())));
     records.extend(shaping());
+    records.extend(overrun_and_share());
     records.push(("session epoch", Record::SessionEpoch(300)));
     records.push(("transfer", super::transfers::sample()));
     golden::check(

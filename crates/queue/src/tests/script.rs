@@ -291,6 +291,7 @@ impl Player {
             }
             ["failure", job] => self.failure(JobId(number(job))),
             ["failed"] => self.failed_groups(),
+            ["overdue"] => self.queue.overdue_jobs().to_string(),
             ["pending"] => self.queue.work_pending().to_string(),
             ["deadline"] => match self.queue.next_deadline() {
                 // In milliseconds from now.

@@ -310,6 +310,8 @@ fn entries_are_those_that_releases_wrote() {
     entries.push(("scheduled run in a time zone", batch(vec![run])));
     entries.extend(actions());
     entries.extend(deliveries());
+    let workers = rules_of(&[("overrun", "10m"), ("share", "workers")]);
+    entries.push(("overrun and share", batch(vec![workers, rules_of(&[("share", "deliveries")])])));
     entries.extend(operator_actions());
     entries.push(("operator deletes with a precondition", conditional_delete(None)));
     entries.push(("credentials", credentials()));

@@ -34,6 +34,11 @@ pub(crate) async fn keep_posted(board: Arc<Board>, operator: Arc<Operator>, leas
                 "1 if rate rules hold back all ready jobs of the backlog.",
                 is_rate_limited.load(Ordering::Relaxed),
             ));
+            families.push(Family::gauge(
+                "jobs_overdue",
+                "Jobs that overrun rules keep reserved beyond their TTR.",
+                member.read(|queue, _| queue.overdue_jobs()),
+            ));
             families.extend(of_member(server, &figures));
             families.extend(member.damage().into_iter().flat_map(of_damage));
             let advice = operator.advice(&figures.status);

@@ -8,7 +8,7 @@ use crate::context::ServerContext;
 use crate::operator::Operator;
 use beanpole_metrics::{Board, TubeCopy, TubeFigures};
 use beanpole_protocol::TubeName;
-use beanpole_queue::{Hold, TubeStats};
+use beanpole_queue::{Hold, MissedRun, TubeStats};
 
 /// Posts a snapshot whenever the board requests one.
 pub(crate) async fn keep_copied(board: Arc<Board>, operator: Arc<Operator>) {
@@ -18,6 +18,7 @@ pub(crate) async fn keep_copied(board: Arc<Board>, operator: Arc<Operator>) {
         let mut copy = TubeCopy::new(at, Arc::clone(&server.memory));
         copy.set_dead_letter_tubes(operator.dead_letter_tubes().iter().map(TubeName::as_str));
         operator.member.tube_times(|it| copy.set_times(it.pool_histograms(), it.tube_histograms()));
+        copy.set_missed_runs(missed_runs(&operator));
         let add = |tubes: &[(Option<Hold>, TubeStats)]| {
             copy.add_with_holds(tubes.iter().map(|(hold, tube)| {
                 (tube.name.as_str(), figures(tube, server), hold.map(|it| it.rule.as_str()))
@@ -26,6 +27,18 @@ pub(crate) async fn keep_copied(board: Arc<Board>, operator: Arc<Operator>) {
         operator.each_tube(add).await;
         board.post_tubes(copy);
     }
+}
+
+/// Every schedule has its counters from the start, because Prometheus sees no increase in a first sample.
+fn missed_runs(operator: &Operator) -> Vec<(String, [u64; 2])> {
+    let counted = |tube: TubeName| {
+        let causes = [MissedRun::Skipped, MissedRun::Merged];
+        (tube.to_string(), causes.map(|cause| operator.member.missed_runs(&tube, cause)))
+    };
+    operator.member.read(|queue, _| {
+        let schedules = queue.rules().filter(|(_, rules)| rules.schedule().is_some());
+        schedules.filter_map(|(pattern, _)| pattern.name()).map(counted).collect()
+    })
 }
 
 fn figures(tube: &TubeStats, server: &ServerContext) -> TubeFigures {

@@ -206,6 +206,7 @@ impl Operator {
             Some(JobDetails {
                 job: job_status(queue, (id, &job), &head, now),
                 holder: holder.and_then(|id| Some(self.worker_name(id, &queue.worker(id)?))),
+                is_overdue: job.is_overdue(),
                 body: JobBody(queue.body_range(job.body(), piece).to_vec()),
             })
         };

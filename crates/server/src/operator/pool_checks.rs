@@ -35,6 +35,8 @@ pub(super) enum PoolError {
         "the weight of `{0}` has no effect without `pool`: set both, for example with --inherit, or remove both"
     )]
     Weight(TubePattern),
+    #[error("share has no effect on `{pattern}`: set it on the pool's own name, {pool}")]
+    Share { pattern: TubePattern, pool: TubeName },
 }
 
 /// The rules of all patterns after a change, highest precedence first.
@@ -49,6 +51,9 @@ pub(super) fn check<'a>(
         if let Some(pool) = rules.pool() {
             book.check_pool(pool)?;
             book.check_dead_letters(pool, (pattern, rules))?;
+            if rules.share().is_some() && !pattern.matches(pool.as_str()) {
+                return Err(PoolError::Share { pattern: pattern.clone(), pool: pool.clone() });
+            }
         } else if rules.weight().is_some()
             && !pattern.name().is_some_and(|name| book.is_pool(&name))
         {

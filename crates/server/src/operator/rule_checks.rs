@@ -207,6 +207,7 @@ mod tests {
             ("mail", &[("jitter", "5%")], "without `backoff`"),
             ("mail", &[("weight", "5")], "--inherit"),
             ("mail", &[("pool", "mail")], "cannot join itself"),
+            ("mail.*", &[("pool", "mail"), ("share", "workers")], "the pool's own name, mail"),
             ("mail.*", &[("pool", "trash.mail")], "another purpose"),
             ("mail*", &[("pool", "mail"), ("max_reserved", "1")], "the whole pool"),
             ("mail*", &[("pool", "mail"), ("coalesce", "true")], "retries of all keys"),

@@ -246,6 +246,11 @@ impl Operator {
         let name = self.worker_name(id, &worker);
         let held_for =
             worker.held.iter().filter_map(|(job, ..)| queue.find_job(*job)?.held(now)).max();
+        let overdue = worker
+            .held
+            .iter()
+            .filter_map(|(id, ..)| queue.find_job(*id)?.is_overdue().then_some(id.0))
+            .collect();
         let held = worker.held.into_iter().map(|(job, tube, deadline)| HeldJob {
             id: job.0,
             tube: tube.into(),
@@ -259,6 +264,7 @@ impl Operator {
             held: held.collect(),
             held_count: worker.held_count,
             held_for: held_for.map(|time| time.as_secs()),
+            overdue,
         }
     }
 

@@ -30,6 +30,8 @@ pub(super) struct Figures {
     pub(super) left_out: usize,
     /// One line for each cause of current refusals, if the server reports them.
     pub(super) refused: Vec<String>,
+    /// The number of overdue jobs, if the server reports it.
+    pub(super) overdue: Option<u64>,
     /// The tubes that `dead_letter` rules name, if the server reports them.
     pub(super) dead_letter: BTreeSet<String>,
     /// The pool of each of these tubes that has one, if the server reports it.

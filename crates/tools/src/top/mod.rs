@@ -117,6 +117,7 @@ fn print_json(address: &str, look: Look, out: &mut impl Write) -> Result<(), Top
         "tubes": figures.tubes.values().map(Fields::json).collect::<Vec<_>>(),
         "tubes_left_out": figures.left_out,
         "refusals": figures.refused,
+        "jobs_overdue": figures.overdue,
         "cluster": look.status.and_then(Result::ok),
     });
     Ok(writeln!(out, "{json}")?)
@@ -152,6 +153,7 @@ fn ask(ports: &ClientPorts, member: Option<AtMember>, every: Duration, looks: &S
         let status = member.as_ref().map(|it| task::block_on(&runtime, it.status()));
         if let (Ok(figures), Some(member)) = (&mut figures, &member) {
             figures.refused = task::block_on(&runtime, refused(member));
+            figures.overdue = task::block_on(&runtime, overdue(member));
         }
         if let (Err(error), Some(Ok(_))) = (&mut figures, &status)
             && error.kind() == io::ErrorKind::ConnectionRefused
@@ -190,6 +192,10 @@ async fn refused(member: &Client<AtMember>) -> Vec<String> {
     });
     let recent = recent.iter().filter(|refusals| refusals.seconds_ago < 60);
     puts.chain(recent.map(|refusals| format!("refused: {refusals}"))).collect()
+}
+
+async fn overdue(member: &Client<AtMember>) -> Option<u64> {
+    member.summary().await.ok()?.numbers.get("jobs_overdue")?.get("").copied()
 }
 
 struct Top<'a> {

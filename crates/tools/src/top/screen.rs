@@ -219,6 +219,9 @@ impl View<'_> {
         }
         troubles.extend(last.refused.iter().cloned());
         troubles.extend(job_troubles(last));
+        if let Some(overdue @ 1..) = last.overdue {
+            troubles.push(format!("overdue jobs: {overdue}, see `beanpole tube workers`"));
+        }
         troubles
     }
 

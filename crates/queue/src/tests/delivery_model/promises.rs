@@ -30,6 +30,8 @@ pub(super) enum State {
 pub(super) struct Job {
     pub(super) was_received: bool,
     pub(super) priority: u32,
+    /// Seconds.
+    pub(super) ttr: u64,
     pub(super) failures: u64,
     pub(super) state: State,
 }
@@ -59,6 +61,16 @@ pub(super) struct Model {
 impl Tube {
     pub(super) fn number(&self, key: &str) -> Option<u64> {
         self.rules.get(key).map(|value| value.trim_end_matches(['%', '/', 's']).parse().unwrap())
+    }
+
+    pub(super) fn counts_failures(&self) -> bool {
+        self.number("max_failures").or(self.number("backoff")).is_some()
+    }
+
+    /// Its reserved jobs for its weight.
+    fn load(&self) -> u64 {
+        let reserved = self.jobs.values().filter(|job| job.state == State::Reserved).count();
+        reserved as u64 * ROUND / self.number("weight").unwrap_or(1)
     }
 
     pub(super) fn due_by(&self, time: u64) -> impl Iterator<Item = (u32, u64)> {
@@ -95,6 +107,10 @@ impl Model {
 
     pub(super) fn tube_of(&self, id: u64) -> Name {
         self.tubes.iter().find(|(_, tube)| tube.jobs.contains_key(&id)).expect("the job exists").0
+    }
+
+    pub(super) fn tube_with(&self, id: u64) -> &Tube {
+        &self.tubes[self.tube_of(id)]
     }
 
     pub(super) fn job(&mut self, id: u64) -> &mut Job {
@@ -178,6 +194,24 @@ impl Model {
         self.job(id).was_received = true;
         self.binding(self.tube_of(id)).for_each(|by| self.tube(by).count_delivery(now));
         self.forget_idle_tubes();
+    }
+
+    /// The offers with which the chosen tube must take turns. With `share=workers`, none may have less load, unless
+    /// other timers of this moment have yet to fire.
+    pub(super) fn rivals(
+        &self,
+        pool: Name,
+        chosen: Name,
+        offers: &[Name],
+        settled: u64,
+    ) -> Vec<Name> {
+        if self.tubes[pool].rules.get("share") != Some(&"workers") {
+            return offers.to_vec();
+        }
+        let load = |name: Name| self.tubes[name].load();
+        let lighter = offers.iter().find(|it| load(it) < load(chosen));
+        assert!(lighter.is_none() || settled < self.now, "{chosen} holds more than {lighter:?}");
+        offers.iter().copied().filter(|it| load(it) == load(chosen)).collect()
     }
 
     /// A tube may take a turn unless it is more than a round ahead of a rival. One that was held back may catch up on

@@ -20,10 +20,12 @@ use crate::tube_times::TubeTimes;
 use crate::types::leading;
 use beanpole_member::early::Scope;
 use beanpole_planted::{self as planted, Bug};
+use beanpole_protocol::TubeName;
 use beanpole_protocol::admin::{ClusterStatus, Reply, Request};
 use beanpole_protocol::trunk::{ClusterView, MemberView};
 use beanpole_queue::{
-    Level, LogicalTime, MemberId, OperatorAction, OperatorOutcome, Part, Peer, Precondition, Queue,
+    Level, LogicalTime, MemberId, MissedRun, OperatorAction, OperatorOutcome, Part, Peer,
+    Precondition, Queue,
 };
 use beanpole_system::task;
 
@@ -62,6 +64,11 @@ impl Administration {
     /// [`Self::read`].
     pub fn tube_times<R>(&self, read: impl FnOnce(&TubeTimes) -> R) -> R {
         read(&self.cluster.replica.tube_times().lock())
+    }
+
+    /// How many scheduled runs of a tube have put no job for this cause, since this member began to serve.
+    pub fn missed_runs(&self, tube: &TubeName, cause: MissedRun) -> u64 {
+        self.cluster.replica.missed_runs().count(tube, cause)
     }
 
     /// The Raft term in which this member leads, if it does.

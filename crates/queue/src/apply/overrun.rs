@@ -1,0 +1,115 @@
+//! The rule `overrun`: a job whose TTR has ended stays with its worker, and is then *overdue*.
+//!
+//! An overdue job keeps the deadline of its TTR, so it comes before the other jobs of its session. That session is never
+//! blocked in `reserve`: `DEADLINE_SOON` ends a wait before a TTR does, and a later reserve *abandons* the overdue jobs.
+
+use std::time::Duration;
+
+use beanpole_planted::{self as planted, Bug};
+
+use crate::ids::{JobId, LogicalTime, SessionId, TubeId};
+use crate::state::work::Work;
+use crate::state::{Continuation, FailureCause, JobState, Queue};
+
+impl Queue {
+    /// The number of jobs that the rule `overrun` keeps reserved beyond their TTR.
+    pub fn overdue_jobs(&self) -> u64 {
+        self.job_counts.overdue
+    }
+
+    /// Whether the session of a connection has such a job.
+    pub fn holds_overdue(&self, connection: SessionId) -> bool {
+        self.overdue_jobs() > 0
+            && self.first_overdue(self.session_of(connection), self.clock).is_some()
+    }
+
+    /// Makes a job overdue at the end of its TTR. Returns false if it must time out instead.
+    pub(super) fn begin_overrun(&mut self, id: JobId) -> bool {
+        let job = self.job(id);
+        let JobState::Reserved { by, deadline, held_millis, sequence, .. } = job.state else {
+            unreachable!("only a reserved job has a TTR that ends")
+        };
+        let is_overdue = self.tube(job.tube).overrun().is_some() && self.may_be_working(by);
+        if is_overdue {
+            self.move_job(
+                id,
+                JobState::Reserved { by, deadline, held_millis, sequence, is_overdue },
+            );
+        }
+        is_overdue
+    }
+
+    /// A leased session without a connection may be failing over. If its worker is gone, its lease will end it.
+    fn may_be_working(&self, id: SessionId) -> bool {
+        let can_resume = id.is_leased() && !planted::is(Bug::OverrunLostInFailover);
+        let is_connected = can_resume || self.address(id).is_some();
+        is_connected && !self.session(id).persisted.closing && !self.is_mover(id)
+    }
+
+    /// Takes the tube's first overdue job from its worker, because it has reached its limit.
+    pub(super) fn fire_overrun(&mut self, tube: TubeId, limit: LogicalTime, work: &mut Work) {
+        work.spend(1);
+        let first = self.tube(tube).overdue.as_ref().and_then(|overdue| overdue.jobs.first());
+        let (_, job) = *first.expect("the timer is that of an overdue job");
+        if self.overrun_cut.is_some_and(|cut| limit <= cut) {
+            self.note_lapse(job);
+            self.make_ready(job, work);
+        } else {
+            self.time_out(job, limit, work);
+        }
+    }
+
+    /// Excuses the jobs that a tube's new rules have put beyond their limit. `before` is its previous `overrun`.
+    pub(super) fn note_overrun_cut(&mut self, id: TubeId, before: Option<Duration>) {
+        let tube = self.tube(id);
+        let limit = tube.overdue.as_ref().and_then(|overdue| overdue.timer);
+        if limit.is_some_and(|limit| limit <= self.clock) && tube.overrun() < before {
+            self.overrun_cut = Some(self.clock);
+        }
+    }
+
+    /// Times out the overdue jobs of a session that asks for another job. Some frameworks retry a job by ignoring it.
+    pub(super) fn abandon_overdue(&mut self, session: SessionId, work: &mut Work) {
+        let asked_at = self.clock;
+        let Some(first) = self.first_overdue(session, asked_at) else { return };
+        // Like any op on a single job, this one needs no quota.
+        self.abandon(first, work);
+        if !self.continue_abandoning(session, asked_at, work) {
+            self.add_continuation(Continuation::Abandon { session, asked_at });
+        }
+        // The session must not overtake those who are waiting already.
+        self.serve_shaped_after_op(work);
+    }
+
+    /// Times out jobs until the quota is used up. Returns true when none is left that was overdue at `asked_at`.
+    pub(super) fn continue_abandoning(
+        &mut self,
+        session: SessionId,
+        asked_at: LogicalTime,
+        work: &mut Work,
+    ) -> bool {
+        while let Some(job) = self.first_overdue(session, asked_at) {
+            if work.is_used_up() {
+                return false;
+            }
+            work.spend(1);
+            self.abandon(job, work);
+        }
+        true
+    }
+
+    fn abandon(&mut self, job: JobId, work: &mut Work) {
+        self.totals.job_timeouts += 1;
+        self.note_lapse(job);
+        self.fail(job, FailureCause::TtrExpired, work);
+    }
+
+    /// The session's first overdue job, if its TTR had ended at that time.
+    pub(crate) fn first_overdue(&self, session: SessionId, at: LogicalTime) -> Option<JobId> {
+        if self.overdue_jobs() == 0 {
+            return None;
+        }
+        let (deadline, job) = *self.sessions.get(&session)?.reserved.first()?;
+        (deadline <= at && self.job(job).is_overdue()).then_some(job)
+    }
+}
