@@ -105,7 +105,9 @@ fn deploy(dir: &Path, is_serial: bool) -> (Cluster, Process, u16) {
     let cluster = cluster.expect("the cluster starts");
     let rules = snippet("# Let the shops take turns");
     let rules = if is_serial { rules } else { rules.replace(" max_reserved=1", "") };
-    succeed(shell(dir, &rules).env("BEANPOLE_DATA_DIR", cluster.data(0)));
+    for line in rules.lines() {
+        succeed(shell(dir, line).env("BEANPOLE_DATA_DIR", cluster.data(0)));
+    }
     let allow = ["--agent", "app", "--allow", "put=orders.*", "--allow", "work=orders,orders.*"];
     let (token, port) = (cluster.invite(0, &allow).expect("an invitation"), free_port());
     let join = format!("beanpole agent --join {token} --state-dir agent --listen 127.0.0.1:{port}");
