@@ -3,12 +3,12 @@
 # Every member reports the metrics of the whole queue, so the rules take the maximum and not the sum.
 # `job` is the scrape job: use one per server or cluster.
 #
-# The rules work at scrape intervals from 5 to 60 s. Alerts fire within a minute at 5 s, and three minutes at 60 s.
+# The rules work at scrape intervals from 5 to 60 s. Outages fire within a minute at 5 s, and three minutes at 60 s.
 # - `rate(x[1m]) or irate(x[3m])` falls back to the last two samples if the window has only one.
 # - `idelta(x[3m]) == 0` requires the same value in the previous sample, which is `x - idelta(x[3m])`. With `for`
 #   alone, one sample taken during a restart or an election would fire an alert.
 #
-# The rules are in one group, so that alerts see what was just recorded.
+# An alert is in the group of its recording rules, so that it sees what was just recorded.
 groups:
   - name: beanpole
     interval: 5s
@@ -224,6 +224,17 @@ groups:
           summary: "timeouts in {{ $labels.job }} exceed 10% of finished jobs"
           action: "Workers hang or crash, or the TTR is too short. Each of these jobs is retried."
 
+      # Jobs are overdue for most of the time. `for` outlasts a single sample, and the window the gaps between slow runs.
+      - record: job:beanpole_jobs_overdue:any
+        expr: max by (job) (beanpole_jobs_overdue unless on (job, instance) beanpole_serving == 0) > bool 0
+      - alert: BeanpoleJobsOverdue
+        expr: avg_over_time(job:beanpole_jobs_overdue:any[1m]) > 0.5
+        for: 70s
+        labels: { severity: warning }
+        annotations:
+          summary: "jobs of {{ $labels.job }} keep running after their TTR"
+          action: "`beanpole tube workers` lists them. Check the database and other services that they use, before you add workers."
+
       - alert: BeanpoleJobsFailed
         expr: sum by (job) (max by (job, state) (beanpole_jobs_dead_lettered{state!="reserved"})) > 0
         for: 30s
@@ -262,3 +273,34 @@ groups:
         annotations:
           summary: "the next job of the tube {{ $labels.tube }} of {{ $labels.job }} has waited {{ $value | humanizeDuration }}"
           action: "Check that workers watch the tube and that it is not paused, or add workers."
+
+      # Needs the scrape job for /metrics/tubes.
+      - alert: BeanpoleScheduledRunMissed
+        expr: max by (job, tube, reason) (increase(beanpole_tube_runs_missed_total[10m])) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "a scheduled run of the tube {{ $labels.tube }} of {{ $labels.job }} was {{ $labels.reason }}"
+          action: "Earlier jobs are still in the tube. Check whether its jobs have become slow, and that it has workers."
+
+  # Needs the scrape job for /metrics/tubes. These rules read a day of samples, so they run less often.
+  - name: beanpole-run-times
+    interval: 1m
+    rules:
+      # Absent unless about three jobs have finished, because fewer say nothing about a trend.
+      - record: job_tube:beanpole_tube_run_seconds:mean5m
+        expr: >-
+          max by (job, tube) (increase(beanpole_tube_run_seconds_sum[5m])
+          / (increase(beanpole_tube_run_seconds_count[5m]) >= 3))
+
+      # The usual run time is a quantile over time, so that a burst of quick jobs does not lower it. It needs an hour of
+      # samples. `for` outlasts the window, and so a single slow job, or the cold caches after a deployment.
+      - alert: BeanpoleJobsSlow
+        expr: >-
+          (job_tube:beanpole_tube_run_seconds:mean5m > 0.5)
+          / quantile_over_time(0.9, job_tube:beanpole_tube_run_seconds:mean5m[1d] offset 30m) > 3
+          and count_over_time(job_tube:beanpole_tube_run_seconds:mean5m[1d] offset 30m) >= 60
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "jobs of the tube {{ $labels.tube }} of {{ $labels.job }} run {{ $value | humanize }} times as long as usual"
+          action: "Check the database and other services that they use, before you add workers. See `beanpole tube finished --sort slowest`."

@@ -117,3 +117,29 @@ fn the_times_of_a_tube_outlive_it() {
     ];
     check(&get(ann.port, "/metrics/tubes").body, &series, &["tube_held"]);
 }
+
+#[test]
+fn an_overdue_job_shows_in_every_view() {
+    let dir = tempfile::tempdir().expect("a temporary directory can be made");
+    let (_server, ann, mut worker) = pool(dir.path());
+    assert_eq!(ann.post("/rules", "name=default&pattern=default&overrun=1h").status, 303);
+    worker.expect("put 0 0 1 1\r\nx", "INSERTED 5");
+    worker.expect_prefix("reserve-job 5", "RESERVED");
+    get_until(ann.port, "/metrics", |it| it.value("beanpole_jobs_overdue") == Some(1.0));
+    check(&worker.ask("stats-job 5").expect("a reply"), &["state: reserved", "time-left: 0"], &[]);
+    for (page, text) in
+        [("/", "1 overdue job "), ("/workers", ">overdue<"), ("/job?id=5", ">overdue<")]
+    {
+        check(&ann.get(page).body, &[text], &[]);
+    }
+    for (line, text) in [
+        ("tube workers", "5 (default, overdue)"),
+        ("tube job 5", "0 s, overdue"),
+        ("top --once --every 1", "overdue jobs: 1"),
+    ] {
+        check(&output(dir.path(), line), &[text], &[]);
+    }
+    worker.expect("delete 5", "DELETED");
+    get_until(ann.port, "/metrics", |it| it.value("beanpole_jobs_overdue") == Some(0.0));
+    check(&ann.get("/").body, &[], &["overdue"]);
+}

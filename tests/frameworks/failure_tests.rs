@@ -73,6 +73,29 @@ fn failing_batches_chains_and_unique_jobs_end_as_on_beanstalkd() {
     }
 }
 
+#[test]
+#[ignore = "long: .ci/run long"]
+fn a_handler_that_takes_three_ttrs_runs_once() {
+    if !Framework::Symfony.is_installed() {
+        return;
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let (_server, agent) = deploy(dir.path());
+    let mut site = Site::install(Framework::Symfony, agent.address().port(), "workload.php");
+    let config = "config/packages/messenger.yaml";
+    assert!(site.read(config).contains("ttr: 90"));
+    site.write(config, &site.read(config).replace("ttr: 90", "ttr: 2"));
+    // Builds the framework's caches, which the workers would otherwise race to write.
+    site.console("produce");
+    let _second = site.spawn(&Framework::Symfony.worker());
+    site.work_until("both workers wait", |site| site.stat("stats", "current-waiting") == 2);
+    site.write("requested", "slow-6\n");
+    site.console("produce");
+    site.work_until("the message is gone", |site| site.is_empty("default"));
+    assert_eq!([site.read("started"), site.read("done")], ["slow-6\n"; 2]);
+    assert_eq!(site.stat("stats", "job-timeouts"), 0);
+}
+
 /// Kills `messenger:failed:retry` while it asks what to do with the message.
 fn leave_retry(site: &Site) {
     site.write("prompt", "");

@@ -34,6 +34,10 @@ function perform(string $name, callable $dispatch): void
     if ($kind === 'rejected' && !file_exists('fixed')) {
         throw new RuntimeException('every attempt fails');
     }
+    if ($kind === 'slow') {
+        record('started', $name);
+        sleep((int) $number);
+    }
     if ($kind === 'hold') {
         // A worker that has dispatched a job has sent `use`, which changes how pheanstalk reconnects.
         $dispatch("child-$name");

@@ -42,7 +42,7 @@ impl Prometheus {
     /// Starts it on a port that the kernel chooses. `jobs` are names of scrape jobs, with the addresses of
     /// their ports for metrics. Those that end in [`TUBES`] are for the metrics of tubes. Returns `None` if it is
     /// not installed.
-    pub(super) fn watching(
+    pub(crate) fn watching(
         jobs: impl IntoIterator<Item = (String, Vec<SocketAddr>)>,
     ) -> Option<Self> {
         // As in docs/MANUAL-SETUP.md.

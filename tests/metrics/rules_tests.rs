@@ -30,7 +30,12 @@ fn rules_and_dashboard_name_only_metrics_that_exist() {
         let names = metrics_in(&text);
         assert!(names.len() > 10, "{file}: {names:?}");
         for name in names {
-            assert!(docs.contains(&format!("| `{name}")), "{file}: {name} is not in the docs");
+            let histogram = name.strip_suffix("_sum").or(name.strip_suffix("_count"));
+            let is_row = |row: &str| {
+                row.starts_with(&format!("| `{}", histogram.unwrap_or(name)))
+                    && (histogram.is_none() || row.contains("Histogram"))
+            };
+            assert!(docs.lines().any(is_row), "{file}: {name} is not in the docs");
         }
     }
 }

@@ -1,7 +1,9 @@
 //! Rules of tubes on real members. What each rule does is tested in `crates/queue`.
 
 mod note_tests;
+mod overrun_tests;
 mod schedule_tests;
+mod slow_database_tests;
 mod surprise_tests;
 mod unreceived_tests;
 

@@ -1,6 +1,7 @@
 //! A pool of many tubes fits into a small memory budget, and its reserves cost little more than those of one tube.
 
 use std::io::Write;
+use std::path::Path;
 use std::time::Duration;
 
 use super::measure::{self, STEP_LIMIT};
@@ -36,7 +37,7 @@ struct Backlog {
     server: Server,
     /// The CPU time of the workers' reserves, and of the pipelined ones.
     cpu: [Duration; 2],
-    _dir: tempfile::TempDir,
+    dir: tempfile::TempDir,
 }
 
 #[test]
@@ -70,19 +71,41 @@ fn a_pool_of_many_tubes_costs_little_more_than_one_tube() {
     assert!(many.pipelined < RATIO_MAX * few.pipelined, "more tubes cost too much when pipelined");
 }
 
+#[test]
+#[ignore = "long: .ci/run pools"]
+fn overrun_and_share_add_at_most_a_tenth_to_the_cost_of_a_pool() {
+    let _alone = alone();
+    let steps = number_from_environment("BEANPOLE_JOBS").unwrap_or(400_000) / STEP_WORKER_JOBS;
+    let mut backlogs = [5000; 2].map(|tubes| Backlog::new(steps * STEP_WORKER_JOBS, tubes, 1024));
+    set(backlogs[1].dir.path(), "shop", "share=workers");
+    set(backlogs[1].dir.path(), "shop.*", "overrun=10m");
+    // Deletes count too, because each of them moves a tube in the line.
+    let cpu = |backlog: &Backlog| measure::process(backlog.server.pid()).cpu;
+    let before = backlogs.each_ref().map(cpu);
+    for _ in 0..steps {
+        for backlog in &mut backlogs {
+            backlog.drain(STEP_WORKER_JOBS, WORKERS, 1);
+        }
+    }
+    let commands = (2 * steps * STEP_WORKER_JOBS) as f64;
+    let [without, with] =
+        [0, 1].map(|at| (cpu(&backlogs[at]) - before[at]).as_secs_f64() * 1e6 / commands);
+    println!("µs per command: {without:.1} without the rules, {with:.1} with them");
+    assert!(with <= 1.1 * without);
+}
+
 impl Backlog {
     /// One tube has no rules. Jobs go to random tubes, as those of customers do.
     fn new(jobs: u64, tubes: u64, mib: u64) -> Self {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let (data, flags) = (dir.path().join("data"), vec![format!("--memory={mib}M")]);
-        let options = ServerOptions { data: Some(data.clone()), flags, ..Default::default() };
+        let options = ServerOptions { data: Some(data), flags, ..Default::default() };
         let mut server = Server::start(Target::Beanpole, options);
         let mut workers: Vec<_> = (0..WORKERS).map(|_| server.connect()).collect();
         let watch = if tubes == 1 { "watch shop.0" } else { "watch shop" };
         workers.iter_mut().for_each(|worker| worker.expect(watch, "WATCHING 2"));
         if tubes > 1 {
-            let set = run_to_end(&mut tube_command(&data, &["set", "shop.*", "pool=shop"]));
-            assert_eq!(set.expect("it ends").code, Some(0));
+            set(dir.path(), "shop.*", "pool=shop");
         }
         let (mut random, body) = (Random::new(1), "x".repeat(BODY_BYTES));
         let mut put = || {
@@ -99,7 +122,7 @@ impl Backlog {
                 expect(&mut workers[0], "INSERTED");
             }
         }
-        Self { workers, server, cpu: Default::default(), _dir: dir }
+        Self { workers, server, cpu: Default::default(), dir }
     }
 
     fn step(&mut self) {
@@ -140,6 +163,11 @@ impl Backlog {
             peak_mib: measure::process(self.server.pid()).peak_bytes.div_ceil(1 << 20),
         }
     }
+}
+
+fn set(dir: &Path, pattern: &str, rule: &str) {
+    let ended = run_to_end(&mut tube_command(&dir.join("data"), &["set", pattern, rule]));
+    assert_eq!(ended.expect("it ends").code, Some(0));
 }
 
 fn expect(client: &mut Client, start: &str) -> String {

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 
-use crate::support::{left_out, run_to_end};
+use crate::support::left_out;
 
 /// Faults begin at this time, must fire three minutes later, and must keep firing. Seconds.
 const FAULT_AT: usize = 60;
@@ -91,6 +91,67 @@ fn a_dead_cluster_is_still_reported_after_days() {
     assert!(queries.iter().all(|query| query["instant"] == true), "{queries:?}");
 }
 
+/// The jobs that a tube finishes in a minute of the day, and the seconds for which each has run.
+type Traffic = fn(usize) -> (u32, f64);
+
+const DAY_MINUTES: usize = 24 * 60;
+
+const ORDINARY_TUBES: [(&str, Traffic); 7] = [
+    ("bursts", |minute| if minute % 400 > 370 { (5000, 2.0) } else { (20, 1.0) }),
+    ("newsletter", |minute| if minute / 20 == 30 { (50_000, 0.01) } else { (20, 2.0) }),
+    ("deployments", |minute| (20, if minute % 180 > 176 { 20.0 } else { 1.0 })),
+    ("outlier", |minute| (1, if minute == 700 { 3000.0 } else { 1.0 })),
+    ("rare", |minute| (u32::from(minute % 13 == 1), if minute > 700 { 90.0 } else { 1.0 })),
+    ("quick", |minute| (600, if minute > 700 { 0.05 } else { 0.005 })),
+    ("new", |minute| (20 * u32::from(minute > 700), if minute > 710 { 9.0 } else { 1.0 })),
+];
+
+/// Their database becomes slow when the day is over.
+const SLOWED_TUBES: [(&str, Traffic); 2] = [
+    ("busy", |minute| if minute > DAY_MINUTES { (60, 2.0) } else { (600, 0.1) }),
+    ("minutely", |minute| (1, if minute > DAY_MINUTES { 40.0 } else { 10.0 })),
+];
+
+#[test]
+#[ignore = "long: .ci/run alerts"]
+fn an_ordinary_day_raises_no_alert_but_a_slow_database_does() {
+    let end = DAY_MINUTES + 17;
+    let series = |name: String, value: &dyn Fn(usize) -> f64| {
+        let values: Vec<_> = (0..=end).map(|minute| value(minute).to_string()).collect();
+        json!({"series": format!("beanpole_{name}"), "values": values.join(" ")})
+    };
+    let is_overdue = |minute| minute % 97 == 50 || minute > DAY_MINUTES;
+    let missed = |minute: usize| minute.saturating_sub(DAY_MINUTES) as f64;
+    let mut inputs = vec![
+        series("jobs_overdue{job='q'}".into(), &|minute| is_overdue(minute).into()),
+        series("tube_runs_missed_total{job='q',tube='minutely'}".into(), &missed),
+    ];
+    for (tube, traffic) in ORDINARY_TUBES.into_iter().chain(SLOWED_TUBES) {
+        // The member restarts every 500 minutes.
+        let since_start = |minute: usize| (minute - minute % 500..=minute).map(traffic);
+        let count = |minute| since_start(minute).map(|(jobs, _)| f64::from(jobs)).sum();
+        let sum = |minute| since_start(minute).map(|(jobs, each)| f64::from(jobs) * each).sum();
+        inputs.push(series(format!("tube_run_seconds_count{{job='q',tube='{tube}'}}"), &count));
+        inputs.push(series(format!("tube_run_seconds_sum{{job='q',tube='{tube}'}}"), &sum));
+    }
+    let alerts = "ALERTS{job='q', alertstate='firing'}";
+    let fired = format!("group by (alertname, tube) (max_over_time({alerts}[2d]))");
+    let expected = [
+        "{alertname='BeanpoleJobsOverdue'}",
+        "{alertname='BeanpoleJobsSlow', tube='busy'}",
+        "{alertname='BeanpoleJobsSlow', tube='minutely'}",
+        "{alertname='BeanpoleScheduledRunMissed', tube='minutely'}",
+    ]
+    .map(|labels| json!({"labels": labels, "value": 1}));
+    let checks = [(DAY_MINUTES, &[][..]), (end, &expected[..])].map(|(minute, samples)| {
+        json!({"expr": fired, "eval_time": format!("{minute}m"), "exp_samples": samples})
+    });
+    promtool(
+        "1m",
+        &[json!({"interval": "1m", "input_series": inputs, "promql_expr_test": checks})],
+    );
+}
+
 /// For each alert, one scrape job with the fault, and one that is healthy but for one sample.
 fn scenario(interval: usize) -> Value {
     let (mut series, mut expected) = (Vec::new(), Vec::new());
@@ -137,8 +198,11 @@ fn promtool(evaluation_interval: &str, tests: &[Value]) {
         // JSON is YAML.
         let text = json!({"rule_files": [rules], "evaluation_interval": evaluation_interval, "tests": [test]});
         fs::write(&file, text.to_string()).expect("the file is writable");
-        let ended = run_to_end(Command::new("promtool").args(["test", "rules"]).arg(file.path()));
-        let ended = ended.expect("promtool ends");
-        assert_eq!(ended.code, Some(0), "{}: {}{}", test["interval"], ended.stdout, ended.stderr);
+        // A whole day can take longer than `run_to_end` waits.
+        let mut command = Command::new("timeout");
+        command.args(["300", "promtool", "test", "rules"]).arg(file.path());
+        let ended = command.output().expect("it starts");
+        let said = [ended.stdout, ended.stderr].concat();
+        assert!(ended.status.success(), "{}: {}", test["interval"], String::from_utf8_lossy(&said));
     }
 }
