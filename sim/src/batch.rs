@@ -15,7 +15,7 @@ use crate::single::Outcome;
 /// A batch of at least this many seeds must take every path of [`COVERAGE`].
 const COVERAGE_SEEDS_MIN: usize = 200;
 
-const COVERAGE: [&str; 33] = [
+const COVERAGE: [&str; 34] = [
     "backup restored",
     "bulk round",
     "checkpoint written",
@@ -46,6 +46,7 @@ const COVERAGE: [&str; 33] = [
     "run files compacted",
     "session moved",
     "session opened with its commands",
+    "slow round",
     "snapshot installed",
     "torn log tail",
     "visitors round",
@@ -57,6 +58,7 @@ const LEFT_OUT: [Bug; 2] = [Bug::MemoryUnbounded, Bug::RunCrcIgnored];
 /// A scenario must catch these, because random seeds allow what they do, or rarely provoke it.
 const SCRIPTED: [Bug; 15] = [
     Bug::RepairForgetsLog,
+const SCRIPTED: [Bug; 16] = [
     Bug::DrainEndsEarly,
     Bug::SentPutRefused,
     Bug::FormsWithoutAll,
@@ -65,9 +67,11 @@ const SCRIPTED: [Bug; 15] = [
     Bug::NoPreVote,
     Bug::OpeningUnfenced,
     Bug::OutageCounts,
+    Bug::OverrunLostInFailover,
     Bug::PaceForgotten,
     Bug::RescopeIgnored,
     Bug::ServesWithoutQuorum,
+    Bug::ShareIgnoresWeight,
     Bug::SilenceIsDeath,
     Bug::UnreceivedCounts,
     Bug::AckOutOfOrder,

@@ -10,6 +10,7 @@ mod pools;
 mod quitters;
 mod retry;
 mod rules;
+mod slow_jobs;
 mod tenant;
 mod tokens;
 mod visitors;
@@ -29,6 +30,7 @@ pub use self::pools::{Pool, coalesce};
 pub use self::quitters::expect_unharmed;
 pub use self::retry::{fail_jobs, retry_once};
 pub use self::rules::set_rules;
+pub use self::slow_jobs::{overrun, share_workers};
 pub use self::tenant::TokensFile;
 pub use self::tokens::{accepts, create_token, revocation};
 pub use self::visitors::{Worker, web_request};
@@ -94,6 +96,7 @@ impl Actors {
                 TokensFile::start_pool_agent(cluster).await?;
             }
             actors.repeat("pool round", pools::round);
+            actors.repeat("slow round", slow_jobs::round);
             let wait = async || {
                 sleep(within(0..500)).await;
                 anyhow::Ok(())

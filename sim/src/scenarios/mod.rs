@@ -96,6 +96,8 @@ pub fn all() -> Vec<Scenario> {
             a_revoked_token_stays_revoked_when_a_member_restarts_alone;
         pools:
             shares_and_coalescing_survive_failovers_and_snapshots,
+            overdue_jobs_and_shared_workers_survive_failovers_and_snapshots,
+            a_backup_frees_overdue_jobs_and_keeps_their_rules,
             only_a_new_rate_or_a_restored_backup_allows_another_burst,
             a_resumed_wait_for_a_pool_has_the_new_permissions;
         sockets:

@@ -1,4 +1,4 @@
-//! Pools, rates and coalescing while members fail, and load their state from checkpoints, snapshots and backups.
+//! Pools, rates, overruns and coalescing while members fail, and load their state from checkpoints, snapshots and backups.
 
 use std::rc::Rc;
 
@@ -6,8 +6,10 @@ use anyhow::{Result, ensure};
 use beanpole_protocol::admin::{CheckpointRequest, Request};
 use beanpole_raft::CheckpointLimits;
 
-use super::clients::{lead, put, roles};
-use crate::actors::{Pool, TokensFile, coalesce, restore_backup, set_rules};
+use super::clients::{holder, lead, put, roles};
+use crate::actors::{
+    Pool, TokensFile, coalesce, overrun, restore_backup, set_rules, share_workers,
+};
 use crate::cluster::{AGENT, Cluster, POOL_AGENT, RESTORED, Setup, TENANT_AGENT};
 use crate::faults::Kind;
 use crate::world::{observer, sleep, within};
@@ -81,6 +83,51 @@ pub(super) async fn shares_and_coalescing_survive_failovers_and_snapshots() -> R
     pool.drain().await?;
     pool.fill(&cluster, [3, 1], 10).await?;
     tokio::try_join!(pool.drain(), restart_from_checkpoints(&cluster)).map(drop)
+}
+
+pub(super) async fn overdue_jobs_and_shared_workers_survive_failovers_and_snapshots() -> Result<()>
+{
+    let tokens = TokensFile::new()?;
+    let cluster = start(&tokens).await?;
+    // The agent cannot resume the session before the TTR ends.
+    let fail_over_slowly = async || {
+        let leader = cluster.leader().await?;
+        cluster.set_frozen(AGENT, true);
+        cluster.kill(leader);
+        cluster.spawn(leader);
+        sleep(3_000).await;
+        cluster.set_frozen(AGENT, false);
+        cluster.until_all_serve().await
+    };
+    overrun(&cluster, 0, fail_over_slowly).await?;
+    let reload = async || {
+        fail_over(&cluster).await?;
+        lead_from_snapshot(&cluster).await?;
+        restart_from_checkpoints(&cluster).await
+    };
+    share_workers(&cluster, 0, async || overrun(&cluster, 1, reload).await).await
+}
+
+pub(super) async fn a_backup_frees_overdue_jobs_and_keeps_their_rules() -> Result<()> {
+    let tokens = TokensFile::new()?;
+    let cluster = start(&tokens).await?;
+    set_rules(&cluster, "ops.p.*", &["pool=ops.p", "overrun=1h", "max_failures=1"]).await?;
+    set_rules(&cluster, "ops.p", &["share=workers"]).await?;
+    let (_holder, slow) = holder(&cluster, AGENT, "ops.p.slow", 1).await?;
+    put(&cluster, AGENT, "ops.p.slow", "0 0 1").await?;
+    sleep(2_000).await;
+    ensure!(restore_backup(&cluster).await?.is_some(), "the backup is damaged");
+    let mut first = cluster.client(RESTORED).await?;
+    first.expect("watch ops.p", "WATCHING").await?;
+    first.expect("reserve", &format!("RESERVED {slow} ")).await?;
+    sleep(2_000).await;
+    let stats =
+        first.stats(&format!("stats-job {slow}"), &["state", "time-left", "timeouts"]).await?;
+    ensure!(stats.as_deref() == Some("reserved 0 0"), "job {slow} is {stats:?}");
+    let quiet = put(&cluster, RESTORED, "ops.p.quiet", "0 0 600").await?;
+    let mut second = cluster.client(RESTORED).await?;
+    second.expect("watch ops.p", "WATCHING").await?;
+    second.expect("reserve", &format!("RESERVED {quiet} ")).await
 }
 
 pub(super) async fn only_a_new_rate_or_a_restored_backup_allows_another_burst() -> Result<()> {
