@@ -56,9 +56,8 @@ const COVERAGE: [&str; 34] = [
 const LEFT_OUT: [Bug; 2] = [Bug::MemoryUnbounded, Bug::RunCrcIgnored];
 
 /// A scenario must catch these, because random seeds allow what they do, or rarely provoke it.
-const SCRIPTED: [Bug; 15] = [
+const SCRIPTED: [Bug; 17] = [
     Bug::RepairForgetsLog,
-const SCRIPTED: [Bug; 16] = [
     Bug::DrainEndsEarly,
     Bug::SentPutRefused,
     Bug::FormsWithoutAll,

@@ -1,5 +1,5 @@
-//! A bit of a file changes on the disk. The member must not serve damaged data: it refuses to start and is
-//! replaced, or notices the damage when it reads the file and ends, or does not need that part of the file.
+//! A bit of a file changes on the disk. The member must not serve damaged data. It repairs a checkpoint or a run file
+//! by itself. With a damaged log, it refuses to start and is replaced, or does not need that part of the file.
 //!
 //! Only one member is damaged at a time. In a log, damage to what the last sync wrote looks like a torn end,
 //! and the member would rightly drop it, although it was acknowledged. So only older parts of a log are
@@ -117,10 +117,27 @@ fn install(
         cluster.kill(member);
         Ok(())
     });
-    Ok(fault.mended_by(move |cluster| match files.is_read_by_a_start {
+    Ok(fault.mended_by(move |cluster| match files.is_a_log || cluster.member_count() < 2 {
         true => await_or_mend(cluster, id, member, &spot),
-        false => membership::replace(cluster, id, member),
+        false => await_repair(cluster, id, member),
     }))
+}
+
+/// Waits until a member that was started has repaired itself. It is replaced if its status then asks for another disk.
+fn await_repair(cluster: &mut Cluster, id: u64, member: usize) -> Result<(), FaultError> {
+    let reports = |cluster: &Cluster, kind: &str| {
+        cluster.problems(member).map(|all| all.iter().any(|it| it.kind == kind))
+    };
+    let repaired = cluster.wait_until("a member to repair itself", UP_WITHIN, |cluster| {
+        cluster.serves(member)
+            && cluster.has_intact_files(member)
+            && reports(cluster, "damaged") == Ok(false)
+    });
+    repaired.map_err(|why| FaultError::not_healed(format!("{why}\n{}", cluster.logs())))?;
+    match reports(cluster, "disk-failing") {
+        Ok(true) => membership::replace(cluster, id, member),
+        _ => Ok(()),
+    }
 }
 
 /// Chooses a bit of a file in the folder.

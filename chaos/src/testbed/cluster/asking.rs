@@ -36,6 +36,12 @@ impl Cluster {
         admin::status(&self.members[member].data())
     }
 
+    /// Whether a member finds its files intact, when it verifies them for a backup.
+    pub(crate) fn has_intact_files(&self, member: usize) -> bool {
+        let reply = admin::exchange(&self.data(member), r#"{"do":"checkpoint"}"#, PATIENCE);
+        reply.is_ok_and(|it| it["newest"].is_u64())
+    }
+
     /// The problems of all members, as one of them collects them.
     pub(crate) fn problems(&self, member: usize) -> Result<Vec<ProblemView>, String> {
         let reply = admin::exchange(&self.data(member), r#"{"do":"problems"}"#, PATIENCE)?;

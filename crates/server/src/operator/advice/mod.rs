@@ -15,8 +15,8 @@ use super::shortages::REPORT_INTERVAL;
 use super::state::Operator;
 use crate::access::{Right, hash};
 use beanpole_protocol::admin::{
-    ALL_ADVICE_KINDS, ClusterStatus, PHASE_SERVING, Problem, Reply, Request, Role,
-    SetupNotes, SetupReply, SetupRequest,
+    ALL_ADVICE_KINDS, ClusterStatus, PHASE_SERVING, Problem, Reply, Request, Role, SetupNotes,
+    SetupReply, SetupRequest,
 };
 use beanpole_queue::Credential;
 use beanpole_system::text::hex;
