@@ -56,10 +56,14 @@ pub(super) fn play(hosts: &mut Hosts, fault: DiskFault<'_>) -> Result<()> {
     })?;
     hosts.put(victim, 1)?;
     hosts.note(format!("member {} serves {:.1?} after its disk", victim + 1, now() - repaired));
+    hosts.verify(victim)?;
     let groups = hosts.members().flat_map(|member| hosts.cluster.memory_group(member));
     let kills: u64 = groups.map(MemoryGroup::oom_kills).sum();
     ensure!(kills == 0, "members exceeded their budget: {kills} OOM kills");
-    hosts.verify(victim)
+    for healthy in hosts.members().filter(|member| *member != victim) {
+        ensure!(hosts.exits(healthy) == 0, "member {} has ended on a good disk", healthy + 1);
+    }
+    Ok(())
 }
 
 /// Puts jobs at a healthy member, and checks that its status shows a problem.
