@@ -244,7 +244,7 @@ async fn fate_of_damaged_log(
     member: &DeclaredMember,
     peers: &Peers,
     identity: (u128, u64),
-    cause: impl Display,
+    cause: impl Error,
 ) -> Option<Fate> {
     let others_can_have_quorum = peers.declaration().peers.len() > 2;
     if !others_can_have_quorum {
