@@ -46,12 +46,12 @@ impl Recorder {
         memory: Arc<Memory>,
         place: Option<(Arc<dyn Disk>, PathBuf)>,
     ) -> Self {
-        let (mut ring, mut history) = (Ring::new(memory.finished.limit), History::default());
+        let (mut ring, mut history) = (Ring::new(ring_bytes(&memory)), History::default());
         if let Some((disk, dir)) = &place {
             let mut loaded = file::load(&**disk, dir, opened.cluster(), &mut history, &mut ring);
             // A log without fsync can lose its end. Its jobs are then back, and other entries get those indexes.
             if ring.last_index() > opened.last_index() {
-                ring = Ring::new(memory.finished.limit);
+                ring = Ring::new(ring_bytes(&memory));
                 loaded = file::remove(&**disk, dir);
             }
             if let Err(error) = loaded {
@@ -133,6 +133,30 @@ impl Recorder {
         };
         if let Ok(Err(error)) = task::blocking(save).await {
             tracing::warn!(%error, "cannot save the finished jobs and the graphs, but no job is affected");
+        }
+    }
+}
+
+/// The size of the ring. The records of a large budget alone could get every start killed while memory is short.
+fn ring_bytes(memory: &Memory) -> u64 {
+    const ALWAYS_AFFORDABLE_BYTES: u64 = 4 << 20;
+    let share = memory.finished.limit;
+    memory.scarcity.scale(share).max(ALWAYS_AFFORDABLE_BYTES).min(share)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_ring_of_a_large_budget_fits_into_the_available_memory() {
+        for (available, finished, mib) in
+            [(1 << 40, None, 162), (150 << 20, None, 4), (0, Some(0), 0)]
+        {
+            let memory =
+                Memory::with_finished(8 << 30, true, finished).within(move || Some(available));
+            memory.read_available(std::time::Duration::ZERO);
+            assert_eq!(ring_bytes(&memory) >> 20, mib);
         }
     }
 }

@@ -298,9 +298,16 @@ impl Memory {
     /// True if jobs exceed their limit by so much that the log has to wait. Tables alone are no
     /// reason: waiting would not make them smaller.
     pub fn is_overfull(&self) -> bool {
-        let jobs = self.hot_jobs() + self.sealed.used();
-        let limit = self.jobs_limit() / OVERFULL_PART * (OVERFULL_PART + 1);
-        jobs > self.beside_tables(limit) || self.scarcity.exceeds(self.sealed.used(), limit)
+        self.is_over_budget() || self.scarcity.exceeds(self.sealed.used(), self.overfull_limit())
+    }
+
+    /// Like [`Self::is_overfull`], but as if the whole budget were available.
+    pub fn is_over_budget(&self) -> bool {
+        self.hot_jobs() + self.sealed.used() > self.beside_tables(self.overfull_limit())
+    }
+
+    fn overfull_limit(&self) -> u64 {
+        self.jobs_limit() / OVERFULL_PART * (OVERFULL_PART + 1)
     }
 
     /// Sets the memory of the jobs that are being written to run files, bytes. A decrease counts as evicted.
@@ -450,6 +457,7 @@ mod tests {
             assert!(!scarce.is_overfull());
             scarce.scarcity.set_evictable(40 << 20);
             assert_eq!((scarce.jobs_room() == 0, scarce.is_overfull()), (has_disk, has_disk));
+            assert!(!scarce.is_over_budget(), "other members are not slowed down");
         }
     }
 

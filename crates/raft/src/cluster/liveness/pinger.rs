@@ -184,7 +184,8 @@ impl Pinging {
         let (applied, chain) = cluster.replica.digest_to_tell(self.applied);
         self.applied = cluster.replica.applied_index();
         let incarnation = cluster.incarnation.signature().incarnation;
-        let is_overfull = cluster.replica.memory().is_overfull();
+        // A follower's neighbor can stay for days, and must not slow down the puts of the other members.
+        let is_overfull = cluster.replica.memory().is_over_budget();
         // With a full disk, commands would block here, while other members could serve the clients.
         let declines_lease = *cluster.disk_health.lock() == DiskHealth::Full;
         let sent = cluster.lease.tick();
