@@ -269,9 +269,8 @@ impl Opened {
         let network = Network::new(&links, &clock, &log, &awaited);
         let rollbacks = network.rollbacks();
         let machine = StateMachine::new(Arc::clone(&replica));
-        let config = Arc::new(config(&timing)?);
-        let raft =
-            Raft::new(member, config, network, log.clone(), machine).await.map_err(failed)?;
+        let raft = Raft::new(member, Arc::new(config(&timing)?), network, log.clone(), machine);
+        let raft = raft.await.map_err(failed)?;
         begin(&raft, member, address.as_deref()).await?;
         let cluster = Arc::new(Cluster {
             inbox: Arc::default(),
