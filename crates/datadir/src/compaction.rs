@@ -16,6 +16,7 @@ use beanpole_storage::Now;
 use beanpole_storage::background::{Background, BackgroundHandle, Pace};
 use beanpole_system::chain::Chain;
 use beanpole_system::memory::Memory;
+use beanpole_system::periodic;
 use beanpole_system::simulated::reached;
 
 /// The longest time between two rounds of upkeep.
@@ -28,6 +29,9 @@ const COMPACTION_PAUSE_MAX: Duration = Duration::from_secs(60);
 /// The memory of a record that was copied because it changed during a checkpoint, bytes.
 const COPY_BYTES: usize = 256;
 
+/// A measurement of the resident size lasts this long, unless the process may be near its budget.
+const RESIDENT_AGE_MAX: Duration = Duration::from_secs(1);
+
 pub(crate) struct Compaction {
     cold: ColdRuns,
     /// Notified when the background writer has finished a run file, or failed.
@@ -36,6 +40,8 @@ pub(crate) struct Compaction {
     background: BackgroundHandle,
     now: Now,
     scheduler: Scheduler,
+    /// When the resident size was last measured, and the result in bytes.
+    measured: (Duration, u64),
 }
 
 /// Begins compactions of run files, with pauses after failures.
@@ -57,36 +63,56 @@ impl Compaction {
     ) -> Self {
         let (cold, memory) = (cold.clone(), Arc::clone(memory));
         let scheduler = Scheduler::default();
-        Self { cold, changed, memory, background: background.handle(), now, scheduler }
+        Self {
+            cold,
+            changed,
+            memory,
+            background: background.handle(),
+            now,
+            scheduler,
+            measured: (Duration::ZERO, 0),
+        }
     }
 
     /// Runs for as long as it is polled.
     pub(crate) async fn run<H: Host>(mut self, state: &SharedState, host: &H) {
         loop {
-            drop(tokio::time::timeout(INTERVAL, self.changed.notified()).await);
-            {
+            tokio::select! {
+                biased;
+                () = self.changed.notified() => {}
+                () = periodic::next(INTERVAL) => {}
+            }
+            let has_failed = {
                 // Compacted files replace others only while no op is being applied.
                 let _state = state.lock();
-                self.write_and_compact();
-            }
+                self.write_and_compact()
+            };
             self.measure(state, host);
             state.evict();
             self.background.set_pace(self.pace());
             self.memory.tell_freed();
+            if has_failed {
+                self.cold.restore_folders(None).await;
+                // The next failure would begin another round at once.
+                tokio::time::sleep(INTERVAL).await;
+            }
         }
     }
 
-    fn write_and_compact(&mut self) {
+    /// Returns whether the write of a run file has failed.
+    fn write_and_compact(&mut self) -> bool {
         let now = (self.now)();
         self.cold.with(|set| {
-            for error in set.write_sealed() {
-                tracing::error!("cannot write a run file, retrying: {}", Chain(&error));
+            let errors = set.write_sealed();
+            if let Some(error) = errors.first() {
+                tracing::error!("cannot write a run file, retrying: {}", Chain(error));
             }
             self.scheduler.advance(set, &self.cold, now);
-        });
+            !errors.is_empty()
+        })
     }
 
-    fn measure<H: Host>(&self, state: &SharedState, host: &H) {
+    fn measure<H: Host>(&mut self, state: &SharedState, host: &H) {
         let resident = self.cold.with(|set| set.resident());
         let Resident { indexes, tombstones, sealed, cache, cursors, compaction } = resident;
         self.memory.set_sealed(sealed as u64);
@@ -94,7 +120,17 @@ impl Compaction {
         let copies = state.lock().queue.checkpoint_copies();
         self.memory.checkpoints.set((copies * COPY_BYTES) as u64);
         self.memory.log.set(host.recent_bytes());
-        self.memory.measure();
+        self.measure_resident();
+    }
+
+    /// The kernel takes longer for this than all other work of an idle round.
+    fn measure_resident(&mut self) {
+        let (memory, now, (at, resident)) = (&self.memory, (self.now)(), self.measured);
+        let possible_growth = memory.hot.used() + memory.sealed.used() + memory.connections.used();
+        let is_far_below_budget = resident + possible_growth < memory.budget / 2;
+        if !is_far_below_budget || now >= at + RESIDENT_AGE_MAX {
+            self.measured = (now, memory.measure());
+        }
     }
 
     /// How fast the background writer should work: as slowly as memory allows.

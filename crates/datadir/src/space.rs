@@ -3,10 +3,12 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
+use std::time::Duration;
 
 use beanpole_runs::DiskRoom;
 use beanpole_storage::reserve::Reserve;
 use beanpole_storage::wal::Wal;
+use beanpole_system::clock::since_boot;
 use beanpole_system::disk::Disk;
 use beanpole_system::histogram::HistogramFigures;
 use beanpole_system::offload;
@@ -17,6 +19,10 @@ const PUT_OVERHEAD_BYTES: i64 = 4608;
 
 /// How much larger than its estimate a checkpoint may be, bytes.
 const SLACK_BYTES: u64 = 1 << 20;
+
+/// While puts have this much space left, a reading lasts for [`READING_AGE_MAX`], because each one wakes another thread.
+const PLENTY_BYTES: u64 = 4 << 30;
+const READING_AGE_MAX: Duration = Duration::from_secs(1);
 
 /// The space that will be needed, and that is reserved already, bytes.
 #[derive(Clone, Copy, Debug, Default)]
@@ -61,6 +67,8 @@ impl SpaceNeeds {
 pub(crate) struct SpaceReading {
     free: u64,
     ballast: u64,
+    /// The boot time at which it was taken.
+    at: Duration,
 }
 
 impl SpaceReading {
@@ -68,7 +76,12 @@ impl SpaceReading {
     fn of(disk: &dyn Disk, dir: &Path, reserve: &Reserve) -> Self {
         // If the file system does not tell its free space, a full disk shows by a failed write.
         let free = disk.free_bytes(dir).unwrap_or(u64::MAX / 4);
-        Self { free, ballast: reserve.held_bytes() }
+        Self { free, ballast: reserve.held_bytes(), at: since_boot() }
+    }
+
+    /// Whether the disk could have become full since this reading, after which puts had `left_bytes`.
+    pub(crate) fn is_outdated(&self, left_bytes: u64, now: Duration) -> bool {
+        left_bytes < PLENTY_BYTES || now >= self.at + READING_AGE_MAX
     }
 }
 
@@ -127,7 +140,7 @@ impl DiskSpace {
         replaced: u64,
         compaction: u64,
     ) -> DiskRoom {
-        let SpaceReading { free, ballast } = reading;
+        let SpaceReading { free, ballast, .. } = reading;
         let log = self.free_min.saturating_sub(self.wal.spare_bytes());
         let needs = SpaceNeeds { checkpoint, replaced, ballast, compaction, log };
         let Shares { log_leaves, puts_leave } = needs.shares();
@@ -298,5 +311,13 @@ mod tests {
         assert!(!space.is_short(), "no put was refused since");
         space.measured(6, 7);
         assert!(space.is_short());
+    }
+
+    #[test]
+    fn a_reading_is_reused_only_briefly_and_while_there_is_plenty_of_space() {
+        let reading = SpaceReading { free: 0, ballast: 0, at: Duration::ZERO };
+        assert!(!reading.is_outdated(PLENTY_BYTES, READING_AGE_MAX / 2));
+        assert!(reading.is_outdated(PLENTY_BYTES, READING_AGE_MAX));
+        assert!(reading.is_outdated(PLENTY_BYTES - 1, Duration::ZERO));
     }
 }

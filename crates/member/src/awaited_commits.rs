@@ -8,6 +8,9 @@ use std::collections::BTreeMap;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+/// A member counts as having active clients for so many entries after one of them has waited.
+const ACTIVE_ENTRIES: u64 = 64;
+
 /// The last entry that somebody waits for, at each member.
 #[derive(Default)]
 pub struct AwaitedCommits {
@@ -25,6 +28,11 @@ impl AwaitedCommits {
             drop(indexes);
             self.raised.notify_waiters();
         }
+    }
+
+    /// Whether somebody at `member` has waited for an entry shortly before `index`. Polls there decide by its local state.
+    pub fn has_active_clients(&self, member: u64, index: u64) -> bool {
+        self.indexes.lock().get(&member).is_some_and(|awaited| awaited + ACTIVE_ENTRIES >= index)
     }
 
     /// Completes when somebody at `member` waits for an entry after `index`.

@@ -259,7 +259,8 @@ pub struct SmallFile {
 pub fn read_small_file(path: &Path, bytes_max: u64) -> io::Result<SmallFile> {
     let file = File::open(path)?;
     let metadata = file.metadata()?;
-    let mut bytes = Vec::new();
+    // An empty buffer would grow in small steps, with a system call for each.
+    let mut bytes = Vec::with_capacity(4096);
     file.take(bytes_max.saturating_add(1)).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > bytes_max {
         return Err(ErrorKind::FileTooLarge.into());

@@ -19,6 +19,7 @@ pub mod memory;
 pub mod net;
 pub mod offload;
 pub mod open_files;
+pub mod periodic;
 pub mod process;
 pub mod random;
 pub mod receipts;

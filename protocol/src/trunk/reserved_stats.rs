@@ -20,6 +20,8 @@ pub struct ReservedStats {
     pub job: u64,
     /// The time until its TTR expires, counted from a moment after the `reserve` was sent.
     pub time_left: Duration,
+    /// At least this much time has passed between the `reserve` and that moment. Members before 0.6.0 leave it at zero.
+    pub waited: Duration,
     /// Its age at that moment.
     age: Duration,
     /// The body of the reply to `stats-job`.
@@ -35,7 +37,7 @@ impl ReservedStats {
         (age, time_left): (Duration, Duration),
         yaml: Bytes,
     ) -> Self {
-        Self { channel, job, time_left, age, yaml }
+        Self { channel, job, time_left, waited: Duration::ZERO, age, yaml }
     }
 
     /// The body of the reply to `stats-job` when `elapsed` has passed.
@@ -61,8 +63,12 @@ impl ReservedStats {
 
     /// Appends the frame to `output`.
     pub fn encode(&self, output: &mut BytesMut) {
-        let line =
-            format!("{} {} {}\r\n", self.job, self.age.as_micros(), self.time_left.as_micros());
+        let mut line =
+            format!("{} {} {}", self.job, self.age.as_micros(), self.time_left.as_micros());
+        if !self.waited.is_zero() {
+            write!(line, " {}", self.waited.as_micros()).expect("the buffer grows");
+        }
+        line.push_str("\r\n");
         write!(output, "stats {} {}\r\n{line}", self.channel, line.len() + self.yaml.len())
             .expect("the buffer grows");
         output.extend_from_slice(&self.yaml);
@@ -75,7 +81,11 @@ impl ReservedStats {
         let mut numbers = line.split(' ').map(|word| word.parse().ok());
         let (job, age, time_left) = (numbers.next()??, numbers.next()??, numbers.next()??);
         let times = (Duration::from_micros(age), Duration::from_micros(time_left));
-        Some(Self::new(channel, job, times, Bytes::copy_from_slice(yaml.as_bytes())))
+        let waited = Duration::from_micros(numbers.next().flatten().unwrap_or_default());
+        Some(Self {
+            waited,
+            ..Self::new(channel, job, times, Bytes::copy_from_slice(yaml.as_bytes()))
+        })
     }
 }
 
@@ -97,5 +107,14 @@ mod tests {
         let mut bytes = BytesMut::new();
         stats.encode(&mut bytes);
         assert_eq!(bytes, frame);
+    }
+
+    #[test]
+    fn the_time_waited_follows_the_numbers_that_older_agents_read() {
+        let stats = ReservedStats::decode(ChannelNumber(3), b"9 0 60 7000\r\n").unwrap();
+        assert_eq!(stats.waited, Duration::from_millis(7));
+        let mut bytes = BytesMut::new();
+        stats.encode(&mut bytes);
+        assert_eq!(bytes, "stats 3 13\r\n9 0 60 7000\r\n");
     }
 }

@@ -46,7 +46,7 @@ impl Machine {
         let state = MachineState {
             disk: SimDisk::new(),
             boot_id: within(1..u64::MAX),
-            boot_offset: within(1..1_000) * 1_000_000_000,
+            boot_offset: within(1_000..1_000_000) * 1_000_000,
             wall_offset: 0,
             fsync_millis: 1..2,
             is_disk_hung: false,

@@ -1,7 +1,7 @@
 //! Connects clients to the replicated queue: submits their ops, and passes the outcomes to their connections.
 
 use std::pin::Pin;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -36,6 +36,7 @@ use beanpole_raft::{
     SessionHost, Signature,
 };
 use beanpole_system::memory::Memory;
+use beanpole_system::periodic;
 
 /// After this many consecutive crashes, each within a minute of the start, the server assumes that it ran out of
 /// memory, and refuses puts until enough is free.
@@ -87,6 +88,7 @@ pub(crate) struct ServerContext {
     /// New connections are closed at once.
     turns_away: AtomicBool,
     stopping: AtomicBool,
+    entry_time: AtomicU64,
 }
 
 impl ServerContext {
@@ -125,6 +127,7 @@ impl ServerContext {
             recovering: AtomicBool::new(false),
             turns_away: AtomicBool::new(false),
             stopping: AtomicBool::new(false),
+            entry_time: AtomicU64::new(0),
         }
     }
 
@@ -190,8 +193,13 @@ impl ServerContext {
                 });
             }
             self.views.update(member.view(), offer);
-            tokio::time::sleep(VIEW_INTERVAL).await;
+            periodic::next(VIEW_INTERVAL).await;
         }
+    }
+
+    /// The time of the entry that is being applied, during which the queue cannot be read.
+    pub(crate) fn entry_time(&self) -> LogicalTime {
+        LogicalTime(self.entry_time.load(Ordering::Relaxed))
     }
 
     /// Submits an op for replication.
@@ -389,6 +397,7 @@ impl SessionHost for ServerContext {
     }
 
     fn applying(&self, index: u64, at: LogicalTime, epoch_ms: i64) {
+        self.entry_time.store(at.0, Ordering::Relaxed);
         self.recorder.ring.lock().enter(Position::new(index, at.0, epoch_ms));
     }
 

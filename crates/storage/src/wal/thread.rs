@@ -19,8 +19,8 @@ use beanpole_system::simulated::reached;
 use beanpole_system::worker::{Signal, Worker, disk_time};
 
 /// When the log is idle for so long, a mark is written, which proves that the last group was
-/// synced.
-const IDLE_MARK_AFTER: Duration = Duration::from_millis(10);
+/// synced. A mark takes an fsync of its own, so an earlier one would double the writes of a quiet queue.
+const IDLE_MARK_AFTER: Duration = Duration::from_millis(500);
 
 /// The interval at which the durable sequence is raised, if nothing else raises it.
 const DURABLE_SEQUENCE_EVERY: Duration = Duration::from_secs(1);
@@ -150,7 +150,7 @@ impl Log {
                 at_most(due.saturating_sub(now()));
             }
         } else if !self.is_marked && self.overlap.is_idle() {
-            at_most(IDLE_MARK_AFTER);
+            at_most((self.synced_at + IDLE_MARK_AFTER).saturating_sub(now()));
         } else if self.can_raise_durable_sequence() {
             at_most((self.durable_sequence_at + DURABLE_SEQUENCE_EVERY).saturating_sub(now()));
         }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::raft::TransferLeaderRequest;
-use tokio::time::{MissedTickBehavior, sleep};
+use tokio::time::sleep;
 
 use crate::cluster::Cluster;
 use crate::cluster::rpc::messages::{self, Ping, Pong, RemovedMessage, kind};
@@ -19,8 +19,11 @@ use crate::roles::Roles;
 use crate::types::Vote;
 use beanpole_link::{DialError, LinkError, LinkReader, LinkWriter, Purpose};
 use beanpole_member::disk_health::DiskHealth;
+use beanpole_member::lease::TICK;
+use beanpole_system::periodic;
 
-const INTERVAL: Duration = Duration::from_millis(50);
+/// The longest time between two pings. It is a multiple of the tick, so a ping needs no wakeup of its own.
+const INTERVAL_MAX: Duration = Duration::from_millis(60);
 
 /// The delay before reconnecting to the leader.
 const RETRY: Duration = Duration::from_millis(20);
@@ -142,8 +145,7 @@ async fn ping_leader(
         cluster.fail(&String::from_utf8_lossy(&greeting.body));
     }
     let mut silence = pin!(sleep(silence_max));
-    let mut pings = tokio::time::interval(INTERVAL);
-    pings.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut pings = periodic::interval(cluster.timing.heartbeat.clamp(TICK, INTERVAL_MAX));
     let mut pinging = Pinging { term, ..Pinging::default() };
     loop {
         tokio::select! {

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use tokio::task::{AbortHandle, JoinSet};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use crate::cluster::Cluster;
 use crate::cluster::rpc::messages::{self, Probe, kind};
@@ -20,7 +20,7 @@ use crate::roles::Roles;
 use beanpole_link::{Peer, Purpose};
 use beanpole_member::lease::ticks;
 use beanpole_system::chain::Chain;
-use beanpole_system::task;
+use beanpole_system::{periodic, task};
 
 /// The time between two probes of a member.
 const INTERVAL: Duration = Duration::from_millis(500);
@@ -54,7 +54,7 @@ async fn keep_probing(cluster: Arc<Cluster>, (member, address): (u64, String)) {
     loop {
         for _ in 0..PROBES_PER_NEW_LINK {
             cluster.probe(member, &address).await;
-            sleep(INTERVAL).await;
+            periodic::next(INTERVAL).await;
         }
         // The pool counts and logs a failure.
         drop(cluster.dial(member, &address, Purpose::Heartbeat).await);

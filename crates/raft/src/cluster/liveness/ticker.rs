@@ -8,8 +8,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use tokio::time::MissedTickBehavior;
-
 use crate::cluster::Cluster;
 use crate::cluster::shared::REMOVED;
 use beanpole_link::Purpose;
@@ -19,7 +17,7 @@ use beanpole_member::leadership::Leader;
 use beanpole_member::lease::{LeaseState, TICK, ticks};
 use beanpole_planted::{self as planted, Bug};
 use beanpole_queue::{Incarnation, MemberId, Part};
-use beanpole_system::task;
+use beanpole_system::{periodic, task};
 
 /// The minimum interval between leadership transfers that a slow disk triggers.
 const HAND_OVER_PAUSE: Duration = Duration::from_millis(300);
@@ -28,8 +26,7 @@ const HAND_OVER_PAUSE: Duration = Duration::from_millis(300);
 const CHECK_TICKS: u64 = 50;
 
 pub(in crate::cluster) async fn run(cluster: Arc<Cluster>) {
-    let mut interval = tokio::time::interval(TICK);
-    interval.set_missed_tick_behavior(MissedTickBehavior::Skip);
+    let mut interval = periodic::interval(TICK);
     let disk = DiskWatch::new(&cluster.timing);
     let mut ticker = Ticker {
         cluster,
@@ -255,7 +252,17 @@ impl Cluster {
                     tick,
                 )
             };
-            state.queue.members().filter_map(record).collect()
+            let end_of_overruns = |member: MemberId| {
+                let is_due = tick.is_multiple_of(CHECK_TICKS)
+                    && members_now.contains(&member.0)
+                    && self.failure_detector.has_lost_workers(member.0, tick);
+                is_due.then(|| state.queue.end_of_overruns_at(member)).flatten()
+            };
+            state
+                .queue
+                .members()
+                .filter_map(|it| record(it).or_else(|| end_of_overruns(it)))
+                .collect()
         })
     }
 

@@ -30,6 +30,7 @@ use beanpole_protocol::admin::{Contact, HoldsBack, Reply, Request, SetupReply, S
 use beanpole_queue::{Level, Part};
 use beanpole_storage::error::StorageError;
 use beanpole_storage::identity;
+use beanpole_system::periodic;
 use beanpole_system::task;
 
 const _: () = assert!(identity::FORMAT_NEWEST == Level::NEWEST.0, "a format for each level");
@@ -141,9 +142,18 @@ pub(in crate::cluster) async fn run(cluster: Arc<Cluster>) {
                 () = tokio::time::sleep(RETRY) => {}
             }
         }
-        tokio::time::sleep(INTERVAL).await;
+        periodic::next(INTERVAL).await;
     }
     std::future::pending().await
+}
+
+/// The refusal of `finish-upgrade`. An unreachable member may have led an earlier attempt, and marked its directory.
+fn cannot_finish(members: &[HoldsBack]) -> Refusal {
+    let mut way_on = named(members);
+    if members.iter().all(|member| member.version.is_none()) {
+        way_on += ". If it has failed during finish-upgrade, the upgrade may be irreversible already, so do not downgrade it";
+    }
+    Refusal::LevelTooLow { needed: Level::NEWEST.0, way_on }
 }
 
 impl Cluster {
@@ -212,7 +222,7 @@ impl Cluster {
         if self.level() < newest
             && let Err(member) = self.ask_for_windows().await
         {
-            return Err(Refusal::LevelTooLow { needed: newest.0, way_on: named(&[member]) });
+            return Err(cannot_finish(&[member]));
         }
         self.end_downgrade_window().await?;
         let risen = tokio::time::timeout(FINISH_TIMEOUT, self.level_is(newest)).await;
@@ -233,7 +243,7 @@ impl Cluster {
     fn require_all_upgraded(&self) -> Result<(), Refusal> {
         match self.facts(Level::NEWEST).decide() {
             Decision::HeldBack(members) if self.level() < Level::NEWEST => {
-                Err(Refusal::LevelTooLow { needed: Level::NEWEST.0, way_on: named(&members) })
+                Err(cannot_finish(&members))
             }
             _ => Ok(()),
         }

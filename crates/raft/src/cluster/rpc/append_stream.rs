@@ -14,11 +14,12 @@ use super::messages::{self, kind};
 use super::throttle::Throttle;
 use crate::log_store::entry_bytes;
 use crate::offload;
-use crate::types::{LogId, TypeConfig};
+use crate::types::{Entry, LogId, Payload, TypeConfig};
 use beanpole_link::{Frame, LinkError, LinkReader, LinkWriter};
 use beanpole_member::awaited_commits::AwaitedCommits;
 use beanpole_member::clock::LogicalClock;
 use beanpole_member::rollbacks::Rollbacks;
+use beanpole_queue::Part;
 
 /// The most requests in flight to one member. openraft queues the same number at the receiver.
 const APPENDS_MAX: usize = 64;
@@ -33,8 +34,8 @@ const APPEND_TIMEOUT: Duration = Duration::from_secs(2);
 /// Added to the timeout for each byte in flight, so that 1 MB/s suffices for entries of any size.
 const APPEND_TIMEOUT_PER_BYTE: Duration = Duration::from_micros(1);
 
-/// How long a new commit index may wait to piggyback on the next entry, if no client of the member
-/// is waiting for it.
+/// How long a new commit index may wait to piggyback on the next entry, if it [concerns] the member or that has active
+/// clients, but none is waiting for it. Any other commit index travels with the next entry or heartbeat.
 pub(super) const COMMIT_DELAY_MAX: Duration = Duration::from_millis(5);
 
 /// The backoff after a response from a rolled-back member. One that runs an older release does not
@@ -73,6 +74,8 @@ pub(super) struct Progress {
     held: Option<AppendEntriesRequest<TypeConfig>>,
     last_entry: Option<LogId>,
     committed: u64,
+    /// The index of the last entry sent that [concerns] the member.
+    last_concerning: u64,
     term: u64,
     is_input_over: bool,
     is_over: bool,
@@ -174,7 +177,10 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> AppendStream<'_
 
     /// The next event; `None` once the input has ended and every request has its response.
     async fn event(&mut self) -> Option<Event> {
-        if self.progress.held.is_some() && self.commit_due.is_elapsed() {
+        let must_announce = self.progress.must_announce()
+            || self.progress.held.is_some()
+                && self.awaited.has_active_clients(self.member, self.progress.committed);
+        if must_announce && self.commit_due.is_elapsed() {
             self.commit_due.set(tokio::time::sleep(COMMIT_DELAY_MAX));
         }
         let Progress { in_flight, held, committed, is_input_over, .. } = &self.progress;
@@ -199,7 +205,7 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> AppendStream<'_
                 Some(_) if *is_input_over => {}
                 Some(_) => tokio::select! {
                     () = self.awaited.beyond(self.member, *committed) => {}
-                    () = self.commit_due.as_mut() => {}
+                    () = self.commit_due.as_mut(), if must_announce => {}
                 },
             }
         };
@@ -215,7 +221,7 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> AppendStream<'_
         let now = self.clock.leader_time();
         let first = request.entries.first().map(|entry| entry.log_id.index);
         let size = request.entries.iter().map(entry_bytes).sum();
-        self.progress.note(&request);
+        self.progress.note(self.member, &request);
         let write = move |out: &mut Vec<u8>| messages::append(&request, now, out);
         offload::feed(&mut self.writer, (kind::APPEND, 0), size, write).await;
         let bytes = self.writer.buffered();
@@ -254,12 +260,28 @@ impl Progress {
         None
     }
 
-    /// Records what `request`, which is about to be sent, tells the member.
-    fn note(&mut self, request: &AppendEntriesRequest<TypeConfig>) {
+    /// Whether the held commit index must not wait for a heartbeat.
+    fn must_announce(&self) -> bool {
+        self.held.is_some() && self.committed < self.last_concerning
+    }
+
+    /// Records what `request`, which is about to be sent, tells `member`.
+    fn note(&mut self, member: u64, request: &AppendEntriesRequest<TypeConfig>) {
+        if let Some(entry) = request.entries.iter().rfind(|entry| concerns(entry, member)) {
+            self.last_concerning = entry.log_id.index;
+        }
         self.term = request.vote.leader_id.term;
         self.last_entry = request.entries.last().map(|entry| entry.log_id).or(self.last_entry);
         self.committed = request.leader_commit.map_or(0, |commit| commit.index);
     }
+}
+
+/// Whether `entry` has anything but the ops of other members' clients.
+fn concerns(entry: &Entry, member: u64) -> bool {
+    let Payload::Normal(command) = &entry.payload else { return true };
+    let is_of_another =
+        |part: &Part| matches!(part, Part::Ops { member: sender, .. } if sender.0 != member);
+    !command.batch().parts.iter().all(is_of_another)
 }
 
 /// Records that `member` has lost an entry that it had acknowledged, and returns an error for
@@ -280,7 +302,8 @@ pub(super) fn failed<E: std::error::Error + 'static>(error: &E) -> RPCError<Type
 mod tests {
     use super::*;
     use crate::encoding;
-    use crate::types::{Entry, Payload, Vote};
+    use crate::types::{Command, Vote};
+    use beanpole_queue::{Batch, Incarnation, LogicalTime, MemberId, OpNumber};
     use beanpole_storage::wal::EntryId;
 
     #[test]
@@ -295,12 +318,43 @@ mod tests {
         let entry = |index| vec![Entry { log_id: id(index), payload: Payload::Blank }];
         let mut progress = Progress::default();
         assert!(progress.hold(request(4, Vec::new(), 4)).is_some(), "a question");
-        progress.note(&request(4, entry(5), 4));
+        progress.note(2, &request(4, entry(5), 4));
         assert!(progress.hold(request(5, Vec::new(), 5)).is_none());
         assert!(progress.hold(request(5, Vec::new(), 6)).is_none());
         assert_eq!(progress.held.as_ref().map(|held| held.leader_commit), Some(Some(id(6))));
         assert!(progress.hold(request(5, entry(6), 6)).is_some());
         assert!(progress.held.is_none(), "the entry tells it");
+    }
+
+    #[test]
+    fn only_the_commit_of_other_members_ops_waits_for_a_heartbeat() {
+        let id = |index| encoding::log_id(EntryId { term: 1, member: 1, index });
+        let ops = |member| Part::Ops {
+            member: MemberId(member),
+            incarnation: Incarnation::default(),
+            first: OpNumber(1),
+            ops: Arc::new([]),
+        };
+        let batch = |parts| Payload::Normal(Command::new(Batch { now: LogicalTime(1), parts }));
+        let request = |index, entries| AppendEntriesRequest {
+            vote: Vote::new_committed(1, 1),
+            prev_log_id: Some(id(index)),
+            entries,
+            leader_commit: Some(id(index)),
+        };
+        for (case, payload, is_announced) in [
+            ("the ops of others", batch(vec![ops(1), ops(3)]), false),
+            ("only time", batch(Vec::new()), false),
+            ("its own ops", batch(vec![ops(1), ops(2)]), true),
+            ("an event of the cluster", batch(vec![Part::Returned]), true),
+            ("a new leader", Payload::Blank, true),
+        ] {
+            let mut progress = Progress::default();
+            progress.note(2, &request(4, vec![Entry { log_id: id(5), payload }]));
+            assert!(!progress.must_announce(), "{case}");
+            progress.hold(request(5, Vec::new()));
+            assert_eq!(progress.must_announce(), is_announced, "{case}");
+        }
     }
 
     #[test]

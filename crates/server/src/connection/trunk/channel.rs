@@ -13,7 +13,8 @@ use crate::connection::dispatch::{self, Dispatched};
 use crate::connection::pipeline::Pipeline;
 use crate::context::{SLOWDOWN, ServerContext};
 use beanpole_queue::{
-    Action, ConnectionNumber, JobId, Numbered, Op, Outcome, TokenHash, UNRECEIVED_MAX, Unreceived,
+    Action, ConnectionNumber, JobId, LogicalTime, Numbered, Op, Outcome, TokenHash, UNRECEIVED_MAX,
+    Unreceived,
 };
 use beanpole_system::simulated::reached;
 
@@ -97,6 +98,8 @@ pub(super) struct Attached {
     pub(super) needs_retry: bool,
     /// The reservations to withdraw when the session is closed.
     unreceived: Option<Box<Unreceived>>,
+    /// When its `reserve` began to wait, if that was the last outcome.
+    pub(super) waits_since: Option<LogicalTime>,
 }
 
 impl Channel {
@@ -188,11 +191,18 @@ impl Early {
 impl Attached {
     /// A channel whose session's last command had the number `last`.
     pub(super) fn new(pipeline: Pipeline, last: u64, needs_retry: bool) -> Self {
-        Self { pipeline, sequence: Sequence::after(last), needs_retry, unreceived: None }
+        Self {
+            pipeline,
+            sequence: Sequence::after(last),
+            needs_retry,
+            unreceived: None,
+            waits_since: None,
+        }
     }
 
     /// Handles the outcome of an op. Returns the ops that follow from it.
     pub(super) fn outcome(&mut self, server: &ServerContext, outcome: Outcome) -> Vec<Op> {
+        self.waits_since = matches!(outcome, Outcome::Waiting).then(|| server.entry_time());
         // Agents before 0.4.0 send no reports, but their `stop` shows that the worker cannot finish this job.
         if let Outcome::Reserved { job, .. } = &outcome
             && self.pipeline.is_half_closed()

@@ -4,7 +4,7 @@
 use beanpole_protocol::trunk::{
     ChannelNumber, ClusterView, Offer, PING_FOR_OFFERS, PING_FOR_VIEWS, ReservedStats,
 };
-use beanpole_queue::{ConnectionNumber, JobId};
+use beanpole_queue::{ConnectionNumber, JobId, LogicalTime};
 use bytes::BytesMut;
 
 use crate::connection::authorizer::Authorizer;
@@ -20,8 +20,8 @@ pub(super) struct Subscription {
     wants_offers: bool,
     view: Option<ClusterView>,
     offer: Option<Offer>,
-    /// The jobs that channels have reserved in the batch that is being applied.
-    reserved: Vec<(ConnectionNumber, ChannelNumber, JobId)>,
+    /// The jobs that channels have reserved in the batch that is being applied, and since when they had waited.
+    reserved: Vec<(ConnectionNumber, ChannelNumber, JobId, Option<LogicalTime>)>,
 }
 
 impl Subscription {
@@ -63,19 +63,23 @@ impl Subscription {
         number: ConnectionNumber,
         channel: ChannelNumber,
         job: JobId,
+        waits_since: Option<LogicalTime>,
     ) {
         if self.wants_offers && self.reserved.len() < RESERVED_MAX {
-            self.reserved.push((number, channel, job));
+            self.reserved.push((number, channel, job, waits_since));
         }
     }
 
     /// Appends the statistics of those jobs.
     pub(super) fn push_stats(&mut self, server: &ServerContext, output: &mut BytesMut) {
-        for (number, channel, job) in self.reserved.drain(..) {
+        for (number, channel, job, waits_since) in self.reserved.drain(..) {
             let stats = server.try_read_local(|queue| {
                 let context = server.read_context(number, queue.now());
                 let (stats, times) = queue.reserved_job_stats(context.session, job)?;
-                Some(ReservedStats::new(channel, job.0, times, reads::job_stats(&stats, &context)))
+                let mut stats =
+                    ReservedStats::new(channel, job.0, times, reads::job_stats(&stats, &context));
+                stats.waited = waits_since.map(|it| queue.now().since(it)).unwrap_or_default();
+                Some(stats)
             });
             stats.inspect(|stats| stats.encode(output));
         }

@@ -320,7 +320,7 @@ fn an_idle_log_writes_one_mark_and_no_more() {
         bench.append(1, written / 2 - 1..written / 2, 10);
         // An entry and its mark. A second mark would be counted in the next round.
         while bench.wal.state().records_written < written {
-            std::thread::yield_now();
+            std::thread::sleep(Duration::from_millis(10));
         }
         assert_eq!(bench.wal.state().records_written, written);
     }

@@ -344,7 +344,7 @@ impl TrunkState {
             (Stage::Closing { .. }, _) => return Ok(()),
             (Stage::Attached(attached), outcome) => {
                 if let Outcome::Reserved { job, .. } = &outcome {
-                    self.subscription.reserved(number, channel, *job);
+                    self.subscription.reserved(number, channel, *job, attached.waits_since);
                 }
                 let ops = attached.outcome(&self.server, outcome);
                 ops.into_iter().for_each(|op| self.server.submit(op));
