@@ -100,6 +100,23 @@ fn the_slow_jobs_of_one_customer_do_not_delay_a_quiet_one() {
     assert!(slow >= 100, "only {slow} slow jobs have run");
 }
 
+#[test]
+#[ignore = "long: .ci/run overload"]
+fn a_host_that_dies_silently_loses_its_overdue_job_after_a_minute() {
+    let mut cluster = cluster_of(3);
+    set(&cluster, "default", &["overrun=1h", "max_failures=1"]);
+    let (mut worker, mut other) = (cluster.client(1), cluster.client(2));
+    let job = put(&mut worker, 2, 0);
+    worker.expect_prefix("reserve", "RESERVED");
+    cluster.freeze(1);
+    let began = now();
+    while !other.ask("reserve-with-timeout 2").unwrap().starts_with(&format!("RESERVED {job} ")) {
+        assert!(now() - began < Duration::from_secs(90), "the job is still reserved");
+    }
+    assert!(now() - began > Duration::from_secs(55), "a worker had no time to fail over");
+    cluster.thaw(1);
+}
+
 /// A release without the rule goes on without it, and so fails by the outage itself.
 fn set_if_known(cluster: &Cluster, tube: &str, rule: &str) {
     let ended =

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 
@@ -18,6 +19,9 @@ const DIGESTS_MAX: usize = 32;
 /// How long to wait for a proposed record on a member to be applied before it is proposed again,
 /// ticks.
 const REPEAT_TICKS: u64 = 10;
+
+/// The longest lease of a session. An agent that is alive has left a silent member by then.
+const SESSION_LEASE_MAX: Duration = Duration::from_secs(60);
 
 /// What the leader has heard of each member.
 #[derive(Debug)]
@@ -296,6 +300,14 @@ impl FailureDetector {
             () if reachability.disconnected().contains(&member) => Liveness::Silent,
             () => Liveness::Alive,
         }
+    }
+
+    /// Whether `member` has been silent for so long that its workers no longer count as connected.
+    pub fn has_lost_workers(&self, member: u64, tick: u64) -> bool {
+        let members = self.members.lock();
+        members
+            .get(&member)
+            .is_some_and(|seen| self.unleased_for(seen, tick) > ticks(SESSION_LEASE_MAX))
     }
 
     /// The record on `member` that is missing in the log, if any. `members_now` are in the cluster.

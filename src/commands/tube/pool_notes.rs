@@ -47,6 +47,28 @@ pub(super) fn of_unused_share(all: &[PatternRules], tubes: &TubePattern) {
     }
 }
 
+/// Warns if `tubes` has `overrun`, but other patterns under a `max_reserved` have none.
+pub(super) fn of_missing_overrun(all: &[PatternRules], tubes: &TubePattern) {
+    let has = |rules: &PatternRules, key: &str| rules.values.contains_key(key);
+    let pool_of = |rules: &PatternRules| {
+        let pool = rules.values.get("pool")?;
+        all.iter().find(|it| it.matches(pool))
+    };
+    let is_limited = |rules: &PatternRules| {
+        has(rules, "max_reserved") || pool_of(rules).is_some_and(|pool| has(pool, "max_reserved"))
+    };
+    let lacking = all.iter().filter(|it| is_limited(it) && !has(it, "overrun"));
+    let lacking: Vec<String> = lacking.map(|it| format!("'{}'", it.pattern)).collect();
+    if !lacking.is_empty()
+        && all.iter().any(|it| it.pattern == tubes.as_str() && has(it, "overrun"))
+    {
+        say(&format!(
+            "note: slow jobs can still exceed max_reserved, until you also set overrun for {}\n",
+            lacking.join(", ")
+        ));
+    }
+}
+
 fn patterns_of(all: &[PatternRules], pool: &str) -> Option<String> {
     let feeding = all.iter().filter(|it| it.values.get("pool").is_some_and(|name| name == pool));
     let quoted: Vec<_> = feeding.map(|it| format!("'{}'", it.pattern)).collect();

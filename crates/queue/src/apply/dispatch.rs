@@ -53,6 +53,7 @@ impl Queue {
             Part::Hearing { member, incarnation, is_heard } => {
                 self.hear(*member, *incarnation, *is_heard, work);
             }
+            Part::EndOverruns { jobs } => self.end_overruns(jobs, work),
             Part::Remove { member } => self.remove_member(*member, work),
             Part::Limits { change } => self.change_limits(*change, work),
             Part::Level { level } => self.raise_level(*level),
@@ -172,7 +173,7 @@ impl Queue {
             let Some(connection) = self.address(session) else { continue };
             let outcome = match outcome {
                 Outcome::Reserved { job, body } if observer.wants_bodies(connection) => {
-                    Outcome::Reserved { job, body: Body::Here(self.body(&body)) }
+                    Outcome::Reserved { job, body: Body::Here(self.body_of(job, &body)) }
                 }
                 other => other,
             };

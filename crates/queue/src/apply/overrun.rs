@@ -7,9 +7,13 @@ use std::time::Duration;
 
 use beanpole_planted::{self as planted, Bug};
 
-use crate::ids::{JobId, LogicalTime, SessionId, TubeId};
+use crate::Part;
+use crate::ids::{JobId, LogicalTime, MemberId, SessionId, TubeId};
 use crate::state::work::Work;
 use crate::state::{Continuation, FailureCause, JobState, Queue};
+
+/// The most jobs in one [`Part::EndOverruns`].
+const ENDED_OVERRUNS_MAX: usize = 256;
 
 impl Queue {
     /// The number of jobs that the rule `overrun` keeps reserved beyond their TTR.
@@ -21,6 +25,44 @@ impl Queue {
     pub fn holds_overdue(&self, connection: SessionId) -> bool {
         self.overdue_jobs() > 0
             && self.first_overdue(self.session_of(connection), self.clock).is_some()
+    }
+
+    /// The record that frees the overdue jobs of a silent member's workers, if there are any. It visits all sessions.
+    pub fn end_of_overruns_at(&self, member: MemberId) -> Option<Part> {
+        if self.overdue_jobs() == 0 {
+            return None;
+        }
+        let sessions = self.sessions.iter().filter(|(id, session)| {
+            !session.reserved.is_empty() && self.silent_member_of(**id) == Some(member)
+        });
+        let overdue = sessions.flat_map(|(_, session)| {
+            session
+                .reserved
+                .iter()
+                .map(|(_, job)| *job)
+                .take_while(|job| self.job(*job).is_overdue())
+        });
+        let jobs: Vec<JobId> = overdue.take(ENDED_OVERRUNS_MAX).collect();
+        (!jobs.is_empty()).then_some(Part::EndOverruns { jobs })
+    }
+
+    /// Applies [`Part::EndOverruns`]. The leader proposes again what exceeds the quota.
+    pub(super) fn end_overruns(&mut self, jobs: &[JobId], work: &mut Work) {
+        for &id in jobs {
+            if let Some(JobState::Reserved { by, is_overdue: true, .. }) =
+                self.jobs.get(&id).map(|job| job.state)
+                && self.silent_member_of(by).is_some()
+                && !work.is_used_up()
+            {
+                work.spend(1);
+                self.time_out(id, self.clock, work);
+            }
+        }
+    }
+
+    fn silent_member_of(&self, session: SessionId) -> Option<MemberId> {
+        let member = self.address(session)?.member;
+        self.member(member).is_some_and(|status| !status.is_heard).then_some(member)
     }
 
     /// Makes a job overdue at the end of its TTR. Returns false if it must time out instead.

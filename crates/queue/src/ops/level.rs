@@ -16,7 +16,7 @@
 //! | 3 | bulk commands carry a precondition (`OperatorIf`); an operator's pause keeps its tube, and clients cannot shorten it; a job on a `failed_to` cycle is buried; jobs record when they became ready, so `expire` ignores a delay that ended early; new rules reach many tubes in slices; `touch` does not change the order of reservation; ops of restricted clients carry their permitted tubes; early ops; tokens and invitations; workers identify themselves; jobs that a rule buries or moves have a failure record, and can be retried; the rules `backoff` and `schedule_zone`; schedules record their last run |
 //! | 4 | tokens and invitations record their issuers; fleets; read-only operators; reservations that reach no worker are withdrawn, and those of a mover do not count; waiters are skipped after an outage; expired sessions are recorded; schedules record the local time of their last run; the rules `pool`, `weight`, `rate`, `burst`, `coalesce` and `jitter`; reserves of restricted clients carry their permitted tubes; a failed resume begins a new session epoch |
 //! | 5 | the end of a wait counts against the work quota by its number of watches; `LockedOut`; transfers; the permission `backup`; coalescing skips jobs that a worker has received; `OperatorBy` |
-//! | 6 | the rules `overrun` and `share` |
+//! | 6 | the rules `overrun` and `share`; `EndOverruns` |
 
 use serde::{Deserialize, Serialize};
 
@@ -30,6 +30,9 @@ impl Level {
 
     /// The greatest that this version knows.
     pub const NEWEST: Self = Self(6);
+
+    /// The rule `overrun`.
+    pub(crate) const OVERRUNS: Self = Self(6);
 
     /// Operators set tube rules, change jobs in bulk and pause tubes.
     pub const OPERATOR_CHANGES: Self = Self(2);

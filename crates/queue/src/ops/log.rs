@@ -162,6 +162,11 @@ pub enum Part {
         precondition: Box<Precondition>,
         operator: Arc<Peer>,
     },
+    /// Frees overdue jobs, because the member of their workers has been silent for longer than any lease.
+    EndOverruns {
+        /// Those that are no longer overdue, or whose workers are reachable again, are left alone.
+        jobs: Vec<JobId>,
+    },
 }
 
 /// What an operator does with jobs or tubes. Jobs that are reserved or gone by then are left alone.
@@ -250,6 +255,7 @@ impl Part {
             Self::ScheduledInZone { .. } => Level::LOCAL_SCHEDULE_TIMES,
             Self::OperatorBy { .. } => Level::NAMED_OPERATORS,
             Self::LockedOut => Level::LOCKOUTS,
+            Self::EndOverruns { .. } => Level::OVERRUNS,
             _ => Level::FIRST,
         }
     }

@@ -3,8 +3,8 @@
 //! The tubes of a pool take turns by self-clocked fair queuing: a delivery costs a tube one round of virtual time,
 //! divided by its weight. A tube without ready jobs needs no state, and saves up nothing.
 //!
-//! With `share=workers`, the tube with the least load goes first, and turns only break ties. The load leaves out the job
-//! that is about to be delivered. So all tubes without a worker tie, whatever their weights, and none of them starves.
+//! With `share=workers`, each reserved job postpones its tube's turn by many rounds, so the tube with the least load goes
+//! first. No tube starves: the job that is about to be delivered does not count, and the postponed turn does come.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,8 +22,12 @@ use crate::ops::work_scope::WorkScope;
 /// The virtual time in which each tube delivers as many jobs as its weight. All weights up to 16 divide it.
 const ROUND: u64 = 720_720;
 
-/// The load of one reserved job at weight 1. It exceeds the product of any two weights, so rounding creates no ties.
-const JOB_LOAD: u64 = 1 << 20;
+/// Any reserved job postpones a tube's turn this long, so that a tube without one goes first whatever the weights are.
+const LOAD_MIN: u64 = 2 * ROUND;
+
+/// With `n` reserved jobs for its weight, a tube's turn is postponed by another `n + n * n` times this. So one hung job
+/// holds up its tube only briefly, but slow jobs cannot take worker after worker while quick ones use up the rounds.
+const LOAD_STEP: u64 = 32 * ROUND;
 
 /// What a checkpoint keeps of a pool.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -190,7 +194,9 @@ impl Pool {
         *ticket = (counts.current.ready > 0)
             .then(|| ticket.unwrap_or_else(|| self.issue(self.persisted.now, weight)));
         let load = if self.shares_workers { load_of(counts.current.reserved, weight) } else { 0 };
-        let in_line = ticket.filter(|_| hands_out).map(|ticket| Rank { load, ticket });
+        let in_line = ticket
+            .filter(|_| hands_out)
+            .map(|ticket| Rank { turn: ticket.finish.saturating_add(load), ticket });
         let before = std::mem::replace(&mut shaping.in_line, in_line);
         if before == in_line {
             return;
@@ -222,7 +228,9 @@ impl Pool {
 
 fn load_of(reserved: u64, weight: u64) -> u64 {
     let weight = if planted::is(Bug::ShareIgnoresWeight) { 1 } else { weight };
-    reserved.saturating_mul(JOB_LOAD) / weight
+    let steps = reserved.saturating_mul(weight + reserved);
+    let least = if reserved > 0 { LOAD_MIN } else { 0 };
+    least.saturating_add(steps.saturating_mul(LOAD_STEP) / (weight * weight))
 }
 
 fn weight_of(tube: &Tube) -> u64 {

@@ -41,8 +41,8 @@ pub(crate) struct Ticket {
 /// The position of a tube in its pool's line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Rank {
-    /// Its reserved jobs in relation to its weight if the pool shares its workers, and otherwise 0.
-    pub(crate) load: u64,
+    /// The virtual time of its ticket, plus its load if the pool shares its workers.
+    pub(crate) turn: u64,
     pub(crate) ticket: Ticket,
 }
 

@@ -287,3 +287,23 @@ fn share_applies_at_once_to_the_jobs_that_are_held() {
     player.play("! rules default share=deliveries");
     assert_eq!(work(&mut player, "reserve", 6, 1).concat(), "aababa");
 }
+
+#[test]
+fn a_job_that_hangs_does_not_starve_its_tube() {
+    let mut player = play("! level 6\n! rules * pool=default\n! rules default share=workers");
+    fill(&mut player, "a", 20);
+    work(&mut player, "reserve", 1, 99);
+    fill(&mut player, "b", 230);
+    assert_eq!(work(&mut player, "reserve", 230, 1).concat().matches('a').count(), 3);
+}
+
+#[test]
+fn a_tube_without_a_worker_goes_before_one_of_any_weight() {
+    let mut player = play(
+        "! level 6\n! rules * pool=default\n! rules default share=workers\n! rules a pool=default weight=1000",
+    );
+    fill(&mut player, "a", 20);
+    work(&mut player, "reserve", 7, 99);
+    fill(&mut player, "b", 1);
+    assert_eq!(work(&mut player, "reserve", 1, 1).concat(), "b");
+}

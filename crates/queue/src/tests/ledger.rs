@@ -162,6 +162,7 @@ impl Ledger {
             | Part::Limits { .. }
             | Part::Returned
             | Part::LockedOut
+            | Part::EndOverruns { .. }
             | Part::Level { .. }
             | Part::Rules { .. }
             | Part::ScheduledInZone { .. }

@@ -164,3 +164,19 @@ fn only_the_worker_of_a_late_job_gives_it_a_run_time() {
         assert!(matches!(player.times.last(), Some(JobTime::Waited(_))), "{transcript}");
     }
 }
+
+#[test]
+fn the_end_of_overruns_frees_only_overdue_jobs_at_a_silent_member() {
+    for (meanwhile, state) in
+        [("+0", "ready"), ("! heard", "reserved"), ("1 touch 1 = 1 TOUCHED", "reserved")]
+    {
+        let mut player = late("overrun=1h max_failures=1");
+        let member = player.session_id(1).member;
+        assert_eq!(player.queue.end_of_overruns_at(member), None);
+        player.play("! silent");
+        let end = player.queue.end_of_overruns_at(member).unwrap();
+        player.play(meanwhile);
+        player.apply(vec![end]);
+        player.play(&format!("? stats-job 1 state timeouts = {state} 0"));
+    }
+}

@@ -78,6 +78,10 @@ fn parts() -> Vec<(&'static str, Payload)> {
         ("steps of a transfer", steps_of_a_transfer()),
         ("delete by a named operator", conditional_delete(Some("ann"))),
         ("locked out", batch(vec![Part::LockedOut])),
+        (
+            "end of overruns",
+            batch(vec![Part::EndOverruns { jobs: vec![beanpole_queue::JobId(7)] }]),
+        ),
         ("level", batch(vec![Part::Level { level: Level(2) }])),
         ("several parts", batch(vec![Part::Returned, Part::Enrol { member }, Part::Returned])),
         ("rules", batch(vec![rules()])),

@@ -47,6 +47,8 @@ pub(super) struct Tube {
     throttled_until: u64,
     /// Its ready jobs have missed a turn because of a limit or a permission.
     was_held: bool,
+    /// The deliveries since its last turn, while it had ready jobs.
+    passed_over: u64,
     /// The most that it has got ahead of each other tube, over any span up to now in which both could deliver.
     leads: BTreeMap<Name, u64>,
 }
@@ -192,12 +194,13 @@ impl Model {
         let now = self.now;
         self.job(id).state = State::Reserved;
         self.job(id).was_received = true;
+        self.tubes.values_mut().for_each(|tube| tube.passed_over += 1);
         self.binding(self.tube_of(id)).for_each(|by| self.tube(by).count_delivery(now));
         self.forget_idle_tubes();
     }
 
     /// The offers with which the chosen tube must take turns. With `share=workers`, none may have less load, unless
-    /// other timers of this moment have yet to fire.
+    /// other timers of this moment have yet to fire, or the chosen one has waited as many rounds as the difference costs.
     pub(super) fn rivals(
         &self,
         pool: Name,
@@ -209,7 +212,10 @@ impl Model {
             return offers.to_vec();
         }
         let load = |name: Name| self.tubes[name].load();
-        let lighter = offers.iter().find(|it| load(it) < load(chosen));
+        // It may have been a round behind at its last turn.
+        let waited_max = (self.tubes[chosen].passed_over + 2) * ROUND;
+        let cost = |load: u64| 32 * load * (ROUND + load) / ROUND;
+        let lighter = offers.iter().find(|it| cost(load(it)) + waited_max < cost(load(chosen)));
         assert!(lighter.is_none() || settled < self.now, "{chosen} holds more than {lighter:?}");
         offers.iter().copied().filter(|it| load(it) == load(chosen)).collect()
     }
@@ -225,6 +231,7 @@ impl Model {
             tube.leads.entry(chosen).and_modify(|lead| *lead = lead.saturating_sub(cost));
         }
         let tube = self.tube(chosen);
+        tube.passed_over = 0;
         let lead_max = if tube.was_held { 2 * ROUND } else { ROUND };
         for rival in offers.iter().filter(|rival| **rival != chosen) {
             let lead = tube.leads.entry(rival).or_default();
@@ -239,6 +246,9 @@ impl Model {
         let idle: BTreeSet<_> = TUBES.into_iter().filter(is_idle).collect();
         for (name, tube) in &mut self.tubes {
             tube.was_held &= !idle.contains(name);
+            if idle.contains(name) {
+                tube.passed_over = 0;
+            }
             tube.leads.retain(|rival, _| !idle.contains(name) && !idle.contains(rival));
         }
     }
