@@ -81,6 +81,10 @@ pub(super) struct Arguments {
     #[arg(long)]
     check_config: bool,
 
+    /// Check only what would keep a running member from starting again, and exit
+    #[arg(long, hide = true)]
+    check_restart: bool,
+
     #[command(flatten)]
     flags: MemberFlags,
 }
@@ -104,6 +108,9 @@ impl Arguments {
         let (life, mut config) =
             check_declared_member(&self.flags, std::env::vars_os()).map_err(usage)?;
         logging::start(early.verbose, early.log_format.unwrap_or(LogFormat::Text));
+        if self.check_restart {
+            return Ok(());
+        }
         let mistakes = review(&self.declaration, &peers.declaration());
         if self.check_config {
             self.check(&member, &peers.declaration(), mistakes)?;
@@ -212,7 +219,7 @@ impl Arguments {
                 .map_err(usage)?;
         loaded.warnings.iter().for_each(|warning| tracing::warn!(target: "beanpole", "{warning}"));
         let peers = Arc::clone(&declared.peers);
-        let restart = Reexec::new(std::env::args_os().skip(1).collect());
+        let restart = Reexec::new(std::env::args_os().skip(1).collect(), "--check-restart");
         let Err(error) = server::serve(loaded.config, &added, Some(declared), Some(restart)).await
         else {
             return Ok(());
@@ -229,6 +236,10 @@ impl Arguments {
                     fate = fate_of_damaged_log(&member, &peers, identity, cause) => fate,
                     () = stop.next() => return Ok(()),
                 }
+            }
+            // The others refuse a copy to a member that was rolled back or removed.
+            (RunError::Start(StartError::Open(cause)), Some(identity)) if cause.is_repairable() => {
+                peers.fate(identity, member.is_rolled_back()).await
             }
             _ => None,
         };

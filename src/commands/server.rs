@@ -176,7 +176,7 @@ fn serve(arguments: &Arguments, flags: Vec<OsString>, bug: Option<Bug>) -> Step 
     logging::start(loaded.config.verbosity, loaded.config.log_format);
     notice.iter().for_each(|notice| tracing::warn!(target: "beanpole", "{notice}"));
     loaded.warnings.iter().for_each(|warning| tracing::warn!(target: "beanpole", "{warning}"));
-    let restart = Reexec::new(flags);
+    let restart = Reexec::new(flags, "--check-config");
     if arguments.config.as_ref().is_some_and(|path| !path.is_file()) {
         restart.forbid("its configuration came from a pipe");
     }

@@ -5,8 +5,10 @@ use std::ffi::OsString;
 use std::io;
 use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use signal_hook::consts::TERM_SIGNALS;
 use socket2::Socket;
 
 use beanpole_server::Restart;
@@ -16,6 +18,10 @@ use beanpole_system::stderr;
 #[derive(Debug)]
 pub(crate) struct Reexec {
     arguments: Vec<OsString>,
+    /// The flag with which the program only checks that it could start.
+    check: &'static str,
+    /// A signal has asked the process to stop. The main thread may be too busy with the restart to notice.
+    must_stop: Arc<AtomicBool>,
     /// The service manager's socket, at its original descriptor.
     inherited: OnceLock<Socket>,
     /// What a new process would lack.
@@ -23,9 +29,26 @@ pub(crate) struct Reexec {
 }
 
 impl Reexec {
-    /// `arguments` start the server and nothing else, and accept `--check-config` after them.
-    pub(crate) fn new(arguments: Vec<OsString>) -> Arc<Self> {
-        Arc::new(Self { arguments, inherited: OnceLock::new(), veto: OnceLock::new() })
+    /// `arguments` start the server and nothing else, and accept the flag `check` after them.
+    pub(crate) fn new(arguments: Vec<OsString>, check: &'static str) -> Arc<Self> {
+        // A restart through /proc/self/exe has renamed the process, and monitors look for it by name.
+        if rustix::thread::name().is_ok_and(|name| name.as_c_str() == c"exe") {
+            rustix::thread::set_name(c"beanpole").ok();
+        }
+        Arc::new(Self {
+            arguments,
+            check,
+            must_stop: Arc::default(),
+            inherited: OnceLock::new(),
+            veto: OnceLock::new(),
+        })
+    }
+
+    /// Lets a stop signal turn a restart into an exit. The server must handle those signals already.
+    pub(super) fn watch_signals(&self) -> io::Result<()> {
+        TERM_SIGNALS.iter().try_for_each(|signal| {
+            signal_hook::flag::register(*signal, Arc::clone(&self.must_stop)).map(drop)
+        })
     }
 
     /// Keeps an inherited socket for the next process, and returns a duplicate for this one.
@@ -53,7 +76,7 @@ impl Restart for Reexec {
         if let Some(why) = self.veto.get() {
             return Some((*why).to_owned());
         }
-        match self.command().arg("--check-config").stdout(Stdio::null()).output() {
+        match self.command().arg(self.check).stdout(Stdio::null()).output() {
             Ok(output) if output.status.success() => None,
             Ok(output) => {
                 let text = String::from_utf8_lossy(&output.stderr);
@@ -69,6 +92,9 @@ impl Restart for Reexec {
             command.env("LISTEN_FDS", "1").env("LISTEN_PID", std::process::id().to_string());
         }
         stderr::finish();
+        if self.must_stop.load(Ordering::SeqCst) {
+            signal_hook::low_level::exit(0);
+        }
         let error = command.exec();
         tracing::error!(target: "beanpole", %error, "cannot restart, aborting");
         stderr::abort()

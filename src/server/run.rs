@@ -1,5 +1,6 @@
 //! Runs the server, from the checked settings to a clean stop.
 
+use std::path::Path;
 use std::sync::Arc;
 
 use nix::unistd::{Gid, Uid, User};
@@ -7,7 +8,7 @@ use nix::unistd::{Gid, Uid, User};
 use super::process::{Declared, RunError, ServerSignals};
 use super::restart::Reexec;
 use crate::http::{CONNECTIONS_MAX, MetricsPort, include_file_metrics};
-use beanpole_config::{AddedSettings, Config, StatsFormat};
+use beanpole_config::{AddedSettings, Address, Config, StatsFormat};
 use beanpole_console::Console;
 use beanpole_server::{BindError, Machine, Server, ServerBuilder};
 use beanpole_system::clock::Clock;
@@ -16,6 +17,9 @@ use beanpole_system::task;
 
 /// Descriptors for the runtime of the metrics port, its listener and its connections.
 const METRICS_FILES: u64 = 8 + CONNECTIONS_MAX as u64;
+
+/// Only root may bind a lower port.
+const UNPRIVILEGED_PORT_MIN: u16 = 1024;
 
 /// Serves clients until a signal stops the process.
 ///
@@ -54,6 +58,9 @@ pub(crate) async fn serve(
     let peers = declared.as_ref().map(|it| Arc::clone(&it.peers));
     let signals = ServerSignals::new(&config, added, declared)
         .map_err(RunError::cannot("install signal handlers"))?;
+    if let Some(restart) = &restart {
+        restart.watch_signals().map_err(RunError::cannot("install signal handlers"))?;
+    }
     // Under a limit of threads, this one must exist before optional ones take the rest. The runtime keeps it.
     drop(task::blocking(|| ()).await);
     let machine = Machine::default();
@@ -62,7 +69,9 @@ pub(crate) async fn serve(
         .peers(peers)
         .machine(machine)
         .restart(restart.clone().map(|it| it as _));
-    if let Some(socket) = crate::activation::inherited_socket().map_err(BindError::Inherited)? {
+    let inherited = crate::activation::inherited_socket().map_err(BindError::Inherited)?;
+    let own_address = inherited.is_none().then_some(&config.listen);
+    if let Some(socket) = inherited {
         let socket = match &restart {
             Some(restart) => restart.keep(socket).map_err(BindError::Inherited)?,
             None => socket,
@@ -74,6 +83,12 @@ pub(crate) async fn serve(
     let metrics = metrics_port(&config)?;
     let bound = builder.bind().await.map_err(RunError::of_builder)?;
     if let Some(User { name, uid, gid, .. }) = user {
+        if let Some(restart) = &restart
+            && uid != Uid::current()
+            && !can_bind_again(&config, own_address, uid)
+        {
+            restart.forbid("the user of -u may not open its ports or its socket");
+        }
         drop_to(uid, gid).map_err(|source| RunError::Become { user: name, source })?;
     }
     // It does not run before the next `await`, so health checks are answered while it opens its directory.
@@ -141,6 +156,26 @@ fn metrics_port(config: &Config) -> Result<Option<MetricsPort>, RunError> {
     let Some(address) = &config.metrics else { return Ok(None) };
     let bound = MetricsPort::bind(address);
     Ok(Some(bound.map_err(|source| BindError::Bind { address: address.clone(), source })?))
+}
+
+/// Whether a new process of this user could listen where this one does. `listen` is `None` for an inherited socket.
+fn can_bind_again(config: &Config, listen: Option<&Address>, user: Uid) -> bool {
+    let is_allowed = |port: u16| port == 0 || port >= UNPRIVILEGED_PORT_MIN;
+    let is_owned = |dir: &Path| {
+        rustix::fs::stat(Path::new(".").join(dir)).is_ok_and(|it| it.st_uid == user.as_raw())
+    };
+    let can_listen = listen.is_none_or(|address| match address {
+        Address::Tcp { port, .. } => is_allowed(*port),
+        Address::Unix(path) => path.parent().is_some_and(is_owned),
+    });
+    let others = [
+        config.metrics.as_ref(),
+        config.cluster.as_ref().map(|it| &it.listen),
+        config.tls.as_ref().and_then(|it| it.listen.as_ref()),
+    ];
+    let mut ports =
+        others.into_iter().flatten().filter_map(|it| it.rsplit(':').next()?.parse::<u16>().ok());
+    can_listen && ports.all(is_allowed)
 }
 
 fn find_user(name: &str) -> Result<User, RunError> {

@@ -158,21 +158,77 @@ fn a_member_that_the_others_need_votes_again_before_it_downloads() {
 #[test]
 #[ignore = "long: .ci/run damage"]
 fn a_repair_does_not_hide_a_rollback() {
+    for (setup, status) in [(Setup::Created, 10), (Setup::Declared, 75)] {
+        let mut scene = Scene::filled(setup);
+        let (data, copy) = (scene.hosts[1].data(), scene.hosts[1].path("copy"));
+        scene.stop(1);
+        assert!(
+            std::process::Command::new("cp")
+                .arg("-a")
+                .args([&data, &copy])
+                .status()
+                .unwrap()
+                .success()
+        );
+        scene.start(1);
+        scene.client(1).put("0 0 60", b"job").unwrap();
+        // Members tell each other twice a second how far their logs reach.
+        std::thread::sleep(std::time::Duration::from_secs(2));
+        scene.stop(1);
+        fs::remove_dir_all(&data).unwrap();
+        fs::rename(copy, &data).unwrap();
+        fs::remove_file(scene.flip(1)).unwrap();
+        scene.start(1);
+        assert_eq!(scene.exit_status(1), Some(status));
+        assert!(scene.hosts[1].log().contains("rolled back"));
+    }
+}
+
+#[test]
+#[ignore = "long: .ci/run damage"]
+fn a_mistake_that_a_start_tolerates_prevents_no_restart() {
+    let mut scene = Scene::filled(Setup::Declared);
+    let path = scene.hosts[0].path("cluster.toml");
+    fs::write(&path, fs::read_to_string(&path).unwrap() + "[tubes.mail]\nmax_attemps = 3\n")
+        .unwrap();
+    let file = scene.flip(1);
+    scene.restart_for_scrub(1);
+    scene.until_set_aside(1, &file);
+    expect_jobs(&mut scene.client(1), scene.jobs);
+}
+
+#[test]
+#[ignore = "long: .ci/run damage"]
+fn a_leader_that_loses_its_folder_of_run_files_repairs_itself() {
     let mut scene = Scene::filled(Setup::Created);
-    let (data, copy) = (scene.hosts[1].data(), scene.hosts[1].path("copy"));
-    scene.stop(1);
+    fs::remove_dir_all(scene.hosts[0].data().join("runs")).unwrap();
+    let mut producer = scene.client(1);
+    for _ in 0..400 {
+        assert!(producer.put("0 0 60", &[b'x'; 60_000]).unwrap().starts_with("INSERTED"));
+    }
+    wait_until("it is repaired", 4 * PATIENCE, || scene.hosts[0].data().join("damaged").exists());
+    scene.expect_whole();
+}
+
+#[test]
+#[ignore = "long: .ci/run damage"]
+fn the_status_names_an_unreadable_job_which_can_then_be_given_up() {
+    let machine = Machine::new();
+    let start = || machine.serve("-b data -l unix:socket --memory 96M", "ready, listening");
+    let client = || Client::unix(&machine.path("socket")).unwrap();
+    let mut server = start();
+    put_jobs(&mut client(), 5000);
+    machine.output("backup --to backup -b data");
+    flip_job(&machine.path("data"), 3000);
+    assert!(client().ask("reserve-job 3000").is_err());
+    server.kill();
+    let _server = start();
+    let status = machine.output("cluster status -b data");
     assert!(
-        std::process::Command::new("cp").arg("-a").args([&data, &copy]).status().unwrap().success()
+        status.contains("job 3000 is unreadable") && status.contains("tube clear --id ID"),
+        "{status}"
     );
-    scene.start(1);
-    scene.client(1).put("0 0 60", b"job").unwrap();
-    // Members tell each other twice a second how far their logs reach.
-    std::thread::sleep(std::time::Duration::from_secs(2));
-    scene.stop(1);
-    fs::remove_dir_all(&data).unwrap();
-    fs::rename(copy, &data).unwrap();
-    fs::remove_file(scene.flip(1)).unwrap();
-    scene.start(1);
-    assert_eq!(scene.exit_status(1), Some(10));
-    assert!(scene.hosts[1].log().contains("rolled back"));
+    machine.output("tube clear --id 3000 --yes -b data");
+    client().expect("peek 3000", "NOT_FOUND");
+    client().expect_prefix("peek 3001", "FOUND");
 }

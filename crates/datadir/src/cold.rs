@@ -177,6 +177,32 @@ impl ColdRuns {
         }
     }
 
+    /// Creates the folders of the data files again if a write has failed because one is gone, and has the files verified
+    /// that were in it.
+    pub(crate) async fn restore_folders(&self, checkpoint: Option<DataFile>) {
+        let Some(damage) = self.damage() else { return };
+        let files = damage.files.clone();
+        if beanpole_system::offload::blocking(move || files.restore_folders()).await {
+            let runs = self.with(|set| set.durable_files());
+            runs.iter()
+                .map(DataFile::from)
+                .chain(checkpoint)
+                .for_each(|it| damage.suspects.add(it));
+        }
+    }
+
+    fn read_body(&self, job: Option<JobId>, at: ColdBody) -> Bytes {
+        let read = self.read(|runs| runs.set.body(&pointer(at)));
+        if let (Err(error), Some(job), Some(damage)) = (&read, job, self.damage()) {
+            damage.name_job(job.0, error);
+        }
+        let body = self.or_end(read);
+        match planted::is(Bug::ColdBodyCut) {
+            true => body.slice(..body.len().saturating_sub(1)),
+            false => body,
+        }
+    }
+
     /// Ends the process if a cold job cannot be read. An entry cannot be applied without its job, and
     /// a member that skipped it would differ from the others.
     fn or_end<T>(&self, result: Result<T, StorageError>) -> T {
@@ -277,11 +303,11 @@ impl ColdJobs for ColdRuns {
     }
 
     fn body(&self, at: ColdBody) -> Bytes {
-        let body = self.or_end(self.read(|runs| runs.set.body(&pointer(at))));
-        match planted::is(Bug::ColdBodyCut) {
-            true => body.slice(..body.len().saturating_sub(1)),
-            false => body,
-        }
+        self.read_body(None, at)
+    }
+
+    fn body_of(&self, job: JobId, at: ColdBody) -> Bytes {
+        self.read_body(Some(job), at)
     }
 
     fn body_range(&self, at: ColdBody, range: Range<usize>) -> Bytes {

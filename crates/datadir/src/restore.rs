@@ -276,7 +276,10 @@ pub(crate) fn restore_queue(
     let mut wait = || match wait_for_writer(cold) {
         Ok(()) => true,
         Err(error @ StorageError { fault: Fault::Io { .. }, .. }) if !hot.is_strict => {
-            tracing::warn!("cannot evict jobs from memory: {}", Chain(&error));
+            tracing::warn!(
+                "cannot evict jobs from memory: {}. If this start runs out of memory, free disk space",
+                Chain(&error)
+            );
             false
         }
         Err(error) => {

@@ -94,6 +94,16 @@ impl DataFiles {
         Ok(files)
     }
 
+    /// Creates the folders that are missing, unless the whole data directory is. Returns whether it has created one.
+    pub(crate) fn restore_folders(&self) -> bool {
+        let is_missing = |dir: &Path| {
+            self.disk.list(dir).is_err_and(|it| it.kind() == std::io::ErrorKind::NotFound)
+        };
+        let restore = |dir: PathBuf| is_missing(&dir) && self.disk.create_dir(&dir).is_ok();
+        !is_missing(&self.dir)
+            && ["runs", "checkpoints"].map(|it| restore(self.dir.join(it))).contains(&true)
+    }
+
     /// The length of a file, bytes; `None` if it cannot be opened.
     pub(crate) fn length(&self, path: &Path) -> Option<u64> {
         self.disk.open(path).and_then(|file| file.length()).ok()

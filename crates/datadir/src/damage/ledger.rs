@@ -177,6 +177,14 @@ impl Damage {
         self.found.notify_waiters();
     }
 
+    /// Records which job `error` has made unreadable, so that an operator can delete it if no member has it. Blocks.
+    pub(crate) fn name_job(&self, job: u64, error: &StorageError) {
+        let Some(file) = DataFile::lost_by(error) else { return };
+        self.add(file, error);
+        let text = format!("job {job} is unreadable: {}", Chain(error));
+        self.change(|record| drop(record.damaged.insert(file, text)));
+    }
+
     /// Counts damage to a file that is not in use, such as a copy. Blocks.
     pub(crate) fn count_incident(&self) {
         self.change(|record| record.count_incident(self.now()));

@@ -49,6 +49,9 @@ pub enum CopyError {
     /// The other member is still catching up, or writing a checkpoint.
     #[error("it has no recent checkpoint yet")]
     NotYet,
+    /// The other member knows of entries that this one has acknowledged and lost.
+    #[error("it says that this member was rolled back")]
+    RolledBack,
     /// The other member does not answer. The text is the cause.
     #[error("{0}")]
     Unreachable(String),

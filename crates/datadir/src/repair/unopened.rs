@@ -79,6 +79,15 @@ impl Unopened {
         &self.damage
     }
 
+    /// Marks the directory as an older copy, which must not rejoin its cluster.
+    ///
+    /// # Errors
+    ///
+    /// An error of the disk.
+    pub fn mark_rolled_back(&self) -> Result<(), StorageError> {
+        self.directory.lock().mark_rolled_back()
+    }
+
     /// Records the [repairable](OpenError::is_repairable) error at which a start has failed.
     pub fn note(&self, error: &OpenError) {
         let file = match error {

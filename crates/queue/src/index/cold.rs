@@ -209,6 +209,14 @@ impl Queue {
         }
     }
 
+    /// Like [`Self::body`], for a job that a client needs.
+    pub(crate) fn body_of(&self, job: JobId, body: &Body) -> Bytes {
+        match body {
+            Body::Here(bytes) => bytes.clone(),
+            Body::Cold(at) => self.cold.body_of(job, *at),
+        }
+    }
+
     /// Reads the part of `range` that is within a body. Unlike [`Self::body`], it does not detect damage on the disk.
     pub fn body_range(&self, body: &Body, range: Range<usize>) -> Bytes {
         let end = range.end.min(usize::try_from(body.length()).unwrap_or(usize::MAX));

@@ -77,7 +77,7 @@ pub struct TubeStats {
 impl Queue {
     /// `peek`: a job in any state.
     pub fn peek(&self, job: JobId) -> Option<(JobId, Bytes)> {
-        self.find_job(job).map(|found| (job, self.body(&found.body)))
+        self.find_job(job).map(|found| (job, self.body_of(job, &found.body)))
     }
 
     /// `peek-ready`: the job of the used tube that a reserve would take. Pauses do not matter.

@@ -84,6 +84,11 @@ pub trait ColdJobs: Debug + Send + Sync {
     /// Reads a body.
     fn body(&self, at: ColdBody) -> Bytes;
 
+    /// Like [`Self::body`], for a store that names the job if its body is damaged.
+    fn body_of(&self, _job: JobId, at: ColdBody) -> Bytes {
+        self.body(at)
+    }
+
     /// Reads a range within a body. A checksum of the whole body need not be verified.
     fn body_range(&self, at: ColdBody, range: Range<usize>) -> Bytes {
         self.body(at).slice(range)

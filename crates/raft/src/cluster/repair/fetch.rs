@@ -50,6 +50,7 @@ impl<'a> Search<'a> {
                     download.abandon().await;
                     return Err(Obstacle::Disk(Chain(&error).to_string()));
                 }
+                Err(CopyError::RolledBack) => return Err(Obstacle::RolledBack),
                 Err(error) => self.note(*member, error),
             }
         }
@@ -134,6 +135,7 @@ impl RepairLink {
         match messages::read(&frame.body).map_err(|_| unexpected())? {
             RepairAnswer::Unable(why) => Err(CopyError::Unable(why)),
             RepairAnswer::NotYet => Err(CopyError::NotYet),
+            RepairAnswer::RolledBack => Err(CopyError::RolledBack),
             answer => Ok(answer),
         }
     }

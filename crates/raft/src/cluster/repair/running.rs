@@ -25,6 +25,9 @@ const PATIENCE: Duration = Duration::from_secs(20);
 /// The least pause between two attempts after that.
 const SLOW_PAUSE: Duration = Duration::from_secs(5);
 
+/// The least time between two leadership transfers. A successor with a slow disk hands the leadership back.
+const HAND_OVER_PAUSE: Duration = Duration::from_secs(60);
+
 /// The interval for ending idle loans, and for retrying to save the peers.
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -59,8 +62,11 @@ async fn keep_repaired(cluster: &Cluster, damage: &Damage) {
         };
         // Workers may finish the jobs of the damaged file, or a checkpoint may come to list it.
         let changed = async {
+            let mut paused_until = Duration::ZERO;
             while cluster.store.remedy() == Some(remedy) {
-                cluster.hand_over_for_damage(remedy).await;
+                if since_boot() >= paused_until && cluster.hand_over_for_damage(remedy).await {
+                    paused_until = since_boot() + HAND_OVER_PAUSE;
+                }
                 sleep(RETRY_PAUSE).await;
             }
         };
@@ -185,11 +191,12 @@ impl Cluster {
         repair_state::problems(self.member(), setup, damage, self.repair.obstacle.lock().as_ref())
     }
 
-    /// Transfers the leadership to a voter without damage, because only the leader sends snapshots.
-    async fn hand_over_for_damage(&self, remedy: Remedy) {
+    /// Transfers the leadership to a voter without damage, because only the leader sends snapshots. Returns whether
+    /// it has.
+    async fn hand_over_for_damage(&self, remedy: Remedy) -> bool {
         let ends_at_once = remedy == Remedy::Checkpoint && self.repair.obstacle.lock().is_none();
         if ends_at_once || !self.leads() {
-            return;
+            return false;
         }
         let voters: Vec<u64> = self.raft.voter_ids().collect();
         for peer in
@@ -203,9 +210,10 @@ impl Cluster {
             ) {
                 tracing::warn!(target: "beanpole", to = peer.0, "this member has a damaged file: transferring leadership");
                 // The caller retries.
-                return drop(self.hand_over(Some(peer.0)).await);
+                return self.hand_over(Some(peer.0)).await.is_ok();
             }
         }
+        false
     }
 
     /// The error says why the others would have no quorum without this member.

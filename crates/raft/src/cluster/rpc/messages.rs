@@ -268,6 +268,8 @@ pub(in crate::cluster) enum RepairAnswer {
     },
     Offer(Offer),
     Piece(Bytes),
+    /// The receiver has lost entries that it had acknowledged, which a copy must not hide.
+    RolledBack,
 }
 
 pub(in crate::cluster) fn bytes<T: Serialize>(message: &T) -> Vec<u8> {

@@ -246,6 +246,7 @@ fn the_messages_of_a_repair_keep_their_bytes() {
         ("health", RepairAnswer::Health { is_damaged: true, claims_restart: false }),
         ("offer", RepairAnswer::Offer(offer)),
         ("piece", RepairAnswer::Piece(Bytes::from_static(b"job"))),
+        ("rolled back", RepairAnswer::RolledBack),
     ];
     golden::check("crates/raft/src/golden/repair_answers.txt", &answers, bytes, |body| read(body));
 }
