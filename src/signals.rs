@@ -42,9 +42,9 @@ pub(crate) fn is_ignored(kind: SignalKind) -> bool {
     mask.is_some_and(|mask| (mask >> (kind.as_raw_value() - 1)) & 1 == 1)
 }
 
-/// Handles SIGTERM and SIGINT from now on.
+/// Handles SIGTERM, SIGINT and SIGQUIT from now on. The images of PHP-FPM and nginx stop their containers with SIGQUIT.
 pub(crate) fn stop_signals() -> io::Result<Signals> {
     // The handler stays, so that a reload does not end a process that is still waiting for its cluster.
     Signals::new(&[SignalKind::hangup()])?;
-    Signals::new(&[SignalKind::terminate(), SignalKind::interrupt()])
+    Signals::new(&[SignalKind::terminate(), SignalKind::interrupt(), SignalKind::quit()])
 }

@@ -52,6 +52,11 @@ impl CommandDecoder {
         Self { job_size_max, state: State::start() }
     }
 
+    /// Changes the limit for the puts whose line has not been read yet.
+    pub fn set_job_size_max(&mut self, job_size_max: u32) {
+        self.job_size_max = job_size_max;
+    }
+
     /// Takes the next request from the front of `input`; `None` when more input is needed.
     pub fn next_request(&mut self, input: &mut BytesMut) -> Option<Request> {
         loop {

@@ -66,6 +66,13 @@ impl ReplyDecoder {
         Self { body_bytes_max, state: State::start() }
     }
 
+    /// The job id in an encoded reply, if that is `RESERVED`. It does not read the body.
+    #[must_use]
+    pub fn reserved_job(reply: &[u8]) -> Option<u64> {
+        let id = reply.strip_prefix(b"RESERVED ")?.split(u8::is_ascii_whitespace).next()?;
+        str::from_utf8(id).ok()?.parse().ok()
+    }
+
     /// Takes the next reply from the front of `input`; `None` when more input is needed.
     ///
     /// # Errors

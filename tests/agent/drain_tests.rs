@@ -2,28 +2,24 @@
 
 use std::net::TcpListener;
 use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixListener;
 use std::thread::sleep;
 use std::time::Duration;
 
 use rustix::process::Signal;
 
 use super::host::AppHost;
-use crate::support::{Client, Machine, PATIENCE, Target, cluster_of, now};
+use crate::support::{
+    Client, Cluster, Machine, PATIENCE, Process, Target, cluster_of, now, wait_until,
+};
 
 const MOMENT: Duration = Duration::from_millis(300);
-
-fn holder(host: &AppHost, ttr: u32) -> Client {
-    let mut worker = host.client();
-    worker.expect_prefix(&format!("put 0 0 {ttr} 1\r\nx"), "INSERTED");
-    worker.expect_prefix("reserve", "RESERVED");
-    worker
-}
 
 #[test]
 fn a_draining_agent_serves_producers_and_holders_but_hands_out_no_job() {
     let cluster = cluster_of(1);
     let mut host = AppHost::before(&cluster, "");
-    let (mut worker, mut waiting, mut polling) = (holder(&host, 600), host.client(), host.client());
+    let (mut worker, mut waiting, mut polling) = (host.holder(600), host.client(), host.client());
     let began = now();
     waiting.send(b"reserve\r\n").unwrap();
     polling.send(b"reserve-with-timeout 2\r\n").unwrap();
@@ -55,9 +51,10 @@ fn a_drain_ends_at_its_limit_or_at_another_signal() {
         ("--drain-timeout 1s", &[Signal::TERM][..]),
         ("", &[Signal::TERM, Signal::TERM]),
         ("", &[Signal::INT]),
+        ("", &[Signal::QUIT, Signal::QUIT]),
     ] {
         let mut host = AppHost::before(&cluster, flags);
-        let (_worker, began) = (holder(&host, 600), now());
+        let (_worker, began) = (host.holder(600), now());
         for signal in signals {
             host.signal(*signal);
             sleep(MOMENT);
@@ -72,7 +69,7 @@ fn a_drain_ends_at_its_limit_or_at_another_signal() {
 fn a_drain_warns_of_a_deadline_and_does_not_wait_for_a_job_that_has_timed_out() {
     let cluster = cluster_of(1);
     let mut host = AppHost::before(&cluster, "");
-    let mut worker = holder(&host, 3);
+    let mut worker = host.holder(3);
     host.signal(Signal::TERM);
     host.wait_for_log("waiting for a worker");
     worker.expect("reserve", "DEADLINE_SOON");
@@ -83,11 +80,11 @@ fn a_drain_warns_of_a_deadline_and_does_not_wait_for_a_job_that_has_timed_out() 
 fn a_drain_does_not_wait_for_a_job_that_another_worker_has_taken_over() {
     let cluster = cluster_of(1);
     let mut host = AppHost::before(&cluster, "--drain-timeout 10m");
-    let (mut worker, mut other) = (holder(&host, 3), cluster.client(0));
+    let (mut worker, mut other) = (host.holder(3), cluster.client(0));
     other.expect_prefix("reserve", "RESERVED 1");
     worker.expect("reserve-with-timeout 0", "TIMED_OUT");
     host.signal(Signal::TERM);
-    crate::support::wait_until("the agent exits", PATIENCE, || {
+    wait_until("the agent exits", PATIENCE, || {
         other.expect("touch 1", "TOUCHED");
         host.agent.wait_for_end(MOMENT).is_some()
     });
@@ -108,6 +105,29 @@ fn a_web_request_that_has_begun_is_completed() {
     host.expect_exit();
 }
 
+/// An agent that inherits its socket.
+fn agent_at(socket: OwnedFd, machine: &Machine, cluster: &Cluster) -> Process {
+    let line = super::host::line(machine, &format!("--members {}", cluster.address(0)));
+    let script = format!("LISTEN_FDS=1 LISTEN_PID=$$ exec \"$0\" {line} 3<&1 >\"$1\" 2>&1");
+    let mut command = machine.program("sh".as_ref());
+    command.args(["-c", &script]).arg(Target::Beanpole.program().expect("it was built"));
+    Process::start(command.arg(machine.path("log")).stdout(socket)).expect("it starts")
+}
+
+#[test]
+fn a_drain_names_the_process_of_a_worker_on_a_unix_socket() {
+    let (cluster, machine) = (cluster_of(1), Machine::new());
+    let path = machine.path("socket");
+    let agent = agent_at(UnixListener::bind(&path).unwrap().into(), &machine, &cluster);
+    let (host, mut worker) = (AppHost { agent, machine }, Client::unix(&path).unwrap());
+    worker.expect("put 0 0 60 1\r\nx", "INSERTED 1");
+    worker.expect_prefix("reserve", "RESERVED");
+    host.signal(Signal::TERM);
+    host.wait_for_log("jobs=");
+    let log = host.machine.log();
+    assert!(log.contains(&format!("unix:pid-{}", std::process::id())), "{log}");
+}
+
 #[test]
 fn connections_wait_at_an_inherited_socket_for_the_next_agent() {
     let (cluster, machine) = (cluster_of(1), Machine::new());
@@ -115,16 +135,7 @@ fn connections_wait_at_an_inherited_socket_for_the_next_agent() {
     for (job, signal) in [(1, Signal::KILL), (2, Signal::TERM), (3, Signal::TERM)] {
         let mut client = Client::tcp(socket.local_addr().unwrap().port()).unwrap();
         client.send(b"put 0 0 60 1\r\nx\r\nquit\r\n").unwrap();
-        let mut command = machine.program("sh".as_ref());
-        let line = super::host::line(&machine, &format!("--members {}", cluster.address(0)));
-        command.args([
-            "-c",
-            &format!("LISTEN_FDS=1 LISTEN_PID=$$ exec \"$0\" {line} 3<&1 >/dev/null 2>&1"),
-        ]);
-        command
-            .arg(Target::Beanpole.program().unwrap())
-            .stdout(OwnedFd::from(socket.try_clone().unwrap()));
-        let mut agent = crate::support::Process::start(&mut command).unwrap();
+        let mut agent = agent_at(socket.try_clone().unwrap().into(), &machine, &cluster);
         assert_eq!(client.reply_line().unwrap(), format!("INSERTED {job}"));
         agent.signal(signal).unwrap();
         assert!(agent.wait_for_end(PATIENCE).is_some());
@@ -135,7 +146,7 @@ fn connections_wait_at_an_inherited_socket_for_the_next_agent() {
 fn a_drain_waits_for_a_run_that_has_outlasted_its_ttr() {
     let cluster = cluster_of(1);
     let host = AppHost::before(&cluster, "");
-    let mut worker = holder(&host, 1);
+    let mut worker = host.holder(1);
     host.signal(Signal::TERM);
     assert!(!worker.is_closed_within(Duration::from_secs(2)));
     host.client().expect("reserve-job 1", "OUT_OF_MEMORY");
@@ -153,7 +164,7 @@ fn a_drain_that_times_out_counts_no_failure_for_a_worker_that_waits_for_more() {
             .success()
     );
     let mut host = AppHost::before(&cluster, "--drain-timeout 4s");
-    let mut worker = holder(&host, 600);
+    let mut worker = host.holder(600);
     worker.expect("put 0 0 3 1\r\ny", "INSERTED 2");
     worker.expect_prefix("reserve", "RESERVED 2");
     worker.send(b"reserve\r\n").unwrap();
@@ -162,4 +173,83 @@ fn a_drain_that_times_out_counts_no_failure_for_a_worker_that_waits_for_more() {
     assert_eq!(worker.reply_line().unwrap(), "DEADLINE_SOON");
     host.expect_exit();
     cluster.client(0).expect_prefix("reserve-with-timeout 3", "RESERVED 1 ");
+}
+
+#[test]
+fn sigquit_drains_an_agent() {
+    let cluster = cluster_of(1);
+    let mut host = AppHost::before(&cluster, "");
+    let mut worker = host.holder(600);
+    host.signal(Signal::QUIT);
+    assert!(!worker.is_closed_within(MOMENT), "a running job was taken from its worker");
+    host.wait_for_log("waiting for a worker");
+    worker.expect("delete 1", "DELETED");
+    drop(worker);
+    host.expect_exit();
+}
+
+#[test]
+fn an_agent_logs_and_ignores_the_user_signals() {
+    let cluster = cluster_of(1);
+    let host = AppHost::before(&cluster, "");
+    for (signal, name) in [(Signal::USR1, "SIGUSR1"), (Signal::USR2, "SIGUSR2")] {
+        let mut worker = host.holder(600);
+        host.signal(signal);
+        worker.expect("touch 1", "TOUCHED");
+        host.wait_for_log(&format!("{name} is ignored"));
+        worker.expect("release 1 0 0", "RELEASED");
+    }
+}
+
+#[test]
+fn a_drain_does_not_wait_for_jobs_that_were_left_for_a_retry() {
+    let cluster = cluster_of(1);
+    let mut host = AppHost::before(&cluster, "");
+    let reserves = ["reserve", "reserve-with-timeout 0", "reserve-with-timeout 3"];
+    for (mut worker, reserve) in reserves.map(|it| (host.holder(600), it)) {
+        std::thread::spawn(move || {
+            while worker.ask(reserve).is_ok() {
+                sleep(MOMENT);
+            }
+        });
+    }
+    host.signal(Signal::TERM);
+    assert!(host.agent.wait_for_end(Duration::from_secs(15)).is_some(), "it waits for no work");
+    cluster.client(0).expect_prefix("reserve", "RESERVED 1 ");
+}
+
+#[test]
+fn a_drain_lets_a_partial_batch_and_parallel_jobs_finish() {
+    let cluster = cluster_of(1);
+    // One each, so that neither consumer keeps the agent of the other running.
+    let hosts = [(); 2].map(|()| AppHost::before(&cluster, ""));
+    let [mut batch, mut parallel] = hosts.each_ref().map(|host| host.holder(600));
+    parallel.expect("reserve-with-timeout 0", "TIMED_OUT");
+    parallel.expect("touch 2", "TOUCHED");
+    batch.send(b"reserve-with-timeout 500\r\n").unwrap();
+    hosts.iter().for_each(|host| host.signal(Signal::TERM));
+    let began = now();
+    while now() - began < Duration::from_secs(7) {
+        parallel.expect("reserve-with-timeout 1", "TIMED_OUT");
+    }
+    assert_eq!(batch.reply_line().unwrap(), "TIMED_OUT");
+    batch.expect("delete 1", "DELETED");
+    parallel.expect("delete 2", "DELETED");
+}
+
+#[test]
+fn a_reserve_frees_an_overdue_job_while_the_drain_waits_for_another_worker() {
+    let (member, _server) = Machine::created("");
+    member.output("tube set default overrun=1h");
+    let token = member.invite("--agent app --allow put=default work=default");
+    let host = AppHost::start(&format!("--foreground --join {token}"));
+    let (mut busy, mut retrying) = (host.holder(1), host.holder(2));
+    host.signal(Signal::TERM);
+    host.wait_for_log("waiting for a worker");
+    wait_until("the job has timed out", PATIENCE, || {
+        retrying.ask("reserve-with-timeout 3").unwrap();
+        let stats = busy.ask("stats-job 2").unwrap();
+        stats.contains("state: ready\n") && stats.contains("timeouts: 1\n")
+    });
+    busy.expect("touch 1", "TOUCHED");
 }

@@ -138,3 +138,42 @@ fn a_late_half_close_withdraws_a_single_put_but_not_a_batch() {
     assert_eq!(single.reply_line().unwrap(), "DRAINING");
     (1..=2).for_each(|job| assert_eq!(batch.reply_line().unwrap(), format!("INSERTED {job}")));
 }
+
+#[test]
+fn the_put_of_a_worker_waits_while_other_puts_fail_fast() {
+    let mut cluster = cluster_of(1);
+    let host = AppHost::before(&cluster, "--fail-after 2s --lease 60");
+    host.wait_for_log("connected to a member");
+    let [mut early, mut late, mut finished] = [(); 3].map(|()| host.holder(600));
+    finished.expect("delete 3", "DELETED");
+    cluster.freeze(0);
+    early.send(format!("{PUT}\r\n").as_bytes()).unwrap();
+    host.wait_for_log("disconnected from a member");
+    late.send(format!("{PUT}\r\n").as_bytes()).unwrap();
+    finished.expect(PUT, "DRAINING");
+    host.client().expect(PUT, "DRAINING");
+    cluster.thaw(0);
+    for (job, worker) in [(2, &mut late), (1, &mut early)] {
+        let reply = worker.reply_line().unwrap();
+        assert!(reply.starts_with("INSERTED"), "{reply}");
+        worker.expect(&format!("delete {job}"), "DELETED");
+    }
+    expect_jobs(&mut finished, "default", 2);
+}
+
+#[test]
+fn an_agent_that_cannot_save_its_limit_serves_with_it() {
+    let (member, mut server) = Machine::created("");
+    let token = member.invite("--agent app --allow put=*");
+    let flags = format!("--state-dir state --join {token}");
+    let mut host = AppHost::start(&flags);
+    host.agent.kill();
+    // Unlike a full disk, this needs no privileges.
+    std::fs::create_dir_all(host.machine.path("state/fail-after/obstacle")).unwrap();
+    let line = line(&host.machine, &format!("{flags} --fail-after 1s"));
+    host.agent = host.machine.start(&line, "ready, listening");
+    put_when_served(&mut host.client());
+    server.kill();
+    host.wait_for_log("disconnected from a member");
+    host.client().expect(PUT, "DRAINING");
+}

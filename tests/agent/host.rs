@@ -25,6 +25,14 @@ impl AppHost {
         Client::tcp(self.machine.port + 1).expect("the agent listens")
     }
 
+    /// A worker that has put a job, and reserved one.
+    pub(super) fn holder(&self, ttr: u32) -> Client {
+        let mut worker = self.client();
+        worker.expect_prefix(&format!("put 0 0 {ttr} 1\r\nx"), "INSERTED");
+        worker.expect_prefix("reserve", "RESERVED");
+        worker
+    }
+
     pub(super) fn signal(&self, signal: Signal) {
         self.agent.signal(signal).expect("the agent is running");
     }

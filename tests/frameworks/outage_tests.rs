@@ -9,17 +9,17 @@ use rustix::process::Signal;
 use super::application::Framework;
 use super::site::Site;
 use crate::support::{
-    Cluster, PATIENCE, Process, cluster_options, free_port, wait_for_log, wait_until,
+    Cluster, PATIENCE, Process, cluster_options, free_port, now, wait_for_log, wait_until,
 };
 
 /// In `default`, a client that forgets its tube would go unnoticed.
 const TUBE: &str = "mail";
 
-/// A cluster, an application with `fallback.php`, and the command of its agent.
-fn deploy() -> (Cluster, Site, String) {
+/// A cluster, an application with this workload, and the command of its agent.
+fn deploy(workload: &str) -> (Cluster, Site, String) {
     let cluster = Cluster::start_with(cluster_options()).expect("the cluster starts");
     let port = free_port();
-    let site = Site::install(Framework::Laravel, port, "fallback.php");
+    let site = Site::install(Framework::Laravel, port, workload);
     Framework::Laravel.set_tube(site.dir(), TUBE);
     site.write("failover.php", &format!("<?php return [{}];", snippet("// Retry and fall back")));
     let members = [0, 1, 2].map(|at| cluster.address(at).to_string()).join(",");
@@ -62,7 +62,7 @@ fn a_producer_falls_back_during_an_outage_and_continues_in_its_tube() {
     if !Framework::Laravel.is_installed() {
         return;
     }
-    let (mut cluster, mut site, command) = deploy();
+    let (mut cluster, mut site, command) = deploy("fallback.php");
     let _agent = start_agent(&site, &command);
     let producer = site.spawn("php artisan produce");
     wait_for_dispatches(&site, "beanstalkd");
@@ -81,7 +81,7 @@ fn a_producer_and_a_worker_reconnect_to_their_tube() {
     if !Framework::Laravel.is_installed() {
         return;
     }
-    let (_cluster, mut site, command) = deploy();
+    let (_cluster, mut site, command) = deploy("fallback.php");
     let mut agent = start_agent(&site, &command);
     let producer = site.spawn("php artisan produce");
     wait_for_dispatches(&site, "beanstalkd");
@@ -103,4 +103,42 @@ fn a_producer_and_a_worker_reconnect_to_their_tube() {
         let waiting = |tube| site.stat(&format!("stats-tube {tube}"), "current-waiting");
         (waiting(TUBE), waiting("default")) == (1, 0)
     });
+}
+
+#[test]
+#[ignore = "long: .ci/run long"]
+fn chains_and_batches_run_each_job_once_through_an_outage_while_web_requests_fail_fast() {
+    if !Framework::Laravel.is_installed() {
+        return;
+    }
+    let (mut cluster, site, command) = deploy("chains.php");
+    site.write("timeout.php", &format!("<?php {}", snippet("// Outwait the agent")));
+    let _agent = start_agent(&site, &command);
+    let kinds = ["chain", "batch", "callback"];
+    let _workers = kinds.map(|kind| {
+        let produced =
+            site.spawn(&format!("env KIND={kind} php artisan produce")).wait_for_end(PATIENCE);
+        assert!(produced.is_some_and(|it| it.success()), "{}", site.read("log"));
+        site.spawn(&format!("env KIND={kind} {}", Framework::Laravel.worker()))
+    });
+    wait_until("each worker has a job", PATIENCE, || site.read("started").lines().count() == 3);
+    (0..3).for_each(|member| cluster.kill(member));
+    let began = now();
+    site.write("finish", "");
+    wait_for_log(|| site.read("log"), "puts are refused");
+    while now() - began < Duration::from_secs(30) {
+        let told = site.console("produce");
+        let seconds =
+            told.split_once("DrainingException ").and_then(|(_, it)| it.parse::<f64>().ok());
+        assert!(seconds.is_some_and(|it| it < 1.0), "{told}");
+        std::thread::sleep(Duration::from_secs(2));
+    }
+    (0..3).for_each(|member| cluster.spawn(member));
+    let expected =
+        ["batch-1", "batch-2", "callback-1", "callback-2", "chain-1", "chain-2", "chain-3"];
+    assert!(!site.read("log").contains("Exception"), "a job has failed: {}", site.read("log"));
+    wait_until("all jobs have run", PATIENCE, || kinds.iter().all(|tube| site.is_empty(tube)));
+    let mut started = Vec::from_iter(site.read("started").lines().map(str::to_owned));
+    started.sort_unstable();
+    assert_eq!(started, expected, "{}", site.read("log"));
 }

@@ -147,7 +147,7 @@ impl Host {
 }
 
 fn three_members(flags: Vec<String>) -> Cluster {
-    // A read waits only 250 ms for another connection's change of tubes, and a disk that is shared with other clusters and a
+    // A read waits only 400 ms for another connection's change of tubes, and a disk that is shared with other clusters and a
     // compiler can take longer to commit that.
     let has_room = rustix::fs::statvfs(MEMORY_DIR)
         .is_ok_and(|it| it.f_bavail * it.f_frsize >= MEMORY_FREE_MIN);

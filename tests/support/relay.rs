@@ -11,6 +11,7 @@ use std::time::Duration;
 pub(crate) struct Relay {
     pub(crate) address: SocketAddr,
     left: Arc<AtomicUsize>,
+    replies_left: Arc<AtomicUsize>,
 }
 
 impl Relay {
@@ -37,15 +38,16 @@ impl Relay {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port is free");
         let address = listener.local_addr().expect("it is bound");
         let left = Arc::new(AtomicUsize::new(bytes));
-        let relay = Self { address, left: Arc::clone(&left) };
+        let replies_left = Arc::new(AtomicUsize::new(usize::MAX));
+        let relay =
+            Self { address, left: Arc::clone(&left), replies_left: Arc::clone(&replies_left) };
         thread::spawn(move || {
             for stream in listener.incoming().map_while(Result::ok) {
                 let Ok(onward) = TcpStream::connect(target) else { continue };
                 let back = (onward.try_clone(), stream.try_clone());
                 let (Ok(from), Ok(to)) = back else { continue };
-                thread::spawn(move || {
-                    pass(from, to, &AtomicUsize::new(usize::MAX), Duration::ZERO, None)
-                });
+                let replies_left = Arc::clone(&replies_left);
+                thread::spawn(move || pass(from, to, &replies_left, Duration::ZERO, None));
                 let left = Arc::clone(&left);
                 thread::spawn(move || pass(stream, onward, &left, delay, word));
             }
@@ -57,7 +59,13 @@ impl Relay {
         self.left.load(Ordering::Relaxed) == 0
     }
 
+    /// Stops forwarding replies, until it is opened.
+    pub(crate) fn hold_replies(&self) {
+        self.replies_left.store(0, Ordering::Relaxed);
+    }
+
     pub(crate) fn open(&self) {
+        self.replies_left.store(usize::MAX, Ordering::Relaxed);
         self.left.store(usize::MAX, Ordering::Relaxed);
     }
 }

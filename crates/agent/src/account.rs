@@ -1,25 +1,26 @@
-//! What the agent learns about one connection from its replies.
+//! What the agent learns about one connection from its commands and replies.
 
 use std::time::Duration;
 
-use beanpole_protocol::{Command, CommandName, TubeName};
+use beanpole_protocol::{Command, CommandName, ReplyDecoder, Request, TubeName};
 use bytes::Bytes;
 
-use super::agent::{Agent, SHORT_CONNECTION_MAX};
-use super::denial;
+use super::agent::{Agent, Phase, SHORT_CONNECTION_MAX};
 use super::holdings::Holdings;
-use super::library::reserved_job;
-use super::replies::Answered;
-use beanpole_metrics::Cause;
+use super::refusals::{Circumstances, Reason, command_name};
+use super::replies::{Answered, reserves};
+use beanpole_client::Session;
 use beanpole_system::clock::since_boot;
 
 pub(super) struct Account<'a> {
     agent: &'a Agent,
-    pub(super) holdings: Holdings<'a>,
+    pub(super) holdings: Holdings,
     pub(super) used: TubeName,
     /// The library uses idempotency keys, which make its repetitions safe.
     pub(super) has_keys: bool,
     pub(super) has_put: bool,
+    /// The library has stopped waiting for its put, which is not sent any more.
+    pub(super) has_withdrawn_put: bool,
     /// Until this boot time, the library is probably in the middle of its work, unless it asks for a job.
     pub(super) busy_until: Duration,
 }
@@ -28,40 +29,59 @@ impl<'a> Account<'a> {
     pub(super) fn new(agent: &'a Agent, connected_at: Duration) -> Self {
         Self {
             agent,
-            holdings: Holdings::new(agent),
+            holdings: Holdings::default(),
             used: TubeName::default_tube(),
             has_keys: false,
             has_put: false,
+            has_withdrawn_put: false,
             busy_until: connected_at + SHORT_CONNECTION_MAX,
         }
     }
 
+    /// Records a command that has arrived.
+    pub(super) fn note_command(&mut self, command: &Command, session: &Session) {
+        self.holdings.note_command(command, || session.held_jobs());
+        if reserves(command) {
+            self.busy_until = Duration::ZERO;
+        }
+    }
+
     /// Records a reply that the library is about to get, and returns it.
-    pub(super) fn record(&mut self, Answered { command, reply }: Answered) -> Bytes {
-        let Some(command) = command else { return reply };
+    pub(super) fn record(&mut self, Answered { request, reply }: Answered) -> Bytes {
+        self.note_refusal(&request, &reply);
+        let Request::Command(command) = request else { return reply };
         let is = |word: &str| reply.starts_with(word.as_bytes());
         match command {
-            _ if is("UNKNOWN_COMMAND") => {
-                denial::explain(&self.agent.denial_log, &self.agent.client, &command, &self.used)
-            }
             Command::Use(tube) if is("USING ") => self.used = tube,
-            Command::Touch(id) if is("TOUCHED") => self.holdings.note_touch(id),
+            Command::Touch(_) if is("TOUCHED") => self.holdings.note_touched(since_boot()),
             Command::Key(_) => self.has_keys = true,
-            Command::Put { .. } => {
-                self.has_put = true;
-                if !is("INSERTED ") && self.agent.client.is_failing_fast() {
-                    self.agent.libraries.refusals.count(Cause::Unavailable, Some(CommandName::Put));
-                }
-            }
-            Command::Delete(id) | Command::Release { id, .. } | Command::Bury { id, .. }
-                if !is("OUT_OF_MEMORY") && !self.holdings.is_empty() =>
-            {
+            Command::Put { .. } => self.has_put = true,
+            Command::Delete(_) | Command::Release { .. } | Command::Bury { .. } => {
                 // Laravel deletes a failed job before it calls the handlers, which may dispatch.
                 self.busy_until = since_boot() + SHORT_CONNECTION_MAX;
-                self.holdings.remove(id);
             }
-            _ => reserved_job(&reply).into_iter().for_each(|job| self.holdings.add(job)),
+            _ if let Some(job) = ReplyDecoder::reserved_job(&reply) => {
+                self.holdings.note_reserved(job, since_boot());
+            }
+            _ if reserves(&command) => self.holdings.note_wait_ended(since_boot()),
+            _ => {}
         }
         reply
+    }
+
+    fn note_refusal(&self, request: &Request, reply: &[u8]) {
+        let Agent { client, libraries, refusal_log, phase, .. } = self.agent;
+        let circumstances = || Circumstances {
+            is_failing_fast: client.is_failing_fast(),
+            is_draining: *phase.borrow() != Phase::Serving,
+            has_withdrawn_put: self.has_withdrawn_put,
+        };
+        let Some(reason) = Reason::of(request, reply, circumstances) else { return };
+        refusal_log.explain(client, reason, request, &self.used);
+        if let Some((cause, label)) = reason.own_cause() {
+            let name = command_name(request);
+            libraries.refusals.count(cause, name);
+            client.report_refusal(label, name == Some(CommandName::Put));
+        }
     }
 }

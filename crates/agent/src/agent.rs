@@ -6,8 +6,8 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 use super::abandoned::AbandonedPuts;
-use super::denial::DenialLog;
 use super::figures::Libraries;
+use super::refusal_log::RefusalLog;
 use beanpole_client::Client;
 use beanpole_system::receipts::Resets;
 
@@ -21,7 +21,7 @@ pub(super) struct Agent {
     /// The jobs after whose replies connections were reset.
     pub(super) resets: Resets,
     pub(super) abandoned: AbandonedPuts,
-    pub(super) denial_log: DenialLog,
+    pub(super) refusal_log: RefusalLog,
     pub(super) phase: watch::Sender<Phase>,
     /// The connections that hold jobs, or may be about to get one.
     pub(super) holders: Census,
@@ -54,7 +54,7 @@ impl Agent {
             libraries,
             resets: Resets::default(),
             abandoned: AbandonedPuts::default(),
-            denial_log: DenialLog::default(),
+            refusal_log: RefusalLog::default(),
             phase: watch::Sender::new(Phase::Serving),
             holders: Census::default(),
             unfinished: Census::default(),
@@ -62,9 +62,15 @@ impl Agent {
     }
 }
 
+impl Mark {
+    pub(super) fn counts(&self) -> bool {
+        self.0.is_some()
+    }
+}
+
 impl Census {
     pub(super) fn set(&self, mark: &mut Mark, counts: bool) {
-        if counts != mark.0.is_some() {
+        if counts != mark.counts() {
             mark.0 = counts.then(|| self.0.subscribe());
         }
     }

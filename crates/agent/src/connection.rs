@@ -1,10 +1,10 @@
 //! One connection of a client library: passes its commands to a session, and the replies back in order.
 
 use std::io;
-use std::net::SocketAddr;
 use std::pin::pin;
 use std::time::Duration;
 
+use beanpole_planted::{self as planted, Bug};
 use beanpole_protocol::{Command, CommandDecoder, Request};
 use bytes::{Bytes, BytesMut};
 use tokio::sync::watch;
@@ -12,13 +12,15 @@ use tokio::time::{sleep, timeout};
 
 use super::account::Account;
 use super::agent::{Agent, Mark, Phase, SHORT_CONNECTION_MAX};
+use super::holdings::{Standing, Step};
+use super::job_checks::JobChecks;
 use super::library::Library;
+use super::peer::Peer;
 use super::replies::{Replies, Source, reserves};
 use beanpole_client::{ClientError, Session};
 use beanpole_system::clock::since_boot;
 use beanpole_system::net::{READ_BYTES_MAX, Socket};
 
-const DRAINING: Bytes = Bytes::from_static(b"DRAINING\r\n");
 const OUT_OF_MEMORY: Bytes = Bytes::from_static(b"OUT_OF_MEMORY\r\n");
 const INTERNAL_ERROR: Bytes = Bytes::from_static(b"INTERNAL_ERROR\r\n");
 
@@ -31,8 +33,11 @@ const CANCEL_MAX: Duration = Duration::from_secs(5);
 /// How often an agent that stops checks whether a session waits.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The largest body that any member accepts, bytes. It applies if none has told its limit, which the session checks later.
+/// The largest body that any member accepts, bytes. It applies while the members' limit is unknown, which the session checks later.
 const JOB_SIZE_MAX: u32 = 64 << 20;
+
+/// The most jobs that a log line names.
+const LOGGED_JOBS_MAX: usize = 10;
 
 /// Why a connection has ended.
 #[derive(Debug, thiserror::Error)]
@@ -53,14 +58,14 @@ pub(super) enum End {
 
 /// A connection that has just been accepted.
 pub(super) struct Arrival {
-    peer: SocketAddr,
+    peer: Peer,
     at: Duration,
     unfinished: Mark,
     phase: watch::Receiver<Phase>,
 }
 
 impl Arrival {
-    pub(super) fn new(agent: &Agent, peer: SocketAddr) -> Self {
+    pub(super) fn new(agent: &Agent, peer: Peer) -> Self {
         let mut unfinished = Mark::default();
         agent.unfinished.set(&mut unfinished, true);
         Self { peer, at: since_boot(), unfinished, phase: agent.phase.subscribe() }
@@ -83,20 +88,16 @@ pub(super) async fn serve(socket: &Socket, agent: &Agent, mut arrival: Arrival) 
         Ok(opened) => opened,
         Err(end) => return end,
     };
-    let size_max = match agent.client.job_size_max() {
-        0 => JOB_SIZE_MAX,
-        known => known,
-    };
     let mut connection = Connection {
         agent,
         session: &session,
-        decoder: CommandDecoder::new(size_max),
+        decoder: CommandDecoder::new(JOB_SIZE_MAX),
         library,
         account: Account::new(agent, arrival.at),
         arrival,
-        is_draining: false,
-        cancelled_by: Duration::ZERO,
-        replies: Replies::default(),
+        holder: Mark::default(),
+        drain: None,
+        replies: Replies::new(),
         unaccepted: None,
     };
     let (Ok(end) | Err(end)) = connection.serve().await;
@@ -106,8 +107,8 @@ pub(super) async fn serve(socket: &Socket, agent: &Agent, mut arrival: Arrival) 
     connection.report_unreceived(&end);
     // Otherwise the member would take the drain's cancellation for a worker that has left, whose jobs have failed.
     if matches!(end, End::Stopped)
-        && !connection.cancelled_by.is_zero()
-        && !connection.account.holdings.is_empty()
+        && connection.replies.cancelled_at.is_some()
+        && session.holds_jobs()
     {
         session.reopen_input();
     }
@@ -147,9 +148,10 @@ struct Connection<'a> {
     library: Library<'a>,
     account: Account<'a>,
     arrival: Arrival,
-    is_draining: bool,
-    /// Until this boot time, a drain waits for the end of the reserves that it has cancelled. Zero if there were none.
-    cancelled_by: Duration,
+    /// Whether a drain waits for its jobs.
+    holder: Mark,
+    /// Present once it has noticed a drain.
+    drain: Option<Box<JobChecks>>,
     replies: Replies,
     /// The decoded command that waits for the session. If the connection fails meanwhile, no later one may overtake it.
     unaccepted: Option<Request>,
@@ -189,64 +191,99 @@ impl Connection<'_> {
 
     /// Waits for input, a reply, or the progress of a stop. Returns the reply, if it was one.
     async fn next_event(&mut self) -> Result<Option<Bytes>, End> {
-        if self.is_draining {
+        if self.drain.is_some() {
             // Boxed, so that its timers take no memory in the usual case.
             return Box::pin(self.next_event_of_drain()).await;
         }
+        let is_idle = self.replies.is_empty();
         tokio::select! {
             biased;
             answered = self.replies.next() => return Ok(answered?.map(|it| self.account.record(it))),
             more = self.library.more(Some(self.session)) => more?,
             _ = self.arrival.phase.changed() => {}
+            // A busy worker has no other way to learn that its job may be running elsewhere.
+            end = self.session.ended(), if is_idle => return Err(End::Session(end.into())),
         }
         Ok(None)
     }
 
     async fn next_event_of_drain(&mut self) -> Result<Option<Bytes>, End> {
-        let Self { agent, session, library, account, arrival, replies, .. } = self;
-        // A worker's next command may be the one that finishes its job.
-        if library.is_ending || !library.bytes.is_empty() && !account.holdings.is_empty() {
-            replies.end_wait(true);
-        }
-        let busy_for = account.busy_until.saturating_sub(since_boot());
-        let is_busy = !busy_for.is_zero() && !replies.has_reserve();
-        let cancelling_for = self.cancelled_by.saturating_sub(since_boot());
-        let may_get_job =
-            replies.may_bring_job() && !cancelling_for.is_zero() && !agent.client.is_failing_fast();
-        account.holdings.set_expecting(may_get_job);
-        agent.unfinished.set(&mut arrival.unfinished, is_busy || !self.decoder.is_idle());
+        let look_again_in = self.review_drain();
+        let Self { agent, session, library, account, arrival, replies, drain, .. } = self;
+        let checks = drain.as_mut().expect("the drain was noticed");
         tokio::select! {
             biased;
             answered = replies.next() => {
-                // It counts until the reply is written, and the next look at it.
+                // The agent must not stop before the reply is written.
                 agent.unfinished.set(&mut arrival.unfinished, true);
                 return Ok(answered?.map(|it| account.record(it)));
             }
             more = library.more(Some(session)) => more?,
             _ = arrival.phase.changed() => {}
-            is_deadline_near = account.holdings.check_next(session) => {
-                if is_deadline_near? {
+            standing = checks.next(session, &account.holdings), if account.holdings.needs_checks() => {
+                if standing? == Standing::Due {
                     replies.warn_of_deadline();
                 }
             }
-            () = sleep(busy_for), if is_busy => {}
-            () = sleep(cancelling_for), if may_get_job => {}
+            end = session.ended() => return Err(End::Session(end.into())),
+            () = sleep(look_again_in.unwrap_or_default()), if look_again_in.is_some() => {}
         }
         Ok(None)
+    }
+
+    /// Ends a withheld reserve if that is due, and tells the drain whether to wait for this connection. Returns the
+    /// time after which either may change without an event.
+    fn review_drain(&mut self) -> Option<Duration> {
+        let (now, holds_jobs) = (since_boot(), self.session.holds_jobs());
+        // A worker's next command may be the one that finishes its job.
+        let has_next_command = holds_jobs && !self.library.bytes.is_empty();
+        if self.library.is_ending || has_next_command {
+            self.replies.end_wait(true);
+        }
+        let mut undecided_for = None;
+        if holds_jobs && self.replies.is_withholding() {
+            match self.account.holdings.follow_wait(now) {
+                Step::Prompt => self.replies.prompt(),
+                Step::DecideAgainIn(time) => undecided_for = Some(time),
+                Step::Withhold => {}
+            }
+        }
+        let time_until = |end: Duration| end.checked_sub(now).filter(|it| !it.is_zero());
+        let busy_for = time_until(self.account.busy_until).filter(|_| !self.replies.has_reserve());
+        let may_get_job = self.replies.may_bring_job() && !self.agent.client.is_failing_fast();
+        let cancelled_at = self.replies.cancelled_at.filter(|_| may_get_job);
+        let cancelling_for = cancelled_at.and_then(|at| time_until(at + CANCEL_MAX));
+        self.count_as_holder(cancelling_for.is_some());
+        let is_unfinished = busy_for.is_some() || !self.decoder.is_idle();
+        self.agent.unfinished.set(&mut self.arrival.unfinished, is_unfinished);
+        let given_up_for = self.account.holdings.given_up_until().and_then(time_until);
+        [undecided_for, given_up_for, busy_for, cancelling_for].into_iter().flatten().min()
+    }
+
+    fn count_as_holder(&mut self, may_get_job: bool) {
+        let has_work = || {
+            self.session.holds_jobs()
+                && !self.account.holdings.has_given_up(since_boot())
+                && !planted::is(Bug::DrainEndsEarly)
+        };
+        let counts = may_get_job || has_work();
+        self.agent.holders.set(&mut self.holder, counts);
     }
 
     /// Returns the agent's phase. At the start of a drain, ends the reserves that wait at a member.
     fn follow_phase(&mut self) -> Phase {
         let phase = *self.arrival.phase.borrow_and_update();
-        if phase == Phase::Draining && !std::mem::replace(&mut self.is_draining, true) {
+        if phase == Phase::Draining && self.drain.is_none() {
+            self.drain = Some(Box::default());
             if self.replies.may_bring_job() {
-                self.replies.note_cancelled_reserves();
-                self.cancelled_by = since_boot() + CANCEL_MAX;
+                self.replies.cancelled_at = Some(since_boot());
                 self.session.end_input();
             }
-            if !self.account.holdings.is_empty() {
-                let (peer, jobs) = (self.arrival.peer, self.account.holdings.named());
-                tracing::info!(target: "beanpole", %peer, jobs, "waiting for a worker");
+            let held = self.session.held_jobs();
+            if !held.is_empty() {
+                let jobs =
+                    Vec::from_iter(held.iter().take(LOGGED_JOBS_MAX).map(u64::to_string)).join(",");
+                tracing::info!(target: "beanpole", peer = %self.arrival.peer, jobs, "waiting for a worker");
             }
         }
         phase
@@ -259,9 +296,8 @@ impl Connection<'_> {
             self.accept_rest().await;
         }
         for _ in 0..self.replies.count_until_last_change() {
-            if self.replies.next().await.is_err() {
-                return;
-            }
+            let Ok(answered) = self.replies.next().await else { return };
+            drop(answered.map(|it| self.account.record(it)));
         }
     }
 
@@ -297,33 +333,17 @@ impl Connection<'_> {
 
     /// Accepts the commands that have arrived, as far as there is room.
     async fn accept_commands(&mut self) -> Result<Accepted, End> {
+        if !self.library.bytes.is_empty() {
+            self.decoder.set_job_size_max(self.job_size_max());
+        }
         while self.replies.has_room() {
             let Some(request) = self.decoder.next_request(&mut self.library.bytes) else {
                 return Ok(Accepted::All);
             };
             let own_reply = match &request {
                 Request::Command(Command::Quit) => return Ok(Accepted::Quit),
-                Request::Command(command) if reserves(command) => {
-                    self.account.busy_until = Duration::ZERO;
-                    self.account.holdings.note_reserve(!self.is_draining);
-                    self.is_draining.then(|| match command {
-                        // It never waits, and `NOT_FOUND` would be untrue.
-                        Command::ReserveJob(_) => Source::Known(OUT_OF_MEMORY),
-                        _ => Source::Withheld,
-                    })
-                }
-                Request::Command(put @ Command::Put { .. }) if !self.account.has_put => {
-                    let original = self.reply_to_original(put).await?;
-                    let is_abandoned = self.library.has_timed_out
-                        && self.library.bytes.is_empty()
-                        && !self.replies.has_put();
-                    original.or(is_abandoned.then_some(DRAINING)).map(Source::Known)
-                }
-                Request::Command(_) => None,
-                Request::Refused(refusal) => {
-                    self.agent.libraries.refusals.report_input(*refusal);
-                    None
-                }
+                Request::Command(command) => self.own_reply(command).await?,
+                Request::Refused(_) => None,
             };
             match own_reply {
                 Some(source) => self.replies.push(request, source),
@@ -331,6 +351,50 @@ impl Connection<'_> {
             }
         }
         Ok(Accepted::Some)
+    }
+
+    /// A put that waits for the end of an outage is judged by the limit after it, which a restart may have raised.
+    fn job_size_max(&self) -> u32 {
+        let client = &self.agent.client;
+        let is_answered_now = || client.is_failing_fast() && !self.session.holds_jobs();
+        let last_known = || Some(client.job_size_max()).filter(|it| *it > 0 && is_answered_now());
+        client.largest_job_size().or_else(last_known).unwrap_or(JOB_SIZE_MAX)
+    }
+
+    /// Notes a command. Returns the source of its reply, unless that is the session.
+    async fn own_reply(&mut self, command: &Command) -> Result<Option<Source>, End> {
+        self.account.note_command(command, self.session);
+        match (command, &mut self.drain) {
+            (Command::Put { .. }, _) if !self.account.has_put => {
+                let original = self.reply_to_original(command).await?;
+                self.withdraw_abandoned_put(Some(command));
+                Ok(original.map(Source::Known))
+            }
+            _ if !reserves(command) => Ok(None),
+            (_, None) => {
+                self.count_as_holder(true);
+                Ok(None)
+            }
+            // It never waits, and `NOT_FOUND` would be untrue.
+            (Command::ReserveJob(_), Some(_)) => Ok(Some(Source::Known(OUT_OF_MEMORY))),
+            (_, Some(checks)) => {
+                Box::pin(checks.pass_on_reserve(self.session)).await?;
+                Ok(Some(Source::Withheld))
+            }
+        }
+    }
+
+    /// Keeps a put from being sent if its library has stopped waiting for it, and returns whether it has. `next` is a
+    /// command that is about to be accepted.
+    fn withdraw_abandoned_put(&mut self, next: Option<&Command>) -> bool {
+        let Library { has_timed_out, is_over, bytes, .. } = &self.library;
+        let has_left_waiting = *has_timed_out && !*is_over && bytes.is_empty();
+        let is_abandoned = has_left_waiting && self.replies.ends_with_only_put(next);
+        if is_abandoned {
+            self.account.has_withdrawn_put = true;
+            self.session.withdraw_puts();
+        }
+        is_abandoned
     }
 
     /// The result of the abandoned put that this one repeats. `None` if there is none, or it has made no job.
@@ -379,6 +443,10 @@ impl Connection<'_> {
             }
             replies = more.freeze();
         }
+        // A library that has stopped reading blocks the write, and must not hold up a drain without a job.
+        if self.holder.counts() {
+            self.count_as_holder(self.replies.may_bring_job());
+        }
         Ok(self.library.write(&replies).await?)
     }
 
@@ -391,9 +459,8 @@ impl Connection<'_> {
     /// Sends all further replies to a library that sends no more commands. The first bytes of a list are sent
     /// before the list has arrived: whether such a library is gone shows only when the agent sends something.
     async fn answer_rest(&mut self) -> Result<End, End> {
-        if self.library.has_timed_out && !self.library.is_over && self.replies.ends_with_only_put()
-        {
-            Box::pin(self.abandon_put()).await?;
+        if self.withdraw_abandoned_put(None) {
+            Box::pin(self.offer_abandoned_put()).await?;
         }
         while !self.replies.is_empty() {
             let brings_list = matches!(
@@ -414,18 +481,18 @@ impl Connection<'_> {
         Ok(End::Left)
     }
 
-    /// Withdraws the put for which the library has stopped waiting. Its reply goes to a repetition. If there is none, the
-    /// library gets it after all, because it may only have half-closed its connection.
-    async fn abandon_put(&mut self) -> Result<(), End> {
-        self.session.withdraw_puts();
+    /// Gives the reply of an abandoned put to a repetition. If there is none, the library gets it after all, because it may
+    /// only have half-closed its connection.
+    async fn offer_abandoned_put(&mut self) -> Result<(), End> {
         let put = match self.replies.first() {
             Some(put @ Command::Put { body, .. }) if !body.is_empty() && !self.account.has_keys => {
                 put.clone()
             }
             _ => return Ok(()),
         };
-        let reply = async { Some(self.replies.next().await.ok()??.reply) };
-        match self.agent.abandoned.offer(&self.account.used, put, reply).await {
+        let used = self.account.used.clone();
+        let reply = async { Some(self.account.record(self.replies.next().await.ok()??)) };
+        match self.agent.abandoned.offer(&used, put, reply).await {
             Some(reply) => Ok(self.library.answer(&reply).await?),
             None => Ok(()),
         }
@@ -436,7 +503,7 @@ impl Connection<'_> {
         loop {
             self.replies.end_wait(false);
             // After a drain, no job may be handed out.
-            if self.is_draining
+            if self.drain.is_some()
                 && self.replies.may_bring_job()
                 && self.replies.first().is_some_and(reserves)
             {
@@ -446,7 +513,7 @@ impl Connection<'_> {
                 self.library.write(&reply).await?;
                 continue;
             }
-            let is_withheld = self.is_draining && self.replies.first().is_some_and(reserves);
+            let is_withheld = self.drain.is_some() && self.replies.first().is_some_and(reserves);
             if self.replies.is_empty() || self.session.waits() || is_withheld {
                 return Ok(());
             }

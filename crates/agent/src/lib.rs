@@ -5,18 +5,21 @@
 //! nothing: if it crashes, its sessions end when their leases expire.
 //!
 //! `listener` accepts connections and leads through the phases of a stop. `connection` serves one of them through its
-//! `library`, and keeps its unanswered commands in `replies` and its reserved jobs in `holdings`.
-//! `figures` are for the metrics port.
+//! `library`, and keeps its unanswered commands in `replies`. `holdings` decides how long a drain waits for its jobs.
+//! `refusals` explains the replies that libraries hide, and `figures` are for the metrics port.
 
 mod abandoned;
 mod account;
 mod agent;
 mod connection;
-mod denial;
 mod figures;
 mod holdings;
+mod job_checks;
 mod library;
 mod listener;
+mod peer;
+mod refusal_log;
+mod refusals;
 mod replies;
 
 pub use figures::{Figures, Libraries};

@@ -3,6 +3,7 @@
 use std::io;
 use std::time::Duration;
 
+use beanpole_protocol::ReplyDecoder;
 use bytes::BytesMut;
 use tokio::io::Interest;
 use tokio::task::coop::consume_budget;
@@ -54,7 +55,7 @@ impl<'a> Library<'a> {
 
     /// Notes a reply of the session that is yet to be written.
     pub(super) fn note(&mut self, reply: &[u8]) {
-        if let Some(job) = reserved_job(reply) {
+        if let Some(job) = ReplyDecoder::reserved_job(reply) {
             self.receipts.add(job, reply.len() as u64, self.is_waiting());
         }
     }
@@ -139,12 +140,6 @@ impl<'a> Library<'a> {
         };
         self.socket.ready(interest).await.map(drop)
     }
-}
-
-/// The id in a `RESERVED` reply.
-pub(super) fn reserved_job(reply: &[u8]) -> Option<u64> {
-    let id = reply.strip_prefix(b"RESERVED ")?.split(|byte| *byte == b' ').next()?;
-    std::str::from_utf8(id).ok()?.parse().ok()
 }
 
 /// Reads some input. Returns false at its end. Cancel-safe.

@@ -1,7 +1,7 @@
 //! Accepts the connections of client libraries until the agent has drained or is stopped.
 
 use std::convert::Infallible;
-use std::net::{Shutdown, SocketAddr};
+use std::net::Shutdown;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -13,6 +13,7 @@ use tokio::time::{sleep, timeout};
 use super::agent::{Agent, Phase, SHORT_CONNECTION_MAX};
 use super::connection::{self, Arrival, End};
 use super::figures::Libraries;
+use super::peer::Peer;
 use beanpole_client::Client;
 use beanpole_system::clock::since_boot;
 use beanpole_system::listener::Listener;
@@ -129,7 +130,8 @@ impl Port {
                 .await
                 .expect("the semaphore is never closed");
             match listener.accept().await {
-                Ok((socket, peer)) => {
+                Ok((socket, address)) => {
+                    let peer = Peer::of(&socket, address);
                     tracing::debug!(%peer, "connected");
                     let (agent, arrival) =
                         (Arc::clone(&self.agent), Arrival::new(&self.agent, peer));
@@ -148,7 +150,7 @@ impl Port {
     }
 }
 
-async fn serve_one(socket: Socket, peer: SocketAddr, agent: &Agent, arrival: Arrival) {
+async fn serve_one(socket: Socket, peer: Peer, agent: &Agent, arrival: Arrival) {
     let end = connection::serve(&socket, agent, arrival).await;
     socket.shutdown(Shutdown::Write);
     if matches!(end, End::Session(_))

@@ -19,25 +19,24 @@ const PENDING_MAX: usize = 64;
 const TIMED_OUT: Bytes = Bytes::from_static(b"TIMED_OUT\r\n");
 const DEADLINE_SOON: Bytes = Bytes::from_static(b"DEADLINE_SOON\r\n");
 
-/// Unanswered commands, in order.
-#[derive(Default)]
-pub(super) struct Replies {
-    pending: VecDeque<Unanswered>,
-    /// The agent has ended the session's reserves, so their `TIMED_OUT` comes too early for the library.
-    are_reserves_cancelled: bool,
+/// Unanswered commands, in order. `P` is a session's future reply.
+pub(super) struct Replies<P = Pending> {
+    pending: VecDeque<Unanswered<P>>,
+    /// The boot time when a drain ended the session's reserves, whose `TIMED_OUT` then comes too early for the library.
+    pub(super) cancelled_at: Option<Duration>,
 }
 
-struct Unanswered {
-    /// `None` for input that is no command. A large put has lost its body.
-    command: Option<Command>,
-    source: Source,
+struct Unanswered<P> {
+    /// A large put has lost its body.
+    request: Request,
+    source: Source<P>,
     /// When a reserve times out, as a boot time.
     deadline: Option<Duration>,
 }
 
 /// Where a reply comes from.
-pub(super) enum Source {
-    Session(Pending),
+pub(super) enum Source<P = Pending> {
+    Session(P),
     /// A reserve during a drain. It waits in the agent as it would at an empty tube.
     Withheld,
     Known(Bytes),
@@ -45,7 +44,7 @@ pub(super) enum Source {
 
 /// A command with its reply.
 pub(super) struct Answered {
-    pub(super) command: Option<Command>,
+    pub(super) request: Request,
     pub(super) reply: Bytes,
 }
 
@@ -69,25 +68,33 @@ fn lasts(command: &Command) -> bool {
     )
 }
 
-impl Unanswered {
+impl<P> Unanswered<P> {
+    fn command(&self) -> Option<&Command> {
+        if let Request::Command(command) = &self.request { Some(command) } else { None }
+    }
+
     fn reserves(&self) -> bool {
-        self.command.as_ref().is_some_and(reserves)
+        self.command().is_some_and(reserves)
     }
 }
 
-impl Replies {
-    pub(super) fn push(&mut self, request: Request, source: Source) {
-        let mut command =
-            if let Request::Command(command) = request { Some(command) } else { None };
+impl<P: Future<Output = Result<Bytes, ClientError>> + Unpin> Replies<P> {
+    pub(super) fn new() -> Self {
+        Self { pending: VecDeque::new(), cancelled_at: None }
+    }
+
+    pub(super) fn push(&mut self, mut request: Request, source: Source<P>) {
         let mut deadline = None;
-        match &mut command {
-            Some(Command::Put { body, .. }) if body.len() > BODY_BYTES_MAX => *body = Bytes::new(),
-            Some(Command::ReserveWithTimeout(seconds)) => {
+        match &mut request {
+            Request::Command(Command::Put { body, .. }) if body.len() > BODY_BYTES_MAX => {
+                *body = Bytes::new()
+            }
+            Request::Command(Command::ReserveWithTimeout(seconds)) => {
                 deadline = Some(since_boot() + Duration::from_secs((*seconds).into()))
             }
             _ => {}
         }
-        self.pending.push_back(Unanswered { command, source, deadline });
+        self.pending.push_back(Unanswered { request, source, deadline });
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -102,7 +109,7 @@ impl Replies {
 
     /// The command that is answered next.
     pub(super) fn first(&self) -> Option<&Command> {
-        self.pending.front()?.command.as_ref()
+        self.pending.front()?.command()
     }
 
     pub(super) fn has_reserve(&self) -> bool {
@@ -114,28 +121,25 @@ impl Replies {
         self.pending.iter().any(|it| it.reserves() && matches!(it.source, Source::Session(_)))
     }
 
-    pub(super) fn has_put(&self) -> bool {
-        self.pending.iter().any(|it| matches!(it.command, Some(Command::Put { .. })))
+    /// Whether the library waits only for a reserve that a drain withholds.
+    pub(super) fn is_withholding(&self) -> bool {
+        self.pending.front().is_some_and(|it| matches!(it.source, Source::Withheld))
     }
 
-    /// Whether the last command is the only put, as when a library waits for each put's reply.
-    pub(super) fn ends_with_only_put(&self) -> bool {
-        let first =
-            self.pending.iter().position(|it| matches!(it.command, Some(Command::Put { .. })));
-        first.is_some_and(|place| place + 1 == self.pending.len())
+    /// Whether the last command is the only put, as when a library waits for each put's reply. `next` is about to be added.
+    pub(super) fn ends_with_only_put(&self, next: Option<&Command>) -> bool {
+        let mut commands = self.pending.iter().map(Unanswered::command).chain(next.map(Some));
+        let has_put = commands.any(|it| matches!(it, Some(Command::Put { .. })));
+        has_put && commands.next().is_none()
     }
 
     /// How many replies there are up to that of the last lasting change before any reserve.
     pub(super) fn count_until_last_change(&self) -> usize {
         let before_reserve = self.pending.iter().take_while(|it| !it.reserves()).zip(1..);
         before_reserve
-            .filter(|(it, _)| it.command.as_ref().is_some_and(lasts))
+            .filter(|(it, _)| it.command().is_some_and(lasts))
             .last()
             .map_or(0, |(_, count)| count)
-    }
-
-    pub(super) fn note_cancelled_reserves(&mut self) {
-        self.are_reserves_cancelled = true;
     }
 
     /// Lets a withheld reserve end now. One without a timeout ends only if `is_forced`, because its library expects a job.
@@ -152,7 +156,15 @@ impl Replies {
         }
     }
 
-    fn withheld(&mut self) -> Option<&mut Unanswered> {
+    /// Ends a withheld reserve with a reply that its library expects while it holds jobs.
+    pub(super) fn prompt(&mut self) {
+        if let Some(it) = self.withheld() {
+            it.source =
+                Source::Known(if it.deadline.is_some() { TIMED_OUT } else { DEADLINE_SOON });
+        }
+    }
+
+    fn withheld(&mut self) -> Option<&mut Unanswered<P>> {
         self.pending.back_mut().filter(|it| matches!(it.source, Source::Withheld))
     }
 
@@ -163,7 +175,7 @@ impl Replies {
         let Some(first) = self.pending.front_mut() else { return std::future::pending().await };
         let reply = match &mut first.source {
             Source::Session(reply) => match reply.await {
-                Ok(reply) if self.are_reserves_cancelled && is_last && reply == TIMED_OUT => {
+                Ok(reply) if self.cancelled_at.is_some() && is_last && reply == TIMED_OUT => {
                     first.source = Source::Withheld;
                     return Ok(None);
                 }
@@ -180,8 +192,8 @@ impl Replies {
             }
             Source::Known(reply) => Ok(reply.clone()),
         };
-        let command = self.pending.pop_front().and_then(|it| it.command);
-        Ok(Some(Answered { command, reply: reply? }))
+        let request = self.pending.pop_front().expect("it was just answered").request;
+        Ok(Some(Answered { request, reply: reply? }))
     }
 
     /// The next reply, if it has arrived.
@@ -189,3 +201,6 @@ impl Replies {
         unconstrained(self.next()).now_or_never().unwrap_or(Ok(None))
     }
 }
+
+#[cfg(test)]
+mod tests;

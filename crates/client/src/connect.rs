@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::error::{ClientError, End};
 use super::members::Tasks;
 use super::options::{Options, OptionsError};
+use super::reports::Reports;
 use super::security::Security;
 use super::session::Session;
 use super::state::{Members, Proxy, SharedSession};
@@ -47,7 +48,7 @@ impl Client {
     ) -> Result<Self, OptionsError> {
         let addresses: Vec<String> = addresses.into_iter().map(Into::into).collect();
         options.check(addresses.len())?;
-        Ok(Self(Arc::new(Tasks::start(Members::new(addresses, options, security, None)))))
+        Ok(Self(Arc::new(Tasks::start(Members::new(addresses, options, security, None, None)))))
     }
 
     /// Creates the client of a proxy, which may have to accept connections before it knows its cluster.
@@ -55,7 +56,10 @@ impl Client {
     ///
     /// Once no member has served for `fail_after`, its [proxy sessions](Self::proxy_session) answer `use` themselves.
     /// They refuse a put with `DRAINING` if it will never be carried out, and with `INTERNAL_ERROR` if that is unknown.
-    /// A session that has neither watched nor reserved then outlasts any outage, and keeps its tube.
+    /// A session that holds a job waits instead. With or without that limit, an idle session that has neither watched nor
+    /// reserved outlasts any outage, and keeps its tube.
+    ///
+    /// The client tells the cluster which members it has failed to reach for 30 s.
     ///
     /// # Errors
     ///
@@ -67,6 +71,7 @@ impl Client {
             options,
             Security::default(),
             fail_after,
+            Some(Reports::default()),
         )))))
     }
 
@@ -80,6 +85,14 @@ impl Client {
     #[must_use]
     pub fn is_failing_fast(&self) -> bool {
         self.0.members.outage.is_failing()
+    }
+
+    /// Lets the cluster count a command that a proxy has refused by itself. `reason` is a label of the members' metrics.
+    /// It has no effect unless the client is from [`Self::for_proxy`].
+    pub fn report_refusal(&self, reason: &'static str, is_put: bool) {
+        if let Some(reports) = &self.0.members.reports {
+            reports.lock().count_refusal(reason, is_put);
+        }
     }
 
     /// The name of the token with which the client authenticates.
@@ -131,6 +144,14 @@ impl Client {
     #[must_use]
     pub fn job_size_max(&self) -> u32 {
         self.0.members.job_size_max()
+    }
+
+    /// The largest body in bytes that any answering member accepts; `None` during an outage. Members differ while a
+    /// rolling restart changes their limit.
+    #[must_use]
+    pub fn largest_job_size(&self) -> Option<u32> {
+        let roster = self.0.members.roster.lock();
+        roster.trunks.iter().filter(|it| !it.is_silent()).map(|it| it.job_size_max()).max()
     }
 
     /// The number of this client's sessions on each member, in the order of [`Self::members`].

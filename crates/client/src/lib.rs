@@ -53,6 +53,8 @@ mod pace;
 #[cfg(not(feature = "tls"))]
 mod plaintext;
 mod proxy;
+mod reporting;
+mod reports;
 mod reservation;
 mod security;
 mod session;

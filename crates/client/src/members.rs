@@ -19,6 +19,7 @@ use tokio::time::sleep;
 use super::error::End;
 use super::options::Options;
 use super::pace::Backoff;
+use super::reports::Reports;
 use super::security::Security;
 use super::shared::AttachOutcome;
 use super::state::{Detached, Members, Outage, Roster, SharedSession, Trunk};
@@ -108,9 +109,11 @@ impl Members {
         options: Options,
         security: Security,
         fail_after: Option<Duration>,
+        reports: Option<Reports>,
     ) -> Arc<Self> {
         Arc::new(Self {
             outage: Outage::new(fail_after),
+            reports: reports.map(Mutex::new),
             addresses: watch::Sender::new(addresses),
             view: watch::Sender::default(),
             fleet_size: AtomicU32::new(0),
@@ -325,6 +328,7 @@ impl Members {
             self.evacuate();
             self.spread();
             self.lower_fleet_size();
+            self.send_reports();
         }
     }
 

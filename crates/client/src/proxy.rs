@@ -44,7 +44,7 @@ impl SharedSession {
     /// Whether the session waits for a member without a limit, because its user is not kept waiting.
     pub(super) fn outlasts_outage(&self) -> bool {
         let state = self.state.lock();
-        state.fails_fast() && state.core.is_idle_producer() && state.begins.is_none()
+        state.proxy.is_some() && state.core.is_idle_producer() && state.begins.is_none()
     }
 
     /// Keeps the statistics of the job that the session has just reserved.
@@ -96,7 +96,7 @@ impl SessionState {
             self.attachment.as_mut().filter(|it| !it.is_introduced && self.core.is_worker())
         {
             attachment.is_introduced = true;
-            let accepts_notes = attachment.trunk.offer().is_some_and(|offer| offer.accepts_notes);
+            let accepts_notes = attachment.trunk.accepts_notes();
             if let Some(peer) = self.proxy.as_ref().and_then(|it| it.peer).filter(|_| accepts_notes)
             {
                 attachment.trunk.push(&Note::Peer(peer).frame(attachment.channel));

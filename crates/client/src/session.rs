@@ -119,6 +119,27 @@ impl Session {
         self.shared.waits()
     }
 
+    /// The ids of the last 1,024 jobs that the session has reserved, and has not deleted, released or buried, oldest
+    /// first. Their TTRs may have expired.
+    pub fn held_jobs(&self) -> Vec<u64> {
+        self.shared.state.lock().core.held.to_vec()
+    }
+
+    /// Whether there are any [`Self::held_jobs`].
+    pub fn holds_jobs(&self) -> bool {
+        !self.shared.state.lock().core.held.is_empty()
+    }
+
+    /// Removes a job whose reservation is known to have ended from [`Self::held_jobs`]. It sends nothing.
+    pub fn forget_job(&self, job: u64) {
+        self.shared.state.lock().core.held.remove(job);
+    }
+
+    /// Completes when the session has ended, even if no command is unanswered. Cancel-safe.
+    pub async fn ended(&self) -> End {
+        self.shared.until_ended().await
+    }
+
     /// Names reserved jobs that a proxy could not pass on, because its client had gone. When the
     /// session is then closed, they count neither as attempts nor as failures. The same holds
     /// without this call for jobs whose replies have not arrived.

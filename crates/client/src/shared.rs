@@ -8,7 +8,7 @@ use beanpole_system::clock::{Clock as _, SystemClock};
 use beanpole_system::{random, task};
 use bytes::Bytes;
 use parking_lot::Mutex;
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::{Notify, Semaphore, oneshot};
 use tokio::time::{Duration, sleep};
 
 use super::core::{Ask, Event, SessionCore};
@@ -65,7 +65,7 @@ impl SharedSession {
             awaits_room: false,
         };
         let room = Arc::new(Semaphore::new(ROOM_UNITS));
-        (Arc::new(Self { state: Mutex::new(state), room }), begun)
+        (Arc::new(Self { state: Mutex::new(state), room, ended: Notify::new() }), begun)
     }
 
     /// Waits until there is room for the command, then takes it on. The receiver gets the reply.
@@ -191,6 +191,15 @@ impl SharedSession {
     /// Whether the session has ended.
     pub(super) fn has_ended(&self) -> bool {
         self.state.lock().end.is_some()
+    }
+
+    /// Completes when the session has ended. Cancel-safe.
+    pub(super) async fn until_ended(&self) -> End {
+        let ended = self.ended.notified();
+        if !self.has_ended() {
+            ended.await;
+        }
+        self.state.lock().end.expect("only the end notifies")
     }
 
     /// Whether the first unanswered command was sent, and waits for a job.
@@ -410,6 +419,7 @@ impl SharedSession {
         }
         (state.ends, state.proxy) = (None, None);
         self.room.close();
+        self.ended.notify_waiters();
     }
 }
 
@@ -418,9 +428,11 @@ impl SessionState {
     fn survive_lapse(&mut self, trunk: &Trunk) -> bool {
         // A recovered cluster has the jobs of its predecessor, but none of its sessions.
         let is_same_cluster = self.opened_in.zip(trunk.cluster).is_none_or(|(old, new)| old == new);
+        // Only a user who has asked to fail fast expects `INTERNAL_ERROR` instead of a closed connection.
+        let may_renew = self.fails_fast() || !self.core.has_command_in_doubt();
         self.recent_until
             .is_some_and(|until| self.core.reopen(is_same_cluster && boot_nanos() < until))
-            || self.fails_fast() && self.core.renew(new_token())
+            || may_renew && self.core.renew(new_token())
     }
 
     /// Tells the user that the session takes commands.

@@ -19,6 +19,7 @@ use super::core::SessionCore;
 use super::error::End;
 use super::options::Options;
 use super::order::{Order, Unconfirmed};
+use super::reports::Reports;
 use super::reservation::Reservation;
 use super::security::Security;
 use crate::Stream;
@@ -49,6 +50,8 @@ pub(super) struct Members {
     /// See [`Client::cut_off_by_tls`](crate::Client::cut_off_by_tls).
     pub(super) cut_off_by_tls: Notify,
     pub(super) outage: Arc<Outage>,
+    /// Only a proxy makes reports.
+    pub(super) reports: Option<Mutex<Reports>>,
 }
 
 /// Whether a client is served, and when its proxy gives up waiting.
@@ -103,6 +106,8 @@ pub(super) struct Trunk {
     pub(super) offer: Mutex<Option<Arc<Offer>>>,
     /// How many trunks the member has; 0 if it does not say.
     pub(super) crowd: AtomicU32,
+    /// The unreached members that this one was last told of.
+    pub(super) reported: Mutex<Vec<u64>>,
     pub(super) job_size_max: u32,
     /// The member may reply before a commit.
     pub(super) answers_early: bool,
@@ -153,6 +158,7 @@ pub(super) struct Channels {
 pub(super) struct SharedSession {
     pub(super) state: Mutex<SessionState>,
     pub(super) room: Arc<Semaphore>,
+    pub(super) ended: Notify,
 }
 
 /// What the lock of a session guards.

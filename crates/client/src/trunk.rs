@@ -68,6 +68,7 @@ impl Trunk {
             serial: members.connections.fetch_add(1, Ordering::Relaxed),
             offer: Mutex::new(offer.map(Arc::new)),
             crowd: AtomicU32::new(0),
+            reported: Mutex::default(),
             member,
             job_size_max,
             answers_early,
@@ -103,6 +104,10 @@ impl Trunk {
 
     pub(super) fn refuses_puts(&self) -> bool {
         self.offer.lock().as_ref().is_some_and(|offer| offer.refuses_puts)
+    }
+
+    pub(super) fn accepts_notes(&self) -> bool {
+        self.offer.lock().as_ref().is_some_and(|offer| offer.accepts_notes)
     }
 
     pub(super) fn crowd(&self) -> u32 {

@@ -18,6 +18,18 @@ pub enum Note {
     Peer(SocketAddr),
     /// A note of a later release, which is ignored.
     Unknown,
+    /// `note unreached [<id> ..]`: the members that an agent has failed to reach for 30 s, although the cluster has reached
+    /// them. It holds until the next such note, or the end of the trunk. Ids that do not fit into a note are left out.
+    Unreached(Vec<u64>),
+    /// `note refused <commands> <puts> <reason>`: what an agent has refused by itself, and has told no member before.
+    Refused {
+        /// The label `reason` of the metrics.
+        reason: String,
+        /// How many commands.
+        commands: u32,
+        /// How many of those were puts.
+        puts: u32,
+    },
 }
 
 impl Note {
@@ -28,6 +40,10 @@ impl Note {
             Self::Version(version) => format!("note version {version}\r\n"),
             Self::Peer(address) => format!("note peer {address}\r\n"),
             Self::Unknown => "note \r\n".to_owned(),
+            Self::Unreached(members) => unreached_line(members),
+            Self::Refused { reason, commands, puts } => {
+                format!("note refused {commands} {puts} {reason}\r\n")
+            }
         };
         ClientFrame::Do { channel, number: 1, answered: 0, payload: payload.into() }
     }
@@ -36,12 +52,38 @@ impl Note {
     #[must_use]
     pub fn parse(payload: &[u8]) -> Option<Self> {
         let line = payload.strip_prefix(b"note ").filter(|_| payload.len() <= NOTE_BYTES_MAX)?;
-        Some(match str::from_utf8(line).ok()?.strip_suffix("\r\n")?.split_once(' ') {
-            Some(("version", version)) => Self::Version(version.to_owned()),
-            Some(("peer", address)) => address.parse().map_or(Self::Unknown, Self::Peer),
-            _ => Self::Unknown,
-        })
+        let line = str::from_utf8(line).ok()?.strip_suffix("\r\n")?;
+        Some(Self::parse_known(line).unwrap_or(Self::Unknown))
     }
+
+    fn parse_known(line: &str) -> Option<Self> {
+        match line.split_once(' ') {
+            Some(("version", version)) => Some(Self::Version(version.to_owned())),
+            Some(("peer", address)) => address.parse().ok().map(Self::Peer),
+            None if line == "unreached" => Some(Self::Unreached(Vec::new())),
+            Some(("unreached", ids)) => {
+                ids.split(' ').map(|id| id.parse().ok()).collect::<Option<_>>().map(Self::Unreached)
+            }
+            Some(("refused", rest)) => {
+                let mut words = rest.splitn(3, ' ');
+                let commands: u32 = words.next()?.parse().ok()?;
+                let puts = words.next()?.parse::<u32>().ok().filter(|puts| *puts <= commands)?;
+                Some(Self::Refused { reason: words.next()?.to_owned(), commands, puts })
+            }
+            _ => None,
+        }
+    }
+}
+
+/// A member would take a longer line for a command.
+fn unreached_line(members: &[u64]) -> String {
+    let mut line = "note unreached".to_owned();
+    for word in members.iter().map(|id| format!(" {id}")) {
+        if line.len() + word.len() + "\r\n".len() <= NOTE_BYTES_MAX {
+            line += &word;
+        }
+    }
+    line + "\r\n"
 }
 
 #[cfg(test)]
@@ -57,5 +99,30 @@ mod tests {
         }
         assert_eq!(Note::parse(b"note peer nowhere\r\n"), Some(Note::Unknown));
         assert_eq!(Note::parse(b"stats\r\n"), None);
+    }
+
+    #[test]
+    fn reports_have_the_documented_form() {
+        let refused = Note::Refused { reason: "job size".into(), commands: 3, puts: 2 };
+        for (note, line) in [
+            (Note::Unreached(vec![2, 3]), "note unreached 2 3\r\n"),
+            (Note::Unreached(vec![]), "note unreached\r\n"),
+            (refused, "note refused 3 2 job size\r\n"),
+        ] {
+            let ClientFrame::Do { payload, .. } = note.frame(ChannelNumber(1)) else { panic!() };
+            assert_eq!(payload, line);
+            assert_eq!(Note::parse(&payload), Some(note));
+        }
+        for rest in
+            ["unreached x", "unreached 1 ", "refused 1 1", "refused 1 2 a", "refused -1 0 a"]
+        {
+            assert_eq!(Note::parse(format!("note {rest}\r\n").as_bytes()), Some(Note::Unknown));
+        }
+    }
+
+    #[test]
+    fn a_report_of_many_members_is_still_a_note() {
+        let line = unreached_line(&[u64::MAX; 32]);
+        assert_eq!(Note::parse(line.as_bytes()), Some(Note::Unreached(vec![u64::MAX; 3])));
     }
 }

@@ -2,12 +2,13 @@
 
 mod fail_after;
 mod port;
+mod reach;
 mod stopping;
 
 use std::ffi::OsString;
 use std::io;
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,12 +17,12 @@ use sd_notify::NotifyState;
 
 use self::fail_after::FailAfter;
 use self::port::Port;
-use self::stopping::stop_requests;
+use self::stopping::{ignore_user_signals, stop_requests};
 use super::connection::{block_on, read_token};
 use super::declared::DeclaredArguments;
 use super::demo::end_with_parent;
 use super::error::UsageError;
-use super::exit::{EXIT_ADDRESS, Step, end, failed, print, setup_failed, usage};
+use super::exit::{EXIT_ADDRESS, Step, end, failed, print, say_now, setup_failed, usage};
 use super::values::{TOKEN_HELP, seconds_up_to};
 use crate::http::MetricsPort;
 use crate::signals::stop_signals;
@@ -233,21 +234,9 @@ impl Arguments {
         logging::start(u8::from(self.verbose), LogFormat::Text);
         let (source, is_service) = self.source()?;
         if let Source::Token(dir, token) = &source {
-            if is_service {
-                block_on(self.profile(&source))?;
-                Service::AGENT.start(dir)?;
-                print("The agent is running as the systemd unit beanpole-agent.\n");
-                print(&Service::AGENT.status_line());
-                return Ok(());
-            }
-            if !Profile::has_used(dir, token) && Profile::has_follower(dir) {
-                let before = FailAfter::saved_in(dir).ok();
-                block_on(self.profile(&source))?;
-                print("The running agent takes the new credentials within seconds.\n");
-                if before != FailAfter::saved_in(dir).ok() {
-                    print("--fail-after takes effect when it is restarted.\n");
-                }
-                return Ok(());
+            let is_running = !Profile::has_used(dir, token) && Profile::has_follower(dir);
+            if is_service || is_running {
+                return self.join_for_other_process(dir, token, is_service);
             }
         }
         let fail_after = match (self.fail_after, &source) {
@@ -275,6 +264,38 @@ impl Arguments {
             Some(profile) => self.launch(launch, async { Ok(profile) }),
             None => Ok(()),
         }
+    }
+
+    /// Joins for the systemd unit, which it starts, or else for an agent that is running.
+    fn join_for_other_process(
+        &self,
+        dir: &Path,
+        token: &JoinToken,
+        is_service: bool,
+    ) -> Result<(), Failure> {
+        let before = FailAfter::saved_in(dir).ok();
+        let profile = block_on(Profile::join_or_move(dir.to_owned(), token, self.force))?;
+        self.fail_after.map(|it| it.save_in(dir)).transpose()?;
+        let warning = reach::probe(&profile).map_err(AgentError::from)?;
+        if is_service {
+            Service::AGENT.start(dir)?;
+            print(match warning {
+                None => "The agent is running as the systemd unit beanpole-agent.\n",
+                Some(_) => {
+                    "The systemd unit beanpole-agent has started, and keeps trying to connect.\n"
+                }
+            });
+            print(&Service::AGENT.status_line());
+        } else {
+            print("The running agent takes the new credentials within seconds.\n");
+            if before != FailAfter::saved_in(dir).ok() {
+                print("--fail-after takes effect when it is restarted.\n");
+            }
+        }
+        if let Some(warning) = warning {
+            say_now(&format!("warning: {warning}"));
+        }
+        Ok(())
     }
 
     /// Refuses an agent that would connect to itself.
@@ -343,7 +364,9 @@ impl Arguments {
             }
             Source::Token(dir, token) => {
                 let profile = Profile::join_or_move(dir.clone(), token, self.force).await?;
-                self.fail_after.map(|it| it.save_in(dir)).transpose()?;
+                if let Some(Err(error)) = self.fail_after.map(|it| it.save_in(dir)) {
+                    tracing::warn!(target: "beanpole", %error, "--fail-after is not saved, so pass it at each start");
+                }
                 profile
             }
         }))
@@ -354,6 +377,7 @@ impl Arguments {
         &self,
         source: &Source,
     ) -> Result<Option<Option<Profile>>, Failure> {
+        ignore_user_signals().map_err(cannot_handle_signals)?;
         if !matches!(source, Source::Declared(..)) {
             return Ok(Some(self.profile(source).await?));
         }
@@ -414,6 +438,9 @@ impl Arguments {
                 let _follower = profile.as_ref().and_then(Profile::announce_follower);
                 let members = self.connect((&client, libraries), profile, metrics).await?;
                 tracing::info!(target: "beanpole", members, "ready, listening on {address}");
+                if let Some(warning) = reach::warning(&client).await {
+                    tracing::warn!(target: "beanpole", "{warning}");
+                }
                 std::future::pending().await
             };
             tokio::select! {

@@ -1,7 +1,9 @@
 //! One command of a session, from its request to its reply.
 
 use beanpole_protocol::trunk::LocalAnswer;
-use beanpole_protocol::{Command, PutKey, RESERVE_TIMEOUT_MAX, Refusal, Reply, Request, TubeName};
+use beanpole_protocol::{
+    Command, PutKey, RESERVE_TIMEOUT_MAX, Refusal, Reply, ReplyDecoder, Request, TubeName,
+};
 use bytes::{Bytes, BytesMut};
 
 use super::topic::Topic;
@@ -50,7 +52,7 @@ pub(super) struct Entry {
     /// The changes that it depends on were repeated for it.
     pub(super) has_tried_repair: bool,
     /// The session already has the job that it names, so no reserve before it brings that job.
-    pub(super) names_received_job: bool,
+    pub(super) names_held_job: bool,
 }
 
 #[derive(Debug)]
@@ -168,7 +170,7 @@ impl Entry {
             is_replay: false,
             prediction: None,
             has_tried_repair: false,
-            names_received_job: false,
+            names_held_job: false,
         }
     }
 
@@ -212,7 +214,7 @@ impl Entry {
             // A reserve is sent again if the session no longer has its job. The usual commands of a pipelining worker can
             // neither cause that, nor change the meaning of the repetition.
             (Topic::WatchedTubes, _)
-                if self.names_received_job || self.is_put() || self.ask.kind == Kind::Use =>
+                if self.names_held_job || self.is_put() || self.ask.kind == Kind::Use =>
             {
                 false
             }
@@ -229,7 +231,22 @@ impl Entry {
     /// The job that its reply brings.
     pub(super) fn reserved_job(&self) -> Option<u64> {
         let Progress::Answered(reply) = &self.progress else { return None };
-        reply.starts_with(b"RESERVED ").then(|| id_in(reply))?
+        ReplyDecoder::reserved_job(reply)
+    }
+
+    /// The job that its user is done with, even if the reservation had ended before.
+    pub(super) fn finished_job(&self) -> Option<u64> {
+        let finishes = ["delete ", "release ", "bury "].iter().any(|word| self.is_command(word));
+        (finishes && !self.is_answered_with(&["OUT_OF_MEMORY"])).then(|| self.named_job())?
+    }
+
+    /// The job of a `reserve-job`. Unlike other reserves, that must never run twice: it leaves a buried or delayed job ready.
+    fn job_reserved_by_id(&self) -> Option<u64> {
+        self.is_command("reserve-job ").then(|| id_in(&self.ask.payload))?
+    }
+
+    fn is_command(&self, word: &str) -> bool {
+        self.ask.payload.starts_with(word.as_bytes())
     }
 
     pub(super) fn is_put(&self) -> bool {
@@ -258,7 +275,8 @@ impl Entry {
     /// Whether it may have made a change that outlasts the session, without a reply that says so.
     pub(super) fn is_in_doubt(&self) -> bool {
         let lasts = matches!(self.ask.kind, Kind::Put { .. } | Kind::Kick | Kind::Job)
-            || self.ask.payload.starts_with(b"pause-tube ");
+            || self.is_command("pause-tube ")
+            || self.job_reserved_by_id().is_some();
         lasts && self.unanswered_number().is_some()
     }
 
@@ -374,7 +392,11 @@ impl Entry {
         };
         // The job is gone meanwhile, and nobody knows that the reserve had got it.
         if *payload == b"NOT_FOUND\r\n"[..] {
-            self.ask_anew();
+            match self.job_reserved_by_id() {
+                // `NOT_FOUND` would deny that the command has had an effect.
+                Some(_) => self.answer_with(&Reply::InternalError),
+                None => self.ask_anew(),
+            }
             return;
         }
         let reply = match payload.strip_prefix(b"FOUND ") {
@@ -424,12 +446,15 @@ impl Entry {
         let mut words = text.split(|byte| *byte == b' ');
         match (words.next(), &self.ask.kind) {
             (_, Kind::Read | Kind::Key(_) | Kind::Known) => return false,
-            (Some(b"GONE"), Kind::Reserve) => self.ask_anew(),
+            (Some(b"GONE"), Kind::Reserve) => match self.job_reserved_by_id() {
+                // The reply comes after the TTR, as it would from a single server behind the same outage.
+                Some(job) => self.fetch_body(number, job),
+                None => self.ask_anew(),
+            },
             (Some(b"RESERVED"), Kind::Reserve) => {
                 let job = words.next().and_then(|id| std::str::from_utf8(id).ok()?.parse().ok());
                 let Some(job) = job else { return false };
-                self.progress = Progress::Unsent(Some(number));
-                self.fetch = Some(Fetch { reserve: number, job });
+                self.fetch_body(number, job);
             }
             (Some(b"USING"), _) if let Topic::Use(tube) = &self.ask.topic => {
                 let reply = Reply::Using(tube.clone());
@@ -445,6 +470,11 @@ impl Entry {
         }
         true
     }
+
+    fn fetch_body(&mut self, reserve: u64, job: u64) {
+        self.progress = Progress::Unsent(Some(reserve));
+        self.fetch = Some(Fetch { reserve, job });
+    }
 }
 
 fn encoded(command: &Command) -> Bytes {
@@ -459,7 +489,7 @@ pub(super) fn written(reply: &Reply) -> Bytes {
     payload.freeze()
 }
 
-/// The second word of a command or a reply.
+/// The second word of a command.
 fn id_in(line: &[u8]) -> Option<u64> {
     std::str::from_utf8(line.split(u8::is_ascii_whitespace).nth(1)?).ok()?.parse().ok()
 }

@@ -8,17 +8,22 @@ use super::entry::{Entry, Progress};
 use super::{Input, SessionCore};
 
 impl SessionCore {
-    /// Refuses the puts that no member has, and answers the next command if it is a put or concerns only the used tube.
+    /// Answers the next command if it is a put or concerns only the used tube. A put behind a command that waits is kept,
+    /// because its refusal could not be delivered either.
+    ///
     /// The session must be detached: the next `resume` then ignores the commands that are given up.
     pub(crate) fn fail_fast(&mut self) {
-        self.refuse_unsent_puts();
+        // A refused put would fail the job that has dispatched it, although its work is done.
+        if !self.held.is_empty() {
+            return;
+        }
         let Some(next) = self.entries.iter_mut().find(|it| !it.is_replay) else { return };
         if matches!(next.progress, Progress::Answered(_)) {
             return;
         }
         if next.is_put() {
-            let claims_refusal = planted::is(Bug::SentPutRefused);
-            next.answer_with(if claims_refusal { &Reply::Draining } else { &Reply::InternalError });
+            let is_refused = next.is_unapplied() || planted::is(Bug::SentPutRefused);
+            next.answer_with(if is_refused { &Reply::Draining } else { &Reply::InternalError });
         } else if let Some(reply) = self.tubes.as_mut().and_then(|it| it.assume(&next.ask().topic))
         {
             *next = Entry::local(reply);
@@ -41,6 +46,11 @@ impl SessionCore {
         !self.is_worker && !self.is_closing && self.entries.iter().all(|it| it.is_replay)
     }
 
+    /// Whether an unanswered command may have made a change that outlasts the session.
+    pub(crate) fn has_command_in_doubt(&self) -> bool {
+        self.entries.iter().any(Entry::is_in_doubt)
+    }
+
     /// Replaces the lapsed session of a producer by a new one with the same tube. Returns false if it is no producer's.
     pub(crate) fn renew(&mut self, token: Token) -> bool {
         let Some(tubes) = self.tubes.as_ref().filter(|_| !self.is_worker && !self.is_closing)
@@ -58,7 +68,6 @@ impl SessionCore {
         *self = Self {
             entries,
             tubes: Some(Box::new(tubes.renewed())),
-
             key: self.key.take(),
             input: if self.input == Input::Open { Input::Open } else { Input::Ended },
             has_withdrawn_puts: self.has_withdrawn_puts,

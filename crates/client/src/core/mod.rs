@@ -13,6 +13,7 @@
 mod closing;
 mod entry;
 mod failing;
+mod held;
 mod journal;
 mod prediction;
 mod resumption;
@@ -31,6 +32,7 @@ use bytes::Bytes;
 
 pub(super) use self::entry::Ask;
 use self::entry::{Entry, Progress};
+use self::held::HeldJobs;
 use self::journal::Journal;
 pub(super) use self::topic::Topic;
 use self::tubes::Tubes;
@@ -40,9 +42,6 @@ pub(super) const UNDER_WAY_MAX: usize = 32;
 
 /// The most payload under way beside that of the first command under way, in bytes.
 pub(super) const UNDER_WAY_BYTES_MAX: usize = 128 << 10;
-
-/// The most received jobs that are remembered. A command on another one only waits longer.
-const RECEIVED_MAX: usize = 128;
 
 /// A session.
 #[derive(Debug)]
@@ -62,8 +61,7 @@ pub(super) struct SessionCore {
     /// Commands whose replies were not taken, in order.
     entries: VecDeque<Entry>,
     journal: Journal,
-    /// The last jobs that the user has received, and has not named in a command since. Newest first.
-    received: VecDeque<u64>,
+    pub(super) held: HeldJobs,
     /// The key for the next `put`.
     key: Option<PutKey>,
     /// The tube of the last successful `use` whose reply was taken.
@@ -192,7 +190,7 @@ impl SessionCore {
             tubes: None,
             entries: VecDeque::new(),
             journal: Journal::default(),
-            received: VecDeque::new(),
+            held: HeldJobs::default(),
             key: None,
             used: None,
             next_number: 1,
@@ -221,12 +219,10 @@ impl SessionCore {
             ask.set_key(key);
         }
         let mut entry = Entry::new(ask);
-        if let Some(place) =
-            entry.named_job().and_then(|job| self.received.iter().position(|it| *it == job))
-        {
-            self.received.remove(place);
-            entry.names_received_job = true;
-        }
+        // An unanswered command on the same job may give it up.
+        entry.names_held_job = entry.named_job().is_some_and(|job| {
+            self.held.contains(job) && self.entries.iter().all(|it| it.named_job() != Some(job))
+        });
         self.entries.push_back(entry);
     }
 
@@ -393,14 +389,7 @@ impl SessionCore {
         if let Some(tube) = entry.used_tube() {
             self.used = Some(tube.clone());
         }
-        // A command that is already waiting may give this job up again.
-        if let Some(job) = entry
-            .reserved_job()
-            .filter(|job| self.entries.iter().all(|it| it.named_job() != Some(*job)))
-        {
-            self.received.truncate(RECEIVED_MAX - 1);
-            self.received.push_front(job);
-        }
+        self.held.follow(&entry);
         if self.entries.is_empty() {
             // Most sessions do nothing most of the time.
             self.entries.shrink_to(1);

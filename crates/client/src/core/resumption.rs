@@ -79,7 +79,7 @@ impl SessionCore {
     /// records expired sessions.
     pub(crate) fn reopen(&mut self, is_recent: bool) -> bool {
         let is_resuming = self.is_begun && matches!(self.stage, Stage::Asking(_));
-        let is_safe = is_recent || !self.entries.iter().any(Entry::is_in_doubt);
+        let is_safe = is_recent || !self.has_command_in_doubt();
         if !is_resuming || self.is_closing || self.journal.is_open_committed() || self.is_inquiring
         {
             return false;

@@ -82,6 +82,8 @@ impl Need {
             Command::Use(tube) => (ALL, Place::Tube(tube.clone())),
             Command::Watch(tube) => (WORK, Place::Tube(tube.clone())),
             Command::Reserve | Command::ReserveWithTimeout(_) => (WORK, Place::Watched),
+            // No job has this id. A draining agent sends it to give up the overdue jobs of a worker.
+            Command::ReserveJob(0) => (WORK, Place::Reserved(0)),
             Command::ReserveJob(id) | Command::Delete(id) => (WORK, Place::Job(*id)),
             Command::Release { id, .. } | Command::Bury { id, .. } | Command::Touch(id) => {
                 (WORK, Place::Reserved(*id))

@@ -3,6 +3,7 @@
 
 mod early;
 mod model;
+mod outage;
 mod prediction;
 
 use beanpole_protocol::{Command, PutKey, Refusal, Request, TubeName};

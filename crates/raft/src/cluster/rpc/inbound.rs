@@ -42,10 +42,6 @@ const SYNC_TIMEOUT: Duration = Duration::from_secs(1);
 /// commit index gets such a response, which would wake the leader for nothing.
 const REPEATED_ANSWER_DELAY: Duration = Duration::from_millis(5);
 
-/// How long a read waits for pending disconnects to be applied. Slightly shorter than the timeout
-/// of the requesting member.
-const ENDS_TIMEOUT: Duration = Duration::from_millis(250);
-
 type Append = openraft::raft::AppendEntriesRequest<TypeConfig>;
 
 pub(in crate::cluster) async fn serve(cluster: Arc<Cluster>, peer: Peer, link: Link) {
@@ -410,7 +406,8 @@ impl Cluster {
         }
         let (confirmed, ()) = tokio::join!(
             self.raft.get_read_linearizer(ReadPolicy::ReadIndex),
-            self.replica.settled(&ends, ENDS_TIMEOUT),
+            // Timeouts that suit the disks and the network allow a commit within this time. The requesting member waits longer.
+            self.replica.settled(&ends, self.timing.election_max),
         );
         // The disconnects may have been applied after the index that the quorum confirmed, even in an unfinished entry.
         let index = confirmed
