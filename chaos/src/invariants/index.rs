@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::calm::is_felt;
 use super::fate::{self, NEVER};
 use crate::clock::Moment;
-use crate::history::{Body, Command, History, PhaseName, Record, Reply};
+use crate::history::{Body, Command, History, Outcome, PhaseName, Record, Reply};
 
 /// The shortest time to run that the server gives a job.
 const TTR_MIN: Duration = Duration::from_secs(1);
@@ -108,11 +108,10 @@ impl<'a> Index<'a> {
         index
     }
 
-    /// Whether a reserve may have been carried out twice. When an agent loses its member, it resumes the
-    /// session at another. If the time to run of the reserved job is over by then, the agent sends the
-    /// reserve again. So this is possible only near a fault, and if the reserve took at least the shortest
-    /// time to run.
-    pub(super) fn may_pass(&self, record: &Record) -> bool {
+    /// Whether the time to run of a reserved job may have ended while an agent was resuming its session. That is possible
+    /// only near a fault, and if the command took at least the shortest time to run. The agent then sends a `reserve`
+    /// again, but never a `reserve-job`.
+    pub(super) fn may_outlast_ttr(&self, record: &Record) -> bool {
         let span = (record.invoked, record.returned);
         self.history.head.agent() == Some(record.member)
             && span.1.since(span.0) >= TTR_MIN
@@ -132,6 +131,9 @@ impl<'a> Index<'a> {
     /// The last moment at which a connection surely existed: a command that was sent then was answered. It
     /// may have ended at any time after that, even if the client noticed that much later: the reply may have
     /// waited in a buffer, and a client that sleeps does not read.
+    ///
+    /// No fault of a run cuts off an agent, so it must keep a session for as long as it keeps the connection open. There,
+    /// every command that was sent counts, and so does the client's own close.
     pub(super) fn sure_until(&self, connection: Connection) -> Moment {
         self.sure_until.get(&connection).copied().unwrap_or_default()
     }
@@ -179,7 +181,10 @@ impl<'a> Index<'a> {
     }
 
     fn take(&mut self, place: usize, record: &'a Record) {
-        if fate::reply(record).is_some_and(|reply| *reply != Reply::Done) {
+        let is_answered = fate::reply(record).is_some_and(|reply| *reply != Reply::Done);
+        let is_open_at_agent = self.history.head.agent() == Some(record.member)
+            && !matches!(record.outcome, Outcome::NoEffect { .. });
+        if is_answered || is_open_at_agent {
             let until = self.sure_until.entry(connection(record)).or_default();
             *until = (*until).max(record.invoked);
         }
@@ -203,7 +208,7 @@ impl<'a> Index<'a> {
                     self.ghosts.entry(tube).or_default().push(place);
                 }
             }
-            Command::Reserve { tubes, .. } if self.may_pass(record) => {
+            Command::Reserve { tubes, .. } if self.may_outlast_ttr(record) => {
                 for tube in tubes {
                     self.passing.entry(tube).or_default().push(place);
                 }

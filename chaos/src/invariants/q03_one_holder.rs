@@ -6,8 +6,8 @@
 //! one of them can have got it after the reservation of the other had ended. The same is true for two
 //! reserves on one connection.
 //!
-//! Not checked: that reservations end (Q14), and the time after the last reply on a connection, which may have
-//! ended right then.
+//! Not checked: that reservations end (Q14), and the time after the last reply on a connection to a member, which
+//! may have failed right then. A connection to an agent exists for as long as its client finds it open.
 
 use super::Finding;
 use super::index::Index;
@@ -112,6 +112,19 @@ mod tests {
         assert_eq!(check(&story.history()).broken, 0, "it may have left");
         story.told(2, 9_000, Command::Stats, Reply::Stats { values: Default::default() });
         assert_eq!(check(&story.history()).broken, 1, "it was there");
+    }
+
+    #[test]
+    fn a_connection_that_an_agent_leaves_open_keeps_its_job() {
+        for (at, last, broken) in
+            [(9_000, Command::Close, 1), (7_000, Command::Close, 0), (20, Command::Broken, 0)]
+        {
+            let mut story = Story::new();
+            story.head().has_agent = true;
+            story.at_member(3).put(1, 10, 1).reserve(2, 20, 1).reserve(3, 8_000, 1);
+            story.op(2, (at, 9_001), last, Reply::Done);
+            assert_eq!(check(&story.history()).broken, broken, "{at}");
+        }
     }
 
     #[test]

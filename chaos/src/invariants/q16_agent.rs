@@ -2,14 +2,15 @@
 //!
 //! *Always*: the agent closes and refuses no connection, and answers no command with INTERNAL_ERROR. Without
 //! a majority, sessions survive, because their leases run in the time of the cluster. The agent gives up only
-//! after a minute without any member.
+//! after a minute without any member. Only a `reserve-job` may get that error, if its job has timed out and was deleted
+//! during a failover: its true reply needs the body, and Q11 allows no other.
 //!
 //! *With a majority*: every command is answered within [`PAUSE_MAX`]. Not checked near faults that hurt half
 //! of the members, as in Q14. Faults that hurt all members one after the other count as one member at a time,
 //! unless there is another fault.
 //!
 //! So no reservation ends because a member fails: for Q3, Q4 and Q11, a connection to the agent exists until
-//! the last command that it answered, whatever happens to members.
+//! its client closes it, whatever happens to members.
 //!
 //! Measured: commands without a reply, and the longest pause of a client while there was a majority, for each
 //! kind of fault. For a reserve, only the time beyond its timeout is a pause.
@@ -21,8 +22,8 @@ use std::time::Duration;
 
 use super::Finding;
 use super::calm::is_felt;
-use super::fate::NEVER;
-use super::index::{self, Connection};
+use super::fate::{self, NEVER};
+use super::index::{self, Connection, Index};
 use crate::history::{Command, Fault, History, Outcome, Record, Reply};
 
 /// The longest time without a reply. P7 aims at 1.5 s, but the machine may be busy.
@@ -43,7 +44,11 @@ const CALM: &str = "no fault";
 pub(super) fn check(history: &History) -> Finding {
     let mut finding = Finding::default();
     let Some(agent) = history.head.agent() else { return finding };
-    let mut tally = Tally { given_up: given_up(history), ..Tally::default() };
+    let mut tally = Tally {
+        given_up: given_up(history),
+        without_body: without_body(history),
+        ..Tally::default()
+    };
     let mut faults: VecDeque<&Fault> = history.faults.iter().collect();
     for (place, record) in history.records.iter().enumerate() {
         // Records are in order of time: a fault without an effect on this one has none on later ones.
@@ -81,6 +86,8 @@ struct Tally {
     without_majority: Duration,
     /// Connections that their clients closed because no reply came.
     given_up: HashSet<Connection>,
+    /// The places of the commands that may get INTERNAL_ERROR.
+    without_body: HashSet<usize>,
 }
 
 /// The faults that may affect a command.
@@ -106,7 +113,7 @@ fn judge(
         (Command::Connect, Outcome::Unknown { .. } | Outcome::NoEffect { .. }) => {
             finding.break_with("the agent took no connection".to_owned(), vec![place]);
         }
-        (_, Outcome::Replied(Reply::InternalError)) => {
+        (_, Outcome::Replied(Reply::InternalError)) if !tally.without_body.contains(&place) => {
             finding.break_with("the agent does not know what happened".to_owned(), vec![place]);
         }
         (_, Outcome::NoEffect { .. }) => {}
@@ -136,6 +143,26 @@ fn given_up(history: &History) -> HashSet<Connection> {
         matches!(record.outcome, Outcome::Unknown { .. }) && pause_of(record) >= PAUSE_MAX
     };
     history.records.iter().filter(is_such).map(index::connection).collect()
+}
+
+/// The places of each `reserve-job` whose job may have timed out and been deleted before the reply.
+fn without_body(history: &History) -> HashSet<usize> {
+    let (index, mut places) = (Index::new(history), HashSet::new());
+    for job in index.jobs.values() {
+        let is_deleted_during = |reserve: &Record| {
+            job.records.iter().map(|&place| index.record(place)).any(|it| {
+                matches!(it.command, Command::Delete { .. })
+                    && fate::may_fall_into(it, reserve.invoked, reserve.returned)
+            })
+        };
+        places.extend(job.records.iter().copied().filter(|&place| {
+            let record = index.record(place);
+            matches!(record.command, Command::ReserveJob { .. })
+                && index.may_outlast_ttr(record)
+                && is_deleted_during(record)
+        }));
+    }
+    places
 }
 
 /// How long a client had to wait, without the timeout that it had asked for.
@@ -227,6 +254,22 @@ mod tests {
         story.ask(1, (10_020, 17_400), put(1), Outcome::Unknown { why: "closed".to_owned() });
         broken_off(&mut story, 1, (10_019, 17_400));
         assert_eq!(judged(&mut story).1, 1);
+    }
+
+    #[test]
+    fn a_reserve_by_id_may_fail_only_if_its_job_was_deleted_meanwhile() {
+        for (took, deleted_at, broken) in
+            [(3_000, 13_000, 0), (3_000, 15_000, 1), (3_000, 9_000, 1), (500, 11_100, 1)]
+        {
+            let mut story = story("freeze", &[0]);
+            story.op(
+                1,
+                (11_000, 11_000 + took),
+                Command::ReserveJob { id: 1 },
+                Reply::InternalError,
+            );
+            assert_eq!(judged(story.delete(2, deleted_at, 1)).1, broken, "{took} {deleted_at}");
+        }
     }
 
     #[test]

@@ -248,9 +248,7 @@ impl<'a, 'b> Env<'a, 'b> {
             doubtful: Vec::new(),
         };
         for record in job.records.iter().map(|&place| index.record(place)) {
-            let is_twice =
-                matches!(record.command, Command::ReserveJob { .. }) && index.may_pass(record);
-            if !fate::is_doubtful(record) && !is_twice {
+            if !fate::is_doubtful(record) {
                 continue;
             }
             match record.command {

@@ -190,6 +190,19 @@ fn a_reserve_that_moved_may_have_held_a_job_until_it_was_answered() {
 }
 
 #[test]
+fn a_reserve_by_id_that_an_agent_has_repeated_is_noticed() {
+    for (reply, expected) in [(Reply::NotFound, 1), (Reply::InternalError, 0)] {
+        let mut story = Story::new();
+        story.head().has_agent = true;
+        story.fault("freeze", &[0], (1_000, 16_000), FaultState::Installed);
+        story.at_member(3).put(1, 10, 1).reserve(2, 20, 1);
+        story.told(2, 30, Command::Bury { id: 1, priority: 1 }, Reply::Buried { id: None });
+        story.op(3, (1_000, 16_500), Command::ReserveJob { id: 1 }, reply).reserve(4, 15_000, 1);
+        assert_eq!(broken(&mut story), expected);
+    }
+}
+
+#[test]
 fn a_priority_that_was_lost_is_noticed() {
     let release = Command::Release { id: 1, priority: 5, delay: 0 };
     let shown = |priority: &str| {
