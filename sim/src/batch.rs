@@ -15,13 +15,14 @@ use crate::single::Outcome;
 /// A batch of at least this many seeds must take every path of [`COVERAGE`].
 const COVERAGE_SEEDS_MIN: usize = 200;
 
-const COVERAGE: [&str; 34] = [
+const COVERAGE: [&str; 38] = [
     "backup restored",
     "bulk round",
     "checkpoint written",
     "coalescing round",
     "crash between two disk writes",
     "damaged file refused",
+    "drain round",
     "early reply",
     "failover in time",
     "forbidden job withheld",
@@ -36,6 +37,8 @@ const COVERAGE: [&str; 34] = [
     "pipelined round",
     "pool round",
     "prediction confirmed",
+    "put failed fast",
+    "put of a worker outlasted --fail-after",
     "quitters round",
     "rate limit reached",
     "restart without a quorum",
@@ -49,6 +52,7 @@ const COVERAGE: [&str; 34] = [
     "slow round",
     "snapshot installed",
     "torn log tail",
+    "transfer round",
     "visitors round",
 ];
 

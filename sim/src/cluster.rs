@@ -31,6 +31,7 @@ pub use crate::declared::DATA_DIR;
 use crate::world::{self, Ending, Machine, OUTSIDE, Process, dns, network, observer, sleep};
 
 /// The machines beside those of members.
+pub const DRAINED_AGENT: usize = 6;
 pub const POOL_AGENT: usize = 7;
 pub const AGENT: usize = 8;
 pub const TENANT_AGENT: usize = 9;

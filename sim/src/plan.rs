@@ -25,6 +25,9 @@ pub struct Plan {
     pub has_quitters: bool,
     pub has_visitors: bool,
     pub has_pools: bool,
+    pub has_transfers: bool,
+    /// An agent drains and fails fast, while its workers dispatch jobs.
+    pub has_deployments: bool,
     /// Few kinds at a time reach deeper than all of them. Some seeds have none, because the checks of delays and
     /// TTRs are lenient around a fault.
     pub faults: Vec<Kind>,
@@ -61,6 +64,8 @@ impl Plan {
             has_quitters: once_in(3),
             has_visitors: once_in(3),
             has_pools: once_in(4),
+            has_transfers: once_in(4),
+            has_deployments: members > 1 && once_in(3),
             fault_millis: within(3_000..8_000),
             faults,
             setup,

@@ -5,6 +5,7 @@
 
 mod backup;
 mod bulk;
+mod deployments;
 mod pipeliner;
 mod pools;
 mod quitters;
@@ -13,6 +14,7 @@ mod rules;
 mod slow_jobs;
 mod tenant;
 mod tokens;
+mod transfers;
 mod visitors;
 
 use std::cell::Cell;
@@ -26,6 +28,7 @@ use tokio::task::{JoinHandle, spawn_local};
 
 pub use self::backup::restore_backup;
 pub use self::bulk::all_of;
+pub use self::deployments::try_put;
 pub use self::pools::{Pool, coalesce};
 pub use self::quitters::expect_unharmed;
 pub use self::retry::{fail_jobs, retry_once};
@@ -33,6 +36,7 @@ pub use self::rules::set_rules;
 pub use self::slow_jobs::{overrun, share_workers};
 pub use self::tenant::TokensFile;
 pub use self::tokens::{accepts, create_token, revocation};
+pub use self::transfers::import;
 pub use self::visitors::{Worker, web_request};
 use crate::client::is_interruption;
 use crate::cluster::Cluster;
@@ -45,6 +49,7 @@ pub fn need_agent(plan: &Plan) -> bool {
         || plan.has_tokens
         || plan.has_quitters
         || plan.has_pools
+        || plan.has_deployments
         || plan.has_visitors
 }
 
@@ -81,6 +86,12 @@ impl Actors {
         }
         if plan.has_visitors {
             actors.repeat("visitors round", visitors::round);
+        }
+        if plan.has_deployments {
+            actors.repeat("drain round", deployments::round);
+        }
+        if plan.has_transfers {
+            actors.repeat("transfer round", transfers::round);
         }
         if plan.has_pipeliner {
             actors.repeat("pipelined round", pipeliner::round);

@@ -9,7 +9,8 @@ use tokio::sync::oneshot;
 use tokio::try_join;
 
 use super::clients::three;
-use crate::client::{Client, id_in};
+use crate::actors::try_put;
+use crate::client::id_in;
 use crate::cluster::{AGENT, Cluster, until};
 use crate::world::{millis, network, pick, shuffle, sleep, within};
 
@@ -103,7 +104,7 @@ pub(super) async fn a_refused_put_never_appears() -> Result<()> {
                 client.expect(&format!("use {tube}"), "USING").await?;
             }
             let body = format!("{name}-{number}");
-            let reply = put(&mut client, &body).await?;
+            let reply = try_put(&mut client, &body).await?;
             ensure!(
                 millis() - began < FAIL_AFTER + DETECTION_MAX,
                 "{body} has waited too long for {reply}"
@@ -154,13 +155,7 @@ async fn outage(cluster: &Cluster) -> Result<()> {
     match kind {
         0 => victims.iter().for_each(|it| cluster.kill(*it)),
         1 => victims.iter().for_each(|it| cluster.set_frozen(*it, true)),
-        _ => network::change(
-            |from, to| {
-                [from, to].contains(&AGENT)
-                    && [from, to].iter().any(|it| cluster.members().contains(it))
-            },
-            |way| way.is_cut = true,
-        ),
+        _ => cut_off_agent(cluster),
     }
     sleep(length).await;
     match kind {
@@ -173,14 +168,30 @@ async fn outage(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-async fn put(client: &mut Client, body: &str) -> Result<String> {
-    match client.put("0 0 600", body).await {
-        Ok(_) => Ok("INSERTED".to_owned()),
-        Err(error) => match error.root_cause().to_string() {
-            refusal if ["DRAINING", "INTERNAL_ERROR"].contains(&refusal.as_str()) => Ok(refusal),
-            _ => Err(error),
-        },
-    }
+fn cut_off_agent(cluster: &Cluster) {
+    let is_meant =
+        |from: usize, to: usize| from.max(to) == AGENT && from.min(to) < cluster.setup.members;
+    network::change(is_meant, |way| way.is_cut = true);
+}
+
+/// The lease alone closes nothing, because it does not run while the whole cluster is down. A producer notices nothing.
+pub(super) async fn a_busy_worker_is_disconnected_after_a_minute_without_a_member() -> Result<()> {
+    let cluster = three().await?;
+    cluster.start_agent(AGENT, None).await?;
+    let (mut worker, mut producer) = (cluster.client(AGENT).await?, cluster.client(AGENT).await?);
+    producer.expect("use a", "USING").await?;
+    producer.put("0 0 600", "x").await?;
+    worker.expect("watch a", "WATCHING").await?;
+    worker.expect("reserve", "RESERVED").await?;
+    cut_off_agent(&cluster);
+    worker.expect_silence(50_000).await?;
+    ensure!(worker.expect_silence(30_000).await.is_err(), "the connection is still open");
+    network::heal();
+    sleep(5_000).await;
+    producer.put("0 0 600", "x").await?;
+    let jobs = jobs_by_body(&cluster).await?;
+    ensure!(jobs.get("x").is_some_and(|it| *it == ["a", "a"]), "the ready jobs are {jobs:?}");
+    Ok(())
 }
 
 /// Reserves all ready jobs, and returns their tubes.

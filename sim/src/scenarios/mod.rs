@@ -40,6 +40,7 @@ macro_rules! scenarios {
 pub fn all() -> Vec<Scenario> {
     scenarios! {
         agent_outages:
+            a_busy_worker_is_disconnected_after_a_minute_without_a_member,
             a_drain_starts_no_job_twice,
             a_refused_put_never_appears;
         agents:
