@@ -15,6 +15,7 @@ mod bulk;
 mod common;
 pub mod failover;
 pub mod frameworks;
+pub mod light_load;
 pub mod refill;
 pub mod round_trips;
 pub mod side_by_side;

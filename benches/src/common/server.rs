@@ -275,7 +275,8 @@ impl Server {
         Ok(Self { kind, processes: Processes::Floor(processes, address, home), tls: None })
     }
 
-    fn pids(&self) -> Vec<u32> {
+    /// The ids of its processes.
+    pub(crate) fn pids(&self) -> Vec<u32> {
         match &self.processes {
             Processes::One(server, _) => vec![server.pid()],
             Processes::Floor(processes, ..) => processes.iter().map(Process::pid).collect(),
