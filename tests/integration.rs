@@ -4,7 +4,9 @@
 
 mod access;
 mod agent;
+mod attention;
 mod backup;
+mod bench;
 mod chaos;
 mod cli;
 mod clients;

@@ -23,6 +23,7 @@ Work with it:
   beanpole token     Create, list, change and revoke tokens
   beanpole monitor   Serve the metrics of all members to Prometheus
   beanpole health    Check the health of a server or an agent
+  beanpole bench     Measure a queue under load, and check that it loses no job
 
 Migrate from beanstalkd:
   beanpole move      Move the jobs of a running server, without downtime
@@ -48,9 +49,9 @@ const EXAMPLES: &[(&str, &[&str])] = &[
         "cluster invite",
         &["--uses 2", "--agent app --allow 'put=*' 'work=*' 'look=*'", "--admin alice"],
     ),
-    ("cluster status", &["", "--json"]),
+    ("cluster status", &["", "--json", "--fail-on problem"]),
     ("cluster clients", &[""]),
-    ("cluster check", &["&& systemctl restart beanpole"]),
+    ("cluster check", &["--agents && systemctl restart beanpole"]),
     ("cluster transfer", &["2"]),
     ("cluster remove", &["3"]),
     ("cluster rotate", &["", "--status"]),
@@ -103,6 +104,7 @@ const EXAMPLES: &[(&str, &[&str])] = &[
     ("token new", &["shop --allow 'put=mail*'"]),
     ("monitor", &["--join TOKEN"]),
     ("health", &["--ready"]),
+    ("bench", &["", "127.0.0.1:11303 --seconds 5m", "--rate max --connections 64"]),
     ("move", &["--from old-queue:11300 --dry-run", "--from old-queue:11300"]),
     ("import", &["--from /var/lib/beanstalkd --dry-run", "--from /var/lib/beanstalkd --to"]),
     ("backup", &["--to /backup/ --keep 7"]),

@@ -10,6 +10,7 @@ pub(crate) mod agent;
 mod announcement;
 pub(crate) mod answer;
 mod backup;
+mod bench;
 pub(crate) mod cluster;
 mod conflicts;
 mod connection;
@@ -22,6 +23,7 @@ mod following;
 pub(crate) mod health;
 mod help;
 mod import;
+mod interrupt;
 mod join;
 mod login;
 mod member;
@@ -73,6 +75,7 @@ enum Command {
     Import(import::Arguments),
     Move(mover::Arguments),
     Health(health::Arguments),
+    Bench(bench::Arguments),
     Demo(demo::Arguments),
     #[command(hide = true)]
     Pages(pages::Arguments),
@@ -143,6 +146,7 @@ impl Command {
             Self::Import(it) => it.run(),
             Self::Move(it) => it.run(),
             Self::Health(it) => it.run(),
+            Self::Bench(it) => it.run(),
             Self::Demo(it) => it.run(),
             Self::Pages(it) => it.run(documented()),
         }

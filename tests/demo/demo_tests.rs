@@ -133,6 +133,9 @@ fn commands_that_are_printed_work_when_they_are_copied() {
         command.arg("-c").arg(line).current_dir("/").env_remove("BEANPOLE_DATA_DIR");
         command
     };
+    let bench = printed("lost jobs").replace("--seconds 30", "--seconds 1");
+    let bench = copied(&bench).output().expect("there is a shell");
+    assert!(bench.status.success(), "{bench:?}");
     let start = format!("exec {}", printed("again").trim_start());
     let mut member = copied(&start).stderr(Stdio::null()).spawn().expect("there is a shell");
     let deadline = now() + PATIENCE;

@@ -47,7 +47,7 @@ pub use keyring::MemberKeyring;
 use layer::Layer;
 pub use member_flags::MemberFlags;
 pub use new_member::{check_declared_member, check_new_member};
-pub use number::NumberError;
+pub use number::{NumberError, read_size};
 pub use path::{PathError, path_parser, read_path};
 pub use review::{Review, review_declaration};
 pub use settings::{ClusterSettings, LogFormat, Settings};

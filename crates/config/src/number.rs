@@ -41,13 +41,13 @@ pub(super) fn read_number(text: &str, most: u64) -> Result<u64, NumberError> {
     number.ok_or(NumberError::TooLarge { most })
 }
 
-/// Reads a size from 0 to [`NUMBER_MAX`] bytes. All units are binary and ignore case: K, KB, Ki and KiB are
+/// Reads a size from 0 to [`i64::MAX`] bytes. All units are binary and ignore case: K, KB, Ki and KiB are
 /// 1024 bytes. A fraction such as 1.1G is rounded to whole bytes.
 ///
 /// # Errors
 ///
 /// [`NumberError::NotASize`] or [`NumberError::TooLarge`].
-pub(super) fn read_size(text: &str) -> Result<u64, NumberError> {
+pub fn read_size(text: &str) -> Result<u64, NumberError> {
     let text = text.trim();
     let unit = text.trim_start_matches(|char: char| char.is_ascii_digit() || char == '.');
     let (number, unit) = (&text[..text.len() - unit.len()], unit.trim_start());

@@ -111,14 +111,16 @@ async fn show(layout: &Layout, processes: &mut Vec<Process>) -> Result<(), DemoE
     let ids = formation::form(&layout.places, &mut check).await?;
     formation::serving(&layout.places, &mut check).await?;
     let listed: Vec<_> = layout.places.iter().zip(&ids).zip(&*processes).map(listed).collect();
-    let mut others = Vec::from_iter(start_agent(layout, processes).await?);
+    let agent = start_agent(layout, processes).await?;
+    let agent_port = layout.agent_port.as_ref().ok().copied().filter(|_| agent.is_some());
+    let mut others = Vec::from_iter(agent);
     let id = ids.last().copied().unwrap_or_default();
     others
         .extend(console.map(|address| {
             format!("console: http://{address}/, read-only, served by member {id}")
         }));
     write_list(&layout.dir, &listed)?;
-    introduce(&listed, &others);
+    introduce(&listed, &others, agent_port);
     let clock = SystemClock::new(None);
     let start = clock.boot_nanos();
     let mut watcher = Watcher::default();
@@ -167,7 +169,7 @@ fn listed<'a>(((place, id), process): ((&'a Place, &u64), &Process)) -> Listed<'
     }
 }
 
-fn introduce(listed: &[Listed<'_>], others: &[String]) {
+fn introduce(listed: &[Listed<'_>], others: &[String], agent_port: Option<u16>) {
     for member in listed {
         let Listed { id, client_address, pid, log, .. } = member;
         let log = log.display();
@@ -181,6 +183,9 @@ fn introduce(listed: &[Listed<'_>], others: &[String]) {
         "Kill one (kill -9 PID) to see a failover. Ctrl-C stops the members that the demo started. \
          In another terminal:",
     );
+    if let Some(port) = agent_port {
+        tell(&format!("  {program} bench 127.0.0.1:{port} --seconds 30  # counts lost jobs"));
+    }
     tell(&format!("  {program} --config {config}                 # starts member {id} again"));
     tell(&format!("  {program} cluster status --config {config}  # shows the cluster status"));
 }

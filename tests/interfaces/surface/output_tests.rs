@@ -88,6 +88,7 @@ fn released_json_keeps_its_keys_and_types() {
     describe_tube_commands(&mut surface);
     describe_created_cluster(&mut surface);
     describe_move(&mut surface);
+    describe_bench(&mut surface);
     compare("json", &surface);
 
     let flags = help::describe();
@@ -171,6 +172,11 @@ fn describe_move(surface: &mut Surface) {
         let line = format!("{command} --from {} --to {} --json", from.address(), to.address());
         describe(command, &run(&line), surface);
     }
+}
+
+fn describe_bench(surface: &mut Surface) {
+    let server = Server::with_flags(Target::Beanpole, &[]);
+    describe("bench", &run(&format!("bench {} --seconds 1 --json", server.address())), surface);
 }
 
 /// Runs `cluster create` or `join` until it has printed its JSON.
