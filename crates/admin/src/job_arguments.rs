@@ -52,7 +52,13 @@ impl JobArguments {
             };
         }
         if payload["class"].is_string() {
-            return Self::of_json(&payload["args"]);
+            let first = &payload["args"][0];
+            let is_active_job = first["job_class"].is_string() && first["arguments"].is_array();
+            return Self::of_json(if is_active_job {
+                &first["arguments"]
+            } else {
+                &payload["args"]
+            });
         }
         let message = payload["body"].as_str()?;
         if payload.get("headers")?["type"].is_string() {
@@ -195,6 +201,10 @@ mod tests {
             (json!({"body": envelope, "headers": []}), Some("to: \"o'b\"")),
             (json!({"body": BASE64_STANDARD.encode(envelope), "headers": []}), Some("to: \"o'b\"")),
             (json!({"body": "{\"id\":7}", "headers": {"type": "M"}}), Some("id: 7")),
+            (
+                json!({"class": "JobWrapper", "args": [{"job_class": "Mail", "arguments": [7]}]}),
+                Some("0: 7"),
+            ),
             (json!({"class": "Mail", "args": [1, "x"]}), Some("0: 1, 1: \"x\"")),
             (json!({"displayName": "J", "data": {"command": "eyJpdiI6"}}), None),
             (json!({"body": "text", "headers": []}), None),

@@ -1,4 +1,4 @@
-//! Finds the class of a job in the bodies of Laravel, Symfony Messenger and Backburner.
+//! Finds the class of a job in the bodies of Laravel, Symfony Messenger and Backburner, also below Active Job.
 
 use std::borrow::Cow;
 use std::sync::LazyLock;
@@ -15,6 +15,9 @@ const CLASS_BYTES_MAX: usize = 120;
 
 /// Precedes the message in an envelope that Symfony's `PhpSerializer` has serialized and passed to `addslashes`.
 const SYMFONY_MESSAGE: &str = r#"\\Envelope\0message\";O:"#;
+
+/// Active Job gives all jobs a class with this ending, and names the real one in the first argument.
+const ACTIVE_JOB_WRAPPER: &str = "Adapter::JobWrapper";
 
 /// How much of each end of a body [`escaped_class`] searches, bytes.
 const SEARCHED_BYTES_MAX: usize = 16 << 10;
@@ -35,6 +38,7 @@ struct Payload {
     display_name: Option<String>,
     /// Backburner.
     class: Option<String>,
+    args: Option<serde_json::Value>,
     /// Symfony. PHP writes empty headers as a list.
     headers: Option<serde_json::Value>,
     body: Option<serde_json::Value>,
@@ -45,12 +49,16 @@ pub fn job_class(body: &[u8]) -> Option<String> {
     if body.len() > PARSED_BODY_BYTES_MAX || !body.starts_with(b"{") {
         return None;
     }
-    let Payload { display_name, class, headers, body } = serde_json::from_slice(body).ok()?;
+    let Payload { display_name, class, args, headers, body } = serde_json::from_slice(body).ok()?;
+    let is_wrapper = class.as_ref().is_some_and(|it| it.ends_with(ACTIVE_JOB_WRAPPER));
+    let wrapped =
+        || args.filter(|_| is_wrapper)?.pointer("/0/job_class")?.as_str().map(str::to_owned);
     let symfony = || match headers?.get("type") {
         Some(class) => class.as_str().map(str::to_owned),
         None => symfony_message(body?.as_str()?),
     };
     display_name
+        .or_else(wrapped)
         .or(class)
         .or_else(symfony)
         .filter(|class| (1..=CLASS_BYTES_MAX).contains(&class.len()))
@@ -100,8 +108,12 @@ fn usual_class(fields: &[u8]) -> Option<&[u8]> {
             .strip_prefix(br#""displayName":""#)
             .or_else(|| head.strip_prefix(br#""class":""#))?
     };
+    let (mut class, rest) = split_at_quote(value)?;
+    if class.ends_with(ACTIVE_JOB_WRAPPER.as_bytes()) {
+        (class, _) = split_at_quote(rest.strip_prefix(br#","args":[{"job_class":""#)?)?;
+    }
     // After a backslash, the quote may be a part of the class.
-    Some(split_at_quote(value)?.0).filter(|class| !class.ends_with(br"\"))
+    Some(class).filter(|class| !class.ends_with(br"\"))
 }
 
 fn split_at_quote(text: &[u8]) -> Option<(&[u8], &[u8])> {
@@ -139,6 +151,7 @@ mod tests {
     #[test]
     fn the_quick_search_reads_long_bodies_and_unusual_classes() {
         let long = "x".repeat(100_000);
+        let wrapper = "ActiveJob::QueueAdapters::BackburnerAdapter::JobWrapper";
         for (body, class) in [
             (
                 format!(r#"{{"uuid":"1-2","displayName":"App\\Mail","data":"{long}"}}"#),
@@ -146,6 +159,20 @@ mod tests {
             ),
             (format!(r#"{{"body":"{long}","headers":{{"type":"App\\Mail"}}}}"#), Some("App\\Mail")),
             (r#"{"displayName":"a \"b\" \u00e9"}"#.to_owned(), Some("a \"b\" é")),
+            (
+                format!(
+                    r#"{{"class":"{wrapper}","args":[{{"job_class":"MailJob","arguments":["{long}"]}}]}}"#
+                ),
+                Some("MailJob"),
+            ),
+            (
+                format!(
+                    r#"{{"class":"{wrapper}","args":[{{"job_id":"1","job_class":"MailJob"}}]}}"#
+                ),
+                Some("MailJob"),
+            ),
+            (format!(r#"{{"class":"{wrapper}","args":[]}}"#), Some(wrapper)),
+            (r#"{"class":"Mail","args":[{"job_class":"Other"}]}"#.to_owned(), Some("Mail")),
             (r#"{ "class": "Mail" }"#.to_owned(), Some("Mail")),
             (r#"{"seat":{"class":"economy"}}"#.to_owned(), None),
         ] {
