@@ -66,6 +66,32 @@ groups:
           summary: "{{ $labels.instance }} is not serving clients"
           action: "/readyz on its metrics port gives the cause: log replay, no quorum, or a stalled disk."
 
+      # These two cover every problem of `beanpole cluster status`. `for` outlasts the restart of a member.
+      - alert: BeanpoleProblem
+        expr: max by (job, kind) (beanpole_problem{kind!~"settings|declaration|rotation|damaged|dns|disk-slow"}) == 1
+        for: 90s
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.job }} has a problem: {{ $labels.kind }}"
+          action: "`beanpole cluster status` describes it, and gives the fix."
+
+      # These kinds are part of a planned change, or often end by themselves.
+      - alert: BeanpoleProblemLasts
+        expr: max by (job, kind) (beanpole_problem{kind=~"settings|declaration|rotation|damaged|dns|disk-slow"}) == 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.job }} has had a problem for 15 minutes: {{ $labels.kind }}"
+          action: "`beanpole cluster status` describes it, and gives the fix."
+
+      - alert: BeanpoleFleetInvitationExpires
+        expr: max by (job, kind) (beanpole_advice{kind="fleet-invitation"}) == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "the invitation of a fleet of {{ $labels.job }} expires within a week, or has ended"
+          action: "Repeat its `beanpole cluster invite --fleet`, or no new host can join. If it is meant to end, run `beanpole cluster dismiss fleet-invitation`."
+
       - alert: BeanpoleCommandsWait
         expr: beanpole_keeps_up == 0 and idelta(beanpole_keeps_up[3m]) == 0 and beanpole_serving == 1
         for: 25s
@@ -141,7 +167,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.job }} has used {{ $value | humanizePercentage }} of its limit of {{ $labels.name }}"
-          action: "Check for clients that leak tubes or connections, or raise the limit with `beanpole cluster limits`."
+          action: "Check for clients that leak tubes or connections, or raise the limit with `beanpole cluster limits`. For tokens, see the runbook."
 
       - alert: BeanpoleCertificateExpires
         expr: beanpole_certificate_remaining_seconds < 21 * 86400
@@ -252,11 +278,14 @@ groups:
           action: "Inspect them with `beanpole tube failed`, and retry them with `beanpole tube retry`."
 
       # Needs the scrape job for /metrics/tubes. If workers run periodically, set `for` above their period.
+      # Laravel watches one tube at a time, so a job may wait 10 s for the next poll, and 5 minutes for a busy worker.
       - alert: BeanpoleTubeUnwatched
         expr: >-
           max by (job, tube) (beanpole_tube_jobs{state="ready", tube!~"trash[.].*"}) > 0
           unless on (job, tube) (beanpole_tube_dead_letter == 1 or beanpole_tube_watching > 0
-          or idelta(beanpole_tube_watching[3m]) != 0 and beanpole_tube_watching)
+          or idelta(beanpole_tube_watching[3m]) != 0 and beanpole_tube_watching
+          or beanpole_tube_head_wait_seconds < 10
+          or beanpole_tube_head_wait_seconds < 300 and on (job) max_over_time(beanpole_tube_jobs{state="reserved"}[2m]) > 0)
         for: 25s
         labels: { severity: warning }
         annotations:
@@ -275,8 +304,13 @@ groups:
           action: "Check that workers watch the tube and that it is not paused, or add workers."
 
       # Needs the scrape job for /metrics/tubes.
+      # A run also merges while workers restart, so that counts only if an earlier job is running, or if it keeps happening.
       - alert: BeanpoleScheduledRunMissed
-        expr: max by (job, tube, reason) (increase(beanpole_tube_runs_missed_total[10m])) > 0
+        expr: >-
+          max by (job, tube, reason) (increase(beanpole_tube_runs_missed_total{reason!="merged"}[10m]) > 0
+          or increase(beanpole_tube_runs_missed_total[15m]) > 6
+          or increase(beanpole_tube_runs_missed_total[3m]) > 0
+          and on (job, tube) avg_over_time(beanpole_tube_jobs{state="reserved"}[3m]) > 0.75)
         labels: { severity: warning }
         annotations:
           summary: "a scheduled run of the tube {{ $labels.tube }} of {{ $labels.job }} was {{ $labels.reason }}"
@@ -286,19 +320,26 @@ groups:
   - name: beanpole-run-times
     interval: 1m
     rules:
-      # Absent unless about three jobs have finished, because fewer say nothing about a trend.
+      # Absent unless about three jobs have finished, because fewer say nothing about a trend. Jobs that have become too
+      # slow for that get a longer window. A pool counts as a tube.
       - record: job_tube:beanpole_tube_run_seconds:mean5m
         expr: >-
           max by (job, tube) (increase(beanpole_tube_run_seconds_sum[5m])
           / (increase(beanpole_tube_run_seconds_count[5m]) >= 3))
+          or max by (job, tube) ((increase(beanpole_tube_run_seconds_sum[15m]) > 600)
+          / (increase(beanpole_tube_run_seconds_count[15m]) >= 3))
+          or max by (job, tube) (label_replace(increase(beanpole_pool_run_seconds_sum[5m])
+          / (increase(beanpole_pool_run_seconds_count[5m]) >= 3), "tube", "$1", "pool", "(.*)"))
 
       # The usual run time is a quantile over time, so that a burst of quick jobs does not lower it. It needs an hour of
-      # samples. `for` outlasts the window, and so a single slow job, or the cold caches after a deployment.
+      # samples. `for` outlasts the window, and so a single slow job, or the cold caches after a deployment. A nightly batch
+      # is compared with that of the night before.
       - alert: BeanpoleJobsSlow
         expr: >-
           (job_tube:beanpole_tube_run_seconds:mean5m > 0.5)
           / quantile_over_time(0.9, job_tube:beanpole_tube_run_seconds:mean5m[1d] offset 30m) > 3
           and count_over_time(job_tube:beanpole_tube_run_seconds:mean5m[1d] offset 30m) >= 60
+          unless job_tube:beanpole_tube_run_seconds:mean5m < 2 * max_over_time(job_tube:beanpole_tube_run_seconds:mean5m[2h] offset 23h)
         for: 10m
         labels: { severity: warning }
         annotations:

@@ -221,7 +221,7 @@ tests:
           - exp_labels: { severity: warning, job: q, name: tubes }
             exp_annotations:
               summary: "q has used 90% of its limit of tubes"
-              action: "Check for clients that leak tubes or connections, or raise the limit with `beanpole cluster limits`."
+              action: "Check for clients that leak tubes or connections, or raise the limit with `beanpole cluster limits`. For tokens, see the runbook."
 
   - name: workers that are gone
     interval: 15s
@@ -453,3 +453,20 @@ tests:
         exp_samples:
           - { labels: '{alertname="BeanpoleStandsStill",job="paused"}', value: 1 }
           - { labels: '{alertname="BeanpoleLongWait",job="paused"}', value: 1 }
+
+  - name: a tube waits for a worker that is busy with another one, but not for ever
+    interval: 15s
+    input_series:
+      - { series: 'beanpole_tube_jobs{job="q",instance="a",tube="high",state="reserved"}', values: '1x30' }
+      - { series: 'beanpole_tube_jobs{job="q",instance="a",tube="mail",state="ready"}', values: '1x30' }
+      - { series: 'beanpole_tube_watching{job="q",instance="a",tube="mail"}', values: '0x30' }
+      - { series: 'beanpole_tube_head_wait_seconds{job="q",instance="a",tube="mail"}', values: '0+15x30' }
+    alert_rule_test:
+      - { eval_time: 5m, alertname: BeanpoleTubeUnwatched, exp_alerts: [] }
+      - eval_time: 6m
+        alertname: BeanpoleTubeUnwatched
+        exp_alerts:
+          - exp_labels: { severity: warning, job: q, tube: mail }
+            exp_annotations:
+              summary: "no worker watches the tube mail of q, which has 1 ready jobs"
+              action: "Start its workers. If it has none, check the tube name in the producers."

@@ -6,8 +6,11 @@ mod clients;
 mod failed;
 mod files;
 mod finished;
+mod kinds;
 mod metrics;
 mod problems;
+mod properties;
+mod request_table;
 mod rotation;
 mod series;
 mod setup;
@@ -37,15 +40,15 @@ pub use self::files::{FILE_PIECE_BYTES_MAX, FilePiece, FilesReply, FilesRequest,
 pub use self::finished::{
     FinishedJob, FinishedPage, FinishedRequest, FinishedSort, Moment, Period,
 };
+pub use self::kinds::{AdviceKind, ProblemKind};
 pub use self::metrics::{METRICS_BYTES_MAX, MetricsReply, MetricsRequest, MetricsSummary};
-pub use self::problems::{Findings, Problem};
+pub use self::problems::{Agents, Findings, Problem};
+pub use self::properties::{Barrier, Permission, Properties};
 pub use self::rotation::{
     KeysReport, NewKeys, RotationReply, RotationRequest, RotationStatus, RotationStep,
 };
 pub use self::series::{Mark, Point, Series, Span};
-pub use self::setup::{
-    ADVICE_KINDS, ALL_ADVICE_KINDS, Setup, SetupNotes, SetupReply, SetupRequest, Standing,
-};
+pub use self::setup::{ADVICE_KINDS, Setup, SetupNotes, SetupReply, SetupRequest, Standing};
 pub use self::staging::{
     STAGING_ITEMS_MAX, STAGING_PIECE_BYTES_MAX, STAGING_RANGES_MAX, StagingChange, StagingJob,
     StagingRefusal, StagingReply, StagingRequest, TransferStatus,
@@ -212,6 +215,10 @@ pub enum Request {
     },
     /// One member asks another for what only that one may know.
     Share(ShareRequest),
+    /// Ask a quorum whether this member has all acknowledged changes. If so, later answers include them.
+    Confirm,
+    /// Name the agents that reach no other member than this one.
+    DependentAgents,
 }
 
 /// A request that a member answers without asking others.
@@ -240,6 +247,10 @@ pub enum ShareRequest {
         /// The last client of the previous page.
         after: Option<ClientKey>,
     },
+    /// Like [`Request::Findings`], with the result of the last test of its links instead of a new one.
+    Findings,
+    /// Name the tokens of all agents that are connected to it.
+    Agents,
 }
 
 /// Which checkpoint is wanted.
@@ -386,6 +397,13 @@ pub enum Reply {
     Series(Series),
     /// The answer to [`Request::Clients`].
     Clients(ClientsPage),
+    /// The answer to [`Request::Confirm`].
+    Confirmation {
+        /// False if no quorum has answered in time, or the member lags.
+        is_current: bool,
+    },
+    /// The answer to [`Request::DependentAgents`] and [`ShareRequest::Agents`].
+    Agents(Agents),
     /// It is not done.
     Refused {
         /// Why, for people.

@@ -52,7 +52,8 @@ fn a_rolled_back_member_exits_at_every_start_until_it_is_replaced() {
     expect_exit(&mut cluster, 2, ROLLED_BACK);
     cluster.wait_for("the status to name the cause", PATIENCE, |it| {
         let status = run_to_end(&mut cluster_command(&it.data(1), &["status"])).unwrap().stdout;
-        status.contains(ROLLED_BACK) && status.contains("beanpole cluster replace 3")
+        status.contains(&format!("PROBLEM: {ROLLED_BACK}"))
+            && status.contains("beanpole cluster replace 3")
     });
     put(&cluster, 1);
     (0..2).for_each(|witness| cluster.kill(witness));

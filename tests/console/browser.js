@@ -148,7 +148,7 @@ const scenarios = {
     await logIn(page);
     await page.getByText("No problems detected.").waitFor();
     await tell("kill another");
-    await page.getByText(/Member .* is unreachable/).first().waitFor();
+    await page.getByText(/Member .* is unreachable|cannot reach member/).first().waitFor();
     await link(page, "Members").click();
     await page.getByText("dead", { exact: true }).waitFor();
     await tell("kill this");
@@ -226,7 +226,7 @@ const scenarios = {
     await button(page, "Retry all 4").click();
     await page.getByText("Done: 4 jobs").waitFor();
     await link(page, "Back").click();
-    await page.getByText("No failed jobs.").waitFor();
+    await page.getByText("No job is buried or in a dead-letter tube.").waitFor();
   },
 
   /** The pool `orders` has two tubes, each with a buried job of the class `Ship`. */
@@ -253,7 +253,7 @@ const scenarios = {
     await page.getByLabel("Job 2").check();
     await button(page, "Retry selected").click();
     await link(page, /^Back$/).click();
-    await page.getByText("No failed jobs.").waitFor();
+    await page.getByText("No job is buried or in a dead-letter tube.").waitFor();
   },
 
   /** A worker has deleted jobs 1 and 2. The class of job 2 is markup, and so is the version of an agent. */

@@ -35,7 +35,7 @@ fn failed_jobs_are_retried_by_group_and_the_trash_stays_out_of_it() {
         let stats = server.connect().ask(&format!("stats-job {id}")).expect("a reply");
         assert!(stats.contains(&format!("tube: \"{tube}\"\n")), "{stats}");
     }
-    assert!(ann.get("/failed").body.contains("No failed jobs."));
+    assert!(ann.get("/failed").body.contains("No job is buried or in a dead-letter tube."));
 }
 
 #[test]

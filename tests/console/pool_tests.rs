@@ -61,11 +61,17 @@ fn a_pool_is_one_row_and_a_tube_that_waits_for_its_turn_is_no_problem() {
     check(&output(dir.path(), "top --once --every 1"), &shown, &["orders.b", "nobody"]);
 
     put(&mut server, "forgotten", b"x").expect("it is served");
-    let overview = wait_for_log(|| ann.get("/").body, "no active workers");
-    check(&overview, &["in 1 tube.</span>\n<a href=\"/tube?name=forgotten"], &[]);
+    let overview = wait_for_log(|| ann.get("/").body, "At the moment, no worker takes");
+    check(
+        &overview,
+        &["in 1 tube.</span>\n<a href=\"/tube?name=forgotten"],
+        &["no active workers"],
+    );
     // Now both tubes are held, so it is the turn of neither.
     worker.ask("reserve").expect("a reply");
     check(&ann.get("/tube?name=orders").body, &["waiting for "], &[]);
+    drop(worker);
+    wait_for_log(|| ann.get("/").body, "no active workers");
 }
 
 #[test]

@@ -163,4 +163,5 @@ fn a_backup_passes_over_a_member_that_cannot_write_a_checkpoint() {
     let servers = format!("--server {},{}", address(&first), address(&second));
     operator.output(&format!("backup --to copy --profile default {servers}"));
     wait_for_log(|| first.log(), "no checkpoint could be made");
+    wait_for_log(|| first.output("cluster status"), "PROBLEM: member 1 cannot write a checkpoint");
 }

@@ -78,7 +78,7 @@ fn fail_and_retry(jobs: u64) -> Cost {
     )
     .expect("stderr is open");
     assert!(has_jobs(&mut client, "stats-tube t0", "ready", jobs.div_ceil(TUBES)));
-    assert!(visitor.get("/failed").body.contains("No failed jobs."));
+    assert!(visitor.get("/failed").body.contains("No job is buried or in a dead-letter tube."));
     assert!(page <= PAGE_MAX && peak <= BUDGET_MIB, "{page:?}, {peak} MiB");
     cost
 }

@@ -23,7 +23,7 @@ const GOLDEN: &str = include_str!("../../protocol/src/admin/golden/requests.txt"
 const READING: &[&str] = &[
     "members", "renew", "follow", "status", "check", "memory", "history", "waits", "refusals", "limits", "tubes", "jobs", "job",
     "workers", "rules", "failed", "schedules", "usage", "problems", "findings", "client-address", "server", "stats",
-    "pooled-tubes", "newest-jobs", "finished", "series",
+    "pooled-tubes", "newest-jobs", "finished", "series", "confirm", "dependent-agents",
 ];
 
 /// What a caller may send.
@@ -103,7 +103,11 @@ async fn each_remote_request_needs_its_permission() {
         (token("look look=*"), certified, members),
         (token("manage manage=*"), certified, members),
         (token("all put=* work=* look=* manage=*"), certified, members),
-        (token("monitor metrics"), certified, May::Only(&["members", "server"])),
+        (
+            token("monitor metrics"),
+            certified,
+            May::Only(&["members", "server", "status", "problems", "confirm"]),
+        ),
         (token("uncertified metrics"), bare, members),
         (agent.credentials.clone(), certified, May::Only(&["members", "renew", "follow"])),
         (invitation(""), bare, May::Only(&["redeem"])),

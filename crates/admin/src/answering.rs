@@ -7,10 +7,7 @@ use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWrite
 use tokio::time::timeout;
 
 use beanpole_json::{decode_request, encode_reply};
-use beanpole_protocol::admin::{
-    AccessRequest, Administrator, FilesRequest, MESSAGE_BYTES_MAX, REQUEST_LIMIT, Reply, Request,
-    RotationRequest, StagingChange, StagingRequest,
-};
+use beanpole_protocol::admin::{Administrator, MESSAGE_BYTES_MAX, REQUEST_LIMIT, Reply, Request};
 
 /// How a remote caller's first request begins. Members before 0.5.0 ignore that field.
 pub(super) const VERSION_FIELD: &str = r#"{"client_version":""#;
@@ -60,51 +57,20 @@ pub async fn write_reply(stream: &mut (impl AsyncWrite + Unpin), reply: &Reply) 
     stream.flush().await
 }
 
-/// Whether the log has the request: not questions that are asked again and again, nor later steps of a change.
-fn is_logged(request: &Request) -> bool {
-    match request {
-        Request::Status
-        | Request::Check
-        | Request::Access(AccessRequest::Members | AccessRequest::Tokens { .. })
-        | Request::Problems
-        | Request::ClientAddress
-        | Request::Files(FilesRequest::Read { .. } | FilesRequest::Close { .. })
-        | Request::Waits
-        | Request::Metrics(_)
-        | Request::Stats { .. }
-        | Request::Refusals
-        | Request::Tubes(_)
-        | Request::PooledTubes { .. }
-        | Request::Jobs(_)
-        | Request::NewestJobs(_)
-        | Request::Job(_)
-        | Request::Workers
-        | Request::Failed(_)
-        | Request::Schedules
-        | Request::Rotation(RotationRequest::Status | RotationRequest::Follow { .. })
-        | Request::Usage
-        | Request::Finished(_)
-        | Request::Series { .. }
-        | Request::Clients { .. }
-        | Request::Rules => false,
-        Request::Staging(step) => {
-            matches!(step, StagingRequest::Step { change: StagingChange::Open { .. }, .. })
-        }
-        Request::ChangeJobs(step) | Request::ChangeJobsBy { step, .. } => step.after.is_none(),
-        _ => true,
-    }
-}
-
-/// The request as one line of JSON, with the size of a job's body instead of the body, and without hashes.
+/// The request as one line of JSON, with the size of a job's body instead of the body, and without secrets.
 fn logged(request: &Request) -> String {
     let mut json = serde_json::to_value(request).unwrap_or_default();
     if let (Request::Put(put), Some(body)) = (request, json.get_mut("body")) {
         *body = serde_json::Value::String(format!("{:?}", put.body));
     }
-    if let Some(fields) = json.as_object_mut() {
-        fields.retain(|key, _| !["hash", "claim", "signing_request"].contains(&key.as_str()));
-    }
+    remove_fields(&mut json, request.properties().secrets);
     json.to_string()
+}
+
+fn remove_fields(json: &mut serde_json::Value, names: &[&str]) {
+    let Some(fields) = json.as_object_mut() else { return };
+    fields.retain(|key, _| !names.contains(&key.as_str()));
+    fields.values_mut().for_each(|value| remove_fields(value, names));
 }
 
 async fn answer(line: &[u8], administrator: &dyn Administrator, caller: &str) -> Reply {
@@ -118,7 +84,7 @@ async fn answer(line: &[u8], administrator: &dyn Administrator, caller: &str) ->
     if let Some(version) = version {
         administrator.note_version(&String::from_utf8_lossy(version));
     }
-    if is_logged(&request) {
+    if request.properties().is_logged {
         tracing::info!(target: "beanpole", caller, request = %logged(&request), "admin request");
     }
     match timeout(REQUEST_LIMIT, administrator.execute(request)).await {

@@ -11,14 +11,12 @@ use tokio::net::UnixStream;
 use super::answering::VERSION_FIELD;
 use super::socket::too_long;
 use beanpole_json::{decode_reply, encode_request};
-use beanpole_protocol::admin::{
-    MESSAGE_BYTES_MAX, METRICS_BYTES_MAX, REQUEST_LIMIT, Reply, Request, SOCKET_NAME,
-};
+use beanpole_protocol::admin::{MESSAGE_BYTES_MAX, REQUEST_LIMIT, Reply, Request, SOCKET_NAME};
 
 /// After [`REQUEST_LIMIT`], a member has this much more time to answer that the request took too long.
 const GRACE: Duration = Duration::from_secs(5);
 
-/// How long a member may take for `status` and `check`. It waits for other members for less than that.
+/// How long a member may take for a quick request. It waits for other members for less than that.
 const LOOK_LIMIT: Duration = Duration::from_secs(5);
 
 /// How every release begins its refusal of a request that it does not know, and what users are told instead.
@@ -81,14 +79,7 @@ pub enum AskError {
 
 /// How long a member may take for its answer.
 pub(super) fn limit_of(request: &Request) -> Duration {
-    match request {
-        Request::Status
-        | Request::Check
-        | Request::Problems
-        | Request::ClientAddress
-        | Request::Metrics(_) => LOOK_LIMIT,
-        _ => REQUEST_LIMIT + GRACE,
-    }
+    if request.properties().is_quick { LOOK_LIMIT } else { REQUEST_LIMIT + GRACE }
 }
 
 /// Asks the member with the data directory `dir`; the answer must be there within `limit`.
@@ -148,8 +139,7 @@ pub(super) async fn exchange(
     }
     line.push(b'\n');
     stream.write_all(&line).await?;
-    let is_long = matches!(request, Request::Metrics(_));
-    read_line(stream, if is_long { METRICS_BYTES_MAX } else { MESSAGE_BYTES_MAX }).await
+    read_line(stream, request.properties().reply_bytes_max).await
 }
 
 /// Reads one line. The other side sends nothing more before the next request.

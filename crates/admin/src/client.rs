@@ -12,9 +12,10 @@ use beanpole_protocol::admin::{
     AccessReply, AccessRequest, ClientKey, ClientsPage, ClusterStatus, FailedSelection,
     FailedSummary, FinishedPage, FinishedRequest, JobChangeRequest, JobDetails, JobRequest,
     JobStatus, JobsChanged, JobsPage, JobsRequest, MemberAddresses, MemberUsage, MetricsReply,
-    MetricsRequest, MetricsSummary, PatternRules, PauseRequest, PoolView, Problem, PutRequest,
-    REPEATED_MAX, RecentRefusals, RefusedPuts, Reply, Request, RulesChange, ScheduleStatus, Series,
-    Span, TRASH_PREFIX, TubeStatus, TubesPage, TubesRequest, WorkersPage,
+    MetricsRequest, MetricsSummary, PHASE_NO_MAJORITY, PHASE_REPLAYING, PatternRules, PauseRequest,
+    PoolView, Problem, PutRequest, REPEATED_MAX, RecentRefusals, RefusedPuts, Reply, Request,
+    RulesChange, ScheduleStatus, Series, Span, TRASH_PREFIX, TubeStatus, TubesPage, TubesRequest,
+    WorkersPage,
 };
 
 /// How every release begins its refusal to show a job that is not in the queue.
@@ -178,8 +179,6 @@ impl<T: Transport> Client<T> {
         /// The YAML of `stats`, and of `stats-tube` for those of the tubes that exist.
         stats(tubes: Vec<String>) -> (String, Vec<String>):
             Request::Stats { tubes }, Reply::Stats { server, tubes } => (server, tubes);
-        /// One page of the records of deleted jobs.
-        finished(request: FinishedRequest) -> FinishedPage: Request::Finished(request), Reply::Finished(page) => page;
         /// The series of the console's graphs.
         series(span: Span) -> Series: Request::Series { span }, Reply::Series(series) => series;
         /// One page of agents, operators and monitors.
@@ -216,6 +215,41 @@ impl<T: Transport> Client<T> {
         /// Changes the rules of one pattern, and returns those of all.
         change_rules(change: RulesChange) -> Vec<PatternRules>:
             Request::ChangeRules(change), Reply::Rules { rules } => rules;
+    }
+
+    /// Whether the member's next answers may lack acknowledged changes. Ask this first: a member that has just been cut
+    /// off still calls itself serving, and one that is current afterwards may not have been before.
+    pub async fn may_be_stale(&self) -> bool {
+        match self.0.send(Request::Confirm).await {
+            Ok(Reply::Confirmation { is_current }) => return !is_current,
+            Ok(_) => {}
+            Err(_) => return true,
+        }
+        // A member before 0.6.0 can only tell its phase.
+        self.status()
+            .await
+            .is_ok_and(|it| [PHASE_NO_MAJORITY, PHASE_REPLAYING].contains(&it.phase.as_str()))
+    }
+
+    /// The status with its problems, for a view that is refreshed often. Only a member before 0.6.0 has to test its
+    /// links for that.
+    pub async fn status_with_problems(&self) -> Result<ClusterStatus, T::Error> {
+        let mut status = self.status().await?;
+        if status.problems.is_none() {
+            status.problems = self.problems().await.ok();
+        }
+        Ok(status)
+    }
+
+    /// One page of the records of deleted jobs.
+    pub async fn finished(&self, request: FinishedRequest) -> Result<FinishedPage, T::Error> {
+        let attempts_min = request.attempts_min;
+        let Reply::Finished(mut page) = self.ask(Request::Finished(request)).await? else {
+            return Err(unexpected().into());
+        };
+        // Some records may come from a member that ignores this condition.
+        page.jobs.retain(|job| job.attempts >= attempts_min);
+        Ok(page)
     }
 
     /// One page of tubes, with this view of the pools. A member before 0.4.0 has no pools, and lists its tubes.

@@ -4,7 +4,7 @@
 //! requests are not checked further. `socket` is its server, and `ask` sends one request. `remote` sends them over TLS
 //! instead, and `answering` serves both kinds of connection. `client` has a method for
 //! each request, and `formation` waits for members that become a cluster. [`text`] makes untrusted text safe to show,
-//! and [`table`], [`finished`] and [`clients`] format replies.
+//! and [`table`], [`finished`] and [`clients`] format replies. [`attention`] has the judgments that all views share.
 //! [`inheritance`] compares the rules of overlapping patterns, and [`membership`] and `rule_warnings` find likely mistakes.
 //! `job_class` and `job_arguments` read the bodies of
 //! frameworks, with the parser in [`php`].
@@ -14,6 +14,7 @@
 
 mod answering;
 mod ask;
+pub mod attention;
 mod client;
 pub mod clients;
 pub mod finished;

@@ -5,11 +5,12 @@ use std::fmt::Write as _;
 use chrono::DateTime;
 use serde::Serialize;
 
+use crate::attention::relevant;
 use crate::text::{escaped, is_safe};
 use beanpole_protocol::admin::{
     CheckpointStatus, ClusterStatus, HistoryStatus, HoldsBack, LimitStatus, LimitsMemory,
-    LimitsStatus, MemberStatus, MemoryStatus, PHASE_WAITING, Problem, Reply, ShareStatus,
-    StartStatus,
+    LimitsStatus, MemberStatus, MemoryStatus, PHASE_WAITING, Problem, ProblemKind, Reply,
+    ShareStatus, StartStatus,
 };
 use beanpole_system::memory::tables_advice;
 
@@ -22,7 +23,12 @@ const HEADINGS: [&str; 8] =
 /// An answer as text, without a newline at its end. Control characters are escaped, because some of the text
 /// comes from other members.
 pub fn shown(reply: &Reply) -> String {
-    shown_with_problems(reply, &[])
+    match reply {
+        Reply::Status(ClusterStatus { problems: Some(found), .. }) => {
+            shown_with_problems(reply, found)
+        }
+        _ => shown_with_problems(reply, &[]),
+    }
 }
 
 /// As [`shown`], followed by problems. The advice of a status is less urgent, so it comes after them.
@@ -39,12 +45,11 @@ pub fn problems(problems: &[Problem]) -> String {
     let lines = |Problem { text, fix, .. }: &Problem| {
         format!("\nPROBLEM: {}\n    fix: {}", escaped(text, is_safe), escaped(fix, is_safe))
     };
-    // The other fixes would repair a cluster that has to be stopped.
-    let is_superseded = problems.iter().any(|it| it.kind == "superseded");
-    problems.iter().filter(|it| !is_superseded || it.kind == "superseded").map(lines).collect()
+    relevant(problems).map(lines).collect()
 }
 
-fn advice(advisories: &[Problem]) -> String {
+/// The lines that follow those of the problems.
+pub fn advice(advisories: &[Problem]) -> String {
     let lines = |Problem { kind, text, fix }: &Problem| {
         let [kind, text, fix] = [kind, text, fix].map(|it| escaped(it, is_safe));
         format!("\nADVICE ({kind}): {text}\n    fix: {fix}")
@@ -98,7 +103,11 @@ fn status_text(status: &ClusterStatus) -> String {
     text.push_str(&aligned(&rows));
     text.push_str(&outlook_text(status));
     text.extend(status.transfers.iter().map(|transfer| format!("\n{transfer}")));
-    let problems = status.members.iter().filter_map(|member| member.problem.as_ref());
+    // A leader before 0.6.0 reports a rollback only here.
+    let is_listed =
+        status.problems.iter().flatten().any(|it| it.kind == ProblemKind::RolledBack.name());
+    let problems =
+        status.members.iter().filter_map(|member| member.problem.as_ref()).filter(|_| !is_listed);
     text.extend(problems.map(|problem| format!("\nWARNING: {problem}")));
     text
 }
@@ -301,6 +310,7 @@ mod tests {
             level_rises_in_seconds: None,
             setup: None,
             advisories: Vec::new(),
+            problems: None,
             members: vec![
                 member(1, Role::Leader, Contact::Heard),
                 member(2, Role::Learner, Contact::Here),

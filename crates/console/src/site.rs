@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -25,6 +26,9 @@ use super::reply::{Answer, refusal, see_other};
 use super::sessions::{SESSION_LIMIT, Session, Sessions};
 use super::state::{Console, Visit};
 use super::words;
+
+/// How long a page waits to hear that the member is up to date.
+const CONFIRMATION_LIMIT: Duration = Duration::from_millis(1500);
 
 /// The longest form, bytes, and the longest with the body of a job.
 const FORM_BYTES_MAX: usize = 64 << 10;
@@ -174,6 +178,11 @@ async fn show(visit: &Visit) -> Answer {
     let path = visit.path();
     if let Some(file) = files::find(path) {
         return file;
+    }
+    // These two show only what the console itself keeps.
+    if !["/log", "/change"].contains(&path) {
+        let is_stale = timeout(CONFIRMATION_LIMIT, visit.console.member.may_be_stale()).await;
+        visit.is_stale.store(is_stale.unwrap_or(true), Ordering::Relaxed);
     }
     let page = async {
         match path {

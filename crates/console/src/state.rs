@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use hyper::http::request::Parts;
@@ -64,6 +65,8 @@ pub(super) struct Visit {
     pub(super) fields: Fields,
     /// The path and query.
     pub(super) address: String,
+    /// No quorum has confirmed what the page is going to show.
+    pub(super) is_stale: AtomicBool,
 }
 
 impl Console {
@@ -191,7 +194,14 @@ impl Visit {
     ) -> Self {
         let fields = Fields::read(head.uri.query().unwrap_or_default().as_bytes());
         let address = head.uri.path_and_query().map_or("/", PathAndQuery::as_str).to_owned();
-        Self { console: Arc::clone(console), session, from, fields, address }
+        Self {
+            console: Arc::clone(console),
+            session,
+            from,
+            fields,
+            address,
+            is_stale: AtomicBool::new(false),
+        }
     }
 
     /// Whether the visitor may change something. For an operator, the member checks each change too.

@@ -52,6 +52,7 @@ pub(crate) struct Unfinished {
 pub struct SharedState {
     /// Why the last checkpoint has failed, until the next attempt.
     pub(crate) checkpoint_failure: Mutex<Option<String>>,
+    pub(crate) checkpoint_obstacle: Mutex<Option<String>>,
     /// Why a snapshot did not fit, and the entry that was applied then.
     pub(crate) snapshot_shortage: Mutex<Option<(String, Option<EntryId>)>>,
     state: Mutex<State>,
@@ -137,6 +138,7 @@ impl SharedState {
         memory.set_tables(state.queue.table_bytes());
         Self {
             checkpoint_failure: Mutex::default(),
+            checkpoint_obstacle: Mutex::default(),
             snapshot_shortage: Mutex::default(),
             state: Mutex::new(state),
             memory,
@@ -149,6 +151,11 @@ impl SharedState {
     /// Why the last checkpoint has failed, unless another has begun.
     pub fn checkpoint_failure(&self) -> Option<String> {
         self.checkpoint_failure.lock().clone()
+    }
+
+    /// Like [`Self::checkpoint_failure`], but it lasts through the next attempt, and ends when none is due.
+    pub fn checkpoint_obstacle(&self) -> Option<String> {
+        self.checkpoint_obstacle.lock().clone()
     }
 
     /// Why a snapshot did not fit on the disk, unless the state has advanced since.

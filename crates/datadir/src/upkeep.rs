@@ -12,11 +12,12 @@ use beanpole_system::chain::Chain;
 use beanpole_system::clock::since_boot;
 use beanpole_system::memory::Memory;
 use beanpole_system::offload;
+use beanpole_system::periodic;
 
 use crate::checkpointing::Checkpointer;
 use crate::codec::SnapshotMeta;
 use crate::compaction::Compaction;
-use crate::damage::{Damage, Remedy};
+use crate::damage::{Damage, DataFile, Remedy};
 use crate::host::Host;
 use crate::scrub::Scrubber;
 use crate::space::DiskSpace;
@@ -26,6 +27,9 @@ const INTERVAL: Duration = Duration::from_millis(100);
 
 /// How long to wait after a failed checkpoint, and between two checkpoints on a full disk.
 const PAUSE: Duration = Duration::from_millis(500);
+
+/// How often to check whether a log that waits for space has got some.
+const STALL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The upkeep of a store.
 pub struct Upkeep {
@@ -79,7 +83,7 @@ impl Upkeep {
 
 async fn follow_available_memory(memory: &Arc<Memory>) {
     loop {
-        tokio::time::sleep(INTERVAL).await;
+        periodic::next(INTERVAL).await;
         let now = since_boot();
         if memory.needs_reading(now) {
             // The kernel can take long to add up the statistics of a large control group.
@@ -110,9 +114,13 @@ async fn keep_log_short<H: Host>(
     host: &H,
 ) {
     checkpointer.ask_for_reserve().await;
+    let mut reading = space.read().await;
+    let mut pause = Duration::ZERO;
     loop {
-        tokio::time::sleep(INTERVAL).await;
-        let reading = space.read().await;
+        rest(&space, std::mem::take(&mut pause)).await;
+        if space.is_short() || reading.is_outdated(space.left_bytes(), since_boot()) {
+            reading = space.read().await;
+        }
         checkpointer.measure(state, &space, reading);
         checkpointer.listed.release(&checkpointer.cold);
         checkpointer.take_over_received(state).await;
@@ -129,6 +137,7 @@ async fn keep_log_short<H: Host>(
         // A checkpoint would list the damaged file, and the log that can rebuild it would be purged.
         let is_log_needed =
             state.remedy(&checkpointer.cold) == Some(Remedy::Replay) && !space.is_short();
+        *state.checkpoint_obstacle.lock() = state.checkpoint_failure().filter(|_| due.checkpoint);
         if !due.checkpoint || is_log_needed {
             continue;
         }
@@ -141,11 +150,34 @@ async fn keep_log_short<H: Host>(
             Err(error) => {
                 tracing::error!("no checkpoint could be made: {}", Chain(&error));
                 *state.checkpoint_failure.lock() = Some(Chain(&error).to_string());
-                tokio::time::sleep(PAUSE).await;
+                let checkpoint = newest.map(DataFile::Checkpoint);
+                checkpointer.cold.restore_folders(checkpoint).await;
+                pause += PAUSE;
             }
         }
         if space.is_short() {
-            tokio::time::sleep(PAUSE).await;
+            pause += PAUSE;
         }
+    }
+}
+
+/// Waits for `pause` and the next round, but only until a blocked log resumes. The member then catches up, and its jobs
+/// would outgrow the memory unless the free space is measured at once, so that they can be evicted again.
+async fn rest(space: &DiskSpace, pause: Duration) {
+    let rested = async {
+        if !pause.is_zero() {
+            tokio::time::sleep(pause).await;
+        }
+        periodic::next(INTERVAL).await;
+    };
+    let resumed = async {
+        while space.is_log_stalled() {
+            tokio::time::sleep(STALL_INTERVAL).await;
+        }
+    };
+    tokio::select! {
+        biased;
+        () = rested => {}
+        () = resumed, if space.is_log_stalled() => {}
     }
 }

@@ -35,6 +35,29 @@ pub enum Cause {
     Tls,
 }
 
+impl Cause {
+    fn needs_attention(self, has_puts: bool) -> bool {
+        match self {
+            Self::MaxJobs
+            | Self::JobSize
+            | Self::Permission
+            | Self::SessionsLimit
+            | Self::TubesLimit
+            | Self::WatchesLimit
+            | Self::HeldLimit
+            | Self::Connections => true,
+            // Every restart refuses connections, but only an agent in an outage refuses puts.
+            Self::Unavailable => has_puts,
+            // A draining member is listed while it drains, and an agent drains at every restart.
+            Self::Draining => false,
+            // The client is expected to handle these.
+            Self::KeyInUse | Self::MaxReserved => false,
+            // Any port scan causes these.
+            Self::Malformed | Self::Authentication | Self::Tls => false,
+        }
+    }
+}
+
 /// Each cause, with its metric label and its explanation.
 const CAUSES: [(Cause, &str, &str); 15] = [
     (Cause::Draining, "draining", "the server is draining"),
@@ -49,7 +72,11 @@ const CAUSES: [(Cause, &str, &str); 15] = [
     (Cause::HeldLimit, "held limit", "the cluster's limit on reserved jobs is reached"),
     (Cause::MaxReserved, "max_reserved", "the tube has reached max_reserved or its rate"),
     (Cause::Connections, "connections", "no memory for more connections (--memory)"),
-    (Cause::Unavailable, "unavailable", "this member has no quorum or is catching up"),
+    (
+        Cause::Unavailable,
+        "unavailable",
+        "the member has no quorum or is catching up, or an agent reaches none",
+    ),
     (Cause::Authentication, "authentication", "invalid token, or a token sent without TLS"),
     (Cause::Tls, "tls", "the TLS handshake failed"),
 ];
@@ -68,6 +95,8 @@ struct Tally {
     puts: u64,
     /// Boot time of the last refusal, in nanoseconds.
     last_at: u64,
+    /// The same for the last one that needs an operator.
+    last_serious_at: Option<u64>,
     last_tube: Option<TubeName>,
     log: Throttle,
 }
@@ -81,10 +110,27 @@ impl Default for RefusalCounters {
 impl RefusalCounters {
     /// Counts a refusal that the caller logs, because it knows more. `command` is `None` for a connection.
     pub fn count(&self, cause: Cause, command: Option<CommandName>) {
+        self.add(cause, 1, u32::from(command == Some(CommandName::Put)));
+    }
+
+    /// Counts what an agent has refused by itself. A later release may have reasons that this one ignores.
+    pub fn count_reported(&self, reason: &str, commands: u32, puts: u32) {
+        if let Some((cause, ..)) =
+            CAUSES.iter().find(|(_, label, _)| *label == reason && commands > 0)
+        {
+            self.add(*cause, commands, puts.min(commands));
+        }
+    }
+
+    fn add(&self, cause: Cause, commands: u32, puts: u32) {
         let mut tally = self.tallies[cause as usize].lock();
-        tally.total += 1;
-        tally.puts += u64::from(command == Some(CommandName::Put));
+        tally.total = tally.total.saturating_add(commands.into());
+        tally.puts = tally.puts.saturating_add(puts.into());
+        tally.last_tube = None;
         tally.last_at = self.clock.boot_nanos();
+        if cause.needs_attention(puts > 0) {
+            tally.last_serious_at = Some(tally.last_at);
+        }
     }
 
     /// Counts a refusal, and logs it at most once a second for each cause.
@@ -120,9 +166,31 @@ impl RefusalCounters {
 
     /// Refused puts, by label.
     pub fn puts(&self) -> impl Iterator<Item = (&'static str, u64)> {
-        use Cause::{Draining, JobSize, KeyInUse, Malformed, MaxJobs, Permission, SessionsLimit};
-        let causes = [Draining, MaxJobs, JobSize, KeyInUse, Malformed, Permission, SessionsLimit];
+        use Cause::{
+            Draining, JobSize, KeyInUse, Malformed, MaxJobs, Permission, SessionsLimit, Unavailable,
+        };
+        let causes = [
+            Draining,
+            MaxJobs,
+            JobSize,
+            KeyInUse,
+            Malformed,
+            Permission,
+            SessionsLimit,
+            Unavailable,
+        ];
         causes.into_iter().map(|it| (CAUSES[it as usize].1, self.tallies[it as usize].lock().puts))
+    }
+
+    /// The labels of the causes that need an operator, and have refused something `within` this time.
+    pub fn needing_attention(&self, within: Duration) -> Vec<String> {
+        let now = self.clock.boot_nanos();
+        let is_recent = |at| Duration::from_nanos(now.saturating_sub(at)) < within;
+        let causes = CAUSES
+            .iter()
+            .zip(&self.tallies)
+            .filter(|(_, tally)| tally.lock().last_serious_at.is_some_and(is_recent));
+        causes.map(|((_, label, _), _)| (*label).to_owned()).collect()
     }
 
     /// The causes of the last hour.

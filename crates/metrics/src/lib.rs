@@ -4,12 +4,14 @@
 //! server, so they get an answer while the disk hangs. The figures of tubes, of which there may be many, are in a copy
 //! of their own that is made when somebody asks. `family` writes metrics as text, and `causes` counts refusals.
 
+mod attention;
 mod board;
 mod causes;
 mod family;
 mod tube_copy;
 mod tubes;
 
+pub use attention::attention_families;
 pub use beanpole_protocol::admin::PHASE_ENDING;
 pub use board::{Board, Health, PHASE_NO_MEMBER};
 pub use causes::{Cause, RefusalCounters};

@@ -44,6 +44,7 @@ use beanpole_protocol::admin::{Problem, Setup};
 use beanpole_queue::{Counters, Incarnation, MemberId};
 use beanpole_system::clock::Clock;
 use beanpole_system::memory::Memory;
+use beanpole_system::periodic;
 use beanpole_system::task;
 use beanpole_system::throttle::Throttle;
 use beanpole_tls::Encryption;
@@ -257,7 +258,6 @@ impl Opened {
             Arc::clone(&host),
             Arc::clone(&store.state),
         ));
-        let awaited = replica.awaited();
         let (port, identity, address, timing, info) =
             identify(meeting, member, store.owner.cluster);
         let (identity, reachability) = (Arc::new(identity), Arc::new(Reachability::default()));
@@ -266,7 +266,7 @@ impl Opened {
         let links = LinkPool::new(&identity, limits, move |member, is_refused| {
             dialled.dialled(member, is_refused);
         });
-        let network = Network::new(&links, &clock, &log, &awaited);
+        let network = Network::new(&links, &clock, &log, &replica.awaited());
         let rollbacks = network.rollbacks();
         let machine = StateMachine::new(Arc::clone(&replica));
         let raft = Raft::new(member, Arc::new(config(&timing)?), network, log.clone(), machine);
@@ -293,6 +293,7 @@ impl Opened {
             changing: tokio::sync::Mutex::default(),
             delegate: OnceLock::new(),
             repair: Default::default(),
+            known: Default::default(),
             identity,
             raft,
             replica,
@@ -518,7 +519,7 @@ async fn stopped(raft: &Raft<TypeConfig, StateMachine>) -> String {
         if let Err(fatal) = &raft.metrics().borrow_watched().running_state {
             return fatal.to_string();
         }
-        tokio::time::sleep(CHECK_INTERVAL).await;
+        periodic::next(CHECK_INTERVAL).await;
     }
 }
 

@@ -50,6 +50,7 @@ pub struct Tls {
     clock: SystemClock,
     current: RwLock<Arc<Loaded>>,
     failures: Throttle,
+    reload_error: Mutex<Option<String>>,
     generations: Arc<Generations>,
     /// A CA that is trusted beside those in the file. Locked during a reload, so that a slow one cannot bring back
     /// older files.
@@ -104,6 +105,7 @@ impl Tls {
             clock,
             current,
             failures: Throttle::default(),
+            reload_error: Mutex::default(),
             generations: Arc::default(),
             next_ca: Mutex::default(),
             unsaved: Mutex::default(),
@@ -136,6 +138,17 @@ impl Tls {
     /// certificate stays in use. New CAs and CRLs are adopted nevertheless if they work with it, so that a
     /// bad renewal does not delay a revocation.
     pub fn reload(&self) -> Result<bool, FileError> {
+        let reloaded = self.adopt_files();
+        *self.reload_error.lock() = reloaded.as_ref().err().map(ToString::to_string);
+        reloaded
+    }
+
+    /// Why the last [reload](Self::reload) has failed, if it has.
+    pub fn reload_error(&self) -> Option<String> {
+        self.reload_error.lock().clone()
+    }
+
+    fn adopt_files(&self) -> Result<bool, FileError> {
         let next_ca = self.next_ca.lock();
         let (current, now) = (self.loaded(), now(&self.clock));
         let trust = match next_ca.as_deref() {

@@ -24,6 +24,8 @@ pub struct FinishedRequest {
     pub since: Option<u64>,
     /// It was deleted at this Unix time or earlier, seconds.
     pub until: Option<u64>,
+    /// It was reserved at least this often. Members before 0.6.0 ignore this condition.
+    pub attempts_min: u32,
     /// The order.
     pub sort: FinishedSort,
     /// `next` of the previous page.

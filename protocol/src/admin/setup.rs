@@ -5,20 +5,7 @@ use std::fmt::Display;
 
 use serde::{Deserialize, Serialize};
 
-/// The kinds of advice, as in metrics and `beanpole cluster dismiss`.
-pub const ALL_ADVICE_KINDS: &[&str] = &[
-    "no-redundancy",
-    "formation",
-    "backup",
-    "removed-member",
-    "fleet-invitation",
-    "anonymous",
-    "upgrade",
-    "old-agents",
-    "low-memory",
-];
-
-/// Those of [`ALL_ADVICE_KINDS`] that 0.5.0 has. The list cannot grow, because its length is part of its type.
+/// The [kinds of advice](super::AdviceKind) that 0.5.0 has. The list cannot grow, because its length is part of its type.
 pub const ADVICE_KINDS: [&str; 8] = [
     "no-redundancy",
     "formation",
@@ -56,7 +43,7 @@ pub enum SetupRequest {
     FinishUpgrade,
     /// Hide a kind of advice until its cause changes.
     Dismiss {
-        /// One of [`ALL_ADVICE_KINDS`].
+        /// The name of an [`AdviceKind`](super::AdviceKind).
         kind: String,
         /// Show it again instead.
         is_undone: bool,
@@ -69,11 +56,6 @@ pub enum SetupRequest {
     Notes {
         /// Those of the sender.
         notes: SetupNotes,
-    },
-    /// Between members only: the sender has less memory for jobs than its budget allows, and needs it.
-    LowMemory {
-        /// The sender.
-        member: u64,
     },
 }
 

@@ -56,6 +56,9 @@ pub struct ClusterStatus {
     /// The advice about that setup. Unlike a problem, it does not mean that anything has failed.
     #[serde(default)]
     pub advisories: Vec<Problem>,
+    /// The problems that the member knows of, without testing its links. `None` before 0.6.0, and while it waits.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub problems: Option<Vec<Problem>>,
 }
 
 /// A member that does not know the next level, as far as the leader was told.

@@ -103,6 +103,8 @@ fn requests_are_those_that_releases_send() {
             Request::ChangeJobsBy { step, operator: "ann".into() }
         },
         "share": Request::Share(_) => Request::Share(ShareRequest::Clients { after: None }),
+        "confirm": Request::Confirm => Request::Confirm,
+        "dependent agents": Request::DependentAgents => Request::DependentAgents,
     });
     check(include_str!("golden/requests.txt"), requests);
 }
@@ -207,6 +209,8 @@ fn replies_are_those_that_releases_send() {
             Reply::Series(Series { points: vec![Point::default()], marks: vec![Mark::new(7, 2, Some(3))], ..Series::default() })
         },
         "clients": Reply::Clients(_) => Reply::Clients(ClientsPage { clients: vec![ClientStatus::default()], ..ClientsPage::default() }),
+        "confirmation": Reply::Confirmation { .. } => Reply::Confirmation { is_current: true },
+        "agents": Reply::Agents(_) => Reply::Agents(Agents { count: 2, names: vec!["app".into()] }),
     });
     check(include_str!("golden/replies.txt"), replies);
 }
@@ -217,6 +221,7 @@ fn findings() -> Reply {
         problems: Vec::new(),
         unresolved: vec![(2, "no such name".into())],
         unreachable: vec![(3, "timed out".into())],
+        ..Findings::default()
     })
 }
 

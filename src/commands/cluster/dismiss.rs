@@ -4,13 +4,13 @@ use clap::Args;
 
 use super::exchange::Exchange;
 use crate::commands::answer::CommandError;
-use beanpole_protocol::admin::{ALL_ADVICE_KINDS, Request, SetupRequest};
+use beanpole_protocol::admin::{AdviceKind, Request, SetupRequest};
 
 /// Hide a piece of advice in `cluster status` until its cause changes
 #[derive(Debug, Args)]
 pub(crate) struct Arguments {
     /// Its kind, as `cluster status` shows it
-    #[arg(value_name = "KIND", value_parser = ALL_ADVICE_KINDS.to_vec())]
+    #[arg(value_name = "KIND", value_parser = AdviceKind::NAMES.to_vec())]
     kind: String,
 
     /// Show it again

@@ -4,6 +4,9 @@ use clap::Args;
 
 use super::exchange::Exchange;
 use crate::commands::answer::CommandError;
+use crate::commands::exit::say_now;
+use beanpole_admin::Client;
+use beanpole_admin::attention::STALE;
 use beanpole_protocol::admin::{LimitsRequest, Request};
 use beanpole_queue::LIMIT_MAX;
 
@@ -30,9 +33,13 @@ pub(crate) struct Arguments {
 impl Arguments {
     pub(super) async fn run(&self, exchange: &mut Exchange<'_>) -> Result<bool, CommandError> {
         let Self { tubes, watches, held, sessions } = *self;
-        exchange
-            .ask_and_show(Request::Limits(LimitsRequest { tubes, watches, held, sessions }))
-            .await
+        let request = LimitsRequest { tubes, watches, held, sessions };
+        let is_stale = request.is_empty() && Client(exchange.member).may_be_stale().await;
+        let is_done = exchange.ask_and_show(Request::Limits(request)).await?;
+        if is_stale {
+            say_now(&format!("warning: {STALE}"));
+        }
+        Ok(is_done)
     }
 }
 

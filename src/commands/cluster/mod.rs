@@ -1,6 +1,7 @@
 //! `beanpole cluster`: creates, inspects and changes a cluster.
 
 pub(crate) mod certificates;
+pub(crate) mod check;
 mod clients;
 mod create;
 mod dismiss;
@@ -12,7 +13,7 @@ pub(crate) mod members;
 mod recover;
 mod recovery_key;
 mod rotate;
-mod status;
+pub(crate) mod status;
 #[cfg(test)]
 mod tests;
 
@@ -32,8 +33,8 @@ use beanpole_protocol::admin::{Request, SetupRequest};
 #[derive(Debug, Args)]
 #[command(
     disable_help_subcommand = true,
-    after_help = "Exit status: 0 done; 1 refused, or `check` says that the member is needed; \
-                  5 bad usage; 69 no member answers."
+    after_help = "Exit status: 0 done; 1 refused, `check` says that the member is needed, or \
+                  `status --fail-on` has found something; 5 bad usage; 69 no member answers."
 )]
 pub(super) struct Arguments {
     #[command(flatten)]
@@ -46,8 +47,7 @@ pub(super) struct Arguments {
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     Init(init::Arguments),
-    /// Show the members, the leader, replication progress, and problems and advice with their fixes
-    Status,
+    Status(status::Arguments),
     /// List the agents, operators and monitors, with their versions, last contacts and certificates
     Clients,
     Add(members::Add),
@@ -58,8 +58,7 @@ pub(crate) enum Command {
     RecoveryKey,
     Certificates(certificates::Arguments),
     Transfer(members::Transfer),
-    /// Exit with 0 if this member can be stopped without losing quorum, otherwise with 1
-    Check,
+    Check(check::Arguments),
     /// Show the memory budget of this member, and how much of each share is used
     Memory,
     /// Show this member's starts, exits and checkpoints
@@ -112,13 +111,13 @@ impl Command {
         block_on(async {
             match self {
                 Self::Init(it) => it.run(exchange).await,
-                Self::Status => status::run(exchange).await,
+                Self::Status(it) => it.run(exchange).await,
                 Self::Clients => clients::run(exchange).await,
                 Self::Add(it) => it.run(exchange).await,
                 Self::Remove(it) => it.run(exchange).await,
                 Self::Replace(it) => it.run(exchange).await,
                 Self::Transfer(it) => it.run(exchange).await,
-                Self::Check => exchange.ask_and_show(Request::Check).await,
+                Self::Check(it) => it.run(exchange).await,
                 Self::Memory => exchange.ask_and_show(Request::Memory).await,
                 Self::History => exchange.ask_and_show(Request::History).await,
                 Self::Dismiss(it) => it.run(exchange).await,

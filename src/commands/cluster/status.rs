@@ -1,36 +1,84 @@
 //! `beanpole cluster status`.
 
+use clap::{Args, ValueEnum};
+
 use super::exchange::Exchange;
 use crate::commands::answer::{CommandError, print};
 use crate::commands::exit::say_now;
-use beanpole_admin::table;
-use beanpole_protocol::admin::{Problem, Reply, Request};
+use beanpole_admin::attention::relevant;
+use beanpole_admin::text::{escaped, is_safe};
+use beanpole_admin::{Client, table};
+use beanpole_protocol::admin::{ClusterStatus, PHASE_SERVING, Reply, Request};
 
-/// The status with its problems.
-#[derive(serde::Serialize)]
-struct Report {
-    #[serde(flatten)]
-    status: Reply,
-    /// `None` if the member cannot look for them: it is waiting, or older than 0.3.0.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    problems: Option<Vec<Problem>>,
+/// Show the members, the leader, replication progress, and problems and advice with their fixes
+#[derive(Debug, Default, Args)]
+pub(crate) struct Arguments {
+    /// For cron or monit: print a summary first, and exit with 1 if there is no quorum or one of these
+    #[arg(long, value_name = "WHAT", ignore_case = true)]
+    fail_on: Option<Threshold>,
 }
 
-pub(super) async fn run(exchange: &mut Exchange<'_>) -> Result<bool, CommandError> {
-    let status = exchange.ask(Request::Status).await?;
-    if !matches!(status, Reply::Status(_)) {
-        return exchange.show(&status);
-    }
-    let problems = match exchange.member.ask(&Request::Problems).await {
-        Ok(Reply::Problems { problems }) => Some(problems),
-        Ok(_) => None,
-        Err(error) => {
-            say_now(&format!("warning: cannot look for problems: {error}"));
-            None
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Threshold {
+    /// A problem
+    Problem,
+    /// A problem, or advice that is not dismissed
+    Advice,
+}
+
+impl Arguments {
+    pub(super) async fn run(&self, exchange: &mut Exchange<'_>) -> Result<bool, CommandError> {
+        let mut status = match exchange.ask(Request::Status).await? {
+            Reply::Status(status) => status,
+            other => return exchange.show(&other),
+        };
+        // Scripts take an empty list for a clean result, so only a new test of all links may yield one.
+        status.problems.take_if(|known| known.is_empty());
+        match exchange.member.ask(&Request::Problems).await {
+            Ok(Reply::Problems { problems }) => status.problems = Some(problems),
+            Ok(_) => {}
+            Err(error) => say_now(&format!("warning: cannot look for problems: {error}")),
         }
+        let Some(threshold) = self.fail_on else { return exchange.show(&Reply::Status(status)) };
+        // The member has just heard from the others, so its advice may have changed.
+        if threshold == Threshold::Advice
+            && let Reply::Status(newer) = exchange.ask(Request::Status).await?
+        {
+            status.advisories = newer.advisories;
+        }
+        let has_quorum =
+            status.phase == PHASE_SERVING && !Client(exchange.member).may_be_stale().await;
+        let failure = failure(&status, has_quorum, threshold);
+        let summary = escaped(
+            failure.as_deref().unwrap_or("OK: the cluster is serving, and has no problem"),
+            is_safe,
+        );
+        if exchange.is_json && failure.is_some() {
+            say_now(&summary);
+        }
+        let text = |reply: &Reply| format!("beanpole {summary}\n{}", table::shown(reply));
+        print(&Reply::Status(status), exchange.is_json, text, exchange.out)?;
+        Ok(failure.is_none())
+    }
+}
+
+/// One line about the worst that is wrong.
+fn failure(status: &ClusterStatus, has_quorum: bool, threshold: Threshold) -> Option<String> {
+    if !has_quorum {
+        return Some(
+            "PROBLEM: no quorum answers, or this member is starting or catching up".to_owned(),
+        );
+    }
+    let Some(problems) = &status.problems else {
+        return Some("PROBLEM: the members could not be examined".to_owned());
     };
-    let text = |Report { status, problems }: &Report| {
-        table::shown_with_problems(status, problems.as_deref().unwrap_or_default())
+    let advice = status.advisories.iter().filter(|_| threshold == Threshold::Advice);
+    let mut all =
+        relevant(problems).map(|it| ("PROBLEM", it)).chain(advice.map(|it| ("ADVICE", it)));
+    let (label, first) = all.next()?;
+    let more = match all.count() {
+        0 => String::new(),
+        count => format!(" (and {count} more)"),
     };
-    print(&Report { status, problems }, exchange.is_json, text, exchange.out).map(|()| true)
+    Some(format!("{label} ({}): {}{more}", first.kind, first.text))
 }

@@ -94,7 +94,7 @@ fn the_commands_are_read_with_their_values() {
         assert_eq!(member.command(line), (true, format!("{request:?}\n")));
     }
     for (line, expected) in [
-        ("status", "Status"),
+        ("status", "Status(Arguments { fail_on: None })"),
         ("remove 3", "Remove(Remove { member: 3, force: false })"),
         ("transfer", "Transfer(Transfer { to: None })"),
         ("transfer 2", "Transfer(Transfer { to: Some(2) })"),

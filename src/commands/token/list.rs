@@ -27,6 +27,7 @@ impl Arguments {
 }
 
 async fn list(member: &AtMember, is_json: bool, out: &mut dyn Write) -> Result<bool, CommandError> {
+    let is_stale = Client(member).may_be_stale().await;
     let mut all: Vec<TokenStatus> = Vec::new();
     loop {
         let after = all.last().map(|token| token.name.clone());
@@ -36,9 +37,9 @@ async fn list(member: &AtMember, is_json: bool, out: &mut dyn Write) -> Result<b
             other => return show(&other, is_json, shown, out),
         }
     }
-    if matches!(member.ask(&Request::Status).await, Ok(Reply::Status(it)) if it.leader.is_none()) {
+    if is_stale {
         say_now(
-            "This member has no quorum: the list may be out of date, and an unconfirmed revocation can be undone.",
+            "This member has no quorum or is catching up: the list may be out of date, and an unconfirmed revocation can be undone.",
         );
     }
     let answer = Client(member).clients().await;

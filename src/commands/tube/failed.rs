@@ -6,6 +6,7 @@ use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 
 use beanpole_admin::RequestError;
+use beanpole_admin::attention::FRAMEWORK_FAILURES;
 use beanpole_protocol::admin::{FailedSelection, FailureReason, JobChange, JobSelection, Reply};
 use beanpole_protocol::{TubeName, TubePattern};
 
@@ -86,6 +87,12 @@ impl Failed {
         let failed = selection(self.tubes.as_ref(), self.reason);
         // Also before a listing: 0.2.0 refuses this request, but would ignore `failed` and list all jobs.
         let summary = member.client.failed(failed.clone()).await?;
+        if summary.jobs == 0 {
+            say(&format!(
+                "No matching job is buried or in a dead-letter tube. {FRAMEWORK_FAILURES} `beanpole tube finished --min-attempts 2` lists the jobs \
+                 that were deleted after several attempts.\n"
+            ));
+        }
         if self.summary {
             return Ok(Reply::Failed(summary));
         }

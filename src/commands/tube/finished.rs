@@ -37,6 +37,10 @@ pub(crate) struct Finished {
     #[arg(long, value_name = "TIME", value_parser = parse_seconds)]
     older_than: Option<u32>,
 
+    /// Only jobs that were reserved at least this often
+    #[arg(long, value_name = "N")]
+    min_attempts: Option<u32>,
+
     /// Which come first: the latest deletion, the longest run, or the longest wait
     #[arg(long, default_value = "newest", ignore_case = true,
           value_parser = word::<FinishedSort>(&["newest", "slowest", "waited"]))]
@@ -64,6 +68,7 @@ impl Finished {
         (request.class, request.worker) =
             (self.class.clone().unwrap_or_default(), self.worker.clone().unwrap_or_default());
         (request.since, request.until) = (self.newer_than.map(ago), self.older_than.map(ago));
+        request.attempts_min = self.min_attempts.unwrap_or(0);
         (request.after, request.limit) = (self.after.clone(), Some(self.limit));
         let mut all = member.client.finished(request.clone()).await?;
         while all.next.is_some() && all.jobs.len() < self.limit.get() {

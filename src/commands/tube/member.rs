@@ -5,9 +5,7 @@ use std::sync::Arc;
 use super::selection::JobList;
 use beanpole_admin::{AtMember, Client, RequestError};
 use beanpole_config::shell_word;
-use beanpole_protocol::admin::{
-    JobSelection, JobsPage, JobsRequest, PHASE_NO_MAJORITY, PHASE_REPLAYING, Reply, Request,
-};
+use beanpole_protocol::admin::{JobSelection, JobsPage, JobsRequest, Reply};
 use beanpole_system::clock::SystemClock;
 use beanpole_tools::progress::{Progress, say};
 
@@ -21,18 +19,6 @@ impl Member {
     pub(super) fn new(member: AtMember) -> Self {
         let progress = Progress::new(Arc::new(SystemClock::new(None)));
         Self { client: Client(member), progress }
-    }
-
-    /// Says so if the member cannot confirm that it is current.
-    pub(super) async fn warn_if_stale(&self) {
-        if let Ok(Reply::Status(status)) = self.client.ask(Request::Status).await
-            && [PHASE_NO_MAJORITY, PHASE_REPLAYING].contains(&status.phase.as_str())
-        {
-            say(&format!(
-                "warning: this may be out of date, because member {} has no quorum or is starting\n",
-                status.this_member
-            ));
-        }
     }
 
     /// The jobs for a listing, from the cursor `after`.

@@ -28,9 +28,11 @@ use self::member::Member;
 use super::answer::{CommandError, answered};
 use super::connection::{ConnectionArguments, block_on};
 use super::exit::Step;
+use beanpole_admin::attention::STALE;
 use beanpole_admin::{AtMember, RequestError};
 use beanpole_protocol::TubePattern;
 use beanpole_protocol::admin::{JobChange, Reply, Request};
+use beanpole_tools::progress::say;
 
 /// Inspect and edit tubes and jobs, and set rules
 #[derive(Debug, Args)]
@@ -93,12 +95,15 @@ impl Command {
     ) -> Result<bool, CommandError> {
         let member = Member::new(member);
         let answered = async {
-            let answer = self.answer(&member).await?;
+            let is_stale = self.is_local_read() && member.client.may_be_stale().await;
+            let answer = self.answer(&member).await;
+            // A refusal such as "there is no job" can be out of date too.
+            if is_stale && !matches!(answer, Err(RequestError::Unanswered(_))) {
+                say(&format!("warning: {STALE}\n"));
+            }
+            let answer = answer?;
             if let Some(tubes) = self.tubes_of_jobs() {
                 pool_notes::of_jobs(&member, tubes).await;
-            }
-            if self.is_local_read() {
-                member.warn_if_stale().await;
             }
             Ok(answer)
         };
@@ -136,6 +141,7 @@ impl Command {
                 | Self::Workers
                 | Self::Show(_)
                 | Self::Failed(_)
+                | Self::Finished(_)
         )
     }
 

@@ -135,7 +135,7 @@ impl Fake {
                 self.changes.lock().push(change);
                 Reply::Rules { rules: vec![rules("m*")] }
             }
-            Request::Status => Reply::Status(Default::default()),
+            Request::Confirm => Reply::Confirmation { is_current: true },
             other => {
                 self.changes.lock().push(other);
                 Reply::Inserted { id: 12 }

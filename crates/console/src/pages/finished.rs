@@ -49,10 +49,11 @@ pub(crate) async fn show(visit: &Visit) -> Result<Answer, Failure> {
         (fields.text("class").to_owned(), fields.text("worker").to_owned());
     request.since = fields.seconds("newer", "Newer than")?.map(ago);
     request.until = fields.seconds("older", "Older than")?.map(ago);
+    request.attempts_min = fields.number("attempts")?.unwrap_or(0);
     request.sort = fields.choice("sort", &SORTS.map(|(name, _, sort)| (name, sort)))?;
     request.after = fields.filled("after");
     let found = visit.console.member.finished(request).await?;
-    let kept = ["tubes", "class", "worker", "newer", "older", "sort"]
+    let kept = ["tubes", "class", "worker", "newer", "older", "attempts", "sort"]
         .map(|name| (name, fields.text(name)));
     let link = |after: &str| words::link("/finished", kept.into_iter().chain([("after", after)]));
     let (first, next) = (fields.filled("after").map(|_| link("")), found.next.as_deref().map(link));

@@ -1,5 +1,7 @@
 //! What is around each page: its title, the way to others, and who looks at it.
 
+use std::sync::atomic::Ordering;
+
 use crate::state::Visit;
 use crate::words::{self, Number};
 
@@ -29,6 +31,7 @@ pub(super) struct Frame {
     /// Is in each form that changes something.
     pub(super) token: String,
     pub(super) is_ready: bool,
+    pub(super) is_stale: bool,
     /// What the server says of itself.
     pub(super) phase: String,
     /// The page that follows by itself, and after how many seconds.
@@ -48,6 +51,7 @@ impl Frame {
             may_act: visit.may_act(),
             token: session.map(|session| session.token.clone()).unwrap_or_default(),
             is_ready: health.is_ready,
+            is_stale: visit.is_stale.load(Ordering::Relaxed),
             phase: health.text,
             now: visit.console.clock.wall_nanos() / 1_000_000_000,
             next: None,

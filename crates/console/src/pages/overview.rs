@@ -12,9 +12,10 @@ use crate::reply::{Answer, page};
 use crate::state::Visit;
 use crate::trash::is_trash;
 use crate::words;
+use beanpole_admin::attention::{Workforce, relevant};
 use beanpole_protocol::admin::{
-    ClusterStatus, Contact, FailedSelection, JobState, Span, TRASH_PREFIX, TubeSort, TubeStatus,
-    TubesPage, TubesRequest,
+    ClusterStatus, Contact, FailedSelection, JobState, Problem, ProblemKind, Span, TRASH_PREFIX,
+    TubeSort, TubeStatus, TubesPage, TubesRequest,
 };
 
 /// How many tubes are named for each trouble, and in the table.
@@ -31,8 +32,11 @@ const WAIT_NOTICED: u64 = 10;
 #[template(path = "overview.html")]
 struct Page {
     frame: Frame,
-    troubles: Vec<Problem>,
-    advice: Vec<beanpole_protocol::admin::Problem>,
+    troubles: Vec<Notice>,
+    /// The tubes that wait for busy workers, which is no trouble yet.
+    deferred: Option<Notice>,
+    problems: Vec<Problem>,
+    advice: Vec<Problem>,
     jobs: Vec<(&'static str, String, &'static str)>,
     connections: Vec<(&'static str, String)>,
     graphs: Graphs,
@@ -40,7 +44,7 @@ struct Page {
 }
 
 /// Something that an operator should look at.
-struct Problem {
+struct Notice {
     is_bad: bool,
     text: String,
     /// Names of tubes or members with their pages.
@@ -53,7 +57,7 @@ pub(crate) async fn show(visit: &Visit) -> Result<Answer, Failure> {
     let sorted = |sort| console.member.tubes(TubesRequest { sort, ..TubesRequest::default() });
     let trash = TubesRequest { pattern: format!("{TRASH_PREFIX}*"), ..TubesRequest::default() };
     let (status, by_wait, by_buried, causes, series) = tokio::join!(
-        console.member.status(),
+        console.member.status_with_problems(),
         sorted(TubeSort::Wait),
         sorted(TubeSort::Buried),
         console.member.refusals(),
@@ -84,11 +88,18 @@ pub(crate) async fn show(visit: &Visit) -> Result<Answer, Failure> {
     tubes.retain(|tube| tube.ready > 0 && is_backlog(tube));
     tubes.truncate(SHOWN_MAX);
     let unattended = unattended(visit, by_wait.as_ref().map_or(&[], |page| &page.tubes)).await;
+    let workforce = workforce(visit);
+    let (unattended, deferred): (Vec<_>, Vec<_>) =
+        unattended.into_iter().partition(|it| workforce.neglects(Some(it.wait)));
+    let found = status.iter().flat_map(|it| &it.problems);
+    let problems = found.flat_map(|it| relevant(it)).cloned().collect();
     let frame = Frame::new(visit, "Overview", "/").live();
     let advice = status.iter().flat_map(|it| it.advisories.clone()).collect();
     let troubles = troubles(&frame, status, &by_wait, &by_buried, &unattended, (refused, &causes));
     let shown = Page {
+        problems,
         advice,
+        deferred: deferred_notice(&deferred),
         troubles: troubles.into_iter().chain(overdue(visit)).collect(),
         frame,
         jobs: vec![
@@ -111,14 +122,20 @@ pub(crate) async fn show(visit: &Visit) -> Result<Answer, Failure> {
     Ok(page(StatusCode::OK, &shown))
 }
 
-fn overdue(visit: &Visit) -> Option<Problem> {
+fn workforce(visit: &Visit) -> Workforce {
+    let number = |name, label| visit.console.board.number(name, label).unwrap_or(0);
+    Workforce::new(number("connections_workers", ""), number("jobs", "reserved"))
+}
+
+fn deferred_notice(tubes: &[&TubeStatus]) -> Option<Notice> {
+    let text = format!("At the moment, no worker takes the jobs in {}.", tubes_of(tubes.len()));
+    (!tubes.is_empty()).then(|| Notice { is_bad: false, text, links: named(tubes) })
+}
+
+fn overdue(visit: &Visit) -> Option<Notice> {
     let jobs = visit.console.board.number("jobs_overdue", "").filter(|jobs| *jobs > 0)?;
     let text = format!("{} still running after the TTR.", words::many(jobs, "overdue job"));
-    Some(Problem {
-        is_bad: false,
-        text,
-        links: vec![("Workers".to_owned(), "/workers".to_owned())],
-    })
+    Some(Notice { is_bad: false, text, links: vec![("Workers".to_owned(), "/workers".to_owned())] })
 }
 
 /// The tubes whose jobs wait neither for a rule nor for busy workers.
@@ -153,9 +170,9 @@ fn troubles(
     by_buried: &Result<TubesPage, Trouble>,
     unattended: &[&TubeStatus],
     (refused, causes): (u64, &[String]),
-) -> Vec<Problem> {
+) -> Vec<Notice> {
     let mut troubles = Vec::new();
-    let mut add = |is_bad, text: String, links| troubles.push(Problem { is_bad, text, links });
+    let mut add = |is_bad, text: String, links| troubles.push(Notice { is_bad, text, links });
     if !frame.is_ready {
         add(true, format!("Not serving clients. Server status: {}.", frame.phase), Vec::new());
     }
@@ -163,9 +180,18 @@ fn troubles(
     if let Some(trouble) = unanswered {
         add(true, format!("{trouble} Showing the last known values."), Vec::new());
     }
-    let members = status.map(|status| status.members).unwrap_or_default();
+    if status.as_ref().is_ok_and(|it| it.problems.is_none()) {
+        add(
+            false,
+            "The members could not be examined. Run beanpole cluster status.".to_owned(),
+            Vec::new(),
+        );
+    }
+    let ClusterStatus { members, problems, .. } = status.unwrap_or_default();
+    // The leader notices a failure some seconds before its cause is listed.
+    let is_listed = problems.iter().flatten().any(|it| it.kind == ProblemKind::Unreachable.name());
     for member in members {
-        if matches!(member.contact, Contact::Silent | Contact::Dead) {
+        if !is_listed && matches!(member.contact, Contact::Silent | Contact::Dead) {
             let text = format!("Member {} at {} is unreachable.", member.id, member.address);
             add(true, text, vec![("Members".to_owned(), "/members".to_owned())]);
         }

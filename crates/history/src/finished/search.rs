@@ -146,6 +146,7 @@ impl Search {
             if worst < Some(rank)
                 && self.after.is_none_or(|after| rank < after)
                 && self.request.id.is_none_or(|wanted| wanted == id)
+                && row.attempts >= self.request.attempts_min
                 && self.overlaps(at, at)
                 && self.has_texts(&row, &texts, found) == Some(true)
             {

@@ -13,6 +13,7 @@
 
 mod admin;
 mod delegate;
+mod known_findings;
 mod liveness;
 mod membership;
 mod refusal;
@@ -36,7 +37,7 @@ pub(super) use repair::starting::Starting;
 pub(super) use rpc::network::Network;
 pub(super) use shared::Cluster;
 
-use self::admin::schedules;
+use self::admin::{findings, schedules};
 use self::liveness::{incarnations, pinger, probes, ticker};
 use self::membership::level;
 use self::rpc::{forwarder, inbound};
@@ -56,6 +57,7 @@ impl Cluster {
             task::spawn(incarnations::run(Arc::clone(self))),
             task::spawn(level::run(Arc::clone(self))),
             task::spawn(schedules::run(Arc::clone(self))),
+            task::spawn(findings::run(Arc::clone(self))),
             task::spawn(repair::running::run(Arc::clone(self))),
         ];
         if let Some(port) = port {

@@ -9,10 +9,11 @@ use tokio::sync::Notify;
 
 use beanpole_datadir::snapshot::SnapshotSource;
 use beanpole_datadir::{Damage, REPAIRS_MAX};
-use beanpole_protocol::admin::{Problem, Setup};
+use beanpole_protocol::admin::{Problem, ProblemKind, Setup};
 
-const SALVAGE: &str = "salvage the other jobs with `beanpole recover --from DIR --to NEW`, or restore a backup. See \
-                       docs/DAMAGE.md";
+const LAST_RESORT: &str = "if an unreadable job keeps blocking the workers, stop them, and give it up with `beanpole tube \
+                           clear --id ID`. The last resort is `beanpole recover --from DIR --to NEW`, or a backup. See \
+                           docs/DAMAGE.md";
 
 #[derive(Default)]
 pub(crate) struct RepairState {
@@ -23,6 +24,8 @@ pub(crate) struct RepairState {
     pub(crate) restart_due: Notify,
     /// The checkpoint that each other member is downloading.
     pub(super) loans: Mutex<BTreeMap<u64, Loan>>,
+    /// The index of the checkpoint that was lent last, and the tick at which it was first lent.
+    pub(super) last_lent: Mutex<Option<(u64, u64)>>,
 }
 
 /// Keeps the files of a checkpoint while another member downloads them.
@@ -43,6 +46,8 @@ pub(super) enum Obstacle {
     Embedded,
     #[error("its disk keeps damaging files")]
     FailingDisk,
+    #[error("its data directory was rolled back, so it needs a new id")]
+    RolledBack,
     #[error("no other member has an intact copy ({0})")]
     NoCopy(String),
     #[error("it is waiting for a member with an intact copy ({0})")]
@@ -60,25 +65,27 @@ impl Obstacle {
         let replace =
             format!("stop it while the others have a quorum, and {}", setup.how_to_replace(member));
         match self {
-            Self::Alone => format!("stop it, and {SALVAGE}"),
+            Self::Alone => LAST_RESORT.to_owned(),
             Self::Replay => "restart it soon, because its log keeps growing until then".to_owned(),
-            Self::Embedded => replace,
+            Self::Embedded | Self::RolledBack => replace,
             Self::FailingDisk => format!("move it to another disk: {replace}"),
             Self::NoCopy(_) => format!(
-                "upgrade any member that is older than 0.6.0. If all are damaged, delete no data directory: stop them, \
-                 and {SALVAGE}"
+                "if the others are only older than 0.6.0, {replace}. If all are damaged, delete no data directory, and let \
+                 the workers go on, because each member may have jobs that the others lack. But {LAST_RESORT}"
             ),
             Self::NoAnswer(_) => {
                 "start the other members, or check their logs. The repair then continues".to_owned()
             }
             Self::Disk(_) => format!(
-                "free disk space, and the repair continues within a minute. Otherwise, {replace}"
+                "free disk space, and the repair continues within a minute. Otherwise, move it to a larger disk: {replace}"
             ),
             Self::Quorum(_) => {
                 "start or add another member, or restart this one if clients can wait for it"
                     .to_owned()
             }
-            Self::Restart(_) => "correct any invalid setting, and restart it".to_owned(),
+            Self::Restart(_) => {
+                "correct any invalid setting that this names, and restart it yourself".to_owned()
+            }
         }
     }
 }
@@ -102,7 +109,7 @@ pub(super) fn problems(
             }
             Some(obstacle) => (obstacle.to_string(), obstacle.fix(member, setup)),
         };
-        Problem::new("damaged", format!("{found}, and {state}"), &fix)
+        ProblemKind::Damaged.found(format!("{found}, and {state}"), &fix)
     });
     let of_disk = (damage.incidents() >= REPAIRS_MAX).then(|| {
         let text = format!("the disk of member {member} has damaged files at least {REPAIRS_MAX} times within a week, so further damage is not repaired");
@@ -110,7 +117,7 @@ pub(super) fn problems(
             true => "stop it, and move its data directory to another disk".to_owned(),
             false => Obstacle::FailingDisk.fix(member, setup),
         };
-        Problem::new("disk-failing", text, &fix)
+        ProblemKind::DiskFailing.found(text, &fix)
     });
     of_files.into_iter().chain(of_disk).collect()
 }

@@ -18,6 +18,7 @@ use super::super::session_host::SessionHost;
 use super::super::state_machine::StateMachine;
 use super::super::types::{Metrics, TypeConfig, leading};
 use super::delegate::Delegate;
+use super::known_findings::KnownFindings;
 use super::repair_state::RepairState;
 use beanpole_datadir::Store;
 use beanpole_datadir::snapshot::Receiver;
@@ -68,6 +69,7 @@ pub(crate) struct Cluster {
     pub(crate) receiver: tokio::sync::Mutex<Option<Receiver>>,
     pub(crate) store: Arc<Store>,
     pub(crate) repair: RepairState,
+    pub(crate) known: Mutex<KnownFindings>,
     pub(crate) inbox: Arc<Inbox>,
     pub(crate) leadership: Leadership,
     pub(crate) elections: Elections,

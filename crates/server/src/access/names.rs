@@ -56,6 +56,7 @@ pub struct Names {
     book: watch::Sender<Option<Arc<CredentialBook>>>,
     /// The member issues client certificates for tokens.
     is_issuing: AtomicBool,
+    has_reload_failed: AtomicBool,
 }
 
 /// Why a client certificate from a trusted CA is not accepted.
@@ -106,6 +107,7 @@ impl Names {
             replicated: RwLock::default(),
             book: watch::Sender::new(None),
             is_issuing: AtomicBool::new(false),
+            has_reload_failed: AtomicBool::new(false),
         })
     }
 
@@ -116,8 +118,13 @@ impl Names {
     ///
     /// [`NamesError`]: what was read before stays in force.
     pub fn reload(&self) -> Result<bool, NamesError> {
-        let read = read(&self.path)?;
-        Ok(update(&mut self.entries.write(), read))
+        let read = read(&self.path);
+        self.has_reload_failed.store(read.is_err(), Ordering::Relaxed);
+        Ok(update(&mut self.entries.write(), read?))
+    }
+
+    pub(crate) fn has_reload_failed(&self) -> bool {
+        self.has_reload_failed.load(Ordering::Relaxed)
     }
 
     /// Forgets the tokens of the cluster until [`Self::follow`] is called: a server starts.

@@ -264,21 +264,30 @@ impl Admission {
 
     /// How many puts were refused since the start, by reason.
     pub(crate) fn refused(&self) -> [(&'static str, u64); 3] {
-        [
-            ("memory", self.without_memory.total()),
-            ("connection memory", self.without_connection_memory.total()),
-            ("disk", self.without_disk.total()),
-        ]
+        self.by_reason().map(|(reason, refusals)| (reason, refusals.total()))
     }
 
     /// The ongoing periods of refusals, by reason.
     pub(crate) fn spells(&self) -> impl Iterator<Item = (&'static str, Spell)> {
-        let all = [
+        self.by_reason()
+            .into_iter()
+            .filter_map(|(reason, refusals)| Some((reason, refusals.spell()?)))
+    }
+
+    /// The reasons for which puts were refused since this uptime.
+    pub(crate) fn reasons_since(&self, uptime: Duration) -> impl Iterator<Item = &'static str> {
+        self.by_reason()
+            .into_iter()
+            .filter(move |(_, it)| it.has_any_since(uptime))
+            .map(|(reason, _)| reason)
+    }
+
+    fn by_reason(&self) -> [(&'static str, &Refusals); 3] {
+        [
             ("memory", &self.without_memory),
             ("connection memory", &self.without_connection_memory),
             ("disk", &self.without_disk),
-        ];
-        all.into_iter().filter_map(|(reason, refusals)| Some((reason, refusals.spell()?)))
+        ]
     }
 
     /// Wakes waiting connections when memory is freed, and logs when puts are accepted again. Never completes.

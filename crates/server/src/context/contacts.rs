@@ -1,8 +1,9 @@
-//! Remembers which tokens are used at this member, and from which hosts.
+//! Remembers which tokens are used at this member, from which hosts, and what agents report.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -22,12 +23,26 @@ const VERSION_MAX: usize = 32;
 const REPLACED_AFTER: Duration = Duration::from_hours(1);
 
 #[derive(Default)]
-pub(crate) struct Contacts(Mutex<BTreeMap<ClientKey, Arc<Mutex<Host>>>>);
+pub(crate) struct Contacts {
+    hosts: Mutex<BTreeMap<ClientKey, Arc<Mutex<Host>>>>,
+    next_number: AtomicU64,
+}
+
+/// The open trunk of an agent.
+pub(crate) struct AgentLink {
+    pub(crate) token: String,
+    pub(crate) address: String,
+    /// The members that it has reported as unreachable.
+    pub(crate) unreached: Vec<u64>,
+}
 
 #[derive(Default)]
 struct Host {
     access: Option<Arc<Access>>,
     has_trunk: bool,
+    /// The members that each open trunk has reported as unreachable. A report ends with its trunk, which is closed
+    /// after a few seconds of silence, so a host that is switched off leaves none behind.
+    trunks: BTreeMap<u64, Vec<u64>>,
     version: Option<String>,
     connections: u64,
     sessions: u64,
@@ -40,6 +55,7 @@ struct Host {
 /// Counts one connection until it is dropped.
 pub(crate) struct Contact {
     host: Arc<Mutex<Host>>,
+    number: u64,
     sessions: u64,
 }
 
@@ -48,9 +64,10 @@ impl Contacts {
     pub(crate) fn open(&self, access: Option<Arc<Access>>, stream: &Stream) -> Contact {
         let address =
             stream.peer().parse().map(|it: SocketAddr| it.ip().to_canonical().to_string());
-        let unknown = if stream.is_local_socket() { "unix" } else { "unknown" };
+        let address = address.ok().or_else(|| stream.is_local_socket().then(|| "unix".to_owned()));
         let name = access.as_ref().map_or(ANONYMOUS, |it| it.name()).to_owned();
-        let host = self.host((name, Some(address.unwrap_or_else(|_| unknown.to_owned()))));
+        // A connection that was reset has lost its address, and must not be listed as another host.
+        let host = if address.is_some() { self.host((name, address)) } else { Arc::default() };
         {
             let mut host = host.lock();
             // It may have been downgraded to a release that reports none.
@@ -60,11 +77,25 @@ impl Contacts {
             (host.access, host.connections) = (access, host.connections + 1);
             host.certified_until = stream.peer_expiry().or(host.certified_until);
         }
-        Contact { host, sessions: 0 }
+        Contact { host, number: self.next_number.fetch_add(1, Ordering::Relaxed), sessions: 0 }
+    }
+
+    /// The open trunks whose report is wanted.
+    pub(crate) fn agents(&self, is_wanted: fn(&[u64]) -> bool) -> Vec<AgentLink> {
+        let mut agents = Vec::new();
+        for ((token, address), host) in &*self.hosts.lock() {
+            let link = |unreached: &Vec<u64>| AgentLink {
+                token: token.clone(),
+                address: address.clone().unwrap_or_default(),
+                unreached: unreached.clone(),
+            };
+            agents.extend(host.lock().trunks.values().filter(|it| is_wanted(it)).map(link));
+        }
+        agents
     }
 
     fn host(&self, key: ClientKey) -> Arc<Mutex<Host>> {
-        let mut hosts = self.0.lock();
+        let mut hosts = self.hosts.lock();
         if hosts.len() >= HOSTS_MAX && !hosts.contains_key(&key) {
             let mut times: Vec<_> =
                 hosts.values().filter_map(|it| it.lock().gone_since()).collect();
@@ -77,7 +108,7 @@ impl Contacts {
 
     /// Up to `count` hosts that follow `after`. `unix` is the current Unix time, seconds.
     pub(crate) fn list(&self, after: &ClientKey, count: usize, unix: u64) -> Vec<ClientStatus> {
-        let (mut hosts, now) = (self.0.lock(), since_boot());
+        let (mut hosts, now) = (self.hosts.lock(), since_boot());
         let mut latest: BTreeMap<String, Duration> = BTreeMap::new();
         for ((name, _), host) in &*hosts {
             let at = latest.entry(name.clone()).or_default();
@@ -125,6 +156,12 @@ impl Contact {
         let mut host = self.host.lock();
         host.sessions -= std::mem::replace(&mut self.sessions, sessions as u64);
         (host.sessions, host.has_trunk) = (host.sessions + self.sessions, true);
+        host.trunks.entry(self.number).or_default();
+    }
+
+    /// Replaces the trunk's report of the members that its agent cannot reach.
+    pub(crate) fn set_unreached(&self, members: Vec<u64>) {
+        self.host.lock().trunks.insert(self.number, members);
     }
 
     /// Notes a renewal. The host's open connections keep showing the previous certificate.
@@ -137,6 +174,7 @@ impl Drop for Contact {
     fn drop(&mut self) {
         let mut host = self.host.lock();
         host.connections -= 1;
+        host.trunks.remove(&self.number);
         host.sessions -= self.sessions;
         host.left_at = since_boot();
     }

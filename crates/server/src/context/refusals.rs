@@ -14,6 +14,8 @@ const CALM: Duration = Duration::from_secs(10);
 pub(crate) struct Refusals {
     spell: Mutex<Option<Spell>>,
     total: AtomicU64,
+    /// The uptime at the latest refusal.
+    last: Mutex<Option<Duration>>,
 }
 
 /// A period in which puts are refused.
@@ -31,6 +33,7 @@ impl Refusals {
     /// Counts a refused put. Returns true if it starts a new period. `now` is the uptime.
     pub(crate) fn count(&self, now: Duration) -> bool {
         self.total.fetch_add(1, Ordering::Relaxed);
+        *self.last.lock() = Some(now);
         let mut spell = self.spell.lock();
         let begins = spell.is_none();
         let spell = spell.get_or_insert(Spell { began: now, last: now, count: 0 });
@@ -48,6 +51,10 @@ impl Refusals {
     /// The current period, if there is one.
     pub(super) fn spell(&self) -> Option<Spell> {
         *self.spell.lock()
+    }
+
+    pub(super) fn has_any_since(&self, uptime: Duration) -> bool {
+        *self.last.lock() >= Some(uptime)
     }
 
     /// How many puts were refused since the start.

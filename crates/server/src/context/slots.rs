@@ -98,6 +98,11 @@ impl Slots {
         }
     }
 
+    /// Whether all slots are taken.
+    pub(crate) fn are_exhausted(&self) -> bool {
+        self.taken.load(Ordering::Relaxed) >= self.room(open_files::limit())
+    }
+
     fn room(&self, open_files_max: u64) -> u64 {
         open_files_max.saturating_sub(self.reserved).max(SLOTS_MIN)
     }

@@ -175,7 +175,7 @@ impl Lifecycle {
         probes: Option<Arc<Probes>>,
     ) {
         task::spawn_in(&mut self.tasks, Arc::clone(operator).keep_notes_shared());
-        task::spawn_in(&mut self.tasks, Arc::clone(operator).keep_shortage_reported());
+        task::spawn_in(&mut self.tasks, Arc::clone(operator).keep_surveyed());
         if let Some(probes) = probes {
             task::spawn_in(&mut self.tasks, probes.answer_with(operator));
         }

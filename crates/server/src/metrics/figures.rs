@@ -4,13 +4,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use super::{backlog, rate_limited};
+use super::rate_limited;
 use crate::context::{Authenticator, COUNTED, ServerContext};
-use crate::operator::Operator;
+use crate::operator::{Operator, backlog};
 use beanpole_datadir::Damage;
-use beanpole_metrics::{Board, Family};
-use beanpole_protocol::admin::ALL_ADVICE_KINDS;
-use beanpole_protocol::admin::{Contact, LimitStatus, LimitsStatus};
+use beanpole_metrics::{Board, Family, attention_families};
+use beanpole_protocol::admin::{Contact, LimitStatus};
 use beanpole_queue::Counters;
 use beanpole_raft::{FailureFigures, Lease, MemberFigures};
 use beanpole_system::endpoint::failed_lookups;
@@ -26,7 +25,7 @@ pub(crate) async fn keep_posted(board: Arc<Board>, operator: Arc<Operator>, leas
     let is_rate_limited = AtomicBool::new(false);
     let posting = async {
         loop {
-            let figures = member.figures();
+            let mut figures = member.figures();
             let mut families = of_server(server, &figures.counters);
             families.extend(member.read(backlog::families));
             families.push(Family::gauge(
@@ -41,16 +40,9 @@ pub(crate) async fn keep_posted(board: Arc<Board>, operator: Arc<Operator>, leas
             ));
             families.extend(of_member(server, &figures));
             families.extend(member.damage().into_iter().flat_map(of_damage));
-            let advice = operator.advice(&figures.status);
-            let kinds = ALL_ADVICE_KINDS
-                .iter()
-                .map(|&kind| (kind, advice.iter().any(|it| it.kind == kind)));
-            families.push(Family::gauges(
-                "advice",
-                "1 if this member has this advice about the setup.",
-                "kind",
-                kinds,
-            ));
+            families.extend(of_limits(&operator.limits()));
+            operator.add_problems_and_advice(&mut figures.status);
+            families.extend(attention_families(&figures.status));
             board.post(figures.status.phase, families);
             // `changed` cannot fail, because this function keeps the lease alive.
             drop(tokio::time::timeout(COPY_INTERVAL, lease_state.changed()).await);
@@ -120,9 +112,9 @@ fn of_server(server: &ServerContext, queue: &Counters) -> Vec<Family> {
     ]
 }
 
-/// The metrics of this member: its role in the cluster, disk, memory and limits.
+/// The metrics of this member: its role in the cluster, disk and memory.
 fn of_member(server: &ServerContext, figures: &MemberFigures) -> Vec<Family> {
-    let MemberFigures { status, limits, leader_changes, jobs_waited, jobs_held, .. } = figures;
+    let MemberFigures { status, leader_changes, jobs_waited, jobs_held, .. } = figures;
     let leads = status.leader == Some(status.this_member);
     let others = || status.members.iter().filter(|member| member.id != status.this_member);
     let lag = others().filter_map(|member| Some((member.id.to_string(), member.lag_entries?)));
@@ -163,7 +155,6 @@ fn of_member(server: &ServerContext, figures: &MemberFigures) -> Vec<Family> {
     families.extend(of_failures(&figures.job_failures));
     families.extend(of_refusals(server));
     families.extend(of_memory(&server.memory));
-    families.extend(of_limits(limits));
     families.extend(of_disk(server));
     families
 }
@@ -214,10 +205,9 @@ fn of_memory(memory: &Memory) -> [Family; 4] {
     ]
 }
 
-fn of_limits(limits: &LimitsStatus) -> [Family; 2] {
-    let LimitsStatus { tubes, watches, held, sessions, .. } = limits;
-    let all = [("tubes", tubes), ("watches", watches), ("held", held), ("sessions", sessions)];
-    let each = |of: fn(&LimitStatus) -> u64| all.map(|(name, limit)| (name, of(limit)));
+fn of_limits(all: &[(&'static str, LimitStatus)]) -> [Family; 2] {
+    let each =
+        |of: fn(&LimitStatus) -> u64| all.iter().map(move |(name, limit)| (*name, of(limit)));
     [
         Family::gauges("limit", "The limits of the queue.", "name", each(|it| it.limit)),
         Family::gauges("limit_used", "How much of each limit is used.", "name", each(|it| it.used)),

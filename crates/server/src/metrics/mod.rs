@@ -2,7 +2,6 @@
 //!
 //! The HTTP port runs on another thread and reads only these snapshots, so it answers even while the server is busy.
 
-mod backlog;
 mod figures;
 mod rate_limited;
 mod series;

@@ -6,8 +6,8 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use crate::operator::SLICE_PAUSE;
-use beanpole_protocol::admin::TRASH_PREFIX;
-use beanpole_queue::{HoldRule, Queue, TubeStats};
+use crate::operator::backlog::is_backlog;
+use beanpole_queue::HoldRule;
 use beanpole_raft::Administration;
 
 /// The time between two checks. One may read all tubes.
@@ -45,10 +45,4 @@ async fn is_rate_limited(member: &Administration) -> bool {
         }
         sleep(SLICE_PAUSE).await;
     }
-}
-
-fn is_backlog(queue: &Queue, tube: &TubeStats) -> bool {
-    tube.current_jobs_ready > 0
-        && !queue.is_dead_letter_tube(&tube.name)
-        && !tube.name.as_str().starts_with(TRASH_PREFIX)
 }

@@ -10,8 +10,7 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use super::backlog;
-use crate::operator::Operator;
+use crate::operator::{Operator, backlog};
 use beanpole_protocol::CommandName;
 use beanpole_protocol::admin::{Mark, Point, Reply, ShareRequest, Span, TRASH_PREFIX};
 

@@ -3,6 +3,7 @@
 
 use std::ops::Bound;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use hmac::{Hmac, Mac};
@@ -155,6 +156,7 @@ impl Operator {
         let facts = Facts {
             now: self.wall_seconds(),
             logical_seconds: self.logical_seconds(),
+            serving_seconds: self.serving_seconds.load(Ordering::Relaxed),
             level: self.member.level(),
             is_in_file: &|name| self.names().is_some_and(|it| it.is_in_file(name)),
             issuer_in_file: &|name| self.names()?.issuer_in_file(name),

@@ -30,15 +30,11 @@ fn start_request(step: &JobChangeRequest) -> Request {
     Request::ChangeJobs(JobChangeRequest { after: Some(START.to_owned()), ..step.clone() })
 }
 
-/// Whether a request may be carried out twice. Copies and new jobs would be there twice.
+/// Whether a request may be carried out twice. Asking for the first cursor changes nothing, even for a copy.
 fn is_repeatable(request: &Request) -> bool {
-    match request {
-        Request::Put(_) => false,
-        Request::ChangeJobs(JobChangeRequest { change, after, .. }) => {
-            after.as_deref() == Some(START) || !matches!(change, JobChange::CopyTo(_))
-        }
-        _ => true,
-    }
+    let is_start =
+        matches!(request, Request::ChangeJobs(step) if step.after.as_deref() == Some(START));
+    is_start || request.properties().is_repeatable
 }
 
 /// The most jobs or tubes that change in one step.

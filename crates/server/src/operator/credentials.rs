@@ -13,7 +13,9 @@ use self::draft::{Draft, credential};
 use beanpole_protocol::admin::AccessRequest;
 use beanpole_queue::{CredentialBook, CredentialsChange, TokenRecord};
 
-pub(super) use self::draft::{Facts, idle_of, is_issuer, is_stale, uses_left};
+pub(super) use self::draft::{
+    FLEET_ENTRIES_MAX, Facts, RECORDS_PER_LIMIT, idle_of, is_issuer, is_stale, uses_left,
+};
 pub(super) use self::permissions::{LISTED_MAX, permissions_report, rights_of};
 pub(super) use self::revocation::{nothing_to_revoke, revocation};
 

@@ -11,7 +11,7 @@ use crate::access::{Rights, hash};
 use beanpole_link::Guests;
 use beanpole_peers::{DeclaredClient, MEMBER_TOKEN_NAME, Member, PROBE_BYTE, Peers};
 use beanpole_protocol::Credentials;
-use beanpole_protocol::admin::{ClusterStatus, Problem};
+use beanpole_protocol::admin::{ClusterStatus, Problem, ProblemKind};
 use beanpole_tls::Stream;
 
 const FIX: &str = "do what it says, or else compare the declarations and the logs of all peers";
@@ -111,7 +111,8 @@ impl Operator {
 
     pub(super) fn declaration_problems(&self, member: u64) -> impl Iterator<Item = Problem> {
         let problems = self.peers.iter().flat_map(|peers| peers.problems());
-        problems
-            .map(move |text| Problem::new("declaration", format!("member {member}: {text}"), FIX))
+        problems.map(move |text| {
+            ProblemKind::Declaration.found(format!("member {member}: {text}"), FIX)
+        })
     }
 }

@@ -1,16 +1,20 @@
-//! The server's part of the problems in `cluster status`: its settings and its certificate.
+//! The server's part of what a member finds out about itself. It must not wait for anything, nor name a tube, because
+//! every operator and monitor may read it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::state::Operator;
 use crate::settings::Settings;
-use beanpole_protocol::admin::{Findings, Problem};
+use beanpole_protocol::admin::{AdviceKind, Findings, Problem, ProblemKind};
 use beanpole_protocol::format_seconds;
 use beanpole_tls::Clients;
 
 /// A certificate that an operator has to renew is reported this long before it expires, as by the alert rule.
 const EXPIRY_NOTICE: Duration = Duration::from_secs(21 * 86_400);
+
+/// A refusal is reported for this long, so that a check from cron sees it.
+const REFUSAL_NOTICE: Duration = Duration::from_mins(10);
 
 impl Operator {
     pub(super) fn own_findings(&self, member: u64) -> Findings {
@@ -20,8 +24,80 @@ impl Operator {
             .chain(self.rotation_problem(member))
             .chain(self.generation_problem(member))
             .chain(self.declaration_problems(member))
+            .chain(self.reload_problem(member))
+            .chain(self.memory_problem(member))
+            .chain(self.open_files_problem(member))
+            .chain(self.schedule_problem(member))
             .collect();
-        Findings { settings: self.settings.clone(), problems, ..Findings::default() }
+        Findings {
+            settings: self.settings.clone(),
+            problems,
+            risks: self.risks(),
+            cut_off_agents: self.cut_off_agents(),
+            ..Findings::default()
+        }
+    }
+
+    /// A detail has no counter, because a dismissal ends when it changes.
+    fn risks(&self) -> BTreeMap<String, Vec<String>> {
+        let (server, storage) = (&self.server, &self.server.facts.storage);
+        let (free, kept) = storage.free_and_kept_bytes();
+        let is_disk_low = storage.has_disk() && storage.has_room() && free / 2 < kept;
+        let lagging: Vec<_> =
+            self.survey.lock().lagging.iter().map(|id| format!("member {id}")).collect();
+        let mut refusals = server.local().refusals.needing_attention(REFUSAL_NOTICE);
+        let since = server.uptime().saturating_sub(REFUSAL_NOTICE);
+        refusals.extend(server.admission().reasons_since(since).map(str::to_owned));
+        let listed = |items: Vec<String>| (!items.is_empty()).then_some(items);
+        let risks = [
+            (AdviceKind::LowMemory, (server.memory.scarcity.shortage() > 0).then(Vec::new)),
+            (AdviceKind::LowDisk, is_disk_low.then(Vec::new)),
+            (AdviceKind::Draining, server.is_draining().then(Vec::new)),
+            (AdviceKind::Lagging, listed(lagging)),
+            (AdviceKind::Refusals, listed(refusals)),
+        ];
+        risks
+            .into_iter()
+            .filter_map(|(kind, detail)| Some((kind.name().to_owned(), detail?)))
+            .collect()
+    }
+
+    fn reload_problem(&self, member: u64) -> Option<Problem> {
+        // The error of a tokens file could quote a secret.
+        let tokens = || {
+            self.names()
+                .filter(|it| it.has_reload_failed())
+                .map(|it| it.path().display().to_string())
+        };
+        let file = self.tls.as_ref().and_then(|tls| tls.reload_error()).or_else(tokens)?;
+        let text = format!(
+            "member {member} cannot reload a file, and keeps its previous contents: {file}"
+        );
+        Some(
+            ProblemKind::Reload
+                .found(text, "correct the file as its log says, before that member restarts"),
+        )
+    }
+
+    fn memory_problem(&self, member: u64) -> Option<Problem> {
+        let (memory, _) = self.server.admission().spells().find(|(reason, _)| *reason != "disk")?;
+        let text = format!("the {memory} of member {member} is full, so it refuses puts");
+        let fix = "add workers, close clients, or raise `memory`. `beanpole cluster memory` shows what uses it";
+        Some(ProblemKind::MemoryFull.found(text, fix))
+    }
+
+    fn open_files_problem(&self, member: u64) -> Option<Problem> {
+        let text = || format!("member {member} has no file descriptors for more clients");
+        let fix = "raise its open file limit (LimitNOFILE or ulimit -n), or close clients";
+        self.server.slots.are_exhausted().then(|| ProblemKind::OpenFiles.found(text(), fix))
+    }
+
+    fn schedule_problem(&self, member: u64) -> Option<Problem> {
+        let zone = self.survey.lock().unknown_zone.clone()?;
+        let text = format!(
+            "member {member} does not know the time zone {zone}, so a schedule does not run while it leads"
+        );
+        Some(ProblemKind::Schedule.found(text, "install tzdata on all members"))
     }
 
     fn certificate_problem(&self, member: u64) -> Option<Problem> {
@@ -45,7 +121,10 @@ impl Operator {
             }
             _ => return None,
         };
-        Some(Problem::new("certificate", format!("the certificate of member {member} {what}"), fix))
+        Some(
+            ProblemKind::Certificate
+                .found(format!("the certificate of member {member} {what}"), fix),
+        )
     }
 }
 

@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use tokio::time::timeout;
-
 use super::state::Operator;
 use super::visible::Visible;
 use beanpole_history::Search;
@@ -68,11 +66,7 @@ impl Operator {
 
     /// This member's records, and the time up to which it has applied the log.
     async fn search(&self, search: Search) -> Result<(FinishedPage, Moment), Refusal> {
-        let is_current = self.server.may_answer()
-            && matches!(
-                timeout(CONFIRMATION_LIMIT, self.member.require_current()).await,
-                Ok(Ok(()))
-            );
+        let is_current = self.is_current_within(CONFIRMATION_LIMIT).await;
         let stopped = || Refusal::Request("the server has stopped".to_owned());
         let (mut page, applied) = self.server.recorder.search(search).await.ok_or_else(stopped)?;
         page.highest_id = is_current.then(|| self.member.read(|queue, _| queue.highest_job_id()));

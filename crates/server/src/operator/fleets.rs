@@ -5,17 +5,15 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use super::credentials::idle_of;
+use super::credentials::{RECORDS_PER_LIMIT, idle_of};
 use super::state::Operator;
 use beanpole_protocol::admin::{AccessRequest, Request};
 use beanpole_queue::CredentialBook;
 
 const ROUND: Duration = Duration::from_secs(1);
-
-/// How often a use is recorded within the idle limit.
-const RECORDS_PER_LIMIT: u64 = 8;
 
 /// For how many rounds a token must be overdue, unless its idle limit is shorter.
 const GRACE_ROUNDS: u64 = 600;
@@ -43,8 +41,10 @@ impl Operator {
             tokio::time::sleep(ROUND).await;
             let Some(book) = names.book().filter(|_| self.server.may_answer()) else {
                 seen.0.values_mut().for_each(|it| it.rounds_overdue = 0);
+                self.serving_seconds.store(0, Ordering::Relaxed);
                 continue;
             };
+            self.serving_seconds.fetch_add(ROUND.as_secs(), Ordering::Relaxed);
             let now = self.logical_seconds();
             if let Some(request) = seen.round(&book, now, |name| names.take_use(name)) {
                 // If it fails, the next round asks again.

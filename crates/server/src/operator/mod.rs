@@ -5,11 +5,14 @@
 //! `findings` looks for problems. `remote` authenticates callers on the member port, who may see only `visible` tubes.
 //! `access`, `revoking` and `fleets` change tokens as `credentials` decides.
 //! `rotation` replaces the cluster's keys, and `followers` remembers which hosts have the new CA. `declared`
-//! connects the member to its peer list. `advice` checks the setup, with the help of `notes` and `shortages`. `finished` and `clients`
+//! connects the member to its peer list. `advice` checks the setup, with the help of `notes` and `survey`.
+//! `agents` finds those that depend on this member. `finished` and `clients`
 //! list what is not replicated, and complete it from the other members through `sharing`.
 
 mod access;
 mod advice;
+mod agents;
+pub(crate) mod backlog;
 mod changes;
 mod clients;
 mod credentials;
@@ -33,16 +36,17 @@ mod rotation;
 mod rule_checks;
 mod rules;
 mod sharing;
-mod shortages;
 mod staging;
 mod state;
 mod stats;
+mod survey;
 mod tube_row;
 mod tubes;
 mod visible;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 
@@ -53,7 +57,7 @@ use super::context::ServerContext;
 use crate::settings::Settings;
 use beanpole_metrics::Board;
 use beanpole_protocol::admin::{
-    Administrator, Findings, RefusedPuts, Reply, Request, Setup, SetupRequest,
+    Administrator, Barrier, Findings, RefusedPuts, Reply, Request, Setup, SetupRequest,
 };
 use beanpole_raft::{Administration, Delegate, Refusal, Scope};
 use beanpole_system::disk::Disk;
@@ -62,6 +66,9 @@ pub(crate) use declared::Probes;
 pub(crate) use remote::Remote;
 pub use rule_checks::refusals_of_rules;
 pub(crate) use state::{Operator, SLICE_PAUSE};
+
+/// How long a quorum may take for [`Request::Confirm`]. It outlasts a failover.
+const CONFIRM_LIMIT: Duration = Duration::from_secs(2);
 
 impl Administrator for Operator {
     fn execute(&self, request: Request) -> BoxFuture<'_, Reply> {
@@ -93,9 +100,6 @@ impl Delegate for Operator {
                 Request::Setup(SetupRequest::Notes { notes }) => {
                     Ok(self.receive_notes(notes.clone()).await)
                 }
-                Request::Setup(SetupRequest::LowMemory { member }) => {
-                    Ok(self.receive_shortage(*member))
-                }
                 Request::Put(put) => self.put(put).await,
                 Request::ChangeRules(change) => self.change_rules(change).await,
                 Request::Staging(step) => self.take_step(step).await,
@@ -124,7 +128,8 @@ impl Operator {
         let last_backup = LastBackup { disk: Arc::clone(&disk), dir: settings.data_dir.clone() };
         server.local().backed_up_at_ms.store(last_backup.read().unwrap_or(0), Ordering::Relaxed);
         let operator = Arc::new(Self {
-            shortages: shortages::Shortages::default(),
+            survey: parking_lot::Mutex::default(),
+            serving_seconds: 0.into(),
             notes: notes::Notes::read(
                 Arc::clone(&disk),
                 settings.data_dir.clone(),
@@ -155,18 +160,10 @@ impl Operator {
 
     /// The caller must have authorized the request.
     async fn answer(&self, request: Request, visible: &Visible) -> Result<Reply, Refusal> {
-        match request {
-            Request::Tubes(_)
-            | Request::PooledTubes { .. }
-            | Request::Workers
-            | Request::Pause(_) => self.member.observe(Scope::ALL).await,
-            Request::Jobs(_)
-            | Request::NewestJobs(_)
-            | Request::Job(_)
-            | Request::Rules
-            | Request::Failed(_)
-            | Request::Schedules => self.member.observe(Scope::NOTHING).await,
-            _ => {}
+        if let Some(barrier) = request.properties().barrier {
+            self.member
+                .observe(if barrier == Barrier::Jobs { Scope::NOTHING } else { Scope::ALL })
+                .await;
         }
         Ok(match request {
             Request::Access(request) => self.access(request).await?,
@@ -176,6 +173,10 @@ impl Operator {
             Request::Metrics(request) => self.metrics(request).await.map_err(Refusal::Request)?,
             Request::Rotation(request) => self.rotation(request).await?,
             Request::Status => self.status().await,
+            Request::Confirm => {
+                Reply::Confirmation { is_current: self.is_current_within(CONFIRM_LIMIT).await }
+            }
+            Request::DependentAgents => Reply::Agents(self.dependent_agents().await),
             Request::Setup(request) => self.setup_request(request).await,
             Request::Refusals => self.refusals(visible),
             Request::BackedUp { at_ms } => {

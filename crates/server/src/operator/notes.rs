@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use beanpole_protocol::admin::{ALL_ADVICE_KINDS, SetupNotes};
+use beanpole_protocol::admin::{AdviceKind, SetupNotes};
 use beanpole_system::disk::{Disk, replace_file};
 use beanpole_system::task;
 
@@ -68,7 +68,7 @@ impl Notes {
         {
             let mut own = self.notes.lock();
             let is_known =
-                |key: &str| ALL_ADVICE_KINDS.contains(&key) || [BACKED_UP, ROTATED].contains(&key);
+                |key: &str| AdviceKind::NAMES.contains(&key) || [BACKED_UP, ROTATED].contains(&key);
             others.retain(|key, note| {
                 is_known(key) && note.1.len() <= VALUE_BYTES_MAX && own.get(key) < Some(note)
             });

@@ -2,7 +2,9 @@
 //! recovery has superseded this cluster.
 
 use super::state::Operator;
-use beanpole_protocol::admin::{AccessReply, Problem, Reply, Request, SealedKeys, SecretText};
+use beanpole_protocol::admin::{
+    AccessReply, Problem, ProblemKind, Reply, Request, SealedKeys, SecretText,
+};
 use beanpole_raft::Refusal;
 use beanpole_system::task;
 use beanpole_tls::{KeyFiles, fingerprint};
@@ -62,7 +64,7 @@ impl Operator {
 
     pub(super) fn generation_problem(&self, member: u64) -> Option<Problem> {
         let text = || format!("member {member} has found that {SUPERSEDED}");
-        self.is_superseded().then(|| Problem::new("superseded", text(), &self.superseded_fix()))
+        self.is_superseded().then(|| ProblemKind::Superseded.found(text(), &self.superseded_fix()))
     }
 
     fn superseded_fix(&self) -> String {

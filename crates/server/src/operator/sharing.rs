@@ -21,16 +21,19 @@ impl Operator {
     pub(crate) async fn ask_others(&self, request: ShareRequest) -> Vec<(u64, Option<Reply>)> {
         let request = &Request::Share(request);
         let ask = |member| async move {
-            let status = self.member.read(|queue, _| queue.member(MemberId(member)));
-            let is_up =
-                self.server.may_answer() && status.is_some_and(|it| it.is_heard && !it.is_over);
-            let limit = if is_up { SHARE_LIMIT } else { DOUBTED_LIMIT };
+            let limit = if self.is_up(member) { SHARE_LIMIT } else { DOUBTED_LIMIT };
             (
                 member,
                 timeout(limit, self.member.ask_member(member, request, limit)).await.ok().flatten(),
             )
         };
         join_all(self.member.other_members().into_iter().map(ask)).await
+    }
+
+    /// Whether the leader hears another member, as far as this one can know.
+    pub(super) fn is_up(&self, member: u64) -> bool {
+        let status = self.member.read(|queue, _| queue.member(MemberId(member)));
+        self.server.may_answer() && status.is_some_and(|it| it.is_heard && !it.is_over)
     }
 
     pub(super) async fn share(&self, request: ShareRequest) -> Result<Reply, Refusal> {
@@ -43,6 +46,7 @@ impl Operator {
                 Reply::Series(self.series(span))
             }
             ShareRequest::Clients { after } => Reply::Clients(self.own_clients(after)),
+            ShareRequest::Agents => Reply::Agents(self.connected_agents()),
             _ => Reply::refused("this version does not support the request"),
         })
     }

@@ -10,14 +10,13 @@ use super::files::Checkpoints;
 use super::followers::Followers;
 use super::last_backup::LastBackup;
 use super::notes::Notes;
-use super::shortages::Shortages;
 use super::tube_row::PoolWaits;
 use crate::context::ServerContext;
 use crate::keyring::Keyring;
 use crate::options::Enrolment;
 use beanpole_metrics::Board;
 use beanpole_peers::Peers;
-use beanpole_protocol::admin::PAGE_MAX;
+use beanpole_protocol::admin::{PAGE_MAX, PHASE_SERVING};
 use beanpole_queue::LogicalTime;
 use beanpole_raft::Administration;
 use beanpole_tls::Tls;
@@ -28,6 +27,16 @@ pub(crate) const SLICE_PAUSE: Duration = Duration::from_millis(1);
 /// The most items in a page, for a request with this limit.
 pub(super) fn page_length(limit: Option<NonZeroUsize>) -> usize {
     limit.map_or(PAGE_MAX, |limit| limit.get().min(PAGE_MAX))
+}
+
+/// The last results of the checks that take too long for each status.
+#[derive(Clone, Default)]
+pub(super) struct Survey {
+    pub(super) has_neglected_tube: bool,
+    /// A time zone that a schedule names, and this member does not know.
+    pub(super) unknown_zone: Option<String>,
+    /// The members that are reachable, but have not caught up for a while. Only the leader knows them.
+    pub(super) lagging: Vec<u64>,
 }
 
 /// Answers the requests of the admin socket and the console.
@@ -51,7 +60,9 @@ pub(crate) struct Operator {
     pub(super) checkpoints: Checkpoints,
     pub(super) last_backup: LastBackup,
     pub(super) notes: Notes,
-    pub(super) shortages: Shortages,
+    pub(super) survey: parking_lot::Mutex<Survey>,
+    /// For how long this member has had a quorum. Only counted if it has tokens.
+    pub(super) serving_seconds: AtomicU64,
     /// The puts that this member has refused in the last hour.
     pub(crate) recently_refused: AtomicU64,
     /// The last result of [`Self::pool_waits`], and when it expires.
@@ -63,6 +74,16 @@ pub(crate) struct Operator {
 }
 
 impl Operator {
+    /// Whether a quorum confirms in time that this member has all acknowledged changes.
+    pub(super) async fn is_current_within(&self, limit: Duration) -> bool {
+        let has_quorum = self.member.local_status().phase == PHASE_SERVING;
+        has_quorum
+            && matches!(
+                tokio::time::timeout(limit, self.member.require_current()).await,
+                Ok(Ok(()))
+            )
+    }
+
     /// The keys with which this member issues certificates now; `None` if it has no CA key.
     pub(super) fn current_enrolment(&self) -> Option<Arc<Enrolment>> {
         self.keyring.as_ref().map(|it| it.state().issuing).or_else(|| self.first_enrolment.clone())

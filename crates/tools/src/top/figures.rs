@@ -30,6 +30,8 @@ pub(super) struct Figures {
     pub(super) left_out: usize,
     /// One line for each cause of current refusals, if the server reports them.
     pub(super) refused: Vec<String>,
+    /// No quorum has confirmed them.
+    pub(super) is_stale: bool,
     /// The number of overdue jobs, if the server reports it.
     pub(super) overdue: Option<u64>,
     /// The tubes that `dead_letter` rules name, if the server reports them.

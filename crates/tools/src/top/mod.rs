@@ -22,7 +22,7 @@ use crossterm::{cursor, execute, queue};
 use self::figures::{ANSWER_LIMIT, Asker, Details, Figures};
 use self::screen::{Choice, Style, View};
 use crate::plain::{ClientPorts, Fields};
-use beanpole_admin::table::shown;
+use beanpole_admin::table;
 use beanpole_admin::{AtMember, Client, RequestError, Route};
 use beanpole_config::ConfigError;
 use beanpole_protocol::admin::{ClusterStatus, RefusedPuts, Reply};
@@ -118,6 +118,7 @@ fn print_json(address: &str, look: Look, out: &mut impl Write) -> Result<(), Top
         "tubes_left_out": figures.left_out,
         "refusals": figures.refused,
         "jobs_overdue": figures.overdue,
+        "may_be_stale": figures.is_stale,
         "cluster": look.status.and_then(Result::ok),
     });
     Ok(writeln!(out, "{json}")?)
@@ -142,6 +143,8 @@ fn ask(ports: &ClientPorts, member: Option<AtMember>, every: Duration, looks: &S
     let member = member.map(|member| Client(AtMember { limit: Some(ADMIN_LIMIT), ..member }));
     let mut asker = None;
     loop {
+        let is_stale =
+            member.as_ref().is_some_and(|it| task::block_on(&runtime, it.may_be_stale()));
         let details = member.as_ref().map(|it| task::block_on(&runtime, Details::of(it)));
         let (at, details) = (Duration::from_nanos(clock.boot_nanos()), details.unwrap_or_default());
         let of_member = |it| task::block_on(&runtime, Figures::of_member(it, at, &details));
@@ -150,8 +153,9 @@ fn ask(ports: &ClientPorts, member: Option<AtMember>, every: Duration, looks: &S
             None | Some(Err(RequestError::Refused(_))) => look(&mut asker, ports, at, &details),
             Some(figures) => figures.map_err(io::Error::other),
         };
-        let status = member.as_ref().map(|it| task::block_on(&runtime, it.status()));
+        let status = member.as_ref().map(|it| task::block_on(&runtime, it.status_with_problems()));
         if let (Ok(figures), Some(member)) = (&mut figures, &member) {
+            figures.is_stale = is_stale && matches!(status, Some(Ok(_)));
             figures.refused = task::block_on(&runtime, refused(member));
             figures.overdue = task::block_on(&runtime, overdue(member));
         }
@@ -206,6 +210,9 @@ struct Top<'a> {
     before: Option<Figures>,
     failure: Option<String>,
     members: String,
+    problems: String,
+    advice: String,
+    is_printed: bool,
 }
 
 impl<'a> Top<'a> {
@@ -218,12 +225,26 @@ impl<'a> Top<'a> {
             before: None,
             failure: None,
             members: String::new(),
+            problems: String::new(),
+            advice: String::new(),
+            is_printed: false,
         }
     }
 
     fn take(&mut self, look: Look) {
+        (self.problems, self.advice) = Default::default();
         self.members = match look.status {
-            Some(Ok(status)) => shown(&Reply::Status(status)),
+            Some(Ok(mut status)) => {
+                self.problems = status.problems.as_deref().map_or_else(
+                    || {
+                        "the members could not be examined: see `beanpole cluster status`"
+                            .to_owned()
+                    },
+                    table::problems,
+                );
+                self.advice = table::advice(&std::mem::take(&mut status.advisories));
+                table::shown_with_problems(&Reply::Status(status), &[])
+            }
             Some(Err(error)) => error.to_string(),
             None => String::new(),
         };
@@ -244,6 +265,7 @@ impl<'a> Top<'a> {
             }
             self.take(look);
         }
+        self.is_printed = true;
         let mut lines = self.lines(terminal::size().unwrap_or(SIZE));
         // The last line explains the keys.
         lines.pop();
@@ -293,6 +315,9 @@ impl<'a> Top<'a> {
             before: self.before.as_ref(),
             failure: self.failure.as_deref(),
             members: &self.members,
+            problems: &self.problems,
+            advice: &self.advice,
+            is_printed: self.is_printed,
         };
         view.lines(&self.choice, (width.into(), height.into()))
     }

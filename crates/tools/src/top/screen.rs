@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::figures::{Figures, HEAD_WAIT};
+use beanpole_admin::attention::{STALE, Workforce};
 use beanpole_admin::table::span;
 use beanpole_protocol::admin::TRASH_PREFIX;
 
@@ -33,6 +34,8 @@ const HELD_MAX: usize = 8;
 
 /// The least room for names, if the screen has it.
 const NAME_WIDTH: usize = 30;
+
+const MORE: &str = ".. see `beanpole cluster status` for the rest";
 
 /// How a line looks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,6 +70,11 @@ pub(super) struct View<'a> {
     pub(super) failure: Option<&'a str>,
     /// The members, as text.
     pub(super) members: &'a str,
+    /// These two are the lines of `cluster status`.
+    pub(super) problems: &'a str,
+    pub(super) advice: &'a str,
+    /// The output can scroll, so problems and advice are shown in full, in addition to a whole screen.
+    pub(super) is_printed: bool,
 }
 
 impl Choice {
@@ -110,11 +118,17 @@ impl View<'_> {
         choice: &Choice,
         (width, height): (usize, usize),
     ) -> Vec<(Style, String)> {
+        let list = self.problems_and_advice(width, height / 3);
+        let height = if self.is_printed { height } else { height.saturating_sub(list.len()) };
         let mut lines = vec![(Style::Heading, self.title())];
         lines.extend(self.troubles().into_iter().map(|trouble| (Style::Trouble, trouble)));
+        let list_at = lines.len().min(height.saturating_sub(1));
         if let Some(last) = self.last {
             lines.extend(self.totals(last).map(|line| (Style::Plain, line)));
             lines.extend(held_back(last).map(|line| (Style::Plain, line)));
+            let deferred =
+                unwatched(last, false).map(|it| format!("not watched at the moment: {it}"));
+            lines.extend(deferred.map(|line| (Style::Plain, line)));
             lines.extend(self.members.lines().map(|line| (Style::Plain, line.to_owned())));
             // On a wide screen, numbers would be far from short names.
             let longest = last
@@ -135,7 +149,27 @@ impl View<'_> {
         // Names come from clients, and a terminal obeys control characters.
         let fitting =
             |text: String| text.chars().filter(|it| !it.is_control()).take(width).collect();
-        lines.into_iter().map(|(style, text)| (style, fitting(text))).collect()
+        let mut lines: Vec<(Style, String)> =
+            lines.into_iter().map(|(style, text)| (style, fitting(text))).collect();
+        lines.splice(list_at..list_at, list);
+        lines
+    }
+
+    /// On a screen, long lines are wrapped, because a fix is of no use without its end.
+    fn problems_and_advice(&self, width: usize, rows_max: usize) -> Vec<(Style, String)> {
+        let width = if self.is_printed { usize::MAX } else { width.max(1) };
+        let mut rows = Vec::new();
+        for (style, text) in [(Style::Trouble, self.problems), (Style::Plain, self.advice)] {
+            for line in text.lines() {
+                let chars: Vec<char> = line.chars().collect();
+                rows.extend(chars.chunks(width).map(|row| (style, String::from_iter(row))));
+            }
+        }
+        if !self.is_printed && rows.len() > rows_max {
+            rows.truncate(rows_max.saturating_sub(1));
+            rows.push((Style::Plain, MORE.chars().take(width).collect()));
+        }
+        rows
     }
 
     fn tubes(&self, last: &Figures, choice: &Choice, width: usize, room: usize) -> Vec<String> {
@@ -214,6 +248,7 @@ impl View<'_> {
         }
         let Some(last) = self.last else { return troubles };
         let server = &last.server;
+        troubles.extend(last.is_stale.then(|| STALE.to_owned()));
         if server.text("draining") == "true" {
             troubles.push("puts are refused: the server is draining".to_owned());
         }
@@ -263,13 +298,11 @@ impl View<'_> {
     }
 }
 
-/// Jobs that nobody works on. Dead letters and the trash are not meant for workers.
+/// Jobs that nobody works on.
 fn job_troubles(figures: &Figures) -> Vec<String> {
     let is_trash = |name: &str| name.starts_with(TRASH_PREFIX);
-    let (parked, others): (Vec<_>, Vec<_>) = figures
-        .tubes
-        .iter()
-        .partition(|(name, _)| is_trash(name) || figures.dead_letter.contains(*name));
+    let parked: Vec<_> =
+        figures.tubes.iter().filter(|(name, _)| is_parked(figures, name)).collect();
     let backlog = |key: &str| {
         figures
             .server
@@ -281,22 +314,9 @@ fn job_troubles(figures: &Figures) -> Vec<String> {
     if ready > 0 && figures.server.number("current-workers") == 0 {
         troubles.push(format!("no worker is connected, and jobs are ready: {ready}"));
     }
-    // Workers may watch a pool's tubes directly, so these are judged and not its sums.
-    let pools: BTreeSet<_> = figures.pools.values().collect();
-    let unwatched = others.iter().filter(|(name, tube)| {
-        !pools.contains(name)
-            && tube.number("current-jobs-ready") > 0
-            && tube.number("current-watching") == 0
-    });
-    let unwatched: Vec<&str> = unwatched.map(|(name, _)| name.as_str()).collect();
-    if let [first, others @ ..] = &unwatched[..] {
-        let others = match others.len() {
-            0 => String::new(),
-            count if figures.left_out > 0 => format!(" and at least {count} other tubes"),
-            count => format!(" and {count} other tubes"),
-        };
-        troubles.push(format!("nobody watches {first}{others}, where jobs are ready"));
-    }
+    troubles.extend(
+        unwatched(figures, true).map(|it| format!("nobody watches {it}, where jobs are ready")),
+    );
     if let buried @ 1.. = backlog("current-jobs-buried") {
         troubles.push(format!("buried jobs: {buried}"));
     }
@@ -307,6 +327,33 @@ fn job_troubles(figures: &Figures) -> Vec<String> {
         troubles.push(format!("failed jobs in dead-letter tubes: {failed}"));
     }
     troubles
+}
+
+/// Dead letters and the trash are not meant for workers.
+fn is_parked(figures: &Figures, tube: &str) -> bool {
+    tube.starts_with(TRASH_PREFIX) || figures.dead_letter.contains(tube)
+}
+
+/// The tubes with ready jobs that nobody watches now: either those that the workers neglect, or the others.
+fn unwatched(figures: &Figures, are_neglected: bool) -> Option<String> {
+    let server = &figures.server;
+    let workforce =
+        Workforce::new(server.number("current-workers"), server.number("current-jobs-reserved"));
+    // Workers may watch a pool's tubes directly, so these are judged and not its sums.
+    let pools: BTreeSet<_> = figures.pools.values().collect();
+    let mut tubes = figures.tubes.iter().filter(|(name, tube)| {
+        !pools.contains(name)
+            && !is_parked(figures, name)
+            && tube.number("current-jobs-ready") > 0
+            && tube.number("current-watching") == 0
+            && workforce.neglects(tube.text(HEAD_WAIT).parse().ok()) == are_neglected
+    });
+    let (first, _) = tubes.next()?;
+    Some(match tubes.count() {
+        0 => first.clone(),
+        count if figures.left_out > 0 => format!("{first} and at least {count} other tubes"),
+        count => format!("{first} and {count} other tubes"),
+    })
 }
 
 fn headings(choice: &Choice, width: usize) -> String {
@@ -406,6 +453,16 @@ mod tests {
         assert!(text[7].starts_with("mailxxx") && text[7].contains(".."), "{text:?}");
         assert!(text[8].starts_with("tube-06 "), "{text:?}");
         assert_eq!(text[22], "and 21 more");
+    }
+
+    #[test]
+    fn a_long_list_of_problems_is_wrapped_and_leaves_space_for_tubes() {
+        let (last, problems) = (figures(12, 250), format!("\n{}end", "x".repeat(80)).repeat(9));
+        let view = View { last: Some(&last), problems: &problems, ..View::default() };
+        let lines = view.lines(&Choice::new(), (80, 24));
+        let text = text(&lines);
+        assert_eq!((text.len(), text[4], text[10]), (24, "end", MORE));
+        assert!(text[16].starts_with("tube-06 "), "{text:?}");
     }
 
     #[test]

@@ -163,7 +163,7 @@ fn converted(command: ClusterCommand) -> Command {
         ClusterCommand::Init { addresses } => {
             Command::Init(init::Arguments { addresses, ..Default::default() })
         }
-        ClusterCommand::Status => Command::Status,
+        ClusterCommand::Status => Command::Status(Default::default()),
         ClusterCommand::Add { address } => Command::Add(Add { address, ..Default::default() }),
         ClusterCommand::Remove { member } => {
             Command::Remove(Remove { member, ..Default::default() })
@@ -172,7 +172,7 @@ fn converted(command: ClusterCommand) -> Command {
             Command::Replace(Replace { member, address, ..Default::default() })
         }
         ClusterCommand::Transfer { to } => Command::Transfer(Transfer { to, ..Default::default() }),
-        ClusterCommand::Check => Command::Check,
+        ClusterCommand::Check => Command::Check(Default::default()),
         ClusterCommand::Memory => Command::Memory,
         ClusterCommand::History => Command::History,
         ClusterCommand::Limits { tubes, watches, held, sessions } => {

@@ -15,9 +15,8 @@ use crate::cluster::refusal::{LEADER_TIMEOUT, POLL, Refusal, until};
 use crate::cluster::rpc::messages::kind;
 use crate::cluster::rpc::queries::ask_admin;
 use beanpole_link::{Caller, Purpose};
-use beanpole_member::early::Scope;
 use beanpole_protocol::admin::{
-    LimitsRequest, REQUEST_LIMIT, Reply, Request, RotationRequest, SetupReply, SetupRequest,
+    LimitsRequest, REQUEST_LIMIT, Reply, Request, SetupReply, SetupRequest, ShareRequest,
 };
 use beanpole_queue::{Level, LimitsChange};
 use beanpole_system::task;
@@ -31,9 +30,6 @@ const ATTEMPTS_MAX: u32 = 200;
 impl Cluster {
     /// Answers a request about the cluster.
     pub(super) async fn administer(self: &Arc<Self>, request: Request) -> Reply {
-        if matches!(request, Request::Limits(_)) {
-            self.observe(Scope::ALL).await;
-        }
         let reply = match request {
             Request::Init | Request::InitWith { .. } => return Reply::refused(self.init_refusal()),
             Request::Status => return Reply::Status(self.status().await),
@@ -50,56 +46,34 @@ impl Cluster {
                     Err(refusal) => Err(refusal),
                 }
             }
-            Request::Waits
-            | Request::Setup(_)
-            | Request::Stats { .. }
-            | Request::Tubes(_)
-            | Request::PooledTubes { .. }
-            | Request::Jobs(_)
-            | Request::NewestJobs(_)
-            | Request::Job(_)
-            | Request::Workers
-            | Request::Rules
-            | Request::ChangeJobs(_)
-            | Request::Put(_)
-            | Request::Staging(_)
-            | Request::Pause(_)
-            | Request::ChangeRules(_)
-            | Request::Refusals
-            | Request::Failed(_)
-            | Request::Schedules
-            | Request::Access(_)
-            | Request::Rotation(_)
-            | Request::Files(_)
-            | Request::Metrics(_)
-            | Request::ClientAddress
-            | Request::Finished(_)
-            | Request::Series { .. }
-            | Request::Clients { .. }
-            | Request::ChangeJobsBy { .. }
-            | Request::Share(_)
-            | Request::BackedUp { .. } => {
-                return Reply::refused("this request is not a cluster operation");
-            }
             Request::Limits(change) if change.is_empty() => {
                 return Reply::Limits(self.limits_status());
             }
             // Validated before forwarding too, because a leader of an older release accepts any
-            // limit. This arm precedes the next because a server without a `[cluster]` table also
-            // has limits.
+            // limit.
             Request::Limits(change) => match change_of(change).too_large() {
                 Some(limit) => Err(Refusal::LimitTooLarge(limit)),
                 None => self.ask_leader_patiently(&request, true).await,
             },
-            _ if !self.meets_others() => Err(Refusal::NoTable),
-            other => match self.ask_leader_patiently(&other, true).await {
-                Err(refusal @ (Refusal::NoLeader | Refusal::NoMajority(_))) => {
-                    self.execute_alone(&other, refusal).await
-                }
-                done => done,
-            },
+            Request::Add { .. }
+            | Request::Remove { .. }
+            | Request::Replace { .. }
+            | Request::Transfer { .. } => self.ask_about_members(&request).await,
+            _ => return Reply::refused("this request is not a cluster operation"),
         };
         reply.unwrap_or_else(Reply::from)
+    }
+
+    async fn ask_about_members(self: &Arc<Self>, request: &Request) -> Result<Reply, Refusal> {
+        if !self.meets_others() {
+            return Err(Refusal::NoTable);
+        }
+        match self.ask_leader_patiently(request, true).await {
+            Err(refusal @ (Refusal::NoLeader | Refusal::NoMajority(_))) => {
+                self.execute_alone(request, refusal).await
+            }
+            done => done,
+        }
     }
 
     /// Asks all members for their usage. Those that are unreachable or older than 0.3.0 are left out.
@@ -175,11 +149,8 @@ impl Cluster {
                     seconds_left: self.store.downgrade_window().map(|it| it.as_secs()),
                 })
             }
-            request @ (Request::Rotation(RotationRequest::Report | RotationRequest::Take(_))
-            | Request::Share(_)
-            | Request::Setup(
-                SetupRequest::Notes { .. } | SetupRequest::LowMemory { .. },
-            )) => {
+            Request::Share(ShareRequest::Findings) => Reply::Findings(self.known_findings()),
+            request if request.properties().is_between_members => {
                 let delegate = self.delegate.get().and_then(Weak::upgrade)?;
                 delegate.change(&request).await.unwrap_or_else(Reply::from)
             }

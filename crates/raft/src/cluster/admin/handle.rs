@@ -1,5 +1,6 @@
 //! [`Administration`]: the interface through which the server executes operators' requests.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -21,7 +22,7 @@ use crate::types::leading;
 use beanpole_member::early::Scope;
 use beanpole_planted::{self as planted, Bug};
 use beanpole_protocol::TubeName;
-use beanpole_protocol::admin::{ClusterStatus, Reply, Request};
+use beanpole_protocol::admin::{ClusterStatus, Findings, LimitsStatus, Problem, Reply, Request};
 use beanpole_protocol::trunk::{ClusterView, MemberView};
 use beanpole_queue::{
     Level, LogicalTime, MemberId, MissedRun, OperatorAction, OperatorOutcome, Part, Peer,
@@ -53,6 +54,21 @@ impl Administration {
     /// This member's metrics, from local state only.
     pub fn figures(&self) -> MemberFigures {
         self.cluster.figures()
+    }
+
+    /// What each member has found out about itself, as far as this one knows. It contacts nobody.
+    pub fn known_findings(&self) -> BTreeMap<u64, Findings> {
+        self.cluster.all_known_findings()
+    }
+
+    /// The problems in the result of [`Self::known_findings`].
+    pub fn problems_in(&self, findings: &BTreeMap<u64, Findings>) -> Vec<Problem> {
+        self.cluster.problems_in(findings)
+    }
+
+    /// The limits of the queue and their use, from local state only.
+    pub fn limits(&self) -> LimitsStatus {
+        self.cluster.limits_status()
     }
 
     /// The damage that this member knows of; `None` without a data directory.

@@ -131,6 +131,7 @@ impl Cluster {
             advice: None,
             setup: None,
             advisories: Vec::new(),
+            problems: None,
             jobs: Some(jobs),
             applied: applied.map(|index| AppliedStatus { index, digest: format!("{digest:016x}") }),
             level: Some(self.level().0),
@@ -171,7 +172,7 @@ impl Cluster {
         }
     }
 
-    fn phase(&self) -> &'static str {
+    pub(super) fn phase(&self) -> &'static str {
         // The lease also reads as expired right after startup, before any leader could have renewed
         // it. That is not a lost quorum.
         let is_old = self.lease.tick() > ticks(self.timing.lease);

@@ -16,7 +16,7 @@ use crate::cluster::rpc::messages::{self, RepairAnswer, RepairRequest, kind};
 use beanpole_datadir::repair::{CopyError, Download, Unopened};
 use beanpole_datadir::{OpenError, OpenOptions, REPAIRS_MAX, Restart, Store, Upkeep};
 use beanpole_link::{Frame, Link, LocalIdentity, MemberPort, Secret};
-use beanpole_protocol::admin::{Findings, Problem, Reply, Request, Setup};
+use beanpole_protocol::admin::{Findings, Problem, Reply, Request, Setup, ShareRequest};
 use beanpole_storage::Owner;
 use beanpole_system::clock::since_boot;
 
@@ -157,8 +157,20 @@ impl Starting<'_> {
             if logged.replace(kind) != Some(kind) {
                 self.problems.borrow().iter().for_each(repair_state::log);
             }
-            let is_final = matches!(obstacle, Obstacle::NoCopy(_) | Obstacle::FailingDisk);
-            if is_final || since_boot() + obstacle.pause() > deadline {
+            if obstacle == Obstacle::RolledBack
+                && let Err(error) = directory.mark_rolled_back()
+            {
+                tracing::error!(target: "beanpole", "cannot mark the data directory as rolled back: {error}");
+            }
+            let is_final = matches!(
+                obstacle,
+                Obstacle::NoCopy(_) | Obstacle::FailingDisk | Obstacle::RolledBack
+            );
+            // A start would end at the same job, and a member that keeps restarting cannot ask for disk space.
+            let must_wait = matches!(obstacle, Obstacle::Disk(_))
+                && damage.keeps_ending_processes()
+                && self.others_can_have_quorum(directory).await;
+            if is_final || (!must_wait && since_boot() + obstacle.pause() > deadline) {
                 return false;
             }
             sleep(obstacle.pause()).await;
@@ -208,10 +220,16 @@ impl Starting<'_> {
                 _ => RepairAnswer::NotYet,
             })),
             kind::ADMIN
-                if matches!(beanpole_json::decode_request(&frame.body), Ok(Request::Findings)) =>
+                if matches!(
+                    beanpole_json::decode_request(&frame.body),
+                    Ok(Request::Findings | Request::Share(ShareRequest::Findings))
+                ) =>
             {
-                let findings =
-                    Findings { problems: self.problems.borrow().clone(), ..Findings::default() };
+                let findings = Findings {
+                    problems: self.problems.borrow().clone(),
+                    is_closed: true,
+                    ..Findings::default()
+                };
                 beanpole_json::encode_reply(&Reply::Findings(findings)).ok()
             }
             _ => None,

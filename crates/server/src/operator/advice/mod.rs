@@ -2,6 +2,7 @@
 
 mod rules;
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -10,13 +11,14 @@ use std::time::Duration;
 use futures_util::future::join_all;
 
 use self::rules::{Advice, Anonymous, Backup, Facts, advise};
+use super::backlog::failed_jobs;
+use super::credentials::FLEET_ENTRIES_MAX;
 use super::notes::{BACKED_UP, ROTATED};
-use super::shortages::REPORT_INTERVAL;
 use super::state::Operator;
 use crate::access::{Right, hash};
 use beanpole_protocol::admin::{
-    ALL_ADVICE_KINDS, ClusterStatus, PHASE_SERVING, Problem, Reply, Request, Role, SetupNotes,
-    SetupReply, SetupRequest,
+    AdviceKind, ClusterStatus, Findings, LimitStatus, LimitsStatus, PHASE_SERVING, Reply, Request,
+    Role, Setup, SetupNotes, SetupReply, SetupRequest,
 };
 use beanpole_queue::Credential;
 use beanpole_system::text::hex;
@@ -31,21 +33,42 @@ const SHARE_TIMEOUT: Duration = Duration::from_secs(2);
 const START_PAUSE: Duration = Duration::from_millis(250);
 
 impl Operator {
-    /// The cluster's status, with this member's advice.
+    /// The cluster's status, with the problems and the advice that this member knows of.
     pub(super) async fn status(&self) -> Reply {
         let mut reply = self.member.administer(Request::Status).await;
         if let Reply::Status(status) = &mut reply {
-            (status.setup, status.advisories) = (Some(self.setup), self.advice(status));
+            status.setup = Some(self.setup);
+            self.add_problems_and_advice(status);
         }
         reply
     }
 
-    /// All that is not dismissed. There is none during an outage, when it would distract from the problems.
-    pub(crate) fn advice(&self, status: &ClusterStatus) -> Vec<Problem> {
-        let is_shown = |it: &Advice| {
-            status.phase == PHASE_SERVING && self.notes.get(&it.shown.kind) != Some(digest(it))
+    /// Completes a status with the list that every view shows. There is no advice during an outage, when it would
+    /// distract from the problems.
+    pub(crate) fn add_problems_and_advice(&self, status: &mut ClusterStatus) {
+        let findings = self.member.known_findings();
+        status.problems = Some(self.member.problems_in(&findings));
+        if status.phase == PHASE_SERVING {
+            let is_shown = |it: &Advice| self.notes.get(&it.shown.kind) != Some(digest(it));
+            let advice = advise(&self.facts(status, findings)).into_iter().filter(is_shown);
+            status.advisories = advice.map(|it| it.shown).collect();
+        }
+    }
+
+    /// Each limit with its use. That of the tokens is the one at which no host of a fleet can join.
+    pub(crate) fn limits(&self) -> [(&'static str, LimitStatus); 5] {
+        let LimitsStatus { tubes, watches, held, sessions, .. } = self.member.limits();
+        let tokens = LimitStatus {
+            limit: FLEET_ENTRIES_MAX as u64,
+            used: self.credentials().entries.len() as u64,
         };
-        advise(&self.facts(status)).into_iter().filter(is_shown).map(|it| it.shown).collect()
+        [
+            ("tubes", tubes),
+            ("watches", watches),
+            ("held", held),
+            ("sessions", sessions),
+            ("tokens", tokens),
+        ]
     }
 
     pub(super) async fn setup_request(&self, request: SetupRequest) -> Reply {
@@ -68,13 +91,13 @@ impl Operator {
     }
 
     async fn dismiss(&self, kind: &str, is_undone: bool) -> Reply {
-        if !ALL_ADVICE_KINDS.contains(&kind) {
+        if !AdviceKind::NAMES.contains(&kind) {
             return Reply::refused(format!(
                 "invalid kind of advice: expected {}",
-                ALL_ADVICE_KINDS.join(", ")
+                AdviceKind::NAMES.join(", ")
             ));
         }
-        let found = advise(&self.facts(&self.member.local_status()))
+        let found = advise(&self.facts(&self.member.local_status(), self.member.known_findings()))
             .into_iter()
             .find(|it| it.shown.kind == kind);
         let (value, result) = match found {
@@ -114,10 +137,7 @@ impl Operator {
     pub(crate) async fn keep_notes_shared(self: Arc<Self>) {
         // 0.4.0 recorded only the time of a backup, so its keys are known only if they have never changed.
         if self.server.local().backed_up_at_ms.load(Ordering::Relaxed) > 0 {
-            let was_rotated = self
-                .current_enrolment()
-                .is_some_and(|it| it.issuer.predecessors().next().is_some());
-            let ca = if was_rotated { String::new() } else { self.ca_fingerprint() };
+            let ca = if self.was_rotated() { String::new() } else { self.ca_fingerprint() };
             self.notes.merge([(BACKED_UP.to_owned(), (0, ca))].into()).await;
         }
         loop {
@@ -138,29 +158,6 @@ impl Operator {
         }
     }
 
-    /// Tells the other members whenever this one is short of memory. Never completes.
-    pub(crate) async fn keep_shortage_reported(self: Arc<Self>) {
-        let request = Request::Setup(SetupRequest::LowMemory { member: self.member.id() });
-        loop {
-            tokio::time::sleep(REPORT_INTERVAL).await;
-            if self.is_short_of_memory() {
-                self.tell_others(&request).await;
-            }
-        }
-    }
-
-    pub(super) fn receive_shortage(&self, member: u64) -> Reply {
-        if !self.member.other_members().contains(&member) {
-            return Reply::refused(format!("{member} is not another member of this cluster"));
-        }
-        self.shortages.report(member, self.server.uptime());
-        Reply::Done { text: String::new() }
-    }
-
-    fn is_short_of_memory(&self) -> bool {
-        self.server.memory.scarcity.shortage() > 0
-    }
-
     /// Returns the replies that arrive in time.
     async fn tell_others(&self, request: &Request) -> Vec<Reply> {
         let ask = |member| {
@@ -173,13 +170,8 @@ impl Operator {
         replies.into_iter().flatten().flatten().collect()
     }
 
-    fn facts(&self, status: &ClusterStatus) -> Facts {
-        let (book, ca) = (self.credentials(), self.ca_fingerprint());
-        let backup = match self.notes.get(BACKED_UP) {
-            None if self.checkpoints.dir.is_some() => Backup::Missing,
-            Some(then) if then != ca && !ca.is_empty() => Backup::OldKeys(ca),
-            _ => Backup::Current,
-        };
+    fn facts(&self, status: &ClusterStatus, findings: BTreeMap<u64, Findings>) -> Facts {
+        let book = self.credentials();
         let ending_fleet = |(name, entry): (&String, &Credential)| {
             let fleet = entry.invitation().filter(|it| it.idle_seconds.is_some())?;
             let is_ending = fleet.expires_at < self.wall_seconds() + FLEET_NOTICE
@@ -188,21 +180,40 @@ impl Operator {
         };
         let rotated_out: u64 = self.notes.get(ROTATED).and_then(|it| it.parse().ok()).unwrap_or(0);
         let voters = status.members.iter().filter(|it| it.role != Role::Learner).count();
-        let mut low_memory = self.shortages.members(self.server.uptime());
-        low_memory.extend(self.is_short_of_memory().then(|| self.member.id()));
-        low_memory.sort_unstable();
+        // 0.4.0 did not note its rotations, and nothing notes a change of keys by hand.
+        let has_unnoted_rotation = self.notes.get(ROTATED).is_none() && self.was_rotated();
+        let has_neglected_tube = self.survey.lock().has_neglected_tube;
         Facts {
             setup: self.setup,
             voters: (!self.settings.is_empty()).then_some(voters),
             may_form: self.peers.as_ref().is_some_and(|it| it.declaration().may_form),
-            backup,
+            backup: self.backup(),
+            is_rotation_unknown: has_unnoted_rotation || self.setup == Setup::Manual,
             removed: Some(self.removed_count()).filter(|it| *it > rotated_out),
             fleets: book.entries.iter().filter_map(ending_fleet).collect(),
             anonymous: self.anonymous(),
             old_level: self.member.can_be_downgraded().then(|| self.member.level().0),
             old_agents: self.followers.old_agents(&book),
-            low_memory,
+            limits: self.limits().to_vec(),
+            transfers: status.transfers.clone(),
+            failed_jobs: self.member.read(failed_jobs),
+            has_neglected_tube,
+            findings,
         }
+    }
+
+    fn backup(&self) -> Backup {
+        match self.notes.all().remove(BACKED_UP) {
+            Some((at_ms, then)) => {
+                Backup::noted(at_ms / 1000, &then, self.wall_seconds(), self.ca_fingerprint())
+            }
+            None if self.checkpoints.dir.is_some() => Backup::Missing,
+            None => Backup::Current,
+        }
+    }
+
+    fn was_rotated(&self) -> bool {
+        self.current_enrolment().is_some_and(|it| it.issuer.predecessors().next().is_some())
     }
 
     fn anonymous(&self) -> Option<Anonymous> {

@@ -1,9 +1,18 @@
 //! Derives the advice from facts about the cluster. It is pure.
 
-use beanpole_protocol::admin::{Problem, Setup};
+use std::collections::{BTreeMap, BTreeSet};
+
+use beanpole_protocol::admin::{AdviceKind, Findings, LimitStatus, Problem, Setup, TransferStatus};
 
 /// The most fleets or agents that one piece of advice names.
 const NAMED_MAX: usize = 5;
+
+/// The age in seconds from which a backup is old, and the percentage from which a limit is near, as in the alerts.
+const BACKUP_AGE_MAX: u64 = 25 * 3600;
+const LIMIT_PERCENT_MAX: u64 = 80;
+
+/// A transfer that has taken no step for this long is reported, seconds.
+const TRANSFER_IDLE_MAX: u64 = 60;
 
 pub(super) struct Facts {
     pub(super) setup: Setup,
@@ -13,22 +22,45 @@ pub(super) struct Facts {
     pub(super) backup: Backup,
     /// The number of removed members, unless the keys were rotated after the last removal.
     pub(super) removed: Option<u64>,
+    /// The keys may have changed since then without a record.
+    pub(super) is_rotation_unknown: bool,
     /// The fleets whose join tokens are about to end or have ended.
     pub(super) fleets: Vec<String>,
     pub(super) anonymous: Option<Anonymous>,
     /// The active level, if it is not the newest.
     pub(super) old_level: Option<u32>,
     pub(super) old_agents: Vec<String>,
-    /// The members that have less memory for jobs than their budget allows, and need it.
-    pub(super) low_memory: Vec<u64>,
+    pub(super) limits: Vec<(&'static str, LimitStatus)>,
+    pub(super) transfers: Vec<TransferStatus>,
+    pub(super) failed_jobs: u64,
+    pub(super) has_neglected_tube: bool,
+    /// By member.
+    pub(super) findings: BTreeMap<u64, Findings>,
 }
 
+#[derive(Debug, PartialEq, Eq)]
 pub(super) enum Backup {
-    /// There is one with the present keys, or no data directory.
+    /// There is a recent one with the present keys, or no data directory.
     Current,
     Missing,
     /// With the present CA.
     OldKeys(String),
+    /// The same, if it is not recorded which keys the backup has.
+    UnknownKeys(String),
+    Old,
+}
+
+impl Backup {
+    /// Judges the last backup by its Unix time and its CA. One of 0.4.0 has the time 0, and after a rotation no CA.
+    pub(super) fn noted(at: u64, its_ca: &str, now: u64, ca: String) -> Self {
+        let has_other_keys = !ca.is_empty() && its_ca != ca;
+        match at {
+            0 if has_other_keys && its_ca.is_empty() => Self::UnknownKeys(ca),
+            _ if has_other_keys => Self::OldKeys(ca),
+            1.. if now.saturating_sub(at) > BACKUP_AGE_MAX => Self::Old,
+            _ => Self::Current,
+        }
+    }
 }
 
 pub(super) enum Anonymous {
@@ -53,7 +85,15 @@ pub(super) fn advise(facts: &Facts) -> Vec<Advice> {
         anonymous,
         upgrade,
         old_agents,
+        limits,
+        transfer,
+        failed_jobs,
+        no_workers,
         low_memory,
+        low_disk,
+        draining,
+        lagging,
+        refusals,
     ];
     rules.iter().filter_map(|rule| rule(facts)).collect()
 }
@@ -63,30 +103,52 @@ fn redundancy(facts: &Facts) -> Option<Advice> {
     let text = format!(
         "no failure is tolerated, because that needs three voting members, and the cluster has {voters}"
     );
-    advice("no-redundancy", voters, &text, &format!("add members: {}", facts.setup.how_to_add()))
+    advice(
+        AdviceKind::NoRedundancy,
+        voters,
+        &text,
+        &format!("add members: {}", facts.setup.how_to_add()),
+    )
 }
 
 fn formation(facts: &Facts) -> Option<Advice> {
     let text = "formation is still on, so after the loss of all disks, the peers would start a new, empty queue";
     let fix =
         "add `form = false` at the top of the declaration on all hosts (Helm: --set form=false)";
-    advice("formation", "", text, fix).filter(|_| facts.may_form)
+    advice(AdviceKind::Formation, "", text, fix).filter(|_| facts.may_form)
 }
 
 fn backup(facts: &Facts) -> Option<Advice> {
     let (cause, text) = match &facts.backup {
         Backup::Current => return None,
         Backup::Missing => ("", "there is no backup of this queue"),
+        Backup::Old => ("old", "the last backup is over 25 hours old"),
+        Backup::UnknownKeys(ca) => (
+            ca.as_str(),
+            "it is not recorded whether the last backup was made after the keys changed",
+        ),
         Backup::OldKeys(ca) => (
             ca.as_str(),
             "there is no backup since the keys changed, and hosts would not trust a cluster that is restored from an earlier one",
         ),
     };
-    advice("backup", cause, text, "run `beanpole backup --to DIR/ --keep 7` now, and every night")
+    // In an existing series, another `--keep` would delete backups.
+    let fix = match facts.backup {
+        Backup::Missing => "run `beanpole backup --to DIR/ --keep 7` now, and every night",
+        _ => "run your usual `beanpole backup` command now, and check that it runs every night",
+    };
+    advice(AdviceKind::Backup, cause, text, fix)
 }
 
 fn removed_member(facts: &Facts) -> Option<Advice> {
-    let text = "the disk of a removed member still has the cluster's keys, so whoever reads it can act as a member";
+    let text = match facts.is_rotation_unknown {
+        true => {
+            "it is not recorded whether the keys were changed after a member was removed. If not, whoever reads its disk can act as a member"
+        }
+        false => {
+            "the disk of a removed member still has the cluster's keys, so whoever reads it can act as a member"
+        }
+    };
     let fix = match facts.setup {
         Setup::Manual => {
             "destroy that disk, or change the secret and revoke its certificate. Then run"
@@ -96,7 +158,7 @@ fn removed_member(facts: &Facts) -> Option<Advice> {
         }
     };
     advice(
-        "removed-member",
+        AdviceKind::RemovedMember,
         facts.removed?,
         text,
         &format!("{fix} `beanpole cluster dismiss removed-member`"),
@@ -109,7 +171,7 @@ fn fleet_invitation(facts: &Facts) -> Option<Advice> {
         "the invitation of a fleet expires soon or has ended, and then admits no new host: {fleets}"
     );
     let fix = "repeat its `beanpole cluster invite --agent NAME --fleet --allow ..`. If that prints another token, update the launch template";
-    advice("fleet-invitation", facts.fleets.join(" "), &text, fix)
+    advice(AdviceKind::FleetInvitation, facts.fleets.join(" "), &text, fix)
 }
 
 fn anonymous(facts: &Facts) -> Option<Advice> {
@@ -117,16 +179,16 @@ fn anonymous(facts: &Facts) -> Option<Advice> {
         Anonymous::NoTokens => ("no tokens", "set `tokens`, or listen on 127.0.0.1. If a firewall protects the port, run `beanpole cluster dismiss anonymous`".to_owned()),
         Anonymous::InFile(path) => ("file", format!("give each client a token from `beanpole token new`, and remove the line `anonymous` from {path}")),
     };
-    advice("anonymous", cause, "clients can use the queue without a token", &fix)
+    advice(AdviceKind::Anonymous, cause, "clients can use the queue without a token", &fix)
 }
 
 fn upgrade(facts: &Facts) -> Option<Advice> {
     let level = facts.old_level?;
     let text = format!(
-        "an upgrade is not finished: it can still be undone, and the features after level {level} are off"
+        "an upgrade is not finished: it can still be undone unless finish-upgrade was begun, and the features after level {level} are off"
     );
     advice(
-        "upgrade",
+        AdviceKind::Upgrade,
         level,
         &text,
         "upgrade all members, and the hosts that take backups, whose old version cannot read the new format. Then wait for \
@@ -140,25 +202,106 @@ fn old_agents(facts: &Facts) -> Option<Advice> {
         named(facts.old_agents.iter())?
     );
     advice(
-        "old-agents",
+        AdviceKind::OldAgents,
         "",
         &text,
         "upgrade them, or run `beanpole token revoke NAME` for those that are gone",
     )
 }
 
-fn low_memory(facts: &Facts) -> Option<Advice> {
-    let members: Vec<String> = facts.low_memory.iter().map(|id| format!("member {id}")).collect();
-    let members = named(members.iter())?;
-    let text = format!(
-        "jobs get less memory than the budget allows, so more of them are kept only on disk: {members}"
-    );
-    let fix = "free or add memory there, or lower `memory`. If the member has just crashed, its memory grows back within minutes";
-    advice("low-memory", members, &text, fix)
+fn limits(facts: &Facts) -> Option<Advice> {
+    let is_near =
+        |it: &LimitStatus| it.used.saturating_mul(100) > it.limit.saturating_mul(LIMIT_PERCENT_MAX);
+    let near: Vec<_> = facts
+        .limits
+        .iter()
+        .filter(|(_, it)| is_near(it))
+        .map(|(name, it)| format!("{} {name}", it.limit))
+        .collect();
+    let near = named(near.iter())?;
+    let text = format!("over {LIMIT_PERCENT_MAX}% of a limit is used: {near}");
+    let fix = "look for clients that leak, or raise it with `beanpole cluster limits`. For tokens, revoke unused ones, and \
+               invite fleets with a shorter --idle";
+    advice(AdviceKind::Limits, near, &text, fix)
 }
 
-fn advice(kind: &str, cause: impl ToString, text: &str, fix: &str) -> Option<Advice> {
-    Some(Advice { shown: Problem::new(kind, text.to_owned(), fix), cause: cause.to_string() })
+fn transfer(facts: &Facts) -> Option<Advice> {
+    let stopped: Vec<_> = facts
+        .transfers
+        .iter()
+        .filter(|it| it.idle > TRANSFER_IDLE_MAX)
+        .map(|it| &it.name)
+        .collect();
+    let stopped = named(stopped.into_iter())?;
+    let text = format!(
+        "a move or import was interrupted, and no worker gets the jobs that it had staged: {stopped}"
+    );
+    advice(
+        AdviceKind::Transfer,
+        stopped,
+        &text,
+        "repeat that command. `beanpole cluster status` names its source",
+    )
+}
+
+fn failed_jobs(facts: &Facts) -> Option<Advice> {
+    let text = format!("jobs are buried or in a dead-letter tube: {}", facts.failed_jobs);
+    let fix = "see `beanpole tube failed`, and retry or delete them";
+    advice(AdviceKind::FailedJobs, "", &text, fix).filter(|_| facts.failed_jobs > 0)
+}
+
+fn no_workers(facts: &Facts) -> Option<Advice> {
+    let text = "jobs are waiting in a tube that no worker watches";
+    let fix =
+        "find it with `beanpole top`. Then start its workers, or correct its name in the producers";
+    advice(AdviceKind::NoWorkers, "", text, fix).filter(|_| facts.has_neglected_tube)
+}
+
+fn low_memory(facts: &Facts) -> Option<Advice> {
+    let text = "jobs get less memory than the budget allows, so more of them are kept only on disk";
+    let fix = "free or add memory there, or lower `memory`. If the member has just crashed, its memory grows back within minutes";
+    reported(facts, AdviceKind::LowMemory, text, fix)
+}
+
+fn low_disk(facts: &Facts) -> Option<Advice> {
+    let fix = "free disk space or enlarge the volume, before puts are refused";
+    reported(facts, AdviceKind::LowDisk, "a disk is nearly full", fix)
+}
+
+fn draining(facts: &Facts) -> Option<Advice> {
+    let fix = "if it was sent SIGUSR1, restart it. After repeated crashes, let workers free its memory. After a restore, \
+               start the other peers";
+    reported(facts, AdviceKind::Draining, "no jobs are accepted in drain mode", fix)
+}
+
+fn lagging(facts: &Facts) -> Option<Advice> {
+    let text = "fewer failures are tolerated while members stay behind or without a vote";
+    let fix = "wait if it is still copying the queue. Otherwise check its disk and network, or repeat the command that added it";
+    reported(facts, AdviceKind::Lagging, text, fix)
+}
+
+fn refusals(facts: &Facts) -> Option<Advice> {
+    let text = "members or agents have refused commands in the last 10 minutes, for these reasons";
+    let fix = "look up the reason in docs/MESSAGES.md. The log of the member or agent has details";
+    reported(facts, AdviceKind::Refusals, text, fix)
+}
+
+/// The advice for a risk that members have found. It names their details, or the members that have given none.
+fn reported(facts: &Facts, kind: AdviceKind, text: &str, fix: &str) -> Option<Advice> {
+    let mut details = BTreeSet::new();
+    for (member, findings) in &facts.findings {
+        match findings.risks.get(kind.name()).map(Vec::as_slice) {
+            Some([]) => details.extend([format!("member {member}")]),
+            Some(found) => details.extend(found.iter().cloned()),
+            None => {}
+        }
+    }
+    let details = named(details.iter())?;
+    advice(kind, &details, &format!("{text}: {details}"), fix)
+}
+
+fn advice(kind: AdviceKind, cause: impl ToString, text: &str, fix: &str) -> Option<Advice> {
+    Some(Advice { shown: kind.found(text.to_owned(), fix), cause: cause.to_string() })
 }
 
 fn named<'a>(names: impl ExactSizeIterator<Item = &'a String>) -> Option<String> {
@@ -170,7 +313,21 @@ fn named<'a>(names: impl ExactSizeIterator<Item = &'a String>) -> Option<String>
 #[cfg(test)]
 mod tests {
     use super::*;
-    use beanpole_protocol::admin::ALL_ADVICE_KINDS;
+
+    #[test]
+    fn only_what_is_recorded_about_a_backup_is_stated() {
+        let (now, new) = (1_000_000, || "new".to_owned());
+        for (at, ca, expected) in [
+            (now, "new", Backup::Current),
+            (0, "new", Backup::Current),
+            (now - BACKUP_AGE_MAX - 1, "new", Backup::Old),
+            (now, "", Backup::OldKeys(new())),
+            (0, "old", Backup::OldKeys(new())),
+            (0, "", Backup::UnknownKeys(new())),
+        ] {
+            assert_eq!(Backup::noted(at, ca, now, new()), expected);
+        }
+    }
 
     #[test]
     fn each_kind_can_arise_and_names_only_the_commands_of_its_setup() {
@@ -179,6 +336,9 @@ mod tests {
             (Setup::Declared, &["cluster add", "cluster invite`"]),
             (Setup::Manual, &["cluster invite`", "cluster rotate", "`peers`"]),
         ] {
+            let risks =
+                AdviceKind::NAMES.iter().map(|kind| (kind.to_string(), Vec::new())).collect();
+            let transfer = r#"{"name":"move-1","source":"","host":"","jobs":1,"age":99,"idle":99}"#;
             let all = advise(&Facts {
                 setup,
                 voters: Some(2),
@@ -189,9 +349,14 @@ mod tests {
                 anonymous: Some(Anonymous::NoTokens),
                 old_level: Some(4),
                 old_agents: vec!["app".into(); 6],
-                low_memory: vec![2],
+                is_rotation_unknown: false,
+                limits: vec![("tokens", LimitStatus { limit: 950, used: 761 })],
+                transfers: vec![serde_json::from_str(transfer).unwrap()],
+                failed_jobs: 1,
+                has_neglected_tube: true,
+                findings: [(2, Findings { risks, ..Findings::default() })].into(),
             });
-            assert_eq!(all.iter().map(|it| &it.shown.kind).collect::<Vec<_>>(), ALL_ADVICE_KINDS);
+            assert_eq!(all.iter().map(|it| &it.shown.kind).collect::<Vec<_>>(), AdviceKind::NAMES);
             assert!(
                 all.iter().all(|it| foreign.iter().all(|word| !it.shown.fix.contains(word))),
                 "{setup:?}"

@@ -16,7 +16,14 @@ const ALLOW_BYTES_MAX: usize = 1024;
 pub(super) const KEPT_SECONDS: u64 = 24 * 3600;
 
 /// The hosts of fleets cannot fill the book beyond this, so that operators can still be invited.
-pub(super) const FLEET_ENTRIES_MAX: usize = CREDENTIALS_MAX - 50;
+pub(in crate::operator) const FLEET_ENTRIES_MAX: usize = CREDENTIALS_MAX - 50;
+
+/// How often the use of a fleet's token is recorded within its idle limit, and how late that may be, seconds.
+pub(in crate::operator) const RECORDS_PER_LIMIT: u64 = 8;
+const RECORD_DELAY_MAX: u64 = 10;
+
+/// After an outage, running hosts have reconnected within this time, seconds.
+const RECONNECT_SECONDS: u64 = 60;
 
 /// Invitations for members can fill it up to this. The queue has that many spare entries.
 const MEMBER_ENTRIES_MAX: usize = CREDENTIALS_MAX + 16;
@@ -29,6 +36,8 @@ pub(in crate::operator) struct Facts<'a> {
     /// Seconds since 1970.
     pub now: u64,
     pub logical_seconds: u64,
+    /// For how long this member has had a quorum, without which no use of a token is recorded.
+    pub serving_seconds: u64,
     pub level: Level,
     /// Whether the tokens file has a name.
     pub is_in_file: &'a dyn Fn(&str) -> bool,
@@ -150,7 +159,7 @@ impl<'a> Draft<'a> {
     }
 
     /// Removes invitations that nobody can use any more until `new` fits, those that expire first. For a member,
-    /// the open invitations of other members go too.
+    /// the open invitations of other members go too, and for the host of a fleet, the tokens that this fleet has abandoned.
     fn make_room(&mut self, new: &Credential) -> Result<(), String> {
         let is_for_member = new.invitation().is_some_and(|it| it.client.is_none());
         let (length_max, whose) = match idle_of(new, 0) {
@@ -164,7 +173,8 @@ impl<'a> Draft<'a> {
                 (!is_open || is_for_member && it.client.is_none())
                     .then(|| (is_open, it.expires_at, name.clone()))
             });
-            let (.., name) = candidates.min().ok_or_else(|| {
+            let unusable = candidates.min().map(|(.., name)| name);
+            let name = unusable.or_else(|| self.abandoned_beside(new)).ok_or_else(|| {
                 format!(
                     "the cluster has {length_max} tokens and invitations, the maximum{whose}: revoke some"
                 )
@@ -172,6 +182,20 @@ impl<'a> Draft<'a> {
             self.entries.remove(&name);
         }
         Ok(())
+    }
+
+    /// The longest unused token in the fleet of `new`, if its host cannot be running. That host can join again.
+    fn abandoned_beside(&self, new: &Credential) -> Option<String> {
+        let CredentialKind::IssuedToken(record) = &new.kind else { return None };
+        let fleet = record.group.as_deref().filter(|_| record.idle_seconds.is_some())?;
+        let hosts = self.entries.iter().filter(|(name, it)| is_host_of(fleet, name, it));
+        let abandoned = hosts.filter_map(|(name, it)| {
+            let (idle, limit) = idle_of(it, self.facts.logical_seconds)?;
+            let idle_max = (limit / 4).max(limit / RECORDS_PER_LIMIT + RECORD_DELAY_MAX);
+            let could_return = self.facts.serving_seconds >= idle_max.min(RECONNECT_SECONDS);
+            (idle > idle_max && could_return).then_some((idle, name))
+        });
+        abandoned.max().map(|(_, name)| name.clone())
     }
 }
 

@@ -1,4 +1,4 @@
-use super::draft::{FLEET_ENTRIES_MAX, KEPT_SECONDS};
+use super::draft::KEPT_SECONDS;
 use super::*;
 use crate::access::{hash, shown_hash};
 use beanpole_protocol::admin::Invitation;
@@ -9,20 +9,34 @@ struct Leader {
     book: CredentialBook,
     level: Level,
     now: u64,
+    serving_seconds: u64,
     secret: &'static str,
 }
 
 impl Leader {
     fn at(level: u32) -> Self {
-        Self { book: CredentialBook::default(), level: Level(level), now: 100, secret: "first" }
+        Self {
+            book: CredentialBook::default(),
+            level: Level(level),
+            now: 100,
+            serving_seconds: 100,
+            secret: "first",
+        }
     }
 
     fn ask(&mut self, request: AccessRequest) -> Result<String, String> {
         let derived_hash = &|name: &str| Some(hash(&format!("{} {name}", self.secret)));
         let (now, level, is_in_file) = (self.now, self.level, &|name: &str| name == "filed");
         let issuer_in_file = &|name: &str| is_in_file(name).then(|| name.to_owned());
-        let facts =
-            Facts { now, logical_seconds: now, level, is_in_file, issuer_in_file, derived_hash };
+        let facts = Facts {
+            now,
+            logical_seconds: now,
+            serving_seconds: self.serving_seconds,
+            level,
+            is_in_file,
+            issuer_in_file,
+            derived_hash,
+        };
         let (change, name) = decide(&self.book, &request, &facts)?;
         assert!(Part::Credentials(change.clone()).level() <= level);
         self.book = self.book.after(&change).expect("the queue accepts it");
@@ -217,4 +231,26 @@ fn a_revoked_host_cannot_use_any_invitation_of_its_fleet() {
     assert_eq!(leader.redeem("join-b", "host").unwrap(), "web-1");
     leader.revoke("web-1", false);
     assert!(leader.redeem("join-b", "host").unwrap_err().contains("revoked"));
+}
+
+#[test]
+fn a_full_fleet_reuses_the_places_of_its_stopped_hosts_only() {
+    let mut leader = Leader::at(4);
+    for fleet in ["web", "cron"] {
+        let invitation = Invitation { seconds: 9000, ..invitation(fleet, Some(fleet), 1) };
+        leader.ask(AccessRequest::InviteFleet { invitation, idle_seconds: 4000 }).unwrap();
+    }
+    ["running", "stopped"].iter().for_each(|host| _ = leader.redeem("web", host).unwrap());
+    leader.fill(FLEET_ENTRIES_MAX);
+    leader.now += 1000;
+    leader.ask(AccessRequest::NoteUse { used: vec!["web-1".to_owned()], unused: vec![] }).unwrap();
+    leader.redeem("web", "new").expect_err("a quarter of the limit is not over");
+    leader.now += 1;
+    leader.redeem("cron", "new").expect_err("it is another fleet");
+    leader.serving_seconds = 5;
+    leader.redeem("web", "new").expect_err("hosts are still returning after an outage");
+    leader.serving_seconds = 60;
+    leader.redeem("web", "new").unwrap();
+    assert!(leader.names().ends_with(" web web-1 web-3"));
+    leader.redeem("web", "another").expect_err("all others are running");
 }

@@ -248,7 +248,7 @@ impl Caller {
         let _answering = self.answering.lock().await;
         let is_revocable =
             self.holder.is_some() || !self.remote.names.is_in_file(self.credentials.name());
-        if is_admin && is_revocable && permission::needs_quorum(&request) {
+        if is_admin && is_revocable && request.properties().needs_quorum {
             // The leader trusts this member, whose log may still lack the caller's revocation.
             let current = operator.member.require_current().await;
             permission::check(self.standing(&operator).ok_or(INVALID)?, &request)?;

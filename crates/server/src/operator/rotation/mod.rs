@@ -16,8 +16,8 @@ use super::state::Operator;
 use crate::access::hash;
 use crate::keyring::{Keyring, KeyringState};
 use beanpole_protocol::admin::{
-    AccessReply, AccessRequest, KeysReport, NewKeys, Problem, Reply, Request, RotationReply,
-    RotationRequest, RotationStatus, RotationStep, SecretText,
+    AccessReply, AccessRequest, KeysReport, NewKeys, Problem, ProblemKind, Reply, Request,
+    RotationReply, RotationRequest, RotationStatus, RotationStep, SecretText,
 };
 use beanpole_queue::{Credential, Level};
 use beanpole_raft::Refusal;
@@ -101,8 +101,7 @@ impl Operator {
         let text = format!(
             "member {member} has not finished a key rotation, and still accepts the old keys"
         );
-        Some(Problem::new(
-            "rotation",
+        Some(ProblemKind::Rotation.found(
             text,
             "let `beanpole cluster rotate` finish, or run it again. If a member is lost, first run `beanpole cluster \
              remove ID`: none can join until then",

@@ -29,6 +29,10 @@ impl TrunkState {
             match (note, self.find(channel)) {
                 (Note::Peer(address), Some(found)) => found.peer = Some(Box::new(address)),
                 (Note::Version(version), _) => self.contact.set_version(&version),
+                (Note::Unreached(members), _) => self.contact.set_unreached(members),
+                (Note::Refused { reason, commands, puts }, _) => {
+                    self.server.local().refusals.count_reported(&reason, commands, puts);
+                }
                 _ => {}
             }
             return Ok(());

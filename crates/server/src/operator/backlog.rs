@@ -27,12 +27,25 @@ fn counts(queue: &Queue, now: LogicalTime) -> [[u64; 4]; 2] {
     [std::array::from_fn(|state| all[state].saturating_sub(dead[state] + trash[state])), dead]
 }
 
-pub(super) fn ready_jobs(queue: &Queue, now: LogicalTime) -> u64 {
+pub(crate) fn ready_jobs(queue: &Queue, now: LogicalTime) -> u64 {
     let [[ready, ..], _] = counts(queue, now);
     ready
 }
 
-pub(super) fn families(queue: &Queue, now: LogicalTime) -> [Family; 2] {
+/// The buried jobs, and the dead letters that nobody is working on.
+pub(super) fn failed_jobs(queue: &Queue, now: LogicalTime) -> u64 {
+    let [[.., buried], [dead_ready, _, dead_delayed, dead_buried]] = counts(queue, now);
+    buried + dead_ready + dead_delayed + dead_buried
+}
+
+/// Whether a tube has ready jobs that are meant for workers.
+pub(crate) fn is_backlog(queue: &Queue, tube: &TubeStats) -> bool {
+    tube.current_jobs_ready > 0
+        && !queue.is_dead_letter_tube(&tube.name)
+        && !tube.name.as_str().starts_with(TRASH_PREFIX)
+}
+
+pub(crate) fn families(queue: &Queue, now: LogicalTime) -> [Family; 2] {
     let [backlog, dead] = counts(queue, now);
     [
         Family::gauges(

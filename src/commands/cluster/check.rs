@@ -1,0 +1,37 @@
+//! `beanpole cluster check`.
+
+use clap::Args;
+
+use super::exchange::Exchange;
+use crate::commands::answer::CommandError;
+use beanpole_admin::is_unsupported;
+use beanpole_protocol::admin::{Reply, Request};
+
+/// Exit with 0 if this member can be stopped without losing quorum, otherwise with 1
+#[derive(Debug, Default, Args)]
+pub(crate) struct Arguments {
+    /// Also exit with 1 if an agent reaches no other member (members before 0.6.0 cannot tell)
+    #[arg(long)]
+    agents: bool,
+}
+
+impl Arguments {
+    pub(super) async fn run(&self, exchange: &mut Exchange<'_>) -> Result<bool, CommandError> {
+        let reason = match exchange.ask(Request::Check).await? {
+            Reply::Check { can_stop: true, reason } => reason,
+            other => return exchange.show(&other),
+        };
+        let (can_stop, remark) = match exchange.ask(Request::DependentAgents).await {
+            Ok(Reply::Agents(agents)) if agents.count == 0 => (true, String::new()),
+            Ok(Reply::Agents(agents)) => {
+                (!self.agents, format!("; but {agents} would be left without a member"))
+            }
+            _ if !self.agents => (true, String::new()),
+            Ok(reply) if is_unsupported(&reply) => {
+                (true, "; this member is older than 0.6.0 and cannot check its agents".to_owned())
+            }
+            other => return exchange.show(&other?),
+        };
+        exchange.show(&Reply::Check { can_stop, reason: reason + &remark })
+    }
+}
