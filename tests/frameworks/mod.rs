@@ -5,6 +5,7 @@ mod application;
 mod deployment;
 mod failure_tests;
 mod fairness_tests;
+mod ordinary_tests;
 mod outage_tests;
 mod restart_tests;
 mod retry_tests;

@@ -179,9 +179,8 @@ fn without_memory() -> Option<Fault> {
     put(&mut client, "600");
     client.expect_prefix("reserve", "RESERVED");
     let mut put = move || client.put("0 0 600", &[0; LARGE]).expect("it answers");
-    while put().starts_with("INSERTED") {}
     let act = move |step| match step {
-        Step::Begin | Step::GoOn => drop(put()),
+        Step::Begin | Step::GoOn => while put().starts_with("INSERTED") {},
         Step::Heal => {
             let mut worker = server.connect();
             (0..100).for_each(|_| finish(&mut worker));

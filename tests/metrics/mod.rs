@@ -19,6 +19,7 @@ use std::thread;
 use std::time::Duration;
 
 pub(crate) use self::prometheus::Prometheus;
+pub(crate) use self::rules_tests::intervals::promtool;
 use crate::support::{Cluster, PATIENCE, now, wait_for_log};
 
 /// An answer of the port.

@@ -17,7 +17,7 @@ pub(super) const TUBES: &str = "-tubes";
 /// A running Prometheus. Killed when dropped.
 pub(crate) struct Prometheus {
     port: u16,
-    _process: Process,
+    pub(crate) process: Process,
     _home: TempDir,
 }
 
@@ -62,16 +62,26 @@ impl Prometheus {
 
     /// Like [`Self::watching`], with this `scrape_configs` block.
     pub(crate) fn with(scrape_configs: &str) -> Option<Self> {
+        Self::with_rules(scrape_configs, "", &[])
+    }
+
+    /// Like [`Self::with`], with the text of another file of rules, and more flags.
+    pub(crate) fn with_rules(
+        scrape_configs: &str,
+        own_rules: &str,
+        flags: &[&str],
+    ) -> Option<Self> {
         Command::new("prometheus").arg("--version").output().ok()?;
         let home = tempfile::tempdir().expect("a temporary directory can be made");
         let rules = concat!(env!("CARGO_MANIFEST_DIR"), "/packaging/prometheus/beanpole.rules.yml");
-        let config = format!("rule_files: {}\n{scrape_configs}", json!([rules]));
+        let config = format!("rule_files: {}\n{scrape_configs}", json!([rules, "own.yml"]));
+        fs::write(home.path().join("own.yml"), own_rules).expect("the directory is writable");
         let [config_file, log] = ["config", "log"].map(|name| home.path().join(name));
         fs::write(&config_file, config).expect("the directory is writable");
         let mut command = Command::new("prometheus");
         command.arg(format!("--config.file={}", config_file.display()));
         command.arg(format!("--storage.tsdb.path={}", home.path().join("data").display()));
-        command.arg("--web.listen-address=127.0.0.1:0");
+        command.arg("--web.listen-address=127.0.0.1:0").args(flags);
         let output = File::create(&log).expect("the directory is writable");
         let mut process = Process::logging(&mut command, output).expect("it can be started");
         let read = || fs::read_to_string(&log).unwrap_or_default();
@@ -83,7 +93,7 @@ impl Prometheus {
                 rest.split_once('\n')?.0.parse().ok()
             })
             .unwrap_or_else(|why| panic!("Prometheus: {why}\n{}", read()));
-        Some(Self { port, _process: process, _home: home })
+        Some(Self { port, process, _home: home })
     }
 
     /// The result of an expression: the labels and the value of each series.

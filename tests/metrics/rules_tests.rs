@@ -1,6 +1,6 @@
 //! The rules for Prometheus and the dashboard for Grafana in `packaging`.
 
-mod intervals;
+pub(super) mod intervals;
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -96,35 +96,41 @@ type Traffic = fn(usize) -> (u32, f64);
 
 const DAY_MINUTES: usize = 24 * 60;
 
-const ORDINARY_TUBES: [(&str, Traffic); 7] = [
+const ORDINARY_TUBES: [(&str, Traffic); 8] = [
     ("bursts", |minute| if minute % 400 > 370 { (5000, 2.0) } else { (20, 1.0) }),
     ("newsletter", |minute| if minute / 20 == 30 { (50_000, 0.01) } else { (20, 2.0) }),
     ("deployments", |minute| (20, if minute % 180 > 176 { 20.0 } else { 1.0 })),
     ("outlier", |minute| (1, if minute == 700 { 3000.0 } else { 1.0 })),
     ("rare", |minute| (u32::from(minute % 13 == 1), if minute > 700 { 90.0 } else { 1.0 })),
+    ("nightly", |minute| (20, if minute % DAY_MINUTES < 20 { 2.0 } else { 0.3 })),
     ("quick", |minute| (600, if minute > 700 { 0.05 } else { 0.005 })),
     ("new", |minute| (20 * u32::from(minute > 700), if minute > 710 { 9.0 } else { 1.0 })),
 ];
 
 /// Their database becomes slow when the day is over.
-const SLOWED_TUBES: [(&str, Traffic); 2] = [
+const SLOWED_TUBES: [(&str, Traffic); 3] = [
     ("busy", |minute| if minute > DAY_MINUTES { (60, 2.0) } else { (600, 0.1) }),
+    ("serial", |minute| match minute > DAY_MINUTES {
+        true => (u32::from(minute % 3 == 0), 180.0),
+        false => (1, 10.0),
+    }),
     ("minutely", |minute| (1, if minute > DAY_MINUTES { 40.0 } else { 10.0 })),
 ];
 
 #[test]
 #[ignore = "long: .ci/run alerts"]
 fn an_ordinary_day_raises_no_alert_but_a_slow_database_does() {
-    let end = DAY_MINUTES + 17;
+    let end = DAY_MINUTES + 27;
     let series = |name: String, value: &dyn Fn(usize) -> f64| {
         let values: Vec<_> = (0..=end).map(|minute| value(minute).to_string()).collect();
         json!({"series": format!("beanpole_{name}"), "values": values.join(" ")})
     };
     let is_overdue = |minute| minute % 97 == 50 || minute > DAY_MINUTES;
-    let missed = |minute: usize| minute.saturating_sub(DAY_MINUTES) as f64;
+    // Each deployment merges two runs.
+    let missed = |minute: usize| (minute / 180 * 2 + minute.saturating_sub(DAY_MINUTES)) as f64;
     let mut inputs = vec![
         series("jobs_overdue{job='q'}".into(), &|minute| is_overdue(minute).into()),
-        series("tube_runs_missed_total{job='q',tube='minutely'}".into(), &missed),
+        series("tube_runs_missed_total{job='q',tube='minutely',reason='merged'}".into(), &missed),
     ];
     for (tube, traffic) in ORDINARY_TUBES.into_iter().chain(SLOWED_TUBES) {
         // The member restarts every 500 minutes.
@@ -140,6 +146,7 @@ fn an_ordinary_day_raises_no_alert_but_a_slow_database_does() {
         "{alertname='BeanpoleJobsOverdue'}",
         "{alertname='BeanpoleJobsSlow', tube='busy'}",
         "{alertname='BeanpoleJobsSlow', tube='minutely'}",
+        "{alertname='BeanpoleJobsSlow', tube='serial'}",
         "{alertname='BeanpoleScheduledRunMissed', tube='minutely'}",
     ]
     .map(|labels| json!({"labels": labels, "value": 1}));
@@ -188,7 +195,7 @@ fn sampled(
     json!({"series": format!("{name}{{job='{job}',{labels}}}"), "values": values.join(" ")})
 }
 
-fn promtool(evaluation_interval: &str, tests: &[Value]) {
+pub(crate) fn promtool(evaluation_interval: &str, tests: &[Value]) {
     if Command::new("promtool").arg("--version").output().is_err() {
         return left_out("alerts at several scrape intervals: prometheus is not installed");
     }

@@ -1,0 +1,112 @@
+//! What agents tell the cluster.
+
+use std::path::Path;
+use std::time::Duration;
+
+use beanpole_chaos::testbed::Hosts;
+use rustix::process::Signal;
+
+use super::scene::listed;
+use crate::metrics::{get, get_until};
+use crate::support::{
+    CREATED, Client, JOINED, MEMBER, Machine, PATIENCE, left_out, now, wait_for_log, wait_until,
+};
+
+const AGENT: &str = "--agent app --allow put=* --allow work=*";
+
+#[test]
+fn a_job_that_is_too_big_for_an_agent_counts_at_a_member() {
+    let ((member, _server), app) = (Machine::created("--console"), Machine::new());
+    let line = format!(
+        "agent --join {} --listen 127.0.0.1:{} --foreground",
+        member.invite(AGENT),
+        app.port + 1
+    );
+    let _agent = app.start(&line, "ready, listening");
+    assert_eq!(
+        Client::tcp(app.port + 1).unwrap().put("0 0 60", &[0; 70_000]).unwrap(),
+        "JOB_TOO_BIG"
+    );
+    get_until(member.port + 80, "/metrics", |it| {
+        it.value("beanpole_puts_refused_total{reason=\"job size\"}") == Some(1.0)
+    });
+    for line in ["cluster status", "top --once --every 1"] {
+        wait_for_log(|| member.output(&format!("{line} {MEMBER}")), "for these reasons: job size");
+    }
+    wait_for_log(|| get(member.port + 80, "/").body, "for these reasons: job size");
+}
+
+#[test]
+#[ignore = "long: .ci/run attention"]
+fn a_firewall_between_an_agent_and_two_members_is_a_problem_until_it_opens() {
+    let hosts = match Hosts::new(4) {
+        Ok(hosts) => hosts,
+        Err(why) => return left_out(&format!("a firewall before an agent: {why}")),
+    };
+    let [first, second, third, app] = [0, 1, 2, 3].map(|host| {
+        let (mut machine, enter) = (Machine::new(), hosts.command(host, Path::new("env")));
+        machine.wrapper =
+            [enter.get_program()].into_iter().chain(enter.get_args()).map(Into::into).collect();
+        machine
+    });
+    let at = |host| format!("--address {} --foreground", hosts.address(host));
+    let join = |machine: &Machine, host| {
+        machine.serve(&format!("join {} {}", first.invite(MEMBER), at(host)), JOINED)
+    };
+    let _servers = [
+        first.serve(&format!("cluster create {}", at(0)), CREATED),
+        join(&second, 1),
+        join(&third, 2),
+    ];
+    let agent = app
+        .start(&format!("agent --join {} --foreground", first.invite(AGENT)), "ready, listening");
+    // It leaves the agent only a follower. The member ports stay open.
+    let firewall = |verb: &str| {
+        for member in [&first, &third] {
+            let rule =
+                format!("rule {verb} to {} ipproto tcp sport 11301 blackhole", hosts.address(3));
+            assert!(
+                member.program(Path::new("ip")).args(rule.split(' ')).status().unwrap().success()
+            );
+        }
+    };
+    let run = |member: &Machine, line: &str| member.run(&format!("cluster {line} {MEMBER}"));
+    let until_problem = |is_there: bool, limit| {
+        let began = now();
+        wait_until(&format!("the problem is there: {is_there}"), limit, || {
+            std::thread::sleep(Duration::from_millis(500));
+            listed(&third.json(&format!("top --once {MEMBER}"))["cluster"])
+                .contains("agent-cut-off")
+                == is_there
+        });
+        println!("the problem is there: {is_there}, after {:?}", now() - began);
+    };
+    let until_spare = |member| {
+        wait_until("it can stop", PATIENCE, || run(member, "check --agents").code == Some(0))
+    };
+    until_spare(&second);
+
+    firewall("add");
+    until_problem(true, Duration::from_secs(60));
+    let name = format!("the agent app at {}", hosts.address(3));
+    wait_for_log(
+        || run(&first, "status").stdout,
+        &format!("PROBLEM: {name} cannot reach members 1, 3\n"),
+    );
+    for (line, code) in [("check", 0), ("check --agents", 1), ("status --fail-on problem", 1)] {
+        let ended = run(&second, line);
+        assert!(ended.code == Some(code) && ended.stdout.contains(&name), "{line}: {ended:?}");
+    }
+    until_spare(&third);
+
+    firewall("del");
+    until_problem(false, PATIENCE);
+    until_spare(&second);
+
+    // A host that is switched off takes its report with it.
+    firewall("add");
+    until_problem(true, Duration::from_secs(60));
+    agent.signal(Signal::STOP).unwrap();
+    until_problem(false, PATIENCE);
+    until_spare(&second);
+}
