@@ -113,7 +113,7 @@ impl Host<'_> {
         let began = millis();
         let reply = try_put(client, "next").await?;
         ensure!(reply == "INSERTED" || reply == "OUT_OF_MEMORY", "its put got {reply}");
-        if self.fails_fast && millis() - began > 2 * FAIL_AFTER {
+        if self.fails_fast && millis() - began > FAIL_AFTER {
             observer::count("put of a worker outlasted --fail-after");
         }
         client.expect(&format!("delete {job}"), "DELETED").await
